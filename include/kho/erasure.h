@@ -1,10 +1,11 @@
 /* erasure.h: erasing records from the disks of a secured cluster, with a receipt that proves it.
  *
- * kho_erase deletes records, and asks every node to rewrite the files that may still hold them. By
- * default a node starts that within a day, and aims to finish within 72 hours. Until then the
- * receipt is open. kho_receipt_advance collects the nodes' signed statements until the receipt is
- * complete (R14). kho_receipt_read verifies a receipt without a cluster. The rules of kho.h for
- * asynchronous calls apply. See node/doc/erasure.md. */
+ * kho_erase deletes records in a collection and in its copies in the trash. It records them in the
+ * data set's ledger, so that no restore brings them back. It then asks every node to rewrite the
+ * files that may still hold them. By default a node starts that within a day, and aims to finish
+ * within 72 hours. Until then the receipt is open. kho_receipt_advance collects the nodes' signed
+ * statements until the receipt is complete (R14). kho_receipt_read verifies a receipt without a
+ * cluster. The rules of kho.h for asynchronous calls apply. See node/doc/erasure.md. */
 #ifndef KHO_ERASURE_H
 #define KHO_ERASURE_H
 
@@ -28,16 +29,17 @@ enum {
 
 /* What to erase: either records of a collection, or all that is left on a drained node. */
 struct kho_erasure {
-    const char *collection;
-    /* 1 to KHO_RECEIPT_KEYS_MAX keys, or 1 to KHO_RECEIPT_GROUPS_MAX groups. To repeat an erasure
-     * in a copy of a collection, set each item's condition to KHO_IF_NEWER. Items that are groups
-     * must then all have one version, whose time becomes the receipt's `time_ms`. */
+    const char *collection; /* it may be the former name of a collection in the trash */
+    /* 1 to KHO_RECEIPT_KEYS_MAX keys, or 1 to KHO_RECEIPT_GROUPS_MAX groups. To apply a ledger to a
+     * copy, give all keys the condition KHO_IF_NEWER. Such an erasure reaches the data set's trash,
+     * but no other live collection. */
     const struct kho_item *items;
     size_t count;
     unsigned flags; /* KHO_ERASE_* */
-    /* If the groups have too many keys for one receipt, erase them in several parts. The keys are
-     * divided by hash, and this call erases those of `part`, counted from 0. `parts` is a power of
-     * two up to 32,768, and 0 means 1. Doubling `parts` from n splits part p into p and p + n. */
+    /* If there are too many keys for one receipt, erase them in several parts. A key counts once
+     * for each collection that the erasure reaches. The keys are divided by hash, and this call
+     * erases those of `part`, counted from 0. `parts` is a power of two up to 32,768, and 0 means
+     * 1. Doubling `parts` from n splits part p into p and p + n. */
     uint16_t part, parts;
     /* For admins: the name of a drained node, instead of a collection and items. */
     const char *node;
@@ -78,10 +80,9 @@ struct kho_receipt_key {
     /* 1 if the key has no tombstone, because its record is newer than the erasure and was kept.
      * `version` is then just below the version of that record. */
     int superseded;
-    /* 1 if the key was deleted only on the condition that its record was older than the erasure.
-     * `version` may then exceed the versions of records that were written after the erasure, for
-     * example in a backup. */
+    /* 1 if the key was deleted only on the condition that its record was older than the erasure. */
     int conditional;
+    unsigned copy; /* 0 for the receipt's collection, or n for the n-th of its copies */
 };
 
 /* A receipt, and what it says. Later releases may append members. */
@@ -94,12 +95,12 @@ struct kho_receipt {
     /* The collection's name as the requester gave it; empty for a drained node. Nobody has checked
      * it, so identify the collection by `current_name` or `collection_id`. */
     const char *collection;
-    const char *current_name; /* the collection's name in the receipt's map; empty if dropped */
+    const char *current_name; /* the collection's name in the receipt's map; empty if it is gone */
     uint32_t collection_id;
     int separator; /* as in struct kho_collection_info */
-    /* When the erasure was requested, in milliseconds since 1970. For groups with KHO_IF_NEWER, it
-     * is the time of their version. After a clock fault, it can be in the future (R15.4). All older
-     * records of `groups` count as erased, even those that `keys` does not list yet. */
+    /* When the erasure was requested, in milliseconds since 1970. After a clock fault, it can be
+     * in the future (R15.4). All older records of `groups` count as erased, even those that `keys`
+     * does not list yet. */
     uint64_t time_ms;
     /* `time_ms`, or the time of the lowest version in `keys` if that is earlier. The nodes'
      * statements cover what was written before this time. */
@@ -115,6 +116,10 @@ struct kho_receipt {
      * receipt is unverified. */
     const struct kho_receipt_node *nodes;
     size_t node_count;
+    /* How many *copies* the receipt covers too. They are the data set's other collections that were
+     * in the trash or being filled. `copy_key_count` entries for their keys follow those of `keys`.
+     * It covers no legal hold, and no copy that was restored beside the original. */
+    size_t copy_count, copy_key_count;
 };
 
 /* Receives a receipt, or NULL. The caller should store the receipt, even after an error. An
@@ -125,7 +130,8 @@ typedef void (*kho_receipt_cb)(struct kho *client, int status, const struct kho_
 
 /* Deletes the records, and returns their receipt. It needs only KHO_RIGHT_ERASE, a quorum of each
  * key's replicas, and the signatures of a majority of all nodes. If it fails without a receipt,
- * some records may have been deleted; repeat the call. `cb` must not be NULL.
+ * some records may have been deleted; repeat the call. `cb` must not be NULL. If the data set has
+ * no ledger yet, an admin's call creates it, which needs the map authority.
  *
  * If a replica of a group is unreachable, the call first waits until the cluster's time has passed
  * the versions of all earlier writes (R14.10). That can take 60 s, so the default deadline for
@@ -133,9 +139,10 @@ typedef void (*kho_receipt_cb)(struct kho *client, int status, const struct kho_
  *
  * The call itself can return KHO_EKEYSIZE or KHO_ECOLLECTIONNAME. `cb` can receive:
  * - before anything is deleted: KHO_EUNSIGNED (the cluster is not secured), KHO_EHELD, KHO_EDENIED,
- *   KHO_ENOCOLLECTION, -E2BIG (the groups need more parts), -ENOENT (the node to erase does not
- *   exist) or -EBUSY (it still has partitions);
- * - the status of a failed delete;
+ *   KHO_ENOCOLLECTION, -E2BIG (the keys need more parts), -EXDEV (a copy has another separator, so
+ *   it does not have the same groups), -ENOENT (the node to erase does not exist) or -EBUSY (it
+ *   still has partitions);
+ * - the status of a failed delete, or of a failed write to the ledger;
  * - if too few nodes sign: KHO_EHELD, KHO_EAUDIT, KHO_ENOTDELETED or KHO_EUNAVAILABLE. */
 KHO_API int kho_erase(struct kho *client, const struct kho_erasure *erasure, uint32_t deadline_ms,
                       kho_receipt_cb cb, void *arg, kho_call_id *ret_call);
@@ -143,13 +150,13 @@ KHO_API int kho_erase(struct kho *client, const struct kho_erasure *erasure, uin
 /* Asks the nodes for the statements that a receipt lacks, and returns the new receipt. The call may
  * be repeated at any time, and returns a complete receipt unchanged. It never deletes a key of the
  * receipt again. A node that was unreachable may turn out to have more keys of the receipt's
- * groups. The call deletes those that are older than the erasure. `flags` is 0 or KHO_ERASE_NOW,
- * and the bytes are copied.
+ * groups. The call deletes those that are older than the erasure, provided that the ledger has that
+ * erasure. `flags` is 0 or KHO_ERASE_NOW, and the bytes are copied.
  *
  * It needs KHO_RIGHT_ERASE. An auditor can advance a receipt that waits only for rewrites. The
  * call can return KHO_ERECEIPT. The status can be one of kho_erase, KHO_ECLUSTER (the receipt is
- * from another cluster) or KHO_ERECEIPT (it is invalid, or too few of the current nodes have signed
- * it). */
+ * from another cluster) or KHO_ERECEIPT (it is invalid, too few of the current nodes have signed
+ * it, or the ledger lacks it). */
 KHO_API int kho_receipt_advance(struct kho *client, const void *bytes, size_t len, unsigned flags,
                                 uint32_t deadline_ms, kho_receipt_cb cb, void *arg,
                                 kho_call_id *ret_call);
@@ -166,13 +173,6 @@ KHO_API int kho_receipt_read(const void *bytes, size_t len, const char *ca_file,
                              char ret_error[KHO_RECEIPT_ERROR_SIZE]);
 /* Frees a receipt from kho_receipt_read. NULL is allowed. */
 KHO_API void kho_receipt_free(struct kho_receipt *receipt);
-
-/* Returns 1 if the receipt erases the record with this key and version, and 0 otherwise. A receipt
- * erases the versions of its keys that are below their tombstones, and the records of its groups
- * from before `time_ms`. Pass the version zero if it is unknown. A receipt without groups may also
- * match later writes of a key that has `conditional` set. */
-KHO_API int kho_receipt_erases(const struct kho_receipt *receipt, const void *key, size_t key_len,
-                               struct kho_version version);
 
 #ifdef __cplusplus
 }

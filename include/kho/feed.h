@@ -7,7 +7,9 @@
  * - A key's version never decreases, even after a resume. Different keys have no order.
  *
  * The feed works in rounds. A round delivers everything that was acknowledged before it began. The
- * rules of kho.h for asynchronous calls apply. */
+ * first round omits the keys that were deleted before it began, because they may have been erased.
+ * A consumer that starts with a first cursor must therefore start with an empty copy. The rules of
+ * kho.h for asynchronous calls apply. */
 #ifndef KHO_FEED_H
 #define KHO_FEED_H
 

@@ -239,8 +239,8 @@ static uint32_t rights_granted(const struct conn *conn, const struct map *map, u
                        KHO_MUTATION(grant_never_ends) ? 0 : now_s);
 }
 
-/* Returns a service's rights on the current collection of a data set. If there is none, only a
- * right to erase remains, from the grants on the collections that are trashed or filling. */
+/* Returns a service's rights on the current collection of a data set. If there is none, the
+ * grants on the collections that are trashed or filling count. */
 static uint32_t rights_on_dataset(const struct conn *conn, const struct map *map, uint64_t dataset,
                                   uint64_t now_s)
 {
@@ -254,7 +254,16 @@ static uint32_t rights_on_dataset(const struct conn *conn, const struct map *map
             return rights_granted(conn, map, member.id, now_s);
         rights |= rights_granted(conn, map, member.id, now_s);
     }
-    return rights & KHO_RIGHT_ERASE;
+    return rights;
+}
+
+/* A ledger has no grants of its own. An eraser adds entries, but cannot read them (R14.11). */
+static uint32_t rights_on_ledger(uint32_t on_dataset)
+{
+    if (KHO_MUTATION(ledger_open_to_all) && on_dataset != 0)
+        on_dataset = KHO_RIGHTS_ALL;
+    return ((on_dataset & KHO_RIGHT_LIST) != 0 ? KHO_RIGHT_LIST | KHO_RIGHT_READ : 0u) |
+           ((on_dataset & KHO_RIGHT_ERASE) != 0 ? KHO_RIGHT_WRITE : 0u);
 }
 
 /* Returns what the kind and the state of a collection leave of a service's rights (R12). */
@@ -264,14 +273,16 @@ static uint32_t rights_of_service(const struct conn *conn, const struct map *map
     struct map_collection collection;
     if (!map_find_collection(map, id, &collection))
         return 0;
+    if (collection.kind == KHO_COLLECTION_LEDGER)
+        return rights_on_ledger(rights_on_dataset(conn, map, collection.dataset, now_s));
     uint32_t rights = rights_granted(conn, map, id, now_s);
     if (collection.state == KHO_COLLECTION_LIVE || KHO_MUTATION(state_ignored))
         return rights;
     if (collection.state == KHO_COLLECTION_MIRRORED)
         return rights & ~(uint32_t)KHO_RIGHT_WRITE;
-    if (collection.kind != KHO_COLLECTION_ORDINARY)
+    if (!map_collection_is_erasable(&collection))
         return 0;
-    /* An erasure must reach every copy that could come into use. */
+    /* An erasure must reach every copy that is out of use. */
     return rights_on_dataset(conn, map, collection.dataset, now_s) & KHO_RIGHT_ERASE;
 }
 
@@ -394,6 +405,7 @@ int access_policy_load(const struct server *server, struct access_policy *policy
                                .replicas = settings.replicas,
                                .audited = audited,
                                .sealed = map_collection_is_sealed(&settings),
+                               .ledger = settings.kind == KHO_COLLECTION_LEDGER,
                                .quota_bytes = settings.quota_bytes,
                                .keys = map_key_scheme(map, collection)};
     return 0;

@@ -82,6 +82,7 @@ struct access_policy {
     uint32_t replicas;
     bool audited; /* its keys must be passed to auditing_key() */
     bool sealed;  /* the collection is a sealed legal hold (R14.7) */
+    bool ledger;  /* the collection is a ledger of erasures (R14.11) */
     uint64_t quota_bytes;
     struct key_scheme keys;
 };

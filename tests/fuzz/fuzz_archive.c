@@ -244,11 +244,6 @@ static void receipt_sign_again(const struct receipt *input)
                                   (struct crypto_bytes){input->view.bytes, input->claim_len}));
     if (receipt_judge(&g_fake_receipt.admin.crypto, again, &reason) == 0)
         KHO_ASSERT(again->view.state == KHO_RECEIPT_COMPLETE);
-    for (size_t i = 0; i < again->view.key_count; i++) {
-        const struct kho_receipt_key *key = &again->view.keys[i];
-        KHO_ASSERT(receipt_erases(&again->view, key->key, key->key_len, (struct kho_version){0}));
-        KHO_ASSERT(!receipt_erases(&again->view, key->key, key->key_len, key->version));
-    }
     free(again);
 }
 

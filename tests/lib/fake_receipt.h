@@ -36,7 +36,7 @@ static inline void fake_receipt_init(struct fake_receipt *fake)
     *fake = (struct fake_receipt){
         .collection = {.name = "persons", .id = 1, .replicas = 2, .separator = '/', .since = 1},
         .group = {.key = "42", .key_len = 2},
-        .keys = {{"42/name", 7, version, 0, 0}, {"42/address", 10, version, 0, 0}}};
+        .keys = {{"42/name", 7, version, 0, 0, 0}, {"42/address", 10, version, 0, 0, 0}}};
     fake_crypto_init(&fake->admin, KHO_ROLE_ADMIN, "alice", 1);
     for (uint8_t i = 0; i < FAKE_RECEIPT_NODES; i++) {
         struct map_node *node = &fake->map_nodes[i];
@@ -96,7 +96,7 @@ static inline void fake_receipt_sign(const struct fake_receipt *fake, struct rec
                                               .cluster = receipt->map.cluster,
                                               .incarnation = fake->map_nodes[node].incarnation,
                                               .epoch = receipt->map.epoch,
-                                              .map_hash = receipt->map.hash,
+                                              .map_tag = map_signature_tag(&receipt->map),
                                               .generation = 1,
                                               .segment = 10,
                                               .time_ms = FAKE_RECEIPT_MS + 2};

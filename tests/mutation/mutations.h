@@ -172,6 +172,11 @@
     X(boundary_before_copies, "compaction writes buffered copies of deleted records later")        \
     X(boundary_not_durable, "an erasure boundary is signed before it is durable")                  \
     X(boundary_without_tombstone, "a replica signs a boundary although it lacks a tombstone")      \
+    X(boundary_ignores_copies, "a replica signs a boundary although the trash lacks a tombstone")  \
+    X(ledger_open_to_all, "any right on a collection allows reading and writing its ledger")       \
+    X(ledger_forgets, "an entry of a ledger can be deleted, or given an expiry time")              \
+    X(ledger_version_unbounded, "a ledger accepts an entry with a version from the future")        \
+    X(receipt_without_entry, "a receipt deletes late keys without an entry in the ledger")         \
     X(boundary_despite_damage, "a replica signs a boundary although it has a damage marker")       \
     X(generation_ignores_damage, "damage does not raise the erasure generation")                   \
     X(generation_ignores_gain, "a new partition does not raise the erasure generation")            \

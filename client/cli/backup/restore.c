@@ -8,7 +8,7 @@
 #include "client/cli/output/progress.h"
 #include "client/ops/backup/restore.h"
 #include "client/ops/copy/remote.h"
-#include "client/ops/erasure/erased.h"
+#include "client/ops/erasure/ledger.h"
 
 /* Returns false once SIGINT or SIGTERM has arrived. The first call installs the signal handlers,
  * because nothing needs cleaning up before then. Repeating a signal ends the process at once. */
@@ -26,7 +26,7 @@ static bool proceed_cb(void *arg)
 
 static bool is_erased_cb(void *erased, const struct kho_result *record)
 {
-    return erased_contains(erased, record->key, record->key_len, record->version);
+    return ledger_suppresses(erased, record->key, record->key_len, record->version);
 }
 
 static void print_restored(const struct restore_options *options,
@@ -71,7 +71,7 @@ static int restore_chain(const struct args *args, const struct restore_options *
 static int restore_command(const struct args *args)
 {
     const char *collection = args->words[1];
-    struct erased erased = {.count = 0};
+    struct ledger erased = {.count = 0};
     struct restore_options options = {.name = args_flag(args, "as") ? args_text(args, "as")
                                                                     : collection,
                                       .take_over = args_flag(args, "take-over"),
@@ -92,15 +92,9 @@ static int restore_command(const struct args *args)
     int rc = catalog_init(&catalog, args->words[0], &keyring, &error);
     if (rc == 0)
         rc = restore_find_chain(&catalog, collection, (uint32_t)number, &options.chain, &error);
-    if (rc == 0 && args_flag(args, "erased")) {
-        const struct point *point = &options.chain.point;
-        const struct erased_collection source = {collection, point->cluster, point->settings.id,
-                                                 .has_versions = true};
-        rc = erased_load(&erased, args_text(args, "erased"), &source, &terminal_observer, &error);
-    }
     if (rc == 0)
         rc = restore_chain(args, &options, &error);
-    erased_fini(&erased);
+    ledger_fini(&erased);
     catalog_fini(&catalog);
     return rc == 0 ? EXIT_OK : report_failure(&error);
 }
@@ -111,7 +105,6 @@ static const struct option_spec restore_options[] = {
     {"take-over", NULL,
      "If a collection has the name, rename that one to NAME.ID at the moment when the restored one "
      "is complete."},
-    {"erased", "DIR", "Leave out the records that the receipts in DIR have erased."},
     KEY_OPTIONS("Decrypt the backup with"),
     {NULL, NULL, NULL},
 };

@@ -1,4 +1,4 @@
-/* erase.c: `kho erase`, which reads all keys or receipts before ops/erasure deletes anything. */
+/* erase.c: `kho erase`, which reads all keys before ops/erasure deletes anything. */
 #include <errno.h>
 #include <stdlib.h>
 #include <string.h>
@@ -64,18 +64,6 @@ static int add_keys(const struct args *args, struct erase *erase)
     return code;
 }
 
-static int load_receipts(const struct args *args, struct erase_source *source)
-{
-    if (args->word_count > 1 || args_flag(args, "keys") || args_flag(args, "group"))
-        return report_error(OPS_EUSAGE, "--from-receipt supplies the keys, so give no others, and "
-                                        "omit --group");
-    const char *ca = receipt_ca(args);
-    struct ops_error error;
-    if (ca == NULL)
-        return EXIT_USAGE;
-    return erase_source_load(source, ca, &error) != 0 ? report_failure(&error) : EXIT_OK;
-}
-
 /* Prints the command that tracks the erasure, with the user's options that select the cluster. */
 static void print_next_command(const struct args *args, size_t key_count)
 {
@@ -94,16 +82,13 @@ static void stored_cb(const char *path, const struct kho_receipt *receipt, void 
     receipt_report_add(report, path, receipt);
 }
 
-static int erase_connected(const struct args *args, struct erase *erase,
-                           const struct erase_source *source)
+static int erase_connected(const struct args *args, struct erase *erase)
 {
     struct receipt_report *report = erase->arg;
     struct ops_error error;
     bool uuids = !args_flag(args, "literal") && !args_flag(args, "escaped");
     receipt_report_init(report, args);
-    int status = source->files.count > 0
-                     ? erase_repeat(erase, source, &error)
-                     : erase_keys(erase, args_flag(args, "group"), uuids, &error);
+    int status = erase_keys(erase, args_flag(args, "group"), uuids, &error);
     receipt_report_fini(report);
     if (status == 0 && report->open > 0 && !args_flag(args, "json"))
         print_next_command(args, report->keys);
@@ -119,19 +104,14 @@ static int erase_run(const struct args *args)
                           .observer = &terminal_observer,
                           .stored = stored_cb,
                           .arg = &report};
-    struct erase_source source = {.path = args_text(args, "from-receipt"),
-                                  .collection = args_text(args, "source")};
     if (erase.directory == NULL)
         return report_error(OPS_EUSAGE, "name the directory for the receipt with --receipt DIR");
-    if (!args_number(args, "dropped", 1, UINT32_MAX, &source.dropped_id))
-        return EXIT_USAGE;
-    int code = source.path != NULL ? load_receipts(args, &source) : add_keys(args, &erase);
+    int code = add_keys(args, &erase);
     if (code == EXIT_OK)
         erase.connection = connection_open(args, &code);
     if (erase.connection != NULL)
-        code = erase_connected(args, &erase, &source);
+        code = erase_connected(args, &erase);
     connection_close(erase.connection);
-    receipt_files_fini(&source.files);
     erase_fini(&erase);
     return code;
 }
@@ -141,10 +121,6 @@ static const struct option_spec erase_options[] = {
     {"group", NULL, "Erase the whole group of each key, such as all records of one person."},
     {"keys", "FILE", "Read keys from FILE, one per line; '-' is standard input."},
     {"now", NULL, "Start the nodes' rewrites at once, instead of within a day (admins only)."},
-    {"from-receipt", "DIR", "Repeat these receipts' erasures in a copy, or in their own cluster."},
-    {"source", "NAME", "With --from-receipt: the original collection (default: COLLECTION)."},
-    {"dropped", "ID", "With --from-receipt: confirm the id of the original, if it was dropped."},
-    RECEIPT_CA_OPTION,
     {"escaped", NULL, "In keys, %XX stands for one byte."},
     {"literal", NULL, "A key in the form of a UUID is only that text."},
     {"show-keys", NULL, "List the erased keys and groups."},
@@ -156,7 +132,9 @@ const struct command command_erase = {
     .arguments = "COLLECTION [KEY...]",
     .summary = "Erase records from all disks, with a receipt.",
     .details =
-        "The records are deleted at once. Each node then rewrites the files that may hold their "
+        "The records are deleted at once, also in the collection's copies in the trash. A ledger "
+        "keeps them out of every later restore, and passes the erasure on to mirrors. Each node "
+        "then rewrites the files that may hold their "
         "values, which starts within a day. 'kho receipt check' shows when all nodes have "
         "finished. The command needs a secured cluster and the right 'erase', and works while a "
         "majority of the nodes is up. A legal hold blocks it.\n\n"
@@ -164,8 +142,7 @@ const struct command command_erase = {
         "the form of a UUID erases both that text and its 16 bytes. The command is safe to repeat, "
         "but it then also erases what has been written to the keys since.",
     .examples = "kho erase citizens 001099012345 --group --receipt receipts\n"
-                "kho erase citizens --keys keys.txt --receipt receipts --now\n"
-                "kho erase citizens --from-receipt receipts --receipt mirror-receipts",
+                "kho erase citizens --keys keys.txt --receipt receipts --now",
     .options = erase_options,
     .words_min = 1,
     .words_max = -1,

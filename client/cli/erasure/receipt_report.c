@@ -126,6 +126,11 @@ static void print_subject(const struct kho_receipt *receipt)
         printf("\n  claimed:  that it was named '%s'; this cannot be verified",
                receipt->collection);
     printf("\n  covers:   what was written before %s\n", receipt_time(receipt->before_ms, &time));
+    if (receipt->copy_count > 0)
+        printf(
+            "  also:     %zu older or unfinished cop%s of the collection, such as in the trash\n",
+            receipt->copy_count, receipt->copy_count == 1 ? "y" : "ies");
+    puts("  excludes: legal holds, copies restored under another name, and backup files");
     if (superseded > 0)
         printf("  kept:     a newer record of %zu key%s\n", superseded, plural(superseded));
 }
@@ -210,6 +215,8 @@ static json_t *receipt_json(const char *path, const struct kho_receipt *receipt,
         "group_count", (json_int_t)receipt->group_count, "part", receipt->part + 1, "parts",
         (int)receipt->parts, "epoch", (json_int_t)receipt->epoch, "signer", receipt->signer,
         "nodes", nodes_json(receipt)));
+    json_object_set_new(json, "copy_count", json_integer((json_int_t)receipt->copy_count));
+    json_object_set_new(json, "excludes", json_pack("[sss]", "holds", "other_names", "backups"));
     if (show_keys)
         add_keys_json(json, receipt);
     return json;
@@ -228,7 +235,7 @@ void receipt_report_add(struct receipt_report *report, const char *path,
                         const struct kho_receipt *receipt)
 {
     report->complete += receipt->state == KHO_RECEIPT_COMPLETE;
-    report->keys += receipt->key_count;
+    report->keys += receipt->key_count + receipt->copy_key_count;
     report->open += receipt->state != KHO_RECEIPT_COMPLETE;
     if (report->receipts != NULL) {
         json_array_append_new(report->receipts, receipt_json(path, receipt, report->show_keys));

@@ -14,20 +14,21 @@
 #include "client/cli/output/table.h"
 #include "client/cli/transfer/common.h"
 #include "client/ops/cluster/reserved.h"
-#include "client/ops/erasure/erased.h"
+#include "client/ops/erasure/ledger.h"
 #include "client/ops/format/format_reader.h"
 #include "client/ops/transfer/import.h"
 
 /* What the callbacks of an import use. */
 struct importing {
-    struct erased erased;
+    struct ledger ledger;
     struct record_failures failures;
 };
 
+/* A file has no versions, so any erasure of the key counts. */
 static bool is_erased_cb(void *arg, const void *key, size_t key_len)
 {
     const struct importing *importing = arg;
-    return erased_contains(&importing->erased, key, key_len, (struct kho_version){0});
+    return ledger_suppresses(&importing->ledger, key, key_len, (struct kho_version){0});
 }
 
 static void failed_cb(void *arg, const struct ops_error *failure)
@@ -188,6 +189,10 @@ static void print_result(const struct args *args, const struct import_result *re
 {
     bool dry_run = args_flag(args, "dry-run");
     struct small_text erased;
+    if (result->counts.erased > 0)
+        report_message("warning: left out %s erased record%s; to store new records under erased "
+                       "keys, import a file with only those, and add --allow-erased",
+                       human_count(result->counts.erased, &erased), plural(result->counts.erased));
     if (args_flag(args, "json")) {
         print_result_json(result, dry_run);
         return;
@@ -198,9 +203,20 @@ static void print_result(const struct args *args, const struct import_result *re
         print_preview(result);
     else
         print_counts(&result->counts);
-    if (result->counts.erased > 0)
-        printf("left out %s erased record%s\n", human_count(result->counts.erased, &erased),
-               plural(result->counts.erased));
+}
+
+/* Reads the ledgers of the collection. Returns 0 or an error. An importer without the right `list`
+ * only gets a warning. */
+static int load_ledger(struct connection *connection, const char *name, struct ledger *ledger,
+                       struct ops_error *error)
+{
+    uint64_t dataset = ledger_dataset_of(connection, name);
+    int rc = dataset != 0 ? ledger_load(ledger, connection, dataset, error) : 0;
+    if (rc == KHO_EDENIED)
+        report_message("warning: this import may bring back erased records, because reading the "
+                       "ledger of erasures needs the right 'list' on '%s'",
+                       name);
+    return rc == KHO_EDENIED ? 0 : rc;
 }
 
 /* Connects to the cluster, imports the file and prints the result. Returns an exit code. */
@@ -208,6 +224,7 @@ static int import_into_cluster(const struct args *args, struct import_options *o
                                struct import_result *ret_result)
 {
     const char *name = options->collection;
+    struct importing *importing = options->arg;
     struct ops_error error;
     int code;
     struct connection *connection = connection_open(args, &code);
@@ -219,6 +236,9 @@ static int import_into_cluster(const struct args *args, struct import_options *o
             KHO_ENOCOLLECTION,
             "the cluster has no collection %s: add --create, or run 'kho collection create %s'",
             name, name);
+    } else if (!args_flag(args, "allow-erased") &&
+               load_ledger(connection, name, &importing->ledger, &error) != 0) {
+        code = report_failure(&error);
     } else {
         code = import_run(connection, options, ret_result, &error) == 0 ? EXIT_OK
                                                                         : report_failure(&error);
@@ -226,19 +246,6 @@ static int import_into_cluster(const struct args *args, struct import_options *o
     }
     connection_close(connection);
     return code;
-}
-
-/* Reads the receipts that --erased names. Returns an exit code. */
-static int load_erased(const struct args *args, struct erased *erased)
-{
-    const char *path = args_text(args, "erased"), *name = args_text(args, "erased-from");
-    if (path == NULL)
-        return name == NULL ? EXIT_OK
-                            : report_error(OPS_EUSAGE, "--erased-from needs --erased DIR");
-    const struct erased_collection source = {.name = name != NULL ? name : args->words[0]};
-    struct ops_error error;
-    int rc = erased_load(erased, path, &source, &terminal_observer, &error);
-    return rc == 0 ? EXIT_OK : report_failure(&error);
 }
 
 static int import_command(const struct args *args)
@@ -264,9 +271,7 @@ static int import_command(const struct args *args)
     options.allow_duplicates = args_flag(args, "allow-duplicates");
     if (key_options_load(args, &options.keyring, &error) != 0)
         return report_failure(&error);
-    int code = load_erased(args, &importing.erased);
-    if (code == 0)
-        code = open_source(&options);
+    int code = open_source(&options);
     if (code == 0 && args_flag(args, "dry-run")) {
         code = import_dry_run(&options, &result, &error) == 0 ? EXIT_OK : report_failure(&error);
         print_result(args, &result);
@@ -274,7 +279,7 @@ static int import_command(const struct args *args)
         code = import_into_cluster(args, &options, &result);
     }
     free(result.layout.header);
-    erased_fini(&importing.erased);
+    ledger_fini(&importing.ledger);
     if (options.fd > STDIN_FILENO)
         close(options.fd);
     return more_serious_exit_code(code, importing.failures.exit_code);
@@ -298,8 +303,7 @@ static const struct option_spec import_options_table[] = {
     {"batch", "N", "Records per call (default: 1000)."},
     {"yes", NULL, "Replace the records that the collection has with a different value."},
     {"all", NULL, "Store every record, and replace any existing one, without comparing them."},
-    {"erased", "DIR", "Leave out the keys that the receipts in DIR have erased."},
-    {"erased-from", "NAME", "Use the receipts of this collection (default: COLLECTION)."},
+    {"allow-erased", NULL, "Also store records whose keys have been erased from the collection."},
     KEY_OPTIONS("Decrypt an encrypted export with"),
     {NULL, NULL, NULL},
 };

@@ -118,6 +118,8 @@ static int settings_apply(struct map_update_parts *parts, struct map_collection 
                           const struct map_collection *settings, unsigned which)
 {
     const struct map_collection before = *collection;
+    if (before.kind == KHO_COLLECTION_LEDGER && before.state == KHO_COLLECTION_LIVE)
+        return -EPERM;
     if ((which & KHO_SET_STATE) != 0) {
         if (before.state == KHO_COLLECTION_TRASHED)
             return -EPERM;

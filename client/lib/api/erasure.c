@@ -51,9 +51,3 @@ void kho_receipt_free(struct kho_receipt *receipt)
 {
     free(receipt);
 }
-
-int kho_receipt_erases(const struct kho_receipt *receipt, const void *key, size_t key_len,
-                       struct kho_version version)
-{
-    return receipt_erases(receipt, key, key_len, version);
-}

@@ -21,6 +21,7 @@
 #include "client/lib/erasure/erasure_call.h"
 #include "client/lib/erasure/verify.h"
 #include "client/lib/kv/kv_call.h"
+#include "client/lib/map/map_draft.h"
 #include "client/lib/rpc/clock_relay.h"
 #include "client/lib/rpc/clock_skew.h"
 
@@ -115,28 +116,6 @@ int erasure_rebuild(struct client *client, struct erasure_call *call,
     return status;
 }
 
-/* Looks up the node or collection to erase in the current map, and fills in `call->request`. */
-static int claim_resolve(const struct client *client, struct erasure_call *call)
-{
-    const struct map *map = &client->map;
-    struct receipt_claim *claim = &call->request;
-    struct map_collection collection = {.id = KHO_ALL};
-    struct map_node node = {0};
-    bool of_node = call->node[0] != '\0';
-    int index =
-        of_node ? map_node_by_name(map, call->node) : map_collection_by_name(map, claim->name);
-    if (index < 0)
-        return of_node ? -ENOENT : KHO_ENOCOLLECTION;
-    if (of_node)
-        map_node(map, (uint32_t)index, &node);
-    else
-        map_collection(map, (uint32_t)index, &collection);
-    claim->cluster = map->cluster;
-    claim->node = node.incarnation;
-    claim->scheme = map_key_scheme(map, collection.id);
-    return map_collection_is_sealed(&collection) ? KHO_EHELD : 0;
-}
-
 static uint64_t cluster_time_ms(const struct client *client, struct kho_now now)
 {
     uint64_t time_ms = skew_majority_time(client, now);
@@ -153,21 +132,36 @@ static void claim_choose_time(const struct client *client, struct erasure_call *
     uint64_t limit_ms =
         logical_clock_read(&client->clocks.latest[LOGICAL_LIMIT], call->base.call.started_ns);
     call->request.time_ms = kho_max(wall_ms, limit_ms);
-    call->clock_serial = limit_ms > wall_ms && call->groups.count > 0 ? client->clocks.serial : 0;
+    bool groups = (call->flags & KHO_ERASE_GROUPS) != 0;
+    call->clock_serial = limit_ms > wall_ms && groups ? client->clocks.serial : 0;
+}
+
+/* Adds a key that the caller has named to call->keys, once for each collection. */
+static int item_add(struct client *client, struct erasure_call *call,
+                    const struct kho_receipt_key *item)
+{
+    struct kho_receipt_key key = *item;
+    int status = 0;
+    if (!receipt_part_has_key(&call->request, key.key, key.key_len))
+        return 0;
+    for (; key.copy <= call->request.copy_count && status == 0; key.copy++)
+        status = key_list_add(client, &call->keys, key, key_notes_of(item)->condition);
+    return status;
 }
 
 /* Creates the receipt of a new erasure, which has no keys yet. */
 static int receipt_begin(struct client *client, struct erasure_call *call, struct kho_now now)
 {
     struct receipt_claim *claim = &call->request;
-    int status = claim_resolve(client, call);
-    if (!call->has_time_limit)
-        claim_choose_time(client, call, now);
+    int status = erasure_resolve(&client->map, call);
+    claim_choose_time(client, call, now);
     struct key_list groups = {0};
-    for (uint32_t i = 0; i < call->groups.count && status == 0; i++) {
-        struct kho_receipt_key given = call->groups.entries[i], *entry;
-        size_t len = key_placement_len(claim->scheme.separator, given.key, given.key_len);
-        status = key_list_add(client, &groups, given.key, len, &entry);
+    for (uint32_t i = 0; i < call->items.count && status == 0; i++) {
+        struct kho_receipt_key group = call->items.entries[i];
+        group.key_len = key_placement_len(claim->scheme.separator, group.key, group.key_len);
+        status = (call->flags & KHO_ERASE_GROUPS) != 0
+                     ? key_list_add(client, &groups, group, (struct version){0})
+                     : item_add(client, call, &call->items.entries[i]);
     }
     claim->groups = groups.entries;
     claim->group_count = groups.count;
@@ -214,6 +208,8 @@ static int receipt_prepare(struct client *client, struct erasure_call *call, str
 {
     if (!map_is_signed(&client->map))
         return KHO_EUNSIGNED;
+    key_list_clear(client, &call->keys); /* discard the keys of an earlier attempt */
+    call->deleted = 0;
     int status = call->started ? 0 : receipt_begin(client, call, now);
     if (status != 0)
         return status;
@@ -222,8 +218,6 @@ static int receipt_prepare(struct client *client, struct erasure_call *call, str
     call->authentic |= is_authentic(call->receipt, &client->map);
     if (!call->authentic)
         return KHO_ERECEIPT;
-    if (claim.group_count > 0)
-        key_list_clear(client, &call->keys); /* discard the keys that an earlier attempt listed */
     if (!kho_id_is_zero(&claim.node))
         status = receipt_check_drained(&client->map, &claim.node);
     return status == 0 && call->started ? erasure_rebuild(client, call, &claim) : status;
@@ -371,6 +365,8 @@ static int survey_ended(const struct client *client, struct erasure_call *call)
 {
     if (some_shard_has(call, KHO_EDENIED))
         return KHO_EDENIED;
+    if (!call->started && call->items.count > 0 && call->request.ledger == 0)
+        return ERASE_LEDGER;
     if (boundaries_plan(client, call))
         return ERASE_LIST;
     if (call->started)
@@ -378,8 +374,11 @@ static int survey_ended(const struct client *client, struct erasure_call *call)
     return KHO_EUNAVAILABLE;
 }
 
-static int deletion_ended(struct client *client, struct erasure_call *call)
+static int recording_ended(struct client *client, struct erasure_call *call)
 {
+    /* A collection that has just taken over the name may have missed the entries. Start again. */
+    if (call->outdated && !call->started && !erasure_covers_dataset(&client->map, call))
+        return ERASE_DONE;
     int status = call->keys.count > 0 || !call->started ? erasure_add_keys(client, call) : 0;
     if (status != 0)
         return status;
@@ -393,16 +392,12 @@ static int deletion_ended(struct client *client, struct erasure_call *call)
     return ERASE_BOUNDARIES;
 }
 
-static int listing_ended(struct client *client, struct erasure_call *call, struct kho_now now)
+static int listing_ended(struct client *client, struct erasure_call *call)
 {
     int status = erasure_list_end(client, call);
     if (status == KHO_EUNAVAILABLE && call->started)
         return ERASE_DONE;
-    if (status == 0)
-        status = erasure_delete(client, call, now);
-    if (status < 0)
-        return status;
-    return status > 0 ? ERASE_DELETE : deletion_ended(client, call);
+    return status != 0 ? status : ERASE_AUTHORISE;
 }
 
 static int step_next(struct client *client, struct erasure_call *call, struct kho_now now)
@@ -417,9 +412,12 @@ static int step_next(struct client *client, struct erasure_call *call, struct kh
     case ERASE_SURVEY:
         return survey_ended(client, call);
     case ERASE_LIST:
-        return listing_ended(client, call, now);
+        return listing_ended(client, call);
+    case ERASE_AUTHORISE:
     case ERASE_DELETE:
-        return deletion_ended(client, call);
+        return call->deleted < call->keys.count ? ERASE_DELETE : ERASE_RECORD;
+    case ERASE_RECORD:
+        return recording_ended(client, call);
     case ERASE_BOUNDARIES:
         if (boundaries_plan(client, call))
             return ERASE_BOUNDARIES;
@@ -444,7 +442,7 @@ static void attempt_stop(struct client *client, struct erasure_call *call)
         if (record)
             kho_store32(shard_slot(call, shard)->cause, (uint32_t)cause);
     }
-    erasure_delete_stop(client, call);
+    erasure_records_stop(client, call);
     client_release(client, call->shards);
     call->shards = NULL;
     call->shard_count = call->waiting = 0;
@@ -472,7 +470,10 @@ static void attempt_ended(struct client *client, struct erasure_call *call, int 
         retry_ns +=
             kho_min(call->promised_ms - call->request.time_ms, KHO_DEADLINE_MAX_MS) * CLIENT_MS_NS;
     lagging |= status == 0 && !retry && call->clock_serial != 0;
-    if ((status == 0 || status == KHO_EUNAVAILABLE) && lagging && call->retries < RETRIES_MAX) {
+    /* The ledger's replicas accept a version from far ahead once the clocks have been relayed. */
+    lagging = (lagging && (status == 0 || status == KHO_EUNAVAILABLE)) ||
+              (status == KHO_ETOOFAR && call->step == ERASE_RECORD);
+    if (lagging && call->retries < RETRIES_MAX) {
         retry = true;
         call->retries++;
     }
@@ -483,6 +484,33 @@ static void attempt_ended(struct client *client, struct erasure_call *call, int 
     if (retry)
         admin_call_retry(client, &call->base, retry_ns);
     else
+        admin_call_end(client, &call->base, status, now);
+}
+
+static int ledger_edit(struct client *client, struct map_update *change,
+                       struct map_update_parts *parts)
+{
+    int status = map_draft_add_ledger(parts, erasure_of(change->owner)->request.scheme.collection);
+    return status == 0 && parts->parts.collection_count == client->map.collection_count ? -EALREADY
+                                                                                        : status;
+}
+
+static void ledger_created(struct client *client, struct map_update *change, int status,
+                           struct kho_now now)
+{
+    if (status == 0)
+        admin_call_retry(client, change->owner, now.mono_ns);
+    else
+        admin_call_end(client, change->owner, status, now);
+}
+
+/* Creates the ledger of a data set that no service may erase from, which only an admin can do. */
+static void ledger_create(struct client *client, struct erasure_call *call, struct kho_now now)
+{
+    attempt_stop(client, call);
+    admin_call_prepare_change(&call->base, &call->change, ledger_edit, ledger_created);
+    int status = map_update_start(client, &call->change, now);
+    if (status != 0)
         admin_call_end(client, &call->base, status, now);
 }
 
@@ -501,14 +529,23 @@ static void step_ended(struct client *client, struct erasure_call *call, struct 
             return;
         }
         call->step = (enum erasure_step)next;
-        if (next == ERASE_DELETE)
+        if (next == ERASE_LEDGER) {
+            ledger_create(client, call, now);
             return;
-        step_send(client, call, now);
+        }
+        if (next < ERASE_AUTHORISE || next > ERASE_RECORD) {
+            step_send(client, call, now);
+            continue;
+        }
+        int status = erasure_records_start(client, call, now);
+        if (status > 0)
+            return;
+        call->error = status;
     } while (call->waiting == 0);
 }
 
-void erasure_deleted(struct client *client, struct erasure_call *call, int status,
-                     struct kho_now now)
+void erasure_records_ended(struct client *client, struct erasure_call *call, int status,
+                           struct kho_now now)
 {
     call->error = status;
     step_ended(client, call, now);
@@ -549,7 +586,7 @@ static void erasure_start(struct client *client, struct admin_call *base, struct
         count += client->endpoints[i]->shards;
     int status = erasure_admit(client, call);
     /* Relay the logical clocks. Each shard reports its own before it answers ERASE_CONNECT. */
-    if (status == 0 && (!call->started || call->clock_serial != 0) && !call->has_time_limit)
+    if (status == 0 && (!call->started || call->clock_serial != 0))
         status = clock_relay_start_all(client, cluster_time_ms(client, now), now);
     if (status == 0) {
         call->shards = client_allocate_zeroed(client, count * sizeof *call->shards);
@@ -574,14 +611,15 @@ static void erasure_start(struct client *client, struct admin_call *base, struct
 static void erasure_stop(struct client *client, struct admin_call *base)
 {
     attempt_stop(client, erasure_of(base));
+    map_update_stop(client, &erasure_of(base)->change);
 }
 
-/* Restarts the attempt. If a delete is in flight, the restart waits for its result. */
+/* Restarts the attempt. If records or the map are being changed, the restart waits for that. */
 static void erasure_map_changed(struct client *client, struct admin_call *base, struct kho_now now)
 {
     struct erasure_call *call = erasure_of(base);
     call->outdated = true;
-    if (call->deleting != NULL)
+    if (call->records != NULL || call->change.phase != MAP_UPDATE_IDLE)
         return;
     attempt_stop(client, call);
     admin_call_retry(client, base, now.mono_ns);
@@ -605,7 +643,7 @@ static void erasure_free_result(struct client *client, struct admin_call *base)
 {
     struct erasure_call *call = erasure_of(base);
     key_list_clear(client, &call->keys);
-    key_list_clear(client, &call->groups);
+    key_list_clear(client, &call->items);
     receipt_destroy(&client->heap, call->receipt);
     receipt_destroy(&client->heap, call->given);
 }
@@ -642,9 +680,9 @@ static int erasure_check(const struct kho_erasure *erasure)
     bool groups = (erasure->flags & KHO_ERASE_GROUPS) != 0;
     unsigned parts = erasure->parts != 0 ? erasure->parts : 1;
     uint64_t bytes;
-    if ((erasure->flags & ~(unsigned)(KHO_ERASE_NOW | KHO_ERASE_GROUPS)) != 0 ||
+    if ((erasure->flags & ~(unsigned)(KHO_ERASE_NOW | KHO_ERASE_GROUPS | KHO_ERASE_NO_KEYS)) != 0 ||
         !reserved_is_zero(erasure->reserved, KHO_COUNT_OF(erasure->reserved)) ||
-        erasure->part >= parts || (parts & (parts - 1)) != 0 || (parts > 1 && !groups) ||
+        erasure->part >= parts || (parts & (parts - 1)) != 0 ||
         erasure->count > (groups ? KHO_RECEIPT_GROUPS_MAX : KHO_RECEIPT_KEYS_MAX))
         return -EINVAL;
     if (erasure->node != NULL)
@@ -652,15 +690,18 @@ static int erasure_check(const struct kho_erasure *erasure)
                        erasure->node[0] != '\0' && strlen(erasure->node) <= KHO_PRINCIPAL_NAME_MAX
                    ? 0
                    : -EINVAL;
+    if ((erasure->flags & KHO_ERASE_NO_KEYS) != 0)
+        return !groups && erasure->count == 0 && erasure->collection != NULL &&
+                       key_name_valid(erasure->collection, strlen(erasure->collection))
+                   ? 0
+                   : -EINVAL;
     int status = client_records_check(CLIENT_DEL, erasure->collection, erasure->items,
                                       erasure->count, &bytes);
     for (size_t i = 0; i < erasure->count && status == 0; i++) {
         const struct kho_item *item = &erasure->items[i];
-        bool if_newer = item->condition == KHO_IF_NEWER && item->version.counter != 0;
-        bool like_first = item->condition == erasure->items[0].condition &&
-                          (!if_newer || item->version.counter == erasure->items[0].version.counter);
+        bool if_newer = item->condition == KHO_IF_NEWER && item->version.counter != 0 && !groups;
         if (item->token != NULL || (item->condition != KHO_ALWAYS && !if_newer) ||
-            (groups && !like_first))
+            item->condition != erasure->items[0].condition)
             status = -EINVAL;
     }
     return status;
@@ -684,20 +725,15 @@ int client_erase(struct client *client, const struct kho_erasure *erasure, uint3
         memcpy(call->node, erasure->node, strlen(erasure->node));
     else
         memcpy(call->request.name, erasure->collection, strlen(erasure->collection));
-    struct key_list *list = (erasure->flags & KHO_ERASE_GROUPS) != 0 ? &call->groups : &call->keys;
-    call->has_time_limit = list == &call->groups && erasure->items[0].condition == KHO_IF_NEWER;
-    if (deadline_ms == 0 && list == &call->groups)
+    if (deadline_ms == 0 && (erasure->flags & KHO_ERASE_GROUPS) != 0)
         deadline_ms =
             (uint32_t)kho_min(client->default_deadline_ms + WAIT_MAX_MS, KHO_DEADLINE_MAX_MS);
-    if (call->has_time_limit)
-        call->request.time_ms = erasure->items[0].version.counter >> KHO_COUNTER_TIME_BITS;
     for (size_t i = 0; i < erasure->count && status == 0; i++) {
         const struct kho_item *item = &erasure->items[i];
-        struct kho_receipt_key *entry;
-        status = key_list_add(client, list, item->key, item->key_len, &entry);
-        if (status == 0)
-            key_notes_of(entry)->condition =
-                (struct version){item->version.counter, item->version.writer};
+        call->conditional = item->condition == KHO_IF_NEWER;
+        status = key_list_add(client, &call->items,
+                              (struct kho_receipt_key){.key = item->key, .key_len = item->key_len},
+                              (struct version){item->version.counter, item->version.writer});
     }
     return erasure_submit(client, call, status, deadline_ms, context, now, ret_call);
 }

@@ -1,5 +1,5 @@
 /* erasure_call.h: the state of a call that erases records or advances a receipt. erase.c drives it,
- * and erase_keys.c finds and deletes its keys. */
+ * erase_scope.c finds its collections, erase_keys.c its keys, and erase_records.c deletes them. */
 #ifndef KHO_CLIENT_LIB_ERASURE_ERASURE_CALL_H
 #define KHO_CLIENT_LIB_ERASURE_ERASURE_CALL_H
 
@@ -10,8 +10,11 @@
 enum erasure_step {
     ERASE_CONNECT,    /* find the newest map, and the shards that respond */
     ERASE_SURVEY,     /* query each shard's progress, which also checks the client's rights */
+    ERASE_LEDGER,     /* create the data set's ledger, and then start a new attempt */
     ERASE_LIST,       /* list the keys of the groups */
-    ERASE_DELETE,     /* delete the keys that the receipt lacks */
+    ERASE_AUTHORISE,  /* look up a given receipt's groups in the ledger, if they have new keys */
+    ERASE_DELETE,     /* delete the keys that the receipt lacks, once for each collection */
+    ERASE_RECORD,     /* add the groups and those keys to the ledger */
     ERASE_BOUNDARIES, /* ask for the boundaries that are missing or outdated */
     ERASE_PROGRESS,   /* query each shard's progress again, now that the boundaries are signed */
     ERASE_DONE
@@ -28,7 +31,7 @@ struct erasure_shard {
     uint64_t promised_ms;  /* the time in the highest ballot that it has promised, or 0 */
 
     /* How far the shard has listed the keys of the groups. */
-    uint32_t group;              /* the group being listed, as an index in the claim's groups */
+    uint32_t listing; /* counts through the claim's groups, for one collection after the other */
     struct key_fingerprint from; /* where the requested page starts */
     struct wire_list_header next;
     uint8_t body[WIRE_LIST_REQUEST + KHO_KEY_MAX];
@@ -37,12 +40,14 @@ struct erasure_shard {
 struct erasure_call {
     struct admin_call base;
     unsigned flags;
-    /* What the caller asked to erase: `request`, with one of `keys`, `groups` and `node`. The flag
-     * `started` is set once the keys are deleted and are in the receipt. */
+    /* What the caller asked to erase: `request`, with either `items` or `node`. The flag `started`
+     * is set once the keys are deleted and are in the ledger and the receipt. */
     struct receipt_claim request;
-    struct key_list groups;
+    struct key_list items;
     char node[KHO_PRINCIPAL_NAME_MAX + 1];
-    bool has_time_limit; /* the caller has chosen request.time_ms, up to which to erase */
+    bool conditional; /* the items have the condition KHO_IF_NEWER */
+    uint8_t copies[KHO_MAP_COLLECTIONS_MAX * RECEIPT_COPY]; /* the storage for request.copies */
+    struct map_update change;                               /* creates the ledger */
     /* Not 0 while request.time_ms is ahead of the wall clocks and the shards may not know that time
      * (erasure_groups_are_fenced()). It holds client->clocks.serial from when the time was chosen.
      * No receipt is returned until this is 0, because the receipt could erase later writes. */
@@ -58,8 +63,9 @@ struct erasure_call {
     /* Set once all shards have listed the groups, in this call and before any signed a boundary. */
     bool all_listed;
 
-    struct key_list keys;  /* the keys to delete and then add to the receipt */
-    struct call *deleting; /* the delete in flight, or NULL */
+    struct key_list keys; /* the keys to delete and then add to the receipt */
+    uint32_t deleted;     /* how many of them have been deleted in this attempt */
+    struct call *records; /* the stat, delete or put in flight, or NULL */
     bool has_deleted;
 
     enum erasure_step step;
@@ -77,9 +83,19 @@ struct erasure_call {
  * that remain valid. Returns 0 or an error of receipt_create(). */
 int erasure_rebuild(struct client *client, struct erasure_call *call,
                     const struct receipt_claim *claim);
-/* Continues after the delete has ended with `status`. */
-void erasure_deleted(struct client *client, struct erasure_call *call, int status,
-                     struct kho_now now);
+/* Continues after the call of erasure_records_start() has ended with `status`. */
+void erasure_records_ended(struct client *client, struct erasure_call *call, int status,
+                           struct kho_now now);
+
+/* --- erase_scope.c ---------------------------------------------------------------------------- */
+
+/* Looks up what to erase in the current map, and fills in call->request. Returns 0, -ENOENT,
+ * KHO_ENOCOLLECTION, KHO_EHELD, KHO_EDENIED or -EXDEV. */
+int erasure_resolve(const struct map *map, struct erasure_call *call);
+/* Returns true if the receipt covers every collection that a new erasure would cover in `map`. */
+bool erasure_covers_dataset(const struct map *map, const struct erasure_call *call);
+/* Returns true if the claim's ledger belongs to the data set of the collection `id` in `map`. */
+bool erasure_ledger_governs(const struct map *map, const struct receipt_claim *claim, uint32_t id);
 
 /* --- erase_keys.c ----------------------------------------------------------------------------- */
 
@@ -100,10 +116,12 @@ int erasure_list_end(struct client *client, struct erasure_call *call);
  * clock and then signed a boundary (R15.4). */
 bool erasure_groups_are_fenced(const struct client *client, const struct erasure_call *call);
 
-/* Starts to delete call->keys. Returns 1 if erasure_deleted() will follow, 0 if nothing needs to be
- * deleted, or an error. */
-int erasure_delete(struct client *client, struct erasure_call *call, struct kho_now now);
-void erasure_delete_stop(struct client *client, struct erasure_call *call);
+/* --- erase_records.c -------------------------------------------------------------------------- */
+
+/* Starts the stat, delete or put of the current step. Returns 1 if erasure_records_ended() will
+ * follow, 0 if there is nothing to do, or an error. */
+int erasure_records_start(struct client *client, struct erasure_call *call, struct kho_now now);
+void erasure_records_stop(struct client *client, struct erasure_call *call);
 /* Moves the deleted keys into the receipt. Returns 0, -ENOMEM or -E2BIG. */
 int erasure_add_keys(struct client *client, struct erasure_call *call);
 

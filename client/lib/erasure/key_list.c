@@ -3,25 +3,35 @@
 
 #include "client/lib/base/context.h"
 
-int key_list_order(const struct kho_receipt_key *entry, const void *key, size_t key_len)
+int key_list_order(const struct kho_receipt_key *a, const struct kho_receipt_key *b)
 {
-    if (entry->key_len != key_len)
-        return entry->key_len < key_len ? -1 : 1;
-    return key_len > 0 ? memcmp(entry->key, key, key_len) : 0;
+    if (a->copy != b->copy)
+        return a->copy < b->copy ? -1 : 1;
+    if (a->key_len != b->key_len)
+        return a->key_len < b->key_len ? -1 : 1;
+    return a->key_len > 0 ? memcmp(a->key, b->key, a->key_len) : 0;
 }
 
-size_t key_list_position(const struct kho_receipt_key *entries, size_t count, const void *key,
-                         size_t key_len)
+/* Returns the position of `wanted` among sorted entries, or the position at which to insert it. */
+static size_t position_of(const struct kho_receipt_key *entries, size_t count,
+                          const struct kho_receipt_key *wanted)
 {
     size_t low = 0, high = count;
     while (low < high) {
         size_t middle = low + (high - low) / 2;
-        if (key_list_order(&entries[middle], key, key_len) < 0)
+        if (key_list_order(&entries[middle], wanted) < 0)
             low = middle + 1;
         else
             high = middle;
     }
     return low;
+}
+
+const struct kho_receipt_key *key_list_find(const struct kho_receipt_key *entries, size_t count,
+                                            struct kho_receipt_key wanted)
+{
+    size_t at = position_of(entries, count, &wanted);
+    return at < count && key_list_order(&entries[at], &wanted) == 0 ? &entries[at] : NULL;
 }
 
 static int key_list_grow(struct client *client, struct key_list *list)
@@ -38,23 +48,23 @@ static int key_list_grow(struct client *client, struct key_list *list)
     return 0;
 }
 
-int key_list_add(struct client *client, struct key_list *list, const void *key, size_t key_len,
-                 struct kho_receipt_key **ret_entry)
+int key_list_add(struct client *client, struct key_list *list, struct kho_receipt_key wanted,
+                 struct version condition)
 {
-    size_t at = key_list_position(list->entries, list->count, key, key_len);
-    if (at == list->count || key_list_order(&list->entries[at], key, key_len) != 0) {
+    size_t at = position_of(list->entries, list->count, &wanted);
+    if (at == list->count || key_list_order(&list->entries[at], &wanted) != 0) {
         int status = list->count == list->capacity ? key_list_grow(client, list) : 0;
         if (status != 0)
             return status;
-        struct key_notes *notes = client_allocate_zeroed(client, sizeof *notes + key_len);
+        struct key_notes *notes = client_allocate_zeroed(client, sizeof *notes + wanted.key_len);
         if (notes == NULL)
             return -ENOMEM;
-        memcpy(notes->key, key, key_len);
+        wanted.key = memcpy(notes->key, wanted.key, wanted.key_len);
         memmove(&list->entries[at + 1], &list->entries[at],
                 (list->count++ - at) * sizeof *list->entries);
-        list->entries[at] = (struct kho_receipt_key){.key = notes->key, .key_len = key_len};
+        list->entries[at] = wanted;
     }
-    *ret_entry = &list->entries[at];
+    key_notes_of(&list->entries[at])->condition = condition;
     return 0;
 }
 

@@ -18,16 +18,16 @@ struct key_list {
     uint32_t count, capacity;
 };
 
-/* Compares an entry with a key: by length, and then by bytes. */
-int key_list_order(const struct kho_receipt_key *entry, const void *key, size_t key_len);
-/* Returns the key's position among sorted entries, or the position at which to insert it. */
-size_t key_list_position(const struct kho_receipt_key *entries, size_t count, const void *key,
-                         size_t key_len);
+/* Compares two entries: by copy, then by length, and then by bytes. */
+int key_list_order(const struct kho_receipt_key *a, const struct kho_receipt_key *b);
 
-/* Finds a key, or adds a copy of it with zeroed fields. *ret_entry is valid until the list changes.
- * Returns 0, -ENOMEM, or -E2BIG if the list would exceed KHO_RECEIPT_KEYS_MAX keys. */
-int key_list_add(struct client *client, struct key_list *list, const void *key, size_t key_len,
-                 struct kho_receipt_key **ret_entry);
+/* Finds the entry with the copy and the key of `wanted`, or adds a copy of `wanted`. Then sets its
+ * condition. Returns 0, -ENOMEM, or -E2BIG if the list would exceed KHO_RECEIPT_KEYS_MAX keys. */
+int key_list_add(struct client *client, struct key_list *list, struct kho_receipt_key wanted,
+                 struct version condition);
+/* Finds the copy and the key of `wanted` among sorted entries, or returns NULL. */
+const struct kho_receipt_key *key_list_find(const struct kho_receipt_key *entries, size_t count,
+                                            struct kho_receipt_key wanted);
 void key_list_remove(struct client *client, struct key_list *list, uint32_t index);
 /* Frees the list's memory, and leaves it empty. */
 void key_list_clear(struct client *client, struct key_list *list);

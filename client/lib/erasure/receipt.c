@@ -13,7 +13,8 @@
 
 #define RECEIPT_MAGIC "khorcpt"
 
-enum { RECEIPT_FORMAT = 2, RECEIPT_HEADER = 152, RECEIPT_ENTRY = 16 };
+enum { RECEIPT_FORMAT = 3, RECEIPT_HEADER = 156, RECEIPT_ENTRY = 18 };
+enum { EVIDENCE_HEADER = MAP_RULES_SUMMARY + 4 };
 
 _Static_assert(KHO_RECEIPT_KEYS_MAX == ERASURE_KEYS_MAX, "one request has all keys of a receipt");
 _Static_assert(sizeof(struct receipt_slot) == 4 + 2 * ERASURE_STATEMENT_SIZE, "slots are packed");
@@ -61,11 +62,12 @@ bool receipt_has_other_format(const uint8_t *bytes, size_t len)
 static bool header_decode(const uint8_t *from, size_t len, struct receipt_claim *ret)
 {
     if (len < RECEIPT_HEADER || len > KHO_RECEIPT_SIZE_MAX || memcmp(from, RECEIPT_MAGIC, 8) != 0 ||
-        kho_load16(from + 8) != RECEIPT_FORMAT || kho_load32(from + 12) != 0 ||
-        !map_padded_text_valid(from + 88, KHO_NAME_MAX))
+        kho_load16(from + 8) != RECEIPT_FORMAT || !map_padded_text_valid(from + 88, KHO_NAME_MAX))
         return false;
     *ret = (struct receipt_claim){
         .scheme = {.separator = kho_load16(from + 10), .collection = kho_load32(from + 72)},
+        .ledger = kho_load32(from + 12),
+        .copy_count = kho_load32(from + 152),
         .time_ms = kho_load64(from + 64),
         .part = kho_load16(from + 76),
         .parts = kho_load16(from + 78),
@@ -75,14 +77,16 @@ static bool header_decode(const uint8_t *from, size_t len, struct receipt_claim 
     memcpy(ret->cluster.bytes, from + 32, 16);
     memcpy(ret->node.bytes, from + 48, 16);
     map_get_text(ret->name, from + 88, KHO_NAME_MAX);
-    if (ret->part >= ret->parts || (ret->parts & (ret->parts - 1)) != 0 ||
-        ret->group_count > KHO_RECEIPT_GROUPS_MAX || ret->key_count > KHO_RECEIPT_KEYS_MAX ||
+    if (ret->copy_count > KHO_MAP_COLLECTIONS_MAX ||
+        ret->copy_count * RECEIPT_COPY > len - RECEIPT_HEADER || ret->part >= ret->parts ||
+        (ret->parts & (ret->parts - 1)) != 0 || ret->group_count > KHO_RECEIPT_GROUPS_MAX ||
+        ret->key_count > KHO_RECEIPT_KEYS_MAX ||
         (ret->scheme.separator > UINT8_MAX && ret->scheme.separator != KHO_NO_SEPARATOR))
         return false;
     if (kho_id_is_zero(&ret->node))
         return ret->scheme.collection != KHO_ALL && key_name_valid(ret->name, strlen(ret->name));
     return ret->scheme.collection == KHO_ALL && ret->name[0] == '\0' &&
-           ret->group_count + ret->key_count == 0;
+           ret->group_count + ret->key_count + ret->copy_count == 0;
 }
 
 /* Decodes the entries into `ret_entries`, unless that is NULL. Returns the length of the claim, or
@@ -91,7 +95,7 @@ static size_t entries_decode(const struct receipt_claim *claim, const uint8_t *b
                              struct kho_receipt_key *ret_entries)
 {
     struct kho_receipt_key before = {0};
-    size_t at = RECEIPT_HEADER;
+    size_t at = RECEIPT_HEADER + claim->copy_count * RECEIPT_COPY;
     for (uint32_t i = 0; i < claim->group_count + claim->key_count; i++) {
         if (len - at < RECEIPT_ENTRY)
             return 0;
@@ -99,14 +103,15 @@ static size_t entries_decode(const struct receipt_claim *claim, const uint8_t *b
         struct kho_receipt_key entry = {.version = {kho_load64(from), kho_load32(from + 8)},
                                         .superseded = from[12],
                                         .conditional = from[13],
-                                        .key_len = kho_load16(from + 14),
+                                        .copy = kho_load16(from + 14),
+                                        .key_len = kho_load16(from + 16),
                                         .key = from + RECEIPT_ENTRY};
         bool first = i == 0 || i == claim->group_count, is_key = i >= claim->group_count;
         at += RECEIPT_ENTRY + entry.key_len;
         if (at > len || entry.key_len > KHO_KEY_MAX || entry.superseded > 1 ||
-            entry.conditional > 1 ||
+            entry.conditional > 1 || entry.copy > (is_key ? claim->copy_count : 0) ||
             (is_key && (entry.key_len == 0 || entry.version.counter == 0)) ||
-            (!first && key_list_order(&before, entry.key, entry.key_len) >= 0))
+            (!first && key_list_order(&before, &entry) >= 0))
             return 0;
         if (ret_entries != NULL)
             ret_entries[i] = entry;
@@ -129,7 +134,7 @@ static void view_init(struct receipt *receipt, const uint8_t *bytes, size_t len)
                                  .time_ms = claim->time_ms,
                                  .before_ms = claim->time_ms,
                                  .keys = claim->keys,
-                                 .key_count = claim->key_count,
+                                 .copy_count = claim->copy_count,
                                  .groups = claim->groups,
                                  .group_count = claim->group_count,
                                  .part = claim->part,
@@ -139,12 +144,17 @@ static void view_init(struct receipt *receipt, const uint8_t *bytes, size_t len)
                                  .nodes = receipt->nodes};
     memcpy(view->id, claim->id.bytes, 16);
     memcpy(view->cluster, claim->cluster.bytes, 16);
-    for (uint32_t i = 0; i < claim->key_count; i++)
+    for (uint32_t i = 0; i < claim->key_count; i++) {
+        view->key_count += claim->keys[i].copy == 0;
         view->before_ms =
             kho_min(view->before_ms, claim->keys[i].version.counter >> KHO_COUNTER_TIME_BITS);
+    }
+    view->copy_key_count = claim->key_count - view->key_count;
     struct map_collection collection;
     if (map_find_collection(&receipt->map, claim->scheme.collection, &collection))
-        memcpy(receipt->current_name, collection.name, sizeof receipt->current_name);
+        memcpy(receipt->current_name,
+               collection.former_name[0] != '\0' ? collection.former_name : collection.name,
+               sizeof receipt->current_name);
 }
 
 int receipt_decode(const struct kho_heap *heap, const uint8_t *bytes, size_t len,
@@ -154,10 +164,11 @@ int receipt_decode(const struct kho_heap *heap, const uint8_t *bytes, size_t len
     struct map map;
     size_t claim_len =
         header_decode(bytes, len, &claim) ? entries_decode(&claim, bytes, len, NULL) : 0;
-    if (claim_len == 0 || len - claim_len < 4)
+    if (claim_len == 0 || len - claim_len < EVIDENCE_HEADER)
         return KHO_ERECEIPT;
-    size_t map_at = claim_len + 4, map_len = kho_load32(bytes + claim_len);
-    if (map_len > len - map_at || map_decode(bytes + map_at, map_len, &map) != 0)
+    size_t map_at = claim_len + EVIDENCE_HEADER, map_len = kho_load32(bytes + map_at - 4);
+    if (map_len > len - map_at || map_decode(bytes + map_at, map_len, &map) != 0 ||
+        map.security.grant_count + map.security.limit_count > 0)
         return KHO_ERECEIPT;
     uint32_t slot_count = count_shards(&map, map.node_count);
     if (len - map_at - map_len != slot_count * sizeof(struct receipt_slot))
@@ -179,8 +190,10 @@ int receipt_decode(const struct kho_heap *heap, const uint8_t *bytes, size_t len
     receipt->claim_len = entries_decode(&claim, copy, len, entries);
     int status = map_decode(copy + map_at, map_len, &receipt->map);
     KHO_ASSERT(status == 0 && receipt->claim_len == claim_len);
+    receipt->map.security.removed_rules = copy + claim_len;
     receipt->slots = (void *)(copy + map_at + map_len);
     receipt->slot_count = slot_count;
+    claim.copies = copy + RECEIPT_HEADER;
     claim.groups = entries;
     claim.keys = entries + claim.group_count;
     claim.scheme.seed = map.seed;
@@ -208,17 +221,39 @@ static uint8_t *entries_encode(const struct kho_receipt_key *entries, uint32_t c
         kho_store32(to + 8, entries[i].version.writer);
         to[12] = (uint8_t)entries[i].superseded;
         to[13] = (uint8_t)entries[i].conditional;
-        kho_store16(to + 14, (uint16_t)entries[i].key_len);
+        kho_store16(to + 14, (uint16_t)entries[i].copy);
+        kho_store16(to + 16, (uint16_t)entries[i].key_len);
         to = map_put_bytes(to + RECEIPT_ENTRY, entries[i].key, entries[i].key_len);
     }
     return to;
 }
 
+/* Writes the evidence up to the slots. The map has `len` bytes without its grants and limits. */
+static void evidence_encode(const struct map *map, size_t len, uint8_t *to)
+{
+    struct map_security security = map->security;
+    size_t section_at = map->length - map_security_size(&security);
+    map_rules_summarise(&security, to);
+    kho_store32(to + MAP_RULES_SUMMARY, (uint32_t)len);
+    to = memcpy(to + EVIDENCE_HEADER, map->bytes, section_at);
+    security.grant_count = security.limit_count = 0;
+    if (security.level != KHO_SECURITY_OFF) {
+        map_security_encode(&security, to + section_at);
+        memcpy(to + len - security.signature_len, security.chain + security.chain_len,
+               security.signature_len);
+    }
+    kho_store32(to + 76, (uint32_t)len);
+    memcpy(to + 32, map_hash(to, len).bytes, 16);
+}
+
 int receipt_create(const struct kho_heap *heap, const struct receipt_claim *claim,
                    const struct map *map, struct receipt **ret_receipt)
 {
-    size_t len = RECEIPT_HEADER + entries_size(claim->groups, claim->group_count) +
-                 entries_size(claim->keys, claim->key_count) + 4 + map->length +
+    size_t copies_len = (size_t)claim->copy_count * RECEIPT_COPY;
+    size_t map_len =
+        map->length - map->security.grant_count * MAP_GRANT - map->security.limit_count * MAP_LIMIT;
+    size_t len = RECEIPT_HEADER + copies_len + entries_size(claim->groups, claim->group_count) +
+                 entries_size(claim->keys, claim->key_count) + EVIDENCE_HEADER + map_len +
                  count_shards(map, map->node_count) * sizeof(struct receipt_slot);
     uint8_t *bytes = heap_allocate(heap, len);
     if (bytes == NULL)
@@ -226,6 +261,7 @@ int receipt_create(const struct kho_heap *heap, const struct receipt_claim *clai
     memcpy(bytes, RECEIPT_MAGIC, 8);
     kho_store16(bytes + 8, RECEIPT_FORMAT);
     kho_store16(bytes + 10, claim->scheme.separator);
+    kho_store32(bytes + 12, claim->ledger);
     memcpy(bytes + 16, claim->id.bytes, 16);
     memcpy(bytes + 32, claim->cluster.bytes, 16);
     memcpy(bytes + 48, claim->node.bytes, 16);
@@ -236,10 +272,10 @@ int receipt_create(const struct kho_heap *heap, const struct receipt_claim *clai
     kho_store32(bytes + 80, claim->group_count);
     kho_store32(bytes + 84, claim->key_count);
     map_put_text(bytes + 88, claim->name, KHO_NAME_MAX);
-    uint8_t *to = entries_encode(claim->groups, claim->group_count, bytes + RECEIPT_HEADER);
-    to = entries_encode(claim->keys, claim->key_count, to);
-    kho_store32(to, map->length);
-    memcpy(to + 4, map->bytes, map->length);
+    kho_store32(bytes + 152, claim->copy_count);
+    uint8_t *to = map_put_bytes(bytes + RECEIPT_HEADER, claim->copies, copies_len);
+    to = entries_encode(claim->groups, claim->group_count, to);
+    evidence_encode(map, map_len, entries_encode(claim->keys, claim->key_count, to));
     int status = receipt_decode(heap, bytes, len, ret_receipt);
     heap_release(heap, bytes);
     return status;
@@ -260,8 +296,10 @@ static int bind_boundary(const struct crypto *crypto, struct receipt *receipt,
     erasure_request_encode(request, to);
     for (size_t i = 0; i < claim->key_count; i++) {
         const struct kho_receipt_key *entry = &claim->keys[i];
-        struct erasure_key key = {.tombstone = {entry->version.counter, entry->version.writer}};
-        key.partition = key_locate(&claim->scheme, entry->key, entry->key_len, &key.hash);
+        struct key_scheme scheme = receipt_scheme(claim, entry->copy);
+        struct erasure_key key = {.tombstone = {entry->version.counter, entry->version.writer},
+                                  .copy = entry->copy != 0 ? scheme.collection : 0};
+        key.partition = key_locate(&scheme, entry->key, entry->key_len, &key.hash);
         erasure_key_encode(&key, to + ERASURE_REQUEST_SIZE + i * ERASURE_KEY_SIZE);
     }
     return erasure_subject(crypto, to, receipt->boundary_request_len, receipt->boundary_subject);
@@ -305,14 +343,13 @@ bool receipt_part_has_key(const struct receipt_claim *claim, const void *key, si
     return ((hash.low >> 32) & (claim->parts - 1u)) == claim->part;
 }
 
-bool receipt_is_later_than(const struct receipt_claim *claim, struct version version)
+struct key_scheme receipt_scheme(const struct receipt_claim *claim, unsigned copy)
 {
-    return version.counter >> KHO_COUNTER_TIME_BITS < claim->time_ms;
-}
-
-const struct kho_receipt_key *receipt_find(const struct kho_receipt_key *entries, size_t count,
-                                           const void *key, size_t key_len)
-{
-    size_t at = key_list_position(entries, count, key, key_len);
-    return at < count && key_list_order(&entries[at], key, key_len) == 0 ? &entries[at] : NULL;
+    struct key_scheme scheme = claim->scheme;
+    KHO_ASSERT(copy <= claim->copy_count);
+    if (copy > 0) {
+        scheme.collection = kho_load32(claim->copies + (size_t)(copy - 1) * RECEIPT_COPY);
+        scheme.separator = kho_load16(claim->copies + (size_t)(copy - 1) * RECEIPT_COPY + 4);
+    }
+    return scheme;
 }

@@ -12,25 +12,29 @@
  * The claim
  *   off len field
  *     0   8 the text "khorcpt" and a zero
- *     8   2 format       2
+ *     8   2 format       3
  *    10   2 separator    of the collection, or KHO_NO_SEPARATOR
- *    12   4 reserved     0
+ *    12   4 ledger       the id of the ledger that records the erasure, or 0 if it erases no key
  *    16  16 id           random
  *    32  16 cluster
  *    48  16 node         the incarnation of the one drained node that is erased, or zero
- *    64   8 time_ms      the cluster's time when the erasure, or the one that it repeats, began
+ *    64   8 time_ms      the cluster's time when the erasure began
  *    72   4 collection   its id; KHO_ALL if `node` is set, and there are then no entries
- *    76   2 part         the receipt covers only the groups' keys in this part, counted from 0
- *    78   2 parts        into how many parts those keys are divided by hash; a power of two
+ *    76   2 part         the receipt covers only the keys in this part, counted from 0
+ *    78   2 parts        into how many parts the keys are divided by hash; a power of two
  *    80   4 group_count
  *    84   4 key_count
  *    88  64 name         of the collection, NUL-padded
- *   152   … entries      { counter 8, writer 4, superseded 1, conditional 1, key_len 2, key } for
- *                        each group and then for each key, both in the order of key_list_order()
+ *   152   4 copy_count
+ *   156   … copies       { id 4, separator 2 } for each other collection that is erased too
+ *     …   … entries      { counter 8, writer 4, superseded 1, conditional 1, copy 2, key_len 2,
+ *                        key } for each group and then for each key, both in the order of
+ *                        key_list_order(). `copy` is 0 for `collection`, and for a group
  *
  * The evidence
- *     0   4 map_len
- *     4   … map
+ *     0  36 rules        the summary of the map's grants and limits (map_security.h)
+ *    36   4 map_len
+ *    40   … map          without its grants and limits
  *     …   … slots        { cause 4, boundary 224, progress 224 } for each shard of each node of the
  *                        map, in order. A missing statement is all zeros. `cause` is the error of
  *                        the latest request to the shard, or 0 */
@@ -41,17 +45,22 @@
 #include <internal/proto/map.h>
 #include <kho/erasure.h>
 
+#define RECEIPT_COPY 6u
+
 struct receipt_slot {
     uint8_t cause[4];
     uint8_t boundary[ERASURE_STATEMENT_SIZE], progress[ERASURE_STATEMENT_SIZE];
 };
 
-/* What a receipt says is erased. The entries are borrowed. */
+/* What a receipt says is erased. The copies and the entries are borrowed. */
 struct receipt_claim {
     struct kho_id id, cluster, node;
     uint64_t time_ms;
     char name[KHO_NAME_MAX + 1];
     struct key_scheme scheme; /* `seed` and `partitions` come from the map */
+    uint32_t ledger;
+    const uint8_t *copies; /* still encoded; see receipt_scheme() */
+    uint32_t copy_count;
     uint16_t part, parts;
     const struct kho_receipt_key *groups, *keys;
     uint32_t group_count, key_count;
@@ -97,11 +106,8 @@ struct receipt_slot *receipt_slots(const struct receipt *receipt, uint32_t node)
 bool receipt_concerns(const struct receipt_claim *claim, const struct map_node *node);
 /* Keys are divided by hash into claim->parts parts. Returns true if `key` is in claim->part. */
 bool receipt_part_has_key(const struct receipt_claim *claim, const void *key, size_t key_len);
-/* Returns true if the erasure was requested after this version was written. */
-bool receipt_is_later_than(const struct receipt_claim *claim, struct version version);
-/* Finds a key among the sorted entries, or returns NULL. */
-const struct kho_receipt_key *receipt_find(const struct kho_receipt_key *entries, size_t count,
-                                           const void *key, size_t key_len);
+/* Returns the key scheme of the claim's collection if `copy` is 0, or else of that copy. */
+struct key_scheme receipt_scheme(const struct receipt_claim *claim, unsigned copy);
 
 /* Returns true if the statement is present. A missing statement is all zeros. */
 static inline bool receipt_is_present(const uint8_t statement[ERASURE_STATEMENT_SIZE])

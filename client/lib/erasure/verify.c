@@ -40,11 +40,16 @@ static bool claim_fits_map(const struct receipt_claim *claim, const struct map *
         return false;
     if (!kho_id_is_zero(&claim->node))
         return receipt_check_drained(map, &claim->node) == 0;
-    struct key_scheme scheme = map_key_scheme(map, claim->scheme.collection);
-    if (map_collection_by_id(map, scheme.collection) < 0)
-        /* The collection must have been dropped. A later one would have a higher id. */
-        return scheme.collection < map->epoch || scheme.collection <= map->last_id;
-    return KHO_MUTATION(receipt_scheme) || scheme.separator == claim->scheme.separator;
+    for (unsigned copy = 0; copy <= claim->copy_count; copy++) {
+        struct key_scheme scheme = receipt_scheme(claim, copy);
+        struct map_collection collection;
+        /* A missing collection must have been dropped. Its id is the epoch of its creation. */
+        if (map_find_collection(map, scheme.collection, &collection)
+                ? collection.separator != scheme.separator && !KHO_MUTATION(receipt_scheme)
+                : scheme.collection >= map->epoch)
+            return false;
+    }
+    return true;
 }
 
 static int check_map(const struct crypto *crypto, struct receipt *receipt, const char **ret_reason)
@@ -95,8 +100,9 @@ int receipt_check_statement(const struct crypto *crypto, const struct receipt *r
         return refuse("a statement was made for other keys or for another receipt", ret_reason);
     /* A PROGRESS must be signed under exactly the receipt's map, and a BOUNDARY under no later one.
      * In an older map, the collection could be missing or have another name. */
-    bool fits_map = progress ? statement.epoch == map->epoch && statement.map_hash == map->hash
-                             : statement.epoch <= map->epoch;
+    bool fits_map =
+        progress ? statement.epoch == map->epoch && statement.map_tag == map_signature_tag(map)
+                 : statement.epoch <= map->epoch;
     if (!fits_map && !KHO_MUTATION(receipt_epoch))
         return refuse("a statement was made under another cluster map", ret_reason);
     return 0;
@@ -224,22 +230,4 @@ int receipt_verify(const struct crypto *crypto, const struct kho_heap *heap, con
     else
         receipt_destroy(heap, receipt);
     return status;
-}
-
-bool receipt_erases(const struct kho_receipt *view, const void *key, size_t key_len,
-                    struct kho_version version)
-{
-    const struct receipt_claim *claim = &((const struct receipt *)view)->claim;
-    struct version given = {version.counter, version.writer};
-    if (key_len > KHO_KEY_MAX)
-        return false;
-    const struct kho_receipt_key *entry = receipt_find(claim->keys, claim->key_count, key, key_len);
-    /* If a key was found by listing a group, it may have been written again since the erasure, so
-     * its entry's version can be too high. For such a key, compare with the receipt's time. */
-    if (entry != NULL && !((entry->superseded || entry->conditional) && claim->group_count > 0))
-        return version_compare(given,
-                               (struct version){entry->version.counter, entry->version.writer}) < 0;
-    size_t group_len = key_placement_len(claim->scheme.separator, key, key_len);
-    return receipt_find(claim->groups, claim->group_count, key, group_len) != NULL &&
-           receipt_is_later_than(claim, given) && receipt_part_has_key(claim, key, key_len);
 }

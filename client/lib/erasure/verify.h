@@ -14,9 +14,6 @@ struct map;
  * -ENOMEM, or KHO_ERECEIPT with a static text in *ret_reason. */
 int receipt_verify(const struct crypto *crypto, const struct kho_heap *heap, const uint8_t *bytes,
                    size_t len, struct kho_receipt **ret_receipt, const char **ret_reason);
-/* Implements kho_receipt_erases. */
-bool receipt_erases(const struct kho_receipt *receipt, const void *key, size_t key_len,
-                    struct kho_version version);
 
 /* --- For the other files of this directory ---------------------------------------------------- */
 

@@ -110,6 +110,15 @@ void cursor_range(const struct cursor *cursor, uint32_t partitions, struct posit
     *ret_partition_to = part_start(cursor->part + 1u, cursor->parts, partitions);
 }
 
+uint64_t cursor_omits_to(const struct cursor *cursor, uint64_t fence)
+{
+    if (cursor->after != 0)
+        return 0;
+    /* A consumer that resumes may already have keys beyond the cursor, so the oldest fence counts.
+     */
+    return cursor_in_round(cursor) ? kho_min(cursor->fence, fence) : fence;
+}
+
 bool cursor_advance(struct cursor *cursor, const struct map *map, uint32_t collection,
                     struct position position, uint64_t fence)
 {

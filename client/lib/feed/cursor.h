@@ -45,6 +45,9 @@ int cursor_check(const struct cursor *cursor, const struct map *map,
  * the partition *ret_partition_to. */
 void cursor_range(const struct cursor *cursor, uint32_t partitions, struct position *ret_from,
                   uint32_t *ret_partition_to);
+/* Returns the highest counter of the tombstones that the consumer does not need, given the fence of
+ * the current listing. It is 0 unless this is the first round (R9.6). */
+uint64_t cursor_omits_to(const struct cursor *cursor, uint64_t fence);
 /* Records that the changes of all keys before `position` have been delivered, up to the version
  * counter `fence`. Returns true if `position` is past the last key, which ends the round. */
 bool cursor_advance(struct cursor *cursor, const struct map *map, uint32_t collection,

@@ -18,6 +18,7 @@
 #define FEED_ROUND_NS   (50 * CLIENT_MS_NS)    /* interval between the starts of two rounds */
 #define FEED_REFRESH_NS (10 * CLIENT_MS_NS)    /* how often to check for a refreshed map */
 #define FEED_RELAY_NS   (10000 * CLIENT_MS_NS) /* how often the logical clocks are relayed (R15) */
+#define FEED_MARGIN_MS  10u /* allows for the error in a client's estimate of the nodes' time */
 
 enum feed_phase { FEED_IDLE, FEED_CLOCKS, FEED_LISTING, FEED_READING };
 
@@ -136,6 +137,7 @@ static int feed_list(struct client *client, struct kho_feed *feed, struct kho_no
     if (batch.count > 0) {
         /* `error` can be ignored here, because the next changes_pull() returns it again. */
         feed->phase = FEED_READING;
+        feed->call->page.omit_to = cursor_omits_to(&feed->cursor, feed->changes.fence);
         error = page_start(client, &feed->call->page, &feed->changes.query, batch.changes,
                            batch.count, &feed->delivered);
         return error != 0 ? error : STEP_CONTINUE;
@@ -327,6 +329,9 @@ int client_feed_next(struct client *client, struct kho_feed *feed, uint32_t dead
 {
     if (feed->call != NULL || call_undelivered(client, feed->last_call) != NULL)
         return -EALREADY;
+    /* A fence lags the clocks. The first one must be above the deletes from before this call. */
+    if (feed->last_call == 0 && feed->cursor.collection == 0 && !feed->cursor.from_now)
+        feed->start_ns = now.mono_ns + (KHO_FEED_LAG_MS + FEED_MARGIN_MS) * CLIENT_MS_NS;
     struct feed_call *call = client_allocate_zeroed(client, sizeof *call);
     if (call == NULL)
         return -ENOMEM;

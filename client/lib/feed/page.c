@@ -83,7 +83,7 @@ static void page_store_record(struct client *client, struct page *page, uint32_t
     bool deleted = record_is_tombstone(record);
     page->changes[index].version = record->version;
     /* A zero origin marks a tombstone that was written for an absent key, not by a delete (R8). */
-    if (version_is_zero(origin)) {
+    if (version_is_zero(origin) || (deleted && record->version.counter <= page->omit_to)) {
         entry->state = ENTRY_SKIPPED;
         return;
     }

@@ -20,6 +20,8 @@ struct page {
     uint64_t deadline_ns;
     void (*wake)(struct client *client, struct page *page, struct kho_now now);
 
+    uint64_t omit_to; /* tombstones with this counter or a lower one yield no result */
+
     /* Private state. */
     uint32_t collection;
     uint8_t replicas;

@@ -162,6 +162,9 @@ static void cas_prepare(struct client *client, struct key_op *key_op, struct kho
 void cas_attempt(struct client *client, struct key_op *key_op, struct kho_now now)
 {
     struct proposer *proposer = proposer_of(key_op);
+    /* A verdict may need a tombstone, which a ledger refuses, so its entry is simply put again. */
+    if (key_op->call->in_ledger)
+        key_op->sent_before = false;
     bool in_doubt = key_op_in_doubt(key_op);
     KHO_ASSERT(key_op_running(key_op) && key_op->replica_ops != NULL);
     if (!kv_call_is_write(key_op->call)) {

@@ -4,6 +4,8 @@
  * fails if memory runs out, the edit refuses, or the result is too large or cannot be signed. */
 #include "client/lib/map/map_draft.h"
 
+#include <internal/proto/erasure.h>
+
 static void draft_unpack(const struct map *map, struct map_update_parts *to, struct kho_now now)
 {
     uint16_t *table = to->table;
@@ -93,6 +95,49 @@ int map_draft_add_collection(struct map_update_parts *draft, const struct map_co
     return 0;
 }
 
+static bool draft_has_name(const struct map_update_parts *parts, const char *name)
+{
+    for (uint32_t i = 0; i < parts->parts.collection_count; i++)
+        if (strcmp(parts->collections[i].name, name) == 0)
+            return true;
+    return false;
+}
+
+int map_draft_add_ledger(struct map_update_parts *parts, uint32_t id)
+{
+    const struct map_collection *first = parts->collections, *owner = first;
+    const struct map_collection *end = first + parts->parts.collection_count;
+    while (owner < end && owner->id != id)
+        owner++;
+    if (owner == end || owner->kind != KHO_COLLECTION_ORDINARY)
+        return 0;
+    struct map_collection ledger = {.replicas =
+                                        (uint8_t)kho_max(owner->replicas, parts->parts.replicas),
+                                    .separator = KHO_NO_SEPARATOR,
+                                    .kind = KHO_COLLECTION_LEDGER,
+                                    .dataset = owner->dataset};
+    for (const struct map_collection *other = first; other < end; other++)
+        if (other->kind == KHO_COLLECTION_LEDGER && other->dataset == ledger.dataset)
+            return 0;
+    unsigned long long tag = ledger.dataset;
+    do
+        snprintf(ledger.name, sizeof ledger.name, LEDGER_NAME_FORMAT, tag++);
+    while (draft_has_name(parts, ledger.name));
+    return map_draft_add_collection(parts, &ledger);
+}
+
+static int draft_add_ledgers(struct map_update_parts *parts)
+{
+    int rc = 0;
+    for (uint32_t i = 0; i < parts->parts.security.grant_count && rc == 0; i++) {
+        struct kho_grant grant;
+        map_grant(&parts->parts.security, i, &grant);
+        if ((grant.rights & KHO_RIGHT_ERASE) != 0)
+            rc = map_draft_add_ledger(parts, grant.collection);
+    }
+    return rc;
+}
+
 int map_draft_create(struct client *client, struct map_update *update,
                      struct map_update_parts **ret_parts, struct kho_now now)
 {
@@ -106,6 +151,8 @@ int map_draft_create(struct client *client, struct map_update *update,
     }
     if (rc == 0)
         rc = update->edit(client, update, parts);
+    if (rc == 0)
+        rc = draft_add_ledgers(parts);
     if (rc != 0) {
         map_draft_destroy(client, parts);
         parts = NULL;

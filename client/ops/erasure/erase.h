@@ -31,18 +31,6 @@ int erase_keys(struct erase *erase, bool groups, bool uuids, struct ops_error *e
 /* Frees the added keys. */
 void erase_fini(struct erase *erase);
 
-/* The receipts of erasures to repeat, in a copy of their collection or in the original cluster. */
-struct erase_source {
-    const char *path;           /* a receipt, or a directory of receipts */
-    const char *collection;     /* the original collection, or NULL if it has the same name */
-    uint64_t dropped_id;        /* the id of the original collection if it was dropped, or 0 */
-    struct receipt_files files; /* starts zeroed; the caller frees it in any case */
-};
-/* Reads the receipts. It fails if one is invalid, or lacks the signatures of a majority. */
-int erase_source_load(struct erase_source *source, const char *ca_file, struct ops_error *error);
-/* Repeats the loaded erasures. Records written after them stay. `erase` must have no added keys. */
-int erase_repeat(struct erase *erase, const struct erase_source *source, struct ops_error *error);
-
 /* Asks the nodes for the statements that a receipt still lacks, and saves any progress in its file,
  * even after an error. `call->updated` then says whether the file holds `call->receipt`. */
 int erase_advance(struct connection *connection, const struct receipt_file *file, unsigned flags,

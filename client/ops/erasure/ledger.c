@@ -12,9 +12,10 @@
 #include <stdlib.h>
 #include <time.h>
 
-#include <internal/proto/ledger.h>
+#include <internal/proto/erasure.h>
 
 #include "client/ops/base/memory.h"
+#include "client/ops/cluster/topology.h"
 #include "client/ops/erasure/receipt_call.h"
 
 enum { PAGE_RECORDS = 4096, BATCH_RECORDS = 1024, NOTED_MAX = 16384 };
@@ -227,6 +228,21 @@ const struct kho_collection_info *ledger_find(const struct connection *connectio
             info.collections[i].dataset == dataset && index-- == 0)
             return &info.collections[i];
     return NULL;
+}
+
+uint64_t ledger_dataset_of(const struct connection *connection, const char *name)
+{
+    struct kho_map_collection collection, found = {0};
+    struct kho_map map = {0};
+    topology_map(connection->client, &map);
+    for (uint32_t i = 0; i < map.collection_count; i++) {
+        kho_map_collection(&map, i, &collection);
+        if (strcmp(collection.name, name) == 0)
+            return collection.dataset;
+        if (strcmp(collection.former_name, name) == 0 && collection.trashed_s >= found.trashed_s)
+            found = collection;
+    }
+    return found.dataset;
 }
 
 /* Adds an entry from a cluster. Its nodes have already bounded the version by their own clocks. */

@@ -40,6 +40,8 @@ bool ledger_suppresses(const struct ledger *ledger, const void *key, size_t key_
  * It is valid as long as a result of kho_cluster(). */
 const struct kho_collection_info *ledger_find(const struct connection *connection, uint64_t dataset,
                                               size_t index);
+/* Returns the data set of the collection `name`, or of the one last dropped under it, or else 0. */
+uint64_t ledger_dataset_of(const struct connection *connection, const char *name);
 /* Adds the entries of all ledgers of the data set in the newest map. There may be none. It needs
  * the right `list` on the data set's collection. */
 int ledger_load(struct ledger *ledger, struct connection *connection, uint64_t dataset,

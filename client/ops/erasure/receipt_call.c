@@ -74,7 +74,8 @@ int receipt_call_erase_parts(struct connection *connection, struct kho_erasure e
                              receipt_part_cb cb, void *arg)
 {
     int result = 0;
-    const uint16_t given_parts = erasure.parts = erasure.parts != 0 ? erasure.parts : 1;
+    erasure.part = 0;
+    erasure.parts = 1;
     while (result == 0) {
         struct receipt_call call = {0};
         int status = receipt_call_erase(connection, &erasure, &call);
@@ -85,11 +86,11 @@ int receipt_call_erase_parts(struct connection *connection, struct kho_erasure e
             erasure.parts *= 2;
             continue;
         }
-        while (erasure.parts > given_parts && erasure.part >= erasure.parts / 2) {
+        while (erasure.parts > 1 && erasure.part >= erasure.parts / 2) {
             erasure.parts /= 2;
             erasure.part -= erasure.parts;
         }
-        if (erasure.parts == given_parts)
+        if (erasure.parts == 1)
             break;
         erasure.part += erasure.parts / 2;
     }

@@ -28,7 +28,7 @@ void receipt_call_fini(struct receipt_call *call);
  * 0. */
 typedef int (*receipt_part_cb)(int status, const struct kho_receipt *receipt, void *arg);
 
-/* Erases the items of `erasure`. If its groups have too many keys for one receipt, it splits the
+/* Erases the items of `erasure`. If there are too many keys for one receipt, it splits the
  * work in two (see `parts` in struct kho_erasure), recursively. Returns 0, or stops at the first
  * nonzero result of `cb` and returns that. */
 int receipt_call_erase_parts(struct connection *connection, struct kho_erasure erasure,

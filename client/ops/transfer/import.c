@@ -294,7 +294,7 @@ static size_t batch_capacity(const struct import *im)
     return (size_t)capacity;
 }
 
-/* Returns true if a receipt erases the current record, and then counts it as erased. */
+/* Returns true if the current record has been erased, and then counts it as erased. */
 static bool skip_erased(struct import *im)
 {
     bool erased = im->options->is_erased != NULL &&

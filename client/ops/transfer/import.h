@@ -35,7 +35,7 @@ struct import_counts {
     uint64_t records; /* valid records in the input */
     uint64_t stored;
     uint64_t skipped;
-    uint64_t erased;   /* records that were left out because a receipt has erased them */
+    uint64_t erased;   /* records that were left out because they have been erased */
     uint64_t repeated; /* records replaced by a later one with the same key */
     uint64_t failed;   /* invalid records, and records that could not be stored */
     uint64_t bytes;    /* total size of the values stored */

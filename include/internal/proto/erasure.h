@@ -1,4 +1,5 @@
-/* erasure.h: the request for an erasure, and the signed statements that form its receipt (R14).
+/* erasure.h: the request for an erasure, the signed statements that form its receipt, and its
+ * entries in the ledger (R14).
  *
  * The body of an ERASE request (48 bytes, and 36 for each of the frame's `count` keys)
  *   off len field
@@ -8,8 +9,9 @@
  *     4   4 collection   of the keys; KHO_ALL if an admin names no key
  *     8   8 reserved
  *    16  32 challenge    any bytes, which bind the statement to the rest of a receipt
- *    48   … keys         { partition 4, reserved 4, hash_low 8, hash_high 8, counter 8, writer 4 },
- *                        each with the version of its tombstone. Only a BOUNDARY has keys
+ *    48   … keys         { partition 4, copy 4, hash_low 8, hash_high 8, counter 8, writer 4 },
+ *                        each with the version of its tombstone. `copy` is 0, or the id of another
+ *                        collection that has the key. Only a BOUNDARY has keys
  *
  * Every shard gets all keys, and checks those of which it is a replica. During a rebalance, both
  * the old and the new placement count.
@@ -24,7 +26,7 @@
  *    16  16 cluster
  *    32  16 incarnation  the id of the node's data directory
  *    48   8 epoch
- *    56   8 map_hash
+ *    56   8 map_tag      map_signature_tag() of the shard's map
  *    64   8 generation   rises whenever the shard may have stored an older version of a deleted key
  *                        again, because it has gained a partition or has found damage
  *    72   8 segment      BOUNDARY: no segment with this or a higher id holds an older version of
@@ -34,7 +36,21 @@
  *    88   8 due_ms       when the pending rewrite starts or has started; 0 if none is pending
  *    96  32 subject      the SHA-256 of the request's body from its fifth byte on
  *   128  32 node_key     the public key, whose id is in the map
- *   160  64 signature    of the preceding bytes */
+ *   160  64 signature    of the preceding bytes
+ *
+ * A ledger is a collection of the kind KHO_COLLECTION_LEDGER. Each of its records is one entry,
+ * which says that the values of one key or group below a version are erased. The record's key
+ * carries the whole entry, and the record has no value and no expiry time. Writing an entry again
+ * therefore cannot weaken it, and the union of two ledgers is the union of their keys.
+ *
+ *   off len field
+ *     0  32 subject      the SHA-256 of the text "kho erased", the next field, and the key or the
+ *                        group's placement key. It is the same in every cluster
+ *    32   2 separator    the byte that ends the group's placement key, or 0xFFFF for a single key
+ *    34   8 counter      of the version; 1 to KHO_COUNTER_MAX
+ *    42   4 writer       of the version
+ *
+ * The version is compared with a record's origin, because a copy keeps only that (R8). */
 #ifndef KHO_INTERNAL_PROTO_ERASURE_H
 #define KHO_INTERNAL_PROTO_ERASURE_H
 
@@ -68,13 +84,14 @@ struct erasure_key {
     uint32_t partition;
     struct key_hash hash;
     struct version tombstone;
+    uint32_t copy;
 };
 
 struct erasure_statement {
     uint8_t kind;
     uint32_t shard;
     struct kho_id cluster, incarnation;
-    uint64_t epoch, map_hash, generation, segment, time_ms, due_ms;
+    uint64_t epoch, map_tag, generation, segment, time_ms, due_ms;
     uint8_t subject[CRYPTO_DIGEST_SIZE];
     uint8_t node_key[CRYPTO_NODE_KEY_SIZE];
 };
@@ -106,7 +123,7 @@ static inline int erasure_request_decode(const uint8_t *from, size_t len, uint32
 static inline void erasure_key_encode(const struct erasure_key *key, uint8_t to[ERASURE_KEY_SIZE])
 {
     kho_store32(to, key->partition);
-    kho_store32(to + 4, 0);
+    kho_store32(to + 4, key->copy);
     kho_store64(to + 8, key->hash.low);
     kho_store64(to + 16, key->hash.high);
     kho_store64(to + 24, key->tombstone.counter);
@@ -116,6 +133,7 @@ static inline struct erasure_key erasure_key_decode(const uint8_t from[ERASURE_K
 {
     return (struct erasure_key){
         .partition = kho_load32(from),
+        .copy = kho_load32(from + 4),
         .hash = {.low = kho_load64(from + 8), .high = kho_load64(from + 16)},
         .tombstone = {.counter = kho_load64(from + 24), .writer = kho_load32(from + 32)}};
 }
@@ -138,7 +156,7 @@ static inline int erasure_statement_sign(const struct crypto *crypto,
     memcpy(to + 16, statement->cluster.bytes, 16);
     memcpy(to + 32, statement->incarnation.bytes, 16);
     kho_store64(to + 48, statement->epoch);
-    kho_store64(to + 56, statement->map_hash);
+    kho_store64(to + 56, statement->map_tag);
     kho_store64(to + 64, statement->generation);
     kho_store64(to + 72, statement->segment);
     kho_store64(to + 80, statement->time_ms);
@@ -158,7 +176,7 @@ static inline int erasure_statement_decode(const uint8_t from[ERASURE_STATEMENT_
     *ret = (struct erasure_statement){.kind = from[11],
                                       .shard = kho_load32(from + 12),
                                       .epoch = kho_load64(from + 48),
-                                      .map_hash = kho_load64(from + 56),
+                                      .map_tag = kho_load64(from + 56),
                                       .generation = kho_load64(from + 64),
                                       .segment = kho_load64(from + 72),
                                       .time_ms = kho_load64(from + 80),
@@ -179,6 +197,56 @@ static inline int erasure_statement_verify(const struct crypto *crypto,
     int status = crypto->node_verify(from + 128, (struct crypto_bytes){from, ERASURE_SIGNED_SIZE},
                                      from + ERASURE_SIGNED_SIZE);
     return status != 0 ? status : erasure_statement_decode(from, ret);
+}
+
+/* --- The ledger ------------------------------------------------------------------------------- */
+
+/* A ledger is named after the id of its data set, or the next number that gives a free name. */
+#define LEDGER_NAME_FORMAT "kho.erased.%016llx"
+#define LEDGER_ENTRY_SIZE  46u
+/* How far an entry's version may be ahead of the clocks. A tombstone's ballot can lead them by 30 s
+ * (R11.7), and by 10 s more after a restart (R8.3). */
+#define LEDGER_AHEAD_MS 45000u
+
+struct ledger_entry {
+    uint8_t subject[SHA256_DIGEST_LENGTH];
+    uint16_t separator;
+    struct version version;
+};
+
+/* Returns the entry that erases the key, or its group unless `separator` is KHO_NO_SEPARATOR. */
+static inline struct ledger_entry ledger_entry_of(uint16_t separator, const void *key,
+                                                  size_t key_len, struct version version)
+{
+    struct ledger_entry entry = {.separator = separator, .version = version};
+    uint8_t bytes[12 + KHO_KEY_MAX] = "kho erased";
+    size_t len = key_placement_len(separator, key, key_len);
+    KHO_ASSERT(len <= KHO_KEY_MAX);
+    kho_store16(bytes + 10, separator);
+    memcpy(bytes + 12, key, len);
+    kho_sha256(bytes, 12 + len, entry.subject);
+    return entry;
+}
+
+static inline void ledger_entry_encode(const struct ledger_entry *entry,
+                                       uint8_t to[LEDGER_ENTRY_SIZE])
+{
+    memcpy(to, entry->subject, sizeof entry->subject);
+    kho_store16(to + 32, entry->separator);
+    kho_store64(to + 34, entry->version.counter);
+    kho_store32(to + 42, entry->version.writer);
+}
+
+/* Decodes the key of a ledger's record. Returns false if it is not an entry. */
+static inline bool ledger_entry_decode(const uint8_t *from, size_t len, struct ledger_entry *ret)
+{
+    if (len != LEDGER_ENTRY_SIZE)
+        return false;
+    memcpy(ret->subject, from, sizeof ret->subject);
+    ret->separator = kho_load16(from + 32);
+    ret->version = (struct version){kho_load64(from + 34), kho_load32(from + 42)};
+    return (ret->separator <= UINT8_MAX || ret->separator == KHO_NO_SEPARATOR) &&
+           ret->version.counter >= 1 && ret->version.counter <= KHO_COUNTER_MAX;
 }
 
 #endif

@@ -383,6 +383,13 @@ static inline struct kho_collection_info map_collection_info(const struct map_co
         .dataset = c->dataset,
         .compression = c->zstd ? KHO_COMPRESSION_ZSTD : KHO_COMPRESSION_LZ4};
 }
+/* Returns true if the erasures of the collection's data set reach it. That includes a hold once it
+ * has been released. */
+static inline bool map_collection_is_erasable(const struct map_collection *c)
+{
+    return c->kind == KHO_COLLECTION_ORDINARY ||
+           (c->kind == KHO_COLLECTION_HOLD && c->state == KHO_COLLECTION_TRASHED);
+}
 /* These return the index of the collection with this id or name, or -1. */
 static inline int map_collection_by_id(const struct map *m, uint32_t id)
 {

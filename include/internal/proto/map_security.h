@@ -42,6 +42,7 @@
 #ifndef KHO_INTERNAL_PROTO_MAP_SECURITY_H
 #define KHO_INTERNAL_PROTO_MAP_SECURITY_H
 
+#include <internal/base/sha256.h>
 #include <internal/proto/crypto.h>
 #include <kho/error.h>
 
@@ -54,6 +55,8 @@
 /* The number of leading bytes that identify an encoded grant, and an encoded limit. */
 #define MAP_GRANT_KEY 84u
 #define MAP_LIMIT_KEY 32u
+/* The summary of the grants and limits is { grant_count 2, limit_count 2, their SHA-256 32 }. */
+#define MAP_RULES_SUMMARY 36u
 
 /* A view of the section, which borrows the map's bytes. It is zeroed if the map is not signed. */
 struct map_security {
@@ -61,6 +64,8 @@ struct map_security {
     uint16_t grant_count, limit_count, revocation_count, auditor_count, lost_count;
     uint16_t chain_len, signature_len;
     const uint8_t *grants, *limits, *revocations, *auditors, *lost, *chain; /* still encoded */
+    /* NULL, or the summary of the grants and limits that a receipt has removed from its map. */
+    const uint8_t *removed_rules;
 };
 
 static inline void map_get_text(char *to, const uint8_t *from, size_t len)
@@ -181,6 +186,19 @@ static inline size_t map_security_size(const struct map_security *s)
            (size_t)s->limit_count * MAP_LIMIT + (size_t)s->revocation_count * MAP_REVOCATION +
            (size_t)s->auditor_count * MAP_AUDITOR + (size_t)s->lost_count * MAP_LOST +
            s->chain_len + s->signature_len;
+}
+
+/* Writes the summary of a decoded section's grants and limits, which an admin signs. */
+static inline void map_rules_summarise(const struct map_security *s, uint8_t to[MAP_RULES_SUMMARY])
+{
+    if (s->removed_rules != NULL) {
+        memcpy(to, s->removed_rules, MAP_RULES_SUMMARY);
+        return;
+    }
+    kho_store16(to, s->grant_count);
+    kho_store16(to + 2, s->limit_count);
+    kho_sha256(s->grants, (size_t)s->grant_count * MAP_GRANT + (size_t)s->limit_count * MAP_LIMIT,
+               to + 4);
 }
 
 static inline bool map_name_valid(const uint8_t field[KHO_PRINCIPAL_NAME_MAX])

@@ -1,8 +1,9 @@
 /* map_signature.h: signs a cluster map, and decides whether a map may follow another.
  *
  * Anyone may relay a map, so nodes and clients both check every map that they receive (R10). The
- * signed message is the text "kho map" with its terminating zero, followed by the SHA-256 of the
- * whole map without its hash field and its signature. */
+ * signed message is the text "kho map" with its terminating zero, followed by a SHA-256. That
+ * covers the map without its hash, its length and its signature. The grants and limits, with their
+ * counts, are replaced by their summary (map_security.h), so that a receipt can omit them. */
 #ifndef KHO_INTERNAL_PROTO_MAP_SIGNATURE_H
 #define KHO_INTERNAL_PROTO_MAP_SIGNATURE_H
 
@@ -14,12 +15,29 @@
 #define MAP_SIGNED_PREFIX "kho map"
 #define MAP_SIGNED_SIZE   (sizeof MAP_SIGNED_PREFIX + CRYPTO_DIGEST_SIZE)
 
-static inline int map_signed_message(const struct crypto *crypto, const uint8_t *bytes,
-                                     size_t signature_offset, uint8_t ret[MAP_SIGNED_SIZE])
+static inline int map_signed_message(const struct crypto *crypto, const struct map *map,
+                                     uint8_t ret[MAP_SIGNED_SIZE])
 {
-    const struct crypto_bytes parts[] = {{bytes, 32}, {bytes + 48, signature_offset - 48}};
+    const struct map_security *s = &map->security;
+    size_t section_at = map->length - map_security_size(s);
+    uint8_t summary[MAP_RULES_SUMMARY];
+    map_rules_summarise(s, summary);
+    const struct crypto_bytes parts[] = {
+        {map->bytes, 32},
+        {map->bytes + 48, 28},
+        {map->bytes + 80, section_at + 2 - 80},
+        {map->bytes + section_at + 6, MAP_SECURITY_HEADER - 6},
+        {summary, sizeof summary},
+        {s->revocations, (size_t)(s->chain - s->revocations) + s->chain_len}};
     memcpy(ret, MAP_SIGNED_PREFIX, sizeof MAP_SIGNED_PREFIX);
-    return crypto->digest(parts, 2, ret + sizeof MAP_SIGNED_PREFIX);
+    return crypto->digest(parts, KHO_COUNT_OF(parts), ret + sizeof MAP_SIGNED_PREFIX);
+}
+
+/* Returns a hash of the map's signature. It identifies the map, even without its grants. */
+static inline uint64_t map_signature_tag(const struct map *map)
+{
+    uint16_t len = map->security.signature_len;
+    return XXH3_64bits(map->bytes + map->length - len, len);
 }
 
 /* Sets the signer's certificate chain and signature size in `parts`. Call it before map_size(). */
@@ -31,12 +49,16 @@ static inline void map_parts_set_signer(struct map_parts *parts, const struct cr
 }
 
 /* Signs a map that map_encode() has written with this signer, and updates its hash. Returns 0 or an
- * error of `crypto`. */
+ * error of map_decode() or of `crypto`. */
 static inline int map_sign(const struct crypto *crypto, uint8_t *bytes, size_t length)
 {
     uint8_t message[MAP_SIGNED_SIZE];
     size_t offset = length - crypto->signature_size;
-    int status = map_signed_message(crypto, bytes, offset, message);
+    struct map map;
+    memcpy(bytes + 32, map_hash(bytes, length).bytes, 16);
+    int status = map_decode(bytes, length, &map);
+    if (status == 0)
+        status = map_signed_message(crypto, &map, message);
     if (status == 0)
         status =
             crypto->sign(crypto, (struct crypto_bytes){message, sizeof message}, bytes + offset);
@@ -53,7 +75,7 @@ static inline int map_signer(const struct crypto *crypto, const struct map *map,
     const struct map_security *s = &map->security;
     uint8_t message[MAP_SIGNED_SIZE];
     size_t offset = map->length - s->signature_len;
-    int status = map_signed_message(crypto, map->bytes, offset, message);
+    int status = map_signed_message(crypto, map, message);
     if (status != 0)
         return status;
     return crypto->verify(crypto, (struct crypto_bytes){s->chain, s->chain_len}, time_s,

@@ -17,6 +17,7 @@
 #include "node/server/data/quota.h"
 
 #include <errno.h>
+#include <internal/proto/erasure.h>
 #include <internal/proto/value_codec.h>
 
 int handle_write_preamble(const uint8_t *from, uint32_t len, uint8_t flags,
@@ -65,6 +66,33 @@ static int write_decode(struct server *server, const struct wire_header *header,
                                                                    : KHO_EMALFORMED;
 }
 
+/* Checks a put or delete in a ledger, even an admin's. It must store an entry, and nothing else, so
+ * it cannot remove or weaken one. The entry's version must be one that a write could have now. */
+static int check_ledger_entry(struct server *server, const struct store_entry *write)
+{
+    const struct record *record = &write->record;
+    struct kho_now now = server->shared.now;
+    struct ledger_entry entry;
+    if (!ledger_entry_decode(record->key, record->key_len, &entry) ||
+        ((record_is_tombstone(record) || record->raw_len != 0 || record->expires_s != 0) &&
+         !KHO_MUTATION(ledger_forgets)))
+        return KHO_EDENIED;
+    struct store_entry erased = *write;
+    erased.record.version = entry.version;
+    return entry.version.counter <= version_counter_at(now.wall_ms + LEDGER_AHEAD_MS) ||
+                   store_counter_allowed(server->store, &erased, now) ||
+                   KHO_MUTATION(ledger_version_unbounded)
+               ? 0
+               : KHO_ETOOFAR;
+}
+
+/* Returns true for a delete that may be part of an erasure, which no quota must prevent. */
+static bool may_be_erasure(struct conn *conn, const struct record *record)
+{
+    return record_is_tombstone(record) && access_secured(server_of(conn)) &&
+           access_permits(conn, record->collection, ACCESS_ERASE);
+}
+
 /* Finds each record's partition, and sets its status if it may not be stored here. Returns the
  * number of refused records. The first loop prefetches the partition data that the second loop and
  * the store read. */
@@ -80,9 +108,13 @@ static uint32_t write_admit(struct conn *conn, struct access_policy *policy, enu
             continue;
         e->partition = key_locate(&policy->keys, e->record.key, e->record.key_len, &e->hash);
         e->replicas = (uint8_t)policy->replicas;
-        if (policy->quota_bytes != 0 && kind == ACCESS_WRITE &&
-            access_is_replica(server, e->partition, e->replicas))
-            e->status = quota_check(server, policy, e);
+        if ((policy->ledger || policy->quota_bytes != 0) && kind == ACCESS_WRITE &&
+            access_is_replica(server, e->partition, e->replicas)) {
+            if (policy->ledger)
+                e->status = check_ledger_entry(server, e);
+            else if (!may_be_erasure(conn, &e->record))
+                e->status = quota_check(server, policy, e);
+        }
         store_prefetch_partition(server->store, e->record.collection, e->partition);
     }
     for (struct store_entry *e = entries; e < entries + count; e++) {

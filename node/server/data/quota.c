@@ -9,7 +9,7 @@
  *
  * Tombstones take index memory too, and a client can delete any number of keys that it invents.
  * They therefore have a separate allowance of the same size. While that is used up, no write may
- * add a key to the index. */
+ * add a key to the index. The caller exempts the deletes of a client that may erase. */
 #include "node/server/data/quota.h"
 
 /* Rewrites may continue up to twice the shard's quota. A smaller quota counts as this size. */

@@ -15,6 +15,7 @@
 
 #include <errno.h>
 #include <internal/proto/erasure.h>
+#include <internal/proto/map_signature.h>
 #include <stdio.h>
 
 /* The state of an ERASE request, which is kept in request->body. */
@@ -29,32 +30,49 @@ static struct erase *erase_of(const struct request *request)
     return (struct erase *)(void *)request->body;
 }
 
-/* Returns 0 if this shard can never again store a version older than a key's tombstone, for all
- * `keys`. It logs the checked keys in the audit log. If the map lacks the collection, the
- * collection has been dropped, so its keys count as deleted. */
-static int check_keys(struct conn *conn, uint32_t collection, const uint8_t *keys, uint32_t count)
+/* Loads the settings of a collection whose keys are erased. Returns 0, KHO_ENOCOLLECTION if it has
+ * been dropped, KHO_EDENIED or KHO_EHELD. */
+static int check_collection(struct conn *conn, struct access_policy *policy, uint32_t collection)
+{
+    int status = access_policy_load(server_of(conn), policy, collection);
+    if (status == 0 && !access_allowed(conn, collection, ACCESS_ERASE))
+        return KHO_EDENIED;
+    return status == 0 && policy->sealed && !KHO_MUTATION(held_erased) ? KHO_EHELD : status;
+}
+
+/* Returns 0 if this shard can never again store a version older than the key's tombstone. It logs
+ * the key in the audit log. */
+static int check_key(struct conn *conn, const struct access_policy *policy,
+                     const struct erasure_key *key)
 {
     struct server *server = server_of(conn);
+    if (key->partition >= policy->keys.partitions || key->tombstone.counter == 0)
+        return KHO_EMALFORMED;
+    if (!access_is_replica(server, key->partition, policy->replicas))
+        return 0;
+    bool deleted = store_is_deleted(server->store, policy->collection, key);
+    if (policy->audited)
+        auditing_key(conn, policy, AUDIT_ACTION_ERASE, ACCESS_ERASE,
+                     auditing_key_of(policy, key->partition, key->hash, false,
+                                     deleted ? AUDIT_OK : AUDIT_FAILED));
+    return deleted ? 0 : KHO_ENOTDELETED;
+}
+
+/* Checks all keys of a request. Those of a dropped collection count as deleted. */
+static int check_keys(struct conn *conn, uint32_t collection, const uint8_t *keys, uint32_t count)
+{
     struct access_policy policy = {0};
-    if (access_policy_load(server, &policy, collection) != 0)
-        return collection == KHO_ALL && count > 0 ? KHO_EMALFORMED : 0;
-    if (policy.sealed && !KHO_MUTATION(held_erased))
-        return KHO_EHELD;
-    for (uint32_t i = 0; i < count; i++) {
+    if (collection == KHO_ALL && count > 0)
+        return KHO_EMALFORMED;
+    int status = check_collection(conn, &policy, collection);
+    for (uint32_t i = 0; i < count && (status == 0 || status == KHO_ENOCOLLECTION); i++) {
         struct erasure_key key = erasure_key_decode(keys + (size_t)i * ERASURE_KEY_SIZE);
-        if (key.partition >= policy.keys.partitions || key.tombstone.counter == 0)
-            return KHO_EMALFORMED;
-        if (!access_is_replica(server, key.partition, policy.replicas))
-            continue;
-        bool deleted = store_is_deleted(server->store, collection, &key);
-        if (policy.audited)
-            auditing_key(conn, &policy, AUDIT_ACTION_ERASE, ACCESS_ERASE,
-                         auditing_key_of(&policy, key.partition, key.hash, false,
-                                         deleted ? AUDIT_OK : AUDIT_FAILED));
-        if (!deleted)
-            return KHO_ENOTDELETED;
+        uint32_t id = key.copy != 0 ? key.copy : collection;
+        status = id == policy.collection ? 0 : check_collection(conn, &policy, id);
+        if (status == 0 && (key.copy == 0 || !KHO_MUTATION(boundary_ignores_copies)))
+            status = check_key(conn, &policy, &key);
     }
-    return 0;
+    return status == KHO_ENOCOLLECTION ? 0 : status;
 }
 
 static int statement_sign(const struct request *request, uint8_t to[ERASURE_STATEMENT_SIZE])
@@ -71,7 +89,7 @@ static int statement_sign(const struct request *request, uint8_t to[ERASURE_STAT
         .cluster = map->cluster,
         .incarnation = server->options->incarnation,
         .epoch = map->epoch,
-        .map_hash = map->hash,
+        .map_tag = map_signature_tag(map),
         .generation = boundary ? erase->boundary.generation : progress.generation,
         .segment = boundary ? erase->boundary.segment : progress.oldest,
         .time_ms = server->shared.now.wall_ms,
@@ -149,12 +167,14 @@ static int erase_begin(struct request *request, const struct erasure_request *as
     struct erase *erase = erase_of(request);
     *erase = (struct erase){.asked = *asked};
     status = erasure_subject(server->options->crypto, body, len, erase->subject);
-    if (status != 0 || asked->kind != ERASURE_BOUNDARY)
-        return status;
-    status =
-        check_keys(request->conn, asked->collection, body + ERASURE_REQUEST_SIZE, request->count);
-    if (status == 0)
+    /* An eraser asks for the progress first, so the fence also precedes its ledger entries. */
+    if (status == 0 && access_permits(request->conn, asked->collection, ACCESS_ERASE))
         status = fence_later_writes(server, asked->collection);
+    if (asked->kind != ERASURE_BOUNDARY)
+        return status == -ENOMEM ? status : 0; /* a shard that cannot fence still reports */
+    if (status == 0)
+        status = check_keys(request->conn, asked->collection, body + ERASURE_REQUEST_SIZE,
+                            request->count);
     return status != 0 ? status : store_boundary_begin(server->store, &erase->boundary);
 }
 

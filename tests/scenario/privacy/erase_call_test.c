@@ -1,6 +1,7 @@
 /* A client erases keys and groups, and advances their receipt until it is complete, although nodes
  * are away and the map changes. It never deletes what was written after the erasure. */
 #include "client/lib/erasure/erase.h"
+#include "client/lib/erasure/key_list.h"
 #include "client/lib/erasure/receipt.h"
 #include "client/lib/erasure/verify.h"
 #include "tests/scenario/cas/cas_story.h"
@@ -86,7 +87,8 @@ static void complete(void)
 
 static const struct kho_receipt_key *entry(const char *key)
 {
-    return receipt_find(receipt->keys, receipt->key_count, key, strlen(key));
+    return key_list_find(receipt->keys, receipt->key_count,
+                         (struct kho_receipt_key){.key = key, .key_len = strlen(key)});
 }
 
 static void bring_back(unsigned node)
@@ -337,14 +339,11 @@ static void a_late_key_that_was_repaired_and_overwritten_needs_new_boundaries(vo
     erase_without_the_planted_keys();
     assert_int_equal(story_repair(s, NULL), 0);
     story_put(s, "42/late", "second");
-    struct kho_version third =
-        story_write(s, s->client, CLIENT_PUT, "42/late", "third", NULL, 0).version;
+    story_put(s, "42/late", "third");
     story_put(s, "42/late", "fourth");
     story_flush(s);
     assert_int_equal(advance(officer, 0), 0);
     assert_true(entry("42/late") != NULL && entry("42/late")->superseded);
-    assert_false(receipt_erases(receipt, "42/late", 7, third));
-    assert_true(receipt_erases(receipt, "42/late", 7, (struct kho_version){1, 0}));
     complete();
     story_expect(s, "42/late", "fourth");
     end();
@@ -707,26 +706,14 @@ static void a_put_that_follows_a_delete_in_doubt_is_kept(void **state)
     end();
 }
 
-static void a_repeated_erasure_of_a_group_keeps_newer_records(void **state)
+static void a_group_cannot_be_erased_on_a_condition(void **state)
 {
     (void)state;
     begin(3);
-    story_run_ms(s, 10);
-    uint64_t time_ms = node_now(&s->nodes[0]).wall_ms;
-    story_run_ms(s, 10);
-    story_put(s, "42/address", "Hanoi");
-    struct kho_item groups[] = {
-        {"42", 2, .condition = KHO_IF_NEWER, .version = {version_counter_at(time_ms), 0}},
-        {.key = "7", .key_len = 1}};
-    struct kho_erasure erasure = {"records", groups, 2, .flags = KHO_ERASE_GROUPS};
+    const struct kho_item group = {"42", 2, .condition = KHO_IF_NEWER, .version = {1, 0}};
+    struct kho_erasure erasure = {"records", &group, 1, .flags = KHO_ERASE_GROUPS};
     assert_int_equal(client_erase(officer->client, &erasure, 0, NULL, node_now(&s->nodes[0]), NULL),
                      -EINVAL);
-    erasure.count = 1;
-    assert_int_equal(erase_with(officer, erasure), 0);
-    assert_int_equal(receipt->time_ms, time_ms);
-    complete();
-    story_expect(s, "42/name", NULL);
-    story_expect(s, "42/address", "Hanoi");
     end();
 }
 
@@ -772,7 +759,7 @@ int main(void)
         cmocka_unit_test(a_receipt_without_a_majority_is_not_returned),
         cmocka_unit_test(a_late_key_of_a_dropped_collection_needs_new_boundaries),
         cmocka_unit_test(a_late_key_of_a_node_that_has_left_is_found),
-        cmocka_unit_test(a_repeated_erasure_of_a_group_keeps_newer_records),
+        cmocka_unit_test(a_group_cannot_be_erased_on_a_condition),
         cmocka_unit_test(a_rebalance_and_a_lost_directory_reopen_the_work),
         cmocka_unit_test(a_drained_node_is_erased_alone),
         cmocka_unit_test(a_refused_erasure_deletes_nothing),

@@ -43,7 +43,7 @@ static struct message boundary_for(const struct story *s, const char *key, struc
     struct message m =
         erase_of((struct erasure_request){.kind = ERASURE_BOUNDARY, .collection = RECORDS});
     struct wire_probe_request at = locate(s, RECORDS, key);
-    erasure_key_encode(&(struct erasure_key){at.partition, at.hash, tombstone},
+    erasure_key_encode(&(struct erasure_key){at.partition, at.hash, tombstone, 0},
                        add_entry(&m, ERASURE_KEY_SIZE));
     return m;
 }
@@ -65,7 +65,7 @@ static struct erasure_statement statement_for(struct scene *scene, const struct 
     assert_memory_equal(statement.node_key, node->crypto->node_key, CRYPTO_NODE_KEY_SIZE);
     assert_true(kho_id_equal(&statement.incarnation, &node->incarnation));
     assert_true(statement.kind == m->body[0] && statement.epoch == map->epoch &&
-                statement.map_hash == map->hash);
+                statement.map_tag == map_signature_tag(map));
     return statement;
 }
 

@@ -38,7 +38,7 @@ static void put_and_delete_secret(struct rig *rig)
 static bool secret_is_deleted(struct rig *rig)
 {
     struct rig_key key = secret_key();
-    struct erasure_key erased = {key.partition, key.hash, {T0 + 1, 5}};
+    struct erasure_key erased = {key.partition, key.hash, {T0 + 1, 5}, 0};
     return store_is_deleted(rig->store, key.collection, &erased);
 }
 

@@ -213,23 +213,56 @@ static void only_a_drained_node_is_erased_alone(void **state)
     expect_invalid(fake_receipt_build(&fake));
 }
 
-static bool erases(const struct receipt *receipt, const char *key, uint64_t at_ms)
-{
-    return receipt_erases(&receipt->view, key, strlen(key),
-                          (struct kho_version){version_counter_at(at_ms), 7});
-}
-
-static void it_covers_older_versions_of_its_keys_and_groups(void **state)
+static void it_covers_what_precedes_its_oldest_tombstone(void **state)
 {
     (void)state;
     fake.keys[1].version.counter = version_counter_at(FAKE_RECEIPT_MS - 5);
     struct receipt *receipt = fake_receipt_build(&fake);
-    assert_true(erases(receipt, "42/name", FAKE_RECEIPT_MS));
-    assert_false(erases(receipt, "42/name", FAKE_RECEIPT_MS + 1));
-    assert_true(erases(receipt, "42", 0) && erases(receipt, "42/tax", FAKE_RECEIPT_MS - 1));
-    assert_false(erases(receipt, "42/tax", FAKE_RECEIPT_MS) || erases(receipt, "421/name", 0));
     assert_int_equal(receipt->view.before_ms, FAKE_RECEIPT_MS - 5);
     free(receipt);
+}
+
+/* A receipt may be handed to a citizen, who must not learn which services use the records. */
+static void it_contains_no_grant_and_no_limit(void **state)
+{
+    uint8_t grant[MAP_GRANT], limit[MAP_LIMIT];
+    (void)state;
+    map_grant_encode(&(struct kho_grant){.service = "police",
+                                         .purpose = "inquiry",
+                                         .collection = 1,
+                                         .rights = KHO_RIGHT_READ,
+                                         .until_s = 1},
+                     grant);
+    map_limit_encode(&(struct kho_limit){.service = "police", .operations = 1}, limit);
+    fake.parts.security = (struct map_security){.level = KHO_SECURITY_ENFORCED,
+                                                .grant_count = 1,
+                                                .limit_count = 1,
+                                                .grants = grant,
+                                                .limits = limit};
+    struct receipt *receipt = fake_receipt_build(&fake);
+    assert_null(memmem(receipt->view.bytes, receipt->view.len, "police", 6));
+    assert_null(memmem(receipt->view.bytes, receipt->view.len, "inquiry", 7));
+
+    /* Its map is no map for a node, which would then deny the service. */
+    struct map alone;
+    struct map_judgement judgement;
+    assert_int_equal(map_decode(receipt->map.bytes, receipt->map.length, &alone), 0);
+    assert_int_equal(map_may_follow(&fake.admin.crypto, NULL, &alone, MAP_NO_CLOCK, &judgement),
+                     KHO_EUNSIGNED);
+    expect_state(receipt, KHO_RECEIPT_COMPLETE, KHO_WAIT_NOTHING);
+}
+
+/* An admin may have signed a second map of the same epoch, which was never committed. */
+static void progress_must_be_of_the_very_same_map(void **state)
+{
+    (void)state;
+    fake.parts.security.lost_count = 1;
+    struct receipt *real = fake_receipt_build(&fake);
+    fake.parts.security.lost_count = 0;
+    struct receipt *forged = fake_receipt_build(&fake);
+    memcpy(forged->slots, real->slots, real->slot_count * sizeof *real->slots);
+    expect_invalid(forged);
+    free(real);
 }
 
 int main(void)
@@ -249,7 +282,9 @@ int main(void)
         cmocka_unit_test_setup(a_new_generation_needs_a_new_boundary, begin),
         cmocka_unit_test_setup(one_missing_statement_keeps_it_open, begin),
         cmocka_unit_test_setup(only_a_drained_node_is_erased_alone, begin),
-        cmocka_unit_test_setup(it_covers_older_versions_of_its_keys_and_groups, begin),
+        cmocka_unit_test_setup(it_covers_what_precedes_its_oldest_tombstone, begin),
+        cmocka_unit_test_setup(it_contains_no_grant_and_no_limit, begin),
+        cmocka_unit_test_setup(progress_must_be_of_the_very_same_map, begin),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

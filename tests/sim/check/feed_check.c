@@ -110,8 +110,21 @@ static struct feed_progress progress_of(const struct feed_check *check, const st
     for (uint32_t part = 0; part < check->part_count && !k->delivered; part++) {
         all.from_ns = kho_max(all.from_ns, check->progress[part].from_ns);
         all.covered_ns = kho_min(all.covered_ns, check->progress[part].covered_ns);
+        all.first_ns = kho_max(all.first_ns, check->progress[part].first_ns);
     }
     return all;
+}
+
+/* Returns true if a delete that began before `first_ns` may have a version at or above that of the
+ * operation, so that the first round may have omitted the key (R9.6). */
+static bool may_be_omitted(const struct history *h, const struct history_op *op, uint64_t first_ns)
+{
+    for (const struct history_op *other = h->ops; other < h->ops + h->count; other++)
+        if (other->key == op->key && other->kind == HISTORY_WRITE && other->value == 0 &&
+            other->result != HISTORY_NO_EFFECT && other->begun_ns < first_ns &&
+            (other->result != HISTORY_OK || version_compare(other->version, op->version) >= 0))
+            return true;
+    return false;
 }
 
 /* Returns true if the copy must reflect the operation, but does not. A read counts like the write
@@ -124,8 +137,9 @@ static bool is_missed(struct feed_check *check, const struct history_op *op)
         (op->kind == HISTORY_WRITE ? op->begun_ns : 0) < progress.from_ns ||
         version_compare(k->copy.version, op->version) >= 0)
         return false;
-    /* A copy without the record needs no deletion that was purged before the feed's first round. */
-    return k->copy.value != 0 || !workload_maybe_purged(check->w, op->key, op->version);
+    /* A copy without the record needs no deletion from before the feed's first round. */
+    return k->copy.value != 0 || !(workload_maybe_purged(check->w, op->key, op->version) ||
+                                   may_be_omitted(&check->w->history, op, progress.first_ns));
 }
 
 static void check_round(struct feed_check *check)
@@ -157,6 +171,8 @@ void feed_check_page(struct feed_check *check, uint32_t part, bool caught_up)
     progress->from_ns = kho_min(progress->from_ns, check->w->sim->now_ns);
     if (!caught_up)
         return;
+    if (progress->first_ns == 0)
+        progress->first_ns = check->w->sim->now_ns;
     progress->covered_ns = progress->round_ns;
     progress->round_ns = 0;
     check_round(check);

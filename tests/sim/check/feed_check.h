@@ -21,6 +21,7 @@ struct feed_progress {
     uint64_t from_ns;    /* writes that began earlier need not be delivered */
     uint64_t covered_ns; /* the start of the last complete round */
     uint64_t round_ns;   /* the start of the current round, or 0 between rounds */
+    uint64_t first_ns;   /* the end of the first round, or 0 before that */
 };
 
 struct feed_check {

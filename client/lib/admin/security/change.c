@@ -99,8 +99,11 @@ static int security_grant(const struct map *map, const struct kho_grant *grant,
                           struct map_update_parts *parts)
 {
     uint8_t entry[MAP_GRANT];
-    if (map_collection_by_id(map, grant->collection) < 0)
+    struct map_collection collection;
+    if (!map_find_collection(map, grant->collection, &collection))
         return KHO_ENOCOLLECTION;
+    if (collection.kind == KHO_COLLECTION_LEDGER)
+        return -EPERM;
     map_grant_encode(grant, entry);
     /* The grant replaces one that is in the trash, which may have more rights. */
     int replaced = security_remove_grant(map, grant, false, parts);

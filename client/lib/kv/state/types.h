@@ -169,6 +169,7 @@ struct kv_call {
     uint32_t collection;
     struct key_scheme key_scheme;
     uint8_t replicas, quorum;
+    bool in_ledger; /* the collection is a ledger, where a put may be applied twice */
     uint64_t bytes; /* total size of keys and values */
     char collection_name[KHO_NAME_MAX + 1];
     struct key_op *key_ops;

@@ -1,0 +1,221 @@
+/* erase_records.c: deletes the keys of an erasure, records them in the ledger, and adds them to the
+ * receipt.
+ *
+ * The entries are written after the deletes, because they contain the tombstones' versions, and
+ * before any node signs, so every receipt has its entries (R14.11). A key that a receipt's check
+ * finds later is deleted only if the ledger has the entry of its group, with the receipt's time. A
+ * receipt alone therefore deletes nothing.
+ *
+ * A call that fails ends the erasure, and leaves the receipt as it was. */
+#include "client/lib/erasure/erasure_call.h"
+
+#include "client/lib/kv/kv_call.h"
+#include "client/lib/kv/state/types.h"
+
+static void records_ended(struct client *client, struct kv_call *records, struct kho_now now);
+
+/* Starts `records`, which it takes over. Returns 1 or -ENOMEM. */
+static int records_start(struct client *client, struct erasure_call *call, struct kv_call *records,
+                         uint32_t collection, struct kho_now now)
+{
+    int status = kv_call_start_internal(client, records, collection, call->base.call.deadline_ns,
+                                        records_ended, now);
+    if (status != 0)
+        return status;
+    records->call.done.context = call;
+    call->records = &records->call;
+    return 1;
+}
+
+/* --- The ledger ------------------------------------------------------------------------------- */
+
+static void set_entry(struct client *client, struct kv_call *records, uint32_t index,
+                      uint16_t separator, const struct kho_receipt_key *key, struct version version)
+{
+    struct ledger_entry entry = ledger_entry_of(separator, key->key, key->key_len, version);
+    uint8_t bytes[LEDGER_ENTRY_SIZE];
+    ledger_entry_encode(&entry, bytes);
+    int status =
+        kv_call_set_item(client, records, index,
+                         &(struct kho_item){.key = bytes, .key_len = sizeof bytes, .value = ""});
+    KHO_ASSERT(status == 0);
+}
+
+/* Starts a stat or a put of the entries for the claim's first `groups` groups, and for the first
+ * `keys` of call->keys. The entry of a conditional delete has the condition's version, because the
+ * tombstone's ballot may be above later writes to the collection that this one is a copy of. */
+static int ledger_start(struct client *client, struct erasure_call *call, enum client_verb verb,
+                        uint32_t groups, uint32_t keys, struct kho_now now)
+{
+    const struct receipt_claim *claim = &call->receipt->claim;
+    if (groups + keys == 0)
+        return 0;
+    if (map_collection_by_id(&client->map, claim->ledger) < 0)
+        return KHO_ENOCOLLECTION;
+    struct kv_call *records =
+        kv_call_create(client, verb, groups + keys, (groups + keys) * LEDGER_ENTRY_SIZE, false);
+    if (records == NULL)
+        return -ENOMEM;
+    for (uint32_t i = 0; i < groups; i++)
+        set_entry(client, records, i, claim->scheme.separator, &claim->groups[i],
+                  (struct version){version_counter_at(claim->time_ms), 0});
+    for (uint32_t i = 0; i < keys; i++) {
+        const struct kho_receipt_key *key = &call->keys.entries[i];
+        struct version tombstone = {key->version.counter, key->version.writer};
+        set_entry(client, records, groups + i, KHO_NO_SEPARATOR, key,
+                  key->conditional ? key_notes_of(key)->condition : tombstone);
+    }
+    return records_start(client, call, records, claim->ledger, now);
+}
+
+static int authorise_start(struct client *client, struct erasure_call *call, struct kho_now now)
+{
+    const struct receipt_claim *claim = &call->receipt->claim;
+    if (!call->started || call->keys.count == 0 || KHO_MUTATION(receipt_without_entry))
+        return 0;
+    for (uint32_t i = 0; i < call->keys.count; i++)
+        if (!erasure_ledger_governs(&client->map, claim,
+                                    receipt_scheme(claim, call->keys.entries[i].copy).collection))
+            return KHO_ERECEIPT;
+    return ledger_start(client, call, CLIENT_STAT, claim->group_count, 0, now);
+}
+
+static int record_start(struct client *client, struct erasure_call *call, struct kho_now now)
+{
+    uint32_t keys = 0;
+    while (keys < call->keys.count && call->keys.entries[keys].copy == 0)
+        keys++;
+    return ledger_start(client, call, CLIENT_PUT,
+                        call->started ? 0 : call->receipt->claim.group_count, keys, now);
+}
+
+static int ledger_ended(const struct kv_call *records)
+{
+    for (uint32_t i = 0; i < records->count; i++)
+        if (records->results[i].status != 0)
+            return records->results[i].status == KHO_ENOTFOUND ? KHO_ERECEIPT
+                                                               : records->results[i].status;
+    return 0;
+}
+
+/* --- Deleting --------------------------------------------------------------------------------- */
+
+/* Notes that the key was not deleted, because it has a newer record with the version `kept`. The
+ * entry gets the version just below `kept`: a record with exactly the entry's version must be a
+ * tombstone. */
+static void supersede(struct kho_receipt_key *entry, struct version kept)
+{
+    entry->superseded = 1;
+    entry->version = (struct kho_version){kept.counter - (kept.writer == 0 && kept.counter > 1),
+                                          kept.writer - 1};
+}
+
+/* Stores the outcome of one delete in `entry`, including the version that all replicas must reach.
+ * That is the delete's ballot, not always the version in `result` (R8). Returns 0 or its error. */
+static int delete_result(const struct key_op *key_op, const struct kho_result *result,
+                         struct kho_receipt_key *entry)
+{
+    struct version version = {result->version.counter, result->version.writer};
+    if (result->status != 0 && result->status != KHO_ECHANGED)
+        return result->status;
+    bool kept = result->status == KHO_ECHANGED && !version_is_zero(version);
+    entry->conditional = key_op_condition(key_op).kind != KHO_ALWAYS;
+    if (entry->conditional) {
+        version = key_op->version;
+        /* If the outcome of the delete was unknown at first, `key_op` has the record that was read
+         * to find it out. That record may be from a later put. */
+        kept |= result->status == 0 && !key_op->tombstone;
+    }
+    entry->version = (struct kho_version){version.counter, version.writer};
+    if (kept)
+        supersede(entry, version);
+    return 0;
+}
+
+/* Starts to delete the keys of the next collection. If that has been dropped meanwhile, it forgets
+ * them instead, because the nodes' rewrite removes all records of a dropped collection. */
+static int delete_start(struct client *client, struct erasure_call *call, struct kho_now now)
+{
+    if (call->deleted == call->keys.count)
+        return 0;
+    const struct kho_receipt_key *keys = call->keys.entries + call->deleted;
+    uint32_t collection = receipt_scheme(&call->receipt->claim, keys->copy).collection, count = 0;
+    uint64_t bytes = 0;
+    for (; call->deleted + count < call->keys.count && keys[count].copy == keys->copy; count++)
+        bytes += keys[count].key_len;
+    if (map_collection_by_id(&client->map, collection) < 0) {
+        while (count > 0)
+            key_list_remove(client, &call->keys, call->deleted + --count);
+        return 0;
+    }
+    struct kv_call *deletes = kv_call_create(client, CLIENT_DEL, count, bytes, true);
+    if (deletes == NULL)
+        return -ENOMEM;
+    for (uint32_t i = 0; i < count; i++) {
+        struct version below = key_notes_of(&keys[i])->condition;
+        struct kho_item item = {.key = keys[i].key,
+                                .key_len = keys[i].key_len,
+                                .condition = version_is_zero(below) ? KHO_ALWAYS : KHO_IF_NEWER,
+                                .version = {below.counter, below.writer}};
+        int status = kv_call_set_item(client, deletes, i, &item);
+        KHO_ASSERT(status == 0);
+    }
+    return records_start(client, call, deletes, collection, now);
+}
+
+static int delete_ended(const struct client *client, struct erasure_call *call,
+                        const struct kv_call *deletes)
+{
+    int status = 0;
+    call->has_deleted = true;
+    if (map_collection_by_id(&client->map, deletes->collection) < 0)
+        return 0; /* delete_start() will forget the keys */
+    for (uint32_t i = 0; i < deletes->count && status == 0; i++)
+        status = delete_result(&deletes->key_ops[i], &deletes->results[i],
+                               &call->keys.entries[call->deleted++]);
+    return status;
+}
+
+/* --- Interface -------------------------------------------------------------------------------- */
+
+int erasure_records_start(struct client *client, struct erasure_call *call, struct kho_now now)
+{
+    if (call->step == ERASE_AUTHORISE)
+        return authorise_start(client, call, now);
+    return (call->step == ERASE_DELETE ? delete_start : record_start)(client, call, now);
+}
+
+static void records_ended(struct client *client, struct kv_call *records, struct kho_now now)
+{
+    struct erasure_call *call = records->call.done.context;
+    if (call == NULL)
+        return;
+    call->records = NULL;
+    int status =
+        call->step == ERASE_DELETE ? delete_ended(client, call, records) : ledger_ended(records);
+    erasure_records_ended(client, call, status, now);
+}
+
+void erasure_records_stop(struct client *client, struct erasure_call *call)
+{
+    struct call *records = call->records;
+    if (records == NULL)
+        return;
+    call->records = NULL;
+    records->done.context = NULL;
+    call_cancel(client, records->done.call, client->observed.now);
+}
+
+int erasure_add_keys(struct client *client, struct erasure_call *call)
+{
+    struct receipt_claim claim = call->receipt->claim;
+    int status = 0;
+    for (uint32_t i = 0; i < claim.key_count && status == 0; i++)
+        status = key_list_add(client, &call->keys, claim.keys[i], (struct version){0});
+    claim.keys = call->keys.entries;
+    claim.key_count = call->keys.count;
+    if (status == 0)
+        status = erasure_rebuild(client, call, &claim);
+    call->started |= status == 0;
+    return status;
+}

@@ -1,0 +1,110 @@
+/* erase_scope.c: decides which collections an erasure covers, and which ledger records it (R14.12).
+ *
+ * An erasure names one collection, and covers the *copies* in its data set too. The receipt lists
+ * them by id, so a later rename, drop or take-over does not change what it covers.
+ *
+ * A copy with another separator spreads a group's keys over all partitions, where an eraser may not
+ * search. The erasure of a group is then refused, because its receipt would promise too much. */
+#include "client/lib/erasure/erasure_call.h"
+
+/* Finds the collection with this name, or else the one that was last dropped under it. */
+static bool collection_find(const struct map *map, const char *name, struct map_collection *ret)
+{
+    bool found = false;
+    for (uint32_t i = 0; i < map->collection_count; i++) {
+        struct map_collection other;
+        map_collection(map, i, &other);
+        bool has_name = strcmp(other.name, name) == 0;
+        if (!has_name &&
+            (strcmp(other.former_name, name) != 0 || (found && other.trashed_s < ret->trashed_s)))
+            continue;
+        *ret = other;
+        found = true;
+        if (has_name)
+            break;
+    }
+    return found;
+}
+
+/* Returns true if the erasure in `named` must reach `other` too. A conditional erasure applies a
+ * ledger that may come from a backup, so it must not delete from another collection in use. */
+static bool is_copy(const struct erasure_call *call, const struct map_collection *named,
+                    const struct map_collection *other)
+{
+    return other->dataset == named->dataset && other->id != named->id &&
+           map_collection_is_erasable(other) &&
+           !(call->conditional && map_collection_is_current(other));
+}
+
+static int dataset_resolve(const struct map *map, struct erasure_call *call,
+                           const struct map_collection *named)
+{
+    struct receipt_claim *claim = &call->request;
+    claim->copies = call->copies;
+    claim->copy_count = claim->ledger = 0;
+    for (uint32_t i = 0; i < map->collection_count && call->items.count > 0; i++) {
+        struct map_collection other;
+        map_collection(map, i, &other);
+        if (other.kind == KHO_COLLECTION_LEDGER && other.dataset == named->dataset &&
+            claim->ledger == 0)
+            claim->ledger = other.id;
+        if (!is_copy(call, named, &other))
+            continue;
+        if ((call->flags & KHO_ERASE_GROUPS) != 0 && other.separator != named->separator)
+            return -EXDEV;
+        uint8_t *to = call->copies + (size_t)claim->copy_count++ * RECEIPT_COPY;
+        kho_store32(to, other.id);
+        kho_store16(to + 4, other.separator);
+    }
+    return 0;
+}
+
+int erasure_resolve(const struct map *map, struct erasure_call *call)
+{
+    struct receipt_claim *claim = &call->request;
+    struct map_collection collection = {0};
+    claim->cluster = map->cluster;
+    if (call->node[0] != '\0') {
+        struct map_node node;
+        int index = map_node_by_name(map, call->node);
+        if (index < 0)
+            return -ENOENT;
+        map_node(map, (uint32_t)index, &node);
+        claim->node = node.incarnation;
+        claim->scheme = map_key_scheme(map, KHO_ALL);
+        return 0;
+    }
+    if (!collection_find(map, claim->name, &collection))
+        return KHO_ENOCOLLECTION;
+    if (collection.kind != KHO_COLLECTION_ORDINARY)
+        return collection.kind == KHO_COLLECTION_HOLD ? KHO_EHELD : KHO_EDENIED;
+    claim->scheme = map_key_scheme(map, collection.id);
+    return dataset_resolve(map, call, &collection);
+}
+
+bool erasure_covers_dataset(const struct map *map, const struct erasure_call *call)
+{
+    const struct receipt_claim *claim = &call->receipt->claim;
+    struct map_collection named, other;
+    if (call->items.count == 0)
+        return true;
+    if (!map_find_collection(map, claim->scheme.collection, &named))
+        return false;
+    for (uint32_t i = 0; i < map->collection_count; i++) {
+        map_collection(map, i, &other);
+        bool covered = !is_copy(call, &named, &other);
+        for (unsigned copy = 1; copy <= claim->copy_count; copy++)
+            covered |= receipt_scheme(claim, copy).collection == other.id;
+        if (!covered)
+            return false;
+    }
+    return true;
+}
+
+bool erasure_ledger_governs(const struct map *map, const struct receipt_claim *claim, uint32_t id)
+{
+    struct map_collection ledger, collection;
+    return map_find_collection(map, claim->ledger, &ledger) &&
+           map_find_collection(map, id, &collection) && ledger.kind == KHO_COLLECTION_LEDGER &&
+           ledger.dataset == collection.dataset && map_collection_is_erasable(&collection);
+}
