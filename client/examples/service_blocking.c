@@ -79,7 +79,7 @@ static int store(struct kho_blocking *client, const struct kho_item *items, size
     struct kho_completion results;
     int failures = 0;
     int status = kho_blocking_batch(client, KHO_OP_PUT, "dossiers", items, count, 0, &results);
-    if (status < 0) /* the call failed as a whole, so there are no records */
+    if (results.count == 0) /* the call failed as a whole */
         failures += report_failure("put", &items[0], status);
     for (size_t i = 0; i < results.count; i++) {
         const struct kho_result *r = &results.records[i];
@@ -98,7 +98,7 @@ static int read_and_compare(struct kho_blocking *client, const struct kho_item *
     struct kho_completion results;
     int failures = 0;
     int status = kho_blocking_batch(client, KHO_OP_GET, "dossiers", items, DOSSIERS, 0, &results);
-    if (status < 0)
+    if (results.count == 0)
         failures += report_failure("get", &items[0], status);
     for (size_t i = 0; i < results.count; i++) {
         const struct kho_result *r = &results.records[i];

@@ -58,8 +58,10 @@ KHO_API int kho_blocking_stat(struct kho_blocking *client, const char *collectio
                               const struct kho_item *item, uint32_t deadline_ms,
                               struct kho_completion *ret);
 
-/* Performs one of KHO_OP_PUT to KHO_OP_STAT on `count` items. Returns a negative code if the call
- * failed as a whole, and otherwise the number of records whose own status is not 0. */
+/* Performs one of KHO_OP_PUT to KHO_OP_STAT on `count` items. Returns 0, the code with which the
+ * call failed as a whole, or else the status of the first write that is in doubt, or else that of
+ * the first record that failed. A batch is not atomic, so check each of ret->records before you
+ * repeat it. */
 KHO_API int kho_blocking_batch(struct kho_blocking *client, enum kho_operation operation,
                                const char *collection, const struct kho_item *items, size_t count,
                                uint32_t deadline_ms, struct kho_completion *ret);
@@ -75,6 +77,15 @@ KHO_API int kho_blocking_list_group(struct kho_blocking *client, const char *col
                                     const void *key, size_t key_len, const struct kho_cursor *from,
                                     size_t limit, unsigned flags, uint32_t deadline_ms,
                                     struct kho_completion *ret);
+
+/* Erases keys or groups as KHO_OP_ERASE and KHO_OP_ERASE_GROUPS do. `erasure` has no `node`, and no
+ * flag but KHO_ERASE_GROUPS. Store the ret->count bytes of ret->receipt. ret->done is set if the
+ * receipt is complete. `ret` must not be NULL. Returns 0 or an error of kho_erase. */
+KHO_API int kho_blocking_erase(struct kho_blocking *client, const struct kho_erasure *erasure,
+                               uint32_t deadline_ms, struct kho_completion *ret);
+/* Works like kho_receipt_advance, and returns the new receipt as kho_blocking_erase does. */
+KHO_API int kho_blocking_receipt_advance(struct kho_blocking *client, const void *bytes, size_t len,
+                                         uint32_t deadline_ms, struct kho_completion *ret);
 
 struct kho_blocking_scan;
 

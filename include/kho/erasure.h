@@ -20,6 +20,8 @@ extern "C" {
 #define KHO_RECEIPT_GROUPS_MAX 256
 #define KHO_RECEIPT_SIZE_MAX   (64u << 20)
 #define KHO_RECEIPT_ERROR_SIZE 512
+/* The default deadline of an erasure of groups is this much longer than usual (see kho_erase). */
+#define KHO_ERASE_WAIT_MAX_MS 60000u
 
 enum {
     KHO_ERASE_NOW = 1, /* the nodes start their rewrites at once; only an admin may ask for that */

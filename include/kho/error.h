@@ -251,7 +251,10 @@ enum kho_error_class {
       "a replica does not have the deletion of an erased key yet; run 'kho repair', or wait for "  \
       "the repair daemon")                                                                         \
     X(ERECEIPT, -1110, DAMAGED,                                                                    \
-      "the receipt is damaged, edited or forged; use another copy, or run 'kho erase' again")
+      "the receipt is damaged, edited or forged; use another copy, or run 'kho erase' again")      \
+    X(EFORKED, -1140, INVALID,                                                                     \
+      "this process was forked after the client was opened; open a new client in each child "      \
+      "process")
 
 enum kho_error {
 #define KHO_ERROR_ENUM(name, code, error_class, sentence) KHO_##name = (code),

@@ -34,7 +34,7 @@
  * - A client keeps its loop alive until it has closed. It never raises SIGPIPE and changes no
  *   signal disposition.
  * - A child created by fork() must open its own clients. Calls on an inherited client, asynchronous
- *   or blocking, return KHO_ECLOSED, and closing it has no effect. */
+ *   or blocking, fail with KHO_EFORKED or KHO_ECLOSED, and closing it has no effect. */
 #ifndef KHO_KHO_H
 #define KHO_KHO_H
 

@@ -98,6 +98,10 @@ KHO_API void kho_options_destroy(struct kho_options *options);
  * The options remember the first error, and opening a client with them returns it. A program may
  * therefore set several options and check only the open call. */
 KHO_API int kho_options_set(struct kho_options *options, const char *name, const char *value);
+/* Sets the options cluster and certs, unless they are set already, from the environment variables
+ * KHO_CLUSTER and KHO_CERTS. An empty variable counts as unset. Returns like kho_options_set, and
+ * -EINVAL if the cluster is still unknown. */
+KHO_API int kho_options_use_environment(struct kho_options *options);
 /* Returns a sentence that explains why no client can be opened with these options, or NULL if one
  * can. The sentence names the option and the remedy, and is valid until the options change. */
 KHO_API const char *kho_options_error(const struct kho_options *options);

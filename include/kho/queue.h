@@ -6,8 +6,16 @@
  *
  * Every function may be called from any number of threads at once, except kho_queue_destroy.
  * Guarantees, limits and error codes are those of kho.h. Requests start in the order in which they
- * were accepted. In a child created by fork(), calls on an inherited queue return KHO_ECLOSED or
- * have no effect.
+ * were accepted. In a child created by fork(), kho_queue_submit returns KHO_EFORKED for an
+ * inherited queue, and the other calls return KHO_ECLOSED or have no effect.
+ *
+ * Implausible requests. A request that probably has a mistake which would destroy records completes
+ * with -EINVAL and a `detail`, and writes nothing. These requests are implausible:
+ * - a write whose expiry time is more than a minute in the past, unless it has a token, the
+ *   condition KHO_IF_NEWER or the flag KHO_REQUEST_KEPT_EXPIRY;
+ * - a new collection whose retention or period of keeping deletes is set, but below one day;
+ * - an erasure of a group that is empty or continues after the separator, such as "42/photo", and
+ *   an erasure of groups in a collection without a separator.
  *
  * Batching. After 32 or more requests have completed at once, the queue waits for the same number
  * of new requests, so that they share network messages and commits. It waits for at most 4 ms, and
@@ -29,6 +37,7 @@
 #ifndef KHO_QUEUE_H
 #define KHO_QUEUE_H
 
+#include <kho/erasure.h>
 #include <kho/feed.h>
 #include <kho/kho.h>
 
@@ -74,7 +83,17 @@ enum kho_operation {
      * `records` and `feed_cursor`, and `done` is set if the feed has caught up. */
     KHO_OP_FEED = 14,
     /* kho_list_group: like KHO_OP_LIST, and the key of items[0] names the group. */
-    KHO_OP_LIST_GROUP = 15
+    KHO_OP_LIST_GROUP = 15,
+    /* kho_erase of keys: `collection`, `items` and `count`. The completion has `receipt`, and
+     * `done` is set if that is complete. After an error, records may have been deleted without a
+     * receipt, so repeat the request. After KHO_EHELD, `detail` names the case. */
+    KHO_OP_ERASE = 16,
+    /* Like KHO_OP_ERASE, but each item names a group, and `part` and `parts` apply. It fails with
+     * KHO_ENOMAP until the client has connected. */
+    KHO_OP_ERASE_GROUPS = 17,
+    /* kho_receipt_advance: the value of items[0] is the receipt. It completes like KHO_OP_ERASE.
+     * After an error, keep the receipt that was passed. */
+    KHO_OP_RECEIPT_ADVANCE = 18
 };
 
 enum kho_request_flag {
@@ -83,7 +102,9 @@ enum kho_request_flag {
      * KHO_QUEUE_WAITING. Memory becomes free even if no thread is taking completions. */
     KHO_REQUEST_BLOCK = 2,
     /* The completion goes to kho_queue_wait, and not to kho_queue_take. */
-    KHO_REQUEST_PRIVATE = 4
+    KHO_REQUEST_PRIVATE = 4,
+    /* The items' expiry times were read from existing records, so they may have passed. */
+    KHO_REQUEST_KEPT_EXPIRY = 8
 };
 
 /* A request. Zero it, then set what applies. The queue copies everything that it points to. */
@@ -100,9 +121,10 @@ struct kho_request {
     uint64_t scan;                             /* the caller's nonzero id for a scan or feed */
     const char *separator;                     /* the byte that ends a key's group, or NULL */
     const struct kho_feed_cursor *feed_cursor; /* where a feed resumes; NULL is the start */
-    int expiry; /* this and the next five members: see struct kho_collection_info */
+    int expiry; /* this and the other settings below: see struct kho_collection_info */
     uint32_t retention_s;
     uint32_t keep_deletes_s;
+    uint16_t part, parts; /* see struct kho_erasure */
     uint64_t quota_bytes;
     int unaudited;
     int compression;
@@ -116,9 +138,9 @@ struct kho_request {
 struct kho_completion {
     uint64_t tag;
     int operation; /* as in the request */
-    /* Negative if the request failed as a whole. `count` is then 0, and nothing was written.
-     * Otherwise it is the number of records whose own status is not 0. So 0 means that everything
-     * has succeeded. */
+    /* Negative if the request failed as a whole. `count` is then 0, and nothing was written, except
+     * possibly by an erasure. Otherwise it is the number of records whose own status is not 0. So 0
+     * means that everything has succeeded. */
     int status;
     size_t count; /* the length of the array below */
     union {
@@ -126,10 +148,11 @@ struct kho_completion {
         const struct kho_collection_info *collections; /* KHO_OP_COLLECTIONS */
         const struct kho_counter *counters;            /* KHO_OP_COUNTERS */
         const struct kho_event *event;                 /* KHO_OP_EVENT */
+        const uint8_t *receipt; /* an erasure's receipt, in the format of a receipt file */
     };
-    const char *detail;     /* the nodes that caused a negative `status`, as text, or NULL */
+    const char *detail;     /* what caused a negative `status`, as text, or NULL */
     struct kho_cursor next; /* for a listing: the cursor of the next page */
-    int done;               /* a listing or scan has ended, or a feed has caught up */
+    int done;               /* a listing, scan or receipt is complete, or a feed has caught up */
     void *memory;           /* private to the library */
     const struct kho_feed_cursor *feed_cursor; /* KHO_OP_FEED: where to resume after this page */
     uint64_t reserved[2];
@@ -155,8 +178,9 @@ enum { KHO_QUEUE_WAITING = 1 };
  * Its memory stays reserved until then, and the original deadline applies. If that deadline passes
  * first, the reservation ends without a completion, and the tag is free.
  *
- * Errors: KHO_EKEYSIZE, KHO_EVALUESIZE, KHO_ECOLLECTIONNAME, KHO_ECLOSED, -EEXIST (the tag is in
- * use), -ENOMEM and -EINVAL. With KHO_REQUEST_BLOCK, also KHO_EDEADLINE and KHO_ECANCELED. */
+ * Errors: KHO_EKEYSIZE, KHO_EVALUESIZE, KHO_ECOLLECTIONNAME, KHO_ECLOSED, KHO_EFORKED, -EEXIST (the
+ * tag is in use), -ENOMEM and -EINVAL. With KHO_REQUEST_BLOCK, also KHO_EDEADLINE and
+ * KHO_ECANCELED. */
 KHO_API int kho_queue_submit(struct kho_queue *queue, const struct kho_request *request);
 /* Cancels a request. Its completion still arrives and has the actual outcome: a write may have been
  * applied or be in doubt, and a page may have succeeded. An unknown tag is ignored. */

@@ -307,7 +307,8 @@ bool async_usable(const struct kho *client)
 struct submission submission_begin(struct kho *client, bool valid, struct callback cb)
 {
     if (!async_usable(client))
-        return (struct submission){.error = KHO_ECLOSED};
+        return (struct submission){.error =
+                                       client->forks != os_forks() ? KHO_EFORKED : KHO_ECLOSED};
     if (!valid)
         return (struct submission){.error = -EINVAL};
     struct callback *stored = callback_acquire(client);

@@ -74,9 +74,21 @@ static int call_reject(int status, struct kho_completion *ret)
     return status;
 }
 
-/* Performs a request. Returns its status or, if `single` is set, the status of its one record. */
-static int call(struct kho_blocking *client, struct kho_request request, bool single,
-                struct kho_completion *ret)
+/* Returns the status of the first write that is in doubt, or else of the first failed record. */
+static int records_status(const struct kho_completion *completion)
+{
+    int first = 0;
+    for (size_t i = 0; i < completion->count; i++) {
+        const struct kho_result *record = &completion->records[i];
+        if (record->outcome == KHO_IN_DOUBT)
+            return record->status;
+        first = first != 0 ? first : record->status;
+    }
+    return first;
+}
+
+/* Performs a request. Returns its status, or records_status() if some of its items have failed. */
+static int call(struct kho_blocking *client, struct kho_request request, struct kho_completion *ret)
 {
     struct kho_completion completion;
     request.tag = (uintptr_t)&completion; /* unique among the calls in flight */
@@ -88,7 +100,9 @@ static int call(struct kho_blocking *client, struct kho_request request, bool si
     if (status != 0)
         return call_reject(status, ret);
     detail_set(detail_of(&completion));
-    status = single && completion.status > 0 ? completion.records[0].status : completion.status;
+    status = completion.status;
+    if (status > 0 && request.operation <= KHO_OP_STAT)
+        status = records_status(&completion);
     if (ret != NULL)
         *ret = completion;
     else
@@ -104,7 +118,7 @@ int kho_blocking_open(const struct kho_options *options, struct kho_blocking **r
     if (error != 0)
         return error;
     struct kho_blocking *client = (struct kho_blocking *)(void *)queue;
-    error = call(client, (struct kho_request){.operation = KHO_OP_CONNECT}, false, NULL);
+    error = call(client, (struct kho_request){.operation = KHO_OP_CONNECT}, NULL);
     if (error != 0)
         kho_queue_destroy(queue);
     else
@@ -133,33 +147,32 @@ static struct kho_request records_request(enum kho_operation operation, const ch
 int kho_blocking_put(struct kho_blocking *client, const char *collection,
                      const struct kho_item *item, uint32_t deadline_ms, struct kho_completion *ret)
 {
-    return call(client, records_request(KHO_OP_PUT, collection, item, 1, deadline_ms), true, ret);
+    return call(client, records_request(KHO_OP_PUT, collection, item, 1, deadline_ms), ret);
 }
 
 int kho_blocking_del(struct kho_blocking *client, const char *collection,
                      const struct kho_item *item, uint32_t deadline_ms, struct kho_completion *ret)
 {
-    return call(client, records_request(KHO_OP_DEL, collection, item, 1, deadline_ms), true, ret);
+    return call(client, records_request(KHO_OP_DEL, collection, item, 1, deadline_ms), ret);
 }
 
 int kho_blocking_append(struct kho_blocking *client, const char *collection,
                         const struct kho_item *item, uint32_t deadline_ms,
                         struct kho_completion *ret)
 {
-    return call(client, records_request(KHO_OP_APPEND, collection, item, 1, deadline_ms), true,
-                ret);
+    return call(client, records_request(KHO_OP_APPEND, collection, item, 1, deadline_ms), ret);
 }
 
 int kho_blocking_get(struct kho_blocking *client, const char *collection,
                      const struct kho_item *item, uint32_t deadline_ms, struct kho_completion *ret)
 {
-    return call(client, records_request(KHO_OP_GET, collection, item, 1, deadline_ms), true, ret);
+    return call(client, records_request(KHO_OP_GET, collection, item, 1, deadline_ms), ret);
 }
 
 int kho_blocking_stat(struct kho_blocking *client, const char *collection,
                       const struct kho_item *item, uint32_t deadline_ms, struct kho_completion *ret)
 {
-    return call(client, records_request(KHO_OP_STAT, collection, item, 1, deadline_ms), true, ret);
+    return call(client, records_request(KHO_OP_STAT, collection, item, 1, deadline_ms), ret);
 }
 
 int kho_blocking_batch(struct kho_blocking *client, enum kho_operation operation,
@@ -168,8 +181,7 @@ int kho_blocking_batch(struct kho_blocking *client, enum kho_operation operation
 {
     if (operation > KHO_OP_STAT)
         return call_reject(-EINVAL, ret);
-    return call(client, records_request(operation, collection, items, count, deadline_ms), false,
-                ret);
+    return call(client, records_request(operation, collection, items, count, deadline_ms), ret);
 }
 
 static int list_call(struct kho_blocking *client, struct kho_request request,
@@ -180,7 +192,7 @@ static int list_call(struct kho_blocking *client, struct kho_request request,
     request.flags = flags == KHO_LIST_WITH_VALUES ? KHO_REQUEST_WITH_VALUES : 0;
     if (from != NULL)
         request.cursor = *from;
-    return call(client, request, false, ret);
+    return call(client, request, ret);
 }
 
 int kho_blocking_list(struct kho_blocking *client, const char *collection,
@@ -199,6 +211,30 @@ int kho_blocking_list_group(struct kho_blocking *client, const char *collection,
     return list_call(client,
                      records_request(KHO_OP_LIST_GROUP, collection, &group, limit, deadline_ms),
                      from, flags, ret);
+}
+
+/* --- Erasures --------------------------------------------------------------------------------- */
+
+int kho_blocking_erase(struct kho_blocking *client, const struct kho_erasure *erasure,
+                       uint32_t deadline_ms, struct kho_completion *ret)
+{
+    if (erasure == NULL || ret == NULL || erasure->node != NULL ||
+        (erasure->flags & ~(unsigned)KHO_ERASE_GROUPS) != 0 ||
+        !reserved_is_zero(erasure->reserved, KHO_COUNT_OF(erasure->reserved)))
+        return call_reject(-EINVAL, ret);
+    struct kho_request request =
+        records_request(erasure->flags != 0 ? KHO_OP_ERASE_GROUPS : KHO_OP_ERASE,
+                        erasure->collection, erasure->items, erasure->count, deadline_ms);
+    request.part = erasure->part;
+    request.parts = erasure->parts;
+    return call(client, request, ret);
+}
+
+int kho_blocking_receipt_advance(struct kho_blocking *client, const void *bytes, size_t len,
+                                 uint32_t deadline_ms, struct kho_completion *ret)
+{
+    const struct kho_item item = {.value = bytes, .value_len = len};
+    return call(client, records_request(KHO_OP_RECEIPT_ADVANCE, NULL, &item, 1, deadline_ms), ret);
 }
 
 /* --- Scans and feeds -------------------------------------------------------------------------- */
@@ -235,7 +271,7 @@ int kho_blocking_scan_next(struct kho_blocking_scan *scan, uint32_t deadline_ms,
         return call_reject(-EINVAL, ret);
     struct kho_request request = scan->request;
     request.deadline_ms = deadline_ms;
-    return call(scan->client, request, false, ret);
+    return call(scan->client, request, ret);
 }
 
 void kho_blocking_scan_close(struct kho_blocking_scan *scan)
@@ -287,7 +323,7 @@ void kho_blocking_feed_close(struct kho_blocking_feed *feed)
 int kho_blocking_flush(struct kho_blocking *client, uint32_t deadline_ms)
 {
     struct kho_request request = {.operation = KHO_OP_FLUSH, .deadline_ms = deadline_ms};
-    return call(client, request, false, NULL);
+    return call(client, request, NULL);
 }
 
 int kho_blocking_collection_create(struct kho_blocking *client, const char *name, int separator,
@@ -318,19 +354,19 @@ int kho_blocking_collection_create_with(struct kho_blocking *client,
                                   .unaudited = settings->unaudited,
                                   .compression = (int)settings->compression,
                                   .deadline_ms = deadline_ms};
-    return call(client, request, false, NULL);
+    return call(client, request, NULL);
 }
 
 int kho_blocking_collections(struct kho_blocking *client, uint32_t deadline_ms,
                              struct kho_completion *ret)
 {
     struct kho_request request = {.operation = KHO_OP_COLLECTIONS, .deadline_ms = deadline_ms};
-    return call(client, request, false, ret);
+    return call(client, request, ret);
 }
 
 int kho_blocking_counters(struct kho_blocking *client, struct kho_completion *ret)
 {
-    return call(client, (struct kho_request){.operation = KHO_OP_COUNTERS}, false, ret);
+    return call(client, (struct kho_request){.operation = KHO_OP_COUNTERS}, ret);
 }
 
 int kho_blocking_event(struct kho_blocking *client, uint32_t timeout_ms,

@@ -313,6 +313,29 @@ int kho_options_set(struct kho_options *options, const char *name, const char *v
     return options_fail_unknown(options, name != NULL ? name : "");
 }
 
+/* Sets an option from an environment variable, unless that is unset or empty. */
+static int options_set_from(struct kho_options *options, const char *name, const char *variable)
+{
+    const char *value = secure_getenv(variable);
+    return value != NULL && value[0] != '\0' ? kho_options_set(options, name, value) : 0;
+}
+
+int kho_options_use_environment(struct kho_options *options)
+{
+    if (options == NULL)
+        return -ENOMEM;
+    int error = 0;
+    if (options->values.cluster == NULL)
+        error = options_set_from(options, "cluster", "KHO_CLUSTER");
+    if (error == 0 && options->values.cluster == NULL)
+        error = options_fail(options, -EINVAL,
+                             "no cluster is given; pass the address of a node, as HOST:PORT, or "
+                             "set KHO_CLUSTER");
+    if (error == 0 && options->values.certs == NULL)
+        error = options_set_from(options, "certs", "KHO_CERTS");
+    return error;
+}
+
 int kho_options_set_heap(struct kho_options *options, const struct kho_heap *heap)
 {
     if (options == NULL)

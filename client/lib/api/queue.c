@@ -323,10 +323,14 @@ int kho_queue_submit(struct kho_queue *q, const struct kho_request *request)
 {
     uint64_t cost;
     struct job *job = NULL;
-    int status = usable(q) ? job_check(request, &cost) : KHO_ECLOSED;
+    if (!usable(q))
+        return q != NULL ? KHO_EFORKED : KHO_ECLOSED;
+    int status = job_check(request, &cost);
     if (status != 0)
         return status;
     uint64_t ms = request->deadline_ms != 0 ? request->deadline_ms : q->deadline_ms;
+    if (request->deadline_ms == 0 && request->operation == KHO_OP_ERASE_GROUPS)
+        ms += KHO_ERASE_WAIT_MAX_MS;
     uint64_t deadline_ns = os_now().mono_ns + kho_min(ms, KHO_DEADLINE_MAX_MS) * MS_NS;
 
     lock(q);

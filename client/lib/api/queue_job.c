@@ -17,7 +17,11 @@ enum {
     PAGE_MAX = 65536,
     GENERATED_KEY_SIZE = 16,
     RECORD_COST = 400, /* the bytes counted per record in flight, besides its key and value */
-    FLAGS_KNOWN = KHO_REQUEST_WITH_VALUES | KHO_REQUEST_BLOCK | KHO_REQUEST_PRIVATE
+    FLAGS_KNOWN =
+        KHO_REQUEST_WITH_VALUES | KHO_REQUEST_BLOCK | KHO_REQUEST_PRIVATE | KHO_REQUEST_KEPT_EXPIRY,
+    EXPIRY_LATE_MAX_S = 60,
+    /* A period in a larger unit than seconds, or a small number of nanoseconds, is below this. */
+    PERIOD_MIN_S = 86400
 };
 
 _Static_assert((int)KHO_OP_PUT == CLIENT_PUT && (int)KHO_OP_DEL == CLIENT_DEL &&
@@ -71,38 +75,61 @@ void kho_completions_release(struct kho_completion *completions, size_t count)
 
 /* --- Requests --------------------------------------------------------------------------------- */
 
+static bool is_erasure(const struct kho_request *request)
+{
+    return request->operation == KHO_OP_ERASE || request->operation == KHO_OP_ERASE_GROUPS;
+}
+
 static bool has_items(const struct kho_request *request)
 {
-    return request->operation >= KHO_OP_PUT && request->operation <= KHO_OP_STAT;
+    return (request->operation >= KHO_OP_PUT && request->operation <= KHO_OP_STAT) ||
+           is_erasure(request);
 }
 
 /* Returns the number of items that the request points to. */
 static size_t item_count(const struct kho_request *request)
 {
-    return has_items(request) ? request->count : request->operation == KHO_OP_LIST_GROUP;
+    if (has_items(request))
+        return request->count;
+    return request->operation == KHO_OP_LIST_GROUP || request->operation == KHO_OP_RECEIPT_ADVANCE;
 }
 
 static bool has_collection(const struct kho_request *request)
 {
     return request->operation <= KHO_OP_LIST || job_has_scan(request->operation) ||
            request->operation == KHO_OP_COLLECTION_CREATE ||
-           request->operation == KHO_OP_LIST_GROUP;
+           request->operation == KHO_OP_LIST_GROUP || is_erasure(request);
 }
 
 static bool has_values(const struct kho_request *request)
 {
-    return request->operation == KHO_OP_PUT || request->operation == KHO_OP_APPEND;
+    return request->operation == KHO_OP_PUT || request->operation == KHO_OP_APPEND ||
+           request->operation == KHO_OP_RECEIPT_ADVANCE;
+}
+
+/* Works like job_check() for the item of KHO_OP_RECEIPT_ADVANCE. */
+static int receipt_check(const struct kho_item *item, uint64_t *ret_cost)
+{
+    if (item == NULL || item->key_len != 0)
+        return -EINVAL;
+    if (item->value == NULL || item->value_len > KHO_RECEIPT_SIZE_MAX)
+        return KHO_ERECEIPT;
+    *ret_cost = item->value_len + RECORD_COST;
+    return 0;
 }
 
 int job_check(const struct kho_request *request, uint64_t *ret_cost)
 {
     if (request == NULL || request->tag == 0 || request->operation < KHO_OP_PUT ||
-        request->operation == KHO_OP_EVENT || request->operation > KHO_OP_LIST_GROUP ||
+        request->operation == KHO_OP_EVENT || request->operation > KHO_OP_RECEIPT_ADVANCE ||
         (request->flags & ~(unsigned)FLAGS_KNOWN) != 0 || !claim_actor_valid(request->actor))
         return -EINVAL;
+    if (request->operation == KHO_OP_RECEIPT_ADVANCE)
+        return receipt_check(request->items, ret_cost);
     if (has_items(request)) {
         uint64_t bytes;
-        int error = client_records_check((enum client_verb)request->operation, request->collection,
+        int verb = is_erasure(request) ? CLIENT_DEL : request->operation;
+        int error = client_records_check((enum client_verb)verb, request->collection,
                                          request->items, request->count, &bytes);
         if (error == 0)
             *ret_cost = bytes + request->count * RECORD_COST;
@@ -157,9 +184,10 @@ int job_copy_request(struct job *job, const struct kho_heap *heap,
     job->request = *request;
     if (request->actor != NULL)
         job->request.actor = memcpy(job->actor, request->actor, strlen(request->actor) + 1);
-    if (!has_collection(request))
+    if (!has_collection(request) && item_count(request) == 0)
         return 0;
-    size_t name_size = strlen(request->collection) + 1;
+    const char *name = has_collection(request) ? request->collection : "";
+    size_t name_size = strlen(name) + 1;
     size_t input_size = name_size + 1, results_size = 0;
     input_size += request->operation == KHO_OP_FEED ? sizeof *request->feed_cursor : 0;
     for (size_t i = 0, count = item_count(request); i < count; i++) {
@@ -174,7 +202,7 @@ int job_copy_request(struct job *job, const struct kho_heap *heap,
         return -ENOMEM;
     uint8_t *at = items_copy(request, job->input);
     job->request.items = job->input;
-    job->request.collection = bytes_copy(&at, request->collection, name_size);
+    job->request.collection = bytes_copy(&at, name, name_size);
     if (request->operation == KHO_OP_COLLECTION_CREATE)
         job->request.separator = bytes_copy(&at, request->separator, 1);
     if (request->operation == KHO_OP_FEED)
@@ -191,6 +219,61 @@ void job_release_request(struct job *job, const struct kho_heap *heap)
     if (job->input != job->small_input)
         os_release(heap, job->input);
     job->input = NULL;
+}
+
+/* --- Implausible requests --------------------------------------------------------------------- */
+
+/* Each of these functions returns NULL, or a sentence that names the problem and the remedy. */
+
+static const char *expiry_problem(const struct kho_request *request, uint64_t wall_ms)
+{
+    if ((request->flags & KHO_REQUEST_KEPT_EXPIRY) != 0)
+        return NULL;
+    for (size_t i = 0; i < request->count; i++) {
+        const struct kho_item *item = &request->items[i];
+        if (item->expires_s != 0 &&
+            (uint64_t)item->expires_s + EXPIRY_LATE_MAX_S < wall_ms / 1000 && item->token == NULL &&
+            item->condition != KHO_IF_NEWER)
+            return "an expiry time is in the past, so the record would be deleted; give the time "
+                   "at which it expires, not how long it lives";
+    }
+    return NULL;
+}
+
+static const char *settings_problem(const struct kho_request *request)
+{
+    if (request->retention_s != 0 && request->retention_s < PERIOD_MIN_S)
+        return "the retention is below one day; check its unit, or set such a short retention "
+               "with 'kho collection set'";
+    if (request->keep_deletes_s != 0 && request->keep_deletes_s < PERIOD_MIN_S)
+        return "the period of keeping deletes is below the minimum of one day; check its unit";
+    return NULL;
+}
+
+static const char *erasure_problem(const struct kho_request *request, int separator)
+{
+    bool groups = request->operation == KHO_OP_ERASE_GROUPS;
+    if (request->count > (groups ? KHO_RECEIPT_GROUPS_MAX : KHO_RECEIPT_KEYS_MAX))
+        return "one receipt covers at most 4,096 keys or 256 groups; erase them in several calls";
+    if (groups && separator == -1)
+        return "the collection has no separator, and therefore no groups; erase keys instead";
+    for (size_t i = 0; groups && separator >= 0 && i < request->count; i++) {
+        const struct kho_item *item = &request->items[i];
+        size_t len = key_placement_len((uint16_t)separator, item->key, item->key_len);
+        if (len == 0 || len + 1 < item->key_len)
+            return "a group is empty or continues after the separator; give only the part of the "
+                   "keys before their first separator, or erase keys instead";
+    }
+    return NULL;
+}
+
+const char *job_problem(const struct kho_request *request, int separator, uint64_t wall_ms)
+{
+    if (request->operation == KHO_OP_PUT || request->operation == KHO_OP_APPEND)
+        return expiry_problem(request, wall_ms);
+    if (request->operation == KHO_OP_COLLECTION_CREATE)
+        return settings_problem(request);
+    return is_erasure(request) ? erasure_problem(request, separator) : NULL;
 }
 
 /* --- Results ---------------------------------------------------------------------------------- */

@@ -61,7 +61,8 @@ static void job_end(struct job *job, int status)
     job->call = 0;
     if (status < 0)
         kho_completions_release(&job->completion, 1);
-    const char *denial = status == KHO_EDENIED ? kho_denial(job->queue->thread.client) : NULL;
+    bool refused = status == KHO_EDENIED || status == KHO_EHELD;
+    const char *denial = refused ? kho_denial(job->queue->thread.client) : NULL;
     if (denial != NULL)
         job->completion.detail = completion_copy_text(&job->completion, &job->queue->heap, denial);
     else if (status < 0 && (kho_error_is_retryable(status) || cause_is_refusal(status) ||
@@ -248,6 +249,51 @@ static int counters_store(struct job *job, struct kho *client)
     return 0;
 }
 
+/* --- Erasures --------------------------------------------------------------------------------- */
+
+static void on_receipt(struct kho *client, int status, const struct kho_receipt *receipt, void *arg)
+{
+    struct job *job = arg;
+    (void)client;
+    if (status != 0) {
+        job_end(job, status);
+        if (status == -E2BIG)
+            job->completion.detail = "too many keys for one receipt; erase fewer, or use parts";
+        return;
+    }
+    void *copy = completion_allocate(&job->completion, &job->queue->heap, receipt->len);
+    if (copy != NULL) {
+        job->completion.receipt = memcpy(copy, receipt->bytes, receipt->len);
+        job->completion.count = receipt->len;
+        job->completion.done = receipt->state == KHO_RECEIPT_COMPLETE;
+    }
+    job_end(job, copy != NULL ? 0 : -ENOMEM);
+}
+
+static int erasure_start(struct kho *client, struct job *job, uint32_t deadline_ms)
+{
+    const struct kho_request *request = &job->request;
+    const struct kho_erasure erasure = {
+        .collection = request->collection,
+        .items = request->items,
+        .count = request->count,
+        .flags = request->operation == KHO_OP_ERASE_GROUPS ? KHO_ERASE_GROUPS : 0,
+        .part = request->part,
+        .parts = request->parts};
+    return kho_erase(client, &erasure, deadline_ms, on_receipt, job, &job->call);
+}
+
+/* Sets *ret_separator if the collection exists. Returns 0 or an error of kho_cluster(). */
+static int separator_find(struct kho *client, const char *collection, int *ret_separator)
+{
+    struct kho_cluster_info info;
+    int error = kho_cluster(client, &info);
+    for (size_t i = 0; error == 0 && i < info.collection_count; i++)
+        if (strcmp(info.collections[i].name, collection) == 0)
+            *ret_separator = info.collections[i].separator;
+    return error;
+}
+
 /* --- Starting a job --------------------------------------------------------------------------- */
 
 /* Submits the job's call directly to the core. The public functions for these operations return no
@@ -302,6 +348,12 @@ static int job_submit(struct kho_queue *q, struct job *job, struct kho_now now)
     case KHO_OP_SCAN:
     case KHO_OP_FEED:
         return scan_next(q, job, left_ms);
+    case KHO_OP_ERASE:
+    case KHO_OP_ERASE_GROUPS:
+        return erasure_start(client, job, left_ms);
+    case KHO_OP_RECEIPT_ADVANCE:
+        return kho_receipt_advance(client, request->items[0].value, request->items[0].value_len, 0,
+                                   left_ms, on_receipt, job, &job->call);
     case KHO_OP_CONNECT:
         return async_connect(client, left_ms, on_done, job, &job->call);
     case KHO_OP_FLUSH:
@@ -314,6 +366,23 @@ static int job_submit(struct kho_queue *q, struct job *job, struct kho_now now)
     }
 }
 
+/* Starts the job's call, or ends the job if it is implausible or the call cannot start. */
+static void job_start_call(struct kho_queue *q, struct job *job, struct kho_now now)
+{
+    int error = 0, separator = JOB_SEPARATOR_UNKNOWN;
+    if (job->request.operation == KHO_OP_ERASE_GROUPS)
+        error = separator_find(q->thread.client, job->request.collection, &separator);
+    const char *problem = error == 0 ? job_problem(&job->request, separator, now.wall_ms) : NULL;
+    if (error == 0)
+        error = problem != NULL ? -EINVAL : job_submit(q, job, now);
+    KHO_ASSERT(error != KHO_EBUSY);
+    job_release_request(job, &q->heap);
+    if (error != 0)
+        job_end(job, error);
+    if (problem != NULL)
+        job->completion.detail = problem;
+}
+
 static void job_start(struct kho_queue *q, struct job *job, struct kho_now now)
 {
     if (job->request.operation == JOB_SCAN_CLOSE) {
@@ -322,11 +391,7 @@ static void job_start(struct kho_queue *q, struct job *job, struct kho_now now)
     } else if (job->request.operation == KHO_OP_COUNTERS) {
         job_end(job, counters_store(job, q->thread.client));
     } else {
-        int error = job_submit(q, job, now);
-        KHO_ASSERT(error != KHO_EBUSY);
-        job_release_request(job, &q->heap);
-        if (error != 0)
-            job_end(job, error);
+        job_start_call(q, job, now);
     }
 }
 

@@ -28,9 +28,6 @@
 /* A replica may need a moment to receive a tombstone or a map that has already been sent. */
 #define RETRY_NS    (20 * CLIENT_MS_NS)
 #define RETRIES_MAX 5u
-/* An erasure of groups may have to wait this long for the clocks to pass the time of earlier writes
- * (R14.10). This time is therefore added to its default deadline. */
-#define WAIT_MAX_MS 60000u
 
 static struct erasure_call *erasure_of(struct admin_call *base)
 {
@@ -726,8 +723,8 @@ int client_erase(struct client *client, const struct kho_erasure *erasure, uint3
     else
         memcpy(call->request.name, erasure->collection, strlen(erasure->collection));
     if (deadline_ms == 0 && (erasure->flags & KHO_ERASE_GROUPS) != 0)
-        deadline_ms =
-            (uint32_t)kho_min(client->default_deadline_ms + WAIT_MAX_MS, KHO_DEADLINE_MAX_MS);
+        deadline_ms = (uint32_t)kho_min(client->default_deadline_ms + KHO_ERASE_WAIT_MAX_MS,
+                                        KHO_DEADLINE_MAX_MS);
     for (size_t i = 0; i < erasure->count && status == 0; i++) {
         const struct kho_item *item = &erasure->items[i];
         call->conditional = item->condition == KHO_IF_NEWER;

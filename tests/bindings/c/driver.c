@@ -97,7 +97,7 @@ static void read_options(struct kho_item *item)
     } else if (strcmp(condition, "-") != 0) {
         item->condition = KHO_IF_VERSION;
         item->version.counter = strtoull(condition, &condition, 10);
-        item->version.writer = (uint32_t)strtoul(condition + 1, NULL, 10);
+        item->version.writer = (uint32_t)strtoul(condition + 1, NULL, 16);
     }
     item->expires_s = (uint32_t)read_number();
 }
@@ -143,7 +143,7 @@ static void print_record(const struct kho_result *record, bool written)
     print_bytes(record->value, record->value != NULL ? record->value_len : 0);
     printf(" %zu", record->status == 0 && !written ? record->value_len : 0);
     if (record->status == 0 || record->status == KHO_ECHANGED)
-        printf(" %" PRIu64 ".%" PRIu32, record->version.counter, record->version.writer);
+        printf(" %" PRIu64 "-%08" PRIx32, record->version.counter, record->version.writer);
     else
         fputs(" -", stdout);
     print_bytes(record->token.bytes, in_doubt ? sizeof record->token.bytes : 0);
@@ -206,12 +206,14 @@ static void run_open(void)
 {
     struct kho_options *options = kho_options_create();
     clients_close();
-    kho_options_set(options, "cluster", read_word());
+    const char *cluster = read_word();
+    kho_options_set(options, "cluster", strcmp(cluster, "-") != 0 ? cluster : NULL);
     while (unread != NULL) {
         char *value = read_word();
         const char *name = strsep(&value, "=");
         kho_options_set(options, name, value);
     }
+    kho_options_use_environment(options);
     int status = kho_blocking_open(options, &client);
     print_final(status, kho_blocking_detail());
     if (status == 0) {
@@ -277,8 +279,10 @@ static void run_batch(const struct verb *verb)
     int status = kho_blocking_batch(client, verb->operation, collection, items, count, deadline_ms,
                                     &completion);
     free(items);
+    require((status == 0) == (completion.status == 0) && status <= 0,
+            "that a batch returns an error unless all its records have succeeded");
     print_records(&completion, verb->writes);
-    print_final(status, kho_blocking_detail());
+    print_final(completion.status > 0 ? 0 : status, kho_blocking_detail());
 }
 
 static void run_cancel(void)
@@ -409,6 +413,51 @@ static void run_feed(void)
     kho_blocking_feed_close(feed);
 }
 
+/* Prints the whole response to a call that returns a receipt, and releases the completion. */
+static void print_receipt(int status, struct kho_completion *completion)
+{
+    if (status == 0) {
+        printf("receipt %s", completion->done ? "complete" : "open");
+        print_bytes(completion->receipt, completion->count);
+        putchar('\n');
+    }
+    print_final(status, kho_blocking_detail());
+    kho_completions_release(completion, 1);
+}
+
+static void erase_items(struct kho_erasure erasure)
+{
+    static struct kho_item items[KHO_RECEIPT_KEYS_MAX + 1];
+    struct kho_completion completion;
+    for (erasure.items = items; unread != NULL; erasure.count++) {
+        require(erasure.count <= KHO_RECEIPT_KEYS_MAX, "fewer keys");
+        items[erasure.count].key = read_bytes(&items[erasure.count].key_len);
+    }
+    print_receipt(kho_blocking_erase(client, &erasure, deadline_ms, &completion), &completion);
+}
+
+static void run_erase(void)
+{
+    erase_items((struct kho_erasure){.collection = read_collection()});
+}
+
+static void run_erase_groups(void)
+{
+    struct kho_erasure erasure = {.collection = read_collection(), .flags = KHO_ERASE_GROUPS};
+    erasure.part = (uint16_t)read_number();
+    erasure.parts = (uint16_t)read_number();
+    erase_items(erasure);
+}
+
+static void run_advance(void)
+{
+    struct kho_completion completion;
+    size_t len;
+    const char *bytes = read_bytes(&len);
+    int status = kho_blocking_receipt_advance(client, bytes, len, deadline_ms, &completion);
+    print_receipt(status, &completion);
+}
+
 static void run_collections(void)
 {
     struct kho_completion completion;
@@ -445,6 +494,8 @@ static const struct {
     {"resolve", run_resolve},   {"list", run_list},
     {"scan", run_scan},         {"collections", run_collections},
     {"counters", run_counters}, {"feed", run_feed},
+    {"erase", run_erase},       {"erase_groups", run_erase_groups},
+    {"advance", run_advance},
 };
 
 static void run_command(const char *name)

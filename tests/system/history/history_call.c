@@ -248,9 +248,9 @@ static int call_execute(struct caller *caller, const struct call *call,
                                      .value_len = item->value != NULL ? item->value_len : 0,
                                      .token = item->retry ? &item->token : NULL};
     }
-    int failed = kho_blocking_batch(caller->client, operations[call->verb], caller->collection,
-                                    items, call->count, caller->deadline_ms, ret_results);
-    return failed < 0 ? failed : 0;
+    (void)kho_blocking_batch(caller->client, operations[call->verb], caller->collection, items,
+                             call->count, caller->deadline_ms, ret_results);
+    return ret_results->status < 0 ? ret_results->status : 0;
 }
 
 /* Makes one attempt and records its results. Returns false if the whole call was refused. */

@@ -126,13 +126,13 @@ static void put(struct worker *w, struct batch *batch)
     }
     int error = kho_blocking_batch(w->client, KHO_OP_PUT, w->collection, batch->items, batch->count,
                                    0, &results);
-    if (error < 0)
+    if (results.status < 0)
         report_failure(w, "put", batch->names[0], error);
     for (size_t i = 0; i < batch->count; i++) {
         struct known *known = &w->known[batch->keys[i]];
         known->generation++;
         known->exists = true;
-        if (error > 0 && results.records[i].status != 0)
+        if (results.status > 0 && results.records[i].status != 0)
             report_failure(w, "put", batch->names[i], results.records[i].status);
         free((void *)batch->items[i].value);
     }
@@ -144,7 +144,7 @@ static void del(struct worker *w, struct batch *batch)
     struct kho_completion results;
     int error = kho_blocking_batch(w->client, KHO_OP_DEL, w->collection, batch->items, batch->count,
                                    0, &results);
-    if (error < 0)
+    if (results.status < 0)
         report_failure(w, "del", batch->names[0], error);
     for (size_t i = 0; i < results.count; i++) {
         w->known[batch->keys[i]].exists = false;
@@ -179,7 +179,7 @@ static void read_batch(struct worker *w, struct batch *batch, bool with_value)
     struct kho_completion results;
     int error = kho_blocking_batch(w->client, with_value ? KHO_OP_GET : KHO_OP_STAT, w->collection,
                                    batch->items, batch->count, 0, &results);
-    if (error < 0)
+    if (results.status < 0)
         report_failure(w, with_value ? "get" : "stat", batch->names[0], error);
     for (size_t i = 0; i < results.count; i++)
         check_result(w, batch, i, &results.records[i], with_value);

@@ -81,7 +81,7 @@ int main(int argc, char **argv)
     if (operation == KHO_OP_PUT)
         read_values(map.partitions);
     int status = kho_blocking_batch(client, operation, argv[3], items, map.partitions, 0, &results);
-    require(status < 0 ? status : 0, argv[4]);
+    require(results.count == 0 ? status : 0, argv[4]);
     putchar('[');
     for (size_t i = 0, failed = 0; i < results.count; i++)
         if (results.records[i].status != 0)

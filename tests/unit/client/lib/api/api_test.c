@@ -374,7 +374,7 @@ static void fork_refused(void **state)
     if (pid == 0) {
         int error = kho_put(client, "c", &item, 1, 0, on_records, NULL, NULL);
         kho_close(client, NULL, NULL);
-        _exit(error == KHO_ECLOSED ? 0 : 1);
+        _exit(error == KHO_EFORKED ? 0 : 1);
     }
     assert_int_equal(waitpid(pid, &status, 0), pid);
     assert_true(WIFEXITED(status) && WEXITSTATUS(status) == 0);

@@ -17,7 +17,10 @@ static void invalid_requests_refused(void **state)
         {-EINVAL, {.tag = 1, .operation = 0}},
         {-EINVAL, {.tag = 1, .operation = KHO_OP_EVENT}},
         {-EINVAL, {.tag = 1, .operation = 100}},
-        {-EINVAL, {.tag = 1, .operation = KHO_OP_FLUSH, .flags = 8}},
+        {-EINVAL, {.tag = 1, .operation = KHO_OP_FLUSH, .flags = 16}},
+        {-EINVAL, {.tag = 1, .operation = KHO_OP_ERASE, .collection = "c", .items = &item}},
+        {-EINVAL, {.tag = 1, .operation = KHO_OP_RECEIPT_ADVANCE}},
+        {-EINVAL, {.tag = 1, .operation = KHO_OP_RECEIPT_ADVANCE, .items = &item}},
         {-EINVAL, {.tag = 1, .operation = KHO_OP_PUT, .items = &item, .count = 1}},
         {-EINVAL, {.tag = 1, .operation = KHO_OP_PUT, .collection = "c", .count = 1}},
         {-EINVAL, {.tag = 1, .operation = KHO_OP_PUT, .collection = "c", .items = &item}},
@@ -465,7 +468,7 @@ static void completion_outlives_queue(void **state)
 static bool child_is_refused(void)
 {
     struct kho_completion completion;
-    bool refused = put(3, SMALL) == KHO_ECLOSED && kho_queue_fd(queue) == KHO_ECLOSED &&
+    bool refused = put(3, SMALL) == KHO_EFORKED && kho_queue_fd(queue) == KHO_ECLOSED &&
                    take(&completion, -1) == KHO_ECLOSED &&
                    kho_queue_wait(queue, 1, -1, &completion) == KHO_ECLOSED;
     kho_queue_scan_close(queue, 1);
