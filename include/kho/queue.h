@@ -129,7 +129,8 @@ struct kho_request {
     int unaudited;
     int compression;
     /* The actor of this request, as for kho_set_actor; NULL selects the option actor. A scan or a
-     * feed keeps the actor of its first request. */
+     * feed keeps the actor of its first request. An invalid one fails like an implausible request.
+     */
     const char *actor;
 };
 

@@ -22,6 +22,7 @@ import time
 import pytest
 
 from certs import CA, secured
+from clusters import issue
 from harness import BIN, KHO, Node, Program, check, fail, path, run, say, wait_for
 
 tomllib = pytest.importorskip("tomllib", reason="reading the suite requires tomllib (Python 3.11 or later)")
@@ -31,10 +32,10 @@ STEP_SECONDS = 120
 SMALL_FILE_MAX = 64 * 1024
 MODIFIERS = {"in", "cluster", "deadline_ms", "cancel_ms", "other_value", "retry_on", "error",
              "mentions", "status", "value", "holds", "version", "newer_than", "save", "if", "expires",
-             "group", "deleted", "with", "once", "as", "certs"}
+             "group", "deleted", "with", "once", "as", "certs", "part", "state"}
 SETTINGS = [-1, 0, 0, 0, 0]  # for the arguments that `create` leaves out
 IN_DOUBT = ("EINDOUBT", "EUNDECIDABLE")
-VERSION = re.compile(r"[1-9]\d*\.\d+")
+VERSION = re.compile(r"[1-9]\d*-[0-9a-f]{8}")
 
 Record = collections.namedtuple("Record", "status outcome key value length version token expires")
 Saved = collections.namedtuple("Saved", "operation collection value record")
@@ -70,9 +71,9 @@ def length(field):
 class Driver:
     """A driver process. `kind` is "c" or "bindings"."""
 
-    def __init__(self, name, kind, *command):
+    def __init__(self, name, kind, *command, **environment):
         self.name, self.kind = name, kind
-        self.program = Program(*command)
+        self.program = Program(*command, environment={"KHO_CERTS": ""} | environment)
 
     def exchange(self, fields):
         """Sends a command. Returns the lines of the response, each as a list of fields."""
@@ -160,6 +161,13 @@ class Step:
         if self.call in ("list", "scan", "feed"):
             group = [self.field(self.step["group"])] if "group" in self.step else []
             return [self.call, self.collection, *map(str, self.argument), *group]
+        if self.call in ("erase", "erase_groups"):
+            part = self.step.get("part", [0, 1]) if self.call == "erase_groups" else []
+            keys = ([key for key, _ in self.pairs(self.argument)] if isinstance(self.argument, str)
+                    else map(self.field, self.argument))
+            return [self.call, self.collection, *map(str, part), *keys]
+        if self.call == "advance":
+            return [self.call, self.field(self.argument) if self.argument.startswith("$") else self.saved(self.argument)]
         if self.call == "resolve":
             self.operation, self.collection, value, record = self.saved(self.argument)
             if "other_value" in self.step:
@@ -208,6 +216,8 @@ class Step:
             self.check_listing(self.records(lines))
         elif self.call == "feed":
             self.check_feed(lines)
+        elif self.call in ("erase", "erase_groups", "advance"):
+            self.check_receipt(lines)
         elif self.call in ("collections", "counters"):
             self.check_table(lines)
         else:
@@ -266,12 +276,13 @@ class Step:
 
     def check_versions(self, records):
         def ordered(record):
-            return [int(part) for part in record.version.split(".")]
+            counter, writer = record.version.split("-")
+            return int(counter), int(writer, 16)
 
         for record, same, older in zip(records, self.per_record("version"),
                                        self.per_record("newer_than")):
             if same == "absent":
-                expect("the version", record.version, "0.0")
+                expect("the version", record.version, "0-00000000")
             elif same:
                 expect("the version", record.version, self.saved(same).record.version)
             if older and ordered(record) <= ordered(self.saved(older).record):
@@ -302,6 +313,18 @@ class Step:
         if "holds" in self.step:
             self.check_listing(records)
 
+    def check_receipt(self, lines):
+        """The command line must accept the receipt as a file, and agree about its state."""
+        state = self.step.get("state", "open")
+        expect("the response", [line[:2] for line in lines], [["receipt", state]])
+        file = pathlib.Path(path(self.text(self.step.get("save", "{me}")) + ".receipt"))
+        file.write_bytes(bytes.fromhex(lines[0][2]))
+        ca = os.path.join(self.step["certs"]["admin"], "ca.pem")
+        result = run(KHO, "receipt", "check", str(file), "--ca", ca, "--json", expect=None)
+        expect("the exit code of 'kho receipt check'", result.code, {"open": 11, "complete": 0}[state])
+        if "save" in self.step:
+            self.data.saved[self.text(self.step["save"])] = lines[0][2]
+
     def check_table(self, lines):
         table = {tuple(line[:2]): line[2:] for line in lines}
         for name, wanted in self.argument.items():
@@ -317,14 +340,15 @@ class Nodes:
     """The cluster, with one method per action of the suite."""
 
     ACTIONS = {"kill", "start", "pause", "resume", "fill_disk", "fail_large_writes",
-              "fail_audit_log", "grant"}
+              "fail_audit_log", "grant", "grant_erase", "rewrite"}
 
     def __init__(self, clusters):
         self.nodes = {name: clusters.member(name, options=("--config", self.configure(name, "")))
                       for name in "abc"}
         self.cluster = clusters.of(list(self.nodes.values()), partitions=64)
         self.seeds = self.cluster.cluster
-        self.certs = {"service": self.cluster.service, "admin": os.environ["KHO_CERTS"]}
+        self.certs = {"service": self.cluster.service, "admin": os.environ["KHO_CERTS"],
+                      "officer": issue("service", "officer")}
 
     @staticmethod
     def configure(name, text):
@@ -334,6 +358,14 @@ class Nodes:
 
     def grant(self, collection):
         self.cluster.admit(collection)
+
+    def grant_erase(self, collection):
+        self.cluster.grant("officer", collection, "erase")
+
+    def rewrite(self, receipt):
+        """Has the nodes rewrite their files for a saved receipt. Only its file is advanced."""
+        command = ("receipt", "check", path(receipt + ".receipt"), "--online", "--now")
+        wait_for("the nodes have rewritten their files", lambda: self.cluster.kho(*command, expect=None).code == 0)
 
     def kill(self, name):
         self.nodes[name].kill()

@@ -4,6 +4,7 @@ import glob
 
 import pytest
 
+from conformance import Driver
 from harness import ROOT, Program, run, say
 
 pytestmark = [pytest.mark.quick, pytest.mark.timeout(1200)]  # A test may have to build its language.
@@ -36,3 +37,47 @@ def test_binding_passes_its_own_tests(script, clusters):
     pids = " ".join(str(cluster.pid(name)) for name in cluster.names)
     tests = Program(script, "test", cluster.seeds(), environment={"KHO_NODE_PIDS": pids, "KHO_CERTS": cluster.admin})
     say(tests.wait(within=240).text)
+
+
+@pytest.mark.unsanitized
+def test_binding_uses_the_environment_and_the_versions_of_the_command_line(script, clusters):
+    cluster = clusters.local("notes")
+    cluster.kho("put", "notes", "k", "first")
+    version = cluster.kho("stat", "notes", "k", "--json").json()["version"]
+    notes, key = b"notes".hex(), b"k".hex()
+
+    driver = Driver("unset", "bindings", script, "driver", KHO_CLUSTER="")
+    (error,) = driver.exchange(["open", "-"])
+    assert error[1] == "EINVAL" and "set KHO_CLUSTER" in " ".join(error)
+
+    driver = Driver("set", "bindings", script, "driver", KHO_CLUSTER=cluster.seeds(), KHO_CERTS=cluster.service)
+    assert driver.exchange(["open", "-"]) == [["ok"]]
+    record, final = driver.exchange(["put_if", notes, key, b"second".hex(), version, "0"])
+    assert (record[6], final) == (cluster.kho("stat", "notes", "k", "--json").json()["version"], ["ok"])
+    assert driver.exchange(["open", "127.0.0.1:1", "deadline_ms=300"])[0][1] == "ECONNREFUSED", "an argument wins"
+    assert driver.exchange(["open", "-", "certs=/none"])[0][1] == "ECERTFILES", "an option wins"
+
+
+@pytest.mark.unsanitized
+def test_each_call_names_its_own_actor_in_the_audit_log(script, language, clusters):
+    cluster = clusters.local("notes")
+    notes, key = b"notes".hex(), b"k".hex()
+    calls = [("Lan, hồ sơ 1", ["put", notes, key, "00"]), ("Lan, hồ sơ 2", ["get_batch", notes, key]),
+             ("", ["get", notes, key]), ("Minh", ["delete_if", notes, key, "-", "-", "0"])]
+    expected = []
+    for args in [[], ["--asyncio"]] if language == "python" else [[]]:
+        driver = Driver(language, "bindings", script, "driver", *args, KHO_CERTS=cluster.service)
+        assert driver.exchange(["open", cluster.seeds()]) == [["ok"]]
+        driver.exchange(["actor", b"two\nlines".hex()])
+        assert "the actor is invalid" in " ".join(driver.exchange(["get", notes, key])[0])
+        for actor, command in calls:
+            driver.exchange(["actor", actor.encode().hex() or "-"])
+            assert driver.exchange(command)[-1] == ["ok"]
+            expected.append(actor)
+        driver.program.wait()
+
+    auditor = ("--certs", cluster.issue("auditor", "main"))
+    cluster.kho("auditor", "add", "main")
+    cluster.kho("audit", "collect", "audit", "--once", *auditor)
+    accesses = cluster.kho("audit", "who", "audit", "notes", "k", "--json", *auditor).json()["accesses"]
+    assert [access.get("actor") or "" for access in accesses] == expected

@@ -24,7 +24,7 @@ fuzz              full   each fuzzer for three seconds
 tidy              full   clang-tidy
 portable          full   builds with Make, without the node, and for arm64
 upgrade           full   the steps of a rolling upgrade, between equal builds
-packages          full   the Debian packages and the installation guide under systemd'
+packages          full   the packages, the wheel, the jar, and the installation guide under systemd'
 
 release=$KHO_ROOT/build-release asan=$KHO_ROOT/build-asan tsan=$KHO_ROOT/build-tsan
 
@@ -200,4 +200,8 @@ stage_upgrade() {
     tests/upgrade "$release/bin" "$release/bin"
 }
 
-stage_packages() { tests/packages; }
+stage_packages() {
+    tests/packages
+    build_release
+    KHO_BIN=$release/bin tests/system/run tests/bindings/alone_test.py --set "directory=$PWD/build-packages"
+}

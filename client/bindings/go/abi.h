@@ -25,6 +25,9 @@ enum {
     ABI_OP_EVENT = 13,
     ABI_OP_FEED = 14,
     ABI_OP_LIST_GROUP = 15,
+    ABI_OP_ERASE = 16,
+    ABI_OP_ERASE_GROUPS = 17,
+    ABI_OP_RECEIPT_ADVANCE = 18,
 
     ABI_IF_VERSION = 1,
     ABI_IF_ABSENT = 2,
@@ -34,6 +37,7 @@ enum {
     ABI_FEED_FROM_NOW = 1,
 
     ABI_REQUEST_WITH_VALUES = 1,
+    ABI_REQUEST_KEPT_EXPIRY = 8,
     ABI_IN_DOUBT = 2,
     ABI_KEY_MAX = 1024,
     ABI_VALUE_MAX = 16 << 20,
@@ -184,6 +188,7 @@ struct abi_request {
     int expiry;
     uint32_t retention_s;
     uint32_t keep_deletes_s;
+    uint16_t part, parts;
     uint64_t quota_bytes;
     int unaudited;
     int compression;
@@ -195,7 +200,7 @@ struct abi_completion {
     int operation;
     int status;
     size_t count;
-    const void *records; /* or collections, counters or an event, depending on the operation */
+    const void *records; /* or collections, counters, an event or a receipt */
     const char *detail;
     uint8_t next[16];
     int done;

@@ -29,6 +29,9 @@ const (
 	opCounters         opcode = C.ABI_OP_COUNTERS
 	opFeed             opcode = C.ABI_OP_FEED
 	opListGroup        opcode = C.ABI_OP_LIST_GROUP
+	opErase            opcode = C.ABI_OP_ERASE
+	opEraseGroups      opcode = C.ABI_OP_ERASE_GROUPS
+	opAdvanceReceipt   opcode = C.ABI_OP_RECEIPT_ADVANCE
 )
 
 var opNames = [...]string{
@@ -37,6 +40,7 @@ var opNames = [...]string{
 	opConnect: "connect", opCreateCollection: "create collection",
 	opCollections: "list collections", opCounters: "read counters",
 	opFeed: "feed", opListGroup: "list",
+	opErase: "erase", opEraseGroups: "erase", opAdvanceReceipt: "advance receipt",
 }
 
 // A call is a request and its response. From when it is enqueued until the signal on completed, it
@@ -46,16 +50,18 @@ type call struct {
 	completed chan struct{}
 	tag       uint64
 
-	op         opcode
-	collection string
-	items      []Item
-	token      *Token
-	limit      int // the size of a listing's page, or the memory of a scan
-	withValues bool
-	cursor     Cursor
-	scan       uint64
-	settings   *Collection
-	feedCursor *FeedCursor // the response replaces it with the position after the page
+	op          opcode
+	actor       *C.char // a string in Go memory, or nil
+	collection  string
+	items       []Item
+	token       *Token
+	limit       int // the size of a listing's page, or the memory of a scan
+	withValues  bool
+	cursor      Cursor
+	scan        uint64
+	part, parts uint16
+	settings    *Collection
+	feedCursor  *FeedCursor // the response replaces it with the position after the page
 
 	err         *Error // set if the call failed as a whole
 	records     []Record
@@ -63,6 +69,7 @@ type call struct {
 	lastPage    bool
 	collections []Collection
 	counters    map[string]uint64
+	receipt     Receipt
 
 	// In a call with one record, items and records point to these arrays, which saves allocations.
 	item   [1]Item
@@ -142,6 +149,8 @@ func (c *call) complete(from *C.struct_abi_completion) {
 			}
 			c.collections = append(c.collections, collection)
 		}
+	case opErase, opEraseGroups, opAdvanceReceipt:
+		c.receipt = Receipt{Bytes: C.GoBytes(from.records, C.int(from.count)), Complete: from.done != 0}
 	case opCounters:
 		counters := unsafe.Slice((*C.struct_abi_counter)(from.records), from.count)
 		c.counters = make(map[string]uint64, len(counters))

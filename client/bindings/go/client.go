@@ -41,6 +41,15 @@ func WithLog(log func(Event)) Option {
 	return func(c *config) { c.log = log }
 }
 
+type actorKey struct{}
+
+// WithActor returns a context whose calls name the official and the case for which the service
+// acts. The audit log records the actor, which has at most 128 bytes and no control characters. A
+// scan or a feed keeps the actor of its first page.
+func WithActor(ctx context.Context, actor string) context.Context {
+	return context.WithValue(ctx, actorKey{}, actor)
+}
+
 // An Event is a change that a service should log, such as the loss of a node. It never contains a
 // key or a value.
 type Event struct {
@@ -63,13 +72,17 @@ const (
 )
 
 // Open connects to a cluster and waits for its map. cluster lists seed addresses, as in
-// "HOST:PORT,HOST:PORT", and one reachable seed is enough. The context applies only to this call.
-// The caller must close the client.
+// "HOST:PORT,HOST:PORT", and one reachable seed is enough. If it is empty, KHO_CLUSTER applies, and
+// KHO_CERTS is the default of the option "certs". The context applies only to this call. The caller
+// must close the client.
 //
 // The error is [ErrLibrary] if libkho cannot be loaded, and [ErrInvalid] for a wrong option.
 // Otherwise it explains why no seed could be used.
 func Open(ctx context.Context, cluster string, options ...Option) (*Client, error) {
-	config := config{options: []namedOption{{"cluster", cluster}}}
+	var config config
+	if cluster != "" {
+		config.options = []namedOption{{"cluster", cluster}}
+	}
 	for _, option := range options {
 		if option != nil {
 			option(&config)
@@ -109,6 +122,15 @@ func (c *Client) do(ctx context.Context, call *call) error {
 	}
 	if err := checkString("collection name", call.collection); err != nil {
 		return err
+	}
+	if err := checkItems(call); err != nil {
+		return err
+	}
+	if actor, ok := ctx.Value(actorKey{}).(string); ok {
+		if err := checkString("actor", actor); err != nil {
+			return err
+		}
+		call.actor = cString(actor)
 	}
 	call.ctx = ctx
 	c.queue.run(call)
@@ -150,7 +172,7 @@ type Collection struct {
 	// Compression can be changed later with 'kho collection set'.
 	Compression Compression
 
-	// The periods are rounded up to seconds.
+	// The periods are rounded up to seconds. A period below one day is refused with [ErrInvalid].
 	Expiry      bool          // whether an Item may set Expires
 	Retention   time.Duration // records expire this long after they were written; 0 is never
 	KeepDeletes time.Duration // how long a feed's cursor stays valid; 0 is the minimum, one day

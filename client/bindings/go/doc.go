@@ -36,5 +36,5 @@
 // then an [*InDoubtError], which [Client.Resolve] settles without applying the write twice.
 // Test for this case first, because such an error also matches the context's error if the context
 // has ended. A [*BatchError] has one result per record. After any other error, the record was not
-// written and never will be.
+// written and never will be. Only an erasure may fail after it has deleted records.
 package kho

@@ -42,22 +42,23 @@ const (
 
 // These are the codes of a secured cluster. The [*Error] of a denial names the missing right.
 const (
-	ErrDenied      Code = C.ABI_EDENIED      // The client lacks a right or a role.
-	ErrCertFiles   Code = C.ABI_ECERTFILES   // A certificate file is unusable.
-	ErrCertExpired Code = C.ABI_ECERTEXPIRED // The client's certificate has expired.
-	ErrCertIssuer  Code = C.ABI_ECERTISSUER  // The client's CA is not trusted.
-	ErrCertName    Code = C.ABI_ECERTNAME    // The client has a wrong domain or role.
-	ErrCertRevoked Code = C.ABI_ECERTREVOKED // The client's certificate is revoked.
-	ErrNodeExpired Code = C.ABI_ENODEEXPIRED // A node's certificate has expired.
-	ErrNodeIssuer  Code = C.ABI_ENODEISSUER  // A node's CA is not trusted.
-	ErrNodeName    Code = C.ABI_ENODENAME    // A node has a wrong name, or is revoked.
-	ErrPlaintext   Code = C.ABI_EPLAINTEXT   // The cluster needs the option "certs".
-	ErrNoTLS       Code = C.ABI_ENOTLS       // A node has no certificate.
-	ErrTLS         Code = C.ABI_ETLS         // TLS failed for another reason.
-	ErrUnsigned    Code = C.ABI_EUNSIGNED    // No admin has signed the cluster map.
-	ErrQuota       Code = C.ABI_EQUOTA       // The collection's quota is used up.
-	ErrAudit       Code = C.ABI_EAUDIT       // Too many nodes cannot write their audit logs.
-	ErrHeld        Code = C.ABI_EHELD        // A legal hold preserves the records.
+	ErrDenied      Code = C.ABI_EDENIED        // The client lacks a right or a role.
+	ErrCertFiles   Code = C.ABI_ECERTFILES     // A certificate file is unusable.
+	ErrCertExpired Code = C.ABI_ECERTEXPIRED   // The client's certificate has expired.
+	ErrCertIssuer  Code = C.ABI_ECERTISSUER    // The client's CA is not trusted.
+	ErrCertName    Code = C.ABI_ECERTNAME      // The client has a wrong domain or role.
+	ErrCertRevoked Code = C.ABI_ECERTREVOKED   // The client's certificate is revoked.
+	ErrNodeExpired Code = C.ABI_ENODEEXPIRED   // A node's certificate has expired.
+	ErrNodeIssuer  Code = C.ABI_ENODEISSUER    // A node's CA is not trusted.
+	ErrNodeName    Code = C.ABI_ENODENAME      // A node has a wrong name, or is revoked.
+	ErrPlaintext   Code = C.ABI_EPLAINTEXT     // The cluster needs the option "certs".
+	ErrNoTLS       Code = C.ABI_ENOTLS         // A node has no certificate.
+	ErrTLS         Code = C.ABI_ETLS           // TLS failed for another reason.
+	ErrUnsigned    Code = C.ABI_EUNSIGNED      // No admin has signed the cluster map.
+	ErrQuota       Code = C.ABI_EQUOTA         // The collection's quota is used up.
+	ErrAudit       Code = C.ABI_EAUDIT         // Too many nodes cannot write their audit logs.
+	ErrHeld        Code = C.ABI_EHELD          // A legal hold preserves the records.
+	ErrTooManyKeys Code = -Code(syscall.E2BIG) // The groups must be erased in parts.
 )
 
 // Error returns the general description of the code.

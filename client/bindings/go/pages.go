@@ -54,8 +54,9 @@ func (c *Client) ListGroup(collection string, key []byte, options ListOptions) *
 }
 
 // Next returns the next page, which may be empty even if the listing is not done. A record that is
-// damaged on every replica has no key, and its Err is [ErrDamaged]. After an error, the listing has
-// not advanced, and Next may be called again. Once the listing is done, all pages are empty.
+// damaged on every replica has no key, and its Err is [ErrDamaged]. Next then returns the page
+// together with a [*BatchError]. After any other error, the listing has not advanced. In both cases,
+// Next may be called again. Once the listing is done, all pages are empty.
 func (l *Listing) Next(ctx context.Context) ([]Record, error) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -74,7 +75,7 @@ func (l *Listing) Next(ctx context.Context) ([]Record, error) {
 		return nil, err
 	}
 	l.options.From, l.done = call.next, call.lastPage
-	return call.records, nil
+	return call.records, batchError(call.records)
 }
 
 // Done reports whether Next has returned the last page.
@@ -135,7 +136,7 @@ func (s *Scan) Next(ctx context.Context) ([]Record, error) {
 	if s.done = call.lastPage; s.done {
 		s.free()
 	}
-	return call.records, nil
+	return call.records, batchError(call.records)
 }
 
 // Done reports whether Next has returned the last page.

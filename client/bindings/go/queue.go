@@ -134,6 +134,7 @@ func openQueue(config *config) (*queue, error) {
 		}
 		C.shim_options_set(options, cString(option.name), cString(option.value))
 	}
+	C.shim_options_use_environment(options)
 	var handle *C.struct_abi_queue
 	if code := Code(C.shim_queue_open(options, &handle)); code != 0 {
 		if cause := C.shim_options_error(options); cause != nil {
@@ -322,6 +323,8 @@ func (q *queue) submit(c *call) C.int {
 		count:       C.size_t(c.limit),
 		cursor:      *(*[len(Cursor{})]C.uint8_t)(unsafe.Pointer(&c.cursor)),
 		scan:        C.uint64_t(c.scan),
+		part:        C.uint16_t(c.part),
+		parts:       C.uint16_t(c.parts),
 	}
 	if c.withValues {
 		q.request.flags = C.ABI_REQUEST_WITH_VALUES
@@ -339,14 +342,13 @@ func (q *queue) submit(c *call) C.int {
 		q.items = q.items[:0]
 		for i := range c.items {
 			item := &c.items[i]
-			expires, ok := item.expiresSeconds()
-			if !ok {
-				return C.int(ErrInvalid)
+			if item.keptExpiry {
+				q.request.flags |= C.ABI_REQUEST_KEPT_EXPIRY
 			}
 			q.items = append(q.items, C.struct_shim_item{
 				key_len:   C.size_t(len(item.Key)),
 				value_len: C.size_t(len(item.Value)),
-				expires_s: C.uint32_t(expires),
+				expires_s: C.uint32_t(item.expiresSeconds()),
 			})
 			if item.If.set {
 				setCondition(&q.items[i], item.If.version)
@@ -369,7 +371,7 @@ func (q *queue) submit(c *call) C.int {
 		packed.keys, packed.values = keys, values
 	}
 
-	return C.shim_submit(q.handle, &q.request, cBytes(q.name), items, cBytes(keys),
+	return C.shim_submit(q.handle, &q.request, cBytes(q.name), c.actor, items, cBytes(keys),
 		cBytes(values), (*C.char)(unsafe.Pointer(c.token)))
 }
 

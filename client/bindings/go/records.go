@@ -7,7 +7,10 @@ package kho
 import (
 	"context"
 	"errors"
+	"fmt"
 	"math"
+	"regexp"
+	"strconv"
 	"sync"
 	"time"
 )
@@ -15,22 +18,39 @@ import (
 // An Item is a record to be written. Name the fields in literals, because more may be added.
 type Item struct {
 	Key   []byte // 1 to MaxKeySize bytes
-	Value []byte // 0 to MaxValueSize bytes
+	Value []byte // 0 to MaxValueSize bytes; a write refuses nil, so use []byte{} for an empty value
 
 	If Condition
 	// Expires is when the record expires, rounded up to seconds. The zero value is never, and any
-	// other must be between 1970 and 2106. It needs the collection's Expiry. An expired record stays
+	// other must be between now and 2106. It needs the collection's Expiry. An expired record stays
 	// readable until the repair daemon has deleted it.
 	Expires time.Time
+
+	keptExpiry bool // Expires comes from the existing record, so it may have passed.
 }
 
-// expiresSeconds returns the expiry time in libkho's form, and whether it fits.
-func (item *Item) expiresSeconds() (uint32, bool) {
+// expiresSeconds returns the expiry time in libkho's form.
+func (item *Item) expiresSeconds() int64 {
 	if item.Expires.IsZero() {
-		return 0, true
+		return 0
 	}
-	seconds := item.Expires.Add(time.Second - 1).Unix()
-	return uint32(seconds), seconds > 0 && seconds <= math.MaxUint32
+	return item.Expires.Add(time.Second - 1).Unix()
+}
+
+// checkItems rejects the mistakes that libkho could not see. A nil value usually comes from a read
+// that returned no value, and would blank the record.
+func checkItems(c *call) error {
+	needsValue := (c.op == opPut || c.op == opAppend) && c.token == nil
+	for i := range c.items {
+		item := &c.items[i]
+		if needsValue && item.Value == nil {
+			return errorf(ErrInvalid, "a value is nil; use []byte{} to store an empty value")
+		}
+		if s := item.expiresSeconds(); !item.Expires.IsZero() && (s <= 0 || s > math.MaxUint32) {
+			return errorf(ErrInvalid, "invalid expiry time %v: use a time from now to 2106", item.Expires)
+		}
+	}
+	return nil
 }
 
 // A Condition says when a put or a delete is applied. The zero value is always true. A write whose
@@ -52,6 +72,22 @@ type Version struct {
 	Writer  uint32
 }
 
+// String returns the form that 'kho stat' prints.
+func (v Version) String() string { return fmt.Sprintf("%d-%08x", v.Counter, v.Writer) }
+
+var versionPattern = regexp.MustCompile(`^([0-9]+)-([0-9a-fA-F]{8})$`)
+
+// ParseVersion reverses [Version.String], and fails with [ErrInvalid] for any other text.
+func ParseVersion(text string) (Version, error) {
+	if match := versionPattern.FindStringSubmatch(text); match != nil {
+		writer, _ := strconv.ParseUint(match[2], 16, 32)
+		if counter, err := strconv.ParseUint(match[1], 10, 63); err == nil {
+			return Version{counter, uint32(writer)}, nil
+		}
+	}
+	return Version{}, errorf(ErrInvalid, "invalid version %q: use the form of 'kho stat'", text)
+}
+
 // A Record is the result of writing or reading one record. The caller owns its memory.
 type Record struct {
 	Key     []byte // the slice that the caller passed, if it passed a key
@@ -70,7 +106,8 @@ type Record struct {
 // failed reports whether the record makes its batch fail. An absent key does not.
 func (r *Record) failed() bool { return r.Err != nil && !errors.Is(r.Err, ErrNotFound) }
 
-// Put stores value under key, and returns the version written. The error may be an [*InDoubtError].
+// Put stores value under key, and returns the version written. The value must not be nil. The error
+// may be an [*InDoubtError].
 func (c *Client) Put(ctx context.Context, collection string, key, value []byte) (Record, error) {
 	return c.single(ctx, opPut, collection, Item{Key: key, Value: value}, nil)
 }
@@ -177,10 +214,15 @@ func (c *Client) batch(ctx context.Context, op opcode, collection string, items 
 	if err := c.do(ctx, call); err != nil {
 		return nil, err
 	}
-	for i := range call.records {
-		if call.records[i].failed() {
-			return call.records, &BatchError{Records: call.records}
+	return call.records, batchError(call.records)
+}
+
+// batchError returns a [*BatchError] if any record has failed, and otherwise nil.
+func batchError(records []Record) error {
+	for i := range records {
+		if records[i].failed() {
+			return &BatchError{Records: records}
 		}
 	}
-	return call.records, nil
+	return nil
 }

@@ -88,6 +88,7 @@ func (c *Client) Resolve(ctx context.Context, write *InDoubtError) (Record, erro
 
 // An UpdateFunc computes a key's new value for [Client.Update]. found is false if the key is absent.
 // The error [DeleteRecord] deletes the record, and any other error ends Update with that error.
+// A nil value without an error is refused with [ErrInvalid].
 type UpdateFunc func(value []byte, found bool) ([]byte, error)
 
 // DeleteRecord is returned by an [UpdateFunc] to delete the record. No call fails with it.
@@ -161,7 +162,7 @@ func (c *Client) Update(ctx context.Context, collection string, key []byte, f Up
 	for b := (backoff{4 * time.Millisecond, 250 * time.Millisecond}); ; b.pause(ctx) {
 		record, err := c.Get(ctx, collection, key)
 		if err == nil || errors.Is(err, ErrNotFound) {
-			op, item := opPut, Item{Key: key, If: IfVersion(record.Version), Expires: record.Expires}
+			op, item := opPut, Item{Key: key, If: IfVersion(record.Version), Expires: record.Expires, keptExpiry: true}
 			if item.Value, err = f(record.Value, err == nil); err == DeleteRecord {
 				op, item = opDelete, Item{Key: key, If: item.If}
 			} else if err != nil {

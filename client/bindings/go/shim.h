@@ -26,6 +26,7 @@
       (start, part, parts, ret))                                                                   \
     X(struct abi_options *, options_create, (void), ())                                            \
     X(int, options_set, (struct abi_options *o, char *name, char *value), (o, name, value))        \
+    X(int, options_use_environment, (struct abi_options *o), (o))                                  \
     X(const char *, options_error, (struct abi_options *o), (o))                                   \
     X(int, queue_open, (struct abi_options *o, struct abi_queue **ret), (o, ret))                  \
     X(int, queue_fd, (struct abi_queue *q), (q))                                                   \
@@ -94,6 +95,7 @@ struct shim_request {
     int expiry;
     uint32_t retention_s;
     uint32_t keep_deletes_s;
+    uint16_t part, parts;
     uint64_t quota_bytes;
     int unaudited;
     int compression;
@@ -114,8 +116,9 @@ struct shim_item {
  * hold their bytes back to back. `token` is NULL or belongs to the only item. No pointer is kept
  * after the call. */
 static inline int shim_submit(struct abi_queue *queue, const struct shim_request *from,
-                              const char *collection, const struct shim_item *from_items,
-                              const char *keys, const char *values, const char *token)
+                              const char *collection, const char *actor,
+                              const struct shim_item *from_items, const char *keys,
+                              const char *values, const char *token)
 {
     struct abi_request request = {.tag = from->tag,
                                   .operation = from->operation,
@@ -123,6 +126,7 @@ static inline int shim_submit(struct abi_queue *queue, const struct shim_request
                                   .deadline_ms = from->deadline_ms,
                                   .replicas = from->replicas,
                                   .collection = collection,
+                                  .actor = actor,
                                   .count = from->count,
                                   .scan = from->scan,
                                   .separator = from->has_separator ? &from->separator : NULL,
@@ -130,6 +134,8 @@ static inline int shim_submit(struct abi_queue *queue, const struct shim_request
                                   .expiry = from->expiry,
                                   .retention_s = from->retention_s,
                                   .keep_deletes_s = from->keep_deletes_s,
+                                  .part = from->part,
+                                  .parts = from->parts,
                                   .quota_bytes = from->quota_bytes,
                                   .unaudited = from->unaudited,
                                   .compression = from->compression};

@@ -122,11 +122,12 @@ int job_check(const struct kho_request *request, uint64_t *ret_cost)
 {
     if (request == NULL || request->tag == 0 || request->operation < KHO_OP_PUT ||
         request->operation == KHO_OP_EVENT || request->operation > KHO_OP_RECEIPT_ADVANCE ||
-        (request->flags & ~(unsigned)FLAGS_KNOWN) != 0 || !claim_actor_valid(request->actor))
+        (request->flags & ~(unsigned)FLAGS_KNOWN) != 0)
         return -EINVAL;
     if (request->operation == KHO_OP_RECEIPT_ADVANCE)
         return receipt_check(request->items, ret_cost);
-    if (has_items(request)) {
+    /* job_problem() refuses an erasure without items, and can explain why. */
+    if (has_items(request) && (request->count > 0 || !is_erasure(request))) {
         uint64_t bytes;
         int verb = is_erasure(request) ? CLIENT_DEL : request->operation;
         int error = client_records_check((enum client_verb)verb, request->collection,
@@ -182,7 +183,8 @@ int job_copy_request(struct job *job, const struct kho_heap *heap,
                      const struct kho_request *request)
 {
     job->request = *request;
-    if (request->actor != NULL)
+    job->actor_invalid = !claim_actor_valid(request->actor);
+    if (request->actor != NULL && !job->actor_invalid)
         job->request.actor = memcpy(job->actor, request->actor, strlen(request->actor) + 1);
     if (!has_collection(request) && item_count(request) == 0)
         return 0;
@@ -253,8 +255,9 @@ static const char *settings_problem(const struct kho_request *request)
 static const char *erasure_problem(const struct kho_request *request, int separator)
 {
     bool groups = request->operation == KHO_OP_ERASE_GROUPS;
-    if (request->count > (groups ? KHO_RECEIPT_GROUPS_MAX : KHO_RECEIPT_KEYS_MAX))
-        return "one receipt covers at most 4,096 keys or 256 groups; erase them in several calls";
+    if (request->count == 0 ||
+        request->count > (groups ? KHO_RECEIPT_GROUPS_MAX : KHO_RECEIPT_KEYS_MAX))
+        return "give 1 to 4,096 keys or 1 to 256 groups per erasure";
     if (groups && separator == -1)
         return "the collection has no separator, and therefore no groups; erase keys instead";
     for (size_t i = 0; groups && separator >= 0 && i < request->count; i++) {
@@ -267,8 +270,11 @@ static const char *erasure_problem(const struct kho_request *request, int separa
     return NULL;
 }
 
-const char *job_problem(const struct kho_request *request, int separator, uint64_t wall_ms)
+const char *job_problem(const struct job *job, int separator, uint64_t wall_ms)
 {
+    const struct kho_request *request = &job->request;
+    if (job->actor_invalid)
+        return "the actor is invalid; use at most 128 bytes of UTF-8 without control characters";
     if (request->operation == KHO_OP_PUT || request->operation == KHO_OP_APPEND)
         return expiry_problem(request, wall_ms);
     if (request->operation == KHO_OP_COLLECTION_CREATE)

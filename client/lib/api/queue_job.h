@@ -44,6 +44,7 @@ struct job {
     struct kho_request request; /* a copy of the caller's request; its data is in `input` */
     void *input;
     char actor[KHO_ACTOR_MAX + 1]; /* request.actor points here, unless it is NULL */
+    bool actor_invalid;            /* the actor was not copied, and the job must not start */
     kho_call_id call;
     struct kho_completion completion;
     /* `input` points here if the request fits. That saves an allocation, which would be slow to
@@ -65,9 +66,9 @@ int job_check(const struct kho_request *request, uint64_t *ret_cost);
 /* The separator of a collection that does not exist, or is in the trash. */
 enum { JOB_SEPARATOR_UNKNOWN = -2 };
 
-/* Returns a static sentence if a checked request is implausible (queue.h), and otherwise NULL.
+/* Returns a static sentence if the job's request is implausible (queue.h), and otherwise NULL.
  * `separator` is that of the collection, and matters only for KHO_OP_ERASE_GROUPS. */
-const char *job_problem(const struct kho_request *request, int separator, uint64_t wall_ms);
+const char *job_problem(const struct job *job, int separator, uint64_t wall_ms);
 
 /* Copies a request that has been checked. For a write, it also allocates the results, so that a
  * stored record is never reported as -ENOMEM. Returns 0 or -ENOMEM. */

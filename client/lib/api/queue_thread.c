@@ -336,7 +336,7 @@ static int job_submit(struct kho_queue *q, struct job *job, struct kho_now now)
         return KHO_EDEADLINE;
     uint32_t left_ms = (uint32_t)((job->deadline_ns - now.mono_ns + MS_NS - 1) / MS_NS);
     unsigned list_flags = request->flags & KHO_REQUEST_WITH_VALUES ? KHO_LIST_WITH_VALUES : 0;
-    kho_set_actor(client, request->actor); /* job_check() has found it valid */
+    kho_set_actor(client, request->actor); /* job_problem() has found it valid */
     switch (request->operation) {
     case KHO_OP_LIST:
         return kho_list(client, request->collection, &request->cursor, request->count, list_flags,
@@ -372,7 +372,7 @@ static void job_start_call(struct kho_queue *q, struct job *job, struct kho_now 
     int error = 0, separator = JOB_SEPARATOR_UNKNOWN;
     if (job->request.operation == KHO_OP_ERASE_GROUPS)
         error = separator_find(q->thread.client, job->request.collection, &separator);
-    const char *problem = error == 0 ? job_problem(&job->request, separator, now.wall_ms) : NULL;
+    const char *problem = error == 0 ? job_problem(job, separator, now.wall_ms) : NULL;
     if (error == 0)
         error = problem != NULL ? -EINVAL : job_submit(q, job, now);
     KHO_ASSERT(error != KHO_EBUSY);

@@ -206,14 +206,12 @@ static void run_open(void)
 {
     struct kho_options *options = kho_options_create();
     clients_close();
-    const char *cluster = read_word();
-    kho_options_set(options, "cluster", strcmp(cluster, "-") != 0 ? cluster : NULL);
+    kho_options_set(options, "cluster", read_word());
     while (unread != NULL) {
         char *value = read_word();
         const char *name = strsep(&value, "=");
         kho_options_set(options, name, value);
     }
-    kho_options_use_environment(options);
     int status = kho_blocking_open(options, &client);
     print_final(status, kho_blocking_detail());
     if (status == 0) {

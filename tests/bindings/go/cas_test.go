@@ -130,11 +130,40 @@ func TestUpdateEndsInDoubt(t *testing.T) {
 func TestTimesOutOfRangeAreRejected(t *testing.T) {
 	client, collection := setUpCAS(t)
 	for _, seconds := range []int64{-1, 0, 1 << 32} {
-		item := kho.Item{Key: key, Expires: time.Unix(seconds, 0)}
+		item := kho.Item{Key: key, Value: value, Expires: time.Unix(seconds, 0)}
 		expect(t, errorOf(client.PutItem(background, collection, item)), kho.ErrInvalid)
 	}
 	negative := kho.Collection{Name: "negative", Retention: -time.Hour}
 	expect(t, client.CreateCollection(background, negative), kho.ErrInvalid)
+}
+
+func TestASlipLeavesTheRecordUnchanged(t *testing.T) {
+	client, collection := setUpCAS(t)
+	written := must(client.Put(background, collection, key, value))
+	withoutValue := must(client.Stat(background, collection, key))
+	expect(t, errorOf(client.Put(background, collection, key, withoutValue.Value)), kho.ErrInvalid)
+	expect(t, errorOf(client.PutBatch(background, collection, []kho.Item{{Key: key}})), kho.ErrInvalid)
+	expect(t, errorOf(client.Update(background, collection, key, func([]byte, bool) ([]byte, error) {
+		return nil, nil
+	})), kho.ErrInvalid)
+	inSeconds := kho.Collection{Name: "nanoseconds", Retention: 365 * 86400}
+	expect(t, client.CreateCollection(background, inSeconds), kho.ErrInvalid)
+	if record := must(client.Get(background, collection, key)); record.Version != written.Version {
+		t.Fatalf("the record is now %+v", record)
+	}
+
+	must(client.Put(background, collection, key, []byte{}))
+	must(client.Put(background, collection, key, must(client.Get(background, collection, key)).Value))
+}
+
+func TestAVersionHasOneTextForm(t *testing.T) {
+	version := must(kho.ParseVersion("12-000000ff"))
+	if version != (kho.Version{Counter: 12, Writer: 255}) || version.String() != "12-000000ff" {
+		t.Fatalf("the version is %v", version)
+	}
+	for _, text := range []string{"", "12", "12.255", "12-ff", "9223372036854775808-000000ff"} {
+		expect(t, errorOf(kho.ParseVersion(text)), kho.ErrInvalid)
+	}
 }
 
 func TestFeedContinuesAfterCancellation(t *testing.T) {

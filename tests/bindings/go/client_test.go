@@ -54,6 +54,7 @@ func TestExitWithCallsInFlight(t *testing.T) {
 }
 
 func TestMisuseIsAnError(t *testing.T) {
+	t.Setenv("KHO_CLUSTER", "")
 	client, collection := setUp(t)
 	for _, unopened := range []*kho.Client{nil, {}} {
 		expect(t, errorOf(unopened.Get(background, collection, key)), kho.ErrClosed)
@@ -73,8 +74,8 @@ func TestMisuseIsAnError(t *testing.T) {
 	} {
 		expect(t, err, kho.ErrInvalid)
 	}
-	expect(t, errorOf(client.Put(background, collection, nil, nil)), kho.ErrKeySize)
-	expect(t, errorOf(client.PutBatch(background, collection, make([]kho.Item, 2))), kho.ErrKeySize)
+	expect(t, errorOf(client.Put(background, collection, nil, value)), kho.ErrKeySize)
+	expect(t, errorOf(client.PutBatch(background, collection, []kho.Item{{Value: value}, {Value: value}})), kho.ErrKeySize)
 }
 
 // Callers keep calling while several goroutines close the client.

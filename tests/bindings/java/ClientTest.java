@@ -131,6 +131,9 @@ final class ClientTest {
         fails("EINVAL", () -> client.list(COLLECTION).withPageSize(-1).iterator().next());
         thrown(IllegalArgumentException.class, () -> client.feed(CAS, new byte[16]));
         thrown(IllegalArgumentException.class, () -> Item.of(KEY, VALUE).expiringAt(Instant.EPOCH));
+        for (String text : List.of("", "12", "12.255", "12-ff", "9223372036854775808-000000ff")) {
+            thrown(IllegalArgumentException.class, () -> kho.Version.parse(text));
+        }
         fails("EKEYSIZE", client.putAsync(COLLECTION, new byte[0], VALUE)::join);
         String message = fails("EINVAL", () -> open(Map.of("colour", "red"))).getMessage();
         check(message.contains("colour"), "the error names the option: " + message);
@@ -235,7 +238,11 @@ final class ClientTest {
             return client.withDeadline(Duration.ZERO).get(CAS, KEY).orElseThrow().value();
         }));
         check(seen.size() == 3, "an error of the function is not retried");
-        check(client.update(CAS, KEY, value -> null).isDeleted(), "the result is a deletion");
+        thrown(NullPointerException.class, () -> client.update(CAS, KEY, value -> null));
+        thrown(NullPointerException.class, () -> client.put(CAS, Item.of(KEY)));
+        thrown(IllegalArgumentException.class, () -> client.put(CAS, KEY, Client.DELETE));
+        check(client.get(CAS, KEY).orElseThrow().version().equals(record.version()), "a slip changes nothing");
+        check(client.update(CAS, KEY, value -> Client.DELETE).isDeleted(), "the result is a deletion");
         check(client.get(CAS, KEY).isEmpty(), "null deletes the record");
     }
 

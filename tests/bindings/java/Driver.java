@@ -32,6 +32,7 @@ import kho.Item;
 import kho.KhoException;
 import kho.Listing;
 import kho.Page;
+import kho.Receipt;
 import kho.Result;
 import kho.Scan;
 import kho.Version;
@@ -48,6 +49,7 @@ final class Driver {
     private final PrintWriter out = new PrintWriter(System.out, false, UTF_8);
     private Client opened;
     private long deadlineMs;
+    private String actor = "";
 
     public static void main(String[] args) throws IOException {
         Driver driver = new Driver();
@@ -89,6 +91,7 @@ final class Driver {
             case "close" -> opened.close();
             case "flush" -> client().flush();
             case "deadline" -> deadlineMs = Long.parseLong(w[1]);
+            case "actor" -> actor = text(w[1]);
             case "create" -> create(w);
             case "put" -> print(client().put(text(w[1]), bytes(w[2]), bytes(w[3])), Shows.NOTHING);
             case "append" -> print(client().append(text(w[1]), bytes(w[2])), Shows.NOTHING);
@@ -108,6 +111,11 @@ final class Driver {
             case "list" -> list(
                     w.length > 4 ? client().listGroup(text(w[1]), bytes(w[4])) : client().list(text(w[1])),
                     Integer.parseInt(w[2]), w[3].equals("values"));
+            case "erase" -> print(client().erase(text(w[1]), rest(w)));
+            case "erase_groups" -> print(client().eraseGroups(text(w[1]),
+                    List.of(w).subList(4, w.length).stream().map(Driver::bytes).toList(),
+                    Integer.parseInt(w[2]), Integer.parseInt(w[3])));
+            case "advance" -> print(client().advanceReceipt(bytes(w[1])));
             case "feed" -> feed(text(w[1]), cursor(w));
             case "scan" -> {
                 try (Scan scan = client().scan(text(w[1]))) {
@@ -137,7 +145,8 @@ final class Driver {
     }
 
     private Client client() {
-        return deadlineMs == 0 ? opened : opened.withDeadline(Duration.ofMillis(deadlineMs));
+        Client client = actor.isEmpty() ? opened : opened.withActor(actor);
+        return deadlineMs == 0 ? client : client.withDeadline(Duration.ofMillis(deadlineMs));
     }
 
     private void open(String[] words) {
@@ -149,7 +158,7 @@ final class Driver {
         if (opened != null) {
             opened.close();
         }
-        opened = Client.open(words[1], options);
+        opened = Client.open(words[1].equals("-") ? "" : words[1], options);
     }
 
     private void create(String[] w) {
@@ -232,6 +241,10 @@ final class Driver {
                 + " " + result.version() + " - " + result.expires().map(Instant::getEpochSecond).orElse(0L));
     }
 
+    private void print(Receipt receipt) {
+        out.println("receipt " + (receipt.isComplete() ? "complete " : "open ") + hex(receipt.bytes()));
+    }
+
     private void printFailure(byte[] key, KhoException error) {
         Object version = error instanceof ChangedException changed ? changed.version() : "-";
         out.println("record " + error.name() + (error instanceof InDoubtException doubt
@@ -261,12 +274,11 @@ final class Driver {
 
     private static Item item(String[] words, int first) {
         Item item = Item.of(bytes(words[first]), bytes(words[first + 1]));
-        String[] condition = words[first + 2].split("\\.");
-        if (condition[0].equals("absent")) {
+        String condition = words[first + 2];
+        if (condition.equals("absent")) {
             item = item.ifAbsent();
-        } else if (condition.length == 2) {
-            item = item.ifVersion(
-                    new Version(Long.parseUnsignedLong(condition[0]), Long.parseLong(condition[1])));
+        } else if (!condition.equals("-")) {
+            item = item.ifVersion(Version.parse(condition));
         }
         long expires = Long.parseLong(words[first + 3]);
         return expires == 0 ? item : item.expiringAt(Instant.ofEpochSecond(expires));

@@ -9,6 +9,7 @@ to paused nodes is in doubt, whereas a put to them is never sent.
 import array
 import asyncio
 import contextlib
+import ctypes
 import gc
 import inspect
 import logging
@@ -22,6 +23,7 @@ import sys
 import threading
 import time
 import unittest
+import warnings
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 from unittest import mock
@@ -284,6 +286,51 @@ class ClientTest(Checks, unittest.TestCase):
         ]:
             self.assertRaises(expected, call)
 
+    def test_a_slip_leaves_the_record_unchanged(self):
+        async def coroutine_function(value):
+            return value
+
+        client = self.client
+        written = client.put(CAS, "k", "kept")
+        for call in [
+            lambda: client.update(CAS, "k", lambda value: None),
+            lambda: client.update(CAS, "k", coroutine_function),
+            lambda: client.put(CAS, "k", 5),
+            lambda: client.put(CAS, "k", ctypes.c_int(5)),
+            lambda: client.put(CAS, "k", None, if_absent=True),
+            lambda: client.put(CAS, "k", "new", if_version=None),
+            lambda: client.put(CAS, "k", "new", if_version=str(written.version)),
+            lambda: client.delete(CAS, "k", if_version=None),
+            lambda: client.delete_batch(CAS, [kho.Item("k", if_version=None)]),
+            lambda: client.put_batch(CAS, [kho.Item("k")]),
+            lambda: client.put_batch(CAS, ("k1", "v1")),
+            lambda: client.put_batch(CAS, [{"k": 1, "v": 2}]),
+            lambda: client.append_batch(CAS, {"k": "v"}),
+            lambda: client.erase(CAS, "k"),
+            lambda: client.erase_groups(CAS, b"k"),
+            lambda: client.list(CAS, group=None),
+        ]:
+            with warnings.catch_warnings():
+                warnings.simplefilter("ignore")  # The coroutine is never awaited.
+                self.assertRaises(TypeError, call)
+        self.assertEqual(client.stat(CAS, "k").version, written.version)
+
+    def test_an_update_keeps_an_expiry_time_that_has_passed(self):
+        with mock.patch.object(_native, "REQUEST_PRIVATE", _native.REQUEST_PRIVATE | _native.REQUEST_KEPT_EXPIRY):
+            self.client.put(CAS, "expired", "1", expires=1000)
+        self.assertEqual(self.client.update(CAS, "expired", lambda value: "2").expires, 1000)
+
+    def test_a_version_has_one_text_form(self):
+        self.assertEqual(str(kho.Version(12, 255)), "12-000000ff")
+        self.assertEqual(kho.Version.parse("12-000000ff"), (12, 255))
+        for text in "", "12", "12.255", "12-ff", "12-000000ff\n", f"{2**63}-000000ff":
+            self.assertRaises(ValueError, kho.Version.parse, text)
+
+    def test_connecting_under_gevent_warns(self):
+        with mock.patch.dict(sys.modules, {"gevent.monkey": mock.Mock()}):
+            with self.assertWarnsRegex(RuntimeWarning, "gevent"):
+                connect().close()
+
     def test_a_deadline_in_the_past_sends_nothing(self):
         for timeout in 0, -1:
             with self.assert_fails("EDEADLINE"):
@@ -376,7 +423,7 @@ class ClientTest(Checks, unittest.TestCase):
             self.client.delete(CAS, "raced", if_version=kho.Version(0, 0))
         copy = pickle.loads(pickle.dumps(caught.exception))
         self.assertEqual(copy.version, record.version)
-        self.client.update(CAS, "raced", lambda value: None)
+        self.client.update(CAS, "raced", lambda value: kho.DELETE)
         self.assertIsNone(self.client.get(CAS, "raced"))
 
     def test_an_update_does_not_retry_the_errors_of_its_function(self):
@@ -464,7 +511,7 @@ class ClientTest(Checks, unittest.TestCase):
     def test_a_forked_child_needs_its_own_client(self):
         if (child := os.fork()) == 0:
             try:
-                with self.assert_fails("ECLOSED"):
+                with self.assertRaisesRegex(kho.Error, "EFORKED: .* open a new"):
                     self.client.get(NOTES, "key")
                 self.client.close()
                 with connect() as client:
@@ -674,7 +721,7 @@ class AsyncClientTest(Checks, unittest.IsolatedAsyncioTestCase):
 
     async def test_a_forked_child_leaves_the_parent_working(self):
         async def in_child():
-            with self.assert_fails("ECLOSED"):
+            with self.assert_fails("EFORKED"):
                 await self.client.get(NOTES, "key")
             await self.client.close()
 

@@ -2,6 +2,7 @@
 asyncio client. tests/bindings/README.md describes the protocol."""
 
 import asyncio
+import contextlib
 import errno
 import inspect
 import signal
@@ -27,7 +28,7 @@ def decode_item(key, value, condition, expires):
     if condition == "absent":
         item.if_absent = True
     elif condition != "-":
-        item.if_version = kho.Version(*map(int, condition.split(".")))
+        item.if_version = kho.Version.parse(condition)
     return item
 
 
@@ -44,9 +45,14 @@ def print_record(result, key=b"", written=False):
     if isinstance(result, kho.InDoubtError):
         outcome, key, token = "in_doubt", result.key, result.token
     if isinstance(result, (kho.Record, kho.ChangedError)):
-        version = "%d.%d" % result.version
+        version = str(result.version)
     data = encode(key), encode(value), length
     print("record", status, outcome, *data, version, encode(token), expires)
+
+
+def print_receipt(receipt):
+    state = "complete" if receipt.complete else "open"
+    print("receipt", state, encode(receipt.data))
 
 
 async def settle(result):
@@ -61,10 +67,13 @@ class Driver:
         self.use_asyncio = use_asyncio
         self.client = None
         self.options = {}
+        self.named_actor = ""
 
     async def call(self, method, *args, **options):
         function = getattr(self.client, method)
-        return await settle(function(*args, **options, **self.options))
+        actor = self.named_actor
+        with kho.acting_as(actor) if actor else contextlib.nullcontext():
+            return await settle(function(*args, **options, **self.options))
 
     async def execute(self, command, *fields):
         if command in ("put_if", "delete_if"):
@@ -79,6 +88,7 @@ class Driver:
     async def open(self, cluster, *options):
         await self.close()
         connect = kho.connect_async if self.use_asyncio else kho.connect
+        cluster = None if cluster == "-" else cluster
         named = dict(option.split("=", 1) for option in options)
         self.client = await settle(connect(cluster, **named, **self.options))
 
@@ -91,6 +101,9 @@ class Driver:
 
     async def deadline(self, ms):
         self.options = {"timeout": int(ms) / 1000} if int(ms) else {}
+
+    async def actor(self, actor):
+        self.named_actor = decode(actor).decode()
 
     async def create(self, collection, separator, replicas, *rest):
         expiry, retention, keep_deletes = map(int, rest)
@@ -147,7 +160,8 @@ class Driver:
 
     async def list(self, collection, page_size, content, group=None):
         options = {"page_size": int(page_size), "values": content == "values"}
-        options["group"] = group and decode(group)
+        if group is not None:
+            options["group"] = decode(group)
         await self.pages("list", collection, **options)
 
     async def scan(self, collection):
@@ -197,6 +211,18 @@ class Driver:
             print_record(result, written=True)
         finally:
             signal.setitimer(signal.ITIMER_REAL, 0)
+
+    async def erase(self, collection, *keys):
+        name = decode(collection).decode()
+        print_receipt(await self.call("erase", name, map(decode, keys)))
+
+    async def erase_groups(self, collection, part, parts, *groups):
+        args = decode(collection).decode(), map(decode, groups)
+        how = {"part": int(part), "parts": int(parts)}
+        print_receipt(await self.call("erase_groups", *args, **how))
+
+    async def advance(self, data):
+        print_receipt(await self.call("advance_receipt", decode(data)))
 
     async def collections(self):
         for found in await self.call("collections"):

@@ -19,6 +19,7 @@ import (
 type driver struct {
 	out      *bufio.Writer
 	client   *kho.Client
+	actor    string
 	deadline time.Duration // 0 selects the client's default
 }
 
@@ -47,6 +48,9 @@ func main() {
 func (d *driver) run(fields []string) error {
 	ctx, cancel := context.WithCancel(context.Background())
 	defer cancel()
+	if d.actor != "" {
+		ctx = kho.WithActor(ctx, d.actor)
+	}
 	if fields[0] == "cancel" {
 		defer time.AfterFunc(milliseconds(fields[1]), cancel).Stop()
 		fields = fields[2:]
@@ -64,7 +68,7 @@ func (d *driver) run(fields []string) error {
 			name, value, _ := strings.Cut(arg, "=")
 			options = append(options, kho.WithOption(name, value))
 		}
-		client, err := kho.Open(ctx, args[0], options...)
+		client, err := kho.Open(ctx, strings.TrimPrefix(args[0], "-"), options...)
 		if err == nil {
 			d.client.Close()
 			d.client = client
@@ -77,11 +81,16 @@ func (d *driver) run(fields []string) error {
 	case "deadline":
 		d.deadline = milliseconds(args[0])
 		return nil
+	case "actor":
+		d.actor = string(decode(args[0]))
+		return nil
 	case "resolve":
 		write := &kho.InDoubtError{Operation: kho.Operation(args[0]),
 			Collection: string(decode(args[1])), Key: decode(args[2]), Value: decode(args[3])}
 		copy(write.Token[:], decode(args[4]))
 		return d.single(d.client.Resolve(ctx, write))
+	case "advance":
+		return d.receipt(d.client.AdvanceReceipt(ctx, decode(args[0])))
 	case "collections":
 		collections, err := d.client.Collections(ctx)
 		for _, collection := range collections {
@@ -135,6 +144,14 @@ func (d *driver) runOnCollection(ctx context.Context, command, collection string
 		return d.pages(ctx, scan)
 	case "feed":
 		return d.feed(ctx, collection, args)
+	case "erase":
+		return d.receipt(d.client.Erase(ctx, collection, decodeAll(args)))
+	case "erase_groups":
+		part, parts, groups := uint16(number(args[0])), uint16(number(args[1])), decodeAll(args[2:])
+		if parts == 1 {
+			return d.receipt(d.client.EraseGroups(ctx, collection, groups))
+		}
+		return d.receipt(d.client.EraseGroupsPart(ctx, collection, groups, part, parts))
 	case "put_if":
 		return d.single(d.client.PutItem(ctx, collection, itemsOf(args)[0]))
 	case "delete_if":
@@ -145,10 +162,7 @@ func (d *driver) runOnCollection(ctx context.Context, command, collection string
 		return d.batch(d.client.DeleteItems(ctx, collection, itemsOf(args)))
 	}
 
-	data := make([][]byte, len(args))
-	for i, arg := range args {
-		data[i] = decode(arg)
-	}
+	data := decodeAll(args)
 	switch command {
 	case "put":
 		return d.single(d.client.Put(ctx, collection, data[0], data[1]))
@@ -191,6 +205,14 @@ func (d *driver) batch(records []kho.Record, err error) error {
 		records, err = failed.Records, nil
 	}
 	d.print(records...)
+	return err
+}
+
+func (d *driver) receipt(receipt kho.Receipt, err error) error {
+	if err == nil {
+		state := map[bool]string{false: "open", true: "complete"}[receipt.Complete]
+		fmt.Fprintln(d.out, "receipt", state, encode(receipt.Bytes))
+	}
 	return err
 }
 
@@ -238,9 +260,7 @@ func itemsOf(args []string) (items []kho.Item) {
 		if args[2] == "absent" {
 			item.If = kho.IfAbsent()
 		} else if args[2] != "-" {
-			var version kho.Version
-			must(fmt.Sscanf(args[2], "%d.%d", &version.Counter, &version.Writer))
-			item.If = kho.IfVersion(version)
+			item.If = kho.IfVersion(must(kho.ParseVersion(args[2])))
 		}
 		if expires := number(args[3]); expires != 0 {
 			item.Expires = time.Unix(int64(expires), 0)
@@ -254,13 +274,13 @@ func (d *driver) print(records ...kho.Record) {
 	for _, record := range records {
 		status, outcome, version, token := "OK", "-", "-", "-"
 		if record.Err == nil {
-			version = fmt.Sprintf("%d.%d", record.Version.Counter, record.Version.Writer)
+			version = record.Version.String()
 		} else {
 			status = causeOf(record.Err).Name
 		}
 		var changed *kho.ChangedError
 		if errors.As(record.Err, &changed) {
-			version = fmt.Sprintf("%d.%d", changed.Version.Counter, changed.Version.Writer)
+			version = changed.Version.String()
 		}
 		var expires int64
 		if !record.Expires.IsZero() {
@@ -293,6 +313,14 @@ func encode(data []byte) string {
 }
 
 func decode(field string) []byte { return must(hex.DecodeString(strings.TrimPrefix(field, "-"))) }
+
+func decodeAll(fields []string) [][]byte {
+	data := make([][]byte, len(fields))
+	for i, field := range fields {
+		data[i] = decode(field)
+	}
+	return data
+}
 
 func number(field string) int { return must(strconv.Atoi(field)) }
 

@@ -17,17 +17,19 @@ AsyncClient, which has the same calls for asyncio. These rules apply to both:
   That wait counts towards the deadline.
 - A failure raises Error. A write that raises InDoubtError may be stored, and a
   batch that raises BatchError may be stored in part. After any other Error,
-  nothing was written.
+  nothing was written, except possibly by an erasure.
 - An argument that cannot be passed to libkho raises TypeError or ValueError.
 - KeyboardInterrupt and task cancellation cancel a call, and then propagate.
   interrupted_results() tells what became of a write.
 - libkho's events, such as the loss of a node, go to the logger "kho". Each log
   record has the extra attributes `kho_event` and `kho_node`.
 - A child created by fork() must connect again. Calls on an inherited client
-  fail with ECLOSED.
+  fail with EFORKED.
+- Under gevent, a call of Client blocks all greenlets of its thread.
 """
 
 from ._async import AsyncClient, AsyncFeed, AsyncPages, connect_async
+from ._calls import acting_as
 from ._errors import (
     BatchError,
     ChangedError,
@@ -40,17 +42,20 @@ from ._errors import (
 from ._native import BATCH_MAX, KEY_MAX, VALUE_MAX
 from ._sync import Client, Feed, Pages, connect
 from ._types import (
+    DELETE,
     Collection,
     Compression,
     Data,
     FeedPage,
     Item,
+    Receipt,
     Record,
     Version,
 )
 
 __all__ = [
     "BATCH_MAX",
+    "DELETE",
     "KEY_MAX",
     "VALUE_MAX",
     "AsyncClient",
@@ -70,8 +75,10 @@ __all__ = [
     "InDoubtError",
     "Item",
     "Pages",
+    "Receipt",
     "Record",
     "Version",
+    "acting_as",
     "connect",
     "connect_async",
     "interrupted_results",

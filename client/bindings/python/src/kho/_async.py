@@ -23,11 +23,14 @@ from ._native import CData, ffi, library
 from ._pages import FeedPager, Pager, RecordPager
 from ._queue import Option, event_logger, open_queue
 from ._types import (
+    OMITTED,
     Collection,
     Compression,
     Data,
     FeedPage,
     Item,
+    Omitted,
+    Receipt,
     Record,
     Version,
 )
@@ -39,7 +42,10 @@ _SEEN = 2**64 - 1  # a tag that no call has
 
 
 async def connect_async(
-    cluster: str, *, timeout: float | None = None, **options: Option
+    cluster: str | None = None,
+    *,
+    timeout: float | None = None,
+    **options: Option,
 ) -> "AsyncClient":
     """Work like connect(), but open a client for the running event loop.
 
@@ -234,13 +240,13 @@ class AsyncClient:
         key: Data,
         value: Data,
         *,
-        if_version: Version | None = None,
+        if_version: Version | Omitted = OMITTED,
         if_absent: bool = False,
         expires: float | None = None,
         timeout: float | None = None,
     ) -> Record:
         """See Client.put()."""
-        if if_version is None and not if_absent and expires is None:
+        if if_version is OMITTED and not if_absent and expires is None:
             call = calls.Write(native.OP_PUT, collection, key, value, timeout)
         else:
             item = Item(key, value, if_version=if_version, if_absent=if_absent)
@@ -260,12 +266,12 @@ class AsyncClient:
         collection: str,
         key: Data,
         *,
-        if_version: Version | None = None,
+        if_version: Version | Omitted = OMITTED,
         if_absent: bool = False,
         timeout: float | None = None,
     ) -> Record:
         """See Client.delete()."""
-        if if_version is None and not if_absent:
+        if if_version is OMITTED and not if_absent:
             call = calls.Write(native.OP_DEL, collection, key, b"", timeout)
         else:
             item = Item(key, if_version=if_version, if_absent=if_absent)
@@ -377,6 +383,37 @@ class AsyncClient:
         """See Client.resolve()."""
         return await self._run_steps(retries.resolve(write, timeout))
 
+    async def erase(
+        self,
+        collection: str,
+        keys: Iterable[Data],
+        *,
+        timeout: float | None = None,
+    ) -> Receipt:
+        """See Client.erase()."""
+        call = calls.Erase(native.OP_ERASE, collection, keys, 0, 1, timeout)
+        return await self._run(call)
+
+    async def erase_groups(
+        self,
+        collection: str,
+        groups: Iterable[Data],
+        *,
+        part: int = 0,
+        parts: int = 1,
+        timeout: float | None = None,
+    ) -> Receipt:
+        """See Client.erase_groups()."""
+        operation = native.OP_ERASE_GROUPS
+        call = calls.Erase(operation, collection, groups, part, parts, timeout)
+        return await self._run(call)
+
+    async def advance_receipt(
+        self, data: bytes, *, timeout: float | None = None
+    ) -> Receipt:
+        """See Client.advance_receipt()."""
+        return await self._run(calls.AdvanceReceipt(data, timeout))
+
     async def flush(self, *, timeout: float | None = None) -> None:
         """See Client.flush()."""
         await self._run(calls.Command(native.OP_FLUSH, timeout))
@@ -464,7 +501,7 @@ class AsyncClient:
         self,
         collection: str,
         *,
-        group: Data | None = None,
+        group: Data | Omitted = OMITTED,
         values: bool = False,
         page_size: int = 1000,
         cursor: bytes | None = None,
@@ -502,7 +539,9 @@ class AsyncClient:
     async def _run(self, call: calls.Call[T]) -> T:
         dispatcher = self._dispatcher
         if asyncio.get_running_loop() is not dispatcher.loop:
-            if dispatcher.queue is not None and dispatcher.pid == os.getpid():
+            if dispatcher.pid != os.getpid():
+                raise Error(native.EFORKED)
+            if dispatcher.queue is not None:
                 raise RuntimeError(
                     "the client belongs to another event loop; call "
                     "connect_async() on this one"

@@ -17,7 +17,9 @@ import functools
 import itertools
 import math
 import time
-from collections.abc import Callable, Iterable, Mapping
+from collections.abc import Callable, Iterable, Iterator, Mapping
+from contextlib import contextmanager
+from contextvars import ContextVar
 from typing import Generic, NamedTuple, TypeAlias, TypeVar, cast
 
 from . import _native as native
@@ -32,10 +34,12 @@ from ._errors import (
 )
 from ._native import CData, ffi, from_c_string, library, to_c_string
 from ._types import (
+    OMITTED,
     Collection,
     Compression,
     Data,
     Item,
+    Receipt,
     Record,
     Version,
     to_bytes,
@@ -67,6 +71,9 @@ _COMPRESSION_CODES: dict[Compression, int] = {
 
 _tags = itertools.count(1)
 
+# The C string that acting_as() has set. A call reads it when it is created.
+_actor: ContextVar[CData] = ContextVar("kho.actor", default=ffi.NULL)
+
 # Requests with one item, as (request, item), which no call is using.
 _spare_requests: list[tuple[CData, CData]] = []
 
@@ -75,6 +82,21 @@ _pointer = ffi.from_buffer
 _buffer = ffi.buffer
 _unpack_result = native.RESULT.unpack
 _RESULT_SIZE = native.RESULT.size
+
+
+@contextmanager
+def acting_as(actor: str) -> Iterator[None]:
+    """Name the official and the case of the calls in a `with` statement.
+
+    The audit log records the actor, which has at most 128 bytes and no control
+    characters. It applies to this thread or task, and to the tasks that it
+    creates. An iterator keeps the actor with which it was created.
+    """
+    token = _actor.set(to_c_string(actor, "an actor"))
+    try:
+        yield
+    finally:
+        _actor.reset(token)
 
 
 def clean_up(step: Callable[[], None]) -> None:
@@ -91,13 +113,19 @@ def clean_up(step: Callable[[], None]) -> None:
             continue
 
 
-def _row(key: Data, value: Data) -> Row:
+def _row(key: Data, value: Data | None) -> Row:
     return to_bytes(key, "a key"), to_bytes(value, "a value"), ()
 
 
-def _item_row(item: Item) -> Row:
+def _item_row(item: Item, has_value: bool) -> Row:
     condition, version = native.ALWAYS, (0, 0)
-    if item.if_version is not None:
+    if item.if_version is not OMITTED:
+        if not isinstance(item.if_version, tuple):
+            raise TypeError(
+                "if_version must be a Version, not "
+                f"{type(item.if_version).__name__}; use if_absent for a new "
+                "record, and Version.parse() for text"
+            )
         if item.if_absent:
             raise ValueError("use either if_version or if_absent, not both")
         counter, writer = item.if_version
@@ -109,35 +137,42 @@ def _item_row(item: Item) -> Row:
     elif item.if_absent:
         condition = native.IF_ABSENT
     options = ffi.NULL, condition, _seconds(item.expires, "expires"), version
-    key, value, _ = _row(item.key, item.value)
+    key, value, _ = _row(item.key, item.value if has_value else b"")
     return key, value, options
+
+
+def _pair_row(entry: tuple[Data, Data] | Item) -> Row:
+    if isinstance(entry, Item):
+        return _item_row(entry, True)
+    # A string or a dict of length 2 could be unpacked too.
+    if not isinstance(entry, (tuple, list)) or len(entry) != 2:
+        raise TypeError("a record must be a (key, value) pair or an Item")
+    return _row(*entry)
 
 
 def pair_rows(records: Pairs) -> list[Row]:
     """Convert the argument of put_batch()."""
     entries = records.items() if isinstance(records, Mapping) else records
-    return [
-        _item_row(entry) if isinstance(entry, Item) else _row(*entry)
-        for entry in entries
-    ]
+    return [_pair_row(entry) for entry in entries]
 
 
 def key_rows(keys: Iterable[Data | Item]) -> list[Row]:
     """Convert the argument of a batch that has only keys."""
     return [
-        _item_row(key) if isinstance(key, Item) else _row(key, b"")
-        for key in _reject_string(keys)
+        _item_row(key, False) if isinstance(key, Item) else _row(key, b"")
+        for key in _checked_batch(keys)
     ]
 
 
 def value_rows(values: Iterable[Data]) -> list[Row]:
     """Convert the argument of append_batch()."""
-    return [_row(b"", value) for value in _reject_string(values)]
+    return [_row(b"", value) for value in _checked_batch(values)]
 
 
-def _reject_string(batch: Iterable[T]) -> Iterable[T]:
-    if isinstance(batch, str):
-        raise TypeError("a batch must not be a str; put it in a list")
+def _checked_batch(batch: Iterable[T]) -> Iterable[T]:
+    """Reject what would be taken apart into its characters or its keys."""
+    if isinstance(batch, (str, bytes, Mapping)):
+        raise TypeError(f"a batch must be a list, not {type(batch).__name__}")
     return batch
 
 
@@ -153,7 +188,7 @@ def _seconds(seconds: float | None, what: str) -> int:
     if seconds is None:
         return 0
     if not 0 < seconds <= 2**32 - 1:
-        raise ValueError(f"{what} is out of range: {seconds}")
+        raise ValueError(f"{what} is out of range: {seconds}; use seconds")
     return math.ceil(seconds)
 
 
@@ -323,6 +358,7 @@ class _GeneralCall(Call[T]):
     def __init__(self, operation: int, timeout: float | None) -> None:
         self.tag = next(_tags)
         self.request = ffi.new(native.REQUEST, (self.tag, operation))
+        self.request.actor = self._actor = _actor.get()
         if timeout is not None:
             self._set_deadline(timeout)
 
@@ -336,6 +372,11 @@ class _GeneralCall(Call[T]):
         # A C pointer does not keep its target alive, so the call must.
         self.request.collection = self._name = _collection_name(name)
         self._collection = name
+
+    def _set_rows(self, rows: list[Row]) -> None:
+        self._rows = rows
+        self.request.items = self._array = _item_array(rows)
+        self.request.count = len(rows)
 
 
 class Command(_GeneralCall[None]):
@@ -416,6 +457,35 @@ class ReadCounters(_GeneralCall[dict[str, int]]):
         }
 
 
+class _ReceiptCall(_GeneralCall[Receipt]):
+    def _decode(self, completion: CData) -> Receipt:
+        data = ffi.unpack(completion.receipt, completion.count)
+        return Receipt(data, bool(completion.done))
+
+
+class Erase(_ReceiptCall):
+    def __init__(
+        self,
+        operation: int,
+        collection: str,
+        keys: Iterable[Data],
+        part: int,
+        parts: int,
+        timeout: float | None,
+    ) -> None:
+        super().__init__(operation, timeout)
+        self._set_collection(collection)
+        self._set_rows([_row(key, b"") for key in _checked_batch(keys)])
+        self.request.part = unsigned(part, "part", 16)
+        self.request.parts = unsigned(parts, "parts", 16)
+
+
+class AdvanceReceipt(_ReceiptCall):
+    def __init__(self, receipt: bytes, timeout: float | None) -> None:
+        super().__init__(native.OP_RECEIPT_ADVANCE, timeout)
+        self._set_rows([(b"", to_bytes(receipt, "a receipt's data"), ())])
+
+
 class _SingleCall(Call[T]):
     """A call on one record.
 
@@ -436,6 +506,7 @@ class _SingleCall(Call[T]):
         self._operation = operation
         self._collection = collection
         self._name = _collection_name(collection)
+        self._actor = _actor.get()
         self._key = key if type(key) is bytes else to_bytes(key, "a key")
         self._value = (
             value if type(value) is bytes else to_bytes(value, "a value")
@@ -455,6 +526,7 @@ class _SingleCall(Call[T]):
         request.flags = flags
         request.deadline_ms = self._deadline_ms
         request.collection = self._name
+        request.actor = self._actor
         item.key = _pointer(self._key)
         item.key_len = len(self._key)
         item.value = _pointer(self._value)
@@ -501,17 +573,20 @@ class WriteItem(Write):
         collection: str,
         item: Item,
         timeout: float | None,
+        flags: int = 0,
     ) -> None:
-        key, value, self._options = _item_row(item)
+        self._flags = flags
+        key, value, self._options = _item_row(item, operation != native.OP_DEL)
         super().__init__(operation, collection, key, value, timeout)
 
     def _send(self, queue: CData, flags: int) -> int:
         items = _item_array([(self._key, self._value, self._options)])
         request = ffi.new(
             native.REQUEST,
-            (self.tag, self._operation, flags, self._deadline_ms),
+            (self.tag, self._operation, flags | self._flags, self._deadline_ms),
         )
         request.collection, request.items, request.count = self._name, items, 1
+        request.actor = self._actor
         status: int = library().kho_queue_submit(queue, request)
         return status
 
@@ -528,10 +603,8 @@ class _BatchCall(_GeneralCall[T]):
     ) -> None:
         super().__init__(operation, timeout)
         self._operation = operation
-        self._rows = rows
         self._set_collection(collection)
-        self.request.items = self._array = _item_array(rows)
-        self.request.count = len(rows)
+        self._set_rows(rows)
         if not rows:
             # An empty batch succeeds, although libkho would reject it.
             self._result, self.done = cast(T, []), True
@@ -640,14 +713,13 @@ class ReadPage(_GeneralCall[Page]):
         self._set_collection(collection)
         self._values = values
         self.request.scan = scan
-        what = "memory_max" if scan else "page_size"
-        self.request.count = unsigned(count, what, 8 * ffi.sizeof("size_t"))
         if cursor is not None:
             self.request.cursor = cursor
         if group is not None:
             self.request.operation = native.OP_LIST_GROUP
-            self._rows = [_row(group, b"")]
-            self.request.items = self._array = _item_array(self._rows)
+            self._set_rows([_row(group, b"")])
+        what = "memory_max" if scan else "page_size"
+        self.request.count = unsigned(count, what, 8 * ffi.sizeof("size_t"))
         if values and not scan:
             self.request.flags = native.REQUEST_WITH_VALUES
 

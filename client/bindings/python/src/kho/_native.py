@@ -98,10 +98,11 @@ struct kho_request {
     int expiry;
     uint32_t retention_s;
     uint32_t keep_deletes_s;
+    uint16_t part, parts;
     uint64_t quota_bytes;
     int unaudited;
     int compression;
-    uint64_t reserved;
+    const char *actor;
 };
 
 struct kho_completion {
@@ -114,6 +115,7 @@ struct kho_completion {
         const struct kho_collection_info *collections;
         const struct kho_counter *counters;
         const struct kho_event *event;
+        const char *receipt;
     };
     const char *detail;
     char next[16];
@@ -132,6 +134,7 @@ int kho_feed_cursor_init(int, unsigned, unsigned, char *);
 struct kho_options *kho_options_create(void);
 void kho_options_destroy(struct kho_options *);
 int kho_options_set(struct kho_options *, const char *, const char *);
+int kho_options_use_environment(struct kho_options *);
 const char *kho_options_error(const struct kho_options *);
 
 int kho_queue_open(const struct kho_options *, struct kho_queue **);
@@ -172,9 +175,13 @@ OP_COLLECTIONS = 11
 OP_COUNTERS = 12
 OP_FEED = 14
 OP_LIST_GROUP = 15
+OP_ERASE = 16
+OP_ERASE_GROUPS = 17
+OP_RECEIPT_ADVANCE = 18
 
 REQUEST_WITH_VALUES = 1
 REQUEST_PRIVATE = 4
+REQUEST_KEPT_EXPIRY = 8
 QUEUE_WAITING = 1
 IN_DOUBT = 2
 
@@ -207,6 +214,7 @@ ETOKEN = -1035
 EDENIED = -1039
 ECHANGED = -1071
 ENOTAPPLIED = -1077
+EFORKED = -1140
 
 KEY_MAX = 1024
 VALUE_MAX = 16 << 20
@@ -220,7 +228,9 @@ TOKEN_SIZE = 64
 @functools.cache
 def library() -> Any:
     """Return libkho, or raise OSError if it is missing or too old."""
-    path = os.environ.get("KHO_LIBRARY") or "libkho.so.1"
+    bundled = os.path.join(os.path.dirname(__file__), "lib", "libkho.so.1")
+    default = bundled if os.path.exists(bundled) else "libkho.so.1"
+    path = os.environ.get("KHO_LIBRARY") or default
     try:
         # The library is never unloaded, because its threads may still run
         # while the interpreter exits.

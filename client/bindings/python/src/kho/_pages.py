@@ -1,5 +1,6 @@
 """The position of a listing, a scan or a feed, which both clients share."""
 
+import contextvars
 import itertools
 import weakref
 from collections.abc import Callable
@@ -9,7 +10,15 @@ from . import _native as native
 from ._calls import Page, ReadChanges, ReadPage, unsigned
 from ._errors import BatchError
 from ._native import ffi, library
-from ._types import Data, FeedPage, Record, to_bytes, to_sized_bytes
+from ._types import (
+    OMITTED,
+    Data,
+    FeedPage,
+    Omitted,
+    Record,
+    to_bytes,
+    to_sized_bytes,
+)
 
 T = TypeVar("T")
 
@@ -28,6 +37,7 @@ class Pager(Generic[T]):
     def __init__(self, close_scan: Callable[[int], None] | None) -> None:
         self.closed = False
         self._scan = 0
+        self._context = contextvars.copy_context()  # It has the actor.
         if close_scan is not None:
             self._scan = next(_scans)
             self._close_scan = weakref.finalize(self, close_scan, self._scan)
@@ -38,7 +48,7 @@ class Pager(Generic[T]):
         """Return the call to run, or None if a page awaits delivery."""
         if self._call.page is not None:
             return None
-        self._call = self._new_call()
+        self._call = self._context.run(self._new_call)
         return self._call
 
     def deliver(self) -> T:
@@ -74,7 +84,7 @@ class RecordPager(Pager[list[Record]]):
         timeout: float | None,
         *,
         values: bool = True,
-        group: Data | None = None,
+        group: Data | Omitted = OMITTED,
         cursor: bytes | None = None,
         close_scan: Callable[[int], None] | None = None,
     ) -> None:
@@ -85,7 +95,7 @@ class RecordPager(Pager[list[Record]]):
         self._count = count
         self._timeout = timeout
         self._values = values
-        self._group = None if group is None else to_bytes(group, "a group")
+        self._group = None if group is OMITTED else to_bytes(group, "a group")
         super().__init__(close_scan)
 
     def _new_call(self) -> ReadPage:

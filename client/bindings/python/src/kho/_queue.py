@@ -24,12 +24,12 @@ _LEVELS = {
 }
 
 
-def open_queue(cluster: str, options: Mapping[str, Option]) -> CData:
+def open_queue(cluster: str | None, options: Mapping[str, Option]) -> CData:
     """Create a queue, which starts to connect."""
     lib = library()
     with ffi.gc(lib.kho_options_create(), lib.kho_options_destroy) as handle:
         for name, value in {"cluster": cluster, **options}.items():
-            if value is None and name != "cluster":
+            if value is None:
                 continue
             if isinstance(value, os.PathLike):
                 value = os.fsdecode(value)
@@ -40,6 +40,7 @@ def open_queue(cluster: str, options: Mapping[str, Option]) -> CData:
                 to_c_string(name, "an option's name"),
                 to_c_string(text, f"the option {name}"),
             )
+        lib.kho_options_use_environment(handle)
         queue = ffi.new("struct kho_queue **")
         if status := lib.kho_queue_open(handle, queue):
             raise Error(status, from_c_string(lib.kho_options_error(handle)))

@@ -16,10 +16,10 @@ from typing import Any, TypeAlias
 from . import _calls as calls
 from . import _native as native
 from ._errors import Error, InDoubtError, attach_results
-from ._types import Data, Item, Record, Version, to_bytes
+from ._types import DELETE, Data, Deletion, Item, Record, Version, to_bytes
 
 Steps: TypeAlias = Generator[calls.Call[Any] | float, Any, Record]
-Updater: TypeAlias = Callable[[bytes | None], Data | None]
+Updater: TypeAlias = Callable[[bytes | None], Data | Deletion]
 
 # After these errors, a write has certainly lost to another one.
 _OVERTAKEN = native.ECHANGED, native.ENOTAPPLIED
@@ -121,7 +121,7 @@ def update(
             yield backoff.pause_after(error)
             continue
         # This is outside of `try`, because the function may raise an Error.
-        value = function(old.value if old else None)
+        value = _new_value(function(old.value if old else None))
         try:
             return (yield from _replace(collection, key, old, value, backoff))
         except InDoubtError:
@@ -130,11 +130,23 @@ def update(
             yield backoff.pause_after(error)
 
 
+def _new_value(result: Data | Deletion) -> bytes | None:
+    """Convert the result of update()'s function. A deletion becomes None."""
+    if result is DELETE:
+        return None
+    if result is None:
+        raise TypeError(
+            "the function returned None; return the new value, or kho.DELETE "
+            "to delete the record"
+        )
+    return to_bytes(result, "the function's result")
+
+
 def _replace(
     collection: str,
     key: bytes,
     old: Record | None,
-    value: Data | None,
+    value: bytes | None,
     backoff: _Backoff,
 ) -> Steps:
     """Write or delete a key if it still has the record `old`."""
@@ -142,12 +154,16 @@ def _replace(
     operation = native.OP_DEL
     if value is not None:
         operation = native.OP_PUT
-        item.value = value = to_bytes(value, "the function's result")
+        item.value = value
         item.expires = old.expires if old else None
     record: Record
     try:
         record = yield calls.WriteItem(
-            operation, collection, item, backoff.remaining()
+            operation,
+            collection,
+            item,
+            backoff.remaining(),
+            native.REQUEST_KEPT_EXPIRY,
         )
     except InDoubtError as write:
         record = yield from resolve(write, backoff.remaining())

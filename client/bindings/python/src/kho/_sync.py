@@ -6,8 +6,10 @@ The client has no Python thread, so the calls also log the queue's events.
 """
 
 import errno
+import sys
 import threading
 import time
+import warnings
 from collections.abc import Callable, Iterable
 from typing import Any, Generic, Self, TypeVar
 
@@ -19,11 +21,14 @@ from ._native import CData, ffi, library
 from ._pages import FeedPager, Pager, RecordPager
 from ._queue import Option, event_logger, open_queue
 from ._types import (
+    OMITTED,
     Collection,
     Compression,
     Data,
     FeedPage,
     Item,
+    Omitted,
+    Receipt,
     Record,
     Version,
 )
@@ -34,12 +39,16 @@ _SLICE_MS = 50
 
 
 def connect(
-    cluster: str, *, timeout: float | None = None, **options: Option
+    cluster: str | None = None,
+    *,
+    timeout: float | None = None,
+    **options: Option,
 ) -> "Client":
     """Open a client, and wait until it has the cluster map.
 
     Args:
-        cluster: The addresses of some nodes, as "HOST:PORT,HOST:PORT".
+        cluster: The addresses of some nodes, as "HOST:PORT,HOST:PORT". The
+            default is KHO_CLUSTER, and that of the option certs is KHO_CERTS.
         timeout: The deadline for connecting, in seconds.
         options: The options of kho/options.h, such as deadline_ms=2000,
             inflight_bytes_max="16M" or zone="hanoi". A path may be an
@@ -49,6 +58,14 @@ def connect(
         Error: An option is invalid, or no node has responded.
         OSError: libkho is missing or too old.
     """
+    monkey = sys.modules.get("gevent.monkey")
+    if monkey is not None and monkey.is_anything_patched():
+        warnings.warn(
+            "a call to kho blocks all of gevent's greenlets; run it with "
+            "gevent.get_hub().threadpool.apply(), or use threaded workers",
+            RuntimeWarning,
+            stacklevel=2,
+        )
     client = Client(open_queue(cluster, options))
     try:
         client._run(calls.Command(native.OP_CONNECT, timeout))
@@ -95,7 +112,7 @@ class Client:
         key: Data,
         value: Data,
         *,
-        if_version: Version | None = None,
+        if_version: Version | Omitted = OMITTED,
         if_absent: bool = False,
         expires: float | None = None,
         timeout: float | None = None,
@@ -108,12 +125,13 @@ class Client:
             if_version: Write only if the record has this version.
             if_absent: Write only if the key has no record.
             expires: When the record expires, in seconds since 1970. It stays
-                readable until the repair daemon has deleted it.
+                readable until the repair daemon has deleted it. A time in the
+                past is refused (EINVAL).
 
         Raises:
             ChangedError: The condition is false.
         """
-        if if_version is None and not if_absent and expires is None:
+        if if_version is OMITTED and not if_absent and expires is None:
             call = calls.Write(native.OP_PUT, collection, key, value, timeout)
         else:
             item = Item(key, value, if_version=if_version, if_absent=if_absent)
@@ -136,7 +154,7 @@ class Client:
         collection: str,
         key: Data,
         *,
-        if_version: Version | None = None,
+        if_version: Version | Omitted = OMITTED,
         if_absent: bool = False,
         timeout: float | None = None,
     ) -> Record:
@@ -144,7 +162,7 @@ class Client:
 
         The conditions are those of put().
         """
-        if if_version is None and not if_absent:
+        if if_version is OMITTED and not if_absent:
             call = calls.Write(native.OP_DEL, collection, key, b"", timeout)
         else:
             item = Item(key, if_version=if_version, if_absent=if_absent)
@@ -169,8 +187,8 @@ class Client:
 
         Args:
             function: Receives the value, or None if the key is absent. It
-                returns the new value, or None to delete the record. If it
-                raises an exception, update() ends with that exception.
+                returns the new value, or kho.DELETE to delete the record. If
+                it raises an exception, update() ends with that exception.
             timeout: The deadline of all attempts together, in seconds.
 
         Returns:
@@ -294,6 +312,50 @@ class Client:
         """
         return self._run_steps(retries.resolve(write, timeout))
 
+    def erase(
+        self,
+        collection: str,
+        keys: Iterable[Data],
+        *,
+        timeout: float | None = None,
+    ) -> Receipt:
+        """Delete 1 to 4,096 keys, and have the nodes erase them from disk.
+
+        This needs a secured cluster and the right `erase`. Store the receipt,
+        and pass it to advance_receipt() daily until it is complete.
+
+        Raises:
+            Error: Records may have been deleted without a receipt, so repeat
+                the call. After EHELD, `detail` names the legal hold's case.
+        """
+        call = calls.Erase(native.OP_ERASE, collection, keys, 0, 1, timeout)
+        return self._run(call)
+
+    def erase_groups(
+        self,
+        collection: str,
+        groups: Iterable[Data],
+        *,
+        part: int = 0,
+        parts: int = 1,
+        timeout: float | None = None,
+    ) -> Receipt:
+        """Work like erase() for 1 to 256 groups, such as "42" for "42/name".
+
+        The default deadline is a minute longer than usual. After E2BIG, the
+        groups have more than 4,096 keys: choose a power of two as `parts`, and
+        erase each `part`, counted from 0.
+        """
+        operation = native.OP_ERASE_GROUPS
+        call = calls.Erase(operation, collection, groups, part, parts, timeout)
+        return self._run(call)
+
+    def advance_receipt(
+        self, data: bytes, *, timeout: float | None = None
+    ) -> Receipt:
+        """Return a newer receipt in place of the one with this `data`."""
+        return self._run(calls.AdvanceReceipt(data, timeout))
+
     def flush(self, *, timeout: float | None = None) -> None:
         """Wait until this client's earlier writes are on all replicas.
 
@@ -326,6 +388,7 @@ class Client:
             replicas: The copies per record. None is the cluster's default.
             expiry: Allow put() to set `expires`.
             retention: Records expire this many seconds after they are written.
+                Less than a day is refused (EINVAL).
             keep_deletes: How long a feed's cursor stays valid, in seconds.
                 None is the minimum of one day.
             quota_bytes: Puts fail with EQUOTA once the records take about this
@@ -418,7 +481,7 @@ class Client:
         self,
         collection: str,
         *,
-        group: Data | None = None,
+        group: Data | Omitted = OMITTED,
         values: bool = False,
         page_size: int = 1000,
         cursor: bytes | None = None,

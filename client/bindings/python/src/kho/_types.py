@@ -1,7 +1,10 @@
 """The values that calls take and return."""
 
-from dataclasses import KW_ONLY, dataclass
-from typing import Literal, NamedTuple, TypeAlias
+import enum
+import re
+from contextlib import suppress
+from dataclasses import KW_ONLY, dataclass, field
+from typing import Literal, NamedTuple, TypeAlias, cast
 
 # A key or a value. A string is stored as UTF-8.
 Data: TypeAlias = bytes | bytearray | memoryview | str
@@ -9,11 +12,44 @@ Data: TypeAlias = bytes | bytearray | memoryview | str
 Compression: TypeAlias = Literal["lz4", "zstd"]
 
 
+class Deletion(enum.Enum):
+    """The type of DELETE, with which update()'s function deletes a record."""
+
+    DELETE = enum.auto()
+
+
+class Omitted(enum.Enum):
+    """The default of an argument that restricts a call.
+
+    Such an argument rejects None, which often comes from a failed lookup.
+    """
+
+    OMITTED = enum.auto()
+
+
+DELETE = Deletion.DELETE
+OMITTED = Omitted.OMITTED
+
+
 class Version(NamedTuple):
     """The version of a record. A later write of a key has a greater one."""
 
     counter: int
     writer: int
+
+    def __str__(self) -> str:
+        """Return the form that 'kho stat' prints."""
+        return f"{self.counter}-{self.writer:08x}"
+
+    @classmethod
+    def parse(cls, text: str) -> "Version":
+        """Reverse str(). Raises ValueError for any other text."""
+        match = re.fullmatch(r"([0-9]{1,19})-([0-9a-fA-F]{8})", text)
+        if not match or int(match[1]) >= 2**63:
+            raise ValueError(
+                f"invalid version {text!r}: use the form of 'kho stat'"
+            )
+        return cls(int(match[1]), int(match[2], 16))
 
 
 @dataclass(slots=True)
@@ -45,11 +81,25 @@ class Item:
     """An entry of put_batch() or delete_batch() with the options of put()."""
 
     key: Data
-    value: Data = b""
+    value: Data | None = None  # Only a delete may leave it out.
     _: KW_ONLY
-    if_version: Version | None = None
+    if_version: Version | Omitted = OMITTED
     if_absent: bool = False
     expires: float | None = None
+
+
+@dataclass(slots=True)
+class Receipt:
+    """The proof of an erasure.
+
+    Attributes:
+        data: The bytes to store, which contain the erased keys. In a file,
+            'kho receipt check' accepts them.
+        complete: Whether no file of any node holds an erased value any more.
+    """
+
+    data: bytes = field(repr=False)
+    complete: bool
 
 
 @dataclass(slots=True)
@@ -85,18 +135,19 @@ class Collection:
     compression: Compression
 
 
-def to_bytes(data: Data, what: str) -> bytes:
+def to_bytes(data: object, what: str) -> bytes:
     """Return an immutable form of `data`. `what` names it in errors."""
     if type(data) is bytes:
         return data
     if isinstance(data, str):
         return data.encode()
-    try:
-        return memoryview(data).tobytes()
-    except TypeError:
-        raise TypeError(
-            f"{what} must be str or bytes-like, not {type(data).__name__}"
-        ) from None
+    with suppress(TypeError):
+        view = memoryview(cast(bytes, data))
+        if view.ndim > 0:  # A number of numpy or ctypes has a buffer too.
+            return view.tobytes()
+    raise TypeError(
+        f"{what} must be str or bytes-like, not {type(data).__name__}"
+    )
 
 
 def to_sized_bytes(data: Data, what: str, size: int) -> bytes:

@@ -18,7 +18,7 @@ static void invalid_requests_refused(void **state)
         {-EINVAL, {.tag = 1, .operation = KHO_OP_EVENT}},
         {-EINVAL, {.tag = 1, .operation = 100}},
         {-EINVAL, {.tag = 1, .operation = KHO_OP_FLUSH, .flags = 16}},
-        {-EINVAL, {.tag = 1, .operation = KHO_OP_ERASE, .collection = "c", .items = &item}},
+        {-EINVAL, {.tag = 1, .operation = KHO_OP_ERASE, .collection = "c", .count = 1}},
         {-EINVAL, {.tag = 1, .operation = KHO_OP_RECEIPT_ADVANCE}},
         {-EINVAL, {.tag = 1, .operation = KHO_OP_RECEIPT_ADVANCE, .items = &item}},
         {-EINVAL, {.tag = 1, .operation = KHO_OP_PUT, .items = &item, .count = 1}},
@@ -55,6 +55,15 @@ static void invalid_requests_refused(void **state)
     assert_int_equal(put(1, SMALL), 0);
 }
 
+/* An invalid actor ends its request. */
+static void actor_must_be_valid(void **state)
+{
+    struct kho_request request = {.tag = 1, .operation = KHO_OP_FLUSH, .actor = "two\nlines"};
+    (void)state;
+    assert_int_equal(kho_queue_submit(queue, &request), 0);
+    expect(1, -EINVAL);
+}
+
 /* A member that this library does not know is never ignored. */
 static void reserved_members_must_be_zero(void **state)
 {
@@ -62,9 +71,6 @@ static void reserved_members_must_be_zero(void **state)
     struct kho_request request = {
         .tag = 1, .operation = KHO_OP_GET, .collection = "c", .items = items, .count = 2};
     (void)state;
-    request.actor = "two\nlines";
-    assert_int_equal(kho_queue_submit(queue, &request), -EINVAL);
-    request.actor = NULL;
     for (size_t i = 0; i < KHO_COUNT_OF(items[1].reserved); i++) {
         items[1].reserved[i] = 1;
         assert_int_equal(kho_queue_submit(queue, &request), -EINVAL);
@@ -582,6 +588,7 @@ int main(void)
         TEST(shutdown_while_copying),
         TEST(destroy_frees_everything),
         TEST(completion_outlives_queue),
+        TEST(actor_must_be_valid),
         TEST(fork_refused),
         TEST(many_threads),
 

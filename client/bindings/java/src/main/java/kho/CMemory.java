@@ -73,6 +73,10 @@ final class CMemory {
         return address == 0 ? null : new Pointer(address).getString(0, UTF_8.name());
     }
 
+    static void putShort(long address, int value) {
+        window(address).putShort(offset(address), (short) value);
+    }
+
     static void putInt(long address, int value) {
         window(address).putInt(offset(address), value);
     }

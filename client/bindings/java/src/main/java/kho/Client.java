@@ -47,6 +47,9 @@ import kho.Libkho.Op;
  * <p>Events such as the loss of a node go to the {@link System.Logger} named {@code kho}.
  */
 public final class Client implements AutoCloseable {
+    /** The function of {@link #update} returns this very array to delete the record. */
+    public static final byte[] DELETE = new byte[0];
+
     static final Cleaner CLEANER = Cleaner.create();
 
     private static final int RESOLVE_PAUSE_MIN_MS = 20;
@@ -60,12 +63,20 @@ public final class Client implements AutoCloseable {
 
     private final Turns turns;
     private final int deadlineMs;
+    /** A C string, or null. */
+    private final byte[] actor;
 
-    private Client(NativeQueue queue, Object lifetime, Turns turns, int deadlineMs) {
+    private Client(NativeQueue queue, Object lifetime, Turns turns, int deadlineMs, byte[] actor) {
         this.queue = queue;
         this.lifetime = lifetime;
         this.turns = turns;
         this.deadlineMs = deadlineMs;
+        this.actor = actor;
+    }
+
+    /** Connects to the cluster that {@code KHO_CLUSTER} names, with the default options. */
+    public static Client open() {
+        return open("");
     }
 
     /** Works like {@link #open(String, Map)} with the default options. */
@@ -76,16 +87,19 @@ public final class Client implements AutoCloseable {
     /**
      * Connects to a cluster, and waits for its map until the default deadline.
      *
-     * @param cluster the addresses of some nodes, as {@code "HOST:PORT,HOST:PORT"}
+     * @param cluster the addresses of some nodes, as {@code "HOST:PORT,HOST:PORT"}. If it is empty,
+     *     {@code KHO_CLUSTER} applies. {@code KHO_CERTS} is the default of the option {@code certs}.
      * @param options the options in {@code kho/options.h}, such as {@code Map.of("zone", "north")}
      * @throws KhoException if an option is invalid ({@code EINVAL}), or if no node responds
      * @throws UnsatisfiedLinkError if libkho is missing or too old
      */
     public static Client open(String cluster, Map<String, String> options) {
         Map<String, String> all = new LinkedHashMap<>(options);
-        all.put("cluster", requireNonNull(cluster, "the cluster is null"));
+        if (!requireNonNull(cluster, "the cluster is null").isEmpty()) {
+            all.put("cluster", cluster);
+        }
         NativeQueue queue = NativeQueue.open(all);
-        Client client = new Client(queue, new Object(), new Turns(), NativeQueue.DEADLINE_DEFAULT);
+        Client client = new Client(queue, new Object(), new Turns(), NativeQueue.DEADLINE_DEFAULT, null);
         CLEANER.register(client.lifetime, queue::shutdown);
         try {
             client.run(new Request(Op.CONNECT), Completion::nothing);
@@ -112,7 +126,16 @@ public final class Client implements AutoCloseable {
         } else {
             ms = (int) deadline.plusNanos(999_999).toMillis();
         }
-        return new Client(queue, lifetime, turns, ms);
+        return new Client(queue, lifetime, turns, ms, actor);
+    }
+
+    /**
+     * Returns a view like {@link #withDeadline}, whose calls name an actor in the audit log.
+     *
+     * @param actor the official and the case, in at most 128 bytes without control characters
+     */
+    public Client withActor(String actor) {
+        return new Client(queue, lifetime, turns, deadlineMs, CMemory.encode(actor, "the actor"));
     }
 
     /**
@@ -196,7 +219,8 @@ public final class Client implements AutoCloseable {
      * #withDeadline} sets, or else 10 seconds. One client's updates of a key take turns.
      *
      * @param function receives the value, or null if the key is absent. It returns the new value, or
-     *     null to delete the record. If it throws an exception, the update ends with that exception.
+     *     {@link #DELETE} to delete the record, but never null. If it throws an exception, the update
+     *     ends with that exception.
      * @return the record with its new value. It keeps its expiry time.
      * @throws InDoubtException if the last result may be applied, and {@link #resolve} has failed to
      *     decide it. Do not simply repeat the update then.
@@ -220,9 +244,10 @@ public final class Client implements AutoCloseable {
                 continue;
             }
             // This is outside of `try`, because the function may throw a KhoException.
-            byte[] value = function.apply(old.map(Result::value).orElse(null));
+            byte[] value = requireNonNull(function.apply(old.map(Result::value).orElse(null)),
+                    "the function returned null; return the new value, or Client.DELETE");
             try {
-                return replace(collection, key, old, value, backoff);
+                return replace(collection, key, old, value == DELETE ? null : value, backoff);
             } catch (KhoException e) {
                 pauseOrThrow(backoff, e);
             }
@@ -240,6 +265,7 @@ public final class Client implements AutoCloseable {
         Result result;
         try {
             Request request = Request.items(value == null ? Op.DELETE : Op.PUT, collection, item);
+            request.keptExpiry = true;
             result = within(backoff).run(request, Completion::written);
         } catch (InDoubtException doubt) {
             try {
@@ -389,6 +415,51 @@ public final class Client implements AutoCloseable {
         }
     }
 
+    /**
+     * Deletes 1 to 4,096 keys, and has the nodes erase them from disk. This needs a secured cluster
+     * and the right {@code erase}. Store the receipt, and pass it to {@link #advanceReceipt} daily
+     * until it is complete.
+     *
+     * @throws KhoException after which records may have been deleted without a receipt, so repeat
+     *     the call. The message of {@code EHELD} names the legal hold's case.
+     */
+    public Receipt erase(String collection, List<byte[]> keys) {
+        return run(byKeys(Op.ERASE, collection, keys), Completion::receipt);
+    }
+
+    /**
+     * Works like {@link #erase} for 1 to 256 groups, such as "42" for "42/name". The default deadline
+     * is a minute longer than usual. It fails with {@code E2BIG} if they have more than 4,096 keys.
+     */
+    public Receipt eraseGroups(String collection, List<byte[]> groups) {
+        return eraseGroups(collection, groups, 0, 1);
+    }
+
+    /**
+     * Works like {@link #eraseGroups(String, List)}, but erases only one part of the groups' keys.
+     *
+     * @param part which of the parts to erase, counted from 0
+     * @param parts a power of two up to 32,768
+     * @throws IllegalArgumentException if a number is out of range
+     */
+    public Receipt eraseGroups(String collection, List<byte[]> groups, int part, int parts) {
+        if (part < 0 || part >= parts || parts > 32_768) {
+            throw new IllegalArgumentException("invalid part " + part + " of " + parts
+                    + ": use up to 32,768 parts, and count them from 0");
+        }
+        Request request = byKeys(Op.ERASE_GROUPS, collection, groups);
+        request.part = part;
+        request.parts = parts;
+        return run(request, Completion::receipt);
+    }
+
+    /** Returns a newer receipt in place of the one with these {@link Receipt#bytes}. */
+    public Receipt advanceReceipt(byte[] receipt) {
+        Request request = new Request(Op.RECEIPT_ADVANCE);
+        request.values = one(requireNonNull(receipt, "the receipt is null"));
+        return run(request, Completion::receipt);
+    }
+
     /** Returns a listing of a collection's keys. Nothing is read until it is iterated. */
     public Listing list(String collection) {
         return new Listing(this, requireNonNull(collection, "the collection is null"), null);
@@ -506,6 +577,7 @@ public final class Client implements AutoCloseable {
     }
 
     <T> T run(Request request, Function<Completion, T> decoder) {
+        request.actor = actor;
         try {
             return queue.run(request, deadlineMs, decoder);
         } finally {
@@ -514,6 +586,7 @@ public final class Client implements AutoCloseable {
     }
 
     <T> Call<T> start(Request request, Function<Completion, T> decoder) {
+        request.actor = actor;
         try {
             return queue.start(request, deadlineMs, decoder);
         } finally {
@@ -523,7 +596,7 @@ public final class Client implements AutoCloseable {
 
     /** Returns a view for the next attempt of a call that retries. */
     private Client within(Backoff backoff) {
-        return new Client(queue, lifetime, turns, backoff.remainingMs());
+        return new Client(queue, lifetime, turns, backoff.remainingMs(), actor);
     }
 
     private List<Result> runBatch(Request request, Function<Completion, List<Result>> decoder) {

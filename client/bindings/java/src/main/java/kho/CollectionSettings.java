@@ -102,6 +102,7 @@ public final class CollectionSettings {
 
     /**
      * Returns settings in which records expire this long after they were written. Zero is never.
+     * Creating a collection with less than a day fails with {@code EINVAL}.
      *
      * @throws IllegalArgumentException if the period is negative or longer than 136 years
      */

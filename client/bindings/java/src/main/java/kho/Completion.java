@@ -131,6 +131,12 @@ record Completion(Request request, long struct) {
         return Collections.unmodifiableMap(collections);
     }
 
+    Receipt receipt() {
+        int length = count();
+        return new Receipt(
+                CMemory.getBytes(element(0, 1), length), CMemory.getInt(struct + CCompletion.DONE) != 0);
+    }
+
     Map<String, Long> counters() {
         Map<String, Long> counters = new LinkedHashMap<>();
         for (int i = 0, count = count(); i < count; i++) {

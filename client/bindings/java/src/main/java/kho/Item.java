@@ -11,8 +11,6 @@ import java.time.Instant;
  * <p>A write whose condition is false fails with a {@link ChangedException}.
  */
 public final class Item {
-    private static final byte[] EMPTY = {};
-
     private final byte[] key;
     private final byte[] value;
     /** Null if the write has no condition. */
@@ -22,19 +20,19 @@ public final class Item {
 
     private Item(byte[] key, byte[] value, Version ifVersion, int expiresS) {
         this.key = requireNonNull(key, "the key is null");
-        this.value = requireNonNull(value, "the value is null");
+        this.value = value;
         this.ifVersion = ifVersion;
         this.expiresS = expiresS;
     }
 
     /** Returns an item with this key and value. */
     public static Item of(byte[] key, byte[] value) {
-        return new Item(key, value, null, 0);
+        return new Item(key, requireNonNull(value, "the value is null"), null, 0);
     }
 
-    /** Returns an item for a delete, which needs no value. */
+    /** Returns an item for a delete, which needs no value. A put refuses it. */
     public static Item of(byte[] key) {
-        return of(key, EMPTY);
+        return new Item(key, null, null, 0);
     }
 
     /** Returns an item that is written only if the key's record has this version. */
@@ -51,7 +49,7 @@ public final class Item {
      * Returns an item for a put whose record expires. The record stays readable until the repair
      * daemon has deleted it. The put fails with {@code ENOEXPIRY} unless the collection allows it.
      *
-     * @param time is rounded up to seconds
+     * @param time is rounded up to seconds. If it is in the past, the put fails with {@code EINVAL}.
      * @throws IllegalArgumentException if the time is not between 1970 and 2106
      */
     public Item expiringAt(Instant time) {
@@ -67,7 +65,7 @@ public final class Item {
         return key;
     }
 
-    /** Returns the value. */
+    /** Returns the value, or null if the item is for a delete. */
     public byte[] value() {
         return value;
     }

@@ -1,8 +1,12 @@
 package kho;
 
+import com.sun.jna.Library;
 import com.sun.jna.Native;
 import com.sun.jna.NativeLibrary;
 import com.sun.jna.Platform;
+import java.util.ArrayList;
+import java.util.List;
+import java.util.Map;
 
 /**
  * The C interface of libkho: its functions, its constants, and the offsets in its structs on 64-bit
@@ -48,7 +52,10 @@ final class Libkho {
         COLLECTIONS(11, "list collections"),
         COUNTERS(12, "read counters"),
         FEED(14, "feed"),
-        LIST_GROUP(15, "list");
+        LIST_GROUP(15, "list"),
+        ERASE(16, "erase"),
+        ERASE_GROUPS(17, "erase"),
+        RECEIPT_ADVANCE(18, "advance receipt");
 
         final int code;
         final String verb;
@@ -64,8 +71,8 @@ final class Libkho {
         static final int COLLECTION = 24, ITEMS = 32, COUNT = 40, CURSOR = 48, SCAN = 64;
         static final int SEPARATOR = 72, FEED_CURSOR = 80, EXPIRY = 88, RETENTION_S = 92;
         static final int KEEP_DELETES_S = 96, QUOTA_BYTES = 104, UNAUDITED = 112;
-        static final int COMPRESSION = 116, SIZE = 128;
-        static final int FLAG_WITH_VALUES = 1, FLAG_BLOCK = 2, FLAG_PRIVATE = 4;
+        static final int PART = 100, PARTS = 102, COMPRESSION = 116, ACTOR = 120, SIZE = 128;
+        static final int FLAG_WITH_VALUES = 1, FLAG_BLOCK = 2, FLAG_PRIVATE = 4, FLAG_KEPT_EXPIRY = 8;
     }
 
     static final class CCompletion {
@@ -100,6 +107,12 @@ final class Libkho {
         static final int LEVEL_INFO = 1, LEVEL_WARNING = 2;
     }
 
+    /** The libraries that client/dist/build-clients puts into the jar, with libkho last. */
+    private static final List<String> BUNDLED =
+            List.of("libkho-uv.so", "libkho-jansson.so", "libkho-lz4.so", "libkho-xxhash.so", "libkho.so.1");
+
+    private static final int RTLD_NOW = 2;
+
     private static NativeLibrary library;
 
     private Libkho() {}
@@ -116,9 +129,13 @@ final class Libkho {
             throw new UnsatisfiedLinkError("kho's client needs a 64-bit JVM on Linux");
         }
         String chosen = System.getenv("KHO_LIBRARY");
-        String file = chosen == null || chosen.isEmpty() ? "libkho.so.1" : chosen;
+        boolean isChosen = chosen != null && !chosen.isEmpty();
+        String file = isChosen ? chosen : "libkho.so.1";
+        String directory = "/kho/" + Platform.RESOURCE_PREFIX + "/";
         try {
-            NativeLibrary found = NativeLibrary.getInstance(file);
+            NativeLibrary found = isChosen || Libkho.class.getResource(directory + file) == null
+                    ? NativeLibrary.getInstance(file)
+                    : loadBundled(directory);
             Native.register(Libkho.class, found);
             library = found;
         } catch (UnsatisfiedLinkError cause) {
@@ -130,6 +147,18 @@ final class Libkho {
             error.initCause(cause);
             throw error;
         }
+    }
+
+    /** Loads the jar's libraries, and returns libkho. JNA copies each to a temporary file. */
+    private static NativeLibrary loadBundled(String directory) {
+        Map<String, ?> options = Map.of(Library.OPTION_OPEN_FLAGS, RTLD_NOW,
+                Library.OPTION_CLASSLOADER, Libkho.class.getClassLoader());
+        // JNA unloads a library that is unreachable, so the list keeps them until libkho needs them.
+        List<NativeLibrary> loaded = new ArrayList<>();
+        for (String name : BUNDLED) {
+            loaded.add(NativeLibrary.getInstance(directory + name, options));
+        }
+        return loaded.get(loaded.size() - 1);
     }
 
     static native String kho_strerror(int code);
@@ -147,6 +176,8 @@ final class Libkho {
     static native void kho_options_destroy(long options);
 
     static native int kho_options_set(long options, byte[] name, byte[] value);
+
+    static native int kho_options_use_environment(long options);
 
     static native long kho_options_error(long options);
 

@@ -73,6 +73,7 @@ final class NativeQueue {
             options.forEach((name, value) -> Libkho.kho_options_set(cOptions,
                     CMemory.encode(name, "an option's name"),
                     CMemory.encode(value, "the option " + name)));
+            Libkho.kho_options_use_environment(cOptions);
             int status = Libkho.kho_queue_open(cOptions, queue);
             if (status < 0) {
                 throw new KhoException(

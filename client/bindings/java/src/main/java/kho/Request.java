@@ -20,12 +20,17 @@ final class Request {
     byte[] token;
     /** The conditions and expiry times of the records, or null. */
     Item[] items;
+    /** A C string, or null. */
+    byte[] actor;
     byte[] cursor;
     byte[] feedCursor;
     long count;
     long scan;
     CollectionSettings settings;
     boolean withValues;
+    boolean keptExpiry;
+    int part;
+    int parts;
 
     Request(Op op) {
         this.op = op;
@@ -63,7 +68,9 @@ final class Request {
 
     private static byte[][] checked(byte[][] arrays, String message) {
         for (int i = 0; arrays != null && i < arrays.length; i++) {
-            requireNonNull(arrays[i], message);
+            if (requireNonNull(arrays[i], message) == Client.DELETE) {
+                throw new IllegalArgumentException("Client.DELETE is only for the function of update");
+            }
         }
         return arrays;
     }
@@ -83,6 +90,7 @@ final class Request {
     /** Returns an upper bound on the bytes that {@link #encode} writes. */
     long size() {
         long size = CRequest.SIZE + Libkho.TOKEN_SIZE + Libkho.FEED_CURSOR_SIZE + 1;
+        size += actor == null ? 0 : actor.length;
         size += collection == null ? 0 : encodedCollection.length;
         return size + (long) itemCount() * CItem.SIZE + length(keys) + length(values);
     }
@@ -100,7 +108,10 @@ final class Request {
         CMemory.zero(struct, CRequest.SIZE);
         CMemory.putLong(struct + CRequest.TAG, tag);
         CMemory.putInt(struct + CRequest.OPERATION, op.code);
-        CMemory.putInt(struct + CRequest.FLAGS, flags | (withValues ? CRequest.FLAG_WITH_VALUES : 0));
+        CMemory.putInt(struct + CRequest.FLAGS, flags | (withValues ? CRequest.FLAG_WITH_VALUES : 0)
+                | (keptExpiry ? CRequest.FLAG_KEPT_EXPIRY : 0));
+        CMemory.putShort(struct + CRequest.PART, part);
+        CMemory.putShort(struct + CRequest.PARTS, parts);
         CMemory.putInt(struct + CRequest.DEADLINE_MS, deadlineMs);
         CMemory.putLong(struct + CRequest.COUNT, count);
         CMemory.putLong(struct + CRequest.SCAN, scan);
@@ -114,6 +125,9 @@ final class Request {
         }
         if (collection != null) {
             free = attach(struct + CRequest.COLLECTION, free, encodedCollection);
+        }
+        if (actor != null) {
+            free = attach(struct + CRequest.ACTOR, free, actor);
         }
         if (feedCursor != null) {
             free = attach(struct + CRequest.FEED_CURSOR, free, feedCursor);

@@ -12,15 +12,28 @@ public record Version(long counter, long writer) implements Comparable<Version>,
     /** Stands for a key without a record, in a condition or a {@link ChangedException}. */
     public static final Version ABSENT = new Version(0, 0);
 
+    /**
+     * Reverses {@link #toString}.
+     *
+     * @throws IllegalArgumentException for any other text
+     */
+    public static Version parse(String text) {
+        if (!text.matches("[0-9]+-[0-9a-fA-F]{8}")) {
+            throw new IllegalArgumentException("invalid version '" + text + "': use the form of 'kho stat'");
+        }
+        String[] parts = text.split("-");
+        return new Version(Long.parseLong(parts[0]), Long.parseLong(parts[1], 16));
+    }
+
     @Override
     public int compareTo(Version other) {
         int order = Long.compareUnsigned(counter, other.counter);
         return order != 0 ? order : Long.compare(writer, other.writer);
     }
 
-    /** Returns {@code COUNTER.WRITER} in decimal. */
+    /** Returns the form that {@code kho stat} prints. */
     @Override
     public String toString() {
-        return Long.toUnsignedString(counter) + "." + writer;
+        return Long.toUnsignedString(counter) + String.format("-%08x", writer);
     }
 }
