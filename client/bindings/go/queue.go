@@ -316,7 +316,7 @@ func (q *queue) submit(c *call) C.int {
 		return C.ABI_ECLOSED
 	}
 	q.name = append(append(q.name[:0], c.collection...), 0)
-	q.request = C.struct_shim_request{
+	q.request = C.struct_shim_request{base: C.struct_abi_request{
 		tag:         C.uint64_t(c.tag),
 		operation:   C.int(c.op),
 		deadline_ms: deadlineMs(c.ctx),
@@ -325,9 +325,9 @@ func (q *queue) submit(c *call) C.int {
 		scan:        C.uint64_t(c.scan),
 		part:        C.uint16_t(c.part),
 		parts:       C.uint16_t(c.parts),
-	}
+	}}
 	if c.withValues {
-		q.request.flags = C.ABI_REQUEST_WITH_VALUES
+		q.request.base.flags = C.ABI_REQUEST_WITH_VALUES
 	}
 	if c.settings != nil {
 		setSettings(&q.request, c.settings)
@@ -343,7 +343,7 @@ func (q *queue) submit(c *call) C.int {
 		for i := range c.items {
 			item := &c.items[i]
 			if item.keptExpiry {
-				q.request.flags |= C.ABI_REQUEST_KEPT_EXPIRY
+				q.request.base.flags |= C.ABI_REQUEST_KEPT_EXPIRY
 			}
 			q.items = append(q.items, C.struct_shim_item{
 				key_len:   C.size_t(len(item.Key)),
@@ -356,7 +356,7 @@ func (q *queue) submit(c *call) C.int {
 		}
 		q.request.item_count, items = C.size_t(len(c.items)), &q.items[0]
 		if c.op != opListGroup {
-			q.request.count = q.request.item_count
+			q.request.base.count = q.request.item_count
 		}
 		keys, values = c.items[0].Key, c.items[0].Value
 	}
@@ -385,16 +385,16 @@ func setCondition(item *C.struct_shim_item, version Version) {
 
 // setSettings copies the settings of a collection, which CreateCollection has checked.
 func setSettings(request *C.struct_shim_request, from *Collection) {
-	request.replicas = C.unsigned(from.Replicas)
-	request.retention_s = C.uint32_t((from.Retention + time.Second - 1) / time.Second)
-	request.keep_deletes_s = C.uint32_t((from.KeepDeletes + time.Second - 1) / time.Second)
-	request.quota_bytes = C.uint64_t(from.QuotaBytes)
-	request.compression = C.int(from.Compression)
+	request.base.replicas = C.unsigned(from.Replicas)
+	request.base.retention_s = C.uint32_t((from.Retention + time.Second - 1) / time.Second)
+	request.base.keep_deletes_s = C.uint32_t((from.KeepDeletes + time.Second - 1) / time.Second)
+	request.base.quota_bytes = C.uint64_t(from.QuotaBytes)
+	request.base.compression = C.int(from.Compression)
 	if from.Expiry {
-		request.expiry = 1
+		request.base.expiry = 1
 	}
 	if from.Unaudited {
-		request.unaudited = 1
+		request.base.unaudited = 1
 	}
 	if from.Separator != "" {
 		request.has_separator, request.separator = true, C.char(from.Separator[0])

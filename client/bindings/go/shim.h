@@ -79,26 +79,12 @@ static inline int shim_queue_fd_duplicate(struct abi_queue *queue)
     return fd < 0 ? -errno : fd;
 }
 
-/* The members of a request that are not pointers. cgo forbids passing Go memory that contains
- * pointers, so those are separate arguments of shim_submit. */
+/* A request without its pointers. cgo forbids passing Go memory that contains pointers, so they are
+ * NULL in `base`, and their targets are members here or separate arguments of shim_submit. */
 struct shim_request {
-    uint64_t tag;
-    int operation;
-    unsigned flags;
-    uint32_t deadline_ms;
-    unsigned replicas;
-    size_t count;
-    uint8_t cursor[16];
-    uint64_t scan;
+    struct abi_request base;
     size_t item_count;
     struct abi_feed_cursor feed_cursor;
-    int expiry;
-    uint32_t retention_s;
-    uint32_t keep_deletes_s;
-    uint16_t part, parts;
-    uint64_t quota_bytes;
-    int unaudited;
-    int compression;
     bool has_separator;
     char separator;
 };
@@ -120,26 +106,11 @@ static inline int shim_submit(struct abi_queue *queue, const struct shim_request
                               const struct shim_item *from_items, const char *keys,
                               const char *values, const char *token)
 {
-    struct abi_request request = {.tag = from->tag,
-                                  .operation = from->operation,
-                                  .flags = from->flags,
-                                  .deadline_ms = from->deadline_ms,
-                                  .replicas = from->replicas,
-                                  .collection = collection,
-                                  .actor = actor,
-                                  .count = from->count,
-                                  .scan = from->scan,
-                                  .separator = from->has_separator ? &from->separator : NULL,
-                                  .feed_cursor = &from->feed_cursor,
-                                  .expiry = from->expiry,
-                                  .retention_s = from->retention_s,
-                                  .keep_deletes_s = from->keep_deletes_s,
-                                  .part = from->part,
-                                  .parts = from->parts,
-                                  .quota_bytes = from->quota_bytes,
-                                  .unaudited = from->unaudited,
-                                  .compression = from->compression};
-    memcpy(request.cursor, from->cursor, sizeof request.cursor);
+    struct abi_request request = from->base;
+    request.collection = collection;
+    request.actor = actor;
+    request.separator = from->has_separator ? &from->separator : NULL;
+    request.feed_cursor = &from->feed_cursor;
     if (from->item_count == 0)
         return shim_queue_submit(queue, &request);
 

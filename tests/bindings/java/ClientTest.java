@@ -99,7 +99,7 @@ final class ClientTest {
                     .replaceAll("[A-Z]", "_$0").toLowerCase(Locale.ROOT);
             for (Field field : type.isEnum() ? new Field[0] : type.getDeclaredFields()) {
                 String name = field.getName().toLowerCase(Locale.ROOT);
-                if (!name.matches("(flag|level|hash)_.*")) {
+                if (!name.matches("(flag|level|hash|kind|state)_.*")) {
                     String fact = name.equals("size")
                             ? "sizeof(" + struct + ")"
                             : "offsetof(" + struct + ", " + members.getOrDefault(name, name) + ")";

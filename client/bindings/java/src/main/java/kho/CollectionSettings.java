@@ -3,11 +3,22 @@ package kho;
 import static java.util.Objects.requireNonNull;
 
 import java.time.Duration;
-import java.util.Objects;
 import java.util.OptionalInt;
 
-/** The immutable settings of a collection. Start from {@link #DEFAULT}. */
-public final class CollectionSettings {
+/**
+ * The settings of a collection. Start from {@link #DEFAULT}.
+ *
+ * @param separator the byte value that ends a key's group, if there is one
+ * @param replicas the number of copies of each record, or 0 for the cluster's default
+ * @param hasExpiry whether items may have an expiry time
+ * @param retention how long after a write its record expires, or zero for never
+ * @param keepDeletes how long a feed's cursor stays valid, or zero for the minimum
+ * @param quotaBytes the quota as an unsigned number, or 0 if there is none
+ * @param isAudited whether a secured cluster logs each access to a record
+ * @param compression the compression of cold data
+ */
+public record CollectionSettings(OptionalInt separator, int replicas, boolean hasExpiry, Duration retention,
+        Duration keepDeletes, long quotaBytes, boolean isAudited, Compression compression) {
     /** How the nodes compress small records in the background, in the order of enum kho_compression. */
     public enum Compression {
         /** Has the fastest reads from disk. */
@@ -17,28 +28,24 @@ public final class CollectionSettings {
     }
 
     /** The default number of replicas, LZ4, audited, with no separator, expiry or quota. */
-    public static final CollectionSettings DEFAULT =
-            new CollectionSettings(-1, 0, false, 0, 0, 0, true, Compression.LZ4);
+    public static final CollectionSettings DEFAULT = new CollectionSettings(
+            OptionalInt.empty(), 0, false, Duration.ZERO, Duration.ZERO, 0, true, Compression.LZ4);
 
-    private final int separator;
-    private final int replicas;
-    private final boolean expiry;
-    private final long retentionS;
-    private final long keepDeletesS;
-    private final long quotaBytes;
-    private final boolean audit;
-    private final Compression compression;
-
-    CollectionSettings(int separator, int replicas, boolean expiry, long retentionS,
-            long keepDeletesS, long quotaBytes, boolean audit, Compression compression) {
-        this.separator = separator;
-        this.replicas = replicas;
-        this.expiry = expiry;
-        this.retentionS = retentionS;
-        this.keepDeletesS = keepDeletesS;
-        this.quotaBytes = quotaBytes;
-        this.audit = audit;
-        this.compression = requireNonNull(compression, "the compression is null");
+    /**
+     * Checks the settings, and rounds the periods up to seconds.
+     *
+     * @throws IllegalArgumentException if a setting is out of range
+     */
+    public CollectionSettings {
+        if (separator.orElse(0) < 0 || separator.orElse(0) > 255) {
+            throw new IllegalArgumentException("a separator is from 0 to 255, not " + separator.getAsInt());
+        }
+        if (replicas < 0) {
+            throw new IllegalArgumentException("replicas must not be negative, but is " + replicas);
+        }
+        retention = wholeSeconds(retention);
+        keepDeletes = wholeSeconds(keepDeletes);
+        requireNonNull(compression, "the compression is null");
     }
 
     /**
@@ -48,11 +55,8 @@ public final class CollectionSettings {
      * @throws IllegalArgumentException if the value is not from 0 to 255
      */
     public CollectionSettings withSeparator(int separator) {
-        if (separator < 0 || separator > 255) {
-            throw new IllegalArgumentException("a separator is from 0 to 255, not " + separator);
-        }
-        return new CollectionSettings(
-                separator, replicas, expiry, retentionS, keepDeletesS, quotaBytes, audit, compression);
+        return new CollectionSettings(OptionalInt.of(separator),
+                replicas, hasExpiry, retention, keepDeletes, quotaBytes, isAudited, compression);
     }
 
     /**
@@ -61,11 +65,8 @@ public final class CollectionSettings {
      * @throws IllegalArgumentException if the number is negative
      */
     public CollectionSettings withReplicas(int replicas) {
-        if (replicas < 0) {
-            throw new IllegalArgumentException("replicas must not be negative, but is " + replicas);
-        }
         return new CollectionSettings(
-                separator, replicas, expiry, retentionS, keepDeletesS, quotaBytes, audit, compression);
+                separator, replicas, hasExpiry, retention, keepDeletes, quotaBytes, isAudited, compression);
     }
 
     /**
@@ -79,25 +80,25 @@ public final class CollectionSettings {
             throw new IllegalArgumentException("a quota must not be negative, but is " + quotaBytes);
         }
         return new CollectionSettings(
-                separator, replicas, expiry, retentionS, keepDeletesS, quotaBytes, audit, compression);
+                separator, replicas, hasExpiry, retention, keepDeletes, quotaBytes, isAudited, compression);
     }
 
     /** Returns settings in which a secured cluster logs each access to a record, or does not. */
     public CollectionSettings withAudit(boolean audit) {
         return new CollectionSettings(
-                separator, replicas, expiry, retentionS, keepDeletesS, quotaBytes, audit, compression);
+                separator, replicas, hasExpiry, retention, keepDeletes, quotaBytes, audit, compression);
     }
 
     /** Returns settings with this compression of cold data. */
     public CollectionSettings withCompression(Compression compression) {
         return new CollectionSettings(
-                separator, replicas, expiry, retentionS, keepDeletesS, quotaBytes, audit, compression);
+                separator, replicas, hasExpiry, retention, keepDeletes, quotaBytes, isAudited, compression);
     }
 
     /** Returns settings that allow or forbid {@link Item#expiringAt}. */
     public CollectionSettings withExpiry(boolean expiry) {
         return new CollectionSettings(
-                separator, replicas, expiry, retentionS, keepDeletesS, quotaBytes, audit, compression);
+                separator, replicas, expiry, retention, keepDeletes, quotaBytes, isAudited, compression);
     }
 
     /**
@@ -108,7 +109,7 @@ public final class CollectionSettings {
      */
     public CollectionSettings withRetention(Duration period) {
         return new CollectionSettings(
-                separator, replicas, expiry, seconds(period), keepDeletesS, quotaBytes, audit, compression);
+                separator, replicas, hasExpiry, period, keepDeletes, quotaBytes, isAudited, compression);
     }
 
     /**
@@ -118,80 +119,13 @@ public final class CollectionSettings {
      */
     public CollectionSettings withKeepDeletes(Duration period) {
         return new CollectionSettings(
-                separator, replicas, expiry, retentionS, seconds(period), quotaBytes, audit, compression);
+                separator, replicas, hasExpiry, retention, period, quotaBytes, isAudited, compression);
     }
 
-    private static long seconds(Duration period) {
-        if (period.isNegative() || period.getSeconds() >= Libkho.UINT32_MAX) {
+    private static Duration wholeSeconds(Duration period) {
+        if (period.isNegative() || period.compareTo(Duration.ofSeconds(Libkho.UINT32_MAX)) > 0) {
             throw new IllegalArgumentException("a period is from 0 to 136 years, not " + period);
         }
-        return period.getSeconds() + Integer.signum(period.getNano());
-    }
-
-    /** Returns the separator's byte value, from 0 to 255, if there is one. */
-    public OptionalInt separator() {
-        return separator < 0 ? OptionalInt.empty() : OptionalInt.of(separator);
-    }
-
-    /** Returns the number of copies of each record, or 0 for the cluster's default. */
-    public int replicas() {
-        return replicas;
-    }
-
-    /** Returns whether items may have an expiry time. */
-    public boolean hasExpiry() {
-        return expiry;
-    }
-
-    /** Returns how long after a write its record expires, or zero for never. */
-    public Duration retention() {
-        return Duration.ofSeconds(retentionS);
-    }
-
-    /** Returns how long a feed's cursor stays valid, or zero for the minimum. */
-    public Duration keepDeletes() {
-        return Duration.ofSeconds(keepDeletesS);
-    }
-
-    /** Returns the quota in bytes as an unsigned number, or 0 if there is none. */
-    public long quotaBytes() {
-        return quotaBytes;
-    }
-
-    /** Returns whether a secured cluster logs each access to a record. */
-    public boolean isAudited() {
-        return audit;
-    }
-
-    /** Returns the compression of cold data. */
-    public Compression compression() {
-        return compression;
-    }
-
-    @Override
-    public boolean equals(Object other) {
-        return other instanceof CollectionSettings that
-                && separator == that.separator
-                && replicas == that.replicas
-                && expiry == that.expiry
-                && retentionS == that.retentionS
-                && keepDeletesS == that.keepDeletesS
-                && quotaBytes == that.quotaBytes
-                && audit == that.audit
-                && compression == that.compression;
-    }
-
-    @Override
-    public int hashCode() {
-        return Objects.hash(
-                separator, replicas, expiry, retentionS, keepDeletesS, quotaBytes, audit, compression);
-    }
-
-    @Override
-    public String toString() {
-        return "CollectionSettings[separator=" + separator + ", replicas=" + replicas
-                + ", expiry=" + expiry + ", retention=" + retention() + ", keepDeletes=" + keepDeletes()
-                + ", quotaBytes=" + Long.toUnsignedString(quotaBytes) + ", audit=" + audit
-                + ", compression=" + compression + "]";
+        return Duration.ofSeconds(period.getSeconds() + Integer.signum(period.getNano()));
     }
 }

@@ -1,11 +1,13 @@
 package kho;
 
 import java.lang.System.Logger.Level;
+import java.time.Duration;
 import java.util.Collections;
 import java.util.LinkedHashMap;
 import java.util.List;
 import java.util.Map;
 import java.util.Optional;
+import java.util.OptionalInt;
 import java.util.function.Supplier;
 import kho.Libkho.CCollectionInfo;
 import kho.Libkho.CCompletion;
@@ -117,12 +119,13 @@ record Completion(Request request, long struct) {
             if (kind != CCollectionInfo.KIND_ORDINARY || !usable) {
                 continue;
             }
+            int separator = CMemory.getInt(info + CCollectionInfo.SEPARATOR);
             collections.put(stringAt(info + CCollectionInfo.NAME), new CollectionSettings(
-                    CMemory.getInt(info + CCollectionInfo.SEPARATOR),
+                    separator < 0 ? OptionalInt.empty() : OptionalInt.of(separator),
                     CMemory.getInt(info + CCollectionInfo.REPLICAS),
                     CMemory.getInt(info + CCollectionInfo.EXPIRY) != 0,
-                    unsignedAt(info + CCollectionInfo.RETENTION_S),
-                    unsignedAt(info + CCollectionInfo.KEEP_DELETES_S),
+                    Duration.ofSeconds(unsignedAt(info + CCollectionInfo.RETENTION_S)),
+                    Duration.ofSeconds(unsignedAt(info + CCollectionInfo.KEEP_DELETES_S)),
                     CMemory.getLong(info + CCollectionInfo.QUOTA_BYTES),
                     CMemory.getInt(info + CCollectionInfo.UNAUDITED) == 0,
                     CollectionSettings.Compression.values()[

@@ -27,39 +27,16 @@ import kho.Libkho.Op;
  * close the feed.
  */
 public final class Feed implements Iterator<Feed.Page>, Iterable<Feed.Page>, AutoCloseable {
-    /** One page of a feed. */
-    public static final class Page {
-        private final List<Result> records;
-        private final byte[] cursor;
-        private final boolean caughtUp;
-
-        Page(List<Result> records, byte[] cursor, boolean caughtUp) {
-            this.records = records;
-            this.cursor = cursor;
-            this.caughtUp = caughtUp;
-        }
-
-        /** Returns the changes, of which there may be none. Each has a value or is a deletion. */
-        public List<Result> records() {
-            return records;
-        }
-
-        /**
-         * Returns the 48 bytes with which {@link Client#feed(String, byte[])} resumes after this
-         * page, in any process or language. Store them once the records have been processed.
-         */
-        public byte[] cursor() {
-            return cursor.clone();
-        }
-
-        /**
-         * Returns whether this page ends a round. A round delivers everything that was acknowledged
-         * before it began.
-         */
-        public boolean isCaughtUp() {
-            return caughtUp;
-        }
-    }
+    /**
+     * One page of a feed.
+     *
+     * @param records the changes, of which there may be none. Each has a value or is a deletion.
+     * @param cursor the 48 bytes with which {@link Client#feed(String, byte[])} resumes after this
+     *     page, in any process or language. Store them once the records have been processed.
+     * @param isCaughtUp whether this page ends a round. A round delivers everything that was
+     *     acknowledged before it began.
+     */
+    public record Page(List<Result> records, byte[] cursor, boolean isCaughtUp) {}
 
     private final Client client;
     private final NativeQueue queue;
@@ -129,7 +106,7 @@ public final class Feed implements Iterator<Feed.Page>, Iterable<Feed.Page>, Aut
         }
         try {
             Page page = client.run(request, Completion::feedPage);
-            request.feedCursor = page.cursor();
+            request.feedCursor = page.cursor().clone();
             return page;
         } finally {
             // If another thread closed the feed just before the request, the request reopened it.
