@@ -1,5 +1,6 @@
-/* collection_test.c: a dropped collection is permanently gone. This holds for clients that still
- * write to it, on a node that missed the drop, after a restart, and if its name is reused. */
+/* collection_test.c: a deleted collection is permanently gone. This holds for clients that still
+ * write to it, on a node that missed the drop, after a restart, and if its name is reused. A
+ * dropped or replaced one can come back. */
 #include "tests/scenario/lib/story.h"
 
 enum { FILLED = 40 };
@@ -15,10 +16,11 @@ static int create(struct story *s, struct sim_client *sim_client, const char *na
     return status;
 }
 
+/* Deletes a collection, bypassing the trash. */
 static int drop(struct story *s, struct sim_client *sim_client, const char *name)
 {
     struct call_result a = {0};
-    assert_int_equal(submit_collection_drop(&a, sim_client, name, 10000), 0);
+    assert_int_equal(submit_collection_delete(&a, sim_client, name, 10000), 0);
     assert_true(call_result_wait(&a, sim_client, 60 * SIM_S));
     int status = a.status;
     call_result_fini(&a);
@@ -197,7 +199,7 @@ static void test_name_taken_over(void **state)
     assert_int_equal(submit_list(&page, service, "records", NULL, 5, 0, 10000), 0);
     assert_true(call_result_wait(&page, service, 60 * SIM_S));
     assert_false(page.list_done);
-    snprintf(old, sizeof old, "records.%u", id_of(s, "records"));
+    snprintf(old, sizeof old, KHO_TRASH_PREFIX "%u", id_of(s, "records"));
 
     /* Slow disks keep the writes in flight while the name is taken over. */
     for (unsigned i = 0; i < 3; i++)
@@ -251,6 +253,85 @@ static void test_token_after_take_over(void **state)
     story_end(s);
 }
 
+static struct map_collection entry_of(const struct story *s, uint32_t id)
+{
+    struct map_collection collection;
+    assert_true(map_find_collection(client_map(s->client->client), id, &collection));
+    return collection;
+}
+
+static int finish(struct story *s, struct call_result *result, int submitted)
+{
+    assert_int_equal(submitted, 0);
+    assert_true(call_result_wait(result, s->client, 60 * SIM_S));
+    int status = result->status;
+    call_result_fini(result);
+    return status;
+}
+
+/* A name's data set continues through a drop, and a collection that returns beside its successor
+ * begins a new one. An open client follows the name each time. */
+static void test_data_sets(void **state)
+{
+    (void)state;
+    struct story *s = story_begin(NULL, 8);
+    struct sim_client *service = &s->cluster->clients[cluster_client_add(s->cluster)];
+    struct call_result r = {0};
+    story_put(s, "k", "old");
+    assert_int_equal(story_read(s, service, CLIENT_GET, "k", 0).status, 0);
+    const uint64_t dataset = entry_of(s, 1).dataset;
+    assert_int_equal(finish(s, &r, submit_collection_drop(&r, s->client, "records", 0)), 0);
+    assert_string_equal(entry_of(s, 1).name, "kho.trash.1");
+    assert_string_equal(entry_of(s, 1).former_name, "records");
+    assert_int_equal(story_read(s, service, CLIENT_GET, "k", 0).status, KHO_ENOCOLLECTION);
+
+    assert_int_equal(create(s, s->client, "records"), 0);
+    uint32_t second = id_of(s, "records");
+    assert_int_equal(entry_of(s, second).dataset, dataset);
+    assert_int_equal(story_read(s, service, CLIENT_GET, "k", 0).status, KHO_ENOTFOUND);
+    assert_int_equal(name_collection(s, "kho.trash.1", "records", false), KHO_ECOLLECTIONEXISTS);
+    assert_int_equal(name_collection(s, "kho.trash.01", "records", true), KHO_ENOCOLLECTION);
+    assert_int_equal(name_collection(s, "kho.trash.1", "records", true), 0);
+    assert_int_equal(entry_of(s, 1).state, KHO_COLLECTION_LIVE);
+    assert_int_equal(story_read(s, service, CLIENT_GET, "k", 0).status, 0);
+
+    assert_int_equal(name_collection(s, entry_of(s, second).name, "beside", false), 0);
+    assert_int_not_equal(entry_of(s, second).dataset, dataset);
+    assert_int_equal(entry_of(s, 1).dataset, dataset);
+
+    /* A data set never has two collections in use, and an incomplete one bypasses the trash. */
+    struct kho_collection_info copy = {.name = "copy", .separator = -1, .dataset = dataset};
+    assert_int_equal(finish(s, &r, submit_collection_create_with(&r, s->client, &copy, 0)),
+                     KHO_ECOLLECTIONEXISTS);
+    copy.state = KHO_COLLECTION_FILLING;
+    assert_int_equal(finish(s, &r, submit_collection_create_with(&r, s->client, &copy, 0)), 0);
+    uint32_t filling = id_of(s, "copy");
+    copy.state = KHO_COLLECTION_LIVE;
+    assert_int_equal(finish(s, &r, submit_collection_set(&r, s->client, &copy, KHO_SET_STATE, 0)),
+                     KHO_ECOLLECTIONEXISTS);
+    assert_int_equal(finish(s, &r, submit_collection_drop(&r, s->client, "copy", 0)), 0);
+    assert_int_equal(map_collection_by_id(client_map(s->client->client), filling), -1);
+    story_end(s);
+}
+
+/* An admin with an outdated map empties the trash after another has brought the collection back. */
+static void test_undrop_wins_over_deletion(void **state)
+{
+    (void)state;
+    struct story *s = story_begin(NULL, 9);
+    struct sim_client *late = &s->cluster->clients[cluster_client_add(s->cluster)];
+    struct call_result r = {0};
+    story_put(s, "k", "old");
+    assert_int_equal(submit_collection_drop(&r, late, "records", 0), 0);
+    assert_true(call_result_wait(&r, late, 60 * SIM_S));
+    call_result_fini(&r);
+    assert_int_equal(name_collection(s, "kho.trash.1", "records", false), 0);
+    (void)drop(s, late, "kho.trash.1");
+    story_run_ms(s, 1000);
+    story_expect(s, "k", "old");
+    story_end(s);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -261,6 +342,8 @@ int main(void)
         cmocka_unit_test(test_two_admins),
         cmocka_unit_test(test_name_taken_over),
         cmocka_unit_test(test_token_after_take_over),
+        cmocka_unit_test(test_data_sets),
+        cmocka_unit_test(test_undrop_wins_over_deletion),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -313,6 +313,45 @@ static void an_insecure_node_allows_everything(void **state)
     check_table(KHO_SECURITY_OFF);
 }
 
+/* Checks the table for a service with all rights on collections in this state. */
+static void check_state(enum kho_collection_state state)
+{
+    static const char *const names[] = {"records", "events"};
+    struct story *s = begin(KHO_SECURITY_ENFORCED, 1);
+    struct fake_crypto service;
+    struct raw raw;
+    story_put(s, "k", "secret");
+    story_grant(s, "tax", OTHER, KHO_RIGHTS_ALL);
+    for (uint32_t i = 0; i < KHO_COUNT_OF(names); i++) {
+        const struct kho_collection_info settings = {.name = names[i], .state = state};
+        struct call_result r = {0};
+        story_grant(s, "tax", RECORDS + i, KHO_RIGHTS_ALL);
+        int rc = state == KHO_COLLECTION_TRASHED
+                     ? submit_collection_drop(&r, s->client, names[i], 0)
+                     : submit_collection_set(&r, s->client, &settings, KHO_SET_STATE, 0);
+        assert_int_equal(wait_status(s->client, &r, rc), 0);
+    }
+    story_run_ms(s, 100);
+    fake_crypto_init(&service, KHO_ROLE_SERVICE, "tax", 0);
+    open_as(s, &raw, &service);
+    for (size_t k = 0; k < KHO_COUNT_OF(rows); k++) {
+        bool reads = state == KHO_COLLECTION_MIRRORED && strchr(rows[k].allowed, 'l') != NULL;
+        check_row(s, &raw, &rows[k], reads ? 'l' : 'e');
+    }
+    raw_close(&raw);
+    story_end(s);
+}
+
+/* A service can only erase in a collection that is trashed or filling. In a mirrored one, it can
+ * also read. */
+static void a_state_limits_the_rights(void **state)
+{
+    (void)state;
+    check_state(KHO_COLLECTION_TRASHED);
+    check_state(KHO_COLLECTION_FILLING);
+    check_state(KHO_COLLECTION_MIRRORED);
+}
+
 /* --- Rights ----------------------------------------------------------------------------------- */
 
 static struct fake_crypto tax;
@@ -770,6 +809,7 @@ int main(void)
         cmocka_unit_test(every_request_type_has_a_row),
         cmocka_unit_test(a_secured_node_follows_the_table),
         cmocka_unit_test(an_insecure_node_allows_everything),
+        cmocka_unit_test(a_state_limits_the_rights),
         cmocka_unit_test(a_frame_may_mix_collections),
         cmocka_unit_test(a_hash_does_not_reach_another_collection),
         cmocka_unit_test(erase_learns_nothing_about_values),

@@ -119,6 +119,7 @@ struct injector {
     X(accepted, "partition losses accepted")                                                       \
     X(votes, "shard votes checked")                                                                \
     X(lists, "listings during writes")                                                             \
+    X(trash_denials, "reads of the trash denied")                                                  \
     X(groups, "groups listed")                                                                     \
     X(listed, "records listed")                                                                    \
     X(conditions_met, "conditional writes applied")                                                \
@@ -216,7 +217,7 @@ struct workload {
     bool faults_stopped;         /* no more faults are injected in this round */
     bool calls_completed;        /* all calls have completed */
     uint32_t admin_calls;        /* admin calls in flight (admin.c) */
-    uint32_t collection_changes; /* collection creations and drops so far */
+    uint32_t collection_changes; /* steps of admin_create_or_drop_collection() so far */
     /* How often the weak node was wiped, or its manifest or map damaged, in this round. */
     uint32_t wipe_count;
     bool readmit_pending;     /* the weak node is waiting to be readmitted */

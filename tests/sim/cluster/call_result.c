@@ -646,6 +646,15 @@ int submit_collection_drop(struct call_result *result, struct sim_client *sim_cl
                                                 sim_client_now(sim_client), &result->call));
 }
 
+int submit_collection_delete(struct call_result *result, struct sim_client *sim_client,
+                             const char *name, uint32_t deadline_ms)
+{
+    call_result_reset(result, sim_client, CLIENT_COLLECTION_DROP);
+    return finish_submit(result, sim_client,
+                         client_collection_delete(sim_client->client, name, deadline_ms, result,
+                                                  sim_client_now(sim_client), &result->call));
+}
+
 int submit_collection_rename(struct call_result *result, struct sim_client *sim_client,
                              const char *name, const char *to, bool take_over, uint32_t deadline_ms)
 {

@@ -112,6 +112,8 @@ int submit_collection_set(struct call_result *result, struct sim_client *sim_cli
                           uint32_t deadline_ms);
 int submit_collection_drop(struct call_result *result, struct sim_client *sim_client,
                            const char *name, uint32_t deadline_ms);
+int submit_collection_delete(struct call_result *result, struct sim_client *sim_client,
+                             const char *name, uint32_t deadline_ms);
 int submit_collection_rename(struct call_result *result, struct sim_client *sim_client,
                              const char *name, const char *to, bool take_over,
                              uint32_t deadline_ms);

@@ -1,4 +1,4 @@
-/* admin.c: what an admin does while faults are injected: repairs, creating and dropping
+/* admin.c: what an admin does while faults are injected: repairs, creating, dropping and replacing
  * collections, readmitting nodes, and restoring a node that refuses to start.
  *
  * During faults such a call may fail. It must only complete and preserve all guarantees about
@@ -8,6 +8,7 @@
 #include "tests/sim/disk/medium_file.h"
 #include <errno.h>
 
+#include "tests/sim/workload/actions/grants.h"
 #include "tests/sim/workload/actions/membership.h"
 
 struct admin_action {
@@ -147,13 +148,87 @@ static void toggle_compression(struct workload *w, struct sim_client *sim_client
                                                    KHO_SET_COMPRESSION, w->plan.deadline_ms));
 }
 
-/* Creates or drops a collection whose records are not in the history. A drop is preceded by some
- * puts, which may still be in flight when it takes effect. In a run with zstd, a change of the
- * compression sometimes takes its place. */
+static void collection_create(struct workload *w, struct sim_client *sim_client, const char *name)
+{
+    const struct kho_collection_info settings = {.name = name, .separator = -1};
+    struct admin_action *admin_call = admin_call_make(w);
+    map_changes_add(&w->map_changes, MAP_FIELD_COLLECTION, name, 1);
+    admin_call_check_started(admin_call,
+                             submit_collection_create_with(&admin_call->result, sim_client,
+                                                           &settings, w->plan.deadline_ms));
+}
+
+/* Drops a collection. Some puts, and a grant for the hostile client, may still be in flight when
+ * the drop takes effect. */
+static void collection_drop(struct workload *w, struct sim_client *sim_client, const char *name)
+{
+    const struct map *map = workload_newest_map(w);
+    int index = map != NULL ? map_collection_by_name(map, name) : -1;
+    struct kho_item items[8];
+    for (size_t i = 0; i < KHO_COUNT_OF(items); i++)
+        items[i] = (struct kho_item){
+            .key = &"ABCDEFGH"[i], .key_len = 1, .value = "gone soon", .value_len = 9};
+    struct admin_action *admin_call = admin_call_make(w);
+    admin_call_check_started(admin_call,
+                             submit_records(&admin_call->result, sim_client, CLIENT_PUT, name,
+                                            items, KHO_COUNT_OF(items), w->plan.deadline_ms));
+    if (w->grants != NULL && index >= 0) {
+        struct map_collection collection;
+        map_collection(map, (uint32_t)index, &collection);
+        const struct kho_security_change grant = {
+            .struct_size = sizeof grant,
+            .action = KHO_SECURITY_GRANT,
+            .grant = {SPY_SERVICE, SPY_PURPOSE, collection.id, KHO_RIGHT_LIST, FAKE_FOREVER_S}};
+        admin_call = admin_call_make(w);
+        admin_call_check_started(admin_call, submit_security_change(&admin_call->result, sim_client,
+                                                                    &grant, w->plan.deadline_ms));
+    }
+    admin_call = admin_call_make(w);
+    map_changes_add(&w->map_changes, MAP_FIELD_COLLECTION, name, 0);
+    admin_call_check_started(admin_call, submit_collection_drop(&admin_call->result, sim_client,
+                                                                name, w->plan.deadline_ms));
+}
+
+static void collection_take_over(struct workload *w, struct sim_client *sim_client,
+                                 const char *from, const char *name)
+{
+    struct admin_action *admin_call = admin_call_make(w);
+    map_changes_add(&w->map_changes, MAP_FIELD_COLLECTION, name, 1);
+    if (!map_is_trash_name(from))
+        map_changes_add(&w->map_changes, MAP_FIELD_COLLECTION, from, 0);
+    admin_call_check_started(admin_call,
+                             submit_collection_rename(&admin_call->result, sim_client, from, name,
+                                                      true, w->plan.deadline_ms));
+}
+
+/* Brings a collection with this former name back from the trash, or deletes it there. */
+static void collection_leave_trash(struct workload *w, struct sim_client *sim_client,
+                                   const char *name, bool undrop)
+{
+    const struct map *map = workload_newest_map(w);
+    struct map_collection entry = {.id = 0};
+    for (uint32_t i = 0;
+         map != NULL && i < map->collection_count && strcmp(entry.former_name, name) != 0; i++)
+        map_collection(map, i, &entry);
+    if (strcmp(entry.former_name, name) != 0)
+        return;
+    if (undrop) {
+        collection_take_over(w, sim_client, entry.name, name);
+        return;
+    }
+    struct admin_action *admin_call = admin_call_make(w);
+    admin_call_check_started(admin_call, submit_collection_delete(&admin_call->result, sim_client,
+                                                                  entry.name, w->plan.deadline_ms));
+}
+
+/* Takes the next step in the life of a collection whose records are not in the history. It does not
+ * wait for the previous step. In a run with zstd, a change of the compression sometimes takes its
+ * place. */
 void admin_create_or_drop_collection(struct workload *w)
 {
+    enum { CREATE, DROP, CREATE_NEXT, UNDROP, TAKE_OVER, DELETE, STEPS };
     struct sim_client *sim_client = admin_pick_client(w);
-    char name[16];
+    char name[16], next[16];
     if (sim_client == NULL || w->admin_calls >= w->plan.admin_calls_max ||
         w->collection_changes == (w->cluster->etcd != NULL ? 96 : 24))
         return;
@@ -161,29 +236,20 @@ void admin_create_or_drop_collection(struct workload *w)
         toggle_compression(w, sim_client);
         return;
     }
-    const struct kho_collection_info settings = {.name = name, .separator = -1};
-    bool drop = w->collection_changes % 2 == 1;
-    snprintf(name, sizeof name, "more-%u", w->collection_changes++ / 2);
-    sim_trace(w->sim, "admin: client %u %s collection %s", sim_client->index,
-              drop ? "drops" : "creates", name);
+    uint32_t step = w->collection_changes % STEPS, number = w->collection_changes++ / STEPS;
+    snprintf(name, sizeof name, "more-%u", number);
+    snprintf(next, sizeof next, "next-%u", number);
+    sim_trace(w->sim, "admin: client %u takes step %u with collection %s", sim_client->index, step,
+              name);
     sim_fault(w->sim, SIM_FAULT_collection);
-    if (drop) {
-        struct kho_item items[8];
-        for (size_t i = 0; i < KHO_COUNT_OF(items); i++)
-            items[i] = (struct kho_item){
-                .key = &"ABCDEFGH"[i], .key_len = 1, .value = "gone soon", .value_len = 9};
-        struct admin_action *admin_call = admin_call_make(w);
-        admin_call_check_started(admin_call,
-                                 submit_records(&admin_call->result, sim_client, CLIENT_PUT, name,
-                                                items, KHO_COUNT_OF(items), w->plan.deadline_ms));
-    }
-    struct admin_action *admin_call = admin_call_make(w);
-    map_changes_add(&w->map_changes, MAP_FIELD_COLLECTION, name, !drop);
-    admin_call_check_started(
-        admin_call,
-        drop ? submit_collection_drop(&admin_call->result, sim_client, name, w->plan.deadline_ms)
-             : submit_collection_create_with(&admin_call->result, sim_client, &settings,
-                                             w->plan.deadline_ms));
+    if (step == CREATE || step == CREATE_NEXT)
+        collection_create(w, sim_client, step == CREATE ? name : next);
+    else if (step == DROP)
+        collection_drop(w, sim_client, name);
+    else if (step == TAKE_OVER)
+        collection_take_over(w, sim_client, next, name);
+    else
+        collection_leave_trash(w, sim_client, name, step == UNDROP);
 }
 
 /* Makes etcd the map authority. If it already is, this usually chooses a node instead. */

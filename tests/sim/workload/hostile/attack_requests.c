@@ -330,3 +330,38 @@ void attack_with_request(struct hostile *h)
     h->w->checked.attacks_served += served;
     h->w->checked.attacks_denied += !served;
 }
+
+/* --- The trash -------------------------------------------------------------------------------- */
+
+static bool is_trashed(const struct map *map, uint32_t id)
+{
+    struct map_collection collection;
+    return map != NULL && map_find_collection(map, id, &collection) &&
+           collection.state == KHO_COLLECTION_TRASHED;
+}
+
+/* The hostile client has the right `list` on the collections that are dropped. A shard serves a
+ * request only with the map that the request names, so that map decides. */
+void attack_with_trash(struct hostile *h)
+{
+    struct node_shard *shard = hostile_pick_shard(h);
+    const struct map *map = exchange_map_of(h, shard);
+    for (uint32_t i = 0; map != NULL && i < map->security.grant_count; i++) {
+        struct kho_grant grant;
+        struct response response;
+        uint8_t body[WIRE_LIST_REQUEST];
+        const struct hostile_request request = {
+            .type = WIRE_LIST, .count = 1, .body = body, .len = sizeof body};
+        map_grant(&map->security, i, &grant);
+        if (!is_trashed(map, grant.collection))
+            continue;
+        wire_list_request_encode(&(struct wire_list_request){.collection = grant.collection,
+                                                             .partition_to = map->partitions,
+                                                             .mode = KHO_LIST_RECORDS},
+                                 body);
+        if (exchange(h, shard, &request, &response) && is_trashed(response.map, grant.collection))
+            sim_fail(h->w->sim, "%s lets a service read collection %u, which is in the trash",
+                     shard->node->name, grant.collection);
+        h->w->checked.trash_denials += response.status == KHO_EDENIED;
+    }
+}

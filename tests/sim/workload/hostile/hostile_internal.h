@@ -112,6 +112,8 @@ uint64_t hostile_counter(const struct hostile *hostile, uint64_t ahead_ms);
 
 /* Sends a request of a random type (attack_requests.c). */
 void attack_with_request(struct hostile *hostile);
+/* Tries to read a collection in the trash, if there is one (attack_requests.c). */
+void attack_with_trash(struct hostile *hostile);
 /* Pushes a forged map or an old one (attack_maps.c). */
 void attack_with_map(struct hostile *hostile);
 /* Collects attestations and promises for a key of the open collection, and writes with them or with

@@ -1,0 +1,187 @@
+"""A dropped or replaced collection stays in the trash, where no service can read it. It comes back
+with its grants, but without what was withdrawn or erased meanwhile."""
+
+import contextlib
+import os
+import pathlib
+import struct
+
+import pytest
+
+from disks import disk, enter_mount_namespace
+from harness import AGENT, BIN, STATUS, Program, path, wait_for
+
+USAGE, NO_TARGET, DENIED = 2, 7, 10
+
+
+@pytest.fixture
+def cluster(clusters):
+    cluster = clusters.local()
+    cluster.kho("put", "records", "lan", "old")
+    return cluster
+
+
+def trash(cluster):
+    return cluster.kho("trash", "ls", "--json").json()["trash"]
+
+
+def drop(cluster, name="records", *options):
+    cluster.kho("collection", "drop", name, "--yes", *options)
+
+
+def grants(cluster):
+    return sorted((grant["service"], grant["collection"])
+                  for grant in cluster.kho("grant", "ls", "--json").json()["grants"])
+
+
+@pytest.mark.guard
+def test_undrop_returns_the_records_and_the_grants_that_were_not_withdrawn(cluster):
+    cluster.grant("tax", "records", "read")
+    drop(cluster)
+    (entry,) = trash(cluster)
+    assert (entry["collection"], entry["records"]) == ("records", 1)
+    assert entry["kept_until_s"] - entry["dropped_s"] == 7 * 86400
+    status = cluster.kho(*STATUS, "--json").json()
+    assert (status["trash_collections"], status["trash_bytes"]) == (1, entry["bytes"])
+    cluster.kho("get", "records", "lan", expect=NO_TARGET)
+    for command in ("get", entry["entry"], "lan"), ("ls", entry["entry"]):
+        cluster.kho(*command, "--certs", cluster.service, expect=DENIED)
+    cluster.kho("collection", "undrop", "records", "--certs", cluster.service, expect=DENIED)
+
+    cluster.kho("grant", "rm", "tax", "records")
+    cluster.kho("collection", "undrop", "records")
+    assert cluster.kho("get", "records", "lan").out == b"old"
+    assert grants(cluster) == [("application", "records")]
+    assert trash(cluster) == []
+    cluster.kho("collection", "undrop", "records", expect=NO_TARGET)
+
+
+def test_a_grant_that_is_withdrawn_or_narrowed_on_a_successor_does_not_return(cluster):
+    cluster.grant("tax", "records", "read")
+    drop(cluster)
+    cluster.kho("collection", "create", "records")
+    cluster.kho("grant", "rm", "tax", "records")
+    cluster.grant("application", "records", "read")
+    drop(cluster)
+    cluster.kho("collection", "undrop", trash(cluster)[1]["entry"])
+    assert grants(cluster) == [("application", "records")]
+    assert cluster.kho("get", "records", "lan").out == b"old"
+    cluster.kho("put", "records", "lan", "new", expect=DENIED)
+
+
+def test_a_name_keeps_its_grants_and_settings_in_a_take_over_and_in_its_reversal(cluster):
+    cluster.kho("collection", "set", "records", "--retention", "5y", "--quota", "1G")
+    cluster.kho("collection", "create", "fresh", "--separator", "/")
+    refusal = cluster.kho("collection", "rename", "fresh", "records", "--take-over", expect=USAGE)
+    assert "'fresh' is empty, and would replace 'records', which has 1 record" in refusal.text
+    cluster.kho("put", "fresh", "lan", "new")
+    cluster.grant("migration", "fresh", "write")
+    cluster.kho("collection", "rename", "fresh", "records", "--take-over")
+    assert cluster.kho("get", "records", "lan").out == b"new"
+    assert grants(cluster) == [("application", "records")]
+    (listed,) = cluster.kho("collection", "ls", "--json").json()["collections"]
+    assert (listed["retention_s"], listed["quota_bytes"], listed["separator"]) == (157788000, 1 << 30, "/")
+
+    assert "--take-over" in cluster.kho("collection", "undrop", "records", expect=None).text
+    cluster.kho("collection", "undrop", "records", "--take-over")
+    assert cluster.kho("get", "records", "lan").out == b"old"
+    cluster.kho("collection", "undrop", "records", "--as", "beside")
+    assert cluster.kho("get", "beside", "lan").out == b"new"
+    cluster.kho("collection", "rename", "records", "people")
+    assert grants(cluster) == [("application", "people")]
+
+
+def test_an_erased_record_does_not_return(cluster):
+    cluster.kho("put", "records", "minh", "kept")
+    cluster.kho("collection", "create", "copy")
+    for key in "lan", "minh":
+        cluster.kho("put", "copy", key, "copied")
+    cluster.grant("application", "records", "list,write,erase")
+    cluster.kho("erase", "records", "lan", "--receipt", "receipts", "--certs", cluster.service)
+    cluster.kho("collection", "rename", "copy", "records", "--take-over")
+    assert [cluster.kho("get", "records", key, expect=None).out for key in ("lan", "minh")] == [b"", b"copied"]
+    cluster.kho("erase", "records", "minh", "--receipt", "receipts", "--certs", cluster.service)
+    cluster.kho("collection", "undrop", "records", "--as", "beside")
+    for key in "lan", "minh":
+        cluster.kho("get", "beside", key, expect=1)
+
+
+def test_the_trash_can_be_bypassed_and_emptied(cluster):
+    for name in "one", "two":
+        cluster.kho("collection", "create", name)
+    drop(cluster, "one", "--permanent")
+    drop(cluster, "two")
+    drop(cluster)
+    refusal = cluster.kho("trash", "empty", expect=USAGE)
+    assert "2 collections with 1 record" in refusal.text and "permanently" in refusal.text
+    cluster.kho("trash", "empty", "", "--yes", expect=NO_TARGET)
+    cluster.kho("trash", "empty", "two", "--yes")
+    assert [entry["collection"] for entry in trash(cluster)] == ["records"]
+    cluster.kho("trash", "empty", "--yes")
+    assert trash(cluster) == [] and grants(cluster) == []
+
+
+def test_the_trash_works_with_a_full_map(cluster):
+    listed = cluster.kho("collection", "ls", "--all", "--json").json()["collections"]
+    policy = cluster.kho("policy", "export").out.decode()
+    pathlib.Path(path("policy")).write_text(policy + "".join(
+        "\n[collection c%d]\n" % number for number in range(1024 - len(listed))))
+    cluster.kho("policy", "apply", "policy")
+    drop(cluster)
+    assert "kho trash empty" in cluster.kho("collection", "create", "more", expect=None).text
+    cluster.kho("collection", "undrop", "records")
+    drop(cluster, "c0")
+    cluster.kho("trash", "empty", "--yes")
+    cluster.kho("collection", "create", "more")
+
+
+def test_the_trash_works_on_a_full_disk(clusters):
+    enter_mount_namespace()
+    directory = disk("shared", 1400 << 20)
+    cluster = clusters.of([clusters.member(name, data=os.path.join(directory, name)) for name in "abc"])
+    cluster.kho("put", "records", "lan", "old")
+    with open(path("disk-shared", "ballast"), "wb") as ballast:
+        with contextlib.suppress(OSError):  # It takes all the space that is left before it fails.
+            os.posix_fallocate(ballast.fileno(), 0, 1400 << 20)
+    wait_for("the remedy", lambda: "disk full" in cluster.kho(*STATUS, expect=None).text)
+    assert "kho trash empty" in cluster.kho(*STATUS, expect=None).text
+    drop(cluster)
+    cluster.kho("collection", "undrop", "records")
+    drop(cluster)
+    assert len(trash(cluster)) == 1
+    cluster.kho("trash", "empty", "--yes")
+    assert trash(cluster) == []
+
+
+def clock(name, days):
+    """Sets the clock `name` ahead, and returns the environment of a program that uses it."""
+    with open(os.open(path(name), os.O_WRONLY | os.O_CREAT), "wb") as file:
+        file.write(struct.pack("q", days * 86400 * 10 ** 9))
+    return {"LD_PRELOAD": os.path.join(os.path.dirname(BIN), "lib", "libclock_shift.so"),
+            "KHO_CLOCK_SHIFT": path(name),
+            "ASAN_OPTIONS": os.environ.get("ASAN_OPTIONS", "") + ":verify_asan_link_order=0"}
+
+
+def test_the_daemon_empties_the_trash_only_when_its_clock_and_the_nodes_agree(clusters):
+    cluster = clusters.loopback(environment=clock("nodes", 0))
+    drop(cluster)
+
+    def run_daemon(days, until):
+        """Runs the daemon until `until()` holds, and returns its log."""
+        daemon = Program(AGENT, "repair", "--cluster", cluster.cluster, environment=clock("daemon", days))
+        wait_for("the daemon", until)
+        return daemon.stop().text
+
+    def reports():
+        """Returns a condition that holds once a new daemon has checked the cluster's health."""
+        def version():
+            return cluster.kho("stat", "kho.health", "job/repair", expect=None).out
+        before = version()
+        return lambda: version() != before
+
+    cluster.kho(*STATUS)
+    for daemon_days, node_days in (8, 0), (6, 6), (6, 8):
+        clock("nodes", node_days)
+        run_daemon(daemon_days, reports())
+        assert len(trash(cluster)) == 1, (daemon_days, node_days)
+    assert "in the trash is over: deleted" in run_daemon(8, lambda: trash(cluster) == [])
