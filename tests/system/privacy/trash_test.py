@@ -1,14 +1,13 @@
 """A dropped or replaced collection stays in the trash, where no service can read it. It comes back
 with its grants, but without what was withdrawn or erased meanwhile."""
 
-import contextlib
 import os
 import pathlib
 import struct
 
 import pytest
 
-from disks import disk, enter_mount_namespace
+from disks import disk, enter_mount_namespace, fill_disk
 from harness import AGENT, BIN, STATUS, Program, path, wait_for
 
 USAGE, NO_TARGET, DENIED = 2, 7, 10
@@ -140,9 +139,7 @@ def test_the_trash_works_on_a_full_disk(clusters):
     directory = disk("shared", 1400 << 20)
     cluster = clusters.of([clusters.member(name, data=os.path.join(directory, name)) for name in "abc"])
     cluster.kho("put", "records", "lan", "old")
-    with open(path("disk-shared", "ballast"), "wb") as ballast:
-        with contextlib.suppress(OSError):  # It takes all the space that is left before it fails.
-            os.posix_fallocate(ballast.fileno(), 0, 1400 << 20)
+    fill_disk(directory)
     wait_for("the remedy", lambda: "disk full" in cluster.kho(*STATUS, expect=None).text)
     assert "kho trash empty" in cluster.kho(*STATUS, expect=None).text
     drop(cluster)

@@ -248,7 +248,7 @@ void admin_create_or_drop_collection(struct workload *w)
         collection_drop(w, sim_client, name);
     else if (step == TAKE_OVER)
         collection_take_over(w, sim_client, next, name);
-    else
+    else if (rng_below(&w->admin_rng, 3) != 0) /* otherwise it stays in the trash */
         collection_leave_trash(w, sim_client, name, step == UNDROP);
 }
 

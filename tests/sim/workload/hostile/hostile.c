@@ -80,7 +80,7 @@ static void attack_at_random(struct hostile *h)
         attack_with_record(h, person);
         return;
     }
-    if (kind == 0)
+    if (kind % 4 == 0)
         attack_with_trash(h);
     if (hostile_one_in(h, 8))
         h->disguise = pick_disguise(h);
