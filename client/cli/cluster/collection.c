@@ -14,6 +14,7 @@
 #include "client/cli/output/table.h"
 #include "client/ops/cluster/collection.h"
 #include "client/ops/cluster/reserved.h"
+#include "client/ops/policy/entries.h"
 #include "client/ops/policy/harm.h"
 
 /* --- Create and set --------------------------------------------------------------------------- */
@@ -21,72 +22,24 @@
 static const char *const compression_names[] = {
     [KHO_COMPRESSION_LZ4] = "lz4", [KHO_COMPRESSION_ZSTD] = "zstd", NULL};
 
-/* Parses --quota. Like the parsers below, it returns false after printing an error. */
-static bool parse_quota(const struct args *args, uint64_t *ret_bytes)
-{
-    const char *quota = args_text(args, "quota");
-    if (quota == NULL || strcmp(quota, "off") == 0)
-        return true;
-    if (!args_size(args, "quota", ret_bytes))
-        return false;
-    /* A smaller number has most likely lost its unit. */
-    if (*ret_bytes < 1024 || *ret_bytes > INT64_MAX) {
-        report_message("--quota takes a size of at least 1K, such as 20G, or 'off', not '%s'",
-                       quota);
-        return false;
-    }
-    return true;
-}
-
-/* Parses the on|off option `name`. Sets *ret_set to 1 if its value equals `set_by`, else to 0. */
-static bool parse_switch(const struct args *args, const char *name, const char *set_by,
-                         int *ret_set)
-{
-    const char *text = args_text(args, name);
-    if (text != NULL && strcmp(text, "on") != 0 && strcmp(text, "off") != 0) {
-        report_message("--%s takes 'on' or 'off', not '%s'", name, text);
-        return false;
-    }
-    *ret_set = text != NULL && strcmp(text, set_by) == 0;
-    return true;
-}
-
-/* Parses the options of `collection set`. Sets a bit in *ret_which for each one that is given. */
+/* Parses the options that are settings, and sets the flag of each in *ret_which. Returns false
+ * after printing an error. */
 static bool parse_settings(const struct args *args, struct kho_collection_info *settings,
                            unsigned *ret_which)
 {
-    const char *retention = args_text(args, "retention");
-    uint64_t compression = KHO_COMPRESSION_LZ4;
-    if (!parse_switch(args, "expiry", "on", &settings->expiry) ||
-        !parse_switch(args, "audit", "off", &settings->unaudited) ||
-        !args_choice(args, "compression", compression_names, &compression))
-        return false;
-    settings->compression = (enum kho_compression)compression;
-    *ret_which = (retention != NULL ? KHO_SET_RETENTION : 0) |
-                 (args_flag(args, "expiry") ? KHO_SET_EXPIRY : 0) |
-                 (args_flag(args, "audit") ? KHO_SET_AUDIT : 0) |
-                 (args_flag(args, "compression") ? KHO_SET_COMPRESSION : 0) |
-                 (args_flag(args, "keep-deletes") ? KHO_SET_KEEP_DELETES : 0) |
-                 (args_flag(args, "quota") ? KHO_SET_QUOTA : 0);
-    bool keeps_records = retention != NULL && strcmp(retention, "off") == 0;
-    return (keeps_records || args_period(args, "retention", 1, &settings->retention_s)) &&
-           args_period(args, "keep-deletes", DAY_S, &settings->keep_deletes_s) &&
-           parse_quota(args, &settings->quota_bytes);
-}
-
-/* Reads the options that are fixed at creation. */
-static bool parse_layout(const struct args *args, struct kho_collection_info *settings)
-{
-    const char *separator = args_text(args, "separator");
-    uint64_t replicas = 0;
-    if (!args_number(args, "replicas", 1, 7, &replicas))
-        return false;
-    if (separator != NULL && strlen(separator) != 1) {
-        report_message("--separator takes one byte, not '%s'", separator);
-        return false;
+    *ret_which = 0;
+    for (const struct option_spec *option = args->command->options; option->name != NULL;
+         option++) {
+        const char *text = option->value != NULL ? args_text(args, option->name) : NULL;
+        struct policy_entry entry = {.flag = 0};
+        struct ops_error error;
+        if (text != NULL &&
+            policy_setting_parse(settings, option->name, text, &entry, &error) != 0) {
+            report_message("--%s", error.message);
+            return false;
+        }
+        *ret_which |= entry.flag;
     }
-    settings->replicas = (unsigned)replicas;
-    settings->separator = separator != NULL ? (unsigned char)*separator : -1;
     return true;
 }
 
@@ -104,11 +57,10 @@ static int print_settings_result(const struct kho_collection_info *settings)
 
 static int create_run(const struct args *args)
 {
-    struct kho_collection_info settings = {.name = args->words[0]};
+    struct kho_collection_info settings = {.name = args->words[0], .separator = -1};
     unsigned which;
     int code;
-    if (refuse_reserved_collection(settings.name) || !parse_layout(args, &settings) ||
-        !parse_settings(args, &settings, &which))
+    if (refuse_reserved_collection(settings.name) || !parse_settings(args, &settings, &which))
         return EXIT_USAGE;
     struct connection *connection = connection_open_admin(args, &code);
     if (connection == NULL)
@@ -127,9 +79,7 @@ static int set_run(const struct args *args)
     struct kho_collection_info settings = {.name = args->words[0]};
     unsigned which;
     int code;
-    if (!parse_settings(args, &settings, &which))
-        return EXIT_USAGE;
-    if (refuse_reserved_collection(settings.name))
+    if (refuse_reserved_collection(settings.name) || !parse_settings(args, &settings, &which))
         return EXIT_USAGE;
     if (!certs_role_check(args, "certs", ROLES_ADMIN))
         return EXIT_DENIED;

@@ -5,6 +5,7 @@
 #include <errno.h>
 #include <stdlib.h>
 #include <string.h>
+#include <time.h>
 
 #include "client/cli/common/input.h"
 #include "client/cli/output/print.h"
@@ -69,6 +70,15 @@ static bool accept_effects(const struct args *args, struct connection *connectio
            accept_effect(args, "the file has no grants, so every service would lose its access");
 }
 
+/* Warns of each grant that has ended, because its date may be mistyped. */
+static void note_ended_grants(const struct kho_policy *policy)
+{
+    for (size_t i = 0; i < policy->grant_count; i++)
+        if (policy->grants[i].grant.until_s <= (uint64_t)time(NULL))
+            report_message("the grant of %s on '%s' has ended, so it gives no rights",
+                           policy->grants[i].grant.service, policy->grants[i].collection);
+}
+
 static int apply_plan(const struct args *args, struct connection *connection,
                       const struct policy_plan *plan)
 {
@@ -78,6 +88,7 @@ static int apply_plan(const struct args *args, struct connection *connection,
         plan_print(stdout, plan);
     if (!print_flush())
         return EXIT_OTHER;
+    note_ended_grants(&plan->result);
     if (!accept_effects(args, connection, plan))
         return EXIT_USAGE;
     int rc = dry ? connection_plan_status(connection, &terminal_observer)

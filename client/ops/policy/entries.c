@@ -73,18 +73,19 @@ static const struct setting {
     const char *unset; /* the spelling of the default, for which the number is 0 */
     const char *form;  /* the other values; for a choice, the spelling of 1 */
     uint64_t min, max; /* a number below `min` has the effect of the default */
-    bool fixed;
+    unsigned flag;     /* its KHO_SET_* flag, or 0 if it cannot change */
 } settings[] = {
-    {"audit", MEMBER(unaudited), TYPE_CHOICE, "on", "off", 1, 1, false},
-    {"compression", MEMBER(compression), TYPE_CHOICE, "lz4", "zstd", 1, 1, false},
-    {"expiry", MEMBER(expiry), TYPE_CHOICE, "off", "on", 1, 1, false},
+    {"audit", MEMBER(unaudited), TYPE_CHOICE, "on", "off", 1, 1, KHO_SET_AUDIT},
+    {"compression", MEMBER(compression), TYPE_CHOICE, "lz4", "zstd", 1, 1, KHO_SET_COMPRESSION},
+    {"expiry", MEMBER(expiry), TYPE_CHOICE, "off", "on", 1, 1, KHO_SET_EXPIRY},
     {"keep-deletes", MEMBER(keep_deletes_s), TYPE_PERIOD, "1d", "a longer time such as 7d", DAY_S,
-     UINT32_MAX, false},
-    {"quota", MEMBER(quota_bytes), TYPE_SIZE, "off", "a size such as 20G", 1, UINT64_MAX, false},
-    {"replicas", MEMBER(replicas), TYPE_COUNT, "default", "1 to 7", 1, KHO_REPLICAS_MAX, true},
+     UINT32_MAX, KHO_SET_KEEP_DELETES},
+    {"quota", MEMBER(quota_bytes), TYPE_SIZE, "off", "a size of at least 1K, such as 20G", 1,
+     INT64_MAX, KHO_SET_QUOTA},
+    {"replicas", MEMBER(replicas), TYPE_COUNT, "default", "1 to 7", 1, KHO_REPLICAS_MAX, 0},
     {"retention", MEMBER(retention_s), TYPE_PERIOD, "off", "a time such as 90d or 5y", 1,
-     UINT32_MAX, false},
-    {"separator", MEMBER(separator), TYPE_BYTE, "none", "one byte such as / or %3B", 1, 256, true},
+     UINT32_MAX, KHO_SET_RETENTION},
+    {"separator", MEMBER(separator), TYPE_BYTE, "none", "one byte such as / or %3B", 1, 256, 0},
 };
 
 /* Returns a setting as a number. A byte counts from 1, because its default is -1. */
@@ -124,7 +125,9 @@ static const char *setting_text(const struct setting *setting, uint64_t number,
             snprintf(text->text, sizeof text->text, "%%%02X", byte);
         return text->text;
     default:
-        return size_text(number, text);
+        snprintf(text->text, sizeof text->text, "%u%s", (unsigned)number,
+                 setting->type == TYPE_SIZE ? "B" : "");
+        return number < 1024 ? text->text : size_text(number, text);
     }
 }
 
@@ -139,9 +142,16 @@ static uint64_t setting_parse(const struct setting *setting, const char *text)
     case TYPE_PERIOD:
         return units_parse_duration(text, &number) && number % 1000 == 0 ? number / 1000 : 0;
     case TYPE_BYTE:
-        return key_unescape(text, bytes, sizeof bytes) == 1 ? bytes[0] + 1u : 0;
+        bytes[0] = (uint8_t)text[0];
+        return strlen(text) == 1 || key_unescape(text, bytes, sizeof bytes) == 1 ? bytes[0] + 1u
+                                                                                 : 0;
+    case TYPE_COUNT:
+        return units_parse_count(text, &number) ? number : 0;
     default:
-        return units_parse_size(text, &number) ? number : 0;
+        /* A small number has most likely lost its unit. */
+        return units_parse_size(text, &number) && (number >= 1024 || strchr(text, 'B') != NULL)
+                   ? number
+                   : 0;
     }
 }
 
@@ -174,7 +184,7 @@ static struct policy_entry setting_entry(const struct setting *setting,
     snprintf(entry.value, sizeof entry.value, "%s",
              setting_text(setting, setting_get(setting, info), &text));
     entry.is_default = strcmp(entry.value, setting->unset) == 0;
-    entry.is_fixed = setting->fixed;
+    entry.flag = setting->flag;
     return entry;
 }
 
@@ -261,9 +271,8 @@ bool policy_equal(const struct kho_policy *a, const struct kho_policy *b)
     "DATE is the last day or the end in UTC, such as 2030-12-31 or 2030-12-31T18:00:00Z, but no "  \
     "duration"
 
-static int setting_entry_parse(struct kho_collection_info *collection, const char *word,
-                               const char *text, struct policy_entry *ret_entry,
-                               struct ops_error *error)
+int policy_setting_parse(struct kho_collection_info *collection, const char *word, const char *text,
+                         struct policy_entry *ret_entry, struct ops_error *error)
 {
     const struct setting *setting = settings, *end = settings + KHO_COUNT_OF(settings);
     while (setting < end && strcmp(setting->word, word) != 0)
@@ -275,7 +284,7 @@ static int setting_entry_parse(struct kho_collection_info *collection, const cha
         return ops_fail(error, OPS_EUSAGE, "kho chooses the settings of %s; list only grants here",
                         collection->name);
     if (setting->type == TYPE_PERIOD && units_is_ambiguous_period(text))
-        return ops_fail(error, OPS_EUSAGE, "'%s' " UNITS_AMBIGUOUS_PERIOD, text);
+        return ops_fail(error, OPS_EUSAGE, "%s '%s' " UNITS_AMBIGUOUS_PERIOD, word, text);
     uint64_t number = setting_parse(setting, text);
     if (strcmp(text, setting->unset) == 0)
         number = 0;
@@ -368,7 +377,7 @@ int policy_entry_parse(struct kho_policy *policy, struct kho_collection_info *co
                        struct ops_error *error)
 {
     if (collection != NULL && strcmp(word, "grant") != 0)
-        return setting_entry_parse(collection, word, text, ret_entry, error);
+        return policy_setting_parse(collection, word, text, ret_entry, error);
     char *copy = ops_format("%s", text);
     const char *form = "auditor, limit or revoke in this section";
     if (collection != NULL)

@@ -27,7 +27,7 @@ struct policy_entry {
     char key[POLICY_TEXT_SIZE];   /* such as "tax purpose=assessment"; empty for a setting */
     char value[POLICY_TEXT_SIZE]; /* such as "rights=read until=2030-12-31" */
     bool is_default;              /* it is a setting that has its default value */
-    bool is_fixed;                /* it is a setting that cannot change after the creation */
+    unsigned flag; /* a setting's KHO_SET_* flag, or 0 if it cannot change after the creation */
 };
 
 /* Returns the sorted entries of a policy, for the caller to free. kho chooses the settings of the
@@ -38,6 +38,9 @@ int policy_entry_compare(const void *a, const void *b);
 /* Returns true if both policies have the same entries with the same values. */
 bool policy_equal(const struct kho_policy *a, const struct kho_policy *b);
 
+/* Gives a collection the setting "`word` = `text`". Returns 0 or OPS_EUSAGE. */
+int policy_setting_parse(struct kho_collection_info *collection, const char *word, const char *text,
+                         struct policy_entry *ret_entry, struct ops_error *error);
 /* Adds the entry "`word` = `text`" to a policy, without looking for a duplicate. `collection` is
  * the policy's collection to which it belongs, or NULL. Returns 0 or OPS_EUSAGE. */
 int policy_entry_parse(struct kho_policy *policy, struct kho_collection_info *collection,

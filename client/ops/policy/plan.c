@@ -159,7 +159,7 @@ static int list_changes(struct policy_plan *plan, struct entries before, struct 
             step_add(plan, POLICY_ADD, entry);
         if (old == NULL || strcmp(old->value, entry->value) == 0)
             continue;
-        if (entry->is_fixed)
+        if (entry->subject == POLICY_SETTING && entry->flag == 0)
             return ops_fail(error, refuse_setting(plan, entry->collection, entry->word),
                             "%s has '%s = %s', which cannot be changed to '%s'; see 'kho help "
                             "collection rename'",

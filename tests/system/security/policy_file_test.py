@@ -1,6 +1,7 @@
 """An admin keeps the policy in a file, and learns which nodes have missed a withdrawal of access."""
 
 import os
+import subprocess
 import time
 
 import pytest
@@ -103,6 +104,7 @@ def test_invalid_file_names_its_line_and_changes_nothing(cluster):
             (PEOPLE + "audit\n[end]", 5, "invalid syntax"),
             (PEOPLE + "audit = \0off\n[end]", 5, "not a line of text"),
             (PEOPLE.replace("5y", "6m") + "[end]", 3, "minutes or months"),
+            (PEOPLE + "quota = 20\n[end]", 5, "at least 1K"),
             (PEOPLE.replace("5y", "0s") + "[end]", 3, "retention takes off or"),
             (PEOPLE.replace("2090-12-31", "1y") + "[end]", 4, "no duration"),
             (PEOPLE.replace("2090-12-31", "2090-02-30") + "[end]", 4, "until=DATE"),
@@ -128,6 +130,54 @@ def test_destructive_file_needs_confirmation(cluster):
     assert "every service would lose its access" in apply(cluster, "[end]\n", expect=2).text
     assert epoch(cluster) == before
     assert "change records: retention off -> 1s" in apply(cluster, expiring, "--yes").text
+
+
+def test_grant_that_has_ended_is_applied_with_a_warning(cluster):
+    text = "[collection records]\n%s[end]" % GRANT.replace("2090", "2009")
+    for changes in 1, 0:
+        result = apply(cluster, text, "--json")
+        assert result.json()["changes"] == changes and "application on 'records' has ended" in result.text
+    cluster.kho("get", "records", "key", expect=10)
+
+
+def test_plan_that_was_shown_is_applied_or_nothing_is(cluster):
+    def confirm_after(*change):
+        """Changes the map while `apply` waits for a confirmation, and returns its exit code."""
+        master, terminal = os.openpty()
+        with subprocess.Popen([KHO, "--cluster", cluster.cluster, "policy", "apply", path("empty.conf")],
+                              stdin=terminal, stdout=subprocess.PIPE, stderr=subprocess.DEVNULL) as process:
+            try:
+                assert process.stdout.readline().startswith(b"remove records: grant application")
+                cluster.kho(*change)
+            finally:
+                os.write(master, b"y\n")
+            process.communicate(timeout=60)
+        os.close(master)
+        os.close(terminal)
+        return process.returncode
+
+    def services():
+        return [grant["service"] for grant in cluster.kho("grant", "ls", "--json").json()["grants"]]
+
+    with open(path("empty.conf"), "w") as file:
+        file.write("[end]\n")
+    assert confirm_after("grant", "add", "tax", "records", "read", "--purpose", "test", "--until", "1d") == 9
+    assert services() == ["application", "tax"], "the plan did not show the removal of the new grant"
+    assert confirm_after("collection", "create", "unrelated") == 0
+    assert services() == []
+
+
+def test_erase_grants_get_their_ledgers_in_the_same_change(cluster):
+    before = epoch(cluster)
+    erase = GRANT.replace("list,write", "write,erase")
+    apply(cluster, "[collection one]\n%s[collection two]\n%s[end]" % (erase, erase))
+    exported = export(cluster)
+    assert epoch(cluster) == before + 1 and "kho.erased" not in exported
+    assert apply(cluster, exported).text == "nothing to change\n"
+    for name in "one", "two":
+        as_service(cluster, "put", name, "key", "value")
+        as_service(cluster, "erase", name, "key", "--receipt", "receipts")
+        as_service(cluster, "get", name, "key", expect=1)
 
 
 def test_revocations_stay_and_nobody_is_locked_out(cluster):

@@ -82,7 +82,7 @@ def test_grants_and_limits_are_added_replaced_listed_and_removed(nodes, seeds):
                            ("2090-01-01 25:00:00", "does not exist"), ("200y", "100 years"),
                            ("soon", "neither"), ("5", "neither")):
         assert cause in kho(seeds, *GRANT, mistake, expect=2)["message"], "--until " + mistake
-    assert "minutes from now" in said(seeds, *GRANT, "30m"), "the duration is spelled out"
+    assert "minutes from now" in said(seeds, *GRANT, "30min"), "the duration is spelled out"
     assert "of an admin" in said(seeds, "collection", "drop", "people", certs=TAX, expect=10), "who may drop"
     assert kho(seeds, *GRANT, "90d", certs=TAX, expect=10)["code"] == "EDENIED", "a service grants nothing"
     assert (kho(seeds, *GRANT, "90d")["changed"] and kho(seeds, *GRANT, "2090-12-31")["changed"] and
@@ -123,17 +123,17 @@ def test_keys_are_revoked_while_a_node_is_down(ca, nodes, seeds):
         "hue.pem", "-out", "forged.pem")
     assert kho(seeds, "cert", "revoke", "forged.pem", expect=10)["code"] == "ECERTISSUER", \
         "a service cannot have a node's key revoked under its own name"
-    revoked, = kho(seeds, "cert", "revoke", TAX)["revoked"]
+    revoked, = kho(seeds, "cert", "revoke", TAX, expect=8)["revoked"]
     assert ([entry["fingerprint"] for entry in security(seeds)["revocations"]] == [revoked["fingerprint"]] ==
             [run(KHO, "cert", "show", TAX, "--json").json()["certificates"][0]["fingerprint"]]), "revoked"
 
     say("the older keys of a principal are named, and the printed command revokes them")
     for _ in range(3):
         customs = ca.issue("service", "customs")
-    text = said(seeds, "cert", "revoke", customs)
+    text = said(seeds, "cert", "revoke", customs, expect=8)
     assert text.count("has another certificate") == 2, text
     command = shlex.split(next(line for line in text.splitlines() if "kho cert revoke" in line))
-    result = run(KHO, *command[1:], "--json").json()
+    result = run(KHO, *command[1:], "--json", expect=8).json()
     assert len(result["revoked"]) == 2 and result["remaining"] == [], "none remains: %s" % result
 
     say("the map authority's key is revoked only when the node has another one")
@@ -141,7 +141,7 @@ def test_keys_are_revoked_while_a_node_is_down(ca, nodes, seeds):
     error = kho(seeds, "cert", "revoke", old, expect=6)
     assert error["code"] == "EBUSY" and "set-authority" in error["message"], "refused: %s" % error
     ca.issue("node", "hue")
-    wait_for("the revocation", lambda: kho(seeds, "cert", "revoke", old, expect=None)["code"] == "OK")
+    wait_for("the revocation", lambda: kho(seeds, "cert", "revoke", old, expect=None).get("changed"))
 
 
 def test_repair_daemon_signs_the_map_after_its_certificate_has_been_renewed(ca, nodes, seeds):
