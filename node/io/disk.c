@@ -8,7 +8,11 @@
  * EINTR, EAGAIN and ENOMEM are retried RETRIES_MAX times with exponential backoff. A failed sync is
  * not retried, because the kernel may report a write error only once (R4). Every op is appended to
  * the `done` queue exactly once, with its final result, and the event loop returns it to the
- * core. */
+ * core.
+ *
+ * Other programs can take all the space of the disk. The node must still be able to store the map
+ * that deletes a collection, and the manifest that frees its segments. Each shard therefore holds
+ * some *ballast* in a file without a name, and frees it in steps if one of these gets ENOSPC. */
 #include "node/io/disk.h"
 
 #include <errno.h>
@@ -17,7 +21,7 @@
 #include <sys/uio.h>
 #include <unistd.h>
 
-enum { RETRIES_MAX = 10, FILES_MAX = 1 << 20 };
+enum { RETRIES_MAX = 10, FILES_MAX = 1 << 20, BALLAST_BYTES = 4 << 20, BALLAST_STEP = 512 << 10 };
 
 struct job {
     struct task task;
@@ -49,6 +53,8 @@ struct disk {
     struct queue pool;    /* unused jobs */
     struct queue waiting; /* jobs that wait for a retry */
     struct kho_now now;
+    int ballast_fd; /* -1 until the file exists */
+    uint64_t ballast_bytes;
 };
 
 static void job_ended(struct task *task, int result);
@@ -61,6 +67,7 @@ struct disk *disk_create(struct io_engine *engine, const struct shard_dir *dir, 
     disk->engine = engine;
     disk->dir = dir;
     disk->done = done;
+    disk->ballast_fd = -1;
     queue_init(&disk->pool);
     queue_init(&disk->waiting);
     return disk;
@@ -80,6 +87,8 @@ void disk_destroy(struct disk *disk)
         if (disk->files[i].fd >= 0)
             close(disk->files[i].fd);
     }
+    if (disk->ballast_fd >= 0)
+        close(disk->ballast_fd);
     jobs_free(&disk->pool);
     jobs_free(&disk->waiting);
     free(disk->files);
@@ -132,6 +141,31 @@ static void file_close(struct disk *disk, struct file *file)
         close(file->fd);
     *file = (struct file){.fd = -1};
     op_end(disk, op, 0);
+}
+
+/* --- Ballast ---------------------------------------------------------------------------------- */
+
+/* Takes as much of the missing ballast as `free_bytes` allows. The next call repeats a failure. */
+static void ballast_refill(struct disk *disk, uint64_t free_bytes)
+{
+    uint64_t bytes = kho_min(BALLAST_BYTES, disk->ballast_bytes + free_bytes);
+    bytes -= bytes % BALLAST_STEP;
+    if (bytes == disk->ballast_bytes)
+        return;
+    if (disk->ballast_fd < 0)
+        disk->ballast_fd = openat(disk->dir->fd, ".", O_TMPFILE | O_WRONLY | O_CLOEXEC, 0600);
+    if (disk->ballast_fd >= 0 && fallocate(disk->ballast_fd, 0, 0, (off_t)bytes) == 0)
+        disk->ballast_bytes = bytes;
+}
+
+/* Frees one step of the ballast if the op has lacked space and may use it. Returns true if so. */
+static bool ballast_release(struct disk *disk, const struct op *op, int result)
+{
+    if ((result != -ENOSPC && result != -EDQUOT) || disk->ballast_bytes == 0 ||
+        (op->name.kind != FILE_MAP && op->name.kind != FILE_MANIFEST))
+        return false;
+    disk->ballast_bytes -= BALLAST_STEP;
+    return ftruncate(disk->ballast_fd, (off_t)disk->ballast_bytes) == 0;
 }
 
 /* --- Jobs ------------------------------------------------------------------------------------- */
@@ -232,7 +266,8 @@ static void job_submit(struct job *job)
 static bool job_retry(struct job *job, int result)
 {
     bool sync = job->op->kind == OP_SYNC || job->op->kind == OP_SYNC_DIR;
-    bool transient = result == -EINTR || result == -EAGAIN || result == -ENOMEM;
+    bool transient = result == -EINTR || result == -EAGAIN || result == -ENOMEM ||
+                     (!sync && ballast_release(job->disk, job->op, result));
     if (!(result == -ECANCELED || (transient && !sync)) || job->tries >= RETRIES_MAX)
         return false;
     /* The delays are 1, 2, ... 512 ms, about one second in total. */
@@ -318,6 +353,7 @@ static void space_query(struct disk *disk, struct op *op)
         op->offset = (uint64_t)fs.f_bavail * fs.f_frsize;
         /* As in df, blocks that are free but not available to the node do not count. */
         op->total_bytes = (uint64_t)(fs.f_blocks - fs.f_bfree + fs.f_bavail) * fs.f_frsize;
+        ballast_refill(disk, op->offset);
     }
     op_end(disk, op, result);
 }

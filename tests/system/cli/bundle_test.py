@@ -70,7 +70,7 @@ def test_bundle_replaces_an_earlier_one_even_if_no_node_responds(cluster, seeds)
     name = run(KHO, "debug", "bundle", "--json", "--deadline", "30s").json()["file"]
     cluster.stop("a", "b", "c")
     os.chmod(path(name), 0o644)
-    assert "no node responded" in run(KHO, "debug", "bundle", name, "--deadline", "500ms").text, "a note"
+    assert "no node responded" in run(KHO, "debug", "bundle", name, "--yes", "--deadline", "500ms").text, "a note"
     bundle = load(name)
     assert (bundle["map"] is None and bundle["status"]["problems"][0]["code"] == "no_response" and
             bundle["versions"]["kernel"] and bundle["configuration"]["cluster"]["value"] == seeds), \

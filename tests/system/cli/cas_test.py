@@ -59,8 +59,8 @@ def test_first_collection_is_created_while_a_node_is_down(clusters):
 
 
 def test_quota_refuses_puts_until_it_is_raised_or_removed(cluster):
-    cluster.kho("collection", "create", "capped", "--quota", "1")
-    cluster.kho("put", "capped", "k", "v")
+    cluster.kho("collection", "create", "capped", "--quota", "1K")
+    cluster.kho("put", "capped", "k", "v" * 1024)
     cluster.kho("repair")  # so that every replica has the record
     assert cluster.kho("put", "capped", "k", "v", "--json", expect=6).json()["code"] == "EQUOTA", \
         "the put is refused"
@@ -133,7 +133,7 @@ def test_records_expire_by_the_settings_of_the_collection_that_holds_them(cluste
     cluster.kho("export", "permits", path("permits.kho"))
     cluster.kho("collection", "create", "copy", "--expiry", "on")
     cluster.kho("put", "copy", "renewed", "v")
-    cluster.kho("import", "copy", path("permits.kho"))
+    cluster.kho("import", "copy", path("permits.kho"), "--yes")
     assert stat(cluster, "copy", "renewed")["expires_at_ms"] == expires_ms, "the import restores it"
     assert "--no-expiry" in cluster.kho("import", "simple", path("permits.kho"), expect=2).text, "the remedy"
     cluster.kho("import", "simple", path("permits.kho"), "--no-expiry")

@@ -115,7 +115,7 @@ def test_every_help_fits_in_80_columns_and_has_an_example():
             "7  no such collection or node" in overview), "help lists the exit codes"
     commands = re.findall(r"^  ([a-z-]+(?: [a-z-]+)?)(?:  |$)", overview.split("\nOther:")[0], re.M)
     assert len(commands) == 65, "help lists all commands: %s" % commands
-    for topic in ["commands", "options", "collection", "cluster", "node", "cert", "local"] + commands:
+    for topic in ["commands", "options", "collection", "trash", "cluster", "node", "cert", "local"] + commands:
         text = run(KHO, "help", *topic.split()).out.decode()
         assert max(map(len, text.splitlines())) <= 80, "the help fits in 80 columns: %s" % text
         if topic in commands:
@@ -395,7 +395,7 @@ def test_cluster_map_is_printed_and_exported(cluster):
 
 
 @pytest.mark.quick
-def test_dropping_a_collection_needs_confirmation_and_is_permanent(cluster):
+def test_dropping_a_collection_needs_confirmation(cluster):
     cluster.kho("collection", "create", "old")
     cluster.kho("put", "old", "k", "v")
     result = cluster.kho("collection", "drop", "old", expect=2)
@@ -411,7 +411,7 @@ def test_dropping_a_collection_needs_confirmation_and_is_permanent(cluster):
                                    stdin=terminal, stdout=subprocess.PIPE, stderr=subprocess.STDOUT)
         os.write(master, reply)
         text = process.communicate(timeout=30)[0]
-        assert process.returncode == code and b"Drop it permanently?" in text, \
+        assert process.returncode == code and b"moved to the trash and deleted in 7 days.\nProceed?" in text, \
             "the command asks for confirmation: %s" % text
         os.close(master)
         os.close(terminal)
@@ -437,10 +437,10 @@ def test_collection_takes_over_the_name_of_another(cluster):
     cluster.kho("collection", "rename", "city-2026", "city", "--take-over")
     assert cluster.kho("get", "city", "k").out == b"new", "the name refers to the new collection"
     names = [row["name"] for row in cluster.kho("ls", "--json").json()["collections"]]
-    old = next(name for name in names if name.startswith("city."))
+    old = cluster.kho("trash", "ls", "--json").json()["trash"][0]["entry"]
     assert "city-2026" not in names and cluster.kho("get", old, "k").out == b"old", \
-        "the old collection is kept under another name"
-    cluster.kho("collection", "drop", old, "--yes")
+        "the old collection is kept in the trash"
+    cluster.kho("trash", "empty", old, "--yes")
     assert "nothing to do" in cluster.kho("collection", "rename", "city-2026", "city").text, \
         "repeating the rename does nothing"
     cluster.kho("collection", "rename", "city-2026", "town", expect=7)

@@ -71,7 +71,7 @@ def write_some(cluster):
     with open(path("batch.jsonl"), "w") as file:
         for key in random.sample(range(KEYS), KEYS // 3):
             file.write(json.dumps({"id": key, "salt": os.urandom(40).hex()}) + "\n")
-    cluster.kho("import", "people", "batch.jsonl")
+    cluster.kho("import", "people", "batch.jsonl", "--yes")
     cluster.kho("del", "people", *map(str, random.sample(range(KEYS), 20)))
 
 

@@ -153,7 +153,7 @@ def test_export_follows_links_and_preserves_permissions(cluster, backup):
     second = write("second.kho", b"an earlier export")
     os.chmod(second, 0o600)
     os.symlink(second, path("link.kho"))
-    cluster.kho("export", "whole", path("link.kho"))
+    cluster.kho("export", "whole", path("link.kho"), "--yes")
     assert os.path.islink(path("link.kho")) and Path(second).read_bytes() == written, "a link is followed"
     assert stat.S_IMODE(os.stat(second).st_mode) == 0o600, "the permissions are preserved"
     os.symlink(path("new.kho"), path("early.kho"))

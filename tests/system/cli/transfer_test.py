@@ -123,7 +123,7 @@ def test_compressed_utf16_keeps_its_header_delimiter_and_key_column_across_round
     assert records(cluster, "again") == records(cluster, "renamed")
     assert cluster.kho("export", "again", "--format", "csv", "--key", "mã; số").out == read("people.csv")
     assert "';'" in cluster.kho("export", "again", path("people.tsv"), expect=2).text, "it is not TSV"
-    result = cluster.kho("import", "again", write("other.csv", b"sep=|\na|b\n001|x\n"))
+    result = cluster.kho("import", "again", write("other.csv", b"sep=|\na|b\n001|x\n"), "--yes")
     assert "another header" in result.text, "a changed header is reported: %s" % result
     cluster.kho("import", "again", path("other.csv"))
     result = cluster.kho("export", "again", "--format", "csv")
@@ -168,11 +168,11 @@ def test_export_that_leaves_out_records_keeps_the_existing_file(cluster):
     for suffix, args in (("jsonl", ()), ("jsonl", ("--key", "doc.code")),
                          ("json", ("--key", "doc.code")),
                          ("csv", ()), ("tsv", ()), ("txt", ()), ("deb822", ())):
-        cluster.kho("export", "mixed", write("good." + suffix, b"yesterday"), *args, expect=6)
+        cluster.kho("export", "mixed", write("good." + suffix, b"yesterday"), *args, "--yes", expect=6)
         assert read("good." + suffix) == b"yesterday"
     assert json.loads(read("good.jsonl.part"))["doc"] == {"code": "a b"}
     assert not os.path.exists(path("good.txt.part")), "an export without records leaves nothing"
-    cluster.kho("export", "missing", write("good.kho", b"yesterday"), expect=7)
+    cluster.kho("export", "missing", write("good.kho", b"yesterday"), "--yes", expect=7)
 
 
 def limit_file_size():
@@ -187,11 +187,11 @@ def test_export_that_cannot_write_keeps_the_existing_file(cluster):
     write("good.kho", b"yesterday")
     write("good.csv", b"yesterday")
     for args in (("export", "unwritten"), ("cluster", "map", "--export")):
-        result = subprocess.run([KHO, "--dir", cluster.dir, *args, path("good.kho")], check=False,
+        result = subprocess.run([KHO, "--dir", cluster.dir, *args, path("good.kho"), "--yes"], check=False,
                                 capture_output=True, preexec_fn=limit_file_size)
         assert (result.returncode, read("good.kho")) == (6, b"yesterday")
     os.symlink(path("good.csv"), path("good.kho.part"))
-    cluster.kho("export", "unwritten", path("good.kho"), expect=6)
+    cluster.kho("export", "unwritten", path("good.kho"), "--yes", expect=6)
     assert read("good.csv") == b"yesterday"
 
 

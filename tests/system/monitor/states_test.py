@@ -43,7 +43,7 @@ def create(clusters, generator, **special):
     cluster.map = path("saved-map")
     # The values are incompressible, so they can be found on disk.
     cluster.values = generator.randbytes(PARTITIONS * VALUE_BYTES)
-    cluster.kho("cluster", "map", "--export", cluster.map)
+    cluster.kho("cluster", "map", "--export", cluster.map, "--yes")
     assert every_partition(cluster, "put", "old").wait(stdin=cluster.values).json() == [], "all are stored"
     cluster.repair()
     return cluster

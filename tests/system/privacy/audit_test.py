@@ -33,7 +33,7 @@ class Replica:
     """Sends requests about KEY to one node, as a service that ignores the quorum protocol."""
 
     def __init__(self, site, node, service):
-        site.kho("cluster", "map", "--export", path("current.map"))
+        site.kho("cluster", "map", "--export", path("current.map"), "--yes")
         with open(path("current.map"), "rb") as file:
             self.map = file.read()
         os.remove(path("current.map"))

@@ -72,7 +72,7 @@ def test_key_starts_a_new_chain_whose_files_reveal_no_record(cluster, chain):
 
 
 def test_export_is_encrypted_in_a_file_and_in_a_pipe(cluster):
-    cluster.kho("export", "people", EXPORT, *KEY)
+    cluster.kho("export", "people", EXPORT, "--yes", *KEY)
     piped = cluster.kho("export", "people", "-", "--format", "records", *KEY).out
     assert visible(EXPORT) == 0 and b"citizen" not in piped, "neither shows a record"
     cluster.kho("import", "from-file", EXPORT, "--create", *KEY)
@@ -84,7 +84,7 @@ def test_export_is_encrypted_in_a_file_and_in_a_pipe(cluster):
 
 def test_wrong_keys_and_plain_or_changed_files_are_refused(cluster, chain):
     first_key = chain[1]["key"]
-    cluster.kho("export", "people", EXPORT, *KEY)
+    cluster.kho("export", "people", EXPORT, "--yes", *KEY)
     before = collections(cluster).keys()
     for key in ((), ("--key-file", OTHER_KEYS)):
         refused(cluster.kho("restore", DIR, "people", "--as", "x", "--json", *key, expect=6), "EWRONGKEY",
@@ -137,7 +137,7 @@ def test_receipts_keep_erased_records_out_of_old_and_new_chains(cluster, chain):
     first_key = chain[1]["key"]
     expected = records(cluster, "people")
     cluster.kho("restore", DIR, "people", "--as", "restored", *KEY)
-    cluster.kho("export", "people", EXPORT, *KEY)
+    cluster.kho("export", "people", EXPORT, "--yes", *KEY)
 
     say("after a rotation, the next backup starts a new chain, and the old one stays readable")
     run(KHO, "key", "add", KEYS)

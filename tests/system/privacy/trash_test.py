@@ -176,7 +176,7 @@ def test_the_daemon_empties_the_trash_only_when_its_clock_and_the_nodes_agree(cl
         before = version()
         return lambda: version() != before
 
-    cluster.kho(*STATUS)
+    cluster.kho("status")  # Its probe creates kho.health.
     for daemon_days, node_days in (8, 0), (6, 6), (6, 8):
         clock("nodes", node_days)
         run_daemon(daemon_days, reports())

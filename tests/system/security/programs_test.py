@@ -85,7 +85,7 @@ def metrics(cluster, watcher):
     cluster.kho("import", "other", "-", "--create", "--format", "csv", "--key", "id", stdin=CSV)
     cluster.grant("police", "records", "list", until="3d")
     monitor, port, first = start_https_monitor(cluster, watcher)
-    cluster.kho("collection", "set", "other", "--quota", "100")
+    cluster.kho("collection", "set", "other", "--quota", "100B", "--yes")
     with open(os.path.join(cluster.ca, "node", "b", "cert.pem"), "w", encoding="ascii") as file:
         file.write("not a certificate")
     expected = {"grant_ending", "quota_filling", "certificate_rejected"}
