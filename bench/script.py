@@ -126,7 +126,7 @@ def local_nodes(programs, *options):
             nodes.cluster = nodes.kho("local", "status", "--json")["cluster"]
             yield nodes
         finally:
-            nodes.kho("local", "down", "--destroy")
+            nodes.kho("local", "down", "--destroy", "--yes")
 
 
 def publish(path, print_table, **report):

@@ -3,8 +3,10 @@
 #include <errno.h>
 #include <signal.h>
 #include <string.h>
+#include <unistd.h>
 
 #include "client/cli/common/commands.h"
+#include "client/cli/common/input.h"
 #include "client/cli/output/print.h"
 #include "client/cli/output/progress.h"
 #include "client/cli/output/table.h"
@@ -311,6 +313,13 @@ static int down_run(const struct args *args)
     print_json_result(json_object(), false);
     if (rc == -ENOENT)
         return EXIT_OK;
+    /* In a script, --destroy is confirmation enough, because the cluster is only a trial. */
+    if (rc == 0 && args_flag(args, "destroy") && isatty(STDIN_FILENO) &&
+        !confirm(args, "the cluster in %s would be permanently deleted, with all its records",
+                 local.dir)) {
+        local_fini(&local);
+        return EXIT_USAGE;
+    }
     if (rc == 0)
         rc = local_down(&local, args_flag(args, "destroy"), &terminal_observer, &error);
     local_fini(&local);
@@ -333,6 +342,7 @@ static const struct option_spec up_options[] = {
 };
 static const struct option_spec down_options[] = {
     {"destroy", NULL, "Also delete the nodes' data, and the CA of a secured cluster."},
+    {"yes", NULL, "With --destroy at a terminal: do not ask for confirmation."},
     {NULL, NULL, NULL},
 };
 

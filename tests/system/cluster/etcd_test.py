@@ -65,7 +65,7 @@ def etcd():
 
 def test_a_local_cluster_starts_and_removes_its_own_etcd():
     directory = path("local")
-    add_cleanup(lambda: subprocess.run([KHO, "--dir", directory, "local", "down", "--destroy"]))
+    add_cleanup(lambda: subprocess.run([KHO, "--dir", directory, "local", "down", "--destroy", "--yes"]))
     run(KHO, "--dir", directory, "local", "up", "--nodes", "1", "--etcd")
     run(KHO, "--dir", directory, "collection", "create", "local")
     report = run(KHO, "--dir", directory, *STATUS, "--json").json()

@@ -423,7 +423,7 @@ class Cluster(Access):
     def end(self):
         """Terminates all nodes, including those that are paused by SIGSTOP."""
         try:
-            subprocess.run([KHO, "--dir", self.dir, "local", "down", "--destroy"], timeout=60,
+            subprocess.run([KHO, "--dir", self.dir, "local", "down", "--destroy", "--yes"], timeout=60,
                            stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL)
         except subprocess.TimeoutExpired:
             print("timed out while stopping the cluster in %s" % self.dir)

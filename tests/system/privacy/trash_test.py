@@ -122,9 +122,9 @@ def test_the_trash_can_be_bypassed_and_emptied(cluster):
 
 def test_the_trash_works_with_a_full_map(cluster):
     listed = cluster.kho("collection", "ls", "--all", "--json").json()["collections"]
-    policy = cluster.kho("policy", "export").out.decode()
+    policy = cluster.kho("policy", "export").out.decode().replace("[end]\n", "")
     pathlib.Path(path("policy")).write_text(policy + "".join(
-        "\n[collection c%d]\n" % number for number in range(1024 - len(listed))))
+        "\n[collection c%d]\n" % number for number in range(1024 - len(listed))) + "[end]\n")
     cluster.kho("policy", "apply", "policy")
     drop(cluster)
     assert "kho trash empty" in cluster.kho("collection", "create", "more", expect=None).text
