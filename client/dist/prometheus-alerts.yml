@@ -199,6 +199,14 @@ groups:
           summary: A data directory has left the cluster without being erased, so all receipts stay open.
           runbook_url: file:///usr/share/doc/kho-tools/node/doc/runbook.md#khodirectorylost
 
+      - alert: KhoHoldIncomplete
+        expr: kho_cluster_incomplete_holds > 0
+        for: 6h
+        labels: {severity: warning}
+        annotations:
+          summary: A legal hold is incomplete, so it does not protect its records yet.
+          runbook_url: file:///usr/share/doc/kho-tools/node/doc/runbook.md#khoholdincomplete
+
       - alert: KhoKeyRotationStuck
         expr: kho_node_old_key_files > 0
         for: 15m

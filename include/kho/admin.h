@@ -530,6 +530,20 @@ KHO_API int kho_collection_delete(struct kho *client, const char *name, uint32_t
 KHO_API int kho_collection_rename(struct kho *client, const char *name, const char *to,
                                   int take_over, uint32_t deadline_ms, kho_done_cb cb, void *arg);
 
+/* A legal hold is a collection of the kind KHO_COLLECTION_HOLD in the data set of its source. It is
+ * created as FILLING, and KHO_SET_STATE then seals it (LIVE) and finally releases it (TRASHED).
+ * Every other change of a sealed hold or of its records ends with KHO_EHELD. Its name is the
+ * prefix, the id of the case, a dot and a unique tag. Creating one more than KHO_HOLDS_MAX ends
+ * with KHO_ETOOLARGE; released holds do not count. */
+#define KHO_HOLD_PREFIX   "kho.hold."
+#define KHO_HOLD_CASE_MAX 32
+#define KHO_HOLDS_MAX     256
+/* A service that may list a collection for one of these purposes may also list its holds. */
+#define KHO_PURPOSE_BACKUP "backup"
+#define KHO_PURPOSE_MIRROR "mirror"
+/* Gets the id of the case from a hold's name. A name of another form counts as the id itself. */
+KHO_API void kho_hold_case(const char *name, char ret_case[65]);
+
 enum kho_collection_setting {
     KHO_SET_RETENTION = 1,    /* retention_s */
     KHO_SET_KEEP_DELETES = 2, /* keep_deletes_s */
@@ -537,7 +551,7 @@ enum kho_collection_setting {
     KHO_SET_QUOTA = 8,        /* quota_bytes */
     KHO_SET_AUDIT = 16,       /* unaudited */
     KHO_SET_COMPRESSION = 32, /* compression */
-    KHO_SET_STATE = 64        /* state, which must not be KHO_COLLECTION_TRASHED */
+    KHO_SET_STATE = 64        /* state, which can be KHO_COLLECTION_TRASHED only for a hold */
 };
 
 /* Changes the collection named settings->name. `which` is a bitwise OR of KHO_SET_* flags, and

@@ -174,7 +174,7 @@ KHO_API void kho_reload_certs(struct kho *client);
 /* Returns a sentence that names the client and the right or role that it lacks, for the latest
  * callback that received the status KHO_EDENIED, or NULL if there was none. Call it in that
  * callback, because the next denial replaces the text. The result for a record has such a text in
- * its `detail` instead. */
+ * its `detail` instead. If kho_erase ends with KHO_EHELD, the sentence names the case. */
 KHO_API const char *kho_denial(struct kho *client);
 
 /* Closes the client. New calls fail with KHO_ECLOSED, and calls in flight run to their end. The

@@ -18,6 +18,11 @@
 /* The collection in which a monitor has every right but `erase`, without a grant. */
 #define HEALTH_COLLECTION "kho.health"
 
+/* A right that no grant can name. It lets a service that may erase in a data set find out which
+ * keys its legal holds have. */
+enum { RIGHT_FIND_HELD = 0x80 };
+_Static_assert((RIGHT_FIND_HELD & KHO_RIGHTS_ALL) == 0, "the right is not one of a grant");
+
 /* The minimum interval between two log lines about the denials of one principal. */
 static const uint64_t LOG_INTERVAL_NS = 10ull * 1000 * 1000 * 1000;
 
@@ -32,13 +37,14 @@ static const struct kind {
     [ACCESS_REPORT] = {ROLE(MONITOR), 0, "report on the node's health"},
     [ACCESS_AUDIT] = {ROLE(AUDITOR), 0, "read the audit log"},
     [ACCESS_DIGEST] = {ROLE(MONITOR) | ROLE(AUDITOR), KHO_RIGHT_LIST, "get digests"},
-    [ACCESS_HEADER] = {0, KHO_RIGHTS_ALL, "look up keys"},
+    [ACCESS_HEADER] = {0, KHO_RIGHTS_ALL | RIGHT_FIND_HELD, "look up keys"},
     [ACCESS_READ] = {0, KHO_RIGHT_READ, "read records"},
     [ACCESS_LIST] = {0, KHO_RIGHT_LIST, "list records"},
     [ACCESS_WRITE] = {0, KHO_RIGHT_WRITE, "put records"},
     [ACCESS_DELETE] = {0, KHO_RIGHT_WRITE | KHO_RIGHT_ERASE, "change records"},
     [ACCESS_COPY] = {0, 0, "copy records without an attestation"},
-    [ACCESS_GROUP] = {0, KHO_RIGHT_LIST | KHO_RIGHT_ERASE, "list the keys of a group"},
+    [ACCESS_GROUP] = {0, KHO_RIGHT_LIST | KHO_RIGHT_ERASE | RIGHT_FIND_HELD,
+                      "list the keys of a group"},
     [ACCESS_ERASE] = {0, KHO_RIGHT_ERASE, "erase records"},
     [ACCESS_PROGRESS] = {ROLE(AUDITOR), KHO_RIGHT_ERASE, "check erasures"},
 };
@@ -230,19 +236,19 @@ void access_apply_map(struct server *server)
 
 /* --- Rights ----------------------------------------------------------------------------------- */
 
-/* Returns the rights that a service's grants name on a collection, whatever its state. */
+/* Returns the rights that a service's grants name on a collection, whatever its state. Unless
+ * `purpose` is 0, only the grants with that purpose_id() count. */
 static uint32_t rights_granted(const struct conn *conn, const struct map *map, uint32_t collection,
-                               uint64_t now_s)
+                               uint64_t purpose, uint64_t now_s)
 {
-    return map_granted(&map->security, conn->peer.name,
-                       KHO_MUTATION(purpose_ignored) ? 0 : conn->purpose, collection,
-                       KHO_MUTATION(grant_never_ends) ? 0 : now_s);
+    return map_granted(&map->security, conn->peer.name, KHO_MUTATION(purpose_ignored) ? 0 : purpose,
+                       collection, KHO_MUTATION(grant_never_ends) ? 0 : now_s);
 }
 
 /* Returns a service's rights on the current collection of a data set. If there is none, the
  * grants on the collections that are trashed or filling count. */
 static uint32_t rights_on_dataset(const struct conn *conn, const struct map *map, uint64_t dataset,
-                                  uint64_t now_s)
+                                  uint64_t purpose, uint64_t now_s)
 {
     uint32_t rights = 0;
     for (uint32_t i = 0; i < map->collection_count; i++) {
@@ -251,8 +257,8 @@ static uint32_t rights_on_dataset(const struct conn *conn, const struct map *map
         if (member.dataset != dataset || member.kind != KHO_COLLECTION_ORDINARY)
             continue;
         if (map_collection_is_current(&member))
-            return rights_granted(conn, map, member.id, now_s);
-        rights |= rights_granted(conn, map, member.id, now_s);
+            return rights_granted(conn, map, member.id, purpose, now_s);
+        rights |= rights_granted(conn, map, member.id, purpose, now_s);
     }
     return rights;
 }
@@ -266,6 +272,34 @@ static uint32_t rights_on_ledger(uint32_t on_dataset)
            ((on_dataset & KHO_RIGHT_ERASE) != 0 ? KHO_RIGHT_WRITE : 0u);
 }
 
+/* Returns true if a service may list a data set for this purpose, and has not stated another. */
+static bool lists_dataset_for(const struct conn *conn, const struct map *map, uint64_t dataset,
+                              const char *purpose, uint64_t now_s)
+{
+    uint64_t id = purpose_id(purpose, strlen(purpose));
+    return (conn->purpose == 0 || conn->purpose == id) &&
+           (rights_on_dataset(conn, map, dataset, id, now_s) & KHO_RIGHT_LIST) != 0;
+}
+
+/* Returns a service's rights on a legal hold (R14.7). Those that follow from its rights on the
+ * source are derived here, so that they end together with them. */
+static uint32_t rights_on_hold(const struct conn *conn, const struct map *map,
+                               const struct map_collection *hold, uint64_t now_s)
+{
+    const uint32_t reading = KHO_RIGHT_READ | KHO_RIGHT_LIST;
+    if (!map_collection_is_sealed(hold))
+        return 0;
+    uint32_t rights = rights_granted(conn, map, hold->id, conn->purpose, now_s);
+    if (!KHO_MUTATION(held_written))
+        rights &= reading;
+    if (lists_dataset_for(conn, map, hold->dataset, KHO_PURPOSE_BACKUP, now_s) ||
+        lists_dataset_for(conn, map, hold->dataset, KHO_PURPOSE_MIRROR, now_s))
+        rights |= reading;
+    if ((rights_on_dataset(conn, map, hold->dataset, conn->purpose, now_s) & KHO_RIGHT_ERASE) != 0)
+        rights |= RIGHT_FIND_HELD;
+    return rights;
+}
+
 /* Returns what the kind and the state of a collection leave of a service's rights (R12). */
 static uint32_t rights_of_service(const struct conn *conn, const struct map *map, uint32_t id,
                                   uint64_t now_s)
@@ -274,8 +308,11 @@ static uint32_t rights_of_service(const struct conn *conn, const struct map *map
     if (!map_find_collection(map, id, &collection))
         return 0;
     if (collection.kind == KHO_COLLECTION_LEDGER)
-        return rights_on_ledger(rights_on_dataset(conn, map, collection.dataset, now_s));
-    uint32_t rights = rights_granted(conn, map, id, now_s);
+        return rights_on_ledger(
+            rights_on_dataset(conn, map, collection.dataset, conn->purpose, now_s));
+    if (collection.kind == KHO_COLLECTION_HOLD && collection.state != KHO_COLLECTION_TRASHED)
+        return rights_on_hold(conn, map, &collection, now_s);
+    uint32_t rights = rights_granted(conn, map, id, conn->purpose, now_s);
     if (collection.state == KHO_COLLECTION_LIVE || KHO_MUTATION(state_ignored))
         return rights;
     if (collection.state == KHO_COLLECTION_MIRRORED)
@@ -283,7 +320,7 @@ static uint32_t rights_of_service(const struct conn *conn, const struct map *map
     if (!map_collection_is_erasable(&collection))
         return 0;
     /* An erasure must reach every copy that is out of use. */
-    return rights_on_dataset(conn, map, collection.dataset, now_s) & KHO_RIGHT_ERASE;
+    return rights_on_dataset(conn, map, collection.dataset, conn->purpose, now_s) & KHO_RIGHT_ERASE;
 }
 
 static uint32_t rights_look_up(const struct conn *conn, const struct map *map, uint32_t collection,

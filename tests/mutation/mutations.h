@@ -188,8 +188,9 @@
     X(erase_now_by_anyone, "a service may start a rewrite at once")                                \
     X(group_lists_others, "the listing of a group includes keys of other groups")                  \
     X(group_lists_values, "the listing of a group includes values")                                \
-    X(held_erased, "a collection under a legal hold can be erased")                                \
-    X(held_dropped, "a collection under a legal hold can be dropped")                              \
+    X(held_written, "a sealed legal hold accepts puts and deletes")                                \
+    X(held_erased, "a node signs an erasure boundary for a sealed legal hold")                     \
+    X(held_dropped, "a map can drop or unseal a legal hold")                                       \
     X(tag_ignored, "a node uses encrypted bytes whose tag does not match")                         \
     X(header_unauthenticated, "the tag of an encrypted block or footer does not cover its header") \
     X(commit_unauthenticated, "a node does not check the tag of a commit's header")                \

@@ -158,12 +158,18 @@ static json_t *audit_json(const struct snapshot *snapshot)
     return json;
 }
 
+json_t *hold_json(const struct hold *hold)
+{
+    return abort_if_null(json_pack("{s:s, s:s?, s:s, s:b}", "case", hold->case_id, "collection",
+                                   hold->source[0] != '\0' ? hold->source : NULL, "copy",
+                                   hold->copy, "complete", hold->complete));
+}
+
 static void fill_erasure(json_t *json, const struct snapshot *snapshot)
 {
     json_t *list = add(json, "holds", json_array());
-    LIST_EACH (collection, snapshot->collections)
-        if (collection->held)
-            add(list, NULL, json_pack("{s:s}", "collection", collection->name));
+    LIST_EACH (hold, snapshot->security.holds)
+        add(list, NULL, hold_json(hold));
     list = add(json, "lost_directories", json_array());
     LIST_EACH (lost, snapshot->security.lost_directories)
         add(list, NULL, directory_json(lost));

@@ -346,9 +346,6 @@ static void add_collection(struct scope scope, const struct snapshot *snapshot,
     if (collection->quota_bytes > 0)
         add(scope, "kho_collection_quota_bytes", collection->quota_bytes,
             "The quota of a collection that has one.");
-    if (collection->held)
-        add(scope, "kho_collection_legal_hold", 1,
-            "1 for a collection that is under a legal hold.");
     if (collection->unaudited && snapshot->security.enforced)
         add(scope, "kho_collection_unaudited", 1, "1 for a collection that is not audited.");
     if (!snapshot->has_contents)
@@ -386,6 +383,12 @@ static void add_security(struct scope scope, const struct snapshot_security *sec
     for (int enforced = 0; enforced <= 1; enforced++)
         add(label(scope, "state", enforced ? "enforced" : "off"), "kho_cluster_security",
             enforced == security->enforced, "1 for the cluster's security level.");
+    size_t complete = 0;
+    LIST_EACH (hold, security->holds)
+        complete += hold->complete;
+    add(scope, "kho_cluster_holds", complete, "Legal holds whose copies are complete.");
+    add(scope, "kho_cluster_incomplete_holds", security->holds.count - complete,
+        "Legal holds that are being copied, or whose copying was interrupted.");
     if (!security->enforced)
         return;
     LIST_EACH (principal, security->principals)

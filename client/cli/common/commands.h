@@ -68,8 +68,11 @@
     X(command_audit_verify, NULL)                                                                  \
     X(command_audit_who, NULL)                                                                     \
     X(command_audit_events, NULL)                                                                  \
-    X(command_erase, "Erasure")                                                                    \
+    X(command_erase, "Erasure and legal holds")                                                    \
     X(command_receipt_check, NULL)                                                                 \
+    X(command_hold_add, NULL)                                                                      \
+    X(command_hold_list, NULL)                                                                     \
+    X(command_hold_release, NULL)                                                                  \
     X(command_local_up, "Local test cluster")                                                      \
     X(command_local_down, NULL)                                                                    \
     X(command_local_status, NULL)                                                                  \

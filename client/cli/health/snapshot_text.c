@@ -488,19 +488,18 @@ static void print_security(const struct snapshot *snapshot, bool details)
 static void print_erasure(const struct snapshot *snapshot, bool all)
 {
     uint64_t pending = snapshot_sum(snapshot, STAT_erasure_pending_bytes);
-    size_t holds = 0, lines = 0;
+    size_t holds = snapshot->security.holds.count, lines = 0;
     struct small_text bytes, others = {""};
     if (pending > 0)
         PRINT_ROW("Erasure", "%s of segments left to rewrite%s", human_bytes(pending, &bytes),
                   snapshot_sum(snapshot, STAT_erasure_overdue) > 0 ? "; overdue" : "");
-    LIST_EACH (collection, snapshot->collections)
-        holds += collection->held;
     if (!all && holds > 1)
         snprintf(others.text, sizeof others.text, " and %zu more", holds - 1);
-    LIST_EACH (collection, snapshot->collections)
-        if (collection->held && (all || lines == 0))
-            PRINT_ROW(lines++ > 0 ? "" : "Hold", "legal hold on %s%s", collection->name,
-                      others.text);
+    LIST_EACH (hold, snapshot->security.holds)
+        if (all || lines == 0)
+            PRINT_ROW(lines++ > 0 ? "" : "Hold", "case %s on %s%s%s", hold->case_id,
+                      hold->source[0] != '\0' ? hold->source : "a dropped collection",
+                      hold->complete ? "" : " (incomplete)", others.text);
 }
 
 /* Prints each service that has a rate limit and that the nodes report as throttled. */

@@ -145,6 +145,8 @@ static int settings_apply(struct map_update_parts *parts, struct map_collection 
                    collection->quota_bytes != before.quota_bytes ||
                    collection->unaudited != before.unaudited || collection->zstd != before.zstd ||
                    collection->state != before.state;
+    if (changed && map_collection_is_sealed(&before))
+        return KHO_EHELD;
     return changed ? 0 : -EALREADY;
 }
 
@@ -155,7 +157,12 @@ static int collection_edit_set(struct client *client, struct map_update *change,
     struct map_collection *collection = collection_find(client, wanted, parts);
     if (collection == NULL)
         return KHO_ENOCOLLECTION;
-    return settings_apply(parts, collection, &wanted->settings, wanted->which);
+    if (wanted->settings.state != KHO_COLLECTION_TRASHED)
+        return settings_apply(parts, collection, &wanted->settings, wanted->which);
+    if (!map_collection_is_sealed(collection))
+        return -EPERM;
+    dataset_drop(client, change, parts, collection, false); /* this releases the hold */
+    return 0;
 }
 
 static int collection_edit_drop(struct client *client, struct map_update *change,
@@ -312,7 +319,9 @@ int client_collection_set(struct client *client, const struct kho_collection_inf
                           unsigned which, uint32_t deadline_ms, void *context, struct kho_now now,
                           kho_call_id *ret_call)
 {
-    int status = client_collection_check(settings);
+    bool releases = which == KHO_SET_STATE && settings->state == KHO_COLLECTION_TRASHED;
+    int status = client_collection_check(
+        releases ? &(struct kho_collection_info){.name = settings->name} : settings);
     if (status != 0)
         return status;
     if (which > SETTINGS_ALL)

@@ -42,6 +42,16 @@ static void dataset_relabel(struct map_update_parts *parts, uint64_t from, uint6
             parts->collections[i].dataset = to;
 }
 
+/* Returns the number of holds that have not been released. */
+static uint32_t holds_count(const struct map_update_parts *parts)
+{
+    uint32_t count = 0;
+    for (uint32_t i = 0; i < parts->parts.collection_count; i++)
+        count += parts->collections[i].kind == KHO_COLLECTION_HOLD &&
+                 parts->collections[i].state != KHO_COLLECTION_TRASHED;
+    return count;
+}
+
 int dataset_add(struct map_update_parts *parts, const struct map_collection *settings)
 {
     int status = map_draft_add_collection(parts, settings);
@@ -51,6 +61,8 @@ int dataset_add(struct map_update_parts *parts, const struct map_collection *set
     const struct map_collection *predecessor = predecessor_find(parts, collection->name);
     if (map_collection_is_current(collection) && dataset_has_other_current(parts, collection))
         return KHO_ECOLLECTIONEXISTS;
+    if (collection->kind == KHO_COLLECTION_HOLD && holds_count(parts) > KHO_HOLDS_MAX)
+        return KHO_ETOOLARGE;
     if (predecessor == NULL || collection->kind != KHO_COLLECTION_ORDINARY)
         return 0;
     if (settings->dataset == 0)
@@ -134,7 +146,8 @@ void dataset_rename(struct map_update_parts *parts, struct map_collection *colle
 void dataset_drop(struct client *client, struct map_update *change, struct map_update_parts *parts,
                   struct map_collection *collection, bool permanently)
 {
-    if (permanently || !map_collection_is_current(collection)) {
+    if (permanently || collection->state == KHO_COLLECTION_FILLING ||
+        collection->state == KHO_COLLECTION_TRASHED) {
         const struct map_collection *last = &parts->collections[--parts->parts.collection_count];
         memmove(collection, collection + 1, (size_t)(last - collection) * sizeof *collection);
         change->discards_records = true;

@@ -12,8 +12,8 @@
 bool dataset_has_other_current(const struct map_update_parts *parts,
                                const struct map_collection *collection);
 /* Creates a collection, which continues the data set of its name's predecessors in the trash.
- * Returns 0, an error of map_draft_add_collection(), or KHO_ECOLLECTIONEXISTS if the data set would
- * have two current collections. */
+ * Returns 0, an error of map_draft_add_collection(), KHO_ETOOLARGE if the map would have too many
+ * holds, or KHO_ECOLLECTIONEXISTS if the data set would have two current collections. */
 int dataset_add(struct map_update_parts *parts, const struct map_collection *settings);
 /* Gives a collection the name `name`, and what belongs to that name. `holder` is the collection
  * that has the name now, or NULL. The caller drops it afterwards. */

@@ -245,6 +245,9 @@ static void deliver_one(struct kho *client, const struct client_done *d)
     }
     if (d->status == KHO_EDENIED)
         client_denial(client->core, d, client->denial);
+    else if (d->status == KHO_EHELD)
+        snprintf(client->denial, sizeof client->denial, "%s",
+                 d->refusal != NULL ? d->refusal : kho_strerror(KHO_EHELD));
     if (d->verb >= CLIENT_PUT && d->verb <= CLIENT_SCAN)
         deliver_records(client, d, cb);
     else

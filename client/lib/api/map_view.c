@@ -54,6 +54,12 @@ void kho_map_node(const struct kho_map *map, uint32_t index, struct kho_map_node
     memcpy(ret_node->incarnation, node.incarnation.bytes, sizeof ret_node->incarnation);
 }
 
+void kho_hold_case(const char *name, char ret_case[65])
+{
+    const struct map_hold_case id = map_hold_case(name);
+    memcpy(ret_case, id.text, strlen(id.text) + 1);
+}
+
 void kho_map_collection(const struct kho_map *map, uint32_t index,
                         struct kho_map_collection *ret_collection)
 {

@@ -266,7 +266,9 @@ static void shard_frame(struct client *client, struct request *request,
     (void)now;
     if (shard->status != 0 || header->type != request->type)
         return;
-    if (request->type == WIRE_LIST) {
+    if (call->step == ERASE_HOLDS) {
+        erasure_holds_frame(client, call, shard, header, body, len);
+    } else if (request->type == WIRE_LIST) {
         erasure_list_frame(client, call, shard, header, body, len);
     } else if (request->type == WIRE_ERASE && len == ERASURE_RESPONSE_SIZE) {
         shard->promised_ms = kho_load64(body + ERASURE_STATEMENT_SIZE) >> KHO_COUNTER_TIME_BITS;
@@ -276,7 +278,8 @@ static void shard_frame(struct client *client, struct request *request,
 }
 
 /* Fills in the shard's request of the current step. Returns false if it has none. */
-static bool shard_request(struct erasure_call *call, struct erasure_shard *shard)
+static bool shard_request(const struct client *client, struct erasure_call *call,
+                          struct erasure_shard *shard)
 {
     struct receipt *receipt = call->receipt;
     if (call->step == ERASE_CONNECT) {
@@ -285,6 +288,8 @@ static bool shard_request(struct erasure_call *call, struct erasure_shard *shard
     }
     if (call->step == ERASE_LIST)
         return erasure_list_request(call, shard);
+    if (call->step == ERASE_HOLDS)
+        return erasure_holds_request(client, call, shard);
     bool boundary = call->step == ERASE_BOUNDARIES;
     uint8_t *body = boundary ? receipt->boundary_request : receipt->progress_request;
     body[1] = call->started && (call->flags & KHO_ERASE_NOW) != 0; /* this byte is not signed */
@@ -302,7 +307,7 @@ static void shard_ended(struct client *client, struct request *request, int stat
 static void shard_send(struct client *client, struct erasure_call *call,
                        struct erasure_shard *shard, struct kho_now now)
 {
-    if (!shard_is_asked(client, call, shard) || !shard_request(call, shard))
+    if (!shard_is_asked(client, call, shard) || !shard_request(client, call, shard))
         return;
     /* The request gets half of the remaining time, so a hung shard leaves time for later steps. */
     uint64_t deadline_ns = call->base.call.deadline_ns;
@@ -325,10 +330,10 @@ static void shard_ended(struct client *client, struct request *request, int stat
         return; /* erasure_map_changed() will start a new attempt */
     if (shard->status == 0)
         shard->status = status == 0 && !shard->answered ? KHO_EMALFORMED : status;
-    if (shard->status == 0 && call->step == ERASE_LIST) {
+    if (shard->status == 0 && call->step == ERASE_LIST)
         erasure_list_continue(shard);
+    if (call->step == ERASE_LIST || call->step == ERASE_HOLDS)
         shard_send(client, call, shard, now);
-    }
     if (--call->waiting == 0)
         step_ended(client, call, now);
 }
@@ -394,7 +399,10 @@ static int listing_ended(struct client *client, struct erasure_call *call)
     int status = erasure_list_end(client, call);
     if (status == KHO_EUNAVAILABLE && call->started)
         return ERASE_DONE;
-    return status != 0 ? status : ERASE_AUTHORISE;
+    if (status != 0)
+        return status;
+    /* A hold cannot stop an erasure that has begun, nor the repetition of an earlier one. */
+    return call->started || call->has_deleted || call->conditional ? ERASE_AUTHORISE : ERASE_HOLDS;
 }
 
 static int step_next(struct client *client, struct erasure_call *call, struct kho_now now)
@@ -410,6 +418,9 @@ static int step_next(struct client *client, struct erasure_call *call, struct kh
         return survey_ended(client, call);
     case ERASE_LIST:
         return listing_ended(client, call);
+    case ERASE_HOLDS:
+        status = erasure_holds_end(client, call);
+        return status != 0 ? status : ERASE_AUTHORISE;
     case ERASE_AUTHORISE:
     case ERASE_DELETE:
         return call->deleted < call->keys.count ? ERASE_DELETE : ERASE_RECORD;

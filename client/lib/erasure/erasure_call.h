@@ -12,6 +12,7 @@ enum erasure_step {
     ERASE_SURVEY,     /* query each shard's progress, which also checks the client's rights */
     ERASE_LEDGER,     /* create the data set's ledger, and then start a new attempt */
     ERASE_LIST,       /* list the keys of the groups */
+    ERASE_HOLDS,      /* look for a new erasure's keys or groups in the legal holds */
     ERASE_AUTHORISE,  /* look up a given receipt's groups in the ledger, if they have new keys */
     ERASE_DELETE,     /* delete the keys that the receipt lacks, once for each collection */
     ERASE_RECORD,     /* add the groups and those keys to the ledger */
@@ -35,6 +36,13 @@ struct erasure_shard {
     struct key_fingerprint from; /* where the requested page starts */
     struct wire_list_header next;
     uint8_t body[WIRE_LIST_REQUEST + KHO_KEY_MAX];
+
+    /* How far the shard has searched the legal holds. */
+    struct {
+        uint32_t index;              /* the hold, as an index in the map's collections */
+        size_t item;                 /* the next key or group */
+        struct key_fingerprint from; /* where the next page of that group starts */
+    } holds;
 };
 
 struct erasure_call {
@@ -67,6 +75,7 @@ struct erasure_call {
     uint32_t deleted;     /* how many of them have been deleted in this attempt */
     struct call *records; /* the stat, delete or put in flight, or NULL */
     bool has_deleted;
+    char refusal[CLIENT_DENIAL_SIZE]; /* says which legal hold forbids the erasure */
 
     enum erasure_step step;
     unsigned retries;
@@ -115,6 +124,18 @@ int erasure_list_end(struct client *client, struct erasure_call *call);
  * time is ahead of the wall clocks, a quorum of each group's replicas must have received the limit
  * clock and then signed a boundary (R15.4). */
 bool erasure_groups_are_fenced(const struct client *client, const struct erasure_call *call);
+
+/* --- erase_holds.c ---------------------------------------------------------------------------- */
+
+/* Fills in the shard's next request to a legal hold. Returns false if it has searched them all. */
+bool erasure_holds_request(const struct client *client, const struct erasure_call *call,
+                           struct erasure_shard *shard);
+/* Takes one frame of the response. Sets call->error to KHO_EHELD if it shows a held record. */
+void erasure_holds_frame(const struct client *client, struct erasure_call *call,
+                         struct erasure_shard *shard, const struct wire_header *header,
+                         const uint8_t *body, size_t len);
+/* Returns 0, or KHO_EUNAVAILABLE if too few replicas have responded to rule out a held record. */
+int erasure_holds_end(const struct client *client, const struct erasure_call *call);
 
 /* --- erase_records.c -------------------------------------------------------------------------- */
 

@@ -397,6 +397,8 @@ int cas_bind(struct client *client, struct kv_call *call, const struct map_colle
 {
     if (!collection->expiry && cas_sets_expiry(call))
         return KHO_ENOEXPIRY;
+    if (kv_call_is_write(call) && map_collection_is_sealed(collection))
+        return KHO_EHELD;
     call->proposers = call_pool_get(client, call->count * sizeof(struct proposer));
     if (call->proposers.block == NULL)
         return -ENOMEM;

@@ -28,6 +28,11 @@ bool client_has_right(const struct client *client, uint32_t collection, uint32_t
 {
     if (!client_is_restricted(client))
         return true;
+    /* No grant lets a service change a legal hold, so it must attest its rewrites there. */
+    struct map_collection settings;
+    if (map_find_collection(&client->map, collection, &settings) &&
+        settings.kind == KHO_COLLECTION_HOLD)
+        rights &= KHO_RIGHT_READ | KHO_RIGHT_LIST;
     const struct principal *self = &client->crypto->self;
     uint64_t purpose = purpose_id(client->purpose, strlen(client->purpose));
     return self->role == KHO_ROLE_SERVICE && (map_granted(&client->map.security, self->name,

@@ -71,6 +71,9 @@ static int explain_failure(const struct erase *erase, int status, bool has_recei
                         "which its groups cannot be found; name each key without --group, or ask "
                         "an admin to remove that copy from the trash",
                         name);
+    case KHO_EHELD:
+        return ops_fail(erase->error, status, "cannot erase in '%s': %s", name,
+                        kho_denial(erase->connection->client));
     case KHO_ENOCOLLECTION:
     case KHO_EDENIED:
         return ops_fail(erase->error, status, "%s: %s", name, ops_strerror(status));

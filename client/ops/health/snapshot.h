@@ -9,6 +9,7 @@
 #include <internal/proto/wire_metrics.h>
 
 #include "client/ops/base/memory.h"
+#include "client/ops/cluster/holds.h"
 #include "client/ops/cluster/node_conditions.h"
 #include "client/ops/cluster/topology.h"
 #include "client/ops/health/finding.h"
@@ -50,7 +51,7 @@ struct snapshot_node {
 struct snapshot_collection {
     char name[SNAPSHOT_NAME_SIZE];
     unsigned replicas;
-    bool held, unaudited;
+    bool unaudited;
     uint64_t quota_bytes; /* 0 for none */
     struct collection_contents {
         uint64_t records, bytes, partitions_differing;
@@ -99,6 +100,7 @@ struct snapshot_security {
     LIST_OF(struct kho_limit) limits;
     LIST_OF(struct { char name[KHO_PRINCIPAL_NAME_MAX + 1]; }) auditors;
     LIST_OF(struct snapshot_directory) lost_directories;
+    LIST_OF(struct hold) holds;
 };
 
 /* A backup or a mirror of one collection. */

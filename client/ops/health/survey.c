@@ -83,6 +83,7 @@ static void copy_settings(struct snapshot *snapshot, const struct kho_cluster_in
     snapshot->replicas = info->replicas;
     if (!info->in_etcd && info->authority != NULL)
         snapshot->authority = snapshot_node(snapshot, info->authority);
+    snapshot->security.holds.items = holds_list(info, NULL, &snapshot->security.holds.count);
     for (size_t i = 0; i < info->collection_count; i++) {
         const struct kho_collection_info *from = &info->collections[i];
         snapshot->trash.collections += from->state == KHO_COLLECTION_TRASHED;
@@ -91,7 +92,6 @@ static void copy_settings(struct snapshot *snapshot, const struct kho_cluster_in
         struct snapshot_collection *collection = LIST_PUSH(snapshot->collections);
         snprintf(collection->name, sizeof collection->name, "%s", from->name);
         collection->replicas = from->replicas;
-        collection->held = from->kind == KHO_COLLECTION_HOLD && from->state == KHO_COLLECTION_LIVE;
         collection->unaudited = from->unaudited;
         collection->quota_bytes = from->quota_bytes;
     }

@@ -297,6 +297,21 @@ static void warn_directories_lost(struct snapshot *snapshot)
     warning->directory = first;
 }
 
+static void warn_hold_incomplete(struct snapshot *snapshot)
+{
+    LIST_EACH (hold, snapshot->security.holds) {
+        if (hold->complete)
+            continue;
+        struct finding *warning =
+            warn(snapshot, "hold_incomplete", NULL,
+                 ops_format("A legal hold is incomplete, and does not count yet."));
+        finding_advise(warning, "repeat_hold",
+                       "Unless the hold is still being copied, repeat the command that began it.");
+        finding_command(warning, "kho hold list");
+        return;
+    }
+}
+
 static void warn_privacy(struct snapshot *snapshot)
 {
     struct finding *warning = warn_nodes(
@@ -314,6 +329,7 @@ static void warn_privacy(struct snapshot *snapshot)
             warning, "check_erasure",
             "Check the free disk space, the option --compact-rate and the log of node {node}.");
     warn_directories_lost(snapshot);
+    warn_hold_incomplete(snapshot);
     warning = warn_nodes(snapshot, "key_rotating", STAT_old_key_files, NULL,
                          "still needs an old master key");
     if (warning != NULL)

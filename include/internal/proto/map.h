@@ -67,7 +67,8 @@
  *    88   4 loss_epoch   the latest epoch in which an admin accepted a loss of data, or 0. Feed
  *                        cursors from before it are refused (R9)
  *    92   1 expiry       1 if records may have an expiry time of their own, else 0
- *    93   1 unaudited    1 if accesses to its records are left out of the audit log (R13), else 0
+ *    93   1 unaudited    1 if accesses to its records are left out of the audit log (R13), else 0.
+ *                        A legal hold is always audited
  *    94   1 reserved     0
  *    95   1 zstd         1 if compaction compresses its records with zstd, and 0 if with LZ4
  *    96   8 quota_bytes  puts are refused beyond this size of the records; 0 for no quota
@@ -344,7 +345,7 @@ static inline void map_collection(const struct map *m, uint32_t index, struct ma
     ret->kind = p[120];
     ret->state = p[121];
     ret->quota_bytes = kho_load64(p + 96);
-    ret->unaudited = p[93] != 0;
+    ret->unaudited = p[93] != 0 && ret->kind != KHO_COLLECTION_HOLD;
     ret->zstd = p[95] != 0;
     ret->retention_s = kho_load32(p + 80);
     ret->keep_deletes_s = kho_load32(p + 84);
@@ -389,6 +390,22 @@ static inline bool map_collection_is_erasable(const struct map_collection *c)
 {
     return c->kind == KHO_COLLECTION_ORDINARY ||
            (c->kind == KHO_COLLECTION_HOLD && c->state == KHO_COLLECTION_TRASHED);
+}
+struct map_hold_case {
+    char text[KHO_NAME_MAX + 1];
+};
+/* Returns the id of the case in a hold's name, or the whole name if it has another form. */
+static inline struct map_hold_case map_hold_case(const char *name)
+{
+    struct map_hold_case id;
+    const char *tag = NULL;
+    if (strncmp(name, KHO_HOLD_PREFIX, strlen(KHO_HOLD_PREFIX)) == 0) {
+        name += strlen(KHO_HOLD_PREFIX);
+        tag = strrchr(name, '.');
+    }
+    int len = (int)(tag != NULL ? (size_t)(tag - name) : strlen(name));
+    snprintf(id.text, sizeof id.text, "%.*s", len, name);
+    return id;
 }
 /* These return the index of the collection with this id or name, or -1. */
 static inline int map_collection_by_id(const struct map *m, uint32_t id)

@@ -111,6 +111,8 @@ static void collections_compare(struct changes *changes)
             add(changes, "collection '%s' created", collection.name);
             continue;
         }
+        if (collection.kind == KHO_COLLECTION_HOLD && old.state != collection.state)
+            continue; /* privacy_compare() reports this */
         if (old.zstd != collection.zstd)
             add(changes, "compression of '%s' set to %s", collection.name,
                 collection.zstd ? "zstd" : "lz4");
@@ -279,6 +281,15 @@ static void privacy_compare(struct changes *changes)
         if (old.unaudited != collection.unaudited)
             add(changes, "auditing of '%s' turned %s", collection.name,
                 collection.unaudited ? "off" : "on");
+        if (map_collection_is_sealed(&collection) && !map_collection_is_sealed(&old))
+            add(changes, "legal hold '%s' placed", collection.name);
+    }
+    for (uint32_t i = 0; i < before->collection_count; i++) {
+        struct map_collection old, collection = {0};
+        map_collection(before, i, &old);
+        map_find_collection(after, old.id, &collection);
+        if (map_collection_is_sealed(&old) && !map_collection_is_sealed(&collection))
+            add(changes, "legal hold '%s' released", old.name);
     }
     lost_compare(changes, before, after, "declared destroyed");
     lost_compare(changes, after, before, "listed as lost");

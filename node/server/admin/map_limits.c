@@ -71,19 +71,26 @@ static const char *collections_refusal(const struct map *current, const struct m
     return NULL;
 }
 
-/* Refuses a map that drops a collection which is under a legal hold. If `next` skips epochs, one of
- * the skipped maps may have lifted the hold, so `next` is then checked only if it is
- * MAP_PROPOSED. */
+/* Refuses a map that changes a sealed legal hold other than by releasing it into the trash, or that
+ * brings a released one back (R14.7). If `next` skips epochs, one of the skipped maps may have
+ * released the hold, so `next` is then checked only if it is MAP_PROPOSED. */
 static const char *legal_hold_refusal(const struct map *current, const struct map *next,
                                       enum map_trust trust)
 {
     if ((next->epoch != current->epoch + 1 && trust != MAP_PROPOSED) || KHO_MUTATION(held_dropped))
         return NULL;
     for (uint32_t i = 0; i < current->collection_count; i++) {
-        struct map_collection collection;
-        map_collection(current, i, &collection);
-        if (map_collection_is_sealed(&collection) && map_collection_by_id(next, collection.id) < 0)
-            return "it drops a collection that is under a legal hold";
+        struct map_collection before, after = {0};
+        map_collection(current, i, &before);
+        if (before.kind != KHO_COLLECTION_HOLD)
+            continue;
+        bool exists = map_find_collection(next, before.id, &after);
+        bool released = after.kind == KHO_COLLECTION_HOLD && after.state == KHO_COLLECTION_TRASHED;
+        bool unchanged = map_collection_is_sealed(&after) && strcmp(after.name, before.name) == 0;
+        if (map_collection_is_sealed(&before) && !unchanged && !released)
+            return "it drops or changes a legal hold that has not been released";
+        if (before.state == KHO_COLLECTION_TRASHED && exists && !released)
+            return "it takes a released legal hold out of the trash";
     }
     return NULL;
 }

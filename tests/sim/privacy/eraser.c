@@ -36,7 +36,7 @@ struct receipt_state {
     int cause;
 };
 
-enum action { ACTION_PUT, ACTION_RECEIPT, ACTION_MAP_CHANGE, ACTION_OTHER };
+enum action { ACTION_PUT, ACTION_HOLD_PUT, ACTION_RECEIPT, ACTION_MAP_CHANGE, ACTION_OTHER };
 
 struct eraser {
     struct call_result result;
@@ -49,11 +49,12 @@ struct eraser {
     struct receipt_state receipts[RECEIPTS_MAX];
     uint32_t person_count, put_count, receipt_count;
     uint32_t calls_left, receipts_left; /* in this round */
+    uint32_t filled_hold;               /* the id of the legal hold, once it has its record */
     /* The call in flight, or the last one. */
     bool in_flight;
     enum action action;
     struct receipt_state *receipt;
-    uint32_t first_put;
+    uint32_t first_put, filling_hold;
     int status;
 };
 
@@ -158,6 +159,8 @@ static void call_done(struct call_result *result, void *arg)
         e->puts[e->first_put + i].outcome = result->results[i].outcome;
         e->puts[e->first_put + i].version = result->results[i].version;
     }
+    if (e->action == ACTION_HOLD_PUT && result->count == 1 && result->results[0].status == 0)
+        e->filled_hold = e->filling_hold;
     if (e->action == ACTION_RECEIPT && result->receipt != NULL && !e->w->sim->failed)
         receipt_take(e, result);
 }
@@ -308,6 +311,71 @@ static void lost_declare_destroyed(struct eraser *e, const struct kho_receipt_no
                                            deadline_ms(e)));
 }
 
+/* --- The legal hold --------------------------------------------------------------------------- */
+
+static const struct kho_item held_item = {.key = ERASER_HELD_KEY,
+                                          .key_len = sizeof ERASER_HELD_KEY - 1,
+                                          .value = "evidence",
+                                          .value_len = 8};
+
+bool eraser_find_hold(const struct map *map, struct map_collection *ret_hold)
+{
+    int index = map != NULL ? map_collection_by_name(map, ERASER_HOLD) : -1;
+    if (index >= 0)
+        map_collection(map, (uint32_t)index, ret_hold);
+    return index >= 0;
+}
+
+static bool hold_is_sealed(const struct map *map)
+{
+    struct map_collection hold;
+    return eraser_find_hold(map, &hold) && map_collection_is_sealed(&hold);
+}
+
+/* Takes the next step towards a sealed hold, on which the hostile client has every right. */
+static void hold_advance(struct eraser *e, const struct map *map)
+{
+    struct map_collection hold, persons;
+    struct kho_collection_info settings = {
+        .name = ERASER_HOLD, .separator = CLUSTER_SEPARATOR, .kind = KHO_COLLECTION_HOLD};
+    sim_trace(e->w->sim, "eraser: continues to place the legal hold");
+    if (!eraser_find_hold(map, &hold)) {
+        map_collection(map, (uint32_t)map_collection_by_id(map, CLUSTER_PERSONS), &persons);
+        settings.state = KHO_COLLECTION_FILLING;
+        settings.dataset = persons.dataset;
+        call_started(e, submit_collection_create_with(call_prepare(e, ACTION_MAP_CHANGE), e->admin,
+                                                      &settings, deadline_ms(e)));
+    } else if (e->filled_hold != hold.id) {
+        e->filling_hold = hold.id;
+        call_started(e, submit_records(call_prepare(e, ACTION_HOLD_PUT), e->admin, CLIENT_PUT,
+                                       ERASER_HOLD, &held_item, 1, deadline_ms(e)));
+    } else if (map_granted(&map->security, SPY_SERVICE, 0, hold.id, 0) == 0) {
+        const struct kho_security_change change = {
+            .struct_size = sizeof change,
+            .action = KHO_SECURITY_GRANT,
+            .grant = {SPY_SERVICE, SPY_PURPOSE, hold.id, KHO_RIGHTS_ALL, FAKE_FOREVER_S}};
+        call_started(e, submit_security_change(call_prepare(e, ACTION_MAP_CHANGE), e->admin,
+                                               &change, deadline_ms(e)));
+    } else {
+        sim_fault(e->w->sim, SIM_FAULT_legal_hold);
+        call_started(e, submit_collection_set(call_prepare(e, ACTION_MAP_CHANGE), e->admin,
+                                              &settings, KHO_SET_STATE, deadline_ms(e)));
+    }
+}
+
+static void hold_check(struct eraser *e)
+{
+    const struct kho_item item = {.key = held_item.key, .key_len = held_item.key_len};
+    call_started(e, submit_records(call_prepare(e, ACTION_OTHER), e->admin, CLIENT_GET, ERASER_HOLD,
+                                   &item, 1, CALM_DEADLINE_MS));
+    (void)call_wait(e);
+    const struct kho_result *r = e->result.count == 1 ? &e->result.results[0] : NULL;
+    if (r == NULL || r->status != 0 || r->value_len != held_item.value_len ||
+        memcmp(r->value, held_item.value, r->value_len) != 0)
+        sim_fail(e->w->sim, "the legal hold has lost its record (status %d)",
+                 r != NULL ? r->status : e->status);
+}
+
 /* --- While faults are injected ---------------------------------------------------------------- */
 
 /* Returns a random open receipt, or NULL. */
@@ -327,7 +395,11 @@ static void call_choose(struct eraser *e, const struct map *map)
     uint32_t person = e->person_count > 0 ? recent_person(e) : 0;
     bool may_change_map = w->admin_calls <= w->plan.admin_calls_max;
     bool may_erase = e->receipts_left > 0 && e->receipt_count < RECEIPTS_MAX && e->person_count > 0;
-    if (may_change_map && open != NULL && open->wait == KHO_WAIT_LOST_DIRECTORY && one_in(e, 3)) {
+    if (may_change_map && w->injectors[SIM_FAULT_legal_hold].enabled && !hold_is_sealed(map) &&
+        one_in(e, 2)) {
+        hold_advance(e, map);
+    } else if (may_change_map && open != NULL && open->wait == KHO_WAIT_LOST_DIRECTORY &&
+               one_in(e, 3)) {
         lost_declare_destroyed(e, &open->receipt->nodes[open->receipt->node_count - 1]);
     } else if (open != NULL && !one_in(e, 3)) {
         receipt_advance(e, open, one_in(e, 3));
@@ -476,6 +548,8 @@ void eraser_verdict(struct workload *w)
     for (uint32_t marker = 0;
          marker < e->put_count && w->checked.window_hits == 0 && !w->sim->failed; marker++)
         kept_key_check(e, marker);
+    if (w->checked.window_hits == 0 && !w->sim->failed && hold_is_sealed(workload_newest_map(w)))
+        hold_check(e);
 }
 
 void eraser_create(struct workload *w)

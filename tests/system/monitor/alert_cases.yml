@@ -392,6 +392,20 @@ tests:
               summary: A data directory has left the cluster without being erased, so all receipts stay open.
               runbook_url: file:///usr/share/doc/kho-tools/node/doc/runbook.md#khodirectorylost
 
+  - name: KhoHoldIncomplete
+    interval: 1m
+    input_series:
+      - {series: 'kho_cluster_incomplete_holds', values: 0+0x9 1+0x400}
+    alert_rule_test:
+      - {alertname: KhoHoldIncomplete, eval_time: 361m}
+      - alertname: KhoHoldIncomplete
+        eval_time: 371m
+        exp_alerts:
+          - exp_labels: {severity: warning}
+            exp_annotations:
+              summary: A legal hold is incomplete, so it does not protect its records yet.
+              runbook_url: file:///usr/share/doc/kho-tools/node/doc/runbook.md#khoholdincomplete
+
   - name: KhoKeyRotationStuck
     interval: 1m
     input_series:

@@ -165,7 +165,7 @@ def private():
     status["snapshot"]["security"].update(
         quotas=[], audit={"auditors": ["inspectorate"], "backlog_bytes": 3 * GIB},
         encryption={"old_key_files": 1},
-        erasure={"pending_bytes": 420 * GIB, "holds": [{"collection": "permits"}],
+        erasure={"pending_bytes": 420 * GIB, "holds": [{"collection": "permits", "complete": True}],
                  "lost_directories": [lost]})
     status["snapshot"].update(
         warnings=[{"code": "audit_backlog", "node": "hn1", "other_nodes": 2},

@@ -25,7 +25,7 @@ function auditFigure(audit, has) {
 function privacyRows({audit, erasure = {}} = {}, findings) {
   const has = code => findings.some(one => one.code === code);
   const {holds = []} = erasure;
-  const held = holds.length === 1 ? holds[0].collection : text("hold.many", {n: holds.length});
+  const held = holds.length === 1 ? holds[0].collection ?? holds[0].copy : text("hold.many", {n: holds.length});
   return [
     audit && jobRow("audit", auditFigure(audit, has)),
     holds.length > 0 && jobRow("hold", html("small", "", held)),

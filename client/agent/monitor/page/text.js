@@ -138,6 +138,8 @@ const TEXT = {
     "Chưa đăng ký kiểm toán viên nên nhật ký kiểm toán cũ sẽ bị xóa."],
   "warning.erasure_overdue": ["{node} has not completed an erasure within 72 hours.",
     "Nút {node} chưa xóa vĩnh viễn xong dữ liệu sau 72 giờ."],
+  "warning.hold_incomplete": ["A legal hold is incomplete, and does not count yet.",
+    "Một bản lưu giữ pháp lý chưa sao chép xong nên chưa có hiệu lực."],
   "warning.directory_lost": ["An old data directory of {node} has not been erased.",
     "Thư mục dữ liệu cũ của nút {node} chưa được xóa vĩnh viễn."],
   "warning.key_rotating": ["{node} still needs an old master key.",
@@ -295,6 +297,9 @@ const TEXT = {
   "next.add_auditor": [
     "Run 'kho-agent audit' with an auditor's certificate, and list that auditor.",
     "Chạy 'kho-agent audit' bằng chứng thư số của kiểm toán viên, rồi đăng ký kiểm toán viên đó."],
+  "next.repeat_hold": [
+    "Unless the hold is still being copied, repeat the command that began it.",
+    "Nếu việc sao chép đã dừng, hãy chạy lại lệnh đã tạo bản lưu giữ này."],
   "next.check_erasure": [
     "Check the free disk space, the option --compact-rate and the log of node {node}.",
     "Kiểm tra dung lượng đĩa trống, tùy chọn --compact-rate và nhật ký của nút {node}."],
@@ -444,7 +449,7 @@ const TEXT = {
   "erasure.pending": ["{bytes} to rewrite", "còn {bytes} cần ghi lại"],
   "erasure.overdue": ["overdue", "quá hạn"],
   "hold": ["Legal hold", "Lưu giữ pháp lý"],
-  "hold.many": ["{n} collections", "{n} bộ dữ liệu"],
+  "hold.many": ["{n} copies", "{n} bản lưu"],
   "role.node": ["node {name}", "nút {name}"],
   "role.service": ["service {name}", "dịch vụ {name}"],
   "role.monitor": ["monitor {name}", "trình giám sát {name}"],

@@ -76,6 +76,11 @@ static void attack_at_random(struct hostile *h)
 {
     uint64_t kind = rng_below(&h->rng, 16);
     struct tracked_key person;
+    struct map_collection hold;
+    if (eraser_find_hold(workload_newest_map(h->w), &hold) && hostile_one_in(h, 8)) {
+        attack_hold(h);
+        return;
+    }
     if (eraser_pick_key(h->w, &person) && hostile_one_in(h, 4)) {
         attack_with_record(h, person);
         return;

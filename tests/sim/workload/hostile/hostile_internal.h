@@ -119,6 +119,8 @@ void attack_with_map(struct hostile *hostile);
 /* Collects attestations and promises for a key of the open collection, and writes with them or with
  * those that it has kept (attack_records.c). */
 void attack_with_record(struct hostile *hostile, struct tracked_key key);
+/* Tries to change the record of the legal hold on one replica (attack_hold.c). */
+void attack_hold(struct hostile *hostile);
 void loot_destroy(struct loot *loot);
 
 #endif

@@ -1,0 +1,354 @@
+/* hold.c: see hold.h.
+ *
+ * Adding a hold finds the named records, creates a FILLING collection, copies the records and
+ * seals the collection. A sealed copy never changes, so more keys for a case get another one.
+ *
+ * Until the copy is sealed, its records can be deleted or erased in the source, or expire there. A
+ * record that was copied first stays in the hold. If a named record is gone before it is copied,
+ * the call fails, so that no hold silently lacks one. An incomplete copy is never continued,
+ * because its records may have been erased since. */
+#include "client/ops/hold/hold.h"
+
+#include <stdlib.h>
+
+#include "client/ops/base/escape.h"
+#include "client/ops/base/memory.h"
+#include "client/ops/cluster/collection.h"
+#include "client/ops/copy/copy.h"
+#include "client/ops/copy/pages.h"
+
+enum { BATCH_KEYS = 256, BATCH_BYTES = 8 << 20, GROUP_PAGE = 1024 };
+
+struct found_key {
+    void *key;
+    size_t key_len, value_len;
+};
+
+struct adding {
+    struct remote *remote;
+    const struct hold_options *options;
+    struct kho_collection_info source;
+    struct found_key *found; /* the keys of the named records and groups */
+    size_t found_count;
+    struct hold_result result;
+    struct ops_error *error;
+};
+
+/* Like remote_call(), but repeats the request after a transient failure. */
+static int call_patiently(struct remote *remote, struct kho_request request,
+                          struct kho_completion *ret_completion)
+{
+    unsigned failures = 0;
+    int rc;
+    while ((rc = remote_call(remote, request, ret_completion)) != 0 && copy_retry(rc, &failures))
+        kho_completions_release(ret_completion, 1);
+    return rc;
+}
+
+/* --- Finding the named records ---------------------------------------------------------------- */
+
+static void found_add(struct adding *adding, const struct kho_result *record)
+{
+    *ARRAY_PUSH(adding->found, adding->found_count) = (struct found_key){
+        ops_copy(record->key, record->key_len), record->key_len, record->value_len};
+}
+
+static int found_compare(const void *left, const void *right)
+{
+    const struct found_key *a = left, *b = right;
+    if (a->key_len != b->key_len)
+        return a->key_len < b->key_len ? -1 : 1;
+    return memcmp(a->key, b->key, a->key_len);
+}
+
+/* Adds the record of a key, or those of its group, to adding->found. Returns 1 if there are any, 0
+ * if there are none, or an error. */
+static int find_key(struct adding *adding, const void *key, size_t key_len)
+{
+    const struct kho_item item = {.key = key, .key_len = key_len};
+    bool groups = adding->options->groups, done = false, exists = false;
+    struct kho_request request = {.operation = groups ? KHO_OP_LIST_GROUP : KHO_OP_STAT,
+                                  .collection = adding->options->collection,
+                                  .items = &item,
+                                  .count = groups ? GROUP_PAGE : 1};
+    int rc = 0;
+    while (rc == 0 && !done) {
+        struct kho_completion page;
+        rc = call_patiently(adding->remote, request, &page);
+        for (size_t i = 0; rc == 0 && i < page.count; i++)
+            found_add(adding, &page.records[i]);
+        exists |= rc == 0 && page.count > 0;
+        done = !groups || page.done;
+        request.cursor = page.next;
+        kho_completions_release(&page, 1);
+    }
+    return rc == 0 || rc == KHO_ENOTFOUND ? exists : rc;
+}
+
+/* Like find_key() for the 16 bytes of a UUID, if `item` is its text. If they contain the separator,
+ * they would select another group. */
+static int find_uuid(struct adding *adding, const struct kho_item *item)
+{
+    uint8_t uuid[UUID_SIZE];
+    char *text = abort_if_null(strndup(item->key, item->key_len));
+    bool is_uuid = adding->options->uuids && uuid_parse(text, uuid);
+    free(text);
+    if (!is_uuid || (adding->options->groups && memchr(uuid, adding->source.separator, UUID_SIZE)))
+        return 0;
+    return find_key(adding, uuid, sizeof uuid);
+}
+
+static int find_named(struct adding *adding)
+{
+    const struct hold_options *options = adding->options;
+    for (size_t i = 0; i < options->key_count; i++) {
+        const struct kho_item *item = &options->keys[i];
+        struct key_text text;
+        int as_text = find_key(adding, item->key, item->key_len);
+        int as_uuid = as_text < 0 ? as_text : find_uuid(adding, item);
+        if (as_uuid < 0)
+            return ops_fail(adding->error, as_uuid, "no hold was added: cannot read '%s': %s",
+                            options->collection, remote_strerror(adding->remote, as_uuid));
+        if (as_text + as_uuid == 0)
+            return ops_fail(
+                adding->error, KHO_ENOTFOUND,
+                "no hold was added, because '%s' has no record %s '%s'; check the key%s",
+                options->collection, options->groups ? "in the group of" : "with the key",
+                bytes_escape(item->key, item->key_len, &text),
+                !options->groups && adding->source.separator >= 0 ? ", or add --group" : "");
+    }
+    return 0;
+}
+
+/* --- Copying ---------------------------------------------------------------------------------- */
+
+/* Writes the records to the copy. It omits deletions, so that a hold has no tombstones. */
+static int write_records(struct adding *adding, const struct kho_completion *read, double read_s)
+{
+    struct hold_result *result = &adding->result;
+    struct kho_result *records = abort_if_null(malloc((read->count + 1) * sizeof *records));
+    struct copy copy = {
+        .remote = adding->remote, .collection = result->copy, .records = records, .read_s = read_s};
+    for (size_t i = 0; i < read->count; i++) {
+        if (read->records[i].deleted)
+            continue;
+        records[copy.count++] = read->records[i];
+        result->bytes += read->records[i].value_len;
+    }
+    unsigned failures = 0;
+    int rc;
+    do {
+        copy_start(&copy);
+        rc = copy_wait(&copy);
+    } while (rc != 0 && copy_retry(rc, &failures));
+    free(records);
+    result->records += copy.count;
+    ops_progress(
+        adding->options->observer,
+        &(struct ops_progress){.what = "hold", .records = result->records, .bytes = result->bytes});
+    return rc;
+}
+
+static int copy_found(struct adding *adding)
+{
+    struct kho_item items[BATCH_KEYS];
+    int rc = 0;
+    qsort(adding->found, adding->found_count, sizeof *adding->found, found_compare);
+    for (size_t at = 0; rc == 0 && at < adding->found_count;) {
+        struct kho_request request = {
+            .operation = KHO_OP_GET, .collection = adding->options->collection, .items = items};
+        for (size_t bytes = 0;
+             at < adding->found_count && request.count < BATCH_KEYS && bytes < BATCH_BYTES; at++) {
+            const struct found_key *found = &adding->found[at];
+            if (at + 1 < adding->found_count && found_compare(found, found + 1) == 0)
+                continue; /* it was named twice */
+            items[request.count++] =
+                (struct kho_item){.key = found->key, .key_len = found->key_len};
+            bytes += found->value_len;
+        }
+        struct kho_completion read;
+        double read_s = copy_now_s();
+        rc = call_patiently(adding->remote, request, &read);
+        if (rc == 0)
+            rc = write_records(adding, &read, read_s);
+        kho_completions_release(&read, 1);
+    }
+    return rc;
+}
+
+/* Copies the first round of the source's feed, which has every record from before its start. */
+static int copy_all(struct adding *adding)
+{
+    struct pages pages;
+    unsigned failures = 0;
+    bool done = false;
+    int rc = 0;
+    pages_init(&pages, adding->remote, adding->options->collection, &(struct kho_feed_cursor){0});
+    while (!done && (rc >= 0 || copy_retry(rc, &failures))) {
+        struct page page;
+        if ((rc = pages_next(&pages, -1, &page)) <= 0)
+            continue;
+        failures = 0;
+        rc = write_records(adding, &page.completion, page.requested_s);
+        done = rc != 0 || page.completion.done;
+        kho_completions_release(&page.completion, 1);
+    }
+    pages_fini(&pages);
+    return rc;
+}
+
+/* --- Changing the map ------------------------------------------------------------------------- */
+
+/* Fetches the newest map. It first runs the event loop, whose time is stale after a long copy. */
+static struct connection *refreshed(struct remote *remote, struct kho_cluster_info *ret_info)
+{
+    uv_run(&remote->connection->loop, UV_RUN_NOWAIT);
+    connection_refresh(remote->connection);
+    *ret_info = (struct kho_cluster_info){0};
+    (void)kho_cluster(remote->connection->client, ret_info);
+    return remote->connection;
+}
+
+static int state_set(struct connection *connection, const char *name,
+                     enum kho_collection_state state)
+{
+    const struct kho_collection_info settings = {.name = name, .state = (uint8_t)state};
+    struct waited_status waited = {.done = false};
+    int rc = kho_collection_set(connection->client, &settings, KHO_SET_STATE, 0, waited_status_cb,
+                                &waited);
+    return connection_await(connection, rc, &waited);
+}
+
+/* Creates the copy. Its tag is the start of the cluster's id and a random number. The name thus
+ * differs from those of restored and mirrored holds, and shows which cluster has made it. */
+static int create_copy(struct adding *adding, const char *prefix)
+{
+    struct kho_cluster_info info;
+    struct connection *connection = refreshed(adding->remote, &info);
+    snprintf(adding->result.copy, sizeof adding->result.copy, "%.48s%08x", prefix,
+             (uint32_t)remote_random_id());
+    const struct kho_collection_info settings = {.name = adding->result.copy,
+                                                 .replicas = adding->source.replicas,
+                                                 .separator = adding->source.separator,
+                                                 .keep_deletes_s = adding->source.keep_deletes_s,
+                                                 .compression = adding->source.compression,
+                                                 .kind = KHO_COLLECTION_HOLD,
+                                                 .state = KHO_COLLECTION_FILLING,
+                                                 .dataset = adding->source.dataset};
+    int rc = collection_create(connection, &settings, false, adding->error);
+    if (rc == KHO_ETOOLARGE)
+        ops_fail(adding->error, rc,
+                 "no hold was added, because a cluster can have at most %d holds, and 1,024 "
+                 "collections with those in the trash; release a hold, or empty the trash",
+                 KHO_HOLDS_MAX);
+    return rc;
+}
+
+/* Copies the records and seals the copy, unless another collection has got the source's name. */
+static int fill_and_seal(struct adding *adding)
+{
+    const struct hold_options *options = adding->options;
+    struct kho_cluster_info info;
+    int rc = options->key_count > 0 ? copy_found(adding) : copy_all(adding);
+    ops_progress(options->observer, NULL);
+    struct connection *connection = refreshed(adding->remote, &info);
+    if (rc == 0 && connection_collection_id(connection, options->collection) != adding->source.id)
+        rc = KHO_ECOLLECTIONGONE;
+    if (rc == 0)
+        rc = state_set(connection, adding->result.copy, KHO_COLLECTION_LIVE);
+    if (rc == 0)
+        return 0;
+    const char *cause = remote_strerror(adding->remote, rc);
+    if (rc == KHO_ENOTFOUND)
+        cause = "a record was deleted or has expired before it could be copied";
+    else if (!connection_has_collection(connection, adding->result.copy))
+        cause = "another 'kho hold' command for this case has deleted the unfinished copy";
+    return ops_fail(adding->error, rc,
+                    "the hold of case '%s' on '%s' is incomplete, and does not count yet: %s; run "
+                    "the same command again",
+                    options->case_id, options->collection, cause);
+}
+
+/* --- The calls -------------------------------------------------------------------------------- */
+
+static int source_find(struct adding *adding)
+{
+    const struct hold_options *options = adding->options;
+    const struct kho_collection_info *source = &adding->source;
+    size_t len = strlen(options->case_id);
+    if (len > KHO_HOLD_CASE_MAX || !collection_name_valid(options->case_id, len))
+        return ops_fail(adding->error, OPS_EUSAGE,
+                        "invalid case id '%s': use up to %d of a-z, 0-9, '.', '_' and '-', and "
+                        "nothing that identifies a person, because every client can read it",
+                        options->case_id, KHO_HOLD_CASE_MAX);
+    int rc = remote_find(adding->remote, options->collection, &adding->source);
+    if (rc != 0)
+        return ops_fail(adding->error, rc, "cannot get the cluster map: %s", ops_strerror(rc));
+    if (source->id == 0)
+        return ops_no_collection(adding->error, options->collection);
+    if (source->kind == KHO_COLLECTION_LEDGER || source->state == KHO_COLLECTION_FILLING)
+        return ops_fail(adding->error, OPS_EUSAGE,
+                        "'%s' is a ledger or is still being filled; name a complete collection",
+                        options->collection);
+    if (options->groups && source->separator < 0)
+        return ops_fail(adding->error, OPS_EUSAGE,
+                        "the collection '%s' has no separator, so it has no groups; name each key "
+                        "without --group",
+                        options->collection);
+    return 0;
+}
+
+/* Deletes an incomplete copy. libkho refuses that if the copy has been sealed meanwhile. */
+static int discard(struct connection *connection, const char *name)
+{
+    struct waited_status waited = {.done = false};
+    int rc = kho_collection_delete(connection->client, name, 0, waited_status_cb, &waited);
+    return connection_await(connection, rc, &waited);
+}
+
+int hold_add(struct remote *remote, const struct hold_options *options,
+             struct hold_result *ret_result, struct ops_error *error)
+{
+    struct adding adding = {.remote = remote, .options = options, .error = error};
+    struct kho_cluster_info info;
+    size_t count;
+    struct connection *connection = refreshed(remote, &info);
+    struct hold *earlier = holds_list(&info, options->case_id, &count);
+    char *prefix = ops_format(KHO_HOLD_PREFIX "%s.%02x%02x", options->case_id, remote->cluster[0],
+                              remote->cluster[1]);
+    int rc = source_find(&adding);
+    if (rc == 0)
+        rc = find_named(&adding);
+    if (rc == 0)
+        rc = create_copy(&adding, prefix);
+    if (rc == 0)
+        rc = fill_and_seal(&adding);
+    /* A restore or a mirror may be filling the copies that another cluster has made. */
+    for (const struct hold *hold = earlier; rc == 0 && hold != NULL && hold < earlier + count;
+         hold++)
+        if (!hold->complete && hold->dataset == adding.source.dataset &&
+            strncmp(hold->copy, prefix, strlen(prefix)) == 0 &&
+            discard(connection, hold->copy) == 0)
+            ops_warn(options->observer,
+                     "this hold replaces the incomplete copy %s; if that was for other keys, add "
+                     "them again",
+                     hold->copy);
+    if (rc == 0)
+        *ret_result = adding.result;
+    while (adding.found_count > 0)
+        free(adding.found[--adding.found_count].key);
+    free(adding.found);
+    free(prefix);
+    free(earlier);
+    return rc;
+}
+
+int hold_release(struct connection *connection, const struct hold *hold, struct ops_error *error)
+{
+    int rc = hold->complete ? state_set(connection, hold->copy, KHO_COLLECTION_TRASHED)
+                            : discard(connection, hold->copy);
+    if (rc == 0 || connection_final_status(connection, rc) == KHO_ENOCOLLECTION)
+        return 0;
+    return ops_fail(error, rc, "cannot release %s: %s; run the same command again", hold->copy,
+                    ops_strerror(connection_final_status(connection, rc)));
+}
