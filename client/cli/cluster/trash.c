@@ -90,7 +90,7 @@ static int rename_collection(const struct args *args, struct connection *connect
         report_message("the previous '%s' stays in the trash for 7 days, as " KHO_TRASH_PREFIX "%u",
                        to, replaced);
     print_json_result(json_pack("{s:s, s:b}", "collection", to, "changed", changes), false);
-    return replaced != 0 ? report_withdrawal(connection) : EXIT_OK;
+    return rename.take_over ? report_withdrawal(connection) : EXIT_OK;
 }
 
 static int rename_connected(const struct args *args, struct connection *connection)
@@ -179,7 +179,10 @@ static int drop_connected(const struct args *args, struct connection *connection
         printf("%s: %s\n", plan ? "would drop" : "dropped", size_text(size, &text));
     if (rc == 0 && !plan && !permanently && !args_flag(args, "json"))
         printf("For 7 days, 'kho collection undrop %s' brings it back.\n", name);
-    return rc == 0 && !plan ? report_withdrawal(connection) : EXIT_OK;
+    /* A repeated drop checks the nodes too, because the first one may have missed some. */
+    struct kho_map_collection entry;
+    bool withdrawn = !plan && (rc == 0 || trash_find(connection, name, &entry));
+    return withdrawn ? report_withdrawal(connection) : EXIT_OK;
 }
 
 static int drop_command(const struct args *args)

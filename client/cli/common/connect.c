@@ -99,11 +99,12 @@ int report_withdrawal(struct connection *connection)
     char *names = withdrawal_deliver(connection);
     if (names == NULL)
         return EXIT_OK;
-    int code = report_error(OPS_EUNHEALTHY,
-                            "the change is committed, but these nodes have not received it: %s; "
-                            "until the repair daemon "
-                            "or 'kho repair' delivers it, they still allow the withdrawn access",
-                            names);
+    int code =
+        report_error(OPS_EUNHEALTHY,
+                     "the cluster map is committed, but these nodes have not received it: %s; "
+                     "until the repair daemon "
+                     "or 'kho repair' delivers it, they still allow any withdrawn access",
+                     names);
     json_t *list = abort_if_null(json_array());
     for (char *rest = names; rest != NULL;)
         json_array_append_new(list, json_string(strsep(&rest, ",")));

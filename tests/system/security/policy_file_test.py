@@ -240,7 +240,7 @@ def test_withdrawals_name_the_node_that_is_away_and_the_daemon_delivers_them(clu
         file.write(export(cluster))
     for command in (("policy", "apply", "policy.conf"), (*grant, "3y", "read"), (*grant, "1d", "read"),
                     ("grant", "rm", "tax", "records"), ("auditor", "rm", "main"),
-                    ("collection", "drop", "dropped", "--yes"),
+                    ("collection", "drop", "dropped", "--yes"), ("collection", "drop", "dropped", "--yes"),
                     ("collection", "rename", "new", "old", "--take-over"),
                     ("collection", "undrop", "old", "--take-over"), ("cert", "revoke", cluster.service)):
         result = cluster.kho(*command, "--json", expect=8).json()
