@@ -197,6 +197,22 @@ def test_revocations_stay_and_nobody_is_locked_out(cluster):
     cluster.kho("get", "records", "key", expect=10)
 
 
+def test_file_neither_lifts_nor_invents_a_hold(cluster):
+    cluster.kho("put", "records", "key", "evidence")
+    without = export(cluster)
+    cluster.kho("hold", "add", "case-1", "records")
+    hold = export(cluster).split("[hold ")[1].split("]")[0]
+    readable = export(cluster).replace("[hold %s]\n" % hold, "[hold %s]\n%s" % (hold, GRANT.replace(",write", "")))
+    assert apply(cluster, readable, "--json").json()["changes"] == 1
+    assert export(cluster) == readable and as_service(cluster, "get", hold, "key").out == b"evidence"
+    assert "leave  hold %s: the policy lacks it" % hold in apply(cluster, without).text
+    as_service(cluster, "get", hold, "key", expect=10)
+    assert cluster.kho("get", hold, "key").out == b"evidence"
+    cluster.kho("hold", "release", "case-1", "--yes")
+    skipped, summary = apply(cluster, readable).text.splitlines()
+    assert skipped.startswith("leave  hold %s: the cluster lacks it" % hold) and summary == "nothing to change"
+
+
 def test_grants_in_the_trash_follow_the_file(cluster):
     cluster.kho("collection", "drop", "records", "--yes")
     exported = export(cluster)
