@@ -16,6 +16,7 @@ extern const struct model model_ballots_large;
 extern const struct model model_attested_rewrite;
 extern const struct model model_erasure;
 extern const struct model model_erasure_groups;
+extern const struct model model_erasure_ledger;
 extern const struct model model_clocks;
 extern const struct model model_map_time;
 

@@ -16,10 +16,12 @@
 #include "tests/sim/sim.h"
 
 /* The workload's two collections are "records" (id 1) and "events" (id 2). Some runs also have
- * "persons", whose records are erased and are not in the history. */
+ * "persons", whose records are erased and are not in the history, and its predecessor in the trash.
+ */
 enum {
     CLUSTER_COLLECTIONS = 2,
     CLUSTER_PERSONS = 3,
+    CLUSTER_PERSONS_TRASHED = 4,
     CLUSTER_BALLAST_MAX = 256,
     NODE_SHARDS_MAX = 3
 };

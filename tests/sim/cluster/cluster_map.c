@@ -33,12 +33,14 @@ static void map_table_fill(const struct cluster_options *o, uint16_t *table, uin
 
 bool cluster_has_separator(const struct cluster_options *o, uint32_t collection)
 {
-    return collection == CLUSTER_PERSONS ? o->has_persons : collection == 1 && o->has_separator;
+    if (collection == CLUSTER_PERSONS || collection == CLUSTER_PERSONS_TRASHED)
+        return o->has_persons;
+    return collection == 1 && o->has_separator;
 }
 
 uint64_t cluster_first_epoch(const struct cluster_options *options)
 {
-    uint32_t more = options->filler_collections + options->has_persons;
+    uint32_t more = options->filler_collections + 2u * options->has_persons;
     return more > 0 ? CLUSTER_COLLECTIONS + more : 1;
 }
 
@@ -47,7 +49,7 @@ uint8_t *cluster_map_make(struct cluster *cluster, uint64_t epoch, size_t *ret_l
     const struct cluster_options *o = &cluster->options;
     struct map_node nodes[VNET_NODES_MAX] = {0};
     struct map_collection collections[CLUSTER_COLLECTIONS + CLUSTER_BALLAST_MAX] = {0};
-    uint32_t collection_count = CLUSTER_COLLECTIONS + o->filler_collections + o->has_persons;
+    uint32_t collection_count = CLUSTER_COLLECTIONS + o->filler_collections + 2u * o->has_persons;
     size_t entry_count = (size_t)o->partitions * o->replicas;
     uint16_t *table = malloc(entry_count * sizeof *table);
     uint32_t *since = malloc(entry_count * sizeof *since);
@@ -68,7 +70,7 @@ uint8_t *cluster_map_make(struct cluster *cluster, uint64_t epoch, size_t *ret_l
         nodes[i].state = MAP_NODE_UP;
         nodes[i].since = cluster_first_epoch(o);
     }
-    static const char *const names[] = {"records", "events", "persons"};
+    static const char *const names[] = {"records", "events", "persons", "persons"};
     KHO_ASSERT(o->filler_collections <= (o->has_persons ? 0 : CLUSTER_BALLAST_MAX));
     for (uint32_t i = 0; i < collection_count; i++) {
         if (i < CLUSTER_COLLECTIONS || o->has_persons)
@@ -85,6 +87,12 @@ uint8_t *cluster_map_make(struct cluster *cluster, uint64_t epoch, size_t *ret_l
         collections[i].unaudited = i == 1 && o->events_unaudited;
         collections[i].zstd = o->zstd && (i < CLUSTER_COLLECTIONS || o->has_persons);
         collections[i].since = cluster_first_epoch(o);
+    }
+    if (o->has_persons) {
+        struct map_collection *trashed = &collections[CLUSTER_PERSONS_TRASHED - 1];
+        trashed->state = KHO_COLLECTION_TRASHED;
+        trashed->trashed_s = cluster->wall_ms / 1000;
+        trashed->dataset = map_default_dataset(&cluster->id, CLUSTER_PERSONS);
     }
     struct map_parts parts = {.cluster = cluster->id,
                               .epoch = epoch,

@@ -2,8 +2,13 @@
  *
  * That does not depend on the keys that a receipt lists: every put that was acknowledged before the
  * erasure began counts. A put in doubt may take effect later, so it counts only if its version is
- * below that of the receipt's tombstone. No key is written again once its erasure was attempted. */
+ * below that of the receipt's tombstone. No key is written again once its erasure was attempted.
+ *
+ * Some puts go to the collection's predecessor in the trash, which the same receipts must cover. At
+ * the end, the ledger must suppress what the receipts cover, and nothing that was never erased. */
 #include "tests/sim/privacy/eraser.h"
+
+#include <internal/proto/erasure.h>
 
 #include "tests/sim/privacy/erasure_check.h"
 #include "tests/sim/workload/actions/faults_node.h"
@@ -15,6 +20,7 @@ enum { CALM_DEADLINE_MS = 20000, CALM_TRIES = 40, VALUE_BYTES_MAX = 20000 };
 
 struct put {
     uint32_t person, key;
+    bool in_trash;
     enum kho_outcome outcome;
     struct kho_version version;
 };
@@ -61,6 +67,12 @@ struct eraser {
 static bool one_in(struct eraser *e, uint64_t n)
 {
     return rng_below(&e->rng, n) == 0;
+}
+
+static const char *collection_of(bool in_trash)
+{
+    _Static_assert(CLUSTER_PERSONS_TRASHED == 4, "the name contains the id");
+    return in_trash ? KHO_TRASH_PREFIX "4" : "persons";
 }
 
 static struct tracked_key key_of(uint32_t person, uint32_t key)
@@ -205,6 +217,7 @@ static void person_put(struct eraser *e, uint32_t person)
     struct kho_item items[PERSON_KEYS];
     uint8_t *values = malloc((size_t)PERSON_KEYS * VALUE_BYTES_MAX);
     size_t count = 0;
+    bool in_trash = one_in(e, 3);
     KHO_ASSERT(values != NULL);
     e->first_put = e->put_count;
     for (uint32_t key = 0; key < PERSON_KEYS && e->put_count < MARKERS_MAX; key++) {
@@ -215,8 +228,8 @@ static void person_put(struct eraser *e, uint32_t person)
         memset(value, '.', len);
         uint32_t marker = erasure_marker_make(e->w, value);
         KHO_ASSERT(marker == e->put_count);
-        e->puts[e->put_count++] =
-            (struct put){.person = person, .key = key, .outcome = KHO_IN_DOUBT};
+        e->puts[e->put_count++] = (struct put){
+            .person = person, .key = key, .in_trash = in_trash, .outcome = KHO_IN_DOUBT};
         keys[count] = key_of(person, key);
         items[count] = (struct kho_item){
             .key = keys[count].bytes, .key_len = keys[count].len, .value = value, .value_len = len};
@@ -224,8 +237,8 @@ static void person_put(struct eraser *e, uint32_t person)
         count++;
     }
     if (count > 0)
-        call_started(e, submit_records(call_prepare(e, ACTION_PUT), e->admin, CLIENT_PUT, "persons",
-                                       items, count, deadline_ms(e)));
+        call_started(e, submit_records(call_prepare(e, ACTION_PUT), e->admin, CLIENT_PUT,
+                                       collection_of(in_trash), items, count, deadline_ms(e)));
     free(values);
 }
 
@@ -519,13 +532,14 @@ static void kept_key_check(struct eraser *e, uint32_t marker)
         return;
     for (uint32_t i = 0; i < e->put_count; i++)
         if (e->puts[i].person == put->person && e->puts[i].key == put->key &&
+            e->puts[i].in_trash == put->in_trash &&
             (e->puts[i].outcome == KHO_IN_DOUBT ||
              (i > marker && e->puts[i].outcome == KHO_APPLIED)))
             return;
     struct tracked_key key = key_of(put->person, put->key);
     const struct kho_item item = {.key = key.bytes, .key_len = key.len};
-    call_started(e, submit_records(call_prepare(e, ACTION_OTHER), e->admin, CLIENT_GET, "persons",
-                                   &item, 1, CALM_DEADLINE_MS));
+    call_started(e, submit_records(call_prepare(e, ACTION_OTHER), e->admin, CLIENT_GET,
+                                   collection_of(put->in_trash), &item, 1, CALM_DEADLINE_MS));
     (void)call_wait(e);
     const struct kho_result *r = e->result.count == 1 ? &e->result.results[0] : NULL;
     if (r == NULL || r->status != 0 || r->value_len < MARKER_BYTES ||
@@ -533,6 +547,60 @@ static void kept_key_check(struct eraser *e, uint32_t marker)
         sim_fail(e->w->sim,
                  "key %u of person %u was not erased, but has lost its value %u (status %d)",
                  put->key, put->person, marker, r != NULL ? r->status : e->status);
+}
+
+/* Marks the puts that the entry in this record of the ledger suppresses. */
+static void entry_apply(struct eraser *e, const struct kho_result *record, bool *suppressed)
+{
+    struct ledger_entry entry;
+    if (record->status != 0 || !ledger_entry_decode(record->key, record->key_len, &entry)) {
+        sim_fail(e->w->sim, "the ledger has a record that is no entry (status %d)", record->status);
+        return;
+    }
+    for (uint32_t marker = 0; marker < e->put_count; marker++) {
+        const struct put *put = &e->puts[marker];
+        struct tracked_key key = key_of(put->person, put->key);
+        struct version version = {put->version.counter, put->version.writer};
+        struct ledger_entry own = ledger_entry_of(entry.separator, key.bytes, key.len, version);
+        suppressed[marker] |= memcmp(own.subject, entry.subject, sizeof own.subject) == 0 &&
+                              version_compare(version, entry.version) < 0;
+    }
+}
+
+/* Reads the ledger, if the map has one, and marks the puts that it suppresses. */
+static void ledger_read(struct eraser *e, bool *suppressed)
+{
+    const struct map *map = workload_newest_map(e->w);
+    struct map_collection ledger = {0};
+    struct kho_cursor cursor = {{0}};
+    for (uint32_t i = 0; i < map->collection_count && ledger.kind != KHO_COLLECTION_LEDGER; i++)
+        map_collection(map, i, &ledger);
+    for (bool done = ledger.kind != KHO_COLLECTION_LEDGER; !done && !e->w->sim->failed;) {
+        call_started(e, submit_list(call_prepare(e, ACTION_OTHER), e->admin, ledger.name, &cursor,
+                                    1000, 0, CALM_DEADLINE_MS));
+        if (call_wait(e) != 0)
+            sim_fail(e->w->sim, "without faults, the ledger cannot be read (status %d)", e->status);
+        for (size_t i = 0; i < e->result.count; i++)
+            entry_apply(e, &e->result.results[i], suppressed);
+        cursor = e->result.next_cursor;
+        done = e->result.list_done;
+    }
+}
+
+/* A backup never has the records of the trash, so their versions need not be suppressed. */
+static void ledger_check(struct eraser *e)
+{
+    bool suppressed[MARKERS_MAX] = {false};
+    ledger_read(e, suppressed);
+    for (uint32_t marker = 0; marker < e->put_count && !e->w->sim->failed; marker++) {
+        const struct put *put = &e->puts[marker];
+        const struct person *person = &e->persons[put->person];
+        if (suppressed[marker] && (person->targeted >> put->key & 1) == 0)
+            sim_fail(e->w->sim, "the ledger suppresses the value %u, which nobody erased", marker);
+        if (!suppressed[marker] && (person->erased >> put->key & 1) != 0 &&
+            put->outcome == KHO_APPLIED && !put->in_trash)
+            sim_fail(e->w->sim, "a receipt covers the value %u, but the ledger does not", marker);
+    }
 }
 
 void eraser_verdict(struct workload *w)
@@ -550,6 +618,8 @@ void eraser_verdict(struct workload *w)
         kept_key_check(e, marker);
     if (w->checked.window_hits == 0 && !w->sim->failed && hold_is_sealed(workload_newest_map(w)))
         hold_check(e);
+    if (w->checked.window_hits == 0 && !w->sim->failed)
+        ledger_check(e);
 }
 
 void eraser_create(struct workload *w)

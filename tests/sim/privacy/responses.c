@@ -317,7 +317,8 @@ static void erased_report(const struct exchange *x)
 {
     for (size_t at = ERASURE_REQUEST_SIZE; at < x->request_len; at += ERASURE_KEY_SIZE) {
         struct erasure_key key = erasure_key_decode(x->request + at);
-        struct access access = key_access(x, kho_load32(x->request + 4), key.partition, key.hash);
+        uint32_t collection = key.copy != 0 ? key.copy : kho_load32(x->request + 4);
+        struct access access = key_access(x, collection, key.partition, key.hash);
         int self = map_node_by_incarnation(x->map, &x->shard->node->incarnation);
         access.actions = ACTION(ERASE);
         access.outcomes = BIT(AUDIT_OK) | BIT(AUDIT_ABSENT);
