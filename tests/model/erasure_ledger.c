@@ -16,12 +16,12 @@ enum value { ABSENT, OLD, TOMBSTONE, NEW }; /* in the order of their versions */
 enum erasure_step { RESOLVING, DELETING, RECORDING, CHECKING, RECEIPT };
 enum restore_step { CREATING, FILLING, SWITCHING, APPLYING, RESTORED };
 
-enum ledger_clause { REACHES_COPIES, RESOLVES_AGAIN, APPLIES_AFTER, ONLY_OLDER };
+enum ledger_clause { REACHES_COPIES, NOTICES_SWITCH, APPLIES_AFTER, ONLY_OLDER };
 
 static const struct clause ledger_clauses[] = {
     [REACHES_COPIES] = {"reaches-copies", "an erasure deletes in the trash and in filling copies",
                         "restore", NULL},
-    [RESOLVES_AGAIN] = {"resolves-again", "an erasure starts again if a copy has appeared",
+    [NOTICES_SWITCH] = {"notices-switch", "an erasure starts again if a copy has come into use",
                         "restore", NULL},
     [APPLIES_AFTER] = {"applies-after", "a restore applies the ledger again after the switch",
                        "restore", NULL},
@@ -36,6 +36,7 @@ struct state {
     uint8_t values[COLLECTIONS]; /* enum value */
     bool covered[COLLECTIONS];   /* the erasure has found the collection */
     uint8_t erasure, restore;    /* their next steps */
+    uint8_t found_current;       /* the collection in use when the erasure began */
     bool has_entry;
     bool restore_knows;  /* the restore has read the entry before it began to fill the copy */
     bool registered;     /* the citizen has registered again */
@@ -66,14 +67,16 @@ static void erasure_step(struct search *search, const struct state *s)
     struct state next = *s;
     next.erasure++;
     next.has_entry |= s->erasure == RECORDING;
+    if (s->erasure == RESOLVING)
+        next.found_current = (uint8_t)current(s);
+    if (s->erasure == CHECKING && s->found_current != current(s) &&
+        search_enabled(search, NOTICES_SWITCH))
+        next.erasure = RESOLVING;
     for (uint32_t i = 0; i < COLLECTIONS; i++) {
         if (s->erasure == RESOLVING)
             next.covered[i] = must_cover(search, s, i);
         if (s->erasure == DELETING && s->covered[i])
             next.values[i] = TOMBSTONE;
-        if (s->erasure == CHECKING && !s->covered[i] && must_cover(search, s, i) &&
-            search_enabled(search, RESOLVES_AGAIN))
-            next.erasure = RESOLVING;
     }
     search_step(search, &next, "the erasure %s", names[s->erasure]);
 }

@@ -41,13 +41,15 @@ static int dataset_resolve(const struct map *map, struct erasure_call *call,
 {
     struct receipt_claim *claim = &call->request;
     claim->copies = call->copies;
-    claim->copy_count = claim->ledger = 0;
+    claim->copy_count = claim->ledger = call->current = 0;
     for (uint32_t i = 0; i < map->collection_count && call->items.count > 0; i++) {
         struct map_collection other;
         map_collection(map, i, &other);
         if (other.kind == KHO_COLLECTION_LEDGER && other.dataset == named->dataset &&
             claim->ledger == 0)
             claim->ledger = other.id;
+        if (other.dataset == named->dataset && map_collection_is_current(&other))
+            call->current = other.id;
         if (!is_copy(call, named, &other))
             continue;
         if ((call->flags & KHO_ERASE_GROUPS) != 0 && other.separator != named->separator)
@@ -95,7 +97,8 @@ bool erasure_covers_dataset(const struct map *map, const struct erasure_call *ca
         bool covered = !is_copy(call, &named, &other);
         for (unsigned copy = 1; copy <= claim->copy_count; copy++)
             covered |= receipt_scheme(claim, copy).collection == other.id;
-        if (!covered)
+        if (!covered || (other.dataset == named.dataset && map_collection_is_current(&other) &&
+                         other.id != call->current))
             return false;
     }
     return true;

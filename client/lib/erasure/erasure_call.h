@@ -53,6 +53,7 @@ struct erasure_call {
     struct receipt_claim request;
     struct key_list items;
     char node[KHO_PRINCIPAL_NAME_MAX + 1];
+    uint32_t current; /* the data set's current collection when the attempt began, or 0 */
     bool conditional; /* the items have the condition KHO_IF_NEWER */
     uint8_t copies[KHO_MAP_COLLECTIONS_MAX * RECEIPT_COPY]; /* the storage for request.copies */
     struct map_update change;                               /* creates the ledger */
@@ -101,7 +102,8 @@ void erasure_records_ended(struct client *client, struct erasure_call *call, int
 /* Looks up what to erase in the current map, and fills in call->request. Returns 0, -ENOENT,
  * KHO_ENOCOLLECTION, KHO_EHELD, KHO_EDENIED or -EXDEV. */
 int erasure_resolve(const struct map *map, struct erasure_call *call);
-/* Returns true if the receipt covers every collection that a new erasure would cover in `map`. */
+/* Returns true if the receipt covers every collection that a new erasure would cover in `map`, and
+ * none of them has come into use since erasure_resolve(). */
 bool erasure_covers_dataset(const struct map *map, const struct erasure_call *call);
 /* Returns true if the claim's ledger belongs to the data set of the collection `id` in `map`. */
 bool erasure_ledger_governs(const struct map *map, const struct receipt_claim *claim, uint32_t id);

@@ -150,6 +150,12 @@ int policy_commit_grant(struct connection *connection, struct kho_security_chang
             return ops_fail(error, status, "%s is missing; a CSV import creates it", collection);
         return ops_fail(error, status, "%s: %s", collection, ops_strerror(status));
     }
+    const struct kho_collection_info *named = connection_collection(connection, collection);
+    if (named != NULL && named->kind == KHO_COLLECTION_LEDGER)
+        return ops_fail(error, OPS_EUSAGE,
+                        "%s is reserved for a ledger of erasures, which has no grants of its own; "
+                        "grant 'list' or 'erase' on its collection instead",
+                        collection);
     int rc = policy_commit(connection, *change, ret_changed, error);
     struct kho_map map = policy_map(connection);
     return rc == 0 && removes && !*ret_changed ? no_grant(&map, grant, collection, error) : rc;

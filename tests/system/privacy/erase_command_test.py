@@ -1,0 +1,164 @@
+"""The guide's commands erase a person, also in the trash. The ledger keeps the records from coming back with
+old contents or an import, and what was written after the erasure is kept."""
+
+import glob
+import json
+import os
+import re
+
+import pytest
+
+from copies import records
+from decoder import Decoder
+from guide import blocks
+from harness import BIN, Program, path, say, wait_for
+
+pytestmark = [pytest.mark.unsanitized, pytest.mark.guard]
+
+OFFICER = "--certs", "pki/service/dpo"
+MARKER = re.compile(rb"marker-\w+")
+
+
+def follow(heading, cluster, certs, **options):
+    environment = {"PATH": BIN + os.pathsep + os.environ["PATH"], "KHO_CLUSTER": cluster.seeds(),
+                   "KHO_CERTS": certs}
+    commands = blocks("erasure.md", heading)[0]
+    return Program("bash", "-ec", commands, environment=environment).wait(**options)
+
+
+def complete(cluster, directory):
+    wait_for("complete receipts in " + directory,
+             lambda: cluster.kho("receipt", "check", directory, "--now", expect=None).code == 0)
+
+
+def on_disk(cluster):
+    return set().union(*(Decoder(cluster.data(name), cluster.key_file(name)).search(MARKER)
+                         for name in cluster.names))
+
+
+def service(cluster, name, rights):
+    cluster.kho("cert", "issue", "service", name, "--ca", "pki")
+    cluster.kho("grant", "add", name, "citizens", rights, "--purpose", "test", "--until", "1d")
+    return "--certs", "pki/service/" + name
+
+
+def ledger_of(cluster):
+    cluster.kho("cluster", "map", "--export", "map")
+    with open(path("map"), "rb") as file:
+        name, = re.findall(rb"kho\.erased\.[0-9a-f]{16}", file.read())
+    return name.decode()
+
+
+@pytest.fixture
+def main(clusters):
+    main = clusters.local(None, "main", service=False)
+    os.symlink(main.ca, path("pki"))
+    main.kho("collection", "create", "citizens", "--separator", "/")
+    for key, value in ("001099012345/name", "a"), ("001099012345/tax", "b"), ("2/name", "c"), ("3/name", "d"):
+        main.kho("put", "citizens", key, "marker-" + value)
+    follow("Get the right to erase", main, main.admin)
+    return main
+
+
+def test_one_receipt_covers_the_collection_and_its_predecessor(main):
+    main.kho("collection", "create", "next", "--separator", "/")
+    main.kho("put", "next", "001099012345/name", "marker-e")
+    main.kho("collection", "rename", "next", "citizens", "--take-over", "--yes")
+
+    say("the officer follows the guide")
+    text = follow("Erase a person's records", main, "pki/service/dpo").text
+    assert "also:     1 older or unfinished copy" in text, "the trash is covered: " + text
+    assert "excludes: legal holds, copies restored under another name" in text, "the limits are stated: " + text
+    main.kho("put", "citizens", "001099012345/tax", "marker-new")
+    text = main.kho("erase", "citizens", "2/name", "--receipt", "receipts", *OFFICER).text
+    assert re.search(r"--online .*--certs pki/service/dpo", text), "the next command is complete: " + text
+    assert re.search(r"written before .* UTC", text), "the time names its zone: " + text
+    text = main.kho("receipt", "check", "receipts", "--now", *OFFICER, expect=10).text
+    assert "use --online" in text, "the officer learns what to do instead of --now: " + text
+    complete(main, "receipts")
+    follow("Follow a receipt until it is complete", main, "pki/service/dpo")
+    assert "001099012345/tax" in follow("Verify a receipt offline", main, "none").text, "the keys are shown"
+    assert on_disk(main) == {b"marker-d", b"marker-new"}, "no disk has an erased value"
+    for name in glob.glob(path("receipts", "*")):
+        with open(name, "rb") as file:
+            assert b"erasure-requests" not in file.read(), "a receipt contains no grant"
+
+
+def test_take_over_erases_older_values_and_keeps_a_new_registration(main):
+    main.kho("collection", "create", "old", "--separator", "/")
+    for key in "001099012345/other", "2/name", "3/name":
+        main.kho("put", "old", key, "marker-old" + key[0])
+    main.kho("erase", "citizens", "001099012345", "--group", "--receipt", "receipts", *OFFICER)
+    main.kho("erase", "citizens", "2/name", "--receipt", "receipts", *OFFICER)
+    main.kho("put", "old", "001099012345/name", "marker-new")
+
+    say("the ledger outlives a rename")
+    main.kho("collection", "rename", "citizens", "people")
+    text = main.kho("collection", "rename", "old", "people", "--take-over", "--yes").text
+    assert "removed 2 records" in text, "the admin is told: " + text
+    assert set(records(main, "people")) == {"001099012345/name", "3/name"}, "only the older values are gone"
+    complete(main, "receipts")
+    assert on_disk(main) == {b"marker-d", b"marker-old3", b"marker-new"}, "the nodes have rewritten their files"
+
+
+def test_import_leaves_out_erased_keys_unless_it_is_told_otherwise(main):
+    rows = "".join(json.dumps({"id": key}) + "\n" for key in ("001099012345/new", "2/name", "4/name")).encode()
+
+    def imported(*args):
+        return main.kho("import", "citizens", "-", "--format", "jsonl", *args, stdin=rows).text
+
+    loader, blind = service(main, "loader", "write,list"), service(main, "blind", "write")
+    main.kho("erase", "citizens", "001099012345", "2", "--group", "--receipt", "receipts", *OFFICER)
+    assert "left out 2 erased records" in imported(*loader), "the importer is told"
+    assert set(records(main, "citizens")) == {"3/name", "4/name"}, "no erased key is back"
+    assert "warning" not in imported("--allow-erased", *loader), "the option is a decision"
+    assert len(records(main, "citizens")) == 4, "new records can be imported"
+    assert "may bring back erased records" in imported(*blind), "an importer without `list` is warned"
+
+
+def test_ordinary_commands_refuse_the_ledger_and_a_new_feed_omits_erased_keys(main):
+    main.kho("erase", "citizens", "2/name", "--receipt", "receipts", *OFFICER)
+    reader, ledger = service(main, "late", "list"), ledger_of(main)
+    text = main.kho("feed", "citizens", *reader).text
+    assert "3/name" in text and "2/name" not in text, "the erased key is not published: " + text
+    for command in (("put", ledger, "k", "v"), ("del", ledger, "k"), ("collection", "drop", ledger, "--yes"),
+                    ("collection", "set", ledger, "--retention", "1d"), ("erase", ledger, "k", "--receipt", "x"),
+                    ("grant", "add", "late", ledger, "write", "--purpose", "test", "--until", "1d")):
+        assert "reserved" in main.kho(*command, expect=2).text, "%s is refused" % command[0]
+    assert len(main.kho("ls", ledger, *reader).out.splitlines()) == 1, "`list` reads the one entry"
+    main.kho("ls", ledger, *OFFICER, expect=10)
+
+
+def test_dropped_collection_is_erased_under_its_name_and_is_unverified_once_it_is_gone(main):
+    main.kho("collection", "drop", "citizens", "--yes")
+    main.kho("erase", "citizens", "2/name", "--receipt", "receipts", *OFFICER)
+    main.kho("collection", "undrop", "citizens")
+    assert len(records(main, "citizens")) == 3, "the erased record stays away"
+
+    main.kho("collection", "drop", "citizens", "--permanent", "--yes")
+    text = main.kho("receipt", "check", "receipts", "--online", *OFFICER, expect=10).text
+    assert "ask an admin" in text and "grant add" not in text, "the officer gets a remedy that works: " + text
+    receipt, = main.kho("receipt", "check", "receipts", "--online", "--json", expect=None).json()["receipts"]
+    assert (receipt["collection"], receipt["claimed_name"]) == (None, "citizens"), "no name: %s" % receipt
+    text = main.kho("receipt", "check", "receipts", expect=None).text
+    assert "in 'citizens'" not in text and "cannot be verified" in text, "the name is only a claim: " + text
+
+
+def test_erasure_that_matches_nothing_does_not_claim_a_deletion(main):
+    def erase(*args, **options):
+        return " ".join(main.kho("erase", *args, "--receipt", "receipts", **options).text.split())
+
+    assert "no record was deleted" in erase("citizens", "001099012354", "--group"), "a mistyped group"
+    assert "If the keys had records" in erase("citizens", "001099012345"), "a group without --group"
+    assert len(records(main, "citizens")) == 4, "nothing was deleted"
+    assert "no record was deleted" not in erase("citizens", "001099012345", "--group"), "a group matches"
+    main.kho("collection", "create", "plain")
+    assert "Replace a whole collection" in erase("plain", "1", "--group", expect=2), "the remedy is named"
+
+
+def test_uuid_that_contains_the_separator_does_not_select_the_group_before_it(main):
+    main.kho("put", "citizens", "A/name", "unrelated")
+    for uuid, groups in ("412f0000-0000-4000-8000-000000000000", 1), ("41300000-0000-4000-8000-000000000000", 2):
+        receipt, = main.kho("erase", "citizens", uuid, "--group", "--receipt", "x",
+                            "--json").json()["receipts"]
+        assert (receipt["group_count"], receipt["key_count"]) == (groups, 0), "no other group: %s" % receipt
