@@ -150,9 +150,10 @@ static void print_receipt(const char *path, const struct kho_receipt *receipt, b
     for (size_t i = 0; show_keys && i < receipt->group_count; i++)
         printf("  group:    %s\n",
                key_escape(receipt->groups[i].key, receipt->groups[i].key_len, &key));
-    for (size_t i = 0; show_keys && i < receipt->key_count; i++)
-        printf("  key:      %s%s\n",
+    for (size_t i = 0; show_keys && i < receipt->key_count + receipt->copy_key_count; i++)
+        printf("  key:      %s%s%s\n",
                key_escape(receipt->keys[i].key, receipt->keys[i].key_len, &key),
+               receipt->keys[i].copy != 0 ? " (in a copy)" : "",
                receipt->keys[i].superseded ? " (a newer record was kept)" : "");
     for (size_t i = 0; i < receipt->node_count; i++)
         print_wait(&receipt->nodes[i]);
@@ -190,13 +191,13 @@ static void add_keys_json(json_t *json, const struct kho_receipt *receipt)
     for (size_t i = 0; i < receipt->group_count; i++)
         json_array_append_new(groups, json_string(key_escape(receipt->groups[i].key,
                                                              receipt->groups[i].key_len, &key)));
-    for (size_t i = 0; i < receipt->key_count; i++) {
+    for (size_t i = 0; i < receipt->key_count + receipt->copy_key_count; i++) {
         const struct kho_receipt_key *entry = &receipt->keys[i];
         json_array_append_new(
-            keys, abort_if_null(json_pack("{s:s, s:s, s:b}", "key",
+            keys, abort_if_null(json_pack("{s:s, s:s, s:b, s:b}", "key",
                                           key_escape(entry->key, entry->key_len, &key), "version",
                                           version_text(entry->version, &version), "kept",
-                                          entry->superseded)));
+                                          entry->superseded, "in_copy", entry->copy != 0)));
     }
     json_object_set_new(json, "groups", groups);
     json_object_set_new(json, "keys", keys);
