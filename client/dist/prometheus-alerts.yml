@@ -147,7 +147,7 @@ groups:
         for: 1h
         labels: {severity: warning}
         annotations:
-          summary: The grant of {{ $labels.service }} on {{ $labels.collection }} ends within 14 days.
+          summary: A grant ends within 14 days.
           runbook_url: file:///usr/share/doc/kho-tools/node/doc/runbook.md#khograntending
 
       - alert: KhoQuotaFilling

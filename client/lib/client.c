@@ -66,6 +66,7 @@ static void client_apply_options(struct client *client, const struct client_opti
     if (options->actor != NULL)
         memcpy(client->default_actor, options->actor, strnlen(options->actor, KHO_ACTOR_MAX));
     client_set_actor(client, NULL);
+    client->label.sent = options->crypto != NULL;
     client->entropy.fill = options->entropy;
     client->has_etcd = options->etcd != NULL;
     client->compress_min = options->compress_min != 0 ? options->compress_min : CLIENT_COMPRESS_MIN;
@@ -82,7 +83,7 @@ int client_create_unseeded(const struct client_options *options, uint64_t seed, 
         return -ENOMEM;
     client->hooks = &client_hooks;
     client->writes_due_ns = CLIENT_NEVER;
-    client->claim.call = (uint32_t)XXH3_64bits(&seed, sizeof seed);
+    client->label.call = (uint32_t)XXH3_64bits(&seed, sizeof seed);
     client_apply_options(client, options);
     kho_random_init(&client->random, seed);
     client->change_serial = kho_random_next(&client->random) << 32;
@@ -330,9 +331,9 @@ uint64_t client_deadline(const struct client *client)
 int client_set_actor(struct client *client, const char *actor)
 {
     const char *text = actor != NULL ? actor : client->default_actor;
-    bool valid = claim_actor_valid(text);
-    client->claim.actor_len = valid ? (uint8_t)strlen(text) : 0;
-    memcpy(client->claim.actor, text, client->claim.actor_len);
+    bool valid = label_actor_valid(text);
+    client->label.actor_len = valid ? (uint8_t)strlen(text) : 0;
+    memcpy(client->label.actor, text, client->label.actor_len);
     return valid ? 0 : -EINVAL;
 }
 

@@ -42,18 +42,12 @@ static uint32_t send_free_bytes(const struct send_buffer *block)
     return KHO_FRAME_MAX - block->len;
 }
 
-/* Completes the frame whose body has been written after the buffer's used bytes: writes its header
- * and hash, and adds it to the buffer's length. */
-static void send_seal(const struct client *client, struct send_buffer *block, uint8_t type,
-                      uint8_t flags, uint16_t count, uint64_t id, uint32_t body_len)
+/* Completes the frame whose body and labels have been written after the buffer's used bytes: writes
+ * its header and hash, and adds it to the buffer's length. */
+static void send_seal(const struct client *client, struct send_buffer *block,
+                      struct wire_header header, uint32_t body_len)
 {
-    struct wire_header header = {
-        .length = KHO_FRAME_HEADER + body_len,
-        .type = type,
-        .flags = flags,
-        .count = count,
-        .request = id,
-    };
+    header.length = KHO_FRAME_HEADER + body_len + wire_labels_len(&header);
     if (client_has_map(client)) {
         header.epoch = client->map.epoch;
         header.map_hash = client->map.hash;
@@ -62,6 +56,46 @@ static void send_seal(const struct client *client, struct send_buffer *block, ui
     KHO_ASSERT(header.length <= send_free_bytes(block));
     wire_frame_seal(block->bytes + block->len, &header, false);
     block->len += header.length;
+}
+
+/* Writes label `index` of the header's labels, which start at `to`. Call it for each in order. It
+ * shares the bytes of its actor with the `previous` label (NULL for the first) if they are equal.
+ */
+static void send_label(struct wire_header *header, uint32_t index, const struct label *label,
+                       const struct label *previous, uint8_t *to)
+{
+    if (previous == NULL || previous->actor_len != label->actor_len ||
+        memcmp(previous->actor, label->actor, label->actor_len) != 0) {
+        memcpy(to + wire_labels_len(header), label->actor, label->actor_len);
+        header->actors_len = (uint16_t)(header->actors_len + label->actor_len);
+    }
+    const struct wire_label encoded = {.call = label->call,
+                                       .actor_offset =
+                                           (uint16_t)(header->actors_len - label->actor_len),
+                                       .actor_len = label->actor_len};
+    wire_label_encode(encoded, to + (size_t)index * WIRE_LABEL);
+}
+
+static uint32_t send_request_size(const struct request *request)
+{
+    return KHO_FRAME_HEADER + request->body_len + label_size(request->label);
+}
+
+/* Adds the frame of a request that has its own body. `flags` are added to the request's. */
+static void send_request(const struct client *client, struct send_buffer *block,
+                         const struct request *request, uint8_t flags, uint64_t id)
+{
+    uint8_t *to = block->bytes + block->len + KHO_FRAME_HEADER;
+    struct wire_header header = {.type = request->type,
+                                 .flags = (uint8_t)(request->flags | flags),
+                                 .count = request->count,
+                                 .request = id,
+                                 .labels = label_size(request->label) > 0};
+    if (request->body_len > 0)
+        memcpy(to, request->body, request->body_len);
+    if (header.labels > 0)
+        send_label(&header, 0, request->label, NULL, to + request->body_len);
+    send_seal(client, block, header, request->body_len);
 }
 
 /* --- Large values ----------------------------------------------------------------------------- */
@@ -85,8 +119,10 @@ static void send_stream(struct client *client, struct session *session, struct s
     block->has_large_value = true;
     session->stream_sent += len;
     session->streaming = session->stream_sent < session->stream_len;
-    send_seal(client, block, WIRE_DATA, session->streaming ? KHO_FRAME_MORE : 0, 0, inflight->id,
-              len);
+    const struct wire_header header = {.type = WIRE_DATA,
+                                       .flags = session->streaming ? KHO_FRAME_MORE : 0,
+                                       .request = inflight->id};
+    send_seal(client, block, header, len);
 }
 
 /* Adds the first frame of the next waiting large write, and returns true if it did. send_stream()
@@ -97,7 +133,7 @@ static bool send_large(struct client *client, struct session *session, struct se
     if (session->streaming || queue_empty(&session->large_writes))
         return false;
     struct request *request = KHO_CONTAINER_OF(session->large_writes.next, struct request, link);
-    if (send_free_bytes(block) < KHO_FRAME_HEADER + request->body_len)
+    if (send_free_bytes(block) < send_request_size(request))
         return false;
     if (session->inflight_bytes >= SESSION_BYTES_MAX)
         return false;
@@ -107,10 +143,7 @@ static bool send_large(struct client *client, struct session *session, struct se
         return false;
     queue_remove(&request->link);
     key_op_large_sent(request);
-    memcpy(block->bytes + block->len + KHO_FRAME_HEADER, request->body, request->body_len);
-    uint8_t more = request->data_len > 0 ? KHO_FRAME_MORE : 0;
-    send_seal(client, block, request->type, (uint8_t)(request->flags | more), request->count,
-              inflight->id, request->body_len);
+    send_request(client, block, request, request->data_len > 0 ? KHO_FRAME_MORE : 0, inflight->id);
     session->streaming = request->data_len > 0;
     session->stream_inflight = request->inflight_index;
     session->stream_len = request->data_len;
@@ -128,17 +161,14 @@ static void send_requests(struct client *client, struct session *session, struct
         /* If the node's incarnation differs from the one in our map, send only map requests. */
         if (session->incarnation_mismatch && request->type != WIRE_MAP)
             continue;
-        if (send_free_bytes(block) < KHO_FRAME_HEADER + request->body_len)
+        if (send_free_bytes(block) < send_request_size(request))
             return;
-        struct inflight *inflight = request_inflight_assign(
-            session, request, KHO_FRAME_HEADER + request->body_len, false, now);
+        struct inflight *inflight =
+            request_inflight_assign(session, request, send_request_size(request), false, now);
         if (inflight == NULL)
             return;
         queue_remove(link);
-        if (request->body_len > 0)
-            memcpy(block->bytes + block->len + KHO_FRAME_HEADER, request->body, request->body_len);
-        send_seal(client, block, request->type, request->flags, request->count, inflight->id,
-                  request->body_len);
+        send_request(client, block, request, 0, inflight->id);
     }
 }
 
@@ -212,7 +242,9 @@ static uint32_t send_entries(struct client *client, struct session *session,
             KHO_CONTAINER_OF(session->waiting[frame->kind].next, struct replica_op, link);
         prefetch_later_key_op(client, replica_op->key_op);
         uint32_t size = send_entry_size(replica_op);
-        if (size > capacity - used || replica_op->attested != frame->attested)
+        uint32_t label_bytes = label_size(&replica_op->key_op->call->label);
+        if (!request_frame_fits(frame, used + size, label_bytes, capacity) ||
+            replica_op->attested != frame->attested)
             break;
         attestations += frame->attested ? send_entry_attestations(replica_op) : 0;
         if (attestations > ATTESTATIONS_PER_FRAME_MAX)
@@ -259,6 +291,23 @@ static bool send_defer_writes(struct client *client, const struct session *sessi
     return true;
 }
 
+/* Writes the labels of a frame's replica ops to `to`. One is enough if all belong to one call. */
+static void send_frame_labels(const struct request_frame *frame, struct wire_header *header,
+                              uint8_t *to)
+{
+    const struct label *previous = NULL;
+    uint32_t same = 1;
+    while (same < frame->count &&
+           frame->replica_ops[same]->key_op->call == frame->replica_ops[0]->key_op->call)
+        same++;
+    header->labels = same == frame->count ? 1 : header->count;
+    for (uint32_t i = 0; i < header->labels; i++) {
+        const struct label *label = &frame->replica_ops[i]->key_op->call->label;
+        send_label(header, i, label, previous, to);
+        previous = label;
+    }
+}
+
 /* Adds one frame of replica ops of one kind. Returns 1 if it did, 0 if it cannot, or -ENOMEM. */
 static int send_key_op_frame(struct client *client, struct session *session,
                              struct send_buffer *block, enum replica_op_kind kind,
@@ -276,13 +325,15 @@ static int send_key_op_frame(struct client *client, struct session *session,
     const struct replica_op *first =
         KHO_CONTAINER_OF(session->waiting[kind].next, struct replica_op, link);
     uint32_t capacity = send_free_bytes(block);
-    if (capacity < KHO_FRAME_HEADER || send_entry_size(first) > capacity - KHO_FRAME_HEADER)
+    if (capacity <
+        KHO_FRAME_HEADER + send_entry_size(first) + label_size(&first->key_op->call->label))
         return 0;
     capacity -= KHO_FRAME_HEADER;
     bool blocks_ready = kind == REPLICA_OP_WRITE && write_block_is_next(session);
     uint32_t max = kind == REPLICA_OP_READ ? SEND_READS_MAX : KHO_FRAME_ENTRIES_MAX;
     max = (uint32_t)kho_min(max, session->waiting_count[kind]);
-    if (blocks_ready && first->key_op->write_block->stored_len + WIRE_BLOCK_HEADER > capacity)
+    const struct write_block *next = first->key_op->write_block;
+    if (blocks_ready && WIRE_BLOCK_HEADER + next->stored_len + next->label_bytes > capacity)
         return 0;
     if (!blocks_ready)
         max = (uint32_t)kho_min(max, capacity / WIRE_PROBE_REQUEST);
@@ -310,8 +361,13 @@ static int send_key_op_frame(struct client *client, struct session *session,
     struct inflight *inflight =
         request_inflight_assign(session, &frame->request, KHO_FRAME_HEADER + used, true, now);
     KHO_ASSERT(inflight != NULL);
-    send_seal(client, block, frame->request.type, frame->request.flags, (uint16_t)frame->count,
-              inflight->id, used);
+    struct wire_header header = {.type = frame->request.type,
+                                 .flags = frame->request.flags,
+                                 .count = (uint16_t)frame->count,
+                                 .request = inflight->id};
+    if (frame->label_bytes > 0)
+        send_frame_labels(frame, &header, to + used);
+    send_seal(client, block, header, used);
     return 1;
 }
 

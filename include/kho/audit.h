@@ -13,6 +13,10 @@
 extern "C" {
 #endif
 
+/* The actor (kho_set_actor) of an expiry pass. An admin's scan with this actor counts as
+ * maintenance, and not as a bulk read. */
+#define KHO_ACTOR_EXPIRY "kho expiry"
+
 struct kho_audit_request {
     size_t struct_size;      /* sizeof this struct, which the caller sets */
     uint8_t incarnation[16]; /* selects the node; see struct kho_map_node */

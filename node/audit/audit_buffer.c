@@ -25,10 +25,10 @@ static void block_close(struct audit_buffer *buffer)
     buffer->entry_end = 0;
 }
 
-void audit_buffer_prepare(struct audit_buffer *buffer, uint32_t body_len, struct kho_now now)
+void audit_buffer_prepare(struct audit_buffer *buffer, uint32_t len, struct kho_now now)
 {
     struct audit_batch *batch = &buffer->batch;
-    uint32_t bytes = 2 * AUDIT_ENTRY_HEADER + AUDIT_CLIENT_SIZE + body_len;
+    uint32_t bytes = 2 * AUDIT_ENTRY_HEADER + AUDIT_CLIENT_SIZE + len;
     uint64_t time_ms = buffer->block.time_ms;
     if (buffer->block.sequence != 0 && batch->len + bytes <= block_end(buffer) &&
         kho_max(now.wall_ms, time_ms) - kho_min(now.wall_ms, time_ms) <= INT32_MAX)
@@ -46,11 +46,13 @@ void audit_buffer_prepare(struct audit_buffer *buffer, uint32_t body_len, struct
 uint8_t *audit_buffer_add(struct audit_buffer *buffer, struct audit_entry entry, struct kho_now now)
 {
     struct audit_batch *batch = &buffer->batch;
-    uint32_t body = batch->len + AUDIT_ENTRY_HEADER;
+    uint32_t body = batch->len + AUDIT_ENTRY_HEADER + entry.actor_len;
     uint32_t end = (uint32_t)kho_min(block_end(buffer), AUDIT_BUFFER_BYTES);
     KHO_ASSERT(buffer->block.sequence != 0 && body + entry.body_len <= end);
     entry.after_ms = (int32_t)(now.wall_ms - buffer->block.time_ms);
     audit_entry_encode(&entry, batch->data + batch->len);
+    if (entry.actor_len > 0)
+        memcpy(batch->data + body - entry.actor_len, entry.actor, entry.actor_len);
     buffer->entry_offset = batch->len;
     buffer->entry_end = entry.kind == AUDIT_KEYS ? (uint32_t)kho_min(body + UINT16_MAX, end) : 0;
     batch->len = body + entry.body_len;

@@ -7,11 +7,14 @@
 
 #include "node/audit/audit_frame.h"
 
+#include <kho/limits.h>
+
 enum {
     AUDIT_BUFFER_BYTES = 1280 << 10,
-    AUDIT_BLOCK_OVERHEADS = 16 << 10, /* the limit on a batch's header and signature bytes */
-    /* The most bytes that logging one key or range adds: a CLIENT and a KEYS or RANGE entry. */
-    AUDIT_KEY_BYTES_MAX = 2 * AUDIT_ENTRY_HEADER + AUDIT_CLIENT_SIZE + AUDIT_RANGE_SIZE,
+    AUDIT_BLOCK_OVERHEADS = 16 << 10, /* the limit on the bytes that a batch needs per block */
+    /* The most bytes that logging one key or range adds. A request also needs one CLIENT entry
+     * per block, which counts among the overheads. */
+    AUDIT_KEY_BYTES_MAX = AUDIT_ENTRY_HEADER + KHO_ACTOR_MAX + AUDIT_RANGE_SIZE,
     AUDIT_EVENT_MAX = 2048 /* the longest text of an event; longer ones are truncated */
 };
 
@@ -39,13 +42,14 @@ static inline bool audit_buffer_has_room(const struct audit_buffer *buffer, uint
     return (uint64_t)buffer->batch.len + bytes + AUDIT_BLOCK_OVERHEADS <= AUDIT_BUFFER_BYTES;
 }
 
-/* Ensures that the open block has room for a CLIENT entry and an entry with a `body_len`-byte body.
- * Call it before the next two functions: a client's number is valid only in its block. */
-void audit_buffer_prepare(struct audit_buffer *buffer, uint32_t body_len, struct kho_now now);
+/* Ensures that the open block has room for a CLIENT entry and an entry with `len` bytes of actor
+ * and body. Call it before the next two functions: a client's number is valid only in its block. */
+void audit_buffer_prepare(struct audit_buffer *buffer, uint32_t len, struct kho_now now);
 /* Adds a CLIENT entry, and returns its number. */
 uint16_t audit_buffer_add_client(struct audit_buffer *buffer, const struct audit_client *client,
                                  struct kho_now now);
-/* Adds an entry with the time `now`, and returns where the caller must write its body. */
+/* Adds an entry with its actor and the time `now`, and returns where the caller must write its
+ * body. */
 uint8_t *audit_buffer_add(struct audit_buffer *buffer, struct audit_entry entry,
                           struct kho_now now);
 /* Adds an EVENT entry. `client` is NULL if there is none. */
@@ -62,8 +66,8 @@ static inline uint8_t *audit_buffer_extend(struct audit_buffer *buffer, uint32_t
     if (end > buffer->entry_end)
         return NULL;
     batch->len = end;
-    kho_store16(batch->data + buffer->entry_offset + 12,
-                (uint16_t)(end - buffer->entry_offset - AUDIT_ENTRY_HEADER));
+    uint8_t *body_len = batch->data + buffer->entry_offset + 12;
+    kho_store16(body_len, (uint16_t)(kho_load16(body_len) + bytes));
     return batch->data + end - bytes;
 }
 

@@ -365,24 +365,6 @@ static bool entitled(struct conn *conn, uint32_t collection, enum access_kind ki
     return KINDS[kind].rights != 0 && (rights_on(conn, collection) & KINDS[kind].rights) != 0;
 }
 
-int access_grant(const struct conn *conn, uint32_t collection, enum access_kind kind)
-{
-    const struct map_security *all = &store_map(conn->shared->store)->security;
-    struct map with_one = *store_map(conn->shared->store);
-    with_one.security.grant_count = 1;
-    /* The grant may be on another collection, such as the one whose ledger this is. */
-    for (uint32_t i = 0; conn->peer.role == KHO_ROLE_SERVICE && i < all->grant_count; i++) {
-        struct kho_grant grant;
-        map_grant(all, i, &grant);
-        with_one.security.grants = all->grants + (size_t)i * MAP_GRANT;
-        if (strcmp(grant.service, conn->peer.name) == 0 &&
-            (rights_of_service(conn, &with_one, collection, conn->shared->now.wall_ms / 1000) &
-             KINDS[kind].rights) != 0)
-            return (int)i;
-    }
-    return -1;
-}
-
 bool access_permits(struct conn *conn, uint32_t collection, enum access_kind kind)
 {
     return !access_restricted(conn) || entitled(conn, collection, kind);

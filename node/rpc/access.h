@@ -59,8 +59,6 @@ int access_check_request(struct conn *conn, const struct wire_header *header, co
 /* Returns the one collection to which the whole request applies, or KHO_ALL if there is none. */
 uint32_t access_request_collection(const struct server *server, uint8_t type, const uint8_t *body,
                                    uint32_t len);
-/* Returns the index of the first grant that allows the client this access, or -1. */
-int access_grant(const struct conn *conn, uint32_t collection, enum access_kind kind);
 /* Counts and logs a denial for a client that sent a map which fails the signature rules (R10). */
 void access_map_refused(struct conn *conn, uint64_t epoch, const char *reason);
 /* Returns false if the client may no longer continue a running LIST, CHANGES, DIGEST or STREAM. */

@@ -190,65 +190,41 @@ static struct audit_client client_of(const struct principal *peer)
     return client;
 }
 
-static uint16_t client_add(struct conn *conn, int grant_index)
+/* Adds the connection's CLIENT entry. A client states only the hash of its purpose, so the text
+ * comes from one of its grants. */
+static uint16_t client_add(struct conn *conn)
 {
     struct server *server = server_of(conn);
+    const struct map_security *security = &store_map(server->store)->security;
     struct audit_client client = client_of(&conn->peer);
     client.purpose_id = conn->purpose;
-    if (grant_index >= 0) {
+    for (uint32_t i = 0; conn->purpose != 0 && i < security->grant_count; i++) {
         struct kho_grant grant;
-        map_grant(&store_map(server->store)->security, (uint32_t)grant_index, &grant);
-        memcpy(client.purpose, grant.purpose, sizeof client.purpose);
+        map_grant(security, i, &grant);
+        if (strcmp(grant.service, client.name) == 0 &&
+            purpose_id(grant.purpose, strlen(grant.purpose)) == conn->purpose)
+            memcpy(client.purpose, grant.purpose, sizeof client.purpose);
     }
     conn->account->audit_bytes += AUDIT_ENTRY_HEADER + AUDIT_CLIENT_SIZE;
     return audit_buffer_add_client(&server->auditing.log->buffer, &client, server->shared.now);
 }
 
-/* Returns the index, in the current audit block, of the CLIENT entry for this client and the grant
- * that allows the access. It adds the entry unless the connection's cache has it. */
-static uint16_t client_number(struct conn *conn, uint32_t collection, enum access_kind kind)
+uint8_t *auditing_entry_add(struct conn *conn, struct audit_entry entry, struct wire_label label)
 {
-    struct server *server = server_of(conn);
-    struct conn_audit *cache = &conn->audit;
-    uint64_t block = server->auditing.log->buffer.block.sequence, epoch = server_epoch(server);
-    uint64_t time_s = server->shared.now.wall_ms / 1000;
-    if (cache->block != block || cache->epoch != epoch || cache->time_s != time_s)
-        *cache = (struct conn_audit){.block = block, .epoch = epoch, .time_s = time_s};
-    uint32_t count = (uint32_t)kho_min(cache->added, CONN_AUDIT_CACHED);
-    for (uint32_t i = 0; i < count; i++)
-        if (cache->uses[i].collection == collection && cache->uses[i].kind == kind)
-            return cache->uses[i].client;
-    int grant = access_grant(conn, collection, kind);
-    uint32_t same = 0;
-    while (same < count && cache->uses[same].grant != grant)
-        same++;
-    uint16_t client = same < count ? cache->uses[same].client : client_add(conn, grant);
-    cache->uses[cache->added++ % CONN_AUDIT_CACHED] = (struct conn_audit_use){
-        .collection = collection, .grant = grant, .client = client, .kind = (uint8_t)kind};
-    return client;
-}
-
-static uint8_t *entry_add(struct conn *conn, struct audit_entry entry, enum access_kind kind)
-{
-    struct audit_buffer *buffer = &server_of(conn)->auditing.log->buffer;
-    audit_buffer_prepare(buffer, entry.body_len, conn->shared->now);
-    entry.client = client_number(conn, entry.collection, kind);
-    conn->account->audit_bytes += AUDIT_ENTRY_HEADER;
+    struct auditing *auditing = &server_of(conn)->auditing;
+    struct audit_buffer *buffer = &auditing->log->buffer;
+    audit_buffer_prepare(buffer, (uint32_t)label.actor_len + entry.body_len, conn->shared->now);
+    if (conn->audit.block != buffer->block.sequence)
+        conn->audit = (struct conn_audit){buffer->block.sequence, client_add(conn)};
+    entry.client = conn->audit.client;
+    entry.actor = wire_label_actor(&auditing->labels, label);
+    entry.actor_len = label.actor_len;
+    conn->account->audit_bytes += (uint32_t)AUDIT_ENTRY_HEADER + label.actor_len;
     return audit_buffer_add(buffer, entry, conn->shared->now);
 }
 
-uint8_t *auditing_entry_begin(struct conn *conn, uint32_t collection, enum audit_action action,
-                              enum access_kind kind)
-{
-    const struct audit_entry entry = {.kind = AUDIT_KEYS,
-                                      .action = (uint8_t)action,
-                                      .collection = collection,
-                                      .body_len = (uint16_t)audit_key_stride((uint8_t)action)};
-    return entry_add(conn, entry, kind);
-}
-
 static void write_add(struct conn *conn, struct access_policy *policy, enum access_kind kind,
-                      const struct store_entry *entry, int status)
+                      const struct store_entry *entry, uint32_t index, int status)
 {
     const struct record *record = &entry->record;
     if ((policy->collection != record->collection &&
@@ -260,25 +236,27 @@ static void write_add(struct conn *conn, struct access_policy *policy, enum acce
                              ? entry->partition
                              : key_locate(&policy->keys, record->key, record->key_len, &hash);
     enum audit_action action = kind == ACCESS_WRITE ? AUDIT_ACTION_PUT : AUDIT_ACTION_COPY;
-    if (kind == ACCESS_WRITE && record_is_tombstone(record)) {
+    if (kind == ACCESS_WRITE && record_is_tombstone(record))
         action = AUDIT_ACTION_DELETE;
-        kind = ACCESS_DELETE;
-    }
+    bool again =
+        kind == ACCESS_WRITE && version_compare(record_origin(record), record->version) != 0;
     struct audit_key key = auditing_key_of(policy, partition, status == 0 ? entry->hash : hash,
                                            true, auditing_outcome(status, WIRE_PRESENT));
-    uint8_t *version = auditing_key(conn, policy, action, kind, key);
+    uint8_t *version =
+        auditing_key(conn, policy, index, action, again ? AUDIT_ENTRY_AGAIN : 0, key);
     kho_store64(version, record->version.counter);
     kho_store32(version + 8, record->version.writer);
 }
 
 void auditing_writes(struct conn *conn, struct access_policy *policy, enum access_kind kind,
-                     const struct store_entry *entries, const int32_t *statuses, uint32_t count)
+                     const struct store_entry *entries, const int32_t *statuses, uint32_t first,
+                     uint32_t count)
 {
     /* While `refusing` is set, no write to an audited collection succeeds, so none is logged. */
     if (!is_auditing(server_of(conn)) || server_of(conn)->auditing.refusing)
         return;
     for (uint32_t i = 0; i < count; i++)
-        write_add(conn, policy, kind, &entries[i], statuses[i]);
+        write_add(conn, policy, kind, &entries[i], first + i, statuses[i]);
 }
 
 /* Logs an event, and charges it to the account. Returns false if the log has not taken it. */
@@ -332,16 +310,19 @@ void auditing_count_denials(struct server *server)
 static const struct key_fingerprint LAST_FINGERPRINT = {UINT64_MAX, UINT8_MAX};
 
 static void range_add(struct conn *conn, uint32_t collection, enum audit_action action,
-                      enum access_kind kind, struct audit_key first, struct audit_key last)
+                      uint8_t flags, struct audit_key first, struct audit_key last)
 {
+    struct wire_label label = wire_label_of(&server_of(conn)->auditing.labels, 0);
     const struct audit_entry entry = {.kind = AUDIT_RANGE,
                                       .action = (uint8_t)action,
+                                      .flags = flags,
                                       .collection = collection,
                                       .body_len = AUDIT_RANGE_SIZE};
     if (KHO_MUTATION(audit_range_unlogged))
         return;
-    uint8_t *to = entry_add(conn, entry, kind);
+    uint8_t *to = auditing_entry_add(conn, entry, label);
     first.outcome = AUDIT_OK;
+    first.call = label.call;
     audit_key_encode(&first, to);
     audit_key_encode(&last, to + AUDIT_KEY_SIZE);
     server_of(conn)->auditing.log->entries++;
@@ -360,7 +341,7 @@ void auditing_stream(struct conn *conn, uint32_t collection, const uint8_t *want
         to--;
     if (from < to)
         range_add(
-            conn, collection != 0 ? collection : KHO_ALL, AUDIT_ACTION_EXPORT, ACCESS_LIST,
+            conn, collection != 0 ? collection : KHO_ALL, AUDIT_ACTION_EXPORT, AUDIT_ENTRY_PAGE,
             (struct audit_key){.partition = (uint16_t)from},
             (struct audit_key){.partition = (uint16_t)(to - 1), .fingerprint = LAST_FINGERPRINT});
 }
@@ -380,7 +361,7 @@ void auditing_group(const struct request *request, const struct access_policy *p
     key_locate(&policy->keys, request->body, request->body_len, &hash);
     first.group = audit_group_tag(&policy->keys, hash);
     last.fingerprint = (struct key_fingerprint){request->last_high, UINT8_MAX};
-    range_add(request->conn, policy->collection, AUDIT_ACTION_LIST, ACCESS_GROUP, first, last);
+    range_add(request->conn, policy->collection, AUDIT_ACTION_LIST, 0, first, last);
 }
 
 int auditing_job_begin(struct request *request)
@@ -390,13 +371,16 @@ int auditing_job_begin(struct request *request)
     if (!is_auditing(server) || treatment == EXEMPT ||
         (treatment == BY_KEY ? !request->audited : !is_audited(server, request->query.collection)))
         return 0;
+    auditing_resume(request);
     int status = admit(request->conn, treatment == BY_KEY ? request->count : 1);
     server->auditing.refusing = false;
     server->auditing.refusals += status == KHO_EAUDIT;
     bool logged = request->type == WIRE_LIST && request->query.mode == KHO_LIST_GROUP;
     if (status == 0 && treatment == BY_RANGE && !logged) {
         server->auditing.job = request;
-        server->auditing.job_from = cursor_of(request);
+        if (request->type != WIRE_CHANGES || request->page_entries > 0 || !request->audited)
+            request->unlogged_from = cursor_of(request);
+        request->audited = true;
     }
     return status;
 }
@@ -408,10 +392,10 @@ void auditing_job_end(struct request *request)
         return;
     auditing->job = NULL;
     /* A feed that finds no change learns no more than a digest shows. Idle feeds poll many times
-     * per second, and would fill the log. */
+     * per second, and would fill the log. A later run that finds a change logs this range too. */
     if (request->type == WIRE_CHANGES && request->page_entries == 0)
         return;
-    struct audit_key first = auditing->job_from, last = cursor_of(request);
+    struct audit_key first = request->unlogged_from, last = cursor_of(request);
     if (first.partition == last.partition &&
         key_fingerprint_compare(first.fingerprint, last.fingerprint) == 0)
         return;
@@ -422,6 +406,5 @@ void auditing_job_end(struct request *request)
         request->query.mode == KHO_LIST_RECORDS || request->query.mode == KHO_LIST_FROM_DISK;
     enum audit_action action = values ? AUDIT_ACTION_EXPORT : AUDIT_ACTION_LIST;
     range_add(request->conn, request->query.collection,
-              request->type == WIRE_CHANGES ? AUDIT_ACTION_CHANGES : action, ACCESS_LIST, first,
-              last);
+              request->type == WIRE_CHANGES ? AUDIT_ACTION_CHANGES : action, 0, first, last);
 }

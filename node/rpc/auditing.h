@@ -72,36 +72,53 @@ static inline int auditing_frame_status(const struct conn *conn)
     return server_of(conn)->auditing.key_refused ? KHO_EAUDIT : 0;
 }
 
-/* The slow path of auditing_key(): begins a new KEYS entry, and returns where its key goes. */
-uint8_t *auditing_entry_begin(struct conn *conn, uint32_t collection, enum audit_action action,
-                              enum access_kind kind);
+/* Makes the keys and ranges that are logged next carry the labels of an earlier frame's request. */
+static inline void auditing_resume(const struct request *request)
+{
+    server_of(request->conn)->auditing.labels = request->labels;
+}
 
-/* Logs an access to a key, with the purpose of the grant that allows `kind`. The caller must have
- * just called access_policy() with `policy` and `kind`, and auditing_wants() must be true. Call it
- * at most once per entry of the frame. Returns where the caller must store a write's version. */
+/* The slow path of auditing_key(): adds an entry, and returns where its body goes. */
+uint8_t *auditing_entry_add(struct conn *conn, struct audit_entry entry, struct wire_label label);
+
+/* Logs an access to a key, with the label of the request's entry `index`. `flags` are
+ * AUDIT_ENTRY_*. The caller must have just called access_policy() with `policy`, and
+ * auditing_wants() must be true. Call it at most once per entry of the frame. Returns where the
+ * caller must store a write's version. */
 static inline uint8_t *auditing_key(struct conn *conn, const struct access_policy *policy,
-                                    enum audit_action action, enum access_kind kind,
+                                    uint32_t index, enum audit_action action, uint8_t flags,
                                     struct audit_key key)
 {
+    _Static_assert(AUDIT_ACTION_END <= 32, "an action and three flags share a byte");
     struct auditing *auditing = &server_of(conn)->auditing;
-    uint64_t entry = (uint64_t)policy->collection << 32 | (uint32_t)action << 8 | kind;
+    struct wire_label label = wire_label_of(&auditing->labels, index);
+    /* Consecutive keys share an entry if all of this is equal. */
+    uint64_t shared = (uint64_t)policy->collection << 32 | (uint32_t)label.actor_offset << 16 |
+                      (uint32_t)label.actor_len << 8 | (uint32_t)flags << 5 | action;
     uint32_t stride = audit_key_stride((uint8_t)action);
     uint8_t *to =
-        entry == auditing->entry ? audit_buffer_extend(&auditing->log->buffer, stride) : NULL;
+        shared == auditing->entry ? audit_buffer_extend(&auditing->log->buffer, stride) : NULL;
     if (to == NULL) {
-        to = auditing_entry_begin(conn, policy->collection, action, kind);
-        auditing->entry = entry;
+        const struct audit_entry entry = {.kind = AUDIT_KEYS,
+                                          .action = (uint8_t)action,
+                                          .flags = flags,
+                                          .collection = policy->collection,
+                                          .body_len = (uint16_t)stride};
+        to = auditing_entry_add(conn, entry, label);
+        auditing->entry = shared;
     }
+    key.call = label.call;
     audit_key_encode(&key, to);
     auditing->log->entries++;
     conn->account->audit_bytes += stride;
     return to + AUDIT_KEY_SIZE;
 }
 
-/* Logs records that were written or refused. An entry with the status 0 must have its partition
- * and hash. `policy` is only a cache. */
+/* Logs `count` records that were written or refused, starting at the request's entry `first`. An
+ * entry with the status 0 must have its partition and hash. `policy` is only a cache. */
 void auditing_writes(struct conn *conn, struct access_policy *policy, enum access_kind kind,
-                     const struct store_entry *entries, const int32_t *statuses, uint32_t count);
+                     const struct store_entry *entries, const int32_t *statuses, uint32_t first,
+                     uint32_t count);
 /* Logs that a STREAM exports the wanted partitions; see wire.h for `wanted`. */
 void auditing_stream(struct conn *conn, uint32_t collection, const uint8_t *wanted);
 /* Logs the range of keys that a KHO_LIST_GROUP request may return. Call it before the job begins.

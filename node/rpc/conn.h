@@ -26,8 +26,7 @@ enum {
     CONN_UNSENT_MAX = 1 << 20, /* reading pauses at this many unsent response bytes */
     /* The limit on buffered input, which may still arrive after reading pauses. */
     CONN_INPUT_MAX = 1 << 20,
-    CONN_RIGHTS_CACHED = 8, /* the collections for which a connection remembers its rights */
-    CONN_AUDIT_CACHED = 4   /* the audit CLIENT entries that a connection caches */
+    CONN_RIGHTS_CACHED = 8 /* the collections for which a connection remembers its rights */
 };
 
 enum conn_phase { CONN_FREE = 0, CONN_OPEN, CONN_DRAINING, CONN_CLOSING };
@@ -69,16 +68,10 @@ struct conn_rights {
     uint8_t rights[CONN_RIGHTS_CACHED];
 };
 
-/* Caches the indexes of the connection's CLIENT audit entries, for one block, epoch and second. */
+/* Caches the index of the connection's CLIENT entry in one block of the audit log. */
 struct conn_audit {
-    uint64_t block, epoch, time_s;
-    uint32_t added;
-    struct conn_audit_use {
-        uint32_t collection;
-        int32_t grant; /* the index in the map of the grant that allows the access, or -1 */
-        uint16_t client;
-        uint8_t kind; /* enum access_kind */
-    } uses[CONN_AUDIT_CACHED];
+    uint64_t block;
+    uint16_t client;
 };
 
 struct request;

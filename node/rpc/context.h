@@ -84,9 +84,9 @@ struct auditing {
     bool refusing;         /* the current frame's keys in audited collections must be refused */
     bool key_refused;      /* a key of the current frame was refused because of `refusing` */
     uint64_t refusals;
-    uint64_t entry;            /* collection, action and access kind of the open KEYS entry, or 0 */
+    struct wire_labels labels; /* those of the current frame or job */
+    uint64_t entry;            /* identifies the open KEYS entry (auditing_key()), or is 0 */
     struct request *job;       /* the audited listing that is running, or NULL */
-    struct audit_key job_from; /* that listing's cursor when its current run began */
     struct request *reading;   /* the AUDIT request that uses the log's reader, or NULL */
 };
 

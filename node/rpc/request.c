@@ -38,6 +38,7 @@ void request_pool_fini(struct server *server)
         for (int i = 0; i < REQUESTS_PER_CHUNK; i++) {
             free(chunk->requests[i].statuses);
             free(chunk->requests[i].body);
+            free((void *)chunk->requests[i].labels.bytes);
         }
         free(chunk);
     }
@@ -47,6 +48,11 @@ struct request *request_begin(struct conn *conn, const struct wire_header *heade
 {
     struct server *server = server_of(conn);
     if (queue_empty(&server->free_requests) && !request_chunk_add(server))
+        return NULL;
+    const struct wire_labels *labels = &server->auditing.labels;
+    uint8_t *copy = NULL;
+    if (labels->len > 0 &&
+        (copy = buffers_allocate_admitted(&server->shared.budget, labels->len)) == NULL)
         return NULL;
     struct queue *link = queue_pop(&server->free_requests);
     KHO_ASSERT(link != NULL);
@@ -61,6 +67,9 @@ struct request *request_begin(struct conn *conn, const struct wire_header *heade
     request->count = header->count;
     request->type = header->type;
     request->flags = header->flags;
+    if (copy != NULL)
+        request->labels = (struct wire_labels){memcpy(copy, labels->bytes, labels->len),
+                                               labels->count, labels->len};
     request->tally = server->metrics.frame;
     server->metrics.frame_has_request = true;
     server->requests_in_flight++;
@@ -90,6 +99,8 @@ void request_undo(struct request *request)
     buffers_release(&server->shared.budget, request->statuses,
                     sizeof *request->statuses * request->count);
     request->statuses = NULL;
+    buffers_release(&server->shared.budget, (void *)request->labels.bytes, request->labels.len);
+    request->labels = (struct wire_labels){0};
     queue_remove(&request->link);
     queue_push_front(&server->free_requests, &request->link);
     KHO_ASSERT(server->requests_in_flight > 0);

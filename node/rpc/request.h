@@ -16,7 +16,8 @@ struct request {
     uint16_t count;
     uint8_t type;
     uint8_t flags;
-    struct tally tally;     /* this request's metrics, which request_end() records */
+    struct wire_labels labels; /* a copy of the frame's labels, which the request owns */
+    struct tally tally;        /* this request's metrics, which request_end() records */
     uint64_t sequence;      /* WRITE, FLUSH: the commit that must be durable before the response */
     uint64_t mark;          /* PREPARE, FENCE, CHANGES: the promise mark that must be durable */
     int32_t *statuses;      /* one per entry; NULL if all are 0 */
@@ -42,16 +43,19 @@ struct request {
     uint32_t page_batches; /* CHANGES: the number of batches listed in this page */
     uint64_t last_high;    /* LIST of a group: the highest fingerprint_high in the group */
     uint64_t after;        /* CHANGES: only versions with a higher counter are listed */
-    bool audited;          /* READ: an accepted entry is in an audited collection */
-    uint32_t replicas;     /* LIST, CHANGES: the collection's replica count */
+    /* READ: an accepted entry is in an audited collection. LIST, CHANGES: an audited run has begun.
+     */
+    bool audited;
+    struct audit_key unlogged_from; /* LIST, CHANGES: where the next logged range starts */
+    uint32_t replicas;              /* LIST, CHANGES: the collection's replica count */
 
     /* If not NULL, request_end() calls this first, so that the handler can release its state. */
     void (*release)(struct request *request);
 };
 
 /* Takes a request from the pool and counts it towards the connection's limits. The request is
- * zeroed, except for the connection and the fields from the header. Returns NULL if the pool is
- * exhausted. */
+ * zeroed, except for the connection and the fields and labels of the current frame. Returns NULL if
+ * the pool or the heap is exhausted. */
 struct request *request_begin(struct conn *conn, const struct wire_header *header);
 /* Releases the request's memory, stops counting it towards the connection's limits, and returns it
  * to the pool. The request is counted in the metrics. */

@@ -238,7 +238,7 @@ static enum frame_result serve_frame(struct server *server, struct conn *conn,
                                      const struct wire_header *header, const uint8_t *frame)
 {
     const uint8_t *body = frame + KHO_FRAME_HEADER;
-    uint32_t len = header->length - KHO_FRAME_HEADER;
+    uint32_t len = header->length - KHO_FRAME_HEADER - wire_labels_len(header);
     int status = 0;
     if (header->type != WIRE_DATA) {
         if (!server->stopping && !backpressure_check(server, conn, header))
@@ -285,6 +285,8 @@ static enum frame_result dispatch_frame(struct server *server, struct conn *conn
     int status = wire_frame_decode(frame, &header);
     if (status == 0 && ((header.flags & ~allowed_flags(header.type)) != 0 || header.status != 0))
         status = KHO_EMALFORMED;
+    if (status == 0)
+        status = wire_labels_decode(frame, &header, &server->auditing.labels);
     if (status < 0) {
         *ret_code = status;
         return FRAME_MALFORMED;

@@ -105,7 +105,7 @@ static void audit_search(void)
         KHO_ASSERT((access->text != NULL) == (access->kind == AUDIT_EVENT));
         KHO_ASSERT(i == 0 || access[-1].time_ms <= access->time_ms);
         for (size_t k = 0; k < access->source_count; k++)
-            KHO_ASSERT(access->sources[k].chain < search.head.chain_count);
+            KHO_ASSERT(access->sources[k] < search.head.chain_count);
     }
     for (size_t i = 0; i < search.gap_count; i++)
         gap_describe(&search.gaps[i], &text);

@@ -477,7 +477,7 @@ static void frame(int at, const uint8_t *bytes)
     struct wire_header header;
     KHO_ASSERT(wire_frame_decode(bytes, &header) == 0);
     const uint8_t *body = bytes + KHO_FRAME_HEADER;
-    size_t len = header.length - KHO_FRAME_HEADER;
+    size_t len = header.length - KHO_FRAME_HEADER - wire_labels_len(&header);
     bool more = (header.flags & KHO_FRAME_MORE) != 0;
     if (header.type == WIRE_WRITE_LARGE || (header.type == WIRE_DATA && more))
         return;

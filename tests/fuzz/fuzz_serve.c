@@ -131,6 +131,12 @@ static void frame_step(struct serving *s, int32_t conn, struct fuzz_input *in, b
         kho_store32(map + 76, (uint32_t)length);
         memcpy(map + 32, map_hash(map, length).bytes, 16);
     }
+    /* With the flag that no request has, the body's last byte says how much of it is labels. */
+    if ((header.flags & KHO_FRAME_QUIET) != 0 && len > 0) {
+        header.flags ^= KHO_FRAME_QUIET;
+        header.labels = (body[len - 1] & 128) != 0 ? header.count : 1;
+        header.actors_len = body[len - 1] & 127;
+    }
     wire_frame_seal(f.bytes, &header, false);
     size_t part_len = kho_max(1 + (bits >> 3) * 7u, header.length / PARTS_MAX);
     deliver(s, conn, f.bytes, header.length, in_parts ? part_len : header.length);

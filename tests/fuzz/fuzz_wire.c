@@ -390,7 +390,15 @@ int LLVMFuzzerTestOneInput(const uint8_t *bytes, size_t len)
         same(fixed, (size_t)length);
         wire_frame_seal(g_again, &header, true);
         same(fixed, (size_t)length);
-        entries(&header, fixed + KHO_FRAME_HEADER, header.length - KHO_FRAME_HEADER);
+        entries(&header, fixed + KHO_FRAME_HEADER,
+                header.length - KHO_FRAME_HEADER - wire_labels_len(&header));
+        struct wire_labels labels = {0};
+        (void)wire_labels_decode(fixed, &header, &labels);
+        for (uint32_t i = 0; i < header.count; i++) {
+            struct wire_label label = wire_label_of(&labels, i);
+            const uint8_t *actor = wire_label_actor(&labels, label);
+            KHO_ASSERT(actor == NULL || actor + label.actor_len <= fixed + length);
+        }
     }
     free(fixed);
     return 0;

@@ -152,15 +152,18 @@ void site_begin(struct site *site, uint32_t node)
 void site_entry(struct site *site, const struct audit_entry *entry)
 {
     uint8_t *to = site->block + site->len;
-    site->len += AUDIT_ENTRY_HEADER + (uint32_t)entry->body_len;
+    site->len += (uint32_t)AUDIT_ENTRY_HEADER + entry->actor_len + entry->body_len;
     KHO_ASSERT(site->len + CRYPTO_NODE_SIGNATURE_SIZE <= AUDIT_BLOCK_MAX);
     audit_entry_encode(entry, to);
-    memcpy(to + AUDIT_ENTRY_HEADER, entry->body, entry->body_len);
+    if (entry->actor_len > 0)
+        memcpy(to + AUDIT_ENTRY_HEADER, entry->actor, entry->actor_len);
+    memcpy(to + AUDIT_ENTRY_HEADER + entry->actor_len, entry->body, entry->body_len);
 }
 
 uint16_t site_client(struct site *site, const char *name, const char *purpose)
 {
-    struct audit_client client = {.role = KHO_ROLE_SERVICE};
+    struct audit_client client = {.role = strcmp(name, "admin") == 0 ? KHO_ROLE_ADMIN
+                                                                     : KHO_ROLE_SERVICE};
     uint8_t body[AUDIT_CLIENT_SIZE];
     strcpy(client.name, name);
     strcpy(client.purpose, purpose);
@@ -174,8 +177,13 @@ void site_located(struct site *site, uint16_t client, uint8_t action, uint32_t c
                   struct audit_key key)
 {
     uint8_t body[AUDIT_KEY_SIZE + AUDIT_VERSION_SIZE] = {[AUDIT_KEY_SIZE] = 1};
+    body[AUDIT_KEY_SIZE + 1] = site->ballot;
+    key.call = site->call;
     audit_key_encode(&key, body);
     site_entry(site, &(struct audit_entry){.kind = AUDIT_KEYS,
+                                           .flags = site->flags,
+                                           .actor = (const uint8_t *)site->actor,
+                                           .actor_len = (uint8_t)strlen(site->actor),
                                            .action = action,
                                            .client = client,
                                            .collection = collection,
@@ -197,9 +205,13 @@ void site_range(struct site *site, uint16_t client, uint8_t action, uint32_t col
 {
     uint8_t body[AUDIT_RANGE_SIZE];
     first.outcome = AUDIT_OK;
+    first.call = site->call;
     audit_key_encode(&first, body);
     audit_key_encode(&last, body + AUDIT_KEY_SIZE);
     site_entry(site, &(struct audit_entry){.kind = AUDIT_RANGE,
+                                           .flags = site->flags,
+                                           .actor = (const uint8_t *)site->actor,
+                                           .actor_len = (uint8_t)strlen(site->actor),
                                            .action = action,
                                            .client = client,
                                            .collection = collection,

@@ -38,6 +38,10 @@ struct site {
     struct audit_header headers[SITE_NODES];
     uint32_t node, len; /* of the block that is being made */
     uint16_t client_count;
+    /* What the next keys and ranges get. A test may set these. */
+    uint32_t call;
+    uint8_t flags, ballot;
+    char actor[KHO_ACTOR_MAX + 1];
     uint8_t block[AUDIT_BLOCK_MAX];
 };
 
@@ -56,10 +60,10 @@ void site_remove(const char *dir);
 struct audit_key site_locate(const struct site *site, uint32_t collection, const char *key);
 
 void site_begin(struct site *site, uint32_t node);
-/* Adds a CLIENT entry of a service, and returns its number. */
+/* Adds a CLIENT entry of a service, or of the admin "admin", and returns its number. */
 uint16_t site_client(struct site *site, const char *name, const char *purpose);
 void site_entry(struct site *site, const struct audit_entry *entry);
-/* Adds a KEYS entry with one key. A write gets the version 1. */
+/* Adds a KEYS entry with one key. A write gets a version that depends on `ballot`. */
 void site_located(struct site *site, uint16_t client, uint8_t action, uint32_t collection,
                   struct audit_key key);
 /* Does the same for a key's text. A probe or a prepare gets no tag. */

@@ -124,13 +124,6 @@ static json_t *principal_json(const struct snapshot_principal *principal)
     return json;
 }
 
-static json_t *grant_json(const struct snapshot_grant *one)
-{
-    return json_pack("{s:s, s:s, s:s, s:o}", "service", one->grant.service, "collection",
-                     one->collection, "purpose", one->grant.purpose, "ends_at_ms",
-                     count(one->ends_at_ms));
-}
-
 static json_t *quota_json(const struct snapshot_collection *collection, bool measured)
 {
     return json_pack("{s:s, s:o, s:o}", "collection", collection->name, "used_bytes",
@@ -158,19 +151,10 @@ static json_t *audit_json(const struct snapshot *snapshot)
     return json;
 }
 
-json_t *hold_json(const struct hold *hold)
-{
-    return abort_if_null(json_pack("{s:s, s:s?, s:s, s:b}", "case", hold->case_id, "collection",
-                                   hold->source[0] != '\0' ? hold->source : NULL, "copy",
-                                   hold->copy, "complete", hold->complete));
-}
-
 static void fill_erasure(json_t *json, const struct snapshot *snapshot)
 {
-    json_t *list = add(json, "holds", json_array());
-    LIST_EACH (hold, snapshot->security.holds)
-        add(list, NULL, hold_json(hold));
-    list = add(json, "lost_directories", json_array());
+    add(json, "holds", count(snapshot->security.holds.count));
+    json_t *list = add(json, "lost_directories", json_array());
     LIST_EACH (lost, snapshot->security.lost_directories)
         add(list, NULL, directory_json(lost));
     add(json, "pending_bytes", count(snapshot_sum(snapshot, STAT_erasure_pending_bytes)));
@@ -181,10 +165,7 @@ static void fill_security(json_t *json, const struct snapshot *snapshot)
 {
     const struct snapshot_security *security = &snapshot->security;
     add(json, "level", text(security->enforced ? "enforced" : "off"));
-    json_t *list = add(json, "grants", json_array());
-    LIST_EACH (grant, security->grants)
-        add(list, NULL, grant_json(grant));
-    list = add(json, "quotas", json_array());
+    json_t *list = add(json, "quotas", json_array());
     LIST_EACH (collection, snapshot->collections)
         if (collection->quota_bytes > 0)
             add(list, NULL, quota_json(collection, snapshot->has_contents));
@@ -375,7 +356,7 @@ static json_t *warning_json(const struct finding *warning)
     if (warning->subject == SUBJECT_PRINCIPAL)
         add(json, "subject", principal_json(warning->principal));
     else if (warning->subject == SUBJECT_GRANT)
-        add(json, "subject", grant_json(warning->grant));
+        add(json, "subject", json_pack("{s:o}", "ends_at_ms", count(*warning->grant_ends_at_ms)));
     else if (warning->subject == SUBJECT_QUOTA)
         add(json, "subject", quota_json(warning->quota, true));
     else if (warning->subject == SUBJECT_DIRECTORY)

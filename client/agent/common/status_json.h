@@ -8,7 +8,5 @@
 
 /* Returns the object that client/doc/status-json.md describes. The caller owns it. */
 json_t *status_json(const struct snapshot *snapshot);
-/* Returns a legal hold as an object, which the caller owns. */
-json_t *hold_json(const struct hold *hold);
 
 #endif

@@ -393,12 +393,8 @@ static void add_security(struct scope scope, const struct snapshot_security *sec
         return;
     LIST_EACH (principal, security->principals)
         add_principal(scope, principal);
-    LIST_EACH (one, security->grants) {
-        struct scope grant =
-            label(label(scope, "service", one->grant.service), "collection", one->collection);
-        add_time(label(grant, "purpose", one->grant.purpose), "kho_grant_end_timestamp_seconds",
-                 one->ends_at_ms, "When a grant that is in effect ends.");
-    }
+    add_time(scope, "kho_grant_end_timestamp_seconds", security->grant_ends_at_ms,
+             "When the next grant ends.");
     add(scope, "kho_cluster_auditors", security->auditors.count,
         "The auditors that the map lists.");
     add(scope, "kho_cluster_lost_directories", security->lost_directories.count,

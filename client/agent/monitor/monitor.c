@@ -193,7 +193,7 @@ const char monitor_details[] =
     "the configuration files.\n\n"
     "In a secured cluster, --certs names a monitor's certificate. The server has no "
     "passwords. It shows the names and addresses of nodes, the names of collections and "
-    "principals, and the grants, but no keys or values.";
+    "principals, but no grants, purposes, case ids, keys or values.";
 
 const struct job_type monitor_job = {
     .command = {.words = "monitor",

@@ -9,8 +9,7 @@
 #include "client/cli/output/print.h"
 #include "client/ops/audit/archive/files.h"
 
-/* Returns the chain that was collected least recently, or NULL. Ignores nodes that have left. */
-static const struct chain *slowest_chain(const struct checkpoint *head)
+const struct chain *slowest_chain(const struct checkpoint *head)
 {
     const struct chain *slowest = NULL;
     for (uint32_t i = 0; i < head->chain_count; i++) {

@@ -6,6 +6,8 @@
 
 #include "client/ops/audit/archive/chain.h"
 
+/* Returns the chain that was collected least recently, or NULL. Ignores nodes that have left. */
+const struct chain *slowest_chain(const struct checkpoint *head);
 /* Adds the period that the archive covers, and the list `gaps`, to the object `json`. */
 void coverage_json(json_t *json, const struct checkpoint *head, const struct gap *gaps,
                    size_t gap_count);

@@ -9,40 +9,40 @@
 
 #include <internal/base/units.h>
 
+#include "client/cli/audit/citizen_page.h"
 #include "client/cli/audit/report.h"
+#include "client/cli/audit/words.h"
 #include "client/cli/common/commands.h"
 #include "client/cli/common/input.h"
 #include "client/cli/output/print.h"
-#include "client/cli/output/table.h"
 #include "client/ops/audit/archive/search.h"
 
-enum { GAPS_SHOWN_MAX = 5, FINGERPRINT_DIGITS = 18 };
+enum { GAPS_SHOWN_MAX = 5 };
 
 /* --- Output ----------------------------------------------------------------------------------- */
 
-static const char *fingerprint_text(const struct access *access, struct small_text *text)
+static const char *collection_name(const struct search *search, const struct access *access)
 {
-    snprintf(text->text, sizeof text->text, "%016" PRIx64 "%02x", access->fingerprint.high,
-             access->fingerprint.low);
-    return access->kind == AUDIT_KEYS ? text->text : "-";
+    const struct known_collection *known = search_collection(search, access->collection);
+    return known != NULL ? known->name : "*";
 }
 
-static json_t *details_json(const struct access *access)
+static json_t *details_json(const struct search *search, const struct access *access)
 {
-    struct small_text fingerprint, version;
     if (access->kind == AUDIT_EVENT) {
         char *text = node_text_escape(access->text->data, access->text->len);
-        json_t *json = json_pack("{s:s}", "text", text);
+        json_t *json = json_pack("{s:s, s:s}", "action", access_action_name(access), "text", text);
         free(text);
         return json;
     }
-    bool has_key = access->kind == AUDIT_KEYS;
-    return json_pack(
-        "{s:s, s:I, s:s*, s:s*, s:b}", "outcome", access_outcome_name(access), "collection_id",
-        (json_int_t)access->collection, "fingerprint",
-        has_key ? fingerprint_text(access, &fingerprint) : NULL, "version",
-        has_key && action_stores(access->action) ? version_text(access->version, &version) : NULL,
-        "uncertain", access->uncertain);
+    json_t *actions = abort_if_null(json_array());
+    for (enum verb verb = 0; verb < VERBS; verb++)
+        if ((access->verbs >> verb & 1) != 0)
+            json_array_append_new(actions, json_string(verb_code(verb)));
+    return json_pack("{s:O, s:o, s:s, s:I, s:I, s:b}", "action", json_array_get(actions, 0),
+                     "actions", actions, "collection", collection_name(search, access),
+                     "collection_id", (json_int_t)access->collection, "records",
+                     (json_int_t)access->records, "uncertain", access->uncertain);
 }
 
 static json_t *access_json(const struct search *search, const struct access *access)
@@ -53,22 +53,25 @@ static json_t *access_json(const struct search *search, const struct access *acc
     json_t *nodes = abort_if_null(json_array());
     for (size_t i = 0; i < logged.count; i++)
         json_array_append_new(nodes, json_string(logged.names[i]));
-    json_t *json = abort_if_null(json_pack(
-        "{s:s, s:I, s:I, s:s, s:s, s:s, s:s, s:s, s:o, s:I, s:b}", "time",
-        utc_text(access->time_ms, &time), "time_ms", (json_int_t)access->time_ms, "until_ms",
-        (json_int_t)access->until_ms, "service", sender.name, "role", sender.role, "certificate",
-        sender.certificate, "purpose", sender.purpose, "action", access_action_name(access),
-        "nodes", nodes, "entries", (json_int_t)access->entries, "unverified", access->unverified));
-    json_object_update_new(json, abort_if_null(details_json(access)));
+    json_t *json = abort_if_null(
+        json_pack("{s:s, s:I, s:I, s:s, s:s, s:s, s:s, s:s, s:o, s:I, s:I, s:b}", "time",
+                  utc_text(access->time_ms, &time), "time_ms", (json_int_t)access->time_ms,
+                  "until_ms", (json_int_t)access->until_ms, "service", sender.name, "role",
+                  sender.role, "certificate", sender.certificate, "purpose", sender.purpose,
+                  "actor", sender.actor, "nodes", nodes, "times", (json_int_t)access->times,
+                  "entries", (json_int_t)access->entries, "unverified", access->unverified));
+    json_object_update_new(json, abort_if_null(details_json(search, access)));
     sender_fini(&sender);
     return json;
 }
 
-static json_t *accesses_json(const struct search *search, const struct access *all, size_t count)
+static json_t *accesses_json(const struct search *search, const struct access *all, size_t count,
+                             enum access_section section)
 {
     json_t *list = abort_if_null(json_array());
     for (size_t i = 0; i < count; i++)
-        json_array_append_new(list, access_json(search, &all[i]));
+        if (all[i].section == section)
+            json_array_append_new(list, access_json(search, &all[i]));
     return list;
 }
 
@@ -89,11 +92,18 @@ static json_t *unaudited_json(const struct search *search)
 
 static void result_print_json(const struct search *search)
 {
-    json_t *list = accesses_json(search, search->accesses, search->access_count);
+    json_t *list = accesses_json(search, search->accesses, search->access_count, SECTION_DIRECT);
     json_t *json = abort_if_null(json_pack("{s:o}", search->events ? "events" : "accesses", list));
     if (!search->events) {
-        json_object_set_new(json, "notes",
-                            accesses_json(search, search->notes, search->note_count));
+        json_object_set_new(
+            json, "bulk",
+            accesses_json(search, search->accesses, search->access_count, SECTION_BULK));
+        json_object_set_new(
+            json, "maintenance",
+            accesses_json(search, search->accesses, search->access_count, SECTION_MAINTENANCE));
+        json_object_set_new(
+            json, "notes",
+            accesses_json(search, search->notes, search->note_count, SECTION_DIRECT));
         json_object_set_new(json, "unaudited", unaudited_json(search));
     }
     coverage_json(json, &search->head, search->gaps, search->gap_count);
@@ -105,40 +115,57 @@ static const char *or_dash(const char *text)
     return text[0] != '\0' ? text : "-";
 }
 
-static void access_print(const struct access *access, const int widths[2], bool group)
+enum column { COLUMN_COLLECTION, COLUMN_SERVICE, COLUMN_PURPOSE, COLUMN_ACTION, COLUMNS };
+
+/* Prints one line, whose last column may be of any width. With `measure`, it only widens the
+ * columns. It does not use `struct table`, because that prints a wide table in several parts. */
+static void line_print(const char *time, const char *role, const char *const cells[COLUMNS],
+                       const char *actor, int widths[COLUMNS], bool measure)
+{
+    for (size_t i = 0; i < COLUMNS; i++)
+        widths[i] = (int)kho_max((size_t)widths[i], strlen(cells[i]));
+    if (!measure)
+        printf("%-19s  %-*s  %-*s  %-7s  %-*s  %-*s  %s\n", time, widths[COLUMN_COLLECTION],
+               cells[COLUMN_COLLECTION], widths[COLUMN_SERVICE], cells[COLUMN_SERVICE], role,
+               widths[COLUMN_PURPOSE], cells[COLUMN_PURPOSE], widths[COLUMN_ACTION],
+               cells[COLUMN_ACTION], actor);
+}
+
+static void access_print(const struct search *search, const struct access *access,
+                         int widths[COLUMNS], bool measure)
 {
     struct sender sender = access_sender(access);
-    struct utc_text time;
-    struct small_text fingerprint;
-    printf("%s  ", utc_text(access->time_ms, &time));
-    if (group)
-        printf("%-*s  ", FINGERPRINT_DIGITS, fingerprint_text(access, &fingerprint));
-    printf("%-*s  %-7s  %-*s  %-7s  %s", widths[0], or_dash(sender.name), sender.role, widths[1],
-           or_dash(sender.purpose), access_action_name(access), access_outcome_name(access));
-    if (access->until_ms - access->time_ms >= 5000)
-        printf(" (until %s)", utc_text(access->until_ms, &time));
-    printf("%s%s\n", access->uncertain ? " (uncertain)" : "",
-           access->unverified ? " (unverified)" : "");
+    struct utc_text time, until;
+    char *deeds =
+        access_describe(access, LANGUAGE_ENGLISH,
+                        access_is_long(access) ? utc_text(access->until_ms, &until) : NULL);
+    const char *const cells[] = {collection_name(search, access), or_dash(sender.name),
+                                 or_dash(sender.purpose), deeds};
+    line_print(utc_text(access->time_ms, &time), sender.role, cells, or_dash(sender.actor), widths,
+               measure);
+    free(deeds);
     sender_fini(&sender);
 }
 
-/* Prints the accesses in columns. It does not use `struct table`, because a wide table is printed
- * in several parts, and each access must stay on one line. */
-static void accesses_print(const struct search *search, bool group)
+static void section_print(const struct search *search, enum access_section section)
 {
-    int widths[2] = {sizeof "SERVICE" - 1, sizeof "PURPOSE" - 1};
-    for (size_t i = 0; i < search->access_count; i++) {
-        struct sender sender = access_sender(&search->accesses[i]);
-        widths[0] = (int)kho_max((size_t)widths[0], strlen(sender.name));
-        widths[1] = (int)kho_max((size_t)widths[1], strlen(sender.purpose));
-        sender_fini(&sender);
-    }
-    printf("%-19s  ", "TIME (UTC)");
-    if (group)
-        printf("%-*s  ", FINGERPRINT_DIGITS, "KEY FINGERPRINT");
-    printf("%-*s  ROLE     %-*s  ACTION   OUTCOME\n", widths[0], "SERVICE", widths[1], "PURPOSE");
+    static const char *const titles[] = {"COLLECTION", "SERVICE", "PURPOSE", "ACTION"};
+    const struct access *all = search->accesses;
+    int widths[COLUMNS] = {0};
     for (size_t i = 0; i < search->access_count; i++)
-        access_print(&search->accesses[i], widths, group);
+        if (all[i].section == section)
+            access_print(search, &all[i], widths, true);
+    if (widths[COLUMN_ACTION] == 0) {
+        if (section == SECTION_DIRECT)
+            puts("No direct access was found.");
+        return;
+    }
+    if (section != SECTION_DIRECT)
+        printf("\n%s:\n", section_title(section, LANGUAGE_ENGLISH));
+    line_print("TIME (UTC)", "ROLE", titles, "ACTOR (AS CLAIMED)", widths, false);
+    for (size_t i = 0; i < search->access_count; i++)
+        if (all[i].section == section)
+            access_print(search, &all[i], widths, false);
 }
 
 static void event_print(const struct search *search, const struct access *event)
@@ -153,6 +180,8 @@ static void event_print(const struct search *search, const struct access *event)
     printf("on node%s", plural(nodes.count));
     for (size_t i = 0; i < nodes.count; i++)
         printf(" %s", nodes.names[i]);
+    if (event->times > 1)
+        printf(" (%" PRIu32 " times)", event->times);
     puts(event->unverified ? " (unverified)" : "");
     print_wrapped(stdout, (size_t)printf("    "), 4, "%s", text);
     free(text);
@@ -171,12 +200,12 @@ static void unaudited_print(const struct unaudited_period *off)
                   from, until);
 }
 
-static void result_print(const struct search *search, bool group)
+static void result_print(const struct search *search)
 {
     if (search->access_count == 0)
         puts(search->events ? "No event was found." : "No access was found.");
-    else if (!search->events)
-        accesses_print(search, group);
+    for (int i = 0; !search->events && search->access_count > 0 && i < SECTIONS; i++)
+        section_print(search, (enum access_section)i);
     for (size_t i = 0; search->events && i < search->access_count; i++)
         event_print(search, &search->accesses[i]);
     putchar('\n');
@@ -257,13 +286,26 @@ static int targets_add(struct search *search, const struct args *args)
     return EXIT_OK;
 }
 
+/* Returns the language that --lang names, or LANGUAGES if it is unknown. */
+static enum language language_of(const struct args *args)
+{
+    const char *name = args_text(args, "lang");
+    if (name == NULL || strcmp(name, "vi") == 0)
+        return LANGUAGE_VIETNAMESE;
+    return strcmp(name, "en") == 0 ? LANGUAGE_ENGLISH : LANGUAGES;
+}
+
 static int search_report(struct search *search, const struct args *args)
 {
     search_run(search);
     if (args_flag(args, "json"))
         result_print_json(search);
+    else if (!search->events && args_flag(args, "html"))
+        citizen_page_print(search,
+                           args_flag(args, "group") ? args_text(args, "group") : args->words[2],
+                           language_of(args));
     else
-        result_print(search, !search->events && args_flag(args, "group"));
+        result_print(search);
     fflush(stdout);
     if (search->key_names_group)
         report_message("only this exact key was searched; for all keys of its group, use --group");
@@ -300,6 +342,11 @@ static int who_run(const struct args *args)
 {
     if (args_flag(args, "group") == (args->word_count == 3))
         return report_error(OPS_EUSAGE, "give either a KEY or --group KEY");
+    if (args_flag(args, "html") ? args_flag(args, "json") : args_flag(args, "lang"))
+        return report_error(OPS_EUSAGE,
+                            "--lang needs --html, which cannot be combined with --json");
+    if (language_of(args) == LANGUAGES)
+        return report_error(OPS_EUSAGE, "--lang takes vi or en, not '%s'", args_text(args, "lang"));
     return search_command(args, false);
 }
 
@@ -317,6 +364,8 @@ static int events_run(const struct args *args)
 static const struct option_spec who_options[] = {
     {"group", "KEY", "Show all keys that equal KEY up to the collection's separator."},
     PERIOD_OPTIONS,
+    {"html", NULL, "Write a printable page for the citizen, with times in the local zone."},
+    {"lang", "vi|en", "The language of that page (default: vi)."},
     {"escaped", NULL, "Read keys exactly as kho prints them: %XX stands for one byte."},
     {"literal", NULL, "Read keys as text, even if they look like UUIDs."},
     {NULL, NULL, NULL},
@@ -328,19 +377,18 @@ const struct command command_audit_who = {
     .summary = "Show who has accessed a record, when and why.",
     .details =
         "Searches the archive of 'kho audit collect', and needs neither a cluster nor a "
-        "certificate. COLLECTION may be a former name, or that of a dropped collection. The "
-        "entries of the replicas are merged into one line per access. The actions are:\n"
-        "read, stat\tThe value, or only the header, was read.\n"
-        "probe, prepare\tOnly the version was looked up, which shows whether the key exists.\n"
-        "put, delete, erase\tThe record was written, deleted or erased.\n"
-        "copy\tA repair or a reader copied the record to a replica.\n"
-        "list, export, changes\tA listing without or with values, or the change feed, covered the "
-        "key's position, whether or not the key existed.\n\n"
-        "With --group, a line is marked as uncertain if it may concern another group. The last "
+        "certificate. COLLECTION may be a former name. Its predecessors and its legal holds are "
+        "searched too. Each call is one line, in one of three lists:\n"
+        "Direct\tThe call has named the key or its group, or has listed only a small range.\n"
+        "Bulk\tAn export, a feed, a backup or a mirror has covered much of the collection.\n"
+        "Maintenance\tAn admin's repair, verification or expiry pass has covered the key.\n\n"
+        "A listing appears if it has covered the key's position, whether or not the key existed. "
+        "'3 times' means that the call was served repeatedly, which a retry can cause. With "
+        "--group, a line is marked as uncertain if it may concern another group. The last "
         "lines say how recent the archive is, and which gaps it has in the period. The command "
         "checks no signatures, so run 'kho audit verify' before you rely on its answer.",
     .examples = "kho audit who /var/lib/kho-audit people 001099012345/id\n"
-                "kho audit who /var/lib/kho-audit people --group 001099012345 --since 30d",
+                "kho audit who /var/lib/kho-audit people --group 001099012345 --html >page.html",
     .options = who_options,
     .words_min = 2,
     .words_max = 3,

@@ -2,7 +2,6 @@
 #include <stdlib.h>
 #include <string.h>
 
-#include "client/agent/common/status_json.h"
 #include "client/cli/common/commands.h"
 #include "client/cli/common/connect.h"
 #include "client/cli/common/input.h"
@@ -143,10 +142,11 @@ static void print_holds(const struct args *args, struct connection *connection,
         struct kho_verify_result size = {0};
         struct small_text records;
         bool counted = collection_verify(connection, hold->copy, &size) == 0;
-        json_t *json = hold_json(hold);
-        json_object_set_new(json, "records",
-                            counted ? json_integer((json_int_t)size.records) : json_null());
-        json_array_append_new(list, json);
+        json_t *json = json_pack("{s:s, s:s?, s:s, s:b, s:o}", "case", hold->case_id, "collection",
+                                 hold->source[0] != '\0' ? hold->source : NULL, "copy", hold->copy,
+                                 "complete", hold->complete, "records",
+                                 counted ? json_integer((json_int_t)size.records) : json_null());
+        json_array_append_new(list, abort_if_null(json));
         table_add(&table, hold->copy);
         table_add(&table, hold->case_id);
         table_add(&table, hold->source[0] != '\0' ? hold->source : "(dropped)");

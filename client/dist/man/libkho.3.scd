@@ -59,7 +59,8 @@ The option _certs_ names a directory with _cert.pem_, _key.pem_ and _ca.pem_. Th
 client then uses only TLS, and reloads the files when they change. The option
 _purpose_ selects the grants that apply. A call without the necessary grant fails
 with *KHO_EDENIED*, and the result's _detail_ or *kho_denial*() says what is
-missing.
+missing. *kho_set_actor*(), *kho_blocking_set_actor*() and the member _actor_ of a
+request name the official and the case for the audit log.
 
 ## Records
 

@@ -12,7 +12,7 @@
 
 #include "client/lib/admin/collection.h"
 #include "client/lib/api/queue_internal.h"
-#include "client/lib/base/claim.h"
+#include "client/lib/base/label.h"
 #include "client/lib/feed/cursor.h"
 #include "client/lib/io/os.h"
 
@@ -49,7 +49,7 @@ const char *kho_blocking_detail(void)
 
 int kho_blocking_set_actor(const char *actor)
 {
-    bool valid = claim_actor_valid(actor);
+    bool valid = label_actor_valid(actor);
     snprintf(thread_actor_text, sizeof thread_actor_text, "%s",
              actor != NULL && valid ? actor : "");
     thread_actor = actor != NULL ? thread_actor_text : NULL;

@@ -13,7 +13,7 @@
 #include <internal/base/base.h>
 #include <internal/base/units.h>
 
-#include "client/lib/base/claim.h"
+#include "client/lib/base/label.h"
 #include "client/lib/io/certs.h"
 
 enum { MESSAGE_SIZE = 600, ZONE_MAX = 32, QUOTED_MAX = 80 };
@@ -68,7 +68,7 @@ static const char *parse_purpose(struct setting *s)
 
 static const char *parse_actor(struct setting *s)
 {
-    if (!claim_actor_valid(s->text))
+    if (!label_actor_valid(s->text))
         return "an actor has at most 128 bytes of UTF-8, and no control characters";
     return parse_text(s);
 }

@@ -9,7 +9,7 @@
 
 #include <internal/proto/key.h>
 
-#include "client/lib/base/claim.h"
+#include "client/lib/base/label.h"
 #include "client/lib/io/os.h"
 #include "client/lib/kv/kv_call.h"
 
@@ -183,7 +183,7 @@ int job_copy_request(struct job *job, const struct kho_heap *heap,
                      const struct kho_request *request)
 {
     job->request = *request;
-    job->actor_invalid = !claim_actor_valid(request->actor);
+    job->actor_invalid = !label_actor_valid(request->actor);
     if (request->actor != NULL && !job->actor_invalid)
         job->request.actor = memcpy(job->actor, request->actor, strlen(request->actor) + 1);
     if (!has_collection(request) && item_count(request) == 0)

@@ -24,8 +24,8 @@
 #include "client/lib/base/bulk.h"
 #include "client/lib/base/call.h"
 #include "client/lib/base/call_pool.h"
-#include "client/lib/base/claim.h"
 #include "client/lib/base/etcd_op.h"
+#include "client/lib/base/label.h"
 #include "client/lib/base/observations.h"
 #include "client/lib/base/op.h"
 
@@ -160,7 +160,7 @@ struct client {
     uint64_t trust_due_ns;       /* when trust_step() must run next */
     char purpose[KHO_PURPOSE_MAX + 1];
     char default_actor[KHO_ACTOR_MAX + 1];
-    struct claim claim;      /* the actor of the next call, and the id of the latest one */
+    struct label label;      /* the actor of the next call, and the id of the latest one */
     char *seed_list;         /* a copy of options.cluster */
     struct endpoint **seeds; /* NULL unless the seeds are being queried */
     uint64_t seeds_until_ns; /* after the first map, slower seeds may respond until this time */
@@ -281,13 +281,12 @@ static inline struct kho_id client_random_id(struct client *client)
     return client->entropy.ids[--client->entropy.left];
 }
 
-/* Makes the claim of a new call. Only a secured cluster has an audit log, so a client without a
- * certificate makes none. */
-static inline void client_claim(struct client *client, struct claim *ret_claim)
+/* Makes the label of a new call. */
+static inline void client_label(struct client *client, struct label *ret_label)
 {
-    if (++client->claim.call == 0)
-        client->claim.call = 1;
-    *ret_claim = client->crypto != NULL ? client->claim : (struct claim){0};
+    if (++client->label.call == 0)
+        client->label.call = 1;
+    *ret_label = client->label;
 }
 
 static inline bool client_has_map(const struct client *client)

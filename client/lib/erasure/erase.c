@@ -313,6 +313,7 @@ static void shard_send(struct client *client, struct erasure_call *call,
     uint64_t deadline_ns = call->base.call.deadline_ns;
     shard->request.deadline_ns =
         deadline_ns - (deadline_ns - kho_min(now.mono_ns, deadline_ns)) / 2;
+    shard->request.label = &call->label;
     shard->request.frame = shard_frame;
     shard->request.end = shard_ended;
     shard->request.owner = call;
@@ -672,6 +673,7 @@ static int erasure_submit(struct client *client, struct erasure_call *call, int 
     /* Keep a copy, so that the members can still be freed after `call` has been freed. */
     struct erasure_call owned = *call;
     call->base.call.done.collection = KHO_ALL;
+    client_label(client, &call->label);
     if (status != 0)
         client_release(client, call);
     else

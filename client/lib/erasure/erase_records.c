@@ -18,6 +18,7 @@ static void records_ended(struct client *client, struct kv_call *records, struct
 static int records_start(struct client *client, struct erasure_call *call, struct kv_call *records,
                          uint32_t collection, struct kho_now now)
 {
+    records->label = call->label;
     int status = kv_call_start_internal(client, records, collection, call->base.call.deadline_ns,
                                         records_ended, now);
     if (status != 0)

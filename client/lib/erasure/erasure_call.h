@@ -47,6 +47,7 @@ struct erasure_shard {
 
 struct erasure_call {
     struct admin_call base;
+    struct label label;
     unsigned flags;
     /* What the caller asked to erase: `request`, with either `items` or `node`. The flag `started`
      * is set once the keys are deleted and are in the ledger and the receipt. */

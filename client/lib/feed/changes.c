@@ -173,6 +173,7 @@ static void source_request(struct client *client, struct changes *changes,
                               : REQUEST_TIMEOUT_NS;
     source->request = (struct request){
         .type = WIRE_CHANGES,
+        .label = changes->query.label,
         .count = 1,
         .body = source->body,
         .body_len = sizeof source->body,

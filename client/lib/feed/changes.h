@@ -21,6 +21,7 @@ struct change {
 struct changes_query {
     uint32_t collection;
     uint8_t replicas;
+    const struct label *label; /* borrowed from the feed */
     struct position from;
     uint32_t partition_to; /* end of the partition range, exclusive */
     uint64_t after, fence; /* list version counters above `after`; raise the fence to `fence` */

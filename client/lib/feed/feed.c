@@ -25,6 +25,7 @@ enum feed_phase { FEED_IDLE, FEED_CLOCKS, FEED_LISTING, FEED_READING };
 struct kho_feed {
     struct queue link; /* in client->feeds */
     char name[KHO_NAME_MAX + 1];
+    struct label label;
     struct cursor cursor;
     enum feed_phase phase;
     bool clocks_known;
@@ -101,8 +102,10 @@ static int feed_start(struct client *client, struct kho_feed *feed, struct kho_n
     *ret_due_ns = feed->start_ns;
     if (now.mono_ns < feed->start_ns)
         return STEP_WAIT;
-    struct changes_query query = {
-        .collection = collection.id, .replicas = collection.replicas, .after = KHO_COUNTER_MAX};
+    struct changes_query query = {.collection = collection.id,
+                                  .replicas = collection.replicas,
+                                  .label = &feed->label,
+                                  .after = KHO_COUNTER_MAX};
     cursor_range(&feed->cursor, client->map.partitions, &query.from, &query.partition_to);
     uint64_t time_ms = feed_node_time(client, collection.replicas, now);
     bool learn_clocks = !feed->clocks_known || time_ms == 0;
@@ -316,6 +319,7 @@ int client_feed_open(struct client *client, const char *collection,
     if (feed == NULL)
         return -ENOMEM;
     memcpy(feed->name, collection, strlen(collection) + 1);
+    client_label(client, &feed->label);
     feed->cursor = cursor;
     feed->resumed = cursor_in_round(&cursor);
     feed->changes.wake = feed_changes_wake;

@@ -249,6 +249,7 @@ static void page_fetch(struct client *client, struct page *page, struct fetch *f
     fetch->strict = true;
     fetch->record = page_fetched;
     fetch->end = page_fetch_ended;
+    fetch->label = &page->label;
     fetch->owner = page;
     if (fetch_start(client, fetch, keys, count, now) != 0)
         for (uint32_t i = 0; i < count; i++)
@@ -325,6 +326,7 @@ static void page_settle(struct client *client, struct page *page, struct kho_now
                                    .count = count,
                                    .deadline_ns = page->deadline_ns,
                                    .end = page_settled,
+                                   .label = &page->label,
                                    .owner = page};
     page->settling = settle_start(client, &page->settle, now) == 0;
     if (page->settling)
@@ -349,6 +351,7 @@ int page_start(struct client *client, struct page *page, const struct changes_qu
     }
     page->collection = query->collection;
     page->replicas = query->replicas;
+    page->label = *query->label;
     page->changes = changes;
     page->count = count;
     page->fetch_count = fetch_count;

@@ -25,6 +25,7 @@ struct page {
     /* Private state. */
     uint32_t collection;
     uint8_t replicas;
+    struct label label;
     struct change *changes;
     uint32_t count;
     struct page_entry *entries; /* one per change */

@@ -65,6 +65,7 @@ static struct kv_call *catch_up_create(struct client *client, const struct kv_ca
                                catch_up_ended, now) != 0)
         return NULL;
     stat->is_catch_up = true;
+    stat->label = call->label;
     stat->window = KEY_OP_WINDOW_MIN;
     stat->serial = call->serial;
     client->unsettled_writes++;

@@ -225,6 +225,7 @@ struct kv_call *kv_call_create(struct client *client, enum client_verb verb, siz
     call->window = KEY_OP_WINDOW_MAX;
     call->catch_up_ns = CLIENT_NEVER;
     call->verb = verb;
+    call->label.sent = client->label.sent;
     call->count = (uint32_t)count;
     call->replica_ops_per_key = width;
     call->bytes = bytes;
@@ -272,6 +273,7 @@ int client_records(struct client *client, enum client_verb verb, const char *col
     if (call == NULL)
         return -ENOMEM;
     memcpy(call->collection_name, collection, strlen(collection));
+    client_label(client, &call->label);
     call->unresolved_error = KHO_ENOCOLLECTION;
     for (uint32_t i = 0; i < count && status == 0; i++)
         status = kv_call_set_item(client, call, i, &items[i]);

@@ -129,6 +129,7 @@ void replica_op_sent(struct replica_op *replica_op, struct request_frame *frame,
     KHO_ASSERT(replica_op->stage == REPLICA_OP_WAITING);
     replica_op->frame = frame;
     replica_op->index = index;
+    frame->label_bytes += label_size(&replica_op->key_op->call->label);
     replica_op_mark_sent(replica_op);
 }
 
@@ -179,6 +180,7 @@ static bool replica_op_submit_large(struct client *client, struct replica_op *re
     large->request.type = WIRE_WRITE_LARGE;
     large->request.flags = replica_op_frame_flags(replica_op);
     large->request.count = 1;
+    large->request.label = &key_op->call->label;
     large->request.body = large->body;
     large->request.body_len = (uint32_t)(to - large->body);
     large->request.data = key_op->value;
@@ -212,9 +214,12 @@ void replica_op_detach(struct client *client, struct replica_op *replica_op)
     replica_op->stage = REPLICA_OP_IDLE;
 }
 
+/* Returns the bytes that a write needs in a frame. */
 static size_t replica_op_record_size(const struct replica_op *replica_op)
 {
-    return replica_op_preamble_size(replica_op) + (size_t)key_op_record_size(replica_op->key_op);
+    const struct key_op *key_op = replica_op->key_op;
+    return (size_t)replica_op_preamble_size(replica_op) + key_op_record_size(key_op) +
+           label_size(&key_op->call->label);
 }
 
 void replica_op_submit(struct client *client, struct replica_op *replica_op,

@@ -19,6 +19,8 @@ enum {
     WRITE_BLOCK_RECORDS_MAX = KHO_BLOCK_RAW_MAX / (KHO_RECORD_HEADER + 1)
 };
 
+_Static_assert(WRITE_BLOCK_RECORDS_MAX *WIRE_LABEL_MAX <= UINT16_MAX, "a block's labels fit");
+
 static struct replica_op *replica_op_first(const struct session *session)
 {
     const struct queue *waiting = &session->waiting[REPLICA_OP_WRITE];
@@ -84,8 +86,10 @@ static void write_block_compress(struct client *client, struct key_op **key_ops,
     write_block->stored = (uint8_t *)(write_block->key_ops + count);
     memcpy(write_block->key_ops, key_ops, pointers);
     memcpy(write_block->stored, stored, n);
-    for (uint32_t i = 0; i < count; i++)
+    for (uint32_t i = 0; i < count; i++) {
         key_ops[i]->write_block = write_block;
+        write_block->label_bytes += label_size(&key_ops[i]->call->label);
+    }
 }
 
 bool write_block_make(struct client *client, struct session *session)
@@ -177,7 +181,8 @@ uint32_t write_block_pack(struct session *session, struct request_frame *frame, 
         const struct write_block *write_block = replica_op_first(session)->key_op->write_block;
         KHO_ASSERT(write_block != NULL);
         uint32_t size = WIRE_BLOCK_HEADER + write_block->stored_len;
-        if (size > capacity - used || frame->count + write_block->count > max ||
+        if (!request_frame_fits(frame, used + size, write_block->label_bytes, capacity) ||
+            frame->count + write_block->count > max ||
             raw + write_block->raw_len > KHO_FRAME_RAW_MAX)
             break;
         struct wire_block_header header = {.raw_len = write_block->raw_len,

@@ -35,6 +35,7 @@ struct write_block {
     uint32_t count;
     uint32_t raw_len;
     uint32_t stored_len;
+    uint32_t label_bytes;    /* the sum of the records' label_size() */
     struct key_op **key_ops; /* stored after this struct, followed by `stored` */
     uint8_t *stored;
 };
@@ -48,8 +49,8 @@ bool write_block_make(struct client *client, struct session *session);
 /* Returns true if the first waiting write belongs to a write block that can be sent whole. */
 bool write_block_is_next(const struct session *session);
 /* Moves as many write blocks as fit from the session's queue into a WRITE_BLOCKS frame, whose body
- * may have `capacity` bytes and `max` records. write_block_is_next() must be true. Adds the
- * uncompressed size to *raw_bytes. Returns the bytes written, or 0 if no block fits. */
+ * and labels may have `capacity` bytes and `max` records. write_block_is_next() must be true. Adds
+ * the uncompressed size to *raw_bytes. Returns the bytes written, or 0 if no block fits. */
 uint32_t write_block_pack(struct session *session, struct request_frame *frame, uint32_t max,
                           uint8_t *to, uint32_t capacity, uint32_t *raw_bytes);
 /* Removes the key op from its write block, if it is in one. */

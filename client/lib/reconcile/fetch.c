@@ -221,6 +221,7 @@ int fetch_start(struct client *client, struct fetch *fetch, const struct fetch_k
         .strict = fetch->strict,
         .frame = fetch_frame,
         .end = fetch_ended,
+        .label = fetch->label,
         .owner = fetch,
     };
     int rc = request_send(client, &fetch->request, fetch->node, shard, now);

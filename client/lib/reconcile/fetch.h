@@ -38,6 +38,7 @@ struct fetch {
     bool strict;       /* as in struct request */
     fetch_record_fn record;
     fetch_end_fn end;
+    const struct label *label; /* borrowed; NULL for none */
     void *owner;
 
     /* Private state. */

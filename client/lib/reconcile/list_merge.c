@@ -448,6 +448,7 @@ static int merge_send(struct client *client, struct merge *merge, uint32_t k, st
     replica->merge = merge;
     replica->request = (struct request){
         .type = WIRE_LIST,
+        .label = merge->label,
         .count = 1,
         .body = replica->body,
         .body_len = WIRE_LIST_REQUEST,

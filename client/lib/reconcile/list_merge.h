@@ -90,6 +90,7 @@ struct merge {
      * keeps arriving can outlast deadline_ns, so the owner must enforce its own deadline. */
     uint64_t stall_ns;
     merge_end_fn end;
+    const struct label *label; /* borrowed; NULL for none */
     void *owner;
 
     /* The result, valid until the next start or stop. */

@@ -371,6 +371,7 @@ static int reconcile_probe_send(struct client *client, struct reconcile *reconci
     replica->suspect = false;
     replica->request = (struct request){
         .type = WIRE_PROBE,
+        .label = reconcile->label,
         .count = (uint16_t)count,
         .body = replica->body,
         .body_len = count * WIRE_PROBE_REQUEST,

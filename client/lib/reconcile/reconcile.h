@@ -108,6 +108,7 @@ struct reconcile {
     struct throttle *throttle;  /* limits the copy rate; NULL for no limit */
     reconcile_record_fn record; /* may be NULL */
     reconcile_end_fn end;
+    const struct label *label; /* borrowed; NULL for none */
     void *owner;
 
     /* Results, in addition to those in the entries. */

@@ -176,6 +176,7 @@ void reconcile_read(struct client *client, struct reconcile *reconcile, struct k
         replica->fetch.stall_ns = reconcile->stall_ns;
         replica->fetch.record = reconcile_fetched;
         replica->fetch.end = reconcile_fetch_ended;
+        replica->fetch.label = reconcile->label;
         replica->fetch.owner = replica;
         if (fetch_start(client, &replica->fetch, keys, count, now) != 0) {
             reconcile_end(client, reconcile, -ENOMEM, now);
@@ -297,7 +298,7 @@ static void reconcile_write_ended(struct client *client, struct request *request
 static uint32_t reconcile_write_plan(const struct reconcile *reconcile,
                                      struct reconcile_replica *replica, uint32_t k, bool *ret_large)
 {
-    const uint32_t capacity = KHO_FRAME_MAX - KHO_FRAME_HEADER;
+    const uint32_t capacity = KHO_FRAME_MAX - KHO_FRAME_HEADER - label_size(reconcile->label);
     bool throttled = reconcile->throttle != NULL && reconcile->throttle->max_rate != 0;
     uint32_t bytes = 0, values = 0,
              preferred_size = throttled ? RECONCILE_THROTTLED_FRAME : capacity;
@@ -343,6 +344,7 @@ static int reconcile_write_replica(struct client *client, struct reconcile *reco
     replica->request = (struct request){
         .type = large ? WIRE_WRITE_LARGE : WIRE_WRITE,
         .flags = KHO_FRAME_COPY,
+        .label = reconcile->label,
         .count = (uint16_t)replica->count,
         .body = replica->body,
         .body_len = size,

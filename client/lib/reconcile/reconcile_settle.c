@@ -178,6 +178,7 @@ bool reconcile_cas_settle(struct client *client, struct reconcile *reconcile, st
                                         .count = count,
                                         .deadline_ns = reconcile->deadline_ns,
                                         .end = settle_ended,
+                                        .label = reconcile->label,
                                         .owner = reconcile};
     for (uint32_t i = 0, at = 0; i < reconcile->window_size && keys != NULL; i++) {
         const struct reconcile_slot *slot = &reconcile->slots[i];

@@ -44,6 +44,8 @@ int settle_start(struct client *client, struct settle *settle, struct kho_now no
         call->key_ops[i].want_value = true;
         proposer_of(&call->key_ops[i])->at_least = settle->keys[i].at_least;
     }
+    if (settle->label != NULL)
+        call->label = *settle->label;
     call->call.done.context = settle;
     settle->call = &call->call;
     return 0;

@@ -38,6 +38,7 @@ struct settle {
     uint32_t count;
     uint64_t deadline_ns;
     settle_end_fn end;
+    const struct label *label; /* borrowed; NULL for none */
     void *owner;
 
     struct call *call; /* private; NULL unless the reads are in flight */

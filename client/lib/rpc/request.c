@@ -28,7 +28,7 @@ void request_send_on(struct client *client, struct request *request, struct sess
     (void)client;
     (void)now;
     KHO_ASSERT(request->session == NULL && request->end != NULL);
-    KHO_ASSERT(request->body_len <= KHO_FRAME_MAX - KHO_FRAME_HEADER);
+    KHO_ASSERT(request->body_len + label_size(request->label) <= KHO_FRAME_MAX - KHO_FRAME_HEADER);
     request->session = session;
     request->sent = false;
     /* These read-only requests ask for a node's state. If an old connection turns out to be broken,
@@ -421,7 +421,8 @@ void request_on_response(struct client *client, struct session *session, const u
         return;
     }
     session->waiting_since_ns = now.mono_ns;
-    if (status == 0 && !wire_node_numbers_valid(header.epoch, header.durable))
+    if (status == 0 &&
+        (header.labels > 0 || !wire_node_numbers_valid(header.epoch, header.durable)))
         status = KHO_EMALFORMED;
     struct inflight *inflight = status == 0 ? request_inflight_find(session, &header) : NULL;
     if (inflight == NULL) {

@@ -45,6 +45,9 @@ struct request {
     bool carries_key_ops;
     const uint8_t *body; /* borrowed; must fit into one frame with its header */
     uint32_t body_len;
+    /* The label of the call that the request belongs to, or NULL. It must fit into the frame too.
+     */
+    const struct label *label;
     /* For WRITE_LARGE, the value, which follows the body as DATA frames; otherwise NULL. */
     const uint8_t *data;
     uint32_t data_len;

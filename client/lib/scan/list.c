@@ -14,10 +14,11 @@
  * rewritten (R8).
  *
  * The cursor has this format:
- *   4 bytes  partition
+ *   2 bytes  partition
+ *   2 bytes  id of the listing, which makes its pages one call in the audit log
  *   8 bytes  high part of the fingerprint
  *   1 byte   low part of the fingerprint
- *   1 byte   the format, 2. A zeroed cursor means the start
+ *   1 byte   the format, 3. A zeroed cursor means the start
  *   2 bytes  tag of the collection, to detect that another one has taken its name
  *
  * If damage markers leave a range with too few votes, the listing retries with one partition, and
@@ -67,6 +68,7 @@ struct list {
     struct call call;
     enum list_phase phase;
     char name[KHO_NAME_MAX + 1];
+    struct label label;
     bool with_values;
     uint32_t limit;
     /* Number of ranges that timed out; each doubles the timeout, to allow for slow nodes. */
@@ -131,16 +133,17 @@ static uint16_t list_collection_tag(uint32_t collection)
     return (uint16_t)(1 + collection % UINT16_MAX);
 }
 
-enum { LIST_CURSOR_FORMAT = 2 };
+enum { LIST_CURSOR_FORMAT = 3 };
 
-static void list_cursor_encode(struct position position, uint16_t tag, struct kho_cursor *ret)
+static void list_cursor_encode(const struct list *list, struct kho_cursor *ret)
 {
-    memset(ret, 0, sizeof *ret);
-    kho_store32(ret->bytes, position.partition);
-    kho_store64(ret->bytes + 4, position.fingerprint.high);
-    ret->bytes[12] = position.fingerprint.low;
+    _Static_assert(KHO_PARTITIONS_MAX <= UINT16_MAX, "a partition fits into two bytes");
+    kho_store16(ret->bytes, (uint16_t)list->cursor.partition);
+    kho_store16(ret->bytes + 2, list->label.sent ? (uint16_t)list->label.call : 0);
+    kho_store64(ret->bytes + 4, list->cursor.fingerprint.high);
+    ret->bytes[12] = list->cursor.fingerprint.low;
     ret->bytes[13] = LIST_CURSOR_FORMAT;
-    kho_store16(ret->bytes + 14, tag);
+    kho_store16(ret->bytes + 14, list->collection_tag);
 }
 
 static int list_cursor_decode(const struct kho_cursor *cursor, struct position *ret,
@@ -149,7 +152,7 @@ static int list_cursor_decode(const struct kho_cursor *cursor, struct position *
     static const struct kho_cursor zero;
     struct position position = {0};
     if (cursor != NULL && memcmp(cursor, &zero, sizeof zero) != 0) {
-        position.partition = kho_load32(cursor->bytes);
+        position.partition = kho_load16(cursor->bytes);
         position.fingerprint.high = kho_load64(cursor->bytes + 4);
         position.fingerprint.low = cursor->bytes[12];
         if (cursor->bytes[13] != LIST_CURSOR_FORMAT || position.partition > KHO_PARTITIONS_MAX)
@@ -263,7 +266,7 @@ static void list_end(struct client *client, struct list *list, int status)
     list->call.done.collection = list->collection;
     list->call.done.records.results = list->results;
     list->call.done.records.count = kept;
-    list_cursor_encode(list->cursor, list->collection_tag, &list->call.done.records.next);
+    list_cursor_encode(list, &list->call.done.records.next);
     if (list->part == NULL)
         list->call.done.records.done =
             client_has_map(client) && list->cursor.partition >= client->map.partitions;
@@ -744,6 +747,7 @@ static int list_begin(struct client *client, enum client_verb verb, const char *
     list->phase = LIST_WAIT;
     memcpy(list->name, collection, strlen(collection) + 1);
     list->from = list->cursor = at;
+    list->merge.label = list->reconcile.label = &list->label;
     list->range_entries = 256;
     list->range_partitions = KHO_PARTITIONS_MAX;
     list->batch_max = LIST_BATCH_MAX;
@@ -779,6 +783,9 @@ static int list_submit(struct client *client, const char *collection, const void
     list->with_values = (flags & KHO_LIST_WITH_VALUES) != 0;
     list->limit = (uint32_t)limit;
     list->collection_tag = tag;
+    uint16_t id = from != NULL ? kho_load16(from->bytes + 2) : 0;
+    client_label(client, &list->label);
+    list->label.call = id != 0 ? id : 1 + list->label.call % UINT16_MAX;
     if (key_len > 0) {
         memcpy(list->group.key, key, key_len);
         list->group.key_len = (uint16_t)key_len;
@@ -817,6 +824,7 @@ int list_part_page(struct client *client, struct list_part *part, uint32_t deadl
     if (rc != 0)
         return rc;
     list->part = part;
+    list->label = part->label;
     list->with_values = true;
     list->limit = LIST_PART_LIMIT;
     list->collection_tag = part->collection_fixed ? list_collection_tag(part->collection) : 0;

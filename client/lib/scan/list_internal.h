@@ -16,6 +16,7 @@ enum list_mode {
 /* The caller owns this struct, which must stay at the same address while a page is in flight. */
 struct list_part {
     char name[KHO_NAME_MAX + 1];
+    struct label label;
     uint32_t collection;    /* id of the collection that `name` must refer to */
     bool collection_fixed;  /* a range has been listed, so `collection` is fixed from now on */
     struct position cursor; /* where the next page begins; it advances when a page succeeds */

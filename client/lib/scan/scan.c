@@ -266,6 +266,7 @@ int client_scan_open(struct client *client, const char *collection, size_t memor
     scan->phase = SCAN_PLAN;
     scan->memory_max = memory_max != 0 ? memory_max : SCAN_MEMORY_DEFAULT;
     memcpy(scan->part.name, collection, strlen(collection) + 1);
+    client_label(client, &scan->part.label);
     scan->part.should_skip = scan_should_skip;
     scan->part.ended = scan_list_page_ended;
     queue_init(&scan->stream.frames);

@@ -154,6 +154,7 @@ static void stream_request(struct client *client, struct kho_scan *scan, struct 
         .from = stream->position, .limit = STREAM_PAGE_BYTES, .frame = KHO_FRAME_RAW_MAX};
     wire_stream_request_encode(&query, scan->request_body);
     scan->request = (struct request){.type = WIRE_STREAM,
+                                     .label = &scan->part.label,
                                      .count = 1,
                                      .body = scan->request_body,
                                      .body_len = scan_query_bytes(scan->partition_count),

@@ -23,11 +23,11 @@ struct finding {
     } subject;
     union {
         const struct snapshot_principal *principal;
-        const struct snapshot_grant *grant;
+        const uint64_t *grant_ends_at_ms;
         const struct snapshot_collection *quota;
         const struct snapshot_directory *directory;
     };
-    size_t others; /* how many more nodes, certificates or grants have the same warning */
+    size_t others; /* how many more nodes or certificates have the same warning */
     struct {
         const char *code; /* selects the translation on the status page; NULL without advice */
         char *text;

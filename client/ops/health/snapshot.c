@@ -24,7 +24,6 @@ void snapshot_destroy(struct snapshot *snapshot)
     free(snapshot->nodes.items);
     free(snapshot->collections.items);
     free(snapshot->security.principals.items);
-    free(snapshot->security.grants.items);
     free(snapshot->security.limits.items);
     free(snapshot->security.auditors.items);
     free(snapshot->security.lost_directories.items);

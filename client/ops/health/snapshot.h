@@ -82,12 +82,6 @@ struct snapshot_principal {
     uint64_t begins_at_ms, ends_at_ms; /* both 0 unless its certificate is in use */
 };
 
-struct snapshot_grant {
-    struct kho_grant grant;
-    char collection[SNAPSHOT_NAME_SIZE];
-    uint64_t ends_at_ms;
-};
-
 struct snapshot_directory {
     char node[KHO_PRINCIPAL_NAME_MAX + 1], incarnation[33];
     uint64_t since_at_ms;
@@ -96,11 +90,12 @@ struct snapshot_directory {
 struct snapshot_security {
     bool enforced;
     LIST_OF(struct snapshot_principal) principals; /* empty if they could not be listed */
-    LIST_OF(struct snapshot_grant) grants;         /* the grants in effect */
+    /* The monitor shows a snapshot to anybody, so it has nothing else about the grants. */
+    uint64_t grant_ends_at_ms; /* the earliest end of a grant in effect, or 0 */
     LIST_OF(struct kho_limit) limits;
     LIST_OF(struct { char name[KHO_PRINCIPAL_NAME_MAX + 1]; }) auditors;
     LIST_OF(struct snapshot_directory) lost_directories;
-    LIST_OF(struct hold) holds;
+    LIST_OF(struct hold) holds; /* the monitor must only count these */
 };
 
 /* A backup or a mirror of one collection. */

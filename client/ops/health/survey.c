@@ -109,14 +109,12 @@ static void copy_rules(struct snapshot_security *security, const struct kho_map 
 {
     security->enforced = rules_counts(map).level == KHO_SECURITY_ENFORCED;
     for (uint32_t i = 0; i < rules_counts(map).grant_count; i++) {
-        struct snapshot_grant one;
-        struct kho_map_collection storage;
-        kho_map_grant(map, i, &one.grant);
-        snprintf(one.collection, sizeof one.collection, "%s",
-                 rules_collection_name(map, one.grant.collection, &storage));
-        one.ends_at_ms = time_ms(one.grant.until_s);
-        if (one.ends_at_ms > now_ms && storage.state != KHO_COLLECTION_TRASHED)
-            *LIST_PUSH(security->grants) = one;
+        struct kho_grant grant;
+        kho_map_grant(map, i, &grant);
+        uint64_t end_ms = time_ms(grant.until_s);
+        if (end_ms > now_ms &&
+            (security->grant_ends_at_ms == 0 || end_ms < security->grant_ends_at_ms))
+            security->grant_ends_at_ms = end_ms;
     }
     for (uint32_t i = 0; i < rules_counts(map).limit_count; i++)
         kho_map_limit(map, i, LIST_PUSH(security->limits));

@@ -26,7 +26,7 @@ static struct finding *warn(struct snapshot *snapshot, const char *code,
     return warning;
 }
 
-/* Adds "N more" to a warning that applies to `count` nodes, certificates or grants in total. */
+/* Adds "N more" to a warning that applies to `count` nodes or certificates in total. */
 static void count_subjects(struct finding *warning, size_t count)
 {
     char *first = warning->message;
@@ -212,25 +212,18 @@ static void warn_certificates(struct snapshot *snapshot, bool of_signer)
 
 static void warn_grants(struct snapshot *snapshot)
 {
-    const struct snapshot_grant *first = NULL;
+    const uint64_t *end_ms = &snapshot->security.grant_ends_at_ms;
     struct small_text end;
-    size_t count = 0;
-    LIST_EACH (one, snapshot->security.grants)
-        if (one->ends_at_ms <= snapshot->taken_at_ms + GRANT_NOTICE_MS &&
-            (count++ == 0 || one->ends_at_ms < first->ends_at_ms))
-            first = one;
-    if (first == NULL)
+    if (*end_ms == 0 || *end_ms > snapshot->taken_at_ms + GRANT_NOTICE_MS)
         return;
     struct finding *warning =
         warn(snapshot, "grant_ending", NULL,
-             ops_format("The grant of %s on %s ends at %s.", first->grant.service,
-                        first->collection, clock_time(first->ends_at_ms, true, &end)));
+             ops_format("A grant ends at %s.", clock_time(*end_ms, true, &end)));
     finding_advise(warning, "extend_grant",
                    "If the service still needs the grant, add it again with a later end.");
-    finding_command(warning, "kho grant ls %s", first->grant.service);
+    finding_command(warning, "kho grant ls");
     warning->subject = SUBJECT_GRANT;
-    warning->grant = first;
-    count_subjects(warning, count);
+    warning->grant_ends_at_ms = end_ms;
 }
 
 static void warn_quota(struct snapshot *snapshot, const struct snapshot_collection *collection)

@@ -15,6 +15,8 @@
 
 #include <internal/base/base.h>
 
+#include <kho/audit.h>
+
 #include "client/ops/base/memory.h"
 
 enum {
@@ -142,10 +144,12 @@ static void delete_expired(struct expiry *expiry, const struct kho_collection_in
     expiry->result.records += count;
     expiry->result.expired += expired;
     bool deletes = expired > 0 && !expiry->dry_run;
+    kho_set_actor(expiry->connection->client, KHO_ACTOR_EXPIRY);
     int status = deletes
                      ? kho_del(expiry->connection->client, settings->name, items, expired,
                                expiry->connection->deadline_ms, on_deleted, expiry, &expiry->call)
                      : 0;
+    kho_set_actor(expiry->connection->client, NULL);
     free(items);
     if (!deletes || status != 0)
         page_end(expiry, status);
@@ -184,7 +188,11 @@ static int collection_open(struct expiry *expiry, const struct kho_collection_in
     snprintf(expiry->name, sizeof expiry->name, "%s", settings->name);
     expiry->scan_ended = false;
     expiry->result.collections++;
-    return kho_scan_open(expiry->connection->client, expiry->name, SCAN_MEMORY_MAX, &expiry->scan);
+    struct kho *client = expiry->connection->client;
+    kho_set_actor(client, KHO_ACTOR_EXPIRY);
+    int status = kho_scan_open(client, expiry->name, SCAN_MEMORY_MAX, &expiry->scan);
+    kho_set_actor(client, NULL);
+    return status;
 }
 
 /* Fetches the next page, of this collection or of the next one. */

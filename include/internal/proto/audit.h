@@ -6,7 +6,7 @@
  * Block (at most AUDIT_BLOCK_MAX bytes)
  *   off len field
  *     0   4 magic "khoA"
- *     4   2 format       2
+ *     4   2 format       3
  *     6   2 flags        AUDIT_BLOCK_*
  *     8   4 length       of the whole block
  *    12   4 shard
@@ -22,7 +22,7 @@
  *
  * The hash of a block is the SHA-256 of all its bytes before the signature.
  *
- * Entry (16 bytes, and a body)
+ * Entry (16 bytes, an actor and a body)
  *     0   1 kind         enum audit_kind
  *     1   1 action       enum audit_action; 0 for a CLIENT entry
  *     2   2 client       the index of its sender among the CLIENT entries of this block, counted
@@ -30,30 +30,31 @@
  *     4   4 collection   its id, KHO_ALL for all collections, or 0 for none
  *     8   4 after_ms     signed; the entry's wall time minus the block's
  *    12   2 body_len
- *    14   2 reserved
+ *    14   1 actor_len    the actor is what the client has claimed (wire.h), and may be any bytes
+ *    15   1 flags        AUDIT_ENTRY_*
  *
- * A CLIENT entry describes a sender of later entries. A client that uses grants with different
- * purposes has one entry for each purpose.
+ * A CLIENT entry describes a sender of later entries.
  *     0  32 name         NUL-padded; empty without a certificate
  *    32  32 fingerprint  of the certificate (principal.h)
  *    64   8 purpose_id   the hash of the purpose that the client has stated, or 0
- *    72  48 purpose      of the grant that allowed the access, NUL-padded; empty without a grant
+ *    72  48 purpose      the stated purpose, NUL-padded; empty unless a grant of the client has it
  *   120   1 role         enum kho_role
  *   121   3 reserved
  *
- * A KEYS entry has one or more keys of 16 bytes. If its action stores records, each key is followed
+ * A KEYS entry has one or more keys of 20 bytes. If its action stores records, each key is followed
  * by the version { counter 8, writer 4 }.
  *     0   2 partition
  *     2   1 outcome      enum audit_outcome
  *     3   9 fingerprint  low 1, high 8 (key.h)
  *    12   4 group        audit_group_tag(), or 0 if the request did not contain the key itself, or
  *                        if the collection has no separator
+ *    16   4 call         the id that the client has claimed for its call, or 0
  *
  * A RANGE entry covers the keys from one (partition, fingerprint) up to another, both inclusive. It
  * may cover more than the response contained, but never less.
- *     0  16 first        a key as above. Its outcome is that of the request. Its group is not 0 if
- *                        only that group's keys were listed
- *    16  16 last         its outcome and its group are 0
+ *     0  20 first        a key as above. Its outcome and its call are those of the request. Its
+ *                        group is not 0 if only that group's keys were listed
+ *    20  20 last         its outcome, its group and its call are 0
  *
  * The body of an EVENT entry is a sentence in printable ASCII. */
 #ifndef KHO_INTERNAL_PROTO_AUDIT_H
@@ -70,13 +71,13 @@
 #define AUDIT_WINDOW_MS 100u
 
 enum {
-    AUDIT_FORMAT = 2,
+    AUDIT_FORMAT = 3,
     AUDIT_HEADER = 136,
     AUDIT_BLOCK_MIN = AUDIT_HEADER + CRYPTO_NODE_SIGNATURE_SIZE,
     AUDIT_BLOCK_MAX = 192 << 10, /* small enough for a block to fit into a frame */
     AUDIT_ENTRY_HEADER = 16,
     AUDIT_CLIENT_SIZE = 124,
-    AUDIT_KEY_SIZE = 16,
+    AUDIT_KEY_SIZE = 20,
     AUDIT_VERSION_SIZE = 12,
     AUDIT_RANGE_SIZE = 2 * AUDIT_KEY_SIZE
 };
@@ -84,6 +85,13 @@ enum {
 /* The shard did not stop cleanly after the preceding block, so entries may be missing. */
 #define AUDIT_BLOCK_GAP  1u
 #define AUDIT_BLOCK_STOP 2u /* the last block before a clean stop */
+
+/* The flags of an entry say what the node itself has seen in the request. */
+#define AUDIT_ENTRY_NO_KEY 1u /* STAT, READ: it had only the fingerprint, as after a listing */
+/* PUT, DELETE: the record's origin is not its ballot, as in a rewrite or a retry (R8). */
+#define AUDIT_ENTRY_AGAIN 2u
+/* EXPORT: a page of a STREAM. Each page covers the whole range, but has only a part of it. */
+#define AUDIT_ENTRY_PAGE 4u
 
 enum audit_kind { AUDIT_CLIENT = 1, AUDIT_KEYS, AUDIT_RANGE, AUDIT_EVENT };
 
@@ -136,7 +144,8 @@ struct audit_entry {
     uint32_t collection;
     int32_t after_ms;
     uint16_t body_len;
-    const uint8_t *body; /* borrowed from the block */
+    uint8_t actor_len, flags;
+    const uint8_t *actor, *body; /* borrowed from the block */
 };
 
 struct audit_client {
@@ -151,7 +160,7 @@ struct audit_key {
     uint16_t partition;
     uint8_t outcome;
     struct key_fingerprint fingerprint;
-    uint32_t group;
+    uint32_t group, call;
 };
 
 /* Returns a 32-bit tag that identifies a key's group (key.h), or 0 if the collection has no
@@ -263,7 +272,7 @@ static inline uint32_t audit_key_stride(uint8_t action)
     return AUDIT_KEY_SIZE + (stores ? AUDIT_VERSION_SIZE : 0);
 }
 
-/* Writes the entry's header, but not its body. */
+/* Writes the entry's header, but neither its actor nor its body. */
 static inline void audit_entry_encode(const struct audit_entry *entry,
                                       uint8_t to[AUDIT_ENTRY_HEADER])
 {
@@ -273,7 +282,8 @@ static inline void audit_entry_encode(const struct audit_entry *entry,
     kho_store32(to + 4, entry->collection);
     kho_store32(to + 8, (uint32_t)entry->after_ms);
     kho_store16(to + 12, entry->body_len);
-    kho_store16(to + 14, 0);
+    to[14] = entry->actor_len;
+    to[15] = entry->flags;
 }
 
 static inline bool audit_entry_valid(const struct audit_entry *entry)
@@ -304,10 +314,14 @@ static inline int audit_entry_next(const uint8_t *block, const struct audit_head
                                 .collection = kho_load32(from + 4),
                                 .after_ms = (int32_t)kho_load32(from + 8),
                                 .body_len = kho_load16(from + 12),
-                                .body = from + AUDIT_ENTRY_HEADER};
-    if (entry.body_len > left - AUDIT_ENTRY_HEADER || !audit_entry_valid(&entry))
+                                .actor_len = from[14],
+                                .flags = from[15],
+                                .actor = from + AUDIT_ENTRY_HEADER};
+    uint32_t len = (uint32_t)AUDIT_ENTRY_HEADER + entry.actor_len + entry.body_len;
+    if (len > left || !audit_entry_valid(&entry))
         return KHO_EMALFORMED;
-    *offset += AUDIT_ENTRY_HEADER + (uint32_t)entry.body_len;
+    entry.body = entry.actor + entry.actor_len;
+    *offset += len;
     *ret = entry;
     return 1;
 }
@@ -338,13 +352,15 @@ static inline void audit_key_encode(const struct audit_key *key, uint8_t to[AUDI
     to[3] = key->fingerprint.low;
     kho_store64(to + 4, key->fingerprint.high);
     kho_store32(to + 12, key->group);
+    kho_store32(to + 16, key->call);
 }
 static inline struct audit_key audit_key_decode(const uint8_t from[AUDIT_KEY_SIZE])
 {
     return (struct audit_key){.partition = kho_load16(from),
                               .outcome = from[2],
                               .fingerprint = {.low = from[3], .high = kho_load64(from + 4)},
-                              .group = kho_load32(from + 12)};
+                              .group = kho_load32(from + 12),
+                              .call = kho_load32(from + 16)};
 }
 
 #endif

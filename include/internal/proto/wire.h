@@ -63,7 +63,15 @@
  *    56   4 status      in a response: 0, or why the whole request was rejected. After a rejection,
  *                       count is 0 and the body is empty, except that KHO_EEPOCHOLD carries the
  *                       node's map
- *    60   4 reserved
+ *    60   2 labels      in a request: the number of labels, which is 0, 1 or `count`
+ *    62   2 actors_len  in a request: the bytes of their actors
+ *
+ * The *labels* of a request follow its body, and count as part of it in the checksum. A label tells
+ * the audit log (R13) which call an entry belongs to, and for whom the client acts. A single label
+ * applies to all entries. `call` is the same in all requests of a call, and 0 is no call. The actor
+ * is the actor_len bytes (at most KHO_ACTOR_MAX) at actor_offset in `actors`. A node logs labels
+ * without believing them, and they never change what it does. Those of DATA frames are ignored.
+ *   labels    { call 4, actor_offset 2, actor_len 1, reserved 1 } x labels, then actors
  *
  * A node checks the cluster and epoch of every request (R5). HELLO, MAP and MAP_PUSH are exempt
  * from both checks, and STATUS is exempt from the epoch check.
@@ -365,6 +373,7 @@
 #include <internal/proto/record.h>
 #include <internal/proto/version.h>
 #include <kho/error.h>
+#include <kho/limits.h>
 #include <kho/security.h>
 
 #define KHO_PROTOCOL               3u
@@ -523,9 +532,23 @@ struct wire_header {
     uint64_t wall_ms;
     uint64_t durable;
     int32_t status;
+    uint16_t labels, actors_len;
+};
+
+/* The labels of a request, whose bytes are borrowed. A zeroed struct has none. */
+struct wire_labels {
+    const uint8_t *bytes;
+    uint32_t count, len;
+};
+struct wire_label {
+    uint32_t call;
+    uint16_t actor_offset;
+    uint8_t actor_len;
 };
 
 enum {
+    WIRE_LABEL = 8,
+    WIRE_LABEL_MAX = WIRE_LABEL + KHO_ACTOR_MAX, /* size of a label with the longest actor */
     WIRE_PROBE_REQUEST = 24,
     WIRE_PROBE_RESPONSE = 32,
     WIRE_PREPARE_REQUEST = 48,

@@ -130,7 +130,8 @@ static inline void wire_frame_seal_split(uint8_t *frame, const struct wire_heade
         memcpy(frame + 40, header->cluster.bytes, 16);
     }
     kho_store32(frame + 56, (uint32_t)header->status);
-    kho_store32(frame + 60, 0);
+    kho_store16(frame + 60, header->labels);
+    kho_store16(frame + 62, header->actors_len);
     kho_store64(frame + 8, wire_checksum_split(frame, body, header->length - KHO_FRAME_HEADER));
 }
 /* Writes the header of a frame whose body is already in place after it. */
@@ -149,9 +150,14 @@ static inline int wire_frame_length(const uint8_t *bytes, size_t len)
         return KHO_EMALFORMED;
     return (int)length;
 }
+/* Returns the size of a frame's labels, including their actors. */
+static inline uint32_t wire_labels_len(const struct wire_header *header)
+{
+    return (uint32_t)header->labels * WIRE_LABEL + header->actors_len;
+}
 /* Checks a complete frame of wire_frame_length() bytes and decodes its header. The body starts at
  * frame + 64. Returns 0, KHO_ECHECKSUM, or KHO_EMALFORMED (an unknown type, too many entries, a
- * positive status or a nonzero reserved field). */
+ * positive status, or labels of an impossible number or size). */
 static inline int wire_frame_decode(const uint8_t *frame, struct wire_header *ret)
 {
     struct wire_header h = {
@@ -165,15 +171,57 @@ static inline int wire_frame_decode(const uint8_t *frame, struct wire_header *re
         .wall_ms = kho_load64(frame + 40),
         .durable = kho_load64(frame + 48),
         .status = (int32_t)kho_load32(frame + 56),
+        .labels = kho_load16(frame + 60),
+        .actors_len = kho_load16(frame + 62),
     };
     memcpy(h.cluster.bytes, frame + 40, 16);
     KHO_ASSERT(h.length >= KHO_FRAME_HEADER && h.length <= KHO_FRAME_MAX);
     if (kho_load64(frame + 8) != wire_checksum(frame, h.length))
         return KHO_ECHECKSUM;
     if (h.type < WIRE_PROBE || h.type >= WIRE_TYPE_END || h.count > KHO_FRAME_ENTRIES_MAX ||
-        h.status > 0 || kho_load32(frame + 60) != 0)
+        h.status > 0 || (h.labels > 1 && h.labels != h.count) ||
+        (h.labels == 0 && h.actors_len > 0) || wire_labels_len(&h) > h.length - KHO_FRAME_HEADER)
         return KHO_EMALFORMED;
     *ret = h;
+    return 0;
+}
+
+/* --- Labels ----------------------------------------------------------------------------------- */
+
+static inline void wire_label_encode(struct wire_label label, uint8_t *to)
+{
+    kho_store32(to, label.call);
+    kho_store16(to + 4, label.actor_offset);
+    kho_store16(to + 6, label.actor_len);
+}
+/* Returns the label for the request's entry `index`, which is zero if the request has none. */
+static inline struct wire_label wire_label_of(const struct wire_labels *labels, uint32_t index)
+{
+    if (labels->count == 0)
+        return (struct wire_label){0};
+    const uint8_t *from = labels->bytes + (index < labels->count ? (size_t)index * WIRE_LABEL : 0);
+    return (struct wire_label){kho_load32(from), kho_load16(from + 4), from[6]};
+}
+/* Returns the actor of a label, or NULL if it has none. */
+static inline const uint8_t *wire_label_actor(const struct wire_labels *labels,
+                                              struct wire_label label)
+{
+    size_t offset = (size_t)labels->count * WIRE_LABEL + label.actor_offset;
+    return label.actor_len > 0 ? labels->bytes + offset : NULL;
+}
+/* Finds the labels of a decoded frame. Returns 0, or KHO_EMALFORMED if one of them is invalid. */
+static inline int wire_labels_decode(const uint8_t *frame, const struct wire_header *header,
+                                     struct wire_labels *ret)
+{
+    uint32_t len = wire_labels_len(header);
+    const struct wire_labels labels = {frame + header->length - len, header->labels, len};
+    for (uint32_t i = 0; i < labels.count; i++) {
+        struct wire_label label = wire_label_of(&labels, i);
+        if (label.actor_len > KHO_ACTOR_MAX || labels.bytes[(size_t)i * WIRE_LABEL + 7] != 0 ||
+            label.actor_offset + label.actor_len > header->actors_len)
+            return KHO_EMALFORMED;
+    }
+    *ret = labels;
     return 0;
 }
 

@@ -399,13 +399,14 @@ static bool discard_valid(const uint8_t *body, uint32_t len, uint32_t count)
 }
 
 /* Writes a discarded version to the audit log, as a delete. */
-static void discard_audit(struct conn *conn, const struct wire_discard_request *query)
+static void discard_audit(struct conn *conn, uint32_t index,
+                          const struct wire_discard_request *query)
 {
     struct access_policy policy = {0};
     if (access_policy_load(server_of(conn), &policy, query->collection) != 0 || !policy.audited)
         return;
     uint8_t *version =
-        auditing_key(conn, &policy, AUDIT_ACTION_DELETE, ACCESS_ADMIN,
+        auditing_key(conn, &policy, index, AUDIT_ACTION_DELETE, 0,
                      auditing_key_of(&policy, query->partition, query->hash, false, AUDIT_OK));
     kho_store64(version, query->version.counter);
     kho_store32(version + 8, query->version.writer);
@@ -428,7 +429,7 @@ enum frame_result handle_discard(struct conn *conn, const struct wire_header *he
         int status = store_discard(server->store, query.collection, query.partition, query.hash,
                                    query.version, server->shared.now);
         if (status == 0)
-            discard_audit(conn, &query);
+            discard_audit(conn, i, &query);
         accepted += query.accepted && status == 0;
         metrics_note_statuses(&server->metrics.frame, &status, 1);
         kho_store32(to + (size_t)i * WIRE_STATUS_RESPONSE, (uint32_t)status);

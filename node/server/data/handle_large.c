@@ -133,7 +133,7 @@ enum frame_result handle_large(struct conn *conn, const struct wire_header *head
         status = KHO_EBUSY;
     if (status != 0) {
         auditing_writes(conn, &(struct access_policy){0}, handle_write_access(header->flags),
-                        &(struct store_entry){.record = record}, &status, 1);
+                        &(struct store_entry){.record = record}, &status, 0, 1);
         request_send_statuses(conn, header->type, header->request, 1, &status);
         return FRAME_DONE;
     }
@@ -155,6 +155,7 @@ static void large_write(struct conn *conn, struct request *request)
                                  request->flags, &preamble);
     KHO_ASSERT(used >= 0);
     attested_charge(conn, preamble.proof.count);
+    auditing_resume(request);
     queue_remove(&request->link);
     KHO_ASSERT(request->body_offset == request->body_len &&
                conn->incoming_value_bytes >= request->body_len);
@@ -163,7 +164,7 @@ static void large_write(struct conn *conn, struct request *request)
     int32_t status = KHO_EEPOCHOLD;
     if (server_epoch(server) == request->epoch) {
         bool matches = value_check_end(large_hash_state(request), &record);
-        status = matches ? handle_write_record(conn, &policy, &record, request->flags, &preamble,
+        status = matches ? handle_write_record(conn, &policy, 0, &record, request->flags, &preamble,
                                                &sequence)
                          : KHO_ECHECKSUM;
         request_body_release(request);

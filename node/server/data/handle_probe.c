@@ -11,7 +11,7 @@
 /* Overrides `response` if the collection is unknown, access is denied, or this node is not a
  * replica of the partition. In an audited collection, it also logs the access to the key. */
 static void probe_check(struct conn *conn, struct access_policy *policy, enum access_kind kind,
-                        const struct wire_probe_request *query,
+                        const struct wire_probe_request *query, uint32_t index,
                         struct wire_probe_response *response)
 {
     enum audit_action action = kind == ACCESS_HEADER ? AUDIT_ACTION_PROBE : AUDIT_ACTION_PREPARE;
@@ -35,13 +35,13 @@ static void probe_check(struct conn *conn, struct access_policy *policy, enum ac
     }
     if (auditing_wants(policy, status) && kind != ACCESS_OBSERVE &&
         !KHO_MUTATION(audit_probe_unlogged))
-        auditing_key(conn, policy, action, kind,
+        auditing_key(conn, policy, index, action, 0,
                      auditing_key_of(policy, query->partition, query->hash, false,
                                      auditing_outcome(0, response->state)));
 }
 
 void handle_probe_keys(struct conn *conn, struct access_policy *policy, enum access_kind kind,
-                       const struct wire_probe_request *queries, uint32_t count,
+                       const struct wire_probe_request *queries, uint32_t first, uint32_t count,
                        struct wire_probe_response *ret_responses)
 {
     const struct store *store = server_of(conn)->store;
@@ -50,18 +50,18 @@ void handle_probe_keys(struct conn *conn, struct access_policy *policy, enum acc
         map_prefetch(map, queries[i].partition);
     store_probe(store, queries, count, ret_responses);
     for (uint32_t i = 0; i < count; i++)
-        probe_check(conn, policy, kind, &queries[i], &ret_responses[i]);
+        probe_check(conn, policy, kind, &queries[i], first + i, &ret_responses[i]);
 }
 
 static void probe_group(struct conn *conn, struct access_policy *policy, const uint8_t *body,
-                        uint32_t count, uint8_t *to)
+                        uint32_t first, uint32_t count, uint8_t *to)
 {
     struct wire_probe_request queries[STORE_LOOKUP_BATCH];
     struct wire_probe_response responses[STORE_LOOKUP_BATCH];
     KHO_ASSERT(count > 0 && count <= STORE_LOOKUP_BATCH);
     for (uint32_t i = 0; i < count; i++)
         wire_probe_request_decode(body + (size_t)i * WIRE_PROBE_REQUEST, &queries[i]);
-    handle_probe_keys(conn, policy, ACCESS_HEADER, queries, count, responses);
+    handle_probe_keys(conn, policy, ACCESS_HEADER, queries, first, count, responses);
     for (uint32_t i = 0; i < count; i++)
         wire_probe_response_encode(&responses[i], to + (size_t)i * WIRE_PROBE_RESPONSE);
 }
@@ -78,7 +78,7 @@ enum frame_result handle_probe(struct conn *conn, const struct wire_header *head
         return FRAME_DONE;
     for (uint32_t i = 0; i < header->count; i += STORE_LOOKUP_BATCH) {
         uint32_t group = (uint32_t)kho_min(STORE_LOOKUP_BATCH, header->count - i);
-        probe_group(conn, &policy, body + (size_t)i * WIRE_PROBE_REQUEST, group,
+        probe_group(conn, &policy, body + (size_t)i * WIRE_PROBE_REQUEST, i, group,
                     to + (size_t)i * WIRE_PROBE_RESPONSE);
     }
     /* A response entry has no status field, so an audit error must fail the whole frame. */

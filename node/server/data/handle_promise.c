@@ -53,7 +53,7 @@ static bool prepare_valid(const uint8_t *body, uint32_t len, uint32_t count, boo
 /* Promises or refuses the ballots of at most STORE_LOOKUP_BATCH entries, and encodes their
  * responses. Returns the promise mark that must be durable before those are sent. */
 static uint64_t prepare_group(struct conn *conn, struct access_policy *policy, const uint8_t *body,
-                              uint32_t count, uint8_t *to)
+                              uint32_t first, uint32_t count, uint8_t *to)
 {
     struct server *server = server_of(conn);
     struct wire_prepare_request entries[STORE_LOOKUP_BATCH];
@@ -69,7 +69,7 @@ static uint64_t prepare_group(struct conn *conn, struct access_policy *policy, c
         keys[i] = entries[i].key;
         store_prefetch_promise(server->store, &keys[i]);
     }
-    handle_probe_keys(conn, policy, ACCESS_DELETE, keys, count, probes);
+    handle_probe_keys(conn, policy, ACCESS_DELETE, keys, first, count, probes);
     for (uint32_t i = 0; i < count; i++) {
         struct wire_prepare_response response = {.probe = probes[i],
                                                  .refusal = WIRE_REFUSED_UNABLE};
@@ -87,7 +87,7 @@ static uint64_t prepare_group(struct conn *conn, struct access_policy *policy, c
 
 /* Like prepare_group(), for one entry of an attested PREPARE. It also signs the promise. */
 static uint64_t prepare_attested(struct conn *conn, struct access_policy *policy,
-                                 const uint8_t *from, uint8_t *to)
+                                 const uint8_t *from, uint32_t index, uint8_t *to)
 {
     struct server *server = server_of(conn);
     struct wire_attested_prepare entry;
@@ -97,7 +97,7 @@ static uint64_t prepare_attested(struct conn *conn, struct access_policy *policy
     struct wire_prepare_request plain = {.key = entry.record.key, .ballot = entry.ballot};
     struct store_proposer proposer = {.restricted = access_restricted(conn),
                                       .rewrites = &entry.record.version};
-    handle_probe_keys(conn, policy, ACCESS_READ, &plain.key, 1, &probe);
+    handle_probe_keys(conn, policy, ACCESS_READ, &plain.key, index, 1, &probe);
     struct wire_prepare_response response = {.probe = probe, .refusal = WIRE_REFUSED_UNABLE};
     if (access_policy(conn, policy, plain.key.collection, ACCESS_READ) == 0 &&
         attested_check_prepare(conn, policy, &entry) == 0)
@@ -124,13 +124,13 @@ static uint64_t prepare_entries(struct conn *conn, const struct wire_header *hea
         for (size_t i = 0; i < header->count; i++)
             mark = kho_max(mark,
                            prepare_attested(conn, &policy, body + i * WIRE_ATTESTED_PREPARE_REQUEST,
-                                            to + i * WIRE_ATTESTED_PREPARE_RESPONSE));
+                                            (uint32_t)i, to + i * WIRE_ATTESTED_PREPARE_RESPONSE));
         return mark;
     }
     for (size_t i = 0; i < header->count; i += STORE_LOOKUP_BATCH) {
         uint32_t group = (uint32_t)kho_min(STORE_LOOKUP_BATCH, header->count - i);
-        mark = kho_max(mark, prepare_group(conn, &policy, body + i * WIRE_PREPARE_REQUEST, group,
-                                           to + i * WIRE_PREPARE_RESPONSE));
+        mark = kho_max(mark, prepare_group(conn, &policy, body + i * WIRE_PREPARE_REQUEST,
+                                           (uint32_t)i, group, to + i * WIRE_PREPARE_RESPONSE));
     }
     return mark;
 }

@@ -44,7 +44,7 @@ static enum access_kind read_kind(uint32_t key_len, uint32_t mode)
 }
 
 /* Writes a key to the audit log if its collection is audited. Call read_locate() first. */
-static void read_audit(struct conn *conn, struct access_policy *policy,
+static void read_audit(struct conn *conn, struct access_policy *policy, uint32_t index,
                        const struct wire_read_request *query, enum audit_outcome outcome)
 {
     /* A closing connection sends nothing, and its input with the key may have been freed. */
@@ -55,8 +55,8 @@ static void read_audit(struct conn *conn, struct access_policy *policy,
         !policy->audited)
         return;
     auditing_key(
-        conn, policy, query->mode == KHO_READ_HEADER ? AUDIT_ACTION_STAT : AUDIT_ACTION_READ,
-        read_kind(query->key_len, query->mode),
+        conn, policy, index, query->mode == KHO_READ_HEADER ? AUDIT_ACTION_STAT : AUDIT_ACTION_READ,
+        query->key_len == 0 ? AUDIT_ENTRY_NO_KEY : 0,
         auditing_key_of(policy, query->partition, query->hash, query->key_len > 0, outcome));
 }
 
@@ -428,7 +428,7 @@ enum job_result handle_read_run(struct request *request)
         slot->index = group.index[i];
         slot->read_started = read_still_allowed(slot);
         if (request->audited && !KHO_MUTATION(audit_read_unlogged))
-            read_audit(request->conn, &policy, &group.queries[i],
+            read_audit(request->conn, &policy, slot->index, &group.queries[i],
                        auditing_outcome(slot->read_started ? slot->read.status : KHO_EDENIED,
                                         slot->read.has_value ? WIRE_PRESENT : WIRE_ABSENT));
         bool done =
@@ -475,7 +475,7 @@ static uint32_t read_group_respond(struct request *request, struct access_policy
             deferred_mask |= 1u << i;
         } else {
             if (request->audited)
-                read_audit(conn, policy, &group->queries[i],
+                read_audit(conn, policy, group->index[i], &group->queries[i],
                            auditing_outcome(read->status, read->state));
             read_emit_entry(request, &response, read_has_record(read) ? &read->record : NULL);
         }
@@ -526,7 +526,7 @@ static bool read_serve_cached(struct request *request, const uint8_t *body, uint
             int status = read_locate(conn, &policy, query);
             if (status != 0) {
                 if (auditing_wants(&policy, status))
-                    read_audit(conn, &policy, query, auditing_outcome(status, WIRE_UNKNOWN));
+                    read_audit(conn, &policy, index, query, auditing_outcome(status, WIRE_UNKNOWN));
                 read_emit_refusal(request, index, query, status);
                 if (conn->phase == CONN_CLOSING)
                     return false;

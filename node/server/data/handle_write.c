@@ -148,7 +148,7 @@ static int write_store(struct server *server, const struct store_entry *entry, b
     return status;
 }
 
-int handle_write_record(struct conn *conn, struct access_policy *policy,
+int handle_write_record(struct conn *conn, struct access_policy *policy, uint32_t index,
                         const struct record *record, uint8_t flags,
                         const struct write_preamble *preamble, uint64_t *ret_sequence)
 {
@@ -161,7 +161,7 @@ int handle_write_record(struct conn *conn, struct access_policy *policy,
         status = attested_check_write(conn, policy, record, is_repair, preamble->proof);
     if (status == 0)
         status = write_store(server_of(conn), &entry, is_repair, ret_sequence);
-    auditing_writes(conn, policy, handle_write_access(flags), &entry, &status, 1);
+    auditing_writes(conn, policy, handle_write_access(flags), &entry, &status, index, 1);
     return status;
 }
 
@@ -176,8 +176,8 @@ static uint32_t write_attested(struct conn *conn, const struct wire_header *head
         const struct record *record = &server->entries[i].record;
         uint64_t sequence = 0;
         int status = value_matches(record, server->chunk_buffer)
-                         ? handle_write_record(conn, &policy, record, header->flags, &preambles[i],
-                                               &sequence)
+                         ? handle_write_record(conn, &policy, i, record, header->flags,
+                                               &preambles[i], &sequence)
                          : KHO_ECHECKSUM;
         server->statuses[i] = status;
         refused += status != 0;
@@ -215,7 +215,7 @@ uint32_t handle_write_entries(struct conn *conn, struct access_policy *policy, u
         write_block(server, block, entries, is_repair, &sequence)) {
         *highest_sequence = kho_max(*highest_sequence, sequence);
         memset(statuses, 0, count * sizeof *statuses);
-        auditing_writes(conn, policy, kind, entries, statuses, count);
+        auditing_writes(conn, policy, kind, entries, statuses, first, count);
         return 0;
     }
     for (uint32_t i = 0; i < count; i++) {
@@ -233,7 +233,7 @@ uint32_t handle_write_entries(struct conn *conn, struct access_policy *policy, u
         if (status == 0)
             *highest_sequence = kho_max(*highest_sequence, sequence);
     }
-    auditing_writes(conn, policy, kind, entries, statuses, count);
+    auditing_writes(conn, policy, kind, entries, statuses, first, count);
     return refused;
 }
 

@@ -31,9 +31,10 @@ enum frame_result handle_write(struct conn *conn, const struct wire_header *head
                                const uint8_t *body, uint32_t len);
 /* Stores one record whose encoding and content hash have been verified.
  *
- * `flags` are those of its frame. `policy` caches the collection's settings, and starts zeroed.
- * Returns the record's status. On success, *ret_sequence is the commit to wait for. */
-int handle_write_record(struct conn *conn, struct access_policy *policy,
+ * It is entry `index` of a frame with these `flags`. `policy` caches the collection's settings, and
+ * starts zeroed. Returns the record's status. On success, *ret_sequence is the commit to wait for.
+ */
+int handle_write_record(struct conn *conn, struct access_policy *policy, uint32_t index,
                         const struct record *record, uint8_t flags,
                         const struct write_preamble *preamble, uint64_t *ret_sequence);
 /* Responds to the waiting requests whose commit has become durable or has failed. */

@@ -42,7 +42,7 @@ static int check_collection(struct conn *conn, struct access_policy *policy, uin
 
 /* Returns 0 if this shard can never again store a version older than the key's tombstone. It logs
  * the key in the audit log. */
-static int check_key(struct conn *conn, const struct access_policy *policy,
+static int check_key(struct conn *conn, const struct access_policy *policy, uint32_t index,
                      const struct erasure_key *key)
 {
     struct server *server = server_of(conn);
@@ -52,7 +52,7 @@ static int check_key(struct conn *conn, const struct access_policy *policy,
         return 0;
     bool deleted = store_is_deleted(server->store, policy->collection, key);
     if (policy->audited)
-        auditing_key(conn, policy, AUDIT_ACTION_ERASE, ACCESS_ERASE,
+        auditing_key(conn, policy, index, AUDIT_ACTION_ERASE, 0,
                      auditing_key_of(policy, key->partition, key->hash, false,
                                      deleted ? AUDIT_OK : AUDIT_FAILED));
     return deleted ? 0 : KHO_ENOTDELETED;
@@ -70,7 +70,7 @@ static int check_keys(struct conn *conn, uint32_t collection, const uint8_t *key
         uint32_t id = key.copy != 0 ? key.copy : collection;
         status = id == policy.collection ? 0 : check_collection(conn, &policy, id);
         if (status == 0 && (key.copy == 0 || !KHO_MUTATION(boundary_ignores_copies)))
-            status = check_key(conn, &policy, &key);
+            status = check_key(conn, &policy, i, &key);
     }
     return status == KHO_ENOCOLLECTION ? 0 : status;
 }

@@ -710,7 +710,7 @@ static void fake_frame(struct fake_cluster *cluster, struct fake_conn *conn, con
     struct wire_header header;
     assert_int_equal(wire_frame_decode(frame, &header), 0);
     const uint8_t *body = frame + KHO_FRAME_HEADER;
-    size_t len = header.length - KHO_FRAME_HEADER;
+    size_t len = header.length - KHO_FRAME_HEADER - wire_labels_len(&header);
     if (header.type == WIRE_MAP) {
         fake_respond(cluster, conn, &header, WIRE_MAP, 0, node->map != NULL, 0, node->map,
                      node->map != NULL ? node->map_len : 0);

@@ -28,7 +28,7 @@ struct scene {
 struct wanted {
     uint8_t action, outcome;
     uint32_t collection;
-    const char *key, *name, *purpose, *text;
+    const char *key, *name, *purpose, *actor, *text;
     uint64_t counter;
     bool by_fingerprint; /* the request lacked the key, so the entry has no group */
 };
@@ -200,6 +200,8 @@ static uint32_t block_count(const struct scene *t, const uint8_t *block,
         if ((w.action == 0 || entry.action == w.action) &&
             (w.collection == 0 || entry.collection == w.collection) &&
             (w.name == NULL || strcmp(client->name, w.name) == 0) &&
+            (w.actor == NULL || (entry.actor_len == strlen(w.actor) &&
+                                 memcmp(entry.actor, w.actor, entry.actor_len) == 0)) &&
             (w.purpose == NULL || strcmp(client->purpose, w.purpose) == 0))
             count += body_count(t, &entry, w);
     }
@@ -258,12 +260,12 @@ static void a_lookup_on_one_replica_is_logged(void **state)
     scene_restart(t, node_stop);
     for (uint32_t i = 1; i <= 2; i++) {
         assert_int_equal(read_ann(t, &t->tax), 0);
-        assert_int_equal(LOGGED(t, READ, .key = "ann/address", .name = "tax", .purpose = "assess",
+        assert_int_equal(LOGGED(t, READ, .key = "ann/address", .name = "tax", .purpose = "",
                                 .outcome = AUDIT_OK),
                          i);
     }
     assert_int_equal(read_key(t, &t->other, RECORDS, "ann/address", KHO_READ_HEADER), 0);
-    assert_int_equal(LOGGED(t, STAT, .key = "ann/address", .name = "other", .purpose = "test"), 1);
+    assert_int_equal(LOGGED(t, STAT, .key = "ann/address", .name = "other", .purpose = ""), 1);
     assert_int_equal(read_key(t, &t->other, EVENTS, "k", KHO_READ_RECORD), KHO_EDENIED);
     assert_int_equal(LOGGED(t, READ, .collection = EVENTS, .key = "k", .outcome = AUDIT_DENIED), 1);
     scene_end(t);
@@ -305,7 +307,7 @@ static void a_read_that_outlives_its_grant_is_logged_as_denied(void **state)
     scene_end(t);
 }
 
-/* Each kind of write is logged with its version, and with the purpose of the grant to write. */
+/* Each kind of write is logged with its version, and without a purpose if none was stated. */
 static void writes_are_logged(void **state)
 {
     struct scene *t = scene_begin();
@@ -327,15 +329,67 @@ static void writes_are_logged(void **state)
     wire_prepare_request_encode(&prepare, add_entry(&m, WIRE_PREPARE_REQUEST));
     assert_int_equal(status_of(ask(&t->tax, &m), 0), 0);
 
-    assert_int_equal(LOGGED(t, PUT, .key = "bob/name", .name = "tax", .purpose = "correct",
+    assert_int_equal(LOGGED(t, PUT, .key = "bob/name", .name = "tax", .purpose = "",
                             .outcome = AUDIT_OK, .counter = put.version.counter),
                      1);
     assert_int_equal(LOGGED(t, PUT, .key = "bob/name", .name = "other", .outcome = AUDIT_DENIED),
                      1);
-    assert_int_equal(LOGGED(t, DELETE, .key = "ann/address", .purpose = "correct"), 1);
+    assert_int_equal(LOGGED(t, DELETE, .key = "ann/address", .name = "tax", .purpose = ""), 1);
     assert_int_equal(LOGGED(t, PUT, .key = "bob/photo", .outcome = AUDIT_OK), 1);
     assert_int_equal(LOGGED(t, COPY, .key = "copied", .outcome = AUDIT_OK), 1);
     assert_int_equal(LOGGED(t, PREPARE, .collection = EVENTS, .key = "k", .name = "tax"), 1);
+    scene_end(t);
+}
+
+/* A connection that states a purpose is logged with it, whichever grant comes first. */
+static void only_a_stated_purpose_is_logged(void **state)
+{
+    struct scene *t = scene_begin();
+    const struct wire_hello_client hello = {.purpose = purpose_id("correct", strlen("correct"))};
+    struct raw stated;
+    (void)state;
+    assert_int_equal(greet(t->s, &stated, &t->tax_certificate, hello), 0);
+    assert_int_equal(read_ann(t, &stated), 0);
+    assert_int_equal(read_ann(t, &t->tax), 0);
+    assert_int_equal(LOGGED(t, READ, .name = "tax", .purpose = "correct"), 1);
+    assert_int_equal(LOGGED(t, READ, .name = "tax", .purpose = ""), 1);
+    raw_close(&stated);
+    scene_end(t);
+}
+
+/* Calls that are submitted in one step share frames and write blocks, and keep their actors. */
+static void batched_calls_keep_their_actors(void **state)
+{
+    enum { CALLS = 600 }; /* their actors exceed what one frame can hold */
+    static char keys[CALLS][16], actors[CALLS][KHO_ACTOR_MAX + 1];
+    static struct call_result results[CALLS];
+    static const uint8_t value[300];
+    struct scene *t = scene_begin();
+    struct sim_client *client = t->s->client;
+    (void)state;
+    for (enum client_verb verb = CLIENT_PUT; verb <= CLIENT_STAT;
+         verb += CLIENT_STAT - CLIENT_PUT) {
+        for (unsigned i = 0; i < CALLS; i++) {
+            const struct kho_item item = {.key = keys[i],
+                                          .key_len = (size_t)sprintf(keys[i], "%u/id", i),
+                                          .value = value,
+                                          .value_len = sizeof value};
+            sprintf(actors[i], "Trần %0*u", i % 50 == 0 ? 3 : (int)KHO_ACTOR_MAX - 7, i / 2);
+            client->actor = i % 7 == 0 ? strcpy(actors[i], "") : actors[i];
+            assert_int_equal(submit_records(&results[i], client, verb, "records", &item, 1, 0), 0);
+        }
+        story_run_ms(t->s, 2000);
+    }
+    for (unsigned i = 0; i < CALLS; i += 13) {
+        assert_int_equal(LOGGED(t, PUT, .key = keys[i], .actor = actors[i], .outcome = AUDIT_OK),
+                         1);
+        assert_int_equal(LOGGED(t, PREPARE, .key = keys[i], .actor = actors[i]),
+                         LOGGED(t, PREPARE, .key = keys[i]));
+        assert_int_equal(LOGGED(t, STAT, .key = keys[i], .actor = actors[i]),
+                         LOGGED(t, STAT, .key = keys[i]));
+    }
+    for (unsigned i = 0; i < CALLS; i++)
+        call_result_fini(&results[i]);
     scene_end(t);
 }
 
@@ -352,8 +406,8 @@ static void listings_are_logged(void **state)
     query.limit = 1;
     wire_list_request_encode(&query, m.body);
     assert_int_equal(ask(&t->tax, &m).header.count, 1);
-    assert_int_equal(LOGGED(t, LIST, .key = "ann/address", .purpose = "assess") +
-                         LOGGED(t, LIST, .key = "ann/name", .purpose = "assess"),
+    assert_int_equal(LOGGED(t, LIST, .key = "ann/address", .purpose = "") +
+                         LOGGED(t, LIST, .key = "ann/name", .purpose = ""),
                      1);
     m = list_of(t->s, RECORDS, KHO_LIST_RECORDS);
     assert_int_equal(ask(&t->tax, &m).header.status, 0);
@@ -365,7 +419,10 @@ static void listings_are_logged(void **state)
     m.type = WIRE_CHANGES;
     add_bytes(&m, WIRE_CHANGES_REQUEST - WIRE_LIST_REQUEST);
     assert_int_equal(ask(&t->tax, &m).header.status, 0);
-    assert_int_equal(LOGGED(t, CHANGES, .collection = EVENTS, .key = "any", .name = "tax"), 1);
+    assert_int_equal(LOGGED(t, CHANGES, .collection = EVENTS), 0); /* it has listed nothing */
+    kho_store32(m.body, RECORDS);
+    assert_int_equal(ask(&t->tax, &m).header.status, 0);
+    assert_int_equal(LOGGED(t, CHANGES, .collection = RECORDS, .key = "any", .name = "tax"), 1);
     scene_end(t);
 }
 
@@ -674,6 +731,8 @@ int main(void)
         cmocka_unit_test(a_tombstone_in_a_damaged_partition_is_logged_as_absent),
         cmocka_unit_test(a_read_that_outlives_its_grant_is_logged_as_denied),
         cmocka_unit_test(writes_are_logged),
+        cmocka_unit_test(only_a_stated_purpose_is_logged),
+        cmocka_unit_test(batched_calls_keep_their_actors),
         cmocka_unit_test(listings_are_logged),
         cmocka_unit_test(a_cursor_does_not_reveal_the_next_key),
         cmocka_unit_test(an_admin_is_audited),

@@ -371,6 +371,13 @@ int submit_records(struct call_result *result, struct sim_client *sim_client, en
             borrow(&item_buffers[BORROWED_TOKEN], items[i].token, sizeof *items[i].token);
     }
     call_result_reset(result, sim_client, verb);
+    /* The actor varies from call to call, from none to the longest, so that frames mix them. */
+    char actor[KHO_ACTOR_MAX + 1] = "";
+    uint64_t hash = XXH3_64bits_withSeed(&count, sizeof count,
+                                         sim_client_now(sim_client).mono_ns + verb +
+                                             (count > 0 ? items[0].value_len : 0));
+    memset(actor, 'a' + (int)(hash % 26), (hash >> 8) % 5 * KHO_ACTOR_MAX / 4);
+    client_set_actor(sim_client->client, sim_client->actor != NULL ? sim_client->actor : actor);
     int rc = client_records(sim_client->client, verb,
                             borrow(&name, collection, strlen(collection) + 1), copies, count,
                             deadline_ms, result, sim_client_now(sim_client), &result->call);

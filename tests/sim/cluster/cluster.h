@@ -177,6 +177,7 @@ struct sim_client {
      */
     const struct crypto *crypto;
     const char *purpose;
+    const char *actor; /* of its calls on records; NULL for one that varies */
     uint64_t map_hash; /* of the map that cluster.on_map received last */
     uint64_t generation;
     int64_t skew_ms;

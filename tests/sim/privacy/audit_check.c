@@ -221,8 +221,10 @@ static void entries_add(struct audit_check *check, const struct block *block, ui
         if (from->kind == AUDIT_KEYS && stride > AUDIT_KEY_SIZE)
             entry.version = (struct version){kho_load64(from->body + at + AUDIT_KEY_SIZE),
                                              kho_load32(from->body + at + AUDIT_KEY_SIZE + 8)};
-        entry.subject = subject_of(block->process, client_id, from->kind, from->collection,
-                                   entry.first.partition, entry.first.fingerprint);
+        uint64_t label_id = responses_label_id(entry.first.call, from->actor, from->actor_len);
+        entry.subject =
+            subject_of(block->process, client_id ^ label_id, from->kind, from->collection,
+                       entry.first.partition, entry.first.fingerprint);
         check->entries =
             array_reserve(check->entries, check->entry_count, &check->entry_capacity, sizeof entry);
         check->entries[check->entry_count++] = entry;
@@ -241,7 +243,11 @@ static bool block_read(struct audit_check *check, const struct block *block, con
     while ((rc = audit_entry_next(bytes, header, &offset, &entry)) == 1) {
         if (entry.kind == AUDIT_CLIENT) {
             clients = array_reserve(clients, count, &capacity, sizeof *clients);
-            audit_client_decode(entry.body, &clients[count++]);
+            struct audit_client *client = &clients[count++];
+            audit_client_decode(entry.body, client);
+            size_t len = strlen(client->purpose);
+            if (len > 0 && purpose_id(client->purpose, len) != client->purpose_id)
+                break; /* the log has a purpose that the client has not stated */
         } else if (entry.client < count) {
             entries_add(check, block, header->time_ms, &entry, &clients[entry.client]);
         } else if (entry.client != AUDIT_NO_CLIENT) {
@@ -376,7 +382,8 @@ static bool entry_fits(const struct entry *entry, const struct access *a)
         return true;
     if (entry->first.outcome >= AUDIT_OUTCOME_END || (a->needs_purpose && !entry->has_purpose))
         return false;
-    if ((a->outcomes >> entry->first.outcome & 1) == 0 && !(a->denied_late && entry->has_purpose))
+    if ((a->outcomes >> entry->first.outcome & 1) == 0 &&
+        !(a->denied_late && entry->first.outcome != AUDIT_DENIED))
         return false;
     if (a->kind == AUDIT_RANGE)
         return key_order(&entry->first, a) <= 0 && key_order(&entry->last, a) >= 0 &&

@@ -54,6 +54,8 @@ struct exchange {
     size_t request_len, response_len;
     uint8_t request_flags, response_flags;
     uint32_t request_count, response_count;
+    const uint8_t *labels; /* follow the request's body */
+    uint32_t label_count;
 };
 
 uint64_t responses_client_id(const struct audit_client *client)
@@ -64,17 +66,25 @@ uint64_t responses_client_id(const struct audit_client *client)
     return XXH3_64bits(parts, sizeof parts);
 }
 
+uint64_t responses_label_id(uint32_t call, const uint8_t *actor, size_t actor_len)
+{
+    return call != 0 || actor_len > 0 ? XXH3_64bits_withSeed(actor, actor_len, call) : 0;
+}
+
 /* --- Accesses --------------------------------------------------------------------------------- */
 
-static void report(const struct exchange *x, struct access *access)
+/* Reports an access of the request's entry `index`. */
+static void report(const struct exchange *x, uint32_t index, struct access *access)
 {
     struct map_collection collection;
+    if (access->kind != AUDIT_EVENT && x->label_count > 0) {
+        const uint8_t *label = x->labels + (x->label_count > 1 ? 8 * (size_t)index : 0);
+        const uint8_t *actor = x->labels + 8 * (size_t)x->label_count + kho_load16(label + 4);
+        access->client ^= responses_label_id(kho_load32(label), actor, label[6]);
+    }
     if (access->kind != AUDIT_EVENT) {
-        int index = map_collection_by_id(x->map, access->collection);
-        if (index < 0 || access->partition >= x->map->partitions)
-            return;
-        map_collection(x->map, (uint32_t)index, &collection);
-        if (collection.unaudited)
+        if (!map_find_collection(x->map, access->collection, &collection) ||
+            access->partition >= x->map->partitions || collection.unaudited)
             return;
     }
     access->needs_purpose &= (access->outcomes & (BIT(AUDIT_DENIED) | BIT(AUDIT_FAILED))) == 0;
@@ -154,7 +164,7 @@ static void probes_report(const struct exchange *x)
         /* Neither tells anything about a record: no key has the hash 0, and a node also answers
          * "unknown" for a partition that it does not store. */
         if ((request.hash.low | request.hash.high) != 0 && response.state != WIRE_UNKNOWN)
-            report(x, &access);
+            report(x, i, &access);
     }
 }
 
@@ -176,7 +186,7 @@ static void read_report(const struct exchange *x, const struct wire_read_request
     if (record != NULL)
         access.group = group_tag(x, request->collection, request->key, request->key_len);
     if (access.outcomes != 0)
-        report(x, &access);
+        report(x, response->index, &access);
 }
 
 static void reads_report(const struct exchange *x)
@@ -243,7 +253,7 @@ static void write_report(const struct exchange *x, const struct record *record, 
     access.group = status == 0 ? group_tag(x, record->collection, record->key, record->key_len) : 0;
     x->responses->w->checked.audit_refusals += status == KHO_EAUDIT;
     if (access.outcomes != 0)
-        report(x, &access);
+        report(x, index, &access);
 }
 
 static void writes_report(const struct exchange *x)
@@ -276,7 +286,7 @@ static void run_extend(const struct exchange *x, struct access *run, struct acce
         return;
     }
     if (run->kind == AUDIT_RANGE)
-        report(x, run);
+        report(x, 0, run);
     *run = key;
     run->kind = AUDIT_RANGE;
     run->actions = actions;
@@ -324,7 +334,7 @@ static void erased_report(const struct exchange *x)
         access.outcomes = BIT(AUDIT_OK) | BIT(AUDIT_ABSENT);
         if (self >= 0 && key.partition % x->shard->node->shard_count == x->shard->number &&
             map_is_replica_in_any_placement(x->map, key.partition, x->map->width, (uint32_t)self))
-            report(x, &access);
+            report(x, (uint32_t)((at - ERASURE_REQUEST_SIZE) / ERASURE_KEY_SIZE), &access);
     }
 }
 
@@ -337,7 +347,7 @@ static void event_report(const struct exchange *x)
     access.needs_purpose = false;
     for (size_t at = 0; at < x->response_len; at += WIRE_STATUS_RESPONSE)
         if (kho_load32(x->response + at) == 0) {
-            report(x, &access);
+            report(x, 0, &access);
             return;
         }
 }
@@ -375,7 +385,7 @@ static void exchange_report(const struct exchange *x)
         event_report(x);
     }
     if (run.kind == AUDIT_RANGE)
-        report(x, &run);
+        report(x, 0, &run);
 }
 
 /* --- Frames ----------------------------------------------------------------------------------- */
@@ -448,6 +458,9 @@ static void response_examine(struct responses *responses, const struct node_shar
     bool steady = request->clock_changes == shard->node->clock_changes &&
                   request->skew_ms == shard->node->skew_ms;
     bool same_second = steady && request->wall_ms / 1000 == node_now(shard->node).wall_ms / 1000;
+    uint32_t label_count = kho_load16(request->frame + 60);
+    uint32_t body_end =
+        kho_load32(request->frame) - 8 * label_count - kho_load16(request->frame + 62);
     const struct exchange x = {
         .responses = responses,
         .shard = shard,
@@ -455,13 +468,15 @@ static void response_examine(struct responses *responses, const struct node_shar
         .grant_may_have_ended = !same_second || map != shard_map(shard->shard),
         .common = {.client = c->client_id,
                    .type = frame[4],
-                   .needs_purpose = c->client.role == KHO_ROLE_SERVICE,
+                   .needs_purpose = c->client.role == KHO_ROLE_SERVICE && c->client.purpose_id != 0,
                    .request_ns = request->received_ns,
                    .response_ns = w->sim->now_ns,
                    .request_ms = steady ? request->wall_ms : 0,
                    .response_ms = steady ? node_now(shard->node).wall_ms : UINT64_MAX},
         .request = request->frame + KHO_FRAME_HEADER,
-        .request_len = kho_load32(request->frame) - KHO_FRAME_HEADER,
+        .request_len = body_end - KHO_FRAME_HEADER,
+        .labels = request->frame + body_end,
+        .label_count = label_count,
         .request_flags = request->frame[5],
         .request_count = kho_load16(request->frame + 6),
         .response = frame + KHO_FRAME_HEADER,

@@ -11,11 +11,11 @@
 
 /* What the audit log must have an entry for. */
 struct access {
-    uint64_t client;    /* responses_client_id() */
+    uint64_t client;    /* responses_client_id() ^ responses_label_id() */
     uint8_t kind;       /* AUDIT_KEYS, AUDIT_RANGE or AUDIT_EVENT */
     uint8_t type;       /* of the request */
     uint8_t outcomes;   /* a bit for each enum audit_outcome that would be true */
-    bool needs_purpose; /* only a grant can have allowed it */
+    bool needs_purpose; /* the client has stated a purpose, and a grant has allowed it */
     bool denied_late;   /* it was denied, but may have been logged while a grant allowed it */
     uint32_t actions;   /* a bit for each enum audit_action that would be true */
     uint32_t collection, partition;
@@ -43,5 +43,7 @@ void responses_sent(struct responses *responses, const struct node_shard *shard,
 
 /* Returns a hash of a certificate's role, name and fingerprint, and of the stated purpose. */
 uint64_t responses_client_id(const struct audit_client *client);
+/* Returns a hash of a call id and an actor, which is 0 if both are absent. */
+uint64_t responses_label_id(uint32_t call, const uint8_t *actor, size_t actor_len);
 
 #endif

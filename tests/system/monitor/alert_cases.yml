@@ -293,15 +293,15 @@ tests:
   - name: KhoGrantEnding
     interval: 1m
     input_series:
-      - {series: 'kho_grant_end_timestamp_seconds{service="tax", collection="people"}', values: 1210200+0x80}
+      - {series: 'kho_grant_end_timestamp_seconds', values: 1210200+0x80}
     alert_rule_test:
       - {alertname: KhoGrantEnding, eval_time: 69m}
       - alertname: KhoGrantEnding
         eval_time: 72m
         exp_alerts:
-          - exp_labels: {severity: warning, service: tax, collection: people}
+          - exp_labels: {severity: warning}
             exp_annotations:
-              summary: The grant of tax on people ends within 14 days.
+              summary: A grant ends within 14 days.
               runbook_url: file:///usr/share/doc/kho-tools/node/doc/runbook.md#khograntending
 
   - name: KhoQuotaFilling

@@ -146,11 +146,11 @@ def busy():
 def secured():
     status, day = healthy(), 86400000
     node = {"role": "node", "name": "hn2", "ends_at_ms": NOW + 40 * day}
-    grant = {"service": "tax", "collection": "people", "ends_at_ms": NOW + 9 * day}
+    grant = {"ends_at_ms": NOW + 9 * day}
     quota = {"collection": "people", "used_bytes": 93 * GIB, "quota_bytes": 100 * GIB}
     status["snapshot"].update(
         security={"level": "enforced", "requests_denied": 1520,
-                  "principals": [{"role": "none"}, node], "grants": [grant],
+                  "principals": [{"role": "none"}, node],
                   "quotas": [dict(quota, collection="small", used_bytes=None), quota]},
         warnings=[{"code": "certificate_expiring", "subject": node, "others": 2},
                   {"code": "grant_ending", "subject": grant},
@@ -165,7 +165,7 @@ def private():
     status["snapshot"]["security"].update(
         quotas=[], audit={"auditors": ["inspectorate"], "backlog_bytes": 3 * GIB},
         encryption={"old_key_files": 1},
-        erasure={"pending_bytes": 420 * GIB, "holds": [{"collection": "permits", "complete": True}],
+        erasure={"pending_bytes": 420 * GIB, "holds": 2,
                  "lost_directories": [lost]})
     status["snapshot"].update(
         warnings=[{"code": "audit_backlog", "node": "hn1", "other_nodes": 2},
@@ -272,13 +272,13 @@ STATES = (
      ("3 corrupt blocks", "hn2 has damaged data")),
     ("rebalance", busy(), "?lang=vi", ("Tái cân bằng 37 %", "Sửa chữa 25 %", "đang gia nhập")),
     ("secured", secured(), "?lang=en",
-     ("enforced", "certificate of node hn2 expires", "2 more will", "grant of tax on people",
+     ("enforced", "certificate of node hn2 expires", "2 more will", "A grant ends on",
       "people uses 93 % of its quota", "Requests without permission 1,520", "Quota of people")),
     ("secured-dark", secured(), "?lang=vi&theme=dark",
      ("Chứng thư số của nút hn2", "Yêu cầu không có quyền")),
     ("private", private(), "?lang=en",
      ("hn1 has a large backlog", "2 more nodes", "directory of dn2", "GiB to collect",
-      "1 file left", "GiB to rewrite", "Legal hold permits")),
+      "1 file left", "GiB to rewrite", "Legal holds 2")),
     ("no-response", silent_cluster(), "?lang=en", ("No node responds", "Not measured")),
     ("zone-down", troubled("node_down", range(0, 48, 3), zones=MANY), "?lang=en",
      ("13 more are listed", "0 of 16 respond")),

@@ -85,6 +85,11 @@ def frame(kind, count, body, *fields):
     return data[:8] + checksum(data) + data[16:]
 
 
+def label(call, actor):
+    WIRE.says("{ call 4, actor_offset 2, actor_len 1, reserved 1 } x labels, then actors")
+    return numbers((4, call), (2, 0), (1, len(actor)), (1, 0)) + actor
+
+
 def record(key, value, origin=(WALL_MS << 20 | 5, 0xA1B2C3D4), parent=(0, 0), expires_s=0):
     RECORD.says("unseeded, in canonical order (big-endian, high half first); zero for a tombstone")
     RECORD.says("48 the key, then the lineage, then stored_len bytes of value")
@@ -201,6 +206,8 @@ def test_descriptions_give_the_golden_vectors(golden):
         "map_request": frame(12, 0, b""),
         "write_request": frame(2, 1, record(b"key", b"value"), *map_fields,
                                (40, 16, "cluster", CLUSTER)),
+        "labelled_request": frame(2, 1, record(b"key", b"value") + label(0x01020304, b"Lan"), *map_fields,
+                                 (40, 16, "cluster", CLUSTER), (60, 2, "labels", 1), (62, 2, "actors_len", 3)),
         "refusal": frame(2, 0, b"", (5, 1, "flags", 4), *map_fields, (40, 8, "wall_ms", WALL_MS),
                          (48, 8, "durable", 42), (56, 4, "status", -1019)),
     }
@@ -215,7 +222,7 @@ def test_node_accepts_the_golden_vectors(golden):
     connection.sendall(hello(64, PROTOCOL))
     response = receive(connection, 128)
     assert response[120:] == xxh64(response[:120]).to_bytes(8, "little"), "the hash of the node's HELLO"
-    for name, status in (("map_request", 0), ("write_request", -1020)):
+    for name, status in (("map_request", 0), ("write_request", -1020), ("labelled_request", -1020)):
         connection.sendall(golden[name])
         response = receive(connection, 64)
         assert response[8:16] == checksum(response), "the checksum of the response to " + name

@@ -48,10 +48,11 @@ class Replica:
         self.socket.sendall(hello())
         receive(self.socket, 128)
 
-    def send(self, kind, count, body):
+    def send(self, kind, count, body, call=0, actor=b""):
         """Returns the status and the body of the response (include/internal/proto/wire.h)."""
+        body += struct.pack("<I2xBx", call, len(actor)) + actor
         start = struct.pack("<IBBH", 64 + len(body), kind, 0, count)
-        rest = struct.pack("<Q16s16s8x", 1, self.map[24:40], self.map[8:24])
+        rest = struct.pack("<Q16s16s4xHH", 1, self.map[24:40], self.map[8:24], 1, len(actor))
         checksum = xxh64(body, len(body), xxh64(start + rest, 56, 0))
         self.socket.sendall(start + struct.pack("<Q", checksum) + rest + body)
         while True:
@@ -64,9 +65,10 @@ class Replica:
         entry = struct.pack("<II16s", self.collection, self.partition, b"x" * 16 if other else self.hash)
         return self.send(PROBE, count, entry * count)[0]
 
-    def read(self):
-        entry = struct.pack("<IHHI4x16s", self.collection, len(KEY), 0, self.partition, self.hash)
-        return self.send(READ, 1, entry + KEY.encode())[1]
+    def read(self, key=KEY.encode(), **label):
+        """With an empty `key`, it reads by fingerprint."""
+        entry = struct.pack("<IHHI4x16s", self.collection, len(key), 0, self.partition, self.hash)
+        return self.send(READ, 1, entry + key, **label)[1]
 
 
 def collect(site, archive="audit", **options):
@@ -82,7 +84,7 @@ def who(*args, collection="people"):
 
 
 def summary(answer):
-    return [(row["service"], row["purpose"], row["action"], row["outcome"]) for row in answer["accesses"]]
+    return [(row["service"], row["purpose"], row["action"]) for row in answer["accesses"]]
 
 
 def collector(site, certs=AUDITOR):
@@ -149,7 +151,7 @@ def test_the_archive_forgets_times_from_a_clock_that_was_ahead(site):
 
 def test_each_access_appears_once_even_if_it_goes_to_one_replica(site):
     running = collector(site)
-    site.kho("put", "people", KEY, VALUE, certs="pki/service/civil")
+    site.kho("put", "people", KEY, VALUE, "--purpose", "civil-work", certs="pki/service/civil")
     site.kho("get", "people", KEY, certs="pki/service/civil")
     assert VALUE.encode() in Replica(site, site.nodes[1], "reader").read(), "one replica serves the value"
     assert Replica(site, site.nodes[2], "prober").probe() == 0, "one replica answers the probe"
@@ -157,24 +159,24 @@ def test_each_access_appears_once_even_if_it_goes_to_one_replica(site):
     site.kho("put", "people", "001099012345/tax", "1", certs="pki/service/civil")
     site.kho("put", "people", "001099099999/id", "Binh", certs="pki/service/civil")
     site.kho("ls", "people", "--group", "001099012345", certs="pki/service/civil")
-    wait_for("the collector to archive the listing", lambda: "list" in [row[2] for row in summary(who())])
+    wait_for("the collector to archive the listing", lambda: "listed" in [row[2] for row in summary(who())])
     assert "another 'kho audit collect'" in collect(site, expect=6).text, "the archive is locked"
     running.process.kill()
     running.wait(expect=-9)
     collect(site)
     answer = who()
-    for access, nodes in ((("civil", "civil-work", "put", "ok"), None),
-                          (("reader", "reader-work", "read", "ok"), ["b"]),
-                          (("prober", "prober-work", "probe", "ok"), ["c"]),
-                          (("outsider", "", "read", "denied"), ["a"])):
+    for access, nodes in ((("civil", "civil-work", "wrote"), None),
+                          (("reader", "", "read"), ["b"]),
+                          (("prober", "", "looked_up"), ["c"]),
+                          (("outsider", "", "refused_read"), ["a"])):
         assert summary(answer).count(access) == 1, "%s is in %s" % (access, summary(answer))
         found = answer["accesses"][summary(answer).index(access)]["nodes"]
         assert found == nodes if nodes else len(found) >= 2, "%s was logged by %s" % (access, found)
-    assert ("civil", "civil-work", "read", "ok") in summary(answer), "the get is there"
+    assert ("civil", "", "read") in summary(answer), "the get is there"
     assert answer["gaps"] == [] and answer["complete_until_ms"] > 0, "the archive is complete"
     table, group = (site.follow(block) for block in blocks("audit.md", "Who has looked at a record?"))
-    assert "prober-work" in table.text and "up to date" in table.text, "the table: %s" % table
-    assert [row[2] for row in summary(group.json())].count("put") == 2, "the group has two records"
+    assert "civil-work" in table.text and "up to date" in table.text, "the table: %s" % table
+    assert [row[2] for row in summary(group.json())].count("wrote") == 2, "the group has two records"
     assert who(KEY, "--until", "2001-01-01")["accesses"] == [], "the period is applied"
     events = site.follow(*blocks("audit.md", "What have the admins done?")).text
     assert "admin lan" in events and "reader" in events, "the grants are events: " + events

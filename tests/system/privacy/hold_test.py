@@ -49,8 +49,8 @@ def test_a_hold_preserves_a_citizen_until_it_is_released(cluster):
     copy = add(cluster, "2026-117", "citizens", "--group", "1")["copy"]
     assert records(cluster, copy) == {key: before[key] for key in ("1/name", "1/address")}
     assert holds(cluster) == [("2026-117", "citizens", True, 2)]
-    assert status(cluster)["security"]["erasure"]["holds"] == [
-        {"case": "2026-117", "collection": "citizens", "copy": copy, "complete": True}]
+    assert status(cluster)["security"]["erasure"]["holds"] == 1
+    assert "2026-117" not in str(status(cluster)), "the monitor serves this object to anybody"
     assert "legal hold '%s' placed" % copy in cluster.log("a")
 
     say("the source stays writable, and reading the copy needs a grant")

@@ -5,6 +5,7 @@ import contextlib
 import http.client
 import json
 import os
+import re
 import shutil
 import ssl
 
@@ -91,6 +92,8 @@ def metrics(cluster, watcher):
     expected = {"grant_ending", "quota_filling", "certificate_rejected"}
     wait_for("the warnings %s" % expected, lambda: expected <= set(warnings(
         json.loads(fetch(port, "/status.json", first) or "{}").get("snapshot") or {"warnings": []})))
+    for page in "/", "/status.json", "/metrics":
+        assert not re.search("police|purpose", fetch(port, page, first)), page + " shows no grant"
     yield fetch(port, "/metrics", first)
     monitor.stop()
 
@@ -167,7 +170,7 @@ def test_records_are_imported_and_copied_with_the_least_rights(clusters, cluster
 def test_monitor_reports_on_certificates_grants_and_quotas(metrics):
     for sample in ('kho_cluster_security{state="enforced"} 1',
                    'kho_collection_quota_bytes{collection="other"} 100',
-                   'kho_grant_end_timestamp_seconds{service="police",collection="records",',
+                   'kho_grant_end_timestamp_seconds ',
                    'kho_node_certificate_rejected{node="b",zone="b"} 1',
                    *('kho_certificate_expiry_timestamp_seconds{role="%s",name="%s"}' % principal for
                      principal in (("signer", "local"), ("node", "a"), ("monitor", "watcher")))):

@@ -24,11 +24,9 @@ function auditFigure(audit, has) {
 /* Each row appears only if its feature is in use. */
 function privacyRows({audit, erasure = {}} = {}, findings) {
   const has = code => findings.some(one => one.code === code);
-  const {holds = []} = erasure;
-  const held = holds.length === 1 ? holds[0].collection ?? holds[0].copy : text("hold.many", {n: holds.length});
   return [
     audit && jobRow("audit", auditFigure(audit, has)),
-    holds.length > 0 && jobRow("hold", html("small", "", held)),
+    erasure.holds > 0 && jobRow("hold", html("small", "", number(erasure.holds))),
   ];
 }
 

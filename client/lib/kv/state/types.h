@@ -172,6 +172,7 @@ struct kv_call {
     bool in_ledger; /* the collection is a ledger, where a put may be applied twice */
     uint64_t bytes; /* total size of keys and values */
     char collection_name[KHO_NAME_MAX + 1];
+    struct label label; /* an internal call has that of the call which it serves */
     struct key_op *key_ops;
     struct kho_result *results;
     struct key_condition *conditions; /* NULL if no item has a condition or a token */
@@ -200,7 +201,8 @@ struct request_frame {
     uint64_t sent_ns;
     uint32_t hedged; /* READ, PROBE: entries that were hedged or need no hedge */
     uint32_t count;
-    uint32_t responded; /* PROBE, PREPARE, WRITE: entries answered so far, which come in order */
+    uint32_t label_bytes; /* the sum of its entries' label_size() */
+    uint32_t responded;   /* PROBE, PREPARE, WRITE: entries answered so far, which come in order */
     /* READ: the large value being received. It is discarded if `large_replica_op` is NULL. */
     bool large_in_progress;
     bool large_suspect;
@@ -231,6 +233,15 @@ static inline bool kv_call_is_write(const struct kv_call *call)
 {
     return call->verb == CLIENT_PUT || call->verb == CLIENT_DEL || call->verb == CLIENT_APPEND;
 }
+/* Returns true if the frame has room for more entries, whose labels need `label_bytes`. `bytes` is
+ * the size of the body with those entries, and `capacity` that of the body and all labels. */
+static inline bool request_frame_fits(const struct request_frame *frame, uint32_t bytes,
+                                      uint32_t label_bytes, uint32_t capacity)
+{
+    label_bytes += frame->label_bytes;
+    return label_bytes <= UINT16_MAX && bytes + label_bytes <= capacity;
+}
+
 /* Returns true if the call's purpose is to store records on all replicas. */
 static inline bool kv_call_stores(const struct kv_call *call)
 {

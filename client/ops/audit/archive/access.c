@@ -1,13 +1,13 @@
-/* access.c: decides which entries belong to one access (access.h).
+/* access.c: decides which entries belong to one access, and what they amount to (access.h).
  *
- * A request has no id that is the same on all nodes, so entries are matched by their client, their
- * key and their time. A get logs a read on one replica and probes (lookups of the version) on
- * others. A put logs a probe or a prepare, and then a put, on each replica. The first pass joins
- * the replicas' entries with the same action. The second adds each prepare to the write nearest in
- * time, and each probe to the nearest access that has no lookup from the probe's shard yet.
+ * Entries belong together if they have the same client, actor, call id and collection, and are
+ * close in time. Each entry has a verb. A verb hides those that are normally steps of it, as a
+ * write hides its promises.
  *
- * If a match is uncertain, the entries stay separate. Two reads are never merged, and neither is a
- * denial with a request that was served. A wrong match can therefore only misplace a probe. */
+ * The client chooses the call id and the actor, so neither can make an access disappear. Different
+ * deeds under one id keep their verbs, repetitions are counted, and a later use of the id is a new
+ * access. The section rests on what the nodes saw: a request that names a key is never bulk or
+ * maintenance, and neither is a listing that fetched values from only a small range. */
 #include "client/ops/audit/archive/access.h"
 
 #include <inttypes.h>
@@ -17,27 +17,106 @@
 #include "client/ops/base/memory.h"
 
 enum {
-    SAME_ACCESS_MS = 2000,
-    SAME_ACTIVITY_MS = 60000, /* the maximum time between the entries of one write or feed */
-    NEIGHBOURS_MAX = 64       /* limits the search for entries to merge, for a busy key */
+    EVENT_SPAN_MS = 2000, /* the longest time between the shards' entries of one event */
+    KEYS_SPAN_MS = 60000, /* the longest time between a call's first and last request for a key */
+    PASS_PAUSE_MS = 3600000, /* the longest pause in a repair or a verification */
+    LISTING_PAUSE_MS = 86400000,
+    STEPS_HIDDEN_MAX = 16 /* a step that is repeated more often is shown although a verb hides it */
 };
 
-/* Compares the fields that are equal in all entries of one access. */
-static int subject_compare(const struct access *a, const struct access *b)
+#define VERB(name) (1u << VERB_##name)
+#define LOOKUPS    (VERB(LOOKED_UP) | VERB(FAILED))
+#define STEPS      (LOOKUPS | VERB(FOUND_NOTHING) | VERB(FAILED_CHANGE))
+#define LISTINGS   (VERB(LISTED) | VERB(FOLLOWED))
+
+/* For each verb, the later ones that it hides. */
+static const uint32_t HIDDEN_BY[VERBS] = {
+    [VERB_READ] = STEPS | LISTINGS | VERB(SCANNED),
+    [VERB_SCANNED] = STEPS | LISTINGS,
+    [VERB_ERASED] = STEPS | VERB(LISTED) | VERB(DELETED),
+    [VERB_DELETED] = STEPS | VERB(LISTED),
+    [VERB_WROTE] = STEPS,
+    [VERB_COPIED] = LOOKUPS | LISTINGS,
+    [VERB_REFUSED_CHANGE] = STEPS | VERB(REFUSED_LOOKUP),
+    [VERB_REFUSED_READ] = LOOKUPS | VERB(REFUSED_LOOKUP),
+    [VERB_LISTED] = STEPS,
+    [VERB_FOLLOWED] = STEPS,
+    [VERB_FOUND_NOTHING] = LOOKUPS,
+    [VERB_FAILED_CHANGE] = LOOKUPS,
+    [VERB_LOOKED_UP] = VERB(FAILED),
+};
+
+/* --- Single entries --------------------------------------------------------------------------- */
+
+/* Returns the verb of an entry. That of an event has no meaning. */
+static enum verb verb_of(const struct access *entry)
 {
-    const uint64_t pairs[][2] = {{(uintptr_t)a->client, (uintptr_t)b->client},
-                                 {(uintptr_t)a->text, (uintptr_t)b->text},
-                                 {a->kind, b->kind},
-                                 {a->collection, b->collection},
-                                 {a->fingerprint.high, b->fingerprint.high},
-                                 {a->fingerprint.low, b->fingerprint.low},
-                                 {a->outcome == AUDIT_DENIED, b->outcome == AUDIT_DENIED},
-                                 {a->uncertain, b->uncertain},
-                                 {a->unverified, b->unverified}};
-    for (size_t i = 0; i < KHO_COUNT_OF(pairs); i++)
+    static const struct {
+        enum verb served, denied, failed;
+    } verbs[AUDIT_ACTION_END] = {
+        [AUDIT_ACTION_PROBE] = {VERB_LOOKED_UP, VERB_REFUSED_LOOKUP, VERB_FAILED},
+        [AUDIT_ACTION_PREPARE] = {VERB_LOOKED_UP, VERB_REFUSED_CHANGE, VERB_FAILED},
+        [AUDIT_ACTION_STAT] = {VERB_LOOKED_UP, VERB_REFUSED_LOOKUP, VERB_FAILED},
+        [AUDIT_ACTION_READ] = {VERB_READ, VERB_REFUSED_READ, VERB_FAILED},
+        [AUDIT_ACTION_PUT] = {VERB_WROTE, VERB_REFUSED_CHANGE, VERB_FAILED_CHANGE},
+        [AUDIT_ACTION_DELETE] = {VERB_DELETED, VERB_REFUSED_CHANGE, VERB_FAILED_CHANGE},
+        [AUDIT_ACTION_COPY] = {VERB_COPIED, VERB_REFUSED_CHANGE, VERB_FAILED},
+        [AUDIT_ACTION_ERASE] = {VERB_ERASED, VERB_REFUSED_CHANGE, VERB_FAILED_CHANGE},
+        [AUDIT_ACTION_LIST] = {VERB_LISTED, VERB_REFUSED_READ, VERB_FAILED},
+        [AUDIT_ACTION_EXPORT] = {VERB_SCANNED, VERB_REFUSED_READ, VERB_FAILED},
+        [AUDIT_ACTION_CHANGES] = {VERB_FOLLOWED, VERB_REFUSED_READ, VERB_FAILED},
+    };
+    if (entry->outcome == AUDIT_DENIED)
+        return verbs[entry->action].denied;
+    if (entry->outcome == AUDIT_FAILED)
+        return verbs[entry->action].failed;
+    bool absent = entry->action == AUDIT_ACTION_READ && entry->outcome == AUDIT_ABSENT;
+    return absent ? VERB_FOUND_NOTHING : verbs[entry->action].served;
+}
+
+/* Returns true if the request named a key or a group, or was denied. Listings and repairs send no
+ * such requests, unless they must settle the key. */
+static bool is_targeted(const struct access *entry)
+{
+    if (entry->kind != AUDIT_KEYS)
+        return entry->of_group && !entry->elsewhere;
+    bool by_fingerprint =
+        (entry->flags & AUDIT_ENTRY_NO_KEY) != 0 || entry->action == AUDIT_ACTION_PROBE ||
+        entry->action == AUDIT_ACTION_PREPARE || entry->action == AUDIT_ACTION_COPY;
+    return !by_fingerprint || entry->outcome == AUDIT_DENIED;
+}
+
+static bool is_by_admin(const struct access *access)
+{
+    struct audit_client client = {0};
+    if (access->client != NULL)
+        audit_client_decode(access->client->data, &client);
+    return client.role == KHO_ROLE_ADMIN;
+}
+
+/* --- The entries of one call ------------------------------------------------------------------ */
+
+static int pairs_compare(const uint64_t (*pairs)[2], size_t count)
+{
+    for (size_t i = 0; i < count; i++)
         if (pairs[i][0] != pairs[i][1])
             return compare_numbers(pairs[i][0], pairs[i][1]);
     return 0;
+}
+
+/* Compares what is equal in all entries of one access. Repair has no call id, so its targeted
+ * requests are kept apart from the rest of its work. */
+static int call_compare(const struct access *a, const struct access *b)
+{
+    const uint64_t pairs[][2] = {
+        {(uintptr_t)a->client, (uintptr_t)b->client},
+        {(uintptr_t)a->actor, (uintptr_t)b->actor},
+        {(uintptr_t)a->text, (uintptr_t)b->text},
+        {a->text != NULL ? a->action : a->call, b->text != NULL ? b->action : b->call},
+        {a->call == 0 && is_targeted(a), b->call == 0 && is_targeted(b)},
+        {a->collection, b->collection},
+        {a->unverified, b->unverified}};
+    return pairs_compare(pairs, KHO_COUNT_OF(pairs));
 }
 
 static int by_time(const void *left, const void *right)
@@ -47,116 +126,166 @@ static int by_time(const void *left, const void *right)
                                     : compare_numbers(a->place, b->place);
 }
 
-static int by_subject(const void *left, const void *right)
+static int by_call(const void *left, const void *right)
 {
-    int order = subject_compare(left, right);
+    int order = call_compare(left, right);
     return order != 0 ? order : by_time(left, right);
 }
 
-static bool is_query(const struct access *access)
+/* Returns how many of the `count` entries, which are sorted by call, form the first access. */
+static size_t call_length(const struct access *entries, size_t count)
 {
-    return access->action == AUDIT_ACTION_PROBE || access->action == AUDIT_ACTION_PREPARE;
-}
-
-static bool has_source(const struct access *access, struct access_source source)
-{
-    for (size_t i = 0; i < access->source_count; i++)
-        if (access->sources[i].chain == source.chain && access->sources[i].lookup == source.lookup)
-            return true;
-    return false;
-}
-
-static uint64_t distance_ms(const struct access *access, uint64_t time_ms)
-{
-    return time_ms < access->time_ms ? access->time_ms - time_ms
-                                     : time_ms - kho_min(time_ms, access->until_ms);
-}
-
-/* Returns true if `entry` is another replica's log entry for the same action as `access`. */
-static bool is_same_step(const struct access *access, const struct access *entry)
-{
-    if (entry->action != access->action || entry->action == AUDIT_ACTION_READ ||
-        entry->action == AUDIT_ACTION_STAT)
-        return false;
-    uint64_t distance = distance_ms(access, entry->time_ms);
-    if (entry->action == AUDIT_ACTION_CHANGES)
-        return distance <= SAME_ACTIVITY_MS;
-    bool same_version = access->version.counter == entry->version.counter &&
-                        access->version.writer == entry->version.writer;
-    return same_version && !has_source(access, entry->sources[0]) &&
-           distance <= (action_stores(entry->action) ? SAME_ACTIVITY_MS : SAME_ACCESS_MS);
-}
-
-/* Returns true if the probe or prepare `entry` may be a step of `access`. One shard may log several
- * prepares for a write, because a write prepares again if its first ballot is refused. */
-static bool is_query_of(const struct access *access, const struct access *entry)
-{
-    if (is_query(access) || distance_ms(access, entry->time_ms) > SAME_ACCESS_MS)
-        return false;
-    return entry->action == AUDIT_ACTION_PREPARE ? action_stores(access->action)
-                                                 : !has_source(access, entry->sources[0]);
-}
-
-/* Returns the access that is nearest in time to accesses[at] and passes `accepts`, or NULL. */
-static struct access *partner_find(struct access *accesses, size_t at, size_t end,
-                                   bool (*accepts)(const struct access *, const struct access *))
-{
-    const struct access *entry = &accesses[at];
-    struct access *best = NULL;
-    for (size_t i = at - kho_min(at, NEIGHBOURS_MAX); i < kho_min(end, at + NEIGHBOURS_MAX); i++) {
-        struct access *access = &accesses[i];
-        if (i == at || access->entries == 0 || !accepts(access, entry) ||
-            subject_compare(access, entry) != 0)
-            continue;
-        if (best == NULL || distance_ms(access, entry->time_ms) < distance_ms(best, entry->time_ms))
-            best = access;
+    const struct access *first = entries, *targeted = NULL;
+    bool lists = false;
+    size_t length = 0;
+    if (first->call == 0 && first->kind != AUDIT_EVENT && !is_by_admin(first))
+        return 1;
+    for (; length < count && call_compare(first, &entries[length]) == 0; length++) {
+        const struct access *entry = &entries[length];
+        uint64_t pause_ms = length > 0 ? entry->time_ms - entry[-1].time_ms : 0;
+        uint64_t span_ms = entry->time_ms - first->time_ms;
+        lists |= entry->kind == AUDIT_RANGE;
+        if (targeted == NULL && is_targeted(entry))
+            targeted = entry;
+        bool late = lists ? pause_ms > (first->call != 0 ? LISTING_PAUSE_MS : PASS_PAUSE_MS)
+                          : span_ms > (first->kind == AUDIT_EVENT ? EVENT_SPAN_MS : KEYS_SPAN_MS);
+        if (late || (targeted != NULL && is_targeted(entry) &&
+                     entry->time_ms - targeted->time_ms > KEYS_SPAN_MS))
+            break;
     }
-    return best;
+    return length;
 }
 
-/* Moves a single entry into an access, which leaves the entry empty. */
-static void absorb(struct access *access, struct access *entry)
+/* --- Merging ---------------------------------------------------------------------------------- */
+
+static int by_step(const void *left, const void *right)
 {
-    if (entry->action == access->action)
-        access->outcome = (uint8_t)kho_min(access->outcome, entry->outcome);
+    const struct access *a = left, *b = right;
+    const uint64_t pairs[][2] = {{a->elsewhere, b->elsewhere},
+                                 {a->fingerprint.high, b->fingerprint.high},
+                                 {a->fingerprint.low, b->fingerprint.low},
+                                 {verb_of(a), verb_of(b)},
+                                 {a->version.counter, b->version.counter},
+                                 {a->version.writer, b->version.writer},
+                                 {a->sources[0], b->sources[0]}};
+    return pairs_compare(pairs, KHO_COUNT_OF(pairs));
+}
+
+/* Returns how often the step of `entry` has been taken, given that `previous` (which may be NULL)
+ * has brought the count to `count`. Every value that was sent counts, and so does every version
+ * that was stored. Other steps are counted per shard, because a call takes them at each replica. */
+static uint32_t step_count(const struct access *entry, const struct access *previous,
+                           uint32_t count)
+{
+    enum verb verb = verb_of(entry);
+    bool same = previous != NULL && verb_of(previous) == verb &&
+                key_fingerprint_compare(previous->fingerprint, entry->fingerprint) == 0;
+    if (!same)
+        count = 0;
+    if (entry->kind == AUDIT_RANGE && ((entry->flags & AUDIT_ENTRY_PAGE) != 0 || entry->uncertain))
+        return count; /* the next part of a listing is no repetition */
+    if (entry->kind != AUDIT_EVENT && (verb == VERB_READ || verb == VERB_SCANNED))
+        return count + 1;
+    if (same && action_stores(entry->action))
+        return count + (previous->version.counter != entry->version.counter ||
+                        previous->version.writer != entry->version.writer);
+    return same && previous->sources[0] == entry->sources[0] ? count + 1 : 1;
+}
+
+/* Sets `verbs` and `times`, from all verbs of the entries and the count of each. */
+static void verbs_choose(struct access *access, uint32_t verbs, uint32_t counts[VERBS])
+{
+    /* A service copies a record only as a step of a read, with proof that it is unchanged (R11). */
+    bool is_step = (verbs & ~VERB(COPIED)) != 0 && !is_by_admin(access);
+    uint32_t hidden = is_step ? VERB(COPIED) : 0;
+    counts[VERB_READ] += counts[VERB_SCANNED];
+    for (enum verb verb = 0; verb < VERBS; verb++)
+        hidden |= (verbs >> verb & 1) != 0 && (hidden >> verb & 1) == 0 ? HIDDEN_BY[verb] : 0;
+    for (enum verb verb = 0; verb < VERBS; verb++) {
+        bool excessive = counts[verb] > STEPS_HIDDEN_MAX && (STEPS >> verb & 1) != 0;
+        if ((verbs >> verb & 1) == 0 || ((hidden >> verb & 1) != 0 && !excessive))
+            continue;
+        access->verbs |= 1u << verb;
+        access->times = (uint32_t)kho_max(access->times, counts[verb]);
+    }
+}
+
+static enum access_section section_of(const struct access *access, uint32_t verbs)
+{
+    const struct crypto_bytes maintenance = {(const uint8_t *)KHO_ACTOR_EXPIRY,
+                                             sizeof KHO_ACTOR_EXPIRY - 1};
+    bool broad = 2 * __builtin_popcount(access->witnesses) >= ACCESS_WITNESSES;
+    bool took_value = (verbs & (VERB(READ) | VERB(SCANNED))) != 0 && (verbs & VERB(COPIED)) == 0;
+    bool claimed =
+        access->actor != NULL ? crypto_bytes_equal(*access->actor, maintenance) : access->call == 0;
+    if (claimed && is_by_admin(access) && (broad || !took_value))
+        return SECTION_MAINTENANCE;
+    return broad ? SECTION_BULK : SECTION_DIRECT;
+}
+
+static void entry_absorb(struct access *access, const struct access *entry)
+{
+    size_t known = 0;
+    while (known < access->source_count && access->sources[known] != entry->sources[0])
+        known++;
+    if (known == access->source_count && known < ACCESS_SOURCES_MAX)
+        access->sources[access->source_count++] = entry->sources[0];
     access->time_ms = kho_min(access->time_ms, entry->time_ms);
     access->until_ms = kho_max(access->until_ms, entry->time_ms);
-    if (access->source_count < ACCESS_SOURCES_MAX && !has_source(access, entry->sources[0]))
-        access->sources[access->source_count++] = entry->sources[0];
+    access->uncertain &= entry->uncertain;
     access->entries++;
-    entry->entries = 0;
 }
 
-/* Merges the entries that several replicas have logged for one step: the probes and prepares if
- * `queries` is set, else all others. Removes empty entries, and returns the new count. */
-static size_t repetitions_merge(struct access *accesses, size_t count, bool queries)
+/* Merges the entries of one call, and reorders them. The result has no entries if none of them is
+ * about the searched keys. */
+static struct access call_merge(struct access *entries, size_t length)
 {
-    size_t kept = 0;
-    for (size_t i = 0; i < count; i++) {
-        struct access *entry = &accesses[kept], *partner = NULL;
-        *entry = accesses[i];
-        if (entry->entries > 0 && is_query(entry) == queries)
-            partner = partner_find(accesses, kept, kept, is_same_step);
-        if (partner != NULL)
-            absorb(partner, entry);
-        kept += entry->entries > 0;
+    uint32_t verbs = 0, counts[VERBS] = {0}, count = 0;
+    bool targeted = false, fetched = false, changed = false;
+    array_sort(entries, length, sizeof *entries, by_step);
+    struct access access = entries[0];
+    for (const struct access *entry = entries; entry < entries + length; entry++) {
+        const struct access *previous = entry > entries ? entry - 1 : NULL;
+        enum verb verb = verb_of(entry);
+        access.witnesses |= entry->witnesses;
+        if (entry->elsewhere)
+            continue;
+        entry_absorb(&access, entry);
+        access.records += entry->kind == AUDIT_KEYS &&
+                          (access.records == 0 ||
+                           key_fingerprint_compare(entry[-1].fingerprint, entry->fingerprint) != 0);
+        count = step_count(entry, previous, count);
+        counts[verb] = (uint32_t)kho_max(counts[verb], count);
+        verbs |= 1u << verb;
+        targeted |= is_targeted(entry);
+        fetched |= entry->action == AUDIT_ACTION_READ;
+        changed |= action_stores(entry->action) && entry->action != AUDIT_ACTION_COPY &&
+                   (entry->flags & AUDIT_ENTRY_AGAIN) == 0;
     }
-    return kept;
+    const uint32_t stores = VERB(WROTE) | VERB(DELETED);
+    if (fetched && !changed && (verbs & stores) != 0) {
+        verbs = (verbs & ~stores) | VERB(REWROTE);
+        counts[VERB_REWROTE] = counts[VERB_WROTE] + counts[VERB_DELETED];
+    }
+    access.times = access.kind == AUDIT_EVENT ? counts[verb_of(&access)] : 1;
+    if (access.kind == AUDIT_EVENT)
+        return access;
+    verbs_choose(&access, verbs, counts);
+    access.section = targeted ? SECTION_DIRECT : section_of(&access, verbs);
+    return access;
 }
 
 size_t accesses_merge(struct access *accesses, size_t count)
 {
-    array_sort(accesses, count, sizeof *accesses, by_subject);
-    count = repetitions_merge(accesses, count, false);
-    for (size_t i = 0; i < count; i++) {
-        struct access *partner =
-            is_query(&accesses[i]) ? partner_find(accesses, i, count, is_query_of) : NULL;
-        if (partner != NULL)
-            absorb(partner, &accesses[i]);
+    size_t kept = 0;
+    array_sort(accesses, count, sizeof *accesses, by_call);
+    for (size_t at = 0, length; at < count; at += length) {
+        length = call_length(accesses + at, count - at);
+        accesses[kept] = call_merge(accesses + at, length);
+        kept += accesses[kept].entries > 0;
     }
-    count = repetitions_merge(accesses, count, true);
-    array_sort(accesses, count, sizeof *accesses, by_time);
-    return count;
+    array_sort(accesses, kept, sizeof *accesses, by_time);
+    return kept;
 }
 
 /* --- The fields of an access ------------------------------------------------------------------ */
@@ -185,6 +314,11 @@ struct sender access_sender(const struct access *access)
         snprintf(client.purpose, sizeof client.purpose, "#%016" PRIx64, client.purpose_id);
     sender.name = node_text_escape(client.name, strlen(client.name));
     sender.purpose = node_text_escape(client.purpose, strlen(client.purpose));
+    const struct crypto_bytes actor =
+        access->actor != NULL ? *access->actor : (struct crypto_bytes){(const uint8_t *)"", 0};
+    sender.actor = utf8_is_text(actor.data, actor.data + actor.len)
+                       ? ops_format("%.*s", (int)actor.len, (const char *)actor.data)
+                       : node_text_escape(actor.data, actor.len);
     sender.role = kho_role_name(client.role);
     if (client.role != KHO_ROLE_NONE)
         hex_encode(client.fingerprint, sizeof client.fingerprint, sender.certificate);
@@ -195,6 +329,7 @@ void sender_fini(struct sender *sender)
 {
     free(sender->name);
     free(sender->purpose);
+    free(sender->actor);
 }
 
 const char *access_action_name(const struct access *access)
@@ -205,18 +340,11 @@ const char *access_action_name(const struct access *access)
     return names[access->action];
 }
 
-const char *access_outcome_name(const struct access *access)
-{
-    static const char *const names[AUDIT_OUTCOME_END] = {"unknown", "ok", "absent", "denied",
-                                                         "failed"};
-    return names[access->outcome < AUDIT_OUTCOME_END ? access->outcome : 0];
-}
-
 struct access_nodes access_nodes(const struct access *access, const struct checkpoint *head)
 {
     struct access_nodes nodes = {.count = 0};
     for (size_t i = 0; i < access->source_count; i++) {
-        const char *name = head->chains[access->sources[i].chain].node;
+        const char *name = head->chains[access->sources[i]].node;
         size_t at = 0;
         while (at < nodes.count && strcmp(nodes.names[at], name) < 0)
             at++;

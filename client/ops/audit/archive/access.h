@@ -1,33 +1,69 @@
-/* access.h: merges the entries that several replicas have logged for one access, and decodes them.
- */
+/* access.h: merges the entries that the replicas have logged for one call, and says what the call
+ * has done. */
 #ifndef KHO_CLIENT_OPS_AUDIT_ARCHIVE_ACCESS_H
 #define KHO_CLIENT_OPS_AUDIT_ARCHIVE_ACCESS_H
 
-#include <kho/kho.h>
+#include <kho/audit.h>
 
 #include "client/ops/audit/archive/format.h"
 
-enum { ACCESS_SOURCES_MAX = 16 };
+enum {
+    ACCESS_SOURCES_MAX = 16,
+    /* A *witness* is a position in a collection that no client can predict. A call that has listed
+     * half of the witnesses has evidently listed a large part of the collection. */
+    ACCESS_WITNESSES = 8
+};
+
+/* What a call has done with a record, with the most significant first. */
+enum verb {
+    VERB_READ,
+    VERB_SCANNED, /* a listing with values has covered the key's position */
+    VERB_ERASED,
+    VERB_DELETED,
+    VERB_WROTE,
+    VERB_REWROTE, /* it has read the record, and has stored it again under a new ballot (R8.7) */
+    VERB_COPIED,
+    VERB_REFUSED_CHANGE,
+    VERB_REFUSED_READ,
+    VERB_REFUSED_LOOKUP,
+    VERB_LISTED, /* a listing without values has covered the key's position */
+    VERB_FOLLOWED,
+    VERB_FOUND_NOTHING,
+    VERB_FAILED_CHANGE,
+    VERB_LOOKED_UP,
+    VERB_FAILED,
+    VERBS
+};
+
+enum access_section { SECTION_DIRECT, SECTION_BULK, SECTION_MAINTENANCE, SECTIONS };
 
 /* One entry about a key, a range or an event, or several that have been merged. */
 struct access {
     uint64_t time_ms, until_ms; /* the times of the first and the last entry */
     uint64_t place;             /* the position of the first entry in the archive */
-    uint64_t entries;
-    /* `client` is the body of a CLIENT entry, and `text` is the body of an event. Either may be
-     * NULL. Equal contents share one copy. Both come from a node, so escape them for output. */
-    const struct crypto_bytes *client, *text;
-    uint32_t collection;
+    /* `client` is the body of a CLIENT entry, and `text` is the body of an event. Each of the three
+     * may be NULL. Equal contents share one copy. They come from a node, so escape them. */
+    const struct crypto_bytes *client, *actor, *text;
+    uint32_t call, collection;
+    bool uncertain;    /* it may concern another group of keys */
+    bool unverified;   /* its block is not signed with the node's key */
+    uint8_t witnesses; /* a bit for each witness that it covers */
+    uint8_t source_count;
+    uint32_t sources[ACCESS_SOURCES_MAX]; /* the shards that logged it, among the head's chains */
+
+    /* These describe a single entry. See proto/audit.h; a node may send any outcome. */
+    uint8_t kind, action, flags, outcome;
+    bool of_group;                      /* a range that was restricted to one group */
+    bool elsewhere;                     /* a range that covers only witnesses */
     struct key_fingerprint fingerprint; /* zero unless `kind` is AUDIT_KEYS */
     struct kho_version version;         /* zero unless the action stores a record */
-    uint8_t kind, action, outcome;      /* see proto/audit.h; a node may send any outcome */
-    bool uncertain;                     /* the entry may belong to another group of keys */
-    bool unverified;                    /* its block is not signed with the node's key */
-    uint8_t source_count;
-    struct access_source {
-        uint32_t chain; /* the shard that has logged an entry, as an index into the head's chains */
-        bool lookup;    /* the entry is a probe, a prepare, a stat or a read */
-    } sources[ACCESS_SOURCES_MAX];
+
+    /* accesses_merge() sets these. */
+    uint64_t entries;
+    uint32_t verbs;   /* a bit for each enum verb; 0 for an event */
+    uint32_t times;   /* how often one record was sent or stored, or a shard repeated a step */
+    uint32_t records; /* the number of different keys; 0 if it has only ranges */
+    enum access_section section;
 };
 
 static inline bool action_stores(uint8_t action)
@@ -42,7 +78,7 @@ size_t accesses_merge(struct access *accesses, size_t count);
 char *node_text_escape(const void *bytes, size_t len);
 
 struct sender {
-    char *name, *purpose; /* escaped; empty if there is none */
+    char *name, *purpose, *actor; /* printable UTF-8; empty if there is none */
     const char *role;
     char certificate[2 * KHO_FINGERPRINT_SIZE + 1];
 };
@@ -50,8 +86,8 @@ struct sender {
 /* Returns who has made the access. The caller calls sender_fini(). */
 struct sender access_sender(const struct access *access);
 void sender_fini(struct sender *sender);
+/* Returns the name of a single entry's action, or of an event's. */
 const char *access_action_name(const struct access *access);
-const char *access_outcome_name(const struct access *access);
 
 struct access_nodes {
     const char *names[ACCESS_SOURCES_MAX]; /* borrowed from the head */

@@ -21,6 +21,7 @@ static bool maps_have_collection(const struct maps *maps, const struct map_colle
 {
     for (size_t i = 0; i < maps->collection_count; i++)
         if (maps->collections[i].scheme.collection == collection->id &&
+            maps->collections[i].dataset == collection->dataset &&
             strcmp(maps->collections[i].name, collection->name) == 0)
             return true;
     return false;
@@ -74,11 +75,15 @@ bool maps_add(struct maps *maps, const struct map *map)
         struct map_collection collection;
         map_collection(map, i, &collection);
         changed |= setting_add(maps, &collection, kho_min(map->changed_ms, ARCHIVE_TIME_MAX_MS));
+        if (collection.former_name[0] != '\0')
+            memcpy(collection.name, collection.former_name, sizeof collection.name);
         if (maps_have_collection(maps, &collection))
             continue;
         struct known_collection *known = ARRAY_PUSH(maps->collections, maps->collection_count);
         memcpy(known->name, collection.name, sizeof known->name);
         known->scheme = map_key_scheme(map, collection.id);
+        known->dataset = collection.dataset;
+        known->kind = collection.kind;
     }
     return changed || maps->key_count + maps->collection_count > before;
 }

@@ -1,6 +1,6 @@
-/* maps.h: what an archive knows from its signed maps: the nodes' keys, the names that the
- * collections have had, and when their auditing was off. The archive keeps all of that after a node
- * or a collection has left the map, and beyond the retention period. */
+/* maps.h: what an archive knows from its signed maps: the nodes' keys, the names and data sets that
+ * the collections have had, and when their auditing was off. The archive keeps all of that after a
+ * node or a collection has left the map, and beyond the retention period. */
 #ifndef KHO_CLIENT_OPS_AUDIT_ARCHIVE_MAPS_H
 #define KHO_CLIENT_OPS_AUDIT_ARCHIVE_MAPS_H
 
@@ -22,9 +22,12 @@ struct maps {
         struct kho_id incarnation, key_id;
     } * keys;
     size_t key_count;
+    /* A collection appears once for each name and data set that it has had, oldest first. */
     struct known_collection {
         char name[KHO_NAME_MAX + 1];
         struct key_scheme scheme;
+        uint64_t dataset;
+        uint8_t kind; /* enum kho_collection_kind */
     } * collections;
     size_t collection_count;
     struct unaudited_period *unaudited;

@@ -9,6 +9,9 @@
  * attributed through the tagged entries with the same fingerprint. It is uncertain if there are
  * none.
  *
+ * The search also reads the ranges that cover a witness (access.h). The witnesses derive from the
+ * hash of the archive, which depends on the nodes' signatures, so a service cannot aim at them.
+ *
  * A volume that cannot be read is counted, so that the caller can say that entries may be missing.
  */
 #include "client/ops/audit/archive/search.h"
@@ -17,6 +20,7 @@
 #include <search.h>
 
 #include <internal/proto/wire.h>
+#include <kho/admin.h>
 
 #include "client/ops/audit/archive/files.h"
 #include "client/ops/audit/archive/sort.h"
@@ -27,6 +31,7 @@ enum { DAMAGED_VOLUMES_MAX = 1000 };
 /* A key or a group that is searched for, in one collection. Its keys have fingerprints from `first`
  * to `last`. */
 struct search_target {
+    const struct known_collection *known;
     uint32_t collection, tag;
     uint16_t partition;
     struct key_fingerprint first, last;
@@ -64,12 +69,40 @@ static struct search_target target_make(const struct key_scheme *scheme, struct 
     return target;
 }
 
+static void witnesses_choose(struct search *search, uint32_t partitions)
+{
+    for (size_t i = 0; i < ACCESS_WITNESSES; i++) {
+        XXH128_hash_t hash =
+            XXH3_128bits_withSeed(search->head.volume_hash, sizeof search->head.volume_hash, i);
+        search->witnesses[i] = (struct audit_key){.partition = (uint16_t)(hash.low64 % partitions),
+                                                  .fingerprint.high = hash.high64};
+        search->wanted[search->witnesses[i].partition] = true;
+    }
+}
+
+/* Returns true if the collection has shared a data set with one that has had this name. */
+static bool is_related(const struct maps *maps, const struct known_collection *collection,
+                       const char *name)
+{
+    const struct known_collection *all = maps->collections, *end = all + maps->collection_count;
+    for (const struct known_collection *named = all; named < end; named++) {
+        if (strcmp(named->name, name) != 0)
+            continue;
+        for (const struct known_collection *same = all; same < end; same++)
+            if (same->scheme.collection == named->scheme.collection &&
+                same->dataset == collection->dataset)
+                return collection == named || collection->kind != KHO_COLLECTION_LEDGER;
+    }
+    return false;
+}
+
 int search_add(struct search *search, const char *collection, struct crypto_bytes key, bool group)
 {
     int status = KHO_ENOCOLLECTION;
+    size_t first = search->target_count;
     for (size_t i = 0; i < search->maps.collection_count; i++) {
         const struct known_collection *known = &search->maps.collections[i];
-        if (strcmp(known->name, collection) != 0)
+        if (!is_related(&search->maps, known, collection))
             continue;
         if (group && known->scheme.separator == KHO_NO_SEPARATOR) {
             status = status == 0 ? 0 : -EINVAL;
@@ -78,32 +111,72 @@ int search_add(struct search *search, const char *collection, struct crypto_byte
         if (!group && known->scheme.separator != KHO_NO_SEPARATOR &&
             memchr(key.data, known->scheme.separator, key.len) == NULL)
             search->key_names_group = true;
-        struct search_target target = target_make(&known->scheme, key, group);
-        *ARRAY_PUSH(search->targets, search->target_count) = target;
-        search->wanted[target.partition] = search->wanted[BUCKET_WIDE] = true;
+        size_t at = first;
+        while (at < search->target_count &&
+               search->targets[at].collection != known->scheme.collection)
+            at++;
+        if (at == search->target_count)
+            *ARRAY_PUSH(search->targets, search->target_count) =
+                target_make(&known->scheme, key, group);
+        struct search_target *target = &search->targets[at];
+        if (target->known == NULL || strcmp(target->known->name, collection) != 0)
+            target->known = known;
+        search->wanted[target->partition] = search->wanted[BUCKET_WIDE] = true;
+        witnesses_choose(search, known->scheme.partitions);
         status = 0;
     }
     return status;
 }
 
+const struct known_collection *search_collection(const struct search *search, uint32_t id)
+{
+    for (size_t i = 0; i < search->target_count; i++)
+        if (search->targets[i].collection == id)
+            return search->targets[i].known;
+    return NULL;
+}
+
+bool search_reveals_case(const struct search *search, const char *text)
+{
+    for (size_t i = 0; i < search->maps.collection_count; i++) {
+        const struct known_collection *known = &search->maps.collections[i];
+        char id[KHO_NAME_MAX + 1];
+        kho_hold_case(known->name, id);
+        if (known->kind == KHO_COLLECTION_HOLD && strcasestr(text, id) != NULL)
+            return true;
+    }
+    return false;
+}
+
 /* --- Candidates ------------------------------------------------------------------------------- */
 
-static bool row_matches(const struct index_row *row, const struct search_target *target)
+/* Returns true if a range may include a fingerprint of the partition whose high part is from `from`
+ * to `to`. */
+static bool row_covers(const struct index_row *row, uint16_t partition, uint64_t from, uint64_t to)
+{
+    uint64_t first = row->key >> 16, last = row->key & UINT16_MAX;
+    if (row->bucket == BUCKET_WIDE)
+        return first <= partition && partition <= last;
+    return row->bucket == partition && first <= to >> 48 && from >> 48 <= last;
+}
+
+static bool row_matches(const struct search *search, const struct index_row *row,
+                        const struct search_target *target)
 {
     bool tagged = (row->owner & 1) != 0;
     bool in_collection =
         row->owner == index_owner(target->collection, 0) || row->owner == index_owner(KHO_ALL, 0);
-    if (row->bucket != BUCKET_WIDE && row->bucket != target->partition)
-        return false;
     if (!row->is_range) /* other_groups_drop() needs other groups' rows too. */
-        return target->is_group ? tagged || in_collection
-                                : row->key == (uint32_t)target->first.high;
+        return row->bucket == target->partition &&
+               (target->is_group ? tagged || in_collection
+                                 : row->key == (uint32_t)target->first.high);
     if (tagged ? row->owner != index_owner(target->collection, target->tag) : !in_collection)
         return false;
-    uint64_t first = row->key >> 16, last = row->key & UINT16_MAX;
-    if (row->bucket == BUCKET_WIDE)
-        return first <= target->partition && target->partition <= last;
-    return first <= target->last.high >> 48 && target->first.high >> 48 <= last;
+    for (const struct audit_key *w = search->witnesses; w < search->witnesses + ACCESS_WITNESSES;
+         w++)
+        if (row_covers(row, w->partition, w->fingerprint.high, w->fingerprint.high))
+            return true;
+    return row_covers(row, target->partition, target->first.high, target->last.high);
 }
 
 static void candidate_add(struct search *search, const struct index_row *row, size_t target)
@@ -136,7 +209,7 @@ static void row_consider(const struct index_row *row, void *arg)
         (row->bucket != BUCKET_EVENTS || search->events || is_note_on_target(search, row)))
         candidate_add(search, row, 0);
     for (size_t i = 0; i < search->target_count; i++)
-        if (row_matches(row, &search->targets[i]))
+        if (row_matches(search, row, &search->targets[i]))
             candidate_add(search, row, i);
 }
 
@@ -217,11 +290,11 @@ static int bytes_compare(const void *left, const void *right)
     return a->len != b->len ? compare_numbers(a->len, b->len) : memcmp(a->data, b->data, a->len);
 }
 
-/* Returns a copy of an entry's body that lives as long as the search. */
-static const struct crypto_bytes *body_intern(struct search *search,
-                                              const struct audit_entry *entry)
+/* Returns a copy of the bytes that lives as long as the search. */
+static const struct crypto_bytes *body_intern(struct search *search, const uint8_t *bytes,
+                                              size_t len)
 {
-    const struct crypto_bytes body = {entry->body, entry->body_len};
+    const struct crypto_bytes body = {bytes, len};
     void *const *node = tfind(&body, &search->texts, bytes_compare);
     if (node != NULL)
         return *node;
@@ -258,6 +331,7 @@ static void keys_read(struct search *search, const struct candidate *candidate,
             continue;
         access.fingerprint = key.fingerprint;
         access.outcome = key.outcome;
+        access.call = key.call;
         access.uncertain = target->is_group && key.group == 0;
         if (action_stores(entry->action))
             access.version = (struct kho_version){.counter = kho_load64(from + AUDIT_KEY_SIZE),
@@ -279,11 +353,22 @@ static void range_read(struct search *search, const struct search_target *target
     struct audit_key first = audit_key_decode(entry->body);
     struct audit_key last = audit_key_decode(entry->body + AUDIT_KEY_SIZE);
     if ((entry->collection != target->collection && entry->collection != KHO_ALL) ||
-        (first.group != 0 && first.group != target->tag) ||
-        position_compare(first, target->partition, target->last) > 0 ||
-        position_compare(last, target->partition, target->first) < 0)
+        (first.group != 0 && first.group != target->tag))
         return;
+    /* A STREAM's range includes partitions that it has skipped. A scan lists its partitions too, so
+     * only the streams of a backfill must count. */
+    bool exact = (entry->flags & AUDIT_ENTRY_PAGE) == 0 || entry->collection == KHO_ALL;
+    for (size_t i = 0; i < ACCESS_WITNESSES && exact && first.group == 0; i++) {
+        const struct audit_key *witness = &search->witnesses[i];
+        if (position_compare(first, witness->partition, witness->fingerprint) <= 0 &&
+            position_compare(last, witness->partition, witness->fingerprint) >= 0)
+            access.witnesses |= (uint8_t)(1u << i);
+    }
+    access.elsewhere = position_compare(first, target->partition, target->last) > 0 ||
+                       position_compare(last, target->partition, target->first) < 0;
+    access.of_group = first.group != 0;
     access.outcome = first.outcome;
+    access.call = first.call;
     access.uncertain =
         first.group == 0 && (position_compare(first, target->partition, target->first) > 0 ||
                              position_compare(last, target->partition, target->last) < 0);
@@ -302,25 +387,27 @@ static bool entry_read(struct search *search, const struct candidate *candidate,
     if (chain == NULL || !entry_at(item, row->entry, &entry) || entry.kind != kind)
         return false;
     uint64_t time_ms = item_time_ms(item, entry.after_ms);
-    struct access access = {
-        .time_ms = time_ms,
-        .until_ms = time_ms,
-        .place = (uint64_t)candidate->volume * VOLUME_MAX + row->item + row->entry,
-        .entries = 1,
-        .collection = entry.collection,
-        .kind = kind,
-        .action = entry.action,
-        .unverified = (item->flaws & FLAW_FORGED) != 0,
-        .source_count = 1,
-        .sources = {{(uint32_t)(chain - search->head.chains), entry.action <= AUDIT_ACTION_READ}}};
+    struct access access = {.time_ms = time_ms,
+                            .until_ms = time_ms,
+                            .place =
+                                (uint64_t)candidate->volume * VOLUME_MAX + row->item + row->entry,
+                            .collection = entry.collection,
+                            .kind = kind,
+                            .action = entry.action,
+                            .flags = entry.flags,
+                            .unverified = (item->flaws & FLAW_FORGED) != 0,
+                            .source_count = 1,
+                            .sources = {(uint32_t)(chain - search->head.chains)}};
+    if (entry.actor_len > 0)
+        access.actor = body_intern(search, entry.actor, entry.actor_len);
     if (entry_at(item, row->client, &client) && client.kind == AUDIT_CLIENT)
-        access.client = body_intern(search, &client);
+        access.client = body_intern(search, client.body, client.body_len);
     if (kind == AUDIT_KEYS) {
         keys_read(search, candidate, &entry, access);
     } else if (kind == AUDIT_RANGE) {
         range_read(search, &search->targets[candidate->target], &entry, access);
     } else {
-        access.text = body_intern(search, &entry);
+        access.text = body_intern(search, entry.body, entry.body_len);
         access_add(search, &access);
     }
     return true;
@@ -384,6 +471,8 @@ static int by_fingerprint(const void *left, const void *right)
     int order = key_fingerprint_compare(a->fingerprint, b->fingerprint);
     if (order != 0)
         return order;
+    if (a->elsewhere != b->elsewhere)
+        return a->elsewhere - b->elsewhere;
     return a->uncertain != b->uncertain ? a->uncertain - b->uncertain
                                         : compare_numbers(a->place, b->place);
 }
@@ -401,8 +490,8 @@ static void entries_filter(struct search *search)
             key_fingerprint_compare(entry.fingerprint, previous.fingerprint) == 0)
             entry.uncertain = false;
         if (entry.place != previous.place &&
-            periods_overlap((struct period){entry.time_ms, entry.time_ms},
-                            period_of(search, entry.kind == AUDIT_EVENT)))
+            (entry.elsewhere || periods_overlap((struct period){entry.time_ms, entry.time_ms},
+                                                period_of(search, entry.kind == AUDIT_EVENT))))
             all[kept++] = entry;
         previous = entry;
     }

@@ -30,6 +30,7 @@ struct search {
     /* Private. */
     const char *dir;
     struct maps maps;
+    struct audit_key witnesses[ACCESS_WITNESSES];
     struct search_target *targets;
     size_t target_count;
     struct candidate *candidates;
@@ -42,11 +43,17 @@ struct search {
 /* Reads the head and the maps. `dir` is borrowed. Returns 0, -errno, KHO_ECHECKSUM or KHO_EVERSION.
  * Call search_fini() in any case. */
 int search_open(struct search *search, const char *dir);
-/* Adds a key, or the group of a key, in every collection that has ever had this name. Returns 0,
+/* Adds a key, or the group of a key, in every collection that has ever had this name, and in all
+ * others of their data sets: predecessors, successors and holds. Returns 0,
  * KHO_ENOCOLLECTION, or -EINVAL for a group if none of those collections has a separator. */
 int search_add(struct search *search, const char *collection, struct crypto_bytes key, bool group);
 /* Fills in the results. Call it once. */
 void search_run(struct search *search);
+/* Returns what the archive knows of a searched collection, under the name that was given to
+ * search_add() if it has had that. Returns NULL for KHO_ALL. */
+const struct known_collection *search_collection(const struct search *search, uint32_t id);
+/* Returns true if the text contains the case id of any hold that the archive knows. */
+bool search_reveals_case(const struct search *search, const char *text);
 void search_fini(struct search *search);
 
 #endif

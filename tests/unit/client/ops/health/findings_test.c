@@ -248,8 +248,7 @@ static struct snapshot *with_certificate(enum kho_role role, int left_ms)
 static struct snapshot *with_grant(uint64_t left_ms)
 {
     struct snapshot *snapshot = healthy();
-    *LIST_PUSH(snapshot->security.grants) =
-        (struct snapshot_grant){.grant.service = "tax", .ends_at_ms = NOW_MS + left_ms};
+    snapshot->security.grant_ends_at_ms = NOW_MS + left_ms;
     return snapshot;
 }
 
@@ -264,7 +263,7 @@ static void test_endings(void **state)
     expect(with_certificate(KHO_ROLE_ADMIN, 1001), "healthy", "", "");
     expect(with_certificate(KHO_ROLE_ADMIN, -1), "healthy", "signer_expiring", "kho cluster sign");
     expect(with_grant(notice_ms + 1), "healthy", "", "");
-    expect(with_grant(notice_ms), "healthy", "grant_ending", "kho grant ls tax");
+    expect(with_grant(notice_ms), "healthy", "grant_ending", "kho grant ls");
 }
 
 /* Returns a secured cluster with an auditor. Node b has an audit limit of 100 bytes, and one more

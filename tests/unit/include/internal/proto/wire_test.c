@@ -109,7 +109,7 @@ static void test_frame_fields(void **state)
 {
     static const struct {
         uint32_t at, value;
-    } bad[] = {{56, 1}, {60, 1}}; /* a status above 0, a reserved field */
+    } bad[] = {{56, 1}, {60, 1}, {60, 1 << 16}}; /* a status above 0; labels beyond the frame */
     (void)state;
     uint8_t frame[KHO_FRAME_HEADER];
     struct wire_header header = {.length = sizeof frame, .type = WIRE_TYPE_END}, out;
@@ -129,6 +129,38 @@ static void test_frame_fields(void **state)
         kho_store64(frame + 8, wire_checksum(frame, sizeof frame));
         assert_int_equal(wire_frame_decode(frame, &out), KHO_EMALFORMED);
     }
+}
+
+/* A request has one label or one per entry, and each actor is short and lies within the frame. */
+static void test_labels(void **state)
+{
+    static const struct wire_label bad[] = {{1, 0, KHO_ACTOR_MAX + 1}, {1, 198, 3}};
+    uint8_t frame[KHO_FRAME_HEADER + 2 * WIRE_LABEL + 200] = {0},
+                                                      *second =
+                                                          frame + KHO_FRAME_HEADER + WIRE_LABEL;
+    struct wire_header header = {.length = sizeof frame,
+                                 .type = WIRE_PROBE,
+                                 .count = 3,
+                                 .labels = 2,
+                                 .actors_len = 200},
+                       out;
+    struct wire_labels labels;
+    (void)state;
+    wire_frame_seal(frame, &header, false);
+    assert_int_equal(wire_frame_decode(frame, &out), KHO_EMALFORMED);
+    header.count = 2;
+    for (size_t i = 0; i < KHO_COUNT_OF(bad); i++) {
+        wire_label_encode(bad[i], second);
+        assert_int_equal(wire_labels_decode(frame, &header, &labels), KHO_EMALFORMED);
+    }
+    wire_label_encode((struct wire_label){7, 197, 3}, second);
+    assert_int_equal(wire_labels_decode(frame, &header, &labels), 0);
+    assert_null(wire_label_actor(&labels, wire_label_of(&labels, 0)));
+    assert_int_equal(wire_label_of(&labels, 1).call, 7);
+    assert_ptr_equal(wire_label_actor(&labels, wire_label_of(&labels, 1)),
+                     frame + sizeof frame - 3);
+    second[7] = 1;
+    assert_int_equal(wire_labels_decode(frame, &header, &labels), KHO_EMALFORMED);
 }
 
 /* A block header is refused if its lengths are impossible or exceed the available bytes. */
@@ -257,8 +289,8 @@ int main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(test_hello),        cmocka_unit_test(test_frame),
-        cmocka_unit_test(test_frame_fields), cmocka_unit_test(test_block_header),
-        cmocka_unit_test(test_entries),
+        cmocka_unit_test(test_frame_fields), cmocka_unit_test(test_labels),
+        cmocka_unit_test(test_block_header), cmocka_unit_test(test_entries),
     };
     return cmocka_run_group_tests_name("wire", tests, NULL, NULL);
 }

@@ -116,6 +116,15 @@ static void records_and_frames(void **state)
                                   .durable = 42};
     wire_frame_seal(bytes, &header, false);
     expect_vector("write_request", bytes, header.length);
+    struct wire_header labelled = header;
+    labelled.labels = 1;
+    labelled.actors_len = 3;
+    labelled.length += wire_labels_len(&labelled);
+    wire_label_encode((struct wire_label){.call = 0x01020304, .actor_len = 3},
+                      bytes + header.length);
+    memcpy(bytes + header.length + WIRE_LABEL, "Lan", 3);
+    wire_frame_seal(bytes, &labelled, false);
+    expect_vector("labelled_request", bytes, labelled.length);
     header.length = KHO_FRAME_HEADER;
     header.count = 0;
     header.flags = KHO_FRAME_SUSPECT;

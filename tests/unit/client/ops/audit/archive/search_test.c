@@ -62,11 +62,15 @@ static void volume_end(void)
     assert_int_equal(writer_expire(&site.writer, 0, site.writer.now_ms), 0);
 }
 
-/* Returns the accesses as "SERVICE ACTION ENTRIES; ", with a '?' if they are uncertain. */
+/* Returns the accesses as "SERVICE VERB ENTRIES; ". The entries are followed by "xTIMES" for a
+ * repetition, by a '?' if the access is uncertain, and by any section other than the first. */
 static const char *who(const char *collection, const char *key, bool group)
 {
-#define ACTION_NAME(name, text) [AUDIT_ACTION_##name] = text,
-    static const char *const actions[] = {AUDIT_ACTIONS(ACTION_NAME)};
+    static const char *const sections[] = {"", " bulk", " maintenance"};
+    static const char *const verbs[VERBS] = {
+        "read",          "scanned",        "erased",       "deleted",        "wrote",  "rewrote",
+        "copied",        "refused_change", "refused_read", "refused_lookup", "listed", "followed",
+        "found_nothing", "failed_change",  "looked_up",    "failed"};
     static char text[1024];
     size_t len = 0;
     site_commit(&site);
@@ -80,9 +84,15 @@ static const char *who(const char *collection, const char *key, bool group)
     text[0] = '\0';
     for (size_t i = 0; i < search.access_count; i++) {
         const struct access *access = &search.accesses[i];
-        len += (size_t)snprintf(text + len, sizeof text - len, "%s %s %u%s; ",
-                                (const char *)access->client->data, actions[access->action],
-                                (unsigned)access->entries, access->uncertain ? "?" : "");
+        len += (size_t)sprintf(text + len, "%s ", (const char *)access->client->data);
+        for (enum verb verb = 0; verb < VERBS; verb++)
+            if ((access->verbs >> verb & 1) != 0)
+                len += (size_t)sprintf(text + len, "%s ", verbs[verb]);
+        len += (size_t)sprintf(text + len, "%u", (unsigned)access->entries);
+        if (access->times > 1)
+            len += (size_t)sprintf(text + len, "x%u", access->times);
+        len += (size_t)sprintf(text + len, "%s%s; ", access->uncertain ? "?" : "",
+                               sections[access->section]);
     }
     return text;
 }
@@ -96,40 +106,141 @@ static void assert_who(const char *collection, const char *key, bool group, cons
     assert_int_equal(search.damaged_volumes, 0);
 }
 
-static void the_replicas_entries_are_merged_and_no_read_is_hidden(void **state)
-{
-    (void)state;
-    log_key(0, "civil", AUDIT_ACTION_PREPARE, SITE_PEOPLE, "an/id");
-    for (uint32_t i = 0; i < 2 * SITE_NODES; i++)
-        log_key(i % SITE_NODES, "civil", i < SITE_NODES ? AUDIT_ACTION_PREPARE : AUDIT_ACTION_PUT,
-                SITE_PEOPLE, "an/id");
-    log_key(0, "civil", AUDIT_ACTION_READ, SITE_PEOPLE, "an/id");
-    log_key(1, "civil", AUDIT_ACTION_PROBE, SITE_PEOPLE, "an/id");
-    log_key(1, "tax", AUDIT_ACTION_PROBE, SITE_PEOPLE, "an/id");
-    log_key(0, "tax", AUDIT_ACTION_READ, SITE_PEOPLE, "an/id");
-    log_key(2, "tax", AUDIT_ACTION_READ, SITE_PEOPLE, "an/id");
-    log_key(1, "tax", AUDIT_ACTION_PROBE, SITE_PEOPLE, "an/id");
-    log_key(2, "police", AUDIT_ACTION_PROBE, SITE_PEOPLE, "an/id");
-    log_key(0, "other", AUDIT_ACTION_READ, SITE_PEOPLE, "an/tax");
-    log_key(0, "other", AUDIT_ACTION_READ, SITE_CARS, "an/id");
-    site.writer.now_ms += 5000;
-    log_key(0, "police", AUDIT_ACTION_PROBE, SITE_PEOPLE, "an/id");
-    assert_who(
-        "people", "an/id", false,
-        "civil put 7; civil read 2; tax read 2; tax read 2; police probe 1; police probe 1; ");
-}
-
-static void a_denial_is_not_merged_with_a_served_request(void **state)
+/* Logs one step of a call about "x" on every replica. */
+static void log_step(const char *service, uint8_t action, uint8_t outcome)
 {
     struct audit_key key = site_locate(&site, SITE_NOTES, "x");
+    key.outcome = outcome;
+    for (uint32_t node = 0; node < SITE_NODES; node++) {
+        site.writer.now_ms++;
+        site_begin(&site, node);
+        site_located(&site, site_client(&site, service, "test"), action, SITE_NOTES, key);
+        site_end(&site);
+    }
+}
+
+static void log_read(const char *service, uint32_t node)
+{
+    log_key(node, service, AUDIT_ACTION_READ, SITE_NOTES, "x");
+}
+
+static void one_call_is_one_access(void **state)
+{
     (void)state;
-    log_key(0, "tax", AUDIT_ACTION_READ, SITE_NOTES, "x");
-    key.outcome = AUDIT_DENIED;
-    site_begin(&site, 1);
-    site_located(&site, site_client(&site, "tax", "test"), AUDIT_ACTION_PROBE, SITE_NOTES, key);
-    site_end(&site);
-    assert_who("notes", "x", false, "tax read 1; tax probe 1; ");
-    assert_int_equal(search.accesses[1].outcome, AUDIT_DENIED);
+    site.call = 1; /* a put whose first ballot is refused */
+    log_step("civil", AUDIT_ACTION_PREPARE, AUDIT_ABSENT);
+    log_step("civil", AUDIT_ACTION_PUT, AUDIT_FAILED);
+    site.ballot++;
+    log_step("civil", AUDIT_ACTION_PREPARE, AUDIT_ABSENT);
+    log_step("civil", AUDIT_ACTION_PUT, AUDIT_OK);
+    for (site.call = 2; site.call <= 3; site.call++) { /* two gets, of which the second rewrites */
+        log_read("tax", 0);
+        log_key(1, "tax", AUDIT_ACTION_PROBE, SITE_NOTES, "x");
+        if (site.call == 3)
+            log_step("tax", AUDIT_ACTION_COPY, AUDIT_OK);
+    }
+    log_step("tax", AUDIT_ACTION_PROBE, AUDIT_OK);
+    log_step("tax", AUDIT_ACTION_PREPARE, AUDIT_DENIED);
+    site.call++; /* a writer's get rewrites the record without proof */
+    log_read("civil", 0);
+    site.flags = AUDIT_ENTRY_AGAIN;
+    log_step("civil", AUDIT_ACTION_PUT, AUDIT_OK);
+    site.flags = 0;
+    site.call++;
+    log_step("civil", AUDIT_ACTION_DELETE, AUDIT_OK);
+    log_step("civil", AUDIT_ACTION_ERASE, AUDIT_OK);
+    log_key(0, "civil", AUDIT_ACTION_READ, SITE_NOTES, "y");
+    log_key(0, "civil", AUDIT_ACTION_READ, SITE_CARS, "x");
+    assert_who("notes", "x", false,
+               "civil wrote 12; tax read 2; tax read 5; tax refused_change 6; "
+               "civil read rewrote 4; civil erased 6; ");
+}
+
+static void a_reused_call_id_hides_nothing(void **state)
+{
+    (void)state;
+    site.call = 7;
+    log_step("thief", AUDIT_ACTION_READ, AUDIT_OK);
+    log_read("thief", 0);
+    site.writer.now_ms += 61000;
+    log_read("thief", 0);
+    strcpy(site.actor, "another official");
+    log_read("thief", 0);
+    for (site.ballot = 0; site.ballot < 2; site.ballot++)
+        log_step("forger", AUDIT_ACTION_PUT, AUDIT_OK);
+    log_read("forger", 0);
+    log_step("forger", AUDIT_ACTION_PREPARE, AUDIT_DENIED);
+    log_read("poller", 0);
+    for (int i = 0; i < 20; i++)
+        log_key(0, "poller", AUDIT_ACTION_PROBE, SITE_NOTES, "x");
+    site.call = 0;
+    log_read("raw", 0);
+    log_read("raw", 0);
+    assert_who("notes", "x", false,
+               "thief read 4x4; thief read 1; thief read 1; forger read wrote refused_change 10x2; "
+               "poller read looked_up 21x20; raw read 1; raw read 1; ");
+}
+
+static void log_partitions(const char *service, uint8_t action, uint16_t first, uint16_t last)
+{
+    log_range(service, action, SITE_NOTES, (struct audit_key){.partition = first},
+              (struct audit_key){.partition = last, .fingerprint = {UINT64_MAX, UINT8_MAX}});
+}
+
+static void only_what_the_nodes_saw_makes_a_call_bulk_or_maintenance(void **state)
+{
+    struct audit_key key = site_locate(&site, SITE_NOTES, "x");
+    const uint16_t last = SITE_PARTITIONS - 1;
+    (void)state;
+    site.call = 1; /* a scan lists partition by partition, and then streams many pages */
+    for (uint16_t partition = 0; partition <= last; partition++)
+        log_partitions("census", AUDIT_ACTION_LIST, partition, partition);
+    site.flags = AUDIT_ENTRY_PAGE;
+    for (int page = 0; page < 30; page++)
+        log_partitions("census", AUDIT_ACTION_EXPORT, 0, last);
+    log_partitions("streamer", AUDIT_ACTION_EXPORT, 0, last);
+    site.flags = AUDIT_ENTRY_NO_KEY;
+    log_read("fetcher", 0);
+    site.flags = 0;
+    log_range("narrow", AUDIT_ACTION_EXPORT, SITE_NOTES, key, key);
+    log_partitions("cover", AUDIT_ACTION_LIST, 0, last);
+    log_read("cover", 0);
+    assert_who("notes", "x", false,
+               "census scanned 31 bulk; streamer scanned 1; fetcher read 1; narrow scanned 1; "
+               "cover read 2; ");
+
+    period.from_ms = site.writer.now_ms;
+    strcpy(site.actor, KHO_ACTOR_EXPIRY);
+    log_partitions("pretender", AUDIT_ACTION_EXPORT, 0, last);
+    log_partitions("admin", AUDIT_ACTION_EXPORT, 0, last);
+    site.call++;
+    log_range("admin", AUDIT_ACTION_EXPORT, SITE_NOTES, key, key);
+    site.call = 0; /* a repair, and a get in the midst of it */
+    site.actor[0] = '\0';
+    site.flags = AUDIT_ENTRY_NO_KEY;
+    log_read("admin", 0);
+    site.flags = 0;
+    log_key(1, "admin", AUDIT_ACTION_COPY, SITE_NOTES, "x");
+    log_read("admin", 0);
+    assert_who("notes", "x", false,
+               "pretender scanned 1 bulk; admin scanned 1 maintenance; admin scanned 1; "
+               "admin read copied 2 maintenance; admin read 1; ");
+}
+
+static void a_search_covers_the_data_set(void **state)
+{
+    (void)state;
+    site.collections[0].dataset = site.collections[1].dataset = 77;
+    site.collections[1].kind = KHO_COLLECTION_HOLD;
+    strcpy(site.collections[1].name, "kho.hold.case-17.1");
+    site_map(&site);
+    log_key(0, "tax", AUDIT_ACTION_READ, SITE_PEOPLE, "an/id");
+    log_key(0, "court", AUDIT_ACTION_READ, SITE_CARS, "an/id");
+    log_key(0, "other", AUDIT_ACTION_READ, SITE_NOTES, "an/id");
+    assert_who("people", "an/id", false, "tax read 1; court read 1; ");
+    assert_string_equal(search_collection(&search, SITE_CARS)->name, "kho.hold.case-17.1");
+    assert_true(search_reveals_case(&search, "Lan, CASE-17"));
+    assert_false(search_reveals_case(&search, "Lan, case-18"));
 }
 
 /* Finds the key of another group in the partition of "an". */
@@ -153,13 +264,14 @@ static void a_probe_belongs_to_the_group_of_its_fingerprint(void **state)
     log_key(0, "tax", AUDIT_ACTION_READ, SITE_CARS, "an/2");
     log_key(0, "other", AUDIT_ACTION_READ, SITE_CARS, neighbour);
     log_key(0, "guess", AUDIT_ACTION_PROBE, SITE_CARS, "an/3");
-    assert_who("cars", "an", true, "early probe 1; tax read 1; tax read 1; guess probe 1?; ");
+    assert_who("cars", "an", true,
+               "early looked_up 1; tax read 1; tax read 1; guess looked_up 1?; ");
 
     /* The start of the fingerprint rules out other groups. */
     neighbour_find(SITE_PEOPLE, neighbour);
     log_key(0, "other", AUDIT_ACTION_PROBE, SITE_PEOPLE, neighbour);
     log_key(0, "guess", AUDIT_ACTION_PROBE, SITE_PEOPLE, "an/3");
-    assert_who("people", "an/any", true, "guess probe 1?; ");
+    assert_who("people", "an/any", true, "guess looked_up 1?; ");
     assert_int_equal(search_add(&search, "notes", (struct crypto_bytes){site.block, 1}, true),
                      -EINVAL);
 }
@@ -167,7 +279,7 @@ static void a_probe_belongs_to_the_group_of_its_fingerprint(void **state)
 static void listings_count_if_they_covered_the_key(void **state)
 {
     struct audit_key key = site_locate(&site, SITE_PEOPLE, "an/id");
-    struct audit_key start = {0}, end = {SITE_PARTITIONS - 1, 0, {UINT64_MAX, UINT8_MAX}, 0};
+    struct audit_key start = {0}, end = {SITE_PARTITIONS - 1, 0, {UINT64_MAX, UINT8_MAX}, 0, 0};
     struct audit_key own = key, foreign = key, before, after;
     (void)state;
     key.group = 0;
@@ -175,25 +287,27 @@ static void listings_count_if_they_covered_the_key(void **state)
     before.fingerprint.high--;
     after.fingerprint.high++;
     foreign.group ^= 1;
+    site.call = 1;
     log_range("exact", AUDIT_ACTION_LIST, SITE_PEOPLE, key, key);
-    log_range("before", AUDIT_ACTION_LIST, SITE_PEOPLE, start, before);
-    log_range("after", AUDIT_ACTION_LIST, SITE_PEOPLE, after, end);
+    log_range("before", AUDIT_ACTION_LIST, SITE_PEOPLE, before, before);
+    log_range("after", AUDIT_ACTION_LIST, SITE_PEOPLE, after, after);
     log_range("group", AUDIT_ACTION_LIST, SITE_PEOPLE, own, after);
     log_range("foreign", AUDIT_ACTION_LIST, SITE_PEOPLE, foreign, after);
     log_range("cars", AUDIT_ACTION_LIST, SITE_CARS, start, end);
     log_range("repair", AUDIT_ACTION_EXPORT, KHO_ALL, start, end);
     for (int i = 0; i < 100; i++)
         log_range("mirror", AUDIT_ACTION_CHANGES, SITE_PEOPLE, start, end);
-    assert_who("people", "an/id", false,
-               "exact list 1; group list 1; repair export 1; mirror changes 100; ");
+    assert_who(
+        "people", "an/id", false,
+        "exact listed 1; group listed 1; repair scanned 1 bulk; mirror followed 100x100 bulk; ");
     assert_string_equal(who("people", "an", true),
-                        "exact list 1?; before list 1?; after list 1?; group list 1; "
-                        "repair export 1; mirror changes 100; ");
+                        "exact listed 1?; before listed 1?; after listed 1?; group listed 1; "
+                        "repair scanned 1 bulk; mirror followed 100x100 bulk; ");
 }
 
 static void a_name_stands_for_every_collection_that_had_it(void **state)
 {
-    struct audit_key end = {SITE_PARTITIONS - 1, 0, {UINT64_MAX, UINT8_MAX}, 0};
+    struct audit_key end = {SITE_PARTITIONS - 1, 0, {UINT64_MAX, UINT8_MAX}, 0, 0};
     (void)state;
     log_key(0, "first", AUDIT_ACTION_READ, SITE_NOTES, "x");
     log_key(0, "second", AUDIT_ACTION_READ, SITE_CARS, "x");
@@ -201,8 +315,8 @@ static void a_name_stands_for_every_collection_that_had_it(void **state)
     site.collection_count--;
     strcpy(site.collections[1].name, "notes");
     site_map(&site);
-    assert_who("notes", "x", false, "first read 1; second read 1; repair export 1; ");
-    assert_who("cars", "x", false, "second read 1; repair export 1; ");
+    assert_who("notes", "x", false, "first read 1; second read 1; repair scanned 1 bulk; ");
+    assert_who("cars", "x", false, "second read 1; repair scanned 1 bulk; ");
     assert_int_equal(search_add(&search, "boats", (struct crypto_bytes){site.block, 1}, false),
                      KHO_ENOCOLLECTION);
 }
@@ -382,8 +496,10 @@ static void an_event_is_listed_once_and_can_be_escaped(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        TEST(the_replicas_entries_are_merged_and_no_read_is_hidden),
-        TEST(a_denial_is_not_merged_with_a_served_request),
+        TEST(one_call_is_one_access),
+        TEST(a_reused_call_id_hides_nothing),
+        TEST(only_what_the_nodes_saw_makes_a_call_bulk_or_maintenance),
+        TEST(a_search_covers_the_data_set),
         TEST(a_probe_belongs_to_the_group_of_its_fingerprint),
         TEST(listings_count_if_they_covered_the_key),
         TEST(a_name_stands_for_every_collection_that_had_it),

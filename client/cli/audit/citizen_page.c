@@ -1,0 +1,239 @@
+/* citizen_page.c: see citizen_page.h. Everything from the archive or the command line passes
+ * through escaped_print(). Each phrase has the English text first. */
+#include "client/cli/audit/citizen_page.h"
+
+#include <stdio.h>
+#include <time.h>
+
+#include "client/cli/audit/report.h"
+
+struct page {
+    const struct search *search;
+    enum language language;
+    long offset_s; /* of the local time zone from UTC */
+};
+
+#define SAY(page, english, vietnamese) ((page)->language == LANGUAGE_ENGLISH ? english : vietnamese)
+
+static const char STYLE[] =
+    "body{font:11pt/1.5 system-ui,sans-serif;color:#111;background:#fff;max-width:62em;"
+    "margin:2em auto;padding:0 1em;overflow-wrap:break-word}"
+    "h1{font-size:1.6em}h2{font-size:1.15em;margin:1.8em 0 .2em;break-after:avoid}"
+    "p{margin:.4em 0}table{width:100%;border-collapse:collapse;table-layout:fixed;font-size:.92em}"
+    "th,td{border:1px solid #999;padding:.3em .5em;text-align:left;vertical-align:top}"
+    "th{background:#eee}th:nth-child(-n+3){width:17%}tr{break-inside:avoid}"
+    "@page{size:A4;margin:16mm}@media print{body{margin:0;padding:0;font-size:10pt}}";
+
+static void escaped_print(const char *text)
+{
+    for (; *text != '\0'; text++) {
+        if (strchr("<>&\"'", *text) != NULL)
+            printf("&#%d;", *text);
+        else
+            putchar(*text);
+    }
+}
+
+static const char *time_text(const struct page *page, uint64_t time_ms, struct utc_text *text)
+{
+    time_t seconds = (time_t)(kho_min(time_ms, ARCHIVE_TIME_MAX_MS) / 1000) + page->offset_s;
+    struct tm fields;
+    gmtime_r(&seconds, &fields);
+    strftime(text->text, sizeof text->text, SAY(page, "%Y-%m-%d %H:%M:%S", "%H:%M:%S %d/%m/%Y"),
+             &fields);
+    return text->text;
+}
+
+/* Prints a period, whose start is unknown if it is 0, and which has not ended if it is UINT64_MAX.
+ */
+static void period_print(const struct page *page, uint64_t from_ms, uint64_t until_ms)
+{
+    struct utc_text from, until;
+    printf(SAY(page, "from %s to %s", "từ %s đến %s"),
+           from_ms != 0 ? time_text(page, from_ms, &from)
+                        : SAY(page, "the start of this log", "khi bắt đầu ghi nhật ký này"),
+           until_ms != UINT64_MAX ? time_text(page, until_ms, &until) : SAY(page, "now", "nay"));
+}
+
+/* --- The accesses ----------------------------------------------------------------------------- */
+
+/* Prints a cell with a text from the archive, unless it is `secret` or has the id of a case. */
+static void cell_print(const struct page *page, const char *text, bool secret)
+{
+    fputs("<td>", stdout);
+    if (text[0] == '\0')
+        printf("<i>%s</i>", SAY(page, "not stated", "không nêu"));
+    else if (secret || search_reveals_case(page->search, text))
+        printf("<i>%s</i>", SAY(page, "withheld", "không công bố"));
+    else
+        escaped_print(text);
+}
+
+static void row_print(const struct page *page, const struct access *access)
+{
+    const struct known_collection *known = search_collection(page->search, access->collection);
+    bool held = known != NULL && known->kind == KHO_COLLECTION_HOLD;
+    struct sender sender = access_sender(access);
+    struct utc_text time, until;
+    char *deeds =
+        access_describe(access, page->language,
+                        access_is_long(access) ? time_text(page, access->until_ms, &until) : NULL);
+    printf("<tr><td>%s", time_text(page, access->time_ms, &time));
+    cell_print(page, sender.name, false);
+    if (strcmp(sender.role, kho_role_name(KHO_ROLE_ADMIN)) == 0)
+        printf(" (%s)", SAY(page, "administrator", "quản trị viên"));
+    /* A purpose that no grant has is known only by its hash, which would tell the reader nothing.
+     */
+    cell_print(page, sender.purpose, held || sender.purpose[0] == '#');
+    /* The actor of an uncertain access may name another citizen's case. */
+    cell_print(page, sender.actor, held || access->uncertain);
+    printf("<td>%s%s\n", deeds,
+           held ? SAY(page, " – in a preserved copy", " – trên bản sao được bảo lưu") : "");
+    free(deeds);
+    sender_fini(&sender);
+}
+
+static void section_print(const struct page *page, enum access_section section)
+{
+    static const char *const explanations[SECTIONS][LANGUAGES] = {
+        [SECTION_DIRECT] =
+            {"These requests were aimed at your data, or at a small set of records "
+             "that includes it.",
+             "Các yêu cầu này nhắm đến dữ liệu của Ông/Bà, hoặc một nhóm nhỏ bản ghi "
+             "có dữ liệu đó."},
+        [SECTION_BULK] = {"These requests covered much or all of the register, as an export or a "
+                          "backup does.",
+                          "Các yêu cầu này đọc phần lớn hoặc toàn bộ cơ sở dữ liệu, chẳng hạn để "
+                          "trích xuất hoặc sao lưu."},
+        [SECTION_MAINTENANCE] = {"The system checks its copies, and looks for records whose "
+                                 "retention period has ended.",
+                                 "Hệ thống kiểm tra các bản sao và rà soát những bản ghi đã hết "
+                                 "thời hạn lưu trữ."}};
+    size_t rows = 0;
+    printf("<section><h2>%s</h2>\n<p>%s\n", section_title(section, page->language),
+           explanations[section][page->language]);
+    for (size_t i = 0; i < page->search->access_count; i++) {
+        if (page->search->accesses[i].section != section)
+            continue;
+        if (rows++ == 0)
+            printf("<table><thead><tr>%s<tbody>\n",
+                   SAY(page, "<th>Time<th>Service<th>Purpose<th>Official and case<th>What it did",
+                       "<th>Thời điểm<th>Bên truy cập<th>Mục đích<th>Cán bộ, hồ sơ<th>Thao tác"));
+        row_print(page, &page->search->accesses[i]);
+    }
+    printf("%s</section>\n", rows > 0 ? "</table>"
+                                      : SAY(page, "<p><b>None is recorded.</b>",
+                                            "<p><b>Không ghi nhận lượt nào.</b>"));
+}
+
+/* --- What the page may lack ------------------------------------------------------------------- */
+
+/* Prints an item of the list of omissions, and returns 1. */
+static size_t omission_print(const struct page *page, const char *what, uint64_t from_ms,
+                             uint64_t until_ms)
+{
+    printf("<li><b>%s ", what);
+    period_print(page, from_ms, until_ms);
+    puts(".</b>");
+    return 1;
+}
+
+static size_t omissions_print(const struct page *page)
+{
+    const struct search *search = page->search;
+    const char *lost =
+        SAY(page, "A server's log may be incomplete", "Nhật ký của một máy chủ có thể bị thiếu");
+    size_t count = 0;
+    for (size_t i = 0; i < search->gap_count; i++)
+        count += omission_print(page, lost, search->gaps[i].from_ms, search->gaps[i].until_ms);
+    for (uint32_t i = 0; i < search->head.chain_count; i++) {
+        const struct chain *chain = &search->head.chains[i];
+        if (chain->departed && !chain_is_uncollected(chain) && chain->shard == 0 &&
+            chain->collected_ms <= search->period.until_ms)
+            count +=
+                omission_print(page,
+                               SAY(page, "A server was removed, and its log was not collected",
+                                   "Một máy chủ đã ngừng sử dụng và không được thu thập nhật ký"),
+                               chain->collected_ms, UINT64_MAX);
+    }
+    for (size_t i = 0; i < search->unaudited_count; i++)
+        count += omission_print(
+            page, SAY(page, "Accesses were not logged", "Hệ thống không ghi nhật ký truy cập"),
+            search->unaudited[i].from_ms, search->unaudited[i].until_ms);
+    /* The archive has no map from a time without auditing that the collector has slept through. */
+    if (search->note_count > 0)
+        count += omission_print(page,
+                                SAY(page, "Logging was turned off or on at least once",
+                                    "Việc ghi nhật ký đã được tắt hoặc bật ít nhất một lần"),
+                                search->notes[0].time_ms,
+                                search->notes[search->note_count - 1].until_ms);
+    if (search->damaged_volumes > 0)
+        printf("<li><b>%s</b>\n", SAY(page, "Parts of the log are missing or unreadable.",
+                                      "Một phần nhật ký bị mất hoặc không đọc được."));
+    return count + search->damaged_volumes;
+}
+
+static void limits_print(const struct page *page, uint64_t complete_ms)
+{
+    printf("<section><h2>%s</h2><ul>\n",
+           SAY(page, "How complete this page is", "Mức độ đầy đủ của thông tin"));
+    size_t omissions = omissions_print(page);
+    if (complete_ms == 0)
+        printf("<li><b>%s</b>\n", SAY(page, "The logs of some servers have not been collected yet.",
+                                      "Nhật ký của một số máy chủ chưa được thu thập."));
+    else if (omissions == 0)
+        printf("<li>%s\n",
+               SAY(page, "The log has no known gap in this period.",
+                   "Không phát hiện gián đoạn nào của nhật ký trong khoảng thời gian này."));
+    puts(
+        SAY(page,
+            "<li>The purpose, the official and the case are as the service has stated them. The "
+            "system has not verified the official or the case.\n"
+            "<li>Each line is one operation. It can be served several times, for example after a "
+            "network fault. An “uncertain” line may concern another person.\n"
+            "<li>The log does not show what was later done with data that had been read, exported "
+            "or backed up.",
+            "<li>Mục đích, tên cán bộ và hồ sơ do bên truy cập tự khai báo. Hệ thống không xác "
+            "minh tên cán bộ và hồ sơ.\n"
+            "<li>Mỗi dòng là một thao tác. Một thao tác có thể được thực hiện nhiều lần, chẳng hạn "
+            "khi mạng gặp sự cố. Dòng ghi “chưa chắc chắn” có thể liên quan đến người khác.\n"
+            "<li>Nhật ký không cho biết dữ liệu được sử dụng ra sao sau khi đã được xem, trích "
+            "xuất hoặc sao lưu."));
+    puts("</ul></section>");
+}
+
+void citizen_page_print(const struct search *search, const char *key, enum language language)
+{
+    time_t now = time(NULL);
+    struct tm local;
+    struct utc_text text;
+    localtime_r(&now, &local);
+    const struct page page = {search, language, local.tm_gmtoff};
+    const struct chain *slowest = slowest_chain(&search->head);
+    uint64_t complete_ms = slowest != NULL ? slowest->collected_ms : 0;
+    const char *title =
+        SAY(&page, "Who has accessed your data", "Lịch sử truy cập dữ liệu cá nhân");
+    printf("<!DOCTYPE html>\n<html lang=\"%s\"><meta charset=\"utf-8\">\n"
+           "<meta http-equiv=\"Content-Security-Policy\" content=\"default-src 'none'; style-src "
+           "'unsafe-inline'\">\n<meta name=\"viewport\" content=\"width=device-width\">\n"
+           "<title>%s</title>\n<style>%s</style>\n<header><h1>%s</h1>\n<p>%s: <b>",
+           SAY(&page, "en", "vi"), title, STYLE, title, SAY(&page, "Identifier", "Mã tra cứu"));
+    escaped_print(key);
+    printf("</b>\n<p>%s: ", SAY(&page, "Period", "Khoảng thời gian"));
+    uint64_t from_ms = kho_max(search->period.from_ms, search->head.expired_ms);
+    uint64_t until_ms =
+        kho_min(search->period.until_ms, complete_ms != 0 ? complete_ms : search->head.time_ms);
+    if (from_ms <= until_ms)
+        period_print(&page, from_ms, until_ms);
+    else
+        printf("<b>%s</b>", SAY(&page, "the log does not cover the requested period",
+                                "nhật ký không có dữ liệu cho khoảng thời gian được yêu cầu"));
+    printf("\n<p>%s %s. ", SAY(&page, "Issued at", "Lập lúc"),
+           time_text(&page, (uint64_t)now * 1000, &text));
+    strftime(text.text, sizeof text.text, "%z", &local);
+    printf("%s UTC%.3s:%s.</header>\n",
+           SAY(&page, "All times are in", "Thời gian tính theo múi giờ"), text.text, text.text + 3);
+    for (int section = 0; section < SECTIONS; section++)
+        section_print(&page, (enum access_section)section);
+    limits_print(&page, complete_ms);
+}

@@ -1,0 +1,12 @@
+/* citizen_page.h: the result of a search as a page for the citizen whom it concerns. */
+#ifndef KHO_CLIENT_CLI_AUDIT_CITIZEN_PAGE_H
+#define KHO_CLIENT_CLI_AUDIT_CITIZEN_PAGE_H
+
+#include "client/cli/audit/words.h"
+#include "client/ops/audit/archive/search.h"
+
+/* Prints an HTML page that needs no other file and runs no script. `key` is what was searched for.
+ * The page names no collection and no node, and withholds every text that has a hold's case id. */
+void citizen_page_print(const struct search *search, const char *key, enum language language);
+
+#endif

@@ -1,0 +1,79 @@
+/* words.c: see words.h. Each table has the English text first. */
+#include "client/cli/audit/words.h"
+
+#include <inttypes.h>
+#include <stdio.h>
+
+#include "client/ops/base/memory.h"
+
+static const struct {
+    const char *code, *text[LANGUAGES];
+} VERB_WORDS[VERBS] = {
+    [VERB_READ] = {"read", {"read", "đã xem"}},
+    [VERB_SCANNED] = {"scanned", {"read in a listing", "đã đọc theo danh sách"}},
+    [VERB_ERASED] = {"erased", {"erased", "đã xóa vĩnh viễn"}},
+    [VERB_DELETED] = {"deleted", {"deleted", "đã xóa"}},
+    [VERB_WROTE] = {"wrote", {"wrote", "đã ghi hoặc cập nhật"}},
+    [VERB_REWROTE] = {"rewrote", {"stored again", "đã lưu lại"}},
+    [VERB_COPIED] = {"copied", {"copied to a replica", "đã đồng bộ giữa các máy chủ"}},
+    [VERB_REFUSED_CHANGE] = {"refused_change",
+                             {"was refused a write or delete", "bị từ chối sửa hoặc xóa"}},
+    [VERB_REFUSED_READ] = {"refused_read", {"was refused a read", "bị từ chối xem"}},
+    /* A get that is denied may end before its READ has been sent, so both are called the same. */
+    [VERB_REFUSED_LOOKUP] = {"refused_read", {"was refused a read", "bị từ chối xem"}},
+    [VERB_LISTED] = {"listed", {"listed without contents", "đã liệt kê, không xem nội dung"}},
+    [VERB_FOLLOWED] = {"followed", {"checked for changes", "đã kiểm tra thay đổi"}},
+    [VERB_FOUND_NOTHING] = {"found_nothing", {"found no record", "đã tìm nhưng không có dữ liệu"}},
+    [VERB_FAILED_CHANGE] = {"failed_change",
+                            {"failed to write or delete", "sửa hoặc xóa không thành công"}},
+    [VERB_LOOKED_UP] = {"looked_up",
+                        {"checked whether it exists", "đã kiểm tra có dữ liệu hay không"}},
+    [VERB_FAILED] = {"failed", {"asked without success", "yêu cầu không thành công"}},
+};
+
+const char *verb_code(enum verb verb)
+{
+    return VERB_WORDS[verb].code;
+}
+
+const char *section_title(enum access_section section, enum language language)
+{
+    static const char *const titles[SECTIONS][LANGUAGES] = {
+        [SECTION_DIRECT] = {"Direct accesses", "Truy cập trực tiếp"},
+        [SECTION_BULK] = {"Bulk reads", "Đọc dữ liệu hàng loạt"},
+        [SECTION_MAINTENANCE] = {"Maintenance", "Bảo trì hệ thống"}};
+    return titles[section][language];
+}
+
+/* Returns what precedes the next remark in parentheses, and counts that remark. */
+static const char *remark(unsigned *count)
+{
+    return (*count)++ == 0 ? " (" : "; ";
+}
+
+char *access_describe(const struct access *access, enum language language, const char *until)
+{
+    bool english = language == LANGUAGE_ENGLISH;
+    unsigned verbs = 0, remarks = 0;
+    char *text;
+    size_t len;
+    FILE *out = abort_if_null(open_memstream(&text, &len));
+    for (enum verb verb = 0; verb < VERBS; verb++)
+        if ((access->verbs >> verb & 1) != 0)
+            fprintf(out, "%s%s", verbs++ > 0 ? ", " : "", VERB_WORDS[verb].text[language]);
+    if (access->records > 1)
+        fprintf(out, "%s%" PRIu32 " %s", remark(&remarks), access->records,
+                english ? "records" : "bản ghi");
+    if (access->times > 1)
+        fprintf(out, "%s%" PRIu32 " %s", remark(&remarks), access->times,
+                english ? "times" : "lần");
+    if (until != NULL)
+        fprintf(out, "%s%s %s", remark(&remarks), english ? "until" : "đến", until);
+    if (access->uncertain)
+        fprintf(out, "%s%s", remark(&remarks), english ? "uncertain" : "chưa chắc chắn");
+    if (access->unverified)
+        fprintf(out, "%s%s", remark(&remarks), english ? "unverified" : "chưa xác thực");
+    fputs(remarks > 0 ? ")" : "", out);
+    fclose(out);
+    return abort_if_null(text);
+}

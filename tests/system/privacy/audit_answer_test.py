@@ -1,0 +1,112 @@
+"""`kho audit who` shows each call once, with its actor, whatever a hostile client claims. Its page
+for the citizen is safe to open and to hand out. `--set screenshots=DIR` saves images of the page."""
+
+import os
+import struct
+
+import pytest
+
+from audit_test import KEY, VALUE, Replica, collect, site, who  # noqa: F401 (site is a fixture)
+from browser import Browser
+from guide import blocks
+from harness import KHO, path, run
+
+LIST = 7
+CITIZEN = KEY.split("/")[0]
+LAN = "Trần Thị Lan, hồ sơ 2026/417"
+MARKUP = "<script>alert(1)</script> & \"x\""
+
+
+def service(site, name, *args, **options):
+    return site.kho(*args, certs="pki/service/" + name, **options)
+
+
+def lines(rows):
+    return [(row["service"], row["purpose"], row["actor"], *row["actions"]) for row in rows]
+
+
+def test_each_call_is_one_line(site):
+    site.kho("auditor", "rm", "main")
+    site.kho("collection", "set", "people", "--retention", "5y", "--yes")
+    site.kho("grant", "add", "civil", "people", "erase", "--purpose", "erasure", "--until", "1d")
+    site.kho("import", "people", "-", "--format", "csv", "--key", "id",
+             stdin=b"id,x\n" + b"".join(b"%d/id,%s\n" % (i, os.urandom(99).hex().encode()) for i in range(600)))
+    service(site, "civil", "put", "people", KEY, VALUE, "--actor", LAN, "--purpose", "civil-work")
+    service(site, "civil", "put", "people", KEY, "-", stdin=os.urandom(1 << 20), environment={"KHO_ACTOR": "Minh"})
+    service(site, "civil", "put", "people", KEY, VALUE)
+    for _ in range(2):
+        service(site, "reader", "get", "people", KEY)
+    service(site, "reader", "del", "people", KEY, expect=10)
+    service(site, "outsider", "get", "people", KEY, expect=10)
+    service(site, "civil", "export", "people", path("all.kho"), "--actor", "export")
+    service(site, "civil", "ls", "people", "--actor", "ls")
+    service(site, "civil", "backup", path("backups"), "people", "--actor", "backup")
+    site.kho("expire")
+    site.kho("verify", "--deep")
+    service(site, "civil", "erase", "people", "--group", CITIZEN, "--actor", "Hoa", "--receipt", "receipts")
+    collect(site)
+    for answer in who(), who("--group", CITIZEN):
+        assert lines(answer["accesses"]) == [
+            ("civil", "civil-work", LAN, "wrote"), ("civil", "", "Minh", "wrote"), ("civil", "", "", "wrote"),
+            ("reader", "", "", "read"), ("reader", "", "", "read"), ("reader", "", "", "refused_change"),
+            ("outsider", "", "", "refused_read"), ("civil", "", "Hoa", "erased")]
+        assert lines(answer["bulk"]) == [("civil", "", "export", "scanned"), ("civil", "", "ls", "scanned"),
+                                         ("civil", "", "backup", "read")]
+        assert lines(answer["maintenance"]) == [("lan", "", "kho expiry", "scanned"), ("lan", "", "", "scanned")]
+
+
+def test_hostile_client_hides_nothing(site):
+    service(site, "civil", "put", "people", KEY, VALUE)
+    replicas = [Replica(site, node, "civil") for node in site.nodes]
+    for replica in replicas + replicas[:2]:
+        assert VALUE.encode() in replica.read(call=1, actor=b"once")
+    first = replicas[0]
+    assert VALUE.encode() in first.read(key=b"", call=2, actor=b"kho expiry")
+    one_partition = struct.pack("<IIIBB2xQI4x", first.collection, first.partition, first.partition + 1, 0, 1, 0, 1)
+    assert VALUE.encode() in first.send(LIST, 1, one_partition, call=3, actor=b"backup\x1b[2J\xff")[1]
+    collect(site)
+    answer = who()
+    assert [(row["actor"], row["action"], row["times"]) for row in answer["accesses"][1:]] == [
+        ("once", "read", 5), ("kho expiry", "read", 1), ("backup%1B[2J%FF", "scanned", 1)]
+    assert answer["bulk"] == answer["maintenance"] == []
+    assert "read (5 times)" in run(KHO, "audit", "who", "audit", "people", KEY).text
+
+
+@pytest.mark.parametrize("actor", ["x" * 129, "two\nlines", "\u202egnirts"], ids=["long", "control", "bidi"])
+def test_invalid_actor_is_refused(actor):
+    text = run(KHO, "--cluster", "127.0.0.1:1", "get", "people", KEY, "--actor", actor, expect=2).text
+    assert "at most 128 bytes of UTF-8" in " ".join(text.split())
+
+
+def test_page_for_the_citizen(site, settings):
+    browser, screenshots = Browser(), settings(screenshots="").screenshots
+    service(site, "civil", "put", "people", KEY, VALUE, "--purpose", "civil-work", "--actor", LAN)
+    service(site, "reader", "get", "people", KEY, "--actor", MARKUP)
+    service(site, "outsider", "del", "people", KEY, expect=10)
+    service(site, "civil", "export", "people", path("all.kho"))
+    site.kho("hold", "add", "case-9917", "people", "--group", CITIZEN, "--actor", "for CASE-9917")
+    collect(site)
+    hold, = {row["collection"] for row in who()["accesses"]} - {"people"}
+    site.kho("get", hold, KEY, "--actor", "Judge Binh")
+    site.nodes[0].kill()
+    site.nodes[0].start()
+    site.kho("collection", "drop", "people", "--yes")
+    site.kho("collection", "create", "people", "--separator", "/")
+    collect(site)
+    assert (hold, "Judge Binh") in [(row["collection"], row["actor"]) for row in who()["accesses"]]
+    command, = blocks("audit.md", "Answer a citizen")
+    for language, phrases in (
+            ("vi", ("đã ghi hoặc cập nhật", "bị từ chối sửa hoặc xóa", "bản sao được bảo lưu", "có thể bị thiếu từ")),
+            ("en", ("wrote", "was refused a write or delete", "in a preserved copy", "may be incomplete from"))):
+        site.follow(command.replace("--lang vi", "--lang " + language))
+        os.rename(path("answer.html"), path(language + ".html"))
+        browser.open("file://" + path(language + ".html"))
+        text = browser.text("body")
+        for phrase in (*phrases, CITIZEN, LAN, MARKUP, "civil-work", "UTC+07:00"):
+            assert phrase in text
+        for secret in "9917", "Binh", "kho.hold":
+            assert secret not in browser.evaluate("document.documentElement.outerHTML")
+        assert browser.evaluate("[document.documentElement.lang, document.scripts.length]") == [language, 0]
+        if screenshots:
+            browser.screenshots(screenshots, "answer-" + language)
+    assert browser.errors == [] and len(browser.requests) == 2
