@@ -75,6 +75,9 @@ struct kho_map_collection {
     uint64_t dataset;
     uint64_t trashed_s;   /* when it was moved to the trash, in seconds since 1970; otherwise 0 */
     char former_name[65]; /* the name that it had before it was moved to the trash, or "" */
+    /* 1 if a restore or a mirror has filled it, or if it has taken over a name. 0 if it began empty
+     * under its name, so that it does not continue the backups of a predecessor. */
+    uint8_t inherited;
 };
 
 /* The nodes that hold one partition, as indexes for kho_map_node. A collection with R replicas uses

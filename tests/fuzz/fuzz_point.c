@@ -44,7 +44,7 @@ static int read_point(FILE *in, FILE *out, uint64_t *ret_hash)
     KHO_ASSERT(fseeko(in, 0, SEEK_SET) == 0);
     int rc = point_reader_init(&reader, in, size);
     if (rc == 0 && out != NULL)
-        KHO_ASSERT(point_writer_init(&writer, out, &reader.point) == 0);
+        KHO_ASSERT(point_writer_init(&writer, out, &reader.point, &reader.map) == 0);
     *ret_hash = 0;
     while (rc == 0 && (rc = point_reader_next(&reader, &g_block)) > 0) {
         for (size_t i = 0; i < g_block.count; i++) {
@@ -86,16 +86,13 @@ size_t fuzz_seed(unsigned n, uint8_t *to, size_t max)
         {.key = "a", .key_len = 1, .value = "value value value value", .value_len = 23},
         {.key = "gone", .key_len = 4, .deleted = 1, .version = {.counter = 9, .writer = 1}},
         {.key = "empty", .key_len = 5, .expires_s = 7, .version = {.counter = 8}}};
-    const struct point point = {.id = 5,
-                                .parent = n,
-                                .number = n + 1,
-                                .collection = "people",
-                                .settings = {.separator = -1}};
+    const struct point point = {.id = 5, .parent = n, .number = n + 1, .collection = "people"};
+    const struct point_buffer map = {.bytes = (uint8_t[]){'m', 'a', 'p'}, .len = 3};
     struct point_writer writer;
     if (n > KHO_COUNT_OF(records) || max < 1024)
         return 0;
     FILE *out = tmpfile();
-    KHO_ASSERT(out != NULL && point_writer_init(&writer, out, &point) == 0);
+    KHO_ASSERT(out != NULL && point_writer_init(&writer, out, &point, &map) == 0);
     for (unsigned i = 0; i < n; i++)
         KHO_ASSERT(point_writer_add(&writer, &records[i]) == 0);
     KHO_ASSERT(point_writer_end(&writer) == 0);

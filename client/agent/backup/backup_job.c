@@ -1,28 +1,50 @@
 /* backup_job.c: backs up each collection when its latest backup point reaches a given age.
  *
- * The job checks several times per interval which collections are due. It uses the times in the
- * backup files, so a restart causes no extra backup and skips none.
+ * Each round, at least once per minute, copies a changed policy or ledger, and backs up the
+ * collections that are due. It uses the times in the backup files, so a restart causes no extra
+ * backup and skips none. During long work, and while the job waits to retry a failure, a second
+ * connection keeps copying the policy and the ledgers. At a longer interval, the job verifies the
+ * directory and removes old chains.
  *
  * Failure: the job does not start without its keys and its directory. A later failure is logged,
- * and the job retries after a short pause. The pause doubles while the failures last. */
+ * and the job retries after a short pause. The pause doubles while the failures last. If a check
+ * finds that a collection's latest chain is broken, the job starts a new one. */
 #include "client/agent/backup/backup_job.h"
 
 #include <errno.h>
+#include <sys/stat.h>
 
 #include <internal/base/base.h>
+#include <internal/base/clock.h>
 
+#include "client/ops/base/atomic_file.h"
 #include "client/ops/base/memory.h"
 #include "client/ops/base/text.h"
+#include "client/ops/health/job_record.h"
 
 /* An incremental backup must follow the previous backup within the collection's --keep-deletes
  * period. That is one day by default, so the default interval is well below a day. */
 enum { EVERY_MS = 6 * 3600 * 1000, ROUNDS_PER_INTERVAL = 12, PAUSE_MIN_MS = 100, RETRY_MS = 5000 };
+enum { WEEK_MS = 7 * DAY_S * 1000, KEEP_S = 30 * DAY_S, RULES_MS = 60000, RULES_MIN_MS = 1000 };
+
+/* The file in the directory whose time is that of the last check. */
+#define CHECKED_FILE "checked"
 
 struct schedule {
-    uint64_t every_ms, full_every_ms;
+    uint64_t every_ms, full_every_ms, check_every_ms;
+    uint32_t keep_s;
     uint64_t retry_ms; /* the pause after the previous round if it failed, else 0 */
     unsigned failures; /* the number of failures in the current round */
+    bool current;      /* the previous round had no failure */
+    struct target target;
+    struct backup_options options; /* those of the current round */
+    uint64_t rules_due_ms;         /* when to copy the policy and the ledgers, by monotonic_ms() */
 };
+
+static uint64_t monotonic_ms(void)
+{
+    return clock_read_ns(CLOCK_BOOTTIME) / 1000000;
+}
 
 json_t *backup_point_json(const struct point *point)
 {
@@ -38,8 +60,8 @@ static void done_cb(void *job, const struct point *point)
 {
     struct small_text records;
     (void)job;
-    logger_event(LEVEL_INFO, "backed_up", 0, backup_point_json(point),
-                 "wrote the %s point %u of %s, with %s record%s",
+    logger_event(LEVEL_INFO, point->collection_id != 0 ? "backed_up" : "policy_backed_up", 0,
+                 backup_point_json(point), "wrote the %s point %u of %s, with %s record%s",
                  point->parent == 0 ? "full" : "incremental", point->number, point->collection,
                  human_count(point->records, &records), plural(point->records));
 }
@@ -59,60 +81,149 @@ static void warning_cb(void *arg, const char *message)
     logger_event(LEVEL_WARNING, "backup_warning", 0, NULL, "%s", message);
 }
 
-static bool proceed_cb(void *job)
+static const struct ops_observer observer = {.warning = warning_cb};
+
+static void run_backup(struct job *job, const struct backup_options *options)
+{
+    struct schedule *schedule = job->state;
+    struct ops_error error;
+    uint64_t interval_ms = kho_max(schedule->every_ms / ROUNDS_PER_INTERVAL, RULES_MIN_MS);
+    schedule->rules_due_ms = monotonic_ms() + kho_min(interval_ms, RULES_MS);
+    int rc = backup_run(&schedule->target, options, &error);
+    if (rc != 0 && rc != KHO_ECANCELED)
+        failed_cb(job, &error);
+}
+
+static bool supervise_cb(void *job)
 {
     return job_supervise(job);
 }
 
-/* Backs up the due collections. It rereads the master keys, so changing them needs no restart. */
-static void run_round(struct job *job, const struct target *target)
+/* Supervises the job, and copies the policy and the ledgers if that is due. */
+static bool proceed_cb(void *job)
+{
+    struct schedule *schedule = ((struct job *)job)->state;
+    if (monotonic_ms() >= schedule->rules_due_ms) {
+        struct backup_options rules = schedule->options;
+        rules.rules_only = true;
+        rules.full = false;
+        rules.proceed = supervise_cb;
+        run_backup(job, &rules);
+        /* A slow copy must leave time for the work that it has interrupted. */
+        schedule->rules_due_ms = kho_max(schedule->rules_due_ms, monotonic_ms() + RULES_MIN_MS);
+    }
+    return job_supervise(job);
+}
+
+/* --- Checking the directory ------------------------------------------------------------------- */
+
+static void removed_cb(void *job, const char *path)
+{
+    (void)job;
+    logger_event(LEVEL_INFO, "backup_removed", 0, NULL, "removed the old point %s", path);
+}
+
+static void broken_cb(void *job, const char *collection)
+{
+    struct backup_options options = ((struct schedule *)((struct job *)job)->state)->options;
+    options.names = &collection;
+    options.name_count = 1;
+    options.full = true;
+    options.every_ms = 0;
+    /* Every round replaces a policy that cannot be read. */
+    if (strcmp(collection, POLICY_POINTS) != 0)
+        run_backup(job, &options);
+}
+
+static void check_if_due(struct job *job)
+{
+    struct schedule *schedule = job->state;
+    struct backup_options all = schedule->options;
+    const struct upkeep_options options = {
+        .backup = &all, .keep_s = schedule->keep_s, .removed = removed_cb, .broken = broken_cb};
+    char *path = ops_format("%s/" CHECKED_FILE, all.dir);
+    struct ops_error error;
+    struct stat status;
+    all.name_count = 0;
+    all.done = NULL;
+    if (stat(path, &status) != 0 ||
+        job_age_s((uint64_t)status.st_mtime * 1000, wall_clock_ms()) * 1000 >
+            schedule->check_every_ms) {
+        int rc = upkeep_run(&options, &error);
+        if (rc == 0 && (rc = atomic_file_write(path, "", 0)) != 0)
+            ops_fail(&error, rc, "cannot write %s: %s", path, kho_strerror(rc));
+        if (rc == 0)
+            logger_event(LEVEL_INFO, "backups_checked", 0, NULL, "read all points in %s", all.dir);
+        else if (rc != KHO_ECANCELED && rc != KHO_ENOCOLLECTION)
+            failed_cb(job, &error);
+    }
+    free(path);
+}
+
+/* --- The schedule ----------------------------------------------------------------------------- */
+
+/* Sets the options of a round. It rereads the master keys, so changing them needs no restart. */
+static int prepare_round(struct job *job, struct ops_error *error)
 {
     const struct args *args = &job->started;
     struct schedule *schedule = job->state;
     struct backup_options options = {.dir = args->words[0],
                                      .names = args->words + 1,
                                      .name_count = args->word_count - 1,
+                                     .unencrypted = args_flag(args, "unencrypted"),
                                      .full_every_ms = schedule->full_every_ms,
                                      .every_ms = schedule->every_ms,
                                      .done = done_cb,
                                      .failed = failed_cb,
                                      .proceed = proceed_cb,
                                      .arg = job,
-                                     .observer = &(struct ops_observer){.warning = warning_cb}};
+                                     .observer = &observer};
+    int rc = key_options_load(args, &options.keyring, error);
+    if (rc == 0)
+        schedule->options = options;
+    return rc;
+}
+
+static void run_round(struct job *job)
+{
+    struct schedule *schedule = job->state;
     struct ops_error error;
     schedule->failures = 0;
-    int rc = key_options_load(args, &options.keyring, &error);
-    if (rc == 0)
-        rc = backup_run(target, &options, &error);
-    if (rc != 0 && rc != KHO_ECANCELED)
+    if (prepare_round(job, &error) != 0)
         failed_cb(job, &error);
+    else
+        run_backup(job, &schedule->options);
+    /* The check runs after failures too, because removing old chains may end them. */
+    check_if_due(job);
     if (schedule->failures > 0)
         job_report(job, LEVEL_WARNING, "backups_behind", OPS_EFAILED, NULL,
-                   "not every collection could be backed up; the job will try again");
-    else if (rc == 0)
+                   "a backup or the check of the directory has failed; the job will try again");
+    else if (!schedule->current && job_supervise(job))
         job_report(job, LEVEL_INFO, "backups_current", 0, NULL, "the backups are up to date");
+    schedule->current = schedule->failures == 0;
 }
 
 static bool configure(struct job *job, const struct args *args)
 {
     struct schedule *schedule = job->state;
-    uint64_t every_ms = EVERY_MS, full_every_ms = 0;
+    uint64_t every_ms = EVERY_MS, full_every_ms = WEEK_MS, check_every_ms = WEEK_MS;
+    uint32_t keep_s = KEEP_S;
     if (!args_long_duration(args, "every", &every_ms) ||
-        !args_long_duration(args, "full-every", &full_every_ms))
+        !args_long_duration(args, "full-every", &full_every_ms) ||
+        !args_long_duration(args, "check-every", &check_every_ms) ||
+        !args_period(args, "keep", DAY_S, &keep_s))
         return false;
     schedule->every_ms = every_ms;
     schedule->full_every_ms = full_every_ms;
+    schedule->check_every_ms = check_every_ms;
+    schedule->keep_s = keep_s;
     return true;
 }
 
-static int check_keys_and_directory(const struct args *args, struct ops_error *error)
+static int check_directory(const struct backup_options *options, struct ops_error *error)
 {
-    struct keyring keyring;
     struct catalog catalog;
-    int rc = key_options_load(args, &keyring, error);
-    if (rc != 0)
-        return rc;
-    rc = catalog_init_locked(&catalog, args->words[0], &keyring, error);
+    int rc = catalog_init_locked(&catalog, options->dir, &options->keyring, CATALOG_RECORDS, error);
     catalog_fini(&catalog);
     return rc == -EBUSY ? 0 : rc; /* -EBUSY: another backup is using the directory for now */
 }
@@ -120,48 +231,74 @@ static int check_keys_and_directory(const struct args *args, struct ops_error *e
 static uint64_t next_pause_ms(struct schedule *schedule)
 {
     uint64_t pause_ms = kho_max(schedule->every_ms / ROUNDS_PER_INTERVAL, PAUSE_MIN_MS);
-    if (schedule->failures > 0)
-        pause_ms = kho_min(pause_ms, kho_max(2 * schedule->retry_ms, RETRY_MS));
+    pause_ms = kho_min(pause_ms, schedule->failures > 0 ? kho_max(2 * schedule->retry_ms, RETRY_MS)
+                                                        : RULES_MS);
     schedule->retry_ms = schedule->failures > 0 ? pause_ms : 0;
     return pause_ms;
 }
 
+/* Waits until the next round is due or the job is reloaded. Returns false if it must stop. */
+static bool await_round(struct job *job)
+{
+    struct schedule *schedule = job->state;
+    uint64_t due_ms = monotonic_ms() + next_pause_ms(schedule);
+    for (unsigned reloads = job->reloads;;) {
+        uint64_t now_ms = monotonic_ms();
+        if (now_ms >= due_ms || job->reloads != reloads)
+            return job_supervise(job);
+        if (!proceed_cb(job) || !job_sleep(job, kho_min(due_ms - now_ms, RULES_MIN_MS)))
+            return false;
+    }
+}
+
 static int run(struct job *job, struct ops_error *error)
 {
-    struct target target;
-    if (check_keys_and_directory(&job->started, error) != 0 || job_target(job, &target, error) != 0)
+    struct schedule *schedule = job->state;
+    if (prepare_round(job, error) != 0 || check_directory(&schedule->options, error) != 0 ||
+        job_target(job, &schedule->target, error) != 0)
         return error->status;
-    job_ready(job);
-    job_report(job, LEVEL_INFO, "started", 0, json_pack("{s:s}", "version", kho_version_string()),
-               "backing up %s to %s", target.seeds, job->started.words[0]);
-    do
-        run_round(job, &target);
-    while (job_sleep(job, next_pause_ms(job->state)));
-    logger_event(LEVEL_INFO, "stopped", 0, NULL, "the backup job has stopped");
-    target_fini(&target);
-    return 0;
+    int rc = backup_check_encryption(&schedule->target, &schedule->options, error);
+    if (rc == 0) {
+        job_ready(job);
+        job_report(job, LEVEL_INFO, "started", 0,
+                   json_pack("{s:s}", "version", kho_version_string()), "backing up %s to %s",
+                   schedule->target.seeds, job->started.words[0]);
+        do
+            run_round(job);
+        while (await_round(job));
+        logger_event(LEVEL_INFO, "stopped", 0, NULL, "the backup job has stopped");
+    }
+    target_fini(&schedule->target);
+    return rc;
 }
 
 static const struct option_spec job_options[] = {
     {"every", "TIME", "Back up a collection when its latest point is this old (default: 6h)."},
+    {"full-every", "TIME", "Start a new chain if the last full point is this old (default: 7d)."},
+    {"check-every", "TIME", "Verify all files and remove old chains this often (default: 7d)."},
+    {"keep", "TIME",
+     "Keep the points that a restore to any time this long ago needs (default: 30d)."},
     BACKUP_OPTIONS,
     JOB_OPTIONS,
     {NULL, NULL, NULL},
 };
 
 const struct job_type backup_job = {
-    .command = {.words = "backup",
-                .arguments = "DIR [NAME...]",
-                .summary = "Back up collections to a directory at an interval.",
-                .details = "Adds points to DIR as 'kho backup' does. The job looks for collections "
-                           "that are due when it starts, after SIGHUP, and twelve times per "
-                           "interval. It retries a failure after 5s, and then with growing pauses.",
-                .examples = "kho-agent backup /srv/backup --every 1h --full-every 7d",
-                .options = job_options,
-                .words_min = 1,
-                .words_max = -1},
+    .command =
+        {.words = "backup",
+         .arguments = "DIR [NAME...]",
+         .summary = "Back up collections to a directory at an interval.",
+         .details =
+             "Adds points to DIR as 'kho backup' does. Every minute, when it starts and after "
+             "SIGHUP, the job copies a changed policy or erasure ledger, and looks for collections "
+             "that are due. It retries a failure after 5s, and then with growing pauses. If its "
+             "check finds a collection's latest chain damaged, it starts a new one.",
+         .examples = "kho-agent backup /srv/backup --key-file backup.keys --every 1h",
+         .options = job_options,
+         .words_min = 1,
+         .words_max = -1},
     .state_size = sizeof(struct schedule),
-    .reloadable = (const char *const[]){"every", "full-every", NULL},
+    .reloadable = (const char *const[]){"every", "full-every", "check-every", "keep", NULL},
     .configure = configure,
     .run = run,
 };

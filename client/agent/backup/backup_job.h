@@ -4,11 +4,11 @@
 
 #include "client/agent/common/job.h"
 #include "client/agent/common/key_options.h"
-#include "client/ops/backup/backup.h"
+#include "client/ops/backup/upkeep.h"
 
 #define BACKUP_OPTIONS                                                                             \
-    {"full-every", "TIME", "Take a full backup if the last full one is older than this."},         \
-        KEY_OPTIONS("Encrypt new points, and read older ones, with")
+    {"unencrypted", NULL, "Back up a secured cluster without a key, into readable files."},        \
+        BULK_RATE_OPTION, KEY_OPTIONS("Encrypt new points, and read older ones, with")
 
 extern const struct job_type backup_job;
 

@@ -238,6 +238,7 @@ static void fill_jobs(json_t *json, const struct snapshot *snapshot)
         json_t *one = add(list, NULL, json_pack("{s:s}", "collection", copy->collection));
         ADD_COUNT(one, &copy->backup, point);
         ADD_COUNT(one, &copy->backup, started_at_ms);
+        ADD_COUNT(one, &copy->backup, failed_at_ms);
         add(one, "age_seconds", count(copy->age_s));
     }
     list = add(json, "mirrors", json_array());

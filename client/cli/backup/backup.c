@@ -11,7 +11,7 @@
 
 /* The points that were written or checked, both as JSON and as a table. */
 struct output {
-    json_t *points;
+    json_t *points, *policies, *removed;
     struct table table;
     int exit_code;
 };
@@ -21,7 +21,8 @@ static void done_cb(void *arg, const struct point *point)
     struct output *output = arg;
     struct table *table = &output->table;
     struct small_text text;
-    json_array_append_new(output->points, backup_point_json(point));
+    json_array_append_new(point->collection_id != 0 ? output->points : output->policies,
+                          backup_point_json(point));
     table_add(table, point->collection);
     table_addf(table, "%u", point->number);
     table_add(table, point->parent == 0 ? "full" : "incremental");
@@ -38,6 +39,13 @@ static void failed_cb(void *arg, const struct ops_error *failure)
 {
     struct output *output = arg;
     output->exit_code = more_serious_exit_code(output->exit_code, report_failure(failure));
+}
+
+static void removed_cb(void *arg, const char *path)
+{
+    struct output *output = arg;
+    json_array_append_new(output->removed, message_json(path));
+    report_message("removed %s", path);
 }
 
 static int back_up(const struct args *args, const struct backup_options *options,
@@ -61,33 +69,48 @@ static int backup_command(const struct args *args)
                                      .names = args->words + 1,
                                      .name_count = args->word_count - 1,
                                      .full = args_flag(args, "full"),
+                                     .unencrypted = args_flag(args, "unencrypted"),
+                                     .accept_new = args_flag(args, "accept-new"),
                                      .done = done_cb,
                                      .failed = failed_cb,
                                      .arg = &output,
                                      .observer = &terminal_observer};
+    struct upkeep_options upkeep = {.backup = &options, .removed = removed_cb};
     struct ops_error error;
-    if (!args_long_duration(args, "full-every", &options.full_every_ms))
+    if (!args_long_duration(args, "full-every", &options.full_every_ms) ||
+        !args_period(args, "prune", DAY_S, &upkeep.keep_s))
         return EXIT_USAGE;
     if (key_options_load(args, &options.keyring, &error) != 0)
         return report_failure(&error);
     output.points = abort_if_null(json_array());
+    output.policies = abort_if_null(json_array());
+    output.removed = abort_if_null(json_array());
     table_init(&output.table, titles, KHO_COUNT_OF(titles));
-    int rc =
-        args_flag(args, "check") ? backup_check(&options, &error) : back_up(args, &options, &error);
+    int rc = args_flag(args, "check") || upkeep.keep_s != 0 ? upkeep_run(&upkeep, &error)
+                                                            : back_up(args, &options, &error);
     if (rc != 0)
         failed_cb(&output, &error);
     if (args_flag(args, "json"))
-        print_json_result(json_pack("{s:O}", "points", output.points), true);
+        print_json_result(json_pack("{s:O, s:O, s:O}", "points", output.points, "policies",
+                                    output.policies, "removed", output.removed),
+                          true);
     else if (output.table.count > 0)
         table_print(&output.table);
     table_fini(&output.table);
     json_decref(output.points);
+    json_decref(output.policies);
+    json_decref(output.removed);
     return output.exit_code;
 }
 
 static const struct option_spec backup_options[] = {
     {"check", NULL, "Verify the files and list the points. This needs no cluster."},
     {"full", NULL, "Take a full backup, which starts a new chain."},
+    {"full-every", "TIME", "Take a full backup if the last full one is older than this."},
+    {"prune", "TIME",
+     "Like --check, and remove the chains that no restore to a time since TIME ago needs."},
+    {"accept-new", NULL,
+     "Back up a cluster or a collection that does not continue the backups in DIR."},
     BACKUP_OPTIONS,
     {NULL, NULL, NULL},
 };
@@ -97,17 +120,18 @@ const struct command command_backup = {
     .arguments = "DIR [NAME...]",
     .summary = "Back up collections to a directory.",
     .details =
-        "Adds one backup point to DIR for each named collection, or for all collections. The "
-        "first point is a full one. Later points hold only the changes, unless they "
-        "are no longer known. The unfinished copy of a restore or a mirror is backed up only if it "
-        "is named.\n\n"
+        "Adds one backup point to DIR for each named collection, or for all collections, and for "
+        "their legal holds and erasure ledgers. Every point contains the signed policy. The first "
+        "point is a full one. Later points hold only the changes, unless they are no longer known. "
+        "The trash and unfinished copies are left out.\n\n"
         "A point has every write that was acknowledged before its backup began. It may have later "
         "ones, so it is not a snapshot. A backup that fails or is killed leaves the earlier points "
-        "intact. The files are compressed. With a master key, they are also encrypted. 'kho-agent "
+        "intact. The files are compressed, and a master key encrypts them. A secured cluster needs "
+        "a key or --unencrypted. 'kho-agent "
         "backup' takes backups at an interval.",
-    .examples = "kho backup /srv/backup\n"
-                "kho backup /srv/backup people orders --full-every 7d\n"
-                "kho backup /srv/backup --check",
+    .examples = "kho backup /srv/backup --key-file backup.keys\n"
+                "kho backup /srv/backup people orders --key-file backup.keys --full-every 7d\n"
+                "kho backup /srv/backup --key-file backup.keys --prune 30d",
     .options = backup_options,
     .words_min = 1,
     .words_max = -1,

@@ -1,14 +1,14 @@
-/* restore.c: `kho restore` rebuilds a collection from a backup. */
+/* restore.c: `kho restore` brings back a whole cluster, one collection or single records. */
 #include <internal/program/signals.h>
 
 #include "client/agent/common/key_options.h"
-#include "client/agent/common/target_args.h"
+#include "client/cli/backup/restore_print.h"
 #include "client/cli/common/commands.h"
+#include "client/cli/common/connect.h"
+#include "client/cli/common/input.h"
 #include "client/cli/output/print.h"
 #include "client/cli/output/progress.h"
 #include "client/ops/backup/restore.h"
-#include "client/ops/copy/remote.h"
-#include "client/ops/erasure/ledger.h"
 
 /* Returns false once SIGINT or SIGTERM has arrived. The first call installs the signal handlers,
  * because nothing needs cleaning up before then. Repeating a signal ends the process at once. */
@@ -24,106 +24,173 @@ static bool proceed_cb(void *arg)
     return !signals_stop_requested();
 }
 
-static bool is_erased_cb(void *erased, const struct kho_result *record)
+/* Asks for confirmation, unless the restore only adds a collection or replaces one. The trash can
+ * undo that. */
+static bool is_confirmed(const struct args *args, const struct restore_plan *plan,
+                         const struct restore_keys *keys)
 {
-    return ledger_suppresses(erased, record->key, record->key_len, record->version);
+    size_t overwritten = 0;
+    for (size_t i = 0; i < keys->count; i++)
+        overwritten += keys->keys[i].action == KEY_OVERWRITE;
+    if (plan->adopts_rules || (plan->options->collection == NULL && plan->policy.change_count > 0))
+        return confirm(args, "the restore carries out this plan, and makes its policy yours");
+    return overwritten == 0 ||
+           confirm(args, "the restore overwrites %zu record%s", overwritten, plural(overwritten));
 }
 
-static void print_restored(const struct restore_options *options,
-                           const struct restore_result *result, bool json)
+static int carry_out(const struct args *args, struct restore_plan *plan, struct restore_keys *keys)
 {
-    const struct point *point = &options->chain.point;
-    const char *replaced = result->replaced[0] != '\0' ? result->replaced : NULL;
-    struct small_text time, records;
-    if (json) {
-        print_json_result(json_pack("{s:s, s:s?, s:I, s:I, s:I, s:I}", "collection", options->name,
-                                    "replaced", replaced, "point", (json_int_t)point->number,
-                                    "started_at_ms", (json_int_t)point->started_ms, "records",
-                                    (json_int_t)result->records, "erased",
-                                    (json_int_t)result->erased),
-                          false);
-        return;
-    }
-    printf("restored %s to point %u of %s; %s change%s applied\n", options->name, point->number,
-           clock_time(point->started_ms, true, &time), human_count(result->records, &records),
-           plural(result->records));
-    if (result->erased > 0)
-        printf("left out %s erased record%s\n", human_count(result->erased, &records),
-               plural(result->erased));
-    if (replaced != NULL)
-        printf("the previous collection is now named %s\n", replaced);
+    bool json = args_flag(args, "json"), dry_run = args_flag(args, "plan");
+    struct ops_error error;
+    if (!json || !(dry_run || args_flag(args, "yes")))
+        restore_print_plan(json ? stderr : stdout, plan, keys);
+    fflush(stdout);
+    if (!dry_run && !is_confirmed(args, plan, keys))
+        return EXIT_USAGE;
+    if (!dry_run && (restore_run(plan, &error) != 0 ||
+                     (keys->count > 0 && restore_keys_write(keys, &error) != 0)))
+        return report_failure(&error);
+    if (json)
+        print_json_result(restore_json(plan, keys), true);
+    if (dry_run)
+        return EXIT_OK;
+    if (!json)
+        restore_print_result(plan, keys);
+    int code = restore_report_gaps(plan, keys);
+    /* A node without the new map would still accept a revoked key, or serve replaced records. */
+    if (plan->policy.result.revocation_count > plan->policy.current.revocation_count ||
+        (plan->options->take_over && plan->items[0].replaced[0] != '\0'))
+        code = more_serious_exit_code(code, report_withdrawal(plan->remote.connection));
+    return code;
 }
 
-static int restore_chain(const struct args *args, const struct restore_options *options,
-                         struct ops_error *error)
+static int plan_and_restore(const struct args *args, const struct restore_options *options,
+                            const struct kho_item *wanted, size_t wanted_count)
 {
-    struct restore_result result;
+    struct restore_plan plan;
+    struct restore_keys keys = {.plan = &plan,
+                                .wanted = wanted,
+                                .wanted_count = wanted_count,
+                                .groups = args_flag(args, "group")};
+    struct ops_error error;
     struct target target;
-    if (target_from_args(args, &target, error) != 0)
-        return error->status = OPS_EUSAGE;
-    int rc = restore_run(&target, options, &result, error);
-    if (rc == 0)
-        print_restored(options, &result, args_flag(args, "json"));
+    if (target_from_args(args, &target, &error) != 0) {
+        error.status = OPS_EUSAGE;
+        return report_failure(&error);
+    }
+    int rc = restore_plan_init(&plan, &target, options, &error);
+    if (rc == 0 && options->keys_only)
+        rc = restore_keys_plan(&keys, &error);
+    int code = rc == 0 ? carry_out(args, &plan, &keys) : report_failure(&error);
+    restore_keys_fini(&keys);
+    restore_plan_fini(&plan);
     target_fini(&target);
-    return rc;
+    return code;
+}
+
+/* Returns false after printing an error if an option does not suit the number of arguments. */
+static bool options_suit(const struct args *args)
+{
+    static const struct {
+        const char *name;
+        size_t words_min, words_max;
+        const char *purpose;
+    } scopes[] = {{"point", 2, SIZE_MAX, "needs the name of a collection"},
+                  {"as", 2, SIZE_MAX, "needs the name of a collection"},
+                  {"take-over", 2, 2, "needs the name of a collection, and no keys"},
+                  {"group", 3, SIZE_MAX, "needs the name of a collection, and a key"},
+                  {"allow-empty", 1, 1, "is for a whole cluster, so name no collection"}};
+    for (size_t i = 0; i < KHO_COUNT_OF(scopes); i++)
+        if (args_flag(args, scopes[i].name) &&
+            (args->word_count < scopes[i].words_min || args->word_count > scopes[i].words_max))
+            return args_fail(args, "--%s %s", scopes[i].name, scopes[i].purpose);
+    return true;
 }
 
 static int restore_command(const struct args *args)
 {
     const char *collection = args->words[1];
-    struct ledger erased = {.count = 0};
-    struct restore_options options = {.name = args_flag(args, "as") ? args_text(args, "as")
+    struct restore_options options = {.dir = args->words[0],
+                                      .collection = collection,
+                                      .name = args_flag(args, "as") ? args_text(args, "as")
                                                                     : collection,
+                                      .without_rules = args_flag(args, "without-rules"),
+                                      .allow_empty = args_flag(args, "allow-empty"),
                                       .take_over = args_flag(args, "take-over"),
-                                      .is_erased = is_erased_cb,
+                                      .keys_only = args->word_count > 2,
                                       .proceed = proceed_cb,
-                                      .arg = &erased,
                                       .observer = &terminal_observer};
     struct ops_error error;
-    struct keyring keyring;
-    struct catalog catalog;
     uint64_t number = 0;
-    if (!args_number(args, "point", 1, UINT32_MAX, &number))
+    if (!options_suit(args) || !args_number(args, "point", 1, UINT32_MAX, &number))
         return EXIT_USAGE;
-    if (remote_check_name(options.name, &error) != 0 ||
+    options.point = (uint32_t)number;
+    if ((collection != NULL && remote_check_name(options.name, &error) != 0) ||
         role_check(args, "certs", ROLES_ADMIN, &error) != 0 ||
-        key_options_load(args, &keyring, &error) != 0)
+        key_options_load(args, &options.keyring, &error) != 0)
         return report_failure(&error);
-    int rc = catalog_init(&catalog, args->words[0], &keyring, &error);
-    if (rc == 0)
-        rc = restore_find_chain(&catalog, collection, (uint32_t)number, &options.chain, &error);
-    if (rc == 0)
-        rc = restore_chain(args, &options, &error);
-    ledger_fini(&erased);
-    catalog_fini(&catalog);
-    return rc == 0 ? EXIT_OK : report_failure(&error);
+    struct kho_item *wanted = NULL;
+    size_t count = 0;
+    int code = EXIT_OK;
+    for (size_t i = 2; i < args->word_count; i++) {
+        struct input key;
+        if ((code = input_key(args, args->words[i], &key)) != EXIT_OK)
+            break;
+        *ARRAY_PUSH(wanted, count) =
+            (struct kho_item){.key = ops_copy(key.bytes, key.len), .key_len = key.len};
+        input_fini(&key);
+    }
+    if (code == EXIT_OK)
+        code = plan_and_restore(args, &options, wanted, count);
+    for (size_t i = 0; i < count; i++)
+        free((void *)wanted[i].key);
+    free(wanted);
+    return code;
 }
 
 static const struct option_spec restore_options[] = {
     {"point", "N", "The backup point to restore (default: the latest)."},
-    {"as", "NEW", "Give the restored collection this name instead of NAME."},
+    {"as", "NEW", "Restore to the collection NEW instead of NAME."},
     {"take-over", NULL,
-     "If a collection has the name, rename that one to NAME.ID at the moment when the restored one "
-     "is complete."},
+     "If a collection has the name, move it to the trash once the restored one is complete. The "
+     "name keeps its grants and settings."},
+    {"group", NULL, "Restore the whole group of each KEY."},
+    {"escaped", NULL, "In a KEY, %XX stands for one byte."},
+    {"literal", NULL, "Take a KEY that looks like a UUID as text."},
+    {"allow-empty", NULL,
+     "Also create the collections that were never backed up, without records."},
+    {"without-rules", NULL,
+     "Restore no grants, limits or auditors. A backup from another CA or security level needs "
+     "this."},
+    {"plan", NULL, "Show what the restore would do, and change nothing."},
+    YES_OPTION,
+    BULK_RATE_OPTION,
     KEY_OPTIONS("Decrypt the backup with"),
     {NULL, NULL, NULL},
 };
 
 const struct command command_restore = {
     .words = "restore",
-    .arguments = "DIR NAME",
-    .summary = "Restore a collection from a backup.",
-    .details = "Verifies the backup, and fills a new collection that gets its name only when it is "
-               "complete. It never writes to an existing collection. The new collection has the "
-               "settings of the original, except that it is audited and compressed with LZ4. Its "
-               "records keep their versions and expiry times.\n\n"
-               "If the command crashes, it leaves a collection named NAME.restoring-..., which you "
-               "can drop.",
-    .examples = "kho restore /srv/backup people\n"
+    .arguments = "DIR [NAME [KEY...]]",
+    .summary = "Restore a cluster, a collection or records from a backup.",
+    .details =
+        "Without NAME, restores the policy and every collection that the cluster lacks, with their "
+        "holds. Services get access, and records expire, only once all are complete. If the "
+        "command is interrupted, run it again; it keeps the collections that it has finished. It "
+        "exits with 8 if a collection of the policy could not be restored.\n\n"
+        "With NAME, fills a new collection that gets its name only when it is complete. Records "
+        "keep their versions and expiry times. With KEYs, writes only those records into the "
+        "existing collection, as new versions. A record that the backup lacks stays as it is, and "
+        "the exit code is 1.\n\n"
+        "Whichever point is restored, the newest policy counts, all revocations are kept, and "
+        "erased records are left out. A cluster that has had the collection keeps its own policy. "
+        "The command shows its plan, and asks before it adopts a policy or overwrites a record.",
+    .examples = "kho restore /srv/backup --key-file backup.keys\n"
+                "kho restore /srv/backup people --point 12 --take-over\n"
                 "kho restore /srv/backup people --point 12 --as people-monday\n"
-                "kho restore /srv/backup people --take-over",
+                "kho restore /srv/backup people --group 001099012345",
     .options = restore_options,
-    .words_min = 2,
-    .words_max = 2,
+    .words_min = 1,
+    .words_max = -1,
     .run = restore_command,
 };

@@ -59,6 +59,7 @@ int dataset_add(struct map_update_parts *parts, const struct map_collection *set
         return status;
     struct map_collection *collection = &parts->collections[parts->parts.collection_count - 1];
     const struct map_collection *predecessor = predecessor_find(parts, collection->name);
+    collection->inherited = collection->state != KHO_COLLECTION_LIVE;
     if (map_collection_is_current(collection) && dataset_has_other_current(parts, collection))
         return KHO_ECOLLECTIONEXISTS;
     if (collection->kind == KHO_COLLECTION_HOLD && holds_count(parts) > KHO_HOLDS_MAX)
@@ -100,6 +101,7 @@ static void rules_inherit(struct map_update_parts *parts, struct map_collection 
     collection->loss_epoch = own.loss_epoch;
     collection->replicas = own.replicas;
     collection->separator = own.separator;
+    collection->inherited = true;
     if (holder->state != KHO_COLLECTION_MIRRORED)
         collection->state = own.state;
     grants_move(parts, own.id, 0);

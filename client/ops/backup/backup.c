@@ -1,46 +1,115 @@
 /* backup.c: see backup.h.
  *
+ * A backup takes one copy of the map, which decides what is backed up, and goes into every point.
+ * It first copies the rules, which are the policy and the ledgers, and then the other collections.
+ * The policy of each point is therefore also in a point of POLICY_POINTS.
+ *
  * A backup point holds one round of the collection's feed. An incremental point starts at the
  * previous point's cursor, and a full one at the beginning. The point is written to a temporary
  * file, which is synced and renamed. Then a report in kho.health tells `kho status` about it.
  *
  * Failure: a point that is not complete never gets its name, so no failure can damage a chain. If
- * one collection fails, the others are still backed up. */
+ * one collection fails, its report says so, and the others are still backed up. */
 #include "client/ops/backup/backup.h"
+
+#include <errno.h>
 
 #include <internal/base/clock.h>
 
+#include "client/ops/backup/succession.h"
 #include "client/ops/base/atomic_file.h"
+#include "client/ops/base/memory.h"
 #include "client/ops/cluster/reserved.h"
 #include "client/ops/copy/copy.h"
 #include "client/ops/copy/pages.h"
 #include "client/ops/health/job_record.h"
+#include "client/ops/policy/entries.h"
 
-enum { POLL_MS = 250 };
+/* A ledger can get a point per minute, so its chains are limited in length too. */
+enum { POLL_MS = 250, CHAIN_POINTS_MAX = 1000 };
 
 struct backup {
     const struct backup_options *options;
-    struct catalog catalog;
     struct remote remote;
+    struct point_buffer encoded_map;
+    struct kho_map map;            /* a view of `encoded_map` */
+    const struct catalog *catalog; /* the catalog whose lock covers the points being written */
 };
 
-/* Returns true for the temporary collection that a restore or a mirror fills. */
-static bool is_staging(const char *collection)
+/* --- Selecting the collections ---------------------------------------------------------------- */
+
+static bool is_in_use(const struct kho_map_collection *collection)
 {
-    char name[COLLECTION_NAME_SIZE];
-    const char *dot = strrchr(collection, '.');
-    snprintf(name, sizeof name, "%.*s", dot != NULL ? (int)(dot - collection) : 0, collection);
-    return remote_is_staging_name(collection, name, RESTORE_STAGING) ||
-           remote_is_staging_name(collection, name, MIRROR_STAGING);
+    return collection->state == KHO_COLLECTION_LIVE || collection->state == KHO_COLLECTION_MIRRORED;
 }
 
-static bool is_selected(const struct backup_options *options, const char *collection)
+/* Returns the data set of the collection in use that has this name, or 0. */
+static uint64_t dataset_of(const struct backup *backup, const char *name)
 {
-    for (size_t i = 0; i < options->name_count; i++)
-        if (strcmp(options->names[i], collection) == 0)
-            return true;
-    return options->name_count == 0 && !collection_is_reserved(collection) &&
-           !is_staging(collection);
+    for (uint32_t i = 0; i < backup->map.collection_count; i++) {
+        struct kho_map_collection collection;
+        kho_map_collection(&backup->map, i, &collection);
+        if (is_in_use(&collection) && strcmp(collection.name, name) == 0)
+            return collection.dataset;
+    }
+    return 0;
+}
+
+static bool is_selected(const struct backup *backup, const struct kho_map_collection *collection)
+{
+    const struct backup_options *options = backup->options;
+    bool ordinary = collection->kind == KHO_COLLECTION_ORDINARY;
+    bool selected =
+        options->name_count == 0 && !(ordinary && collection_is_reserved(collection->name));
+    for (size_t i = 0; !selected && i < options->name_count; i++)
+        selected = ordinary ? strcmp(options->names[i], collection->name) == 0
+                            : dataset_of(backup, options->names[i]) == collection->dataset;
+    return selected && is_in_use(collection);
+}
+
+/* --- Reports ---------------------------------------------------------------------------------- */
+
+static int report(struct backup *backup, const char *name, const struct backup_record *record)
+{
+    int rc = remote_prepare_reports(&backup->remote);
+    return rc != 0 ? rc
+                   : remote_report(&backup->remote, HEALTH_PREFIX_BACKUP, name,
+                                   backup_record_encode(record), true);
+}
+
+static void report_point(struct backup *backup, const struct point *point)
+{
+    const struct backup_record record = {.point = point->number,
+                                         .started_at_ms = point->started_ms};
+    int rc = report(backup, point->collection, &record);
+    if (rc != 0)
+        ops_warn(backup->options->observer,
+                 "%s was backed up, but 'kho status' will not show that: %s: %s", point->collection,
+                 HEALTH_COLLECTION,
+                 rc == KHO_EDENIED
+                     ? "ask an admin to run 'kho status' once, and to grant write on it"
+                     : kho_strerror(rc));
+    backup->options->done(backup->options->arg, point);
+}
+
+/* Adds a failure to a collection's report, which keeps its latest point. The caller reports the
+ * failure itself in any case, so errors are ignored here. */
+static void report_failure(struct backup *backup, const char *name, int status)
+{
+    char key[HEALTH_KEY_SIZE];
+    const struct kho_item item = reserved_item(health_key(HEALTH_PREFIX_BACKUP, name, key), NULL);
+    const struct kho_request get = {
+        .operation = KHO_OP_GET, .collection = HEALTH_COLLECTION, .items = &item, .count = 1};
+    struct kho_completion got;
+    struct backup_record record;
+    int rc = remote_call(&backup->remote, get, &got);
+    if (rc != 0 || !backup_record_decode(got.records->value, got.records->value_len, &record))
+        record = (struct backup_record){.point = 0};
+    kho_completions_release(&got, 1);
+    record.failed_at_ms = wall_clock_ms();
+    snprintf(record.code, sizeof record.code, "%s", status_code_name(status));
+    if (rc == 0 || rc == KHO_ENOTFOUND || rc == KHO_ENOCOLLECTION)
+        (void)report(backup, name, &record);
 }
 
 /* --- Writing a point -------------------------------------------------------------------------- */
@@ -86,7 +155,7 @@ static int check_same_collection(struct backup *backup, const struct point *poin
 {
     struct kho_collection_info now;
     int rc = remote_find(&backup->remote, point->collection, &now);
-    return rc == 0 && now.id != point->settings.id ? KHO_ECOLLECTIONGONE : rc;
+    return rc == 0 && now.id != point->collection_id ? KHO_ECOLLECTIONGONE : rc;
 }
 
 /* Writes the backup point to `out`, and updates *point. Reports errors as write_records() does. */
@@ -94,12 +163,13 @@ static int write_contents(struct backup *backup, FILE *out, struct point *point,
                           bool *ret_unwritable)
 {
     struct point_writer writer;
-    int rc = point_writer_init(&writer, out, point);
-    if (rc == 0) {
+    bool has_records = point->collection_id != 0;
+    int rc = point_writer_init(&writer, out, point, &backup->encoded_map);
+    if (rc == 0 && has_records) {
         *ret_unwritable = false;
         rc = write_records(backup, &writer, ret_unwritable);
     }
-    if (rc == 0)
+    if (rc == 0 && has_records)
         rc = check_same_collection(backup, point);
     if (rc == 0) {
         *ret_unwritable = true;
@@ -110,10 +180,17 @@ static int write_contents(struct backup *backup, FILE *out, struct point *point,
     return rc;
 }
 
+static const char *const DENIED[] = {
+    [KHO_COLLECTION_ORDINARY] = "access denied; ask an admin to grant list on it",
+    [KHO_COLLECTION_HOLD] = "access to this legal hold is denied; ask an admin to grant list with "
+                            "the purpose 'backup' on its collection, or on the hold itself",
+    [KHO_COLLECTION_LEDGER] = "access to this erasure ledger is denied; ask an admin to grant list "
+                              "on its collection"};
+
 /* Writes the backup point's file, and stores its size, record count and end cursor in *point. */
 static int write_point(struct backup *backup, struct point *point, struct ops_error *error)
 {
-    char *path = catalog_path(&backup->catalog, point);
+    char *path = catalog_path(backup->catalog, point);
     struct encrypted_writer *encrypter = NULL;
     struct atomic_file file;
     bool unwritable = true;
@@ -133,19 +210,72 @@ static int write_point(struct backup *backup, struct point *point, struct ops_er
                  kho_strerror(rc));
     else if (rc != 0)
         ops_fail(error, rc, "%s was not backed up: %s", point->collection,
-                 rc == KHO_EDENIED ? "access denied; ask an admin to grant list on it"
-                                   : ops_strerror(rc));
+                 rc == KHO_EDENIED ? DENIED[point->kind] : ops_strerror(rc));
     free(path);
-    return rc == 0 ? catalog_sync(&backup->catalog, error) : rc;
+    return rc == 0 ? catalog_sync(backup->catalog, error) : rc;
 }
 
-/* Makes `point` incremental if the chain that ends with `last` can be continued. Returns 0 if a
- * backup is due, 1 if none is due yet, or an error. */
+/* Returns the header of the full point that would follow the latest point of this name. */
+static struct point point_begin(const struct backup *backup, const char *name)
+{
+    const struct catalog_entry *last = catalog_find(backup->catalog, name, 0);
+    struct point point = {.id = remote_random_id() | 1,
+                          .number = last != NULL ? last->number + 1 : 1,
+                          .started_ms = wall_clock_ms(),
+                          .encrypted = backup->options->keyring.count > 0};
+    if (point.encrypted)
+        point.key_id = key_id_short(&backup->options->keyring.keys[0].id);
+    memcpy(point.cluster, backup->map.cluster, sizeof point.cluster);
+    snprintf(point.collection, sizeof point.collection, "%s", name);
+    return point;
+}
+
+/* --- Backing up a collection ------------------------------------------------------------------ */
+
+static bool same_collection(const struct point *a, const struct point *b)
+{
+    return a->collection_id == b->collection_id &&
+           memcmp(a->cluster, b->cluster, sizeof a->cluster) == 0;
+}
+
+/* Returns false if the feed has nothing after `last`. After an error, the backup itself finds out.
+ */
+static bool has_changed(struct backup *backup, const struct point *last)
+{
+    struct pages pages;
+    struct page page;
+    bool changed = false;
+    pages_init(&pages, &backup->remote, last->collection, &last->to);
+    for (bool done = false; !changed && !done;) {
+        changed = pages_next(&pages, -1, &page) <= 0;
+        if (changed)
+            break;
+        changed = page.completion.count > 0;
+        done = page.completion.done != 0;
+        kho_completions_release(&page.completion, 1);
+    }
+    pages_fini(&pages);
+    return changed;
+}
+
+/* Returns false if the point `last` is recent enough. One from the future never is. */
+static bool is_due(struct backup *backup, const struct catalog_entry *last,
+                   const struct point *point)
+{
+    struct point previous;
+    struct ops_error ignored;
+    return catalog_header(last, &previous, &ignored) != 0 || !same_collection(&previous, point) ||
+           previous.started_ms > point->started_ms ||
+           point->started_ms - previous.started_ms >= backup->options->every_ms ||
+           (point->kind == KHO_COLLECTION_LEDGER && has_changed(backup, &previous));
+}
+
+/* Makes `point` incremental if the chain that ends with `last` can be continued. */
 static int continue_chain(const struct backup *backup, const struct catalog_entry *last,
                           struct point *point, struct ops_error *error)
 {
     struct point_chain chain;
-    int rc = catalog_chain(&backup->catalog, last, &chain, error);
+    int rc = catalog_chain(backup->catalog, last, &chain, error);
     if (rc != 0) {
         ops_detail(error, "%s was not backed up; %s", point->collection,
                    rc == KHO_EWRONGKEY ? "give the key of its chain, or start a new chain with "
@@ -153,69 +283,38 @@ static int continue_chain(const struct backup *backup, const struct catalog_entr
                                        : "repair its chain, or start a new one with --full");
         return rc;
     }
-    bool same = chain.point.settings.id == point->settings.id &&
-                memcmp(chain.point.cluster, point->cluster, sizeof point->cluster) == 0;
-    /* Skip the backup if the latest point is recent, but not if its time is in the future. */
-    if (same && chain.point.started_ms <= point->started_ms &&
-        point->started_ms - chain.point.started_ms < backup->options->every_ms)
-        return 1;
-    bool due = backup->options->full_every_ms != 0 &&
-               point->started_ms >= chain.full_started_ms + backup->options->full_every_ms;
-    if (!same)
-        ops_warn(backup->options->observer,
-                 "%s: point %u is of another collection with this name, so this backup is a "
-                 "full one",
-                 point->collection, last->number);
+    bool due = chain.last - chain.first + 1 >= CHAIN_POINTS_MAX ||
+               (backup->options->full_every_ms != 0 &&
+                point->started_ms >= chain.full_started_ms + backup->options->full_every_ms);
     /* A chain has one master key, so that an old key can be removed together with its chains. */
     bool same_key = chain.encrypted == point->encrypted && chain.point.key_id == point->key_id;
-    if (same && same_key && !due) {
+    if (same_collection(&chain.point, point) && same_key && !due) {
         point->parent = chain.point.id;
         point->from = chain.point.to;
     }
     return 0;
 }
 
-static void publish(struct backup *backup, const struct point *point)
-{
-    const struct backup_record record = {.point = point->number,
-                                         .started_at_ms = point->started_ms};
-    int rc = remote_prepare_reports(&backup->remote);
-    if (rc == 0)
-        rc = remote_report(&backup->remote, HEALTH_PREFIX_BACKUP, point->collection,
-                           backup_record_encode(&record), true);
-    if (rc != 0)
-        ops_warn(backup->options->observer,
-                 "%s was backed up, but 'kho status' will not show that: %s: %s", point->collection,
-                 HEALTH_COLLECTION,
-                 rc == KHO_EDENIED
-                     ? "ask an admin to run 'kho status' once, and to grant write on it"
-                     : kho_strerror(rc));
-    backup->options->done(backup->options->arg, point);
-}
-
-static int back_up(struct backup *backup, const struct kho_collection_info *collection,
+static int back_up(struct backup *backup, const struct kho_map_collection *collection,
                    struct ops_error *error)
 {
-    const struct catalog_entry *last = catalog_find(&backup->catalog, collection->name, 0);
-    struct point point = {.number = last != NULL ? last->number + 1 : 1,
-                          .settings = *collection,
-                          .started_ms = wall_clock_ms(),
-                          .encrypted = backup->options->keyring.count > 0};
-    int rc = 0;
-    if (point.encrypted)
-        point.key_id = key_id_short(&backup->options->keyring.keys[0].id);
-    point.id = remote_random_id();
-    point.id |= 1;
-    memcpy(point.cluster, backup->remote.cluster, sizeof point.cluster);
-    snprintf(point.collection, sizeof point.collection, "%s", collection->name);
-    if (last != NULL && !backup->options->full)
-        rc = continue_chain(backup, last, &point, error);
-    if (rc > 0)
+    const struct backup_options *options = backup->options;
+    const struct catalog_entry *last = catalog_find(backup->catalog, collection->name, 0);
+    struct point point = point_begin(backup, collection->name);
+    point.collection_id = collection->id;
+    point.kind = collection->kind;
+    point.dataset = collection->dataset;
+    if (last != NULL && !is_due(backup, last, &point))
         return 0;
+    int rc = options->accept_new
+                 ? 0
+                 : succession_check_collection(backup->catalog, &backup->map, collection, error);
+    if (rc == 0 && last != NULL && !options->full)
+        rc = continue_chain(backup, last, &point, error);
     if (rc == 0)
         rc = write_point(backup, &point, error);
     if (rc == KHO_ECURSOR && point.parent != 0) {
-        ops_warn(backup->options->observer,
+        ops_warn(options->observer,
                  "%s: the changes since point %u are no longer known, so this backup is a "
                  "full one; back up more often, or raise the collection's --keep-deletes",
                  point.collection, point.number - 1);
@@ -224,98 +323,160 @@ static int back_up(struct backup *backup, const struct kho_collection_info *coll
         rc = write_point(backup, &point, error);
     }
     if (rc == 0)
-        publish(backup, &point);
+        report_point(backup, &point);
     return rc;
 }
 
-static bool is_listed(const struct kho_completion *listed, const char *name)
+/* Backs up the selected collections of one kind. Returns 0 or KHO_ECANCELED. */
+static int back_up_kind(struct backup *backup, enum kho_collection_kind kind,
+                        struct ops_error *error)
 {
-    for (size_t i = 0; i < listed->count; i++)
-        if (strcmp(listed->collections[i].name, name) == 0)
-            return true;
-    return false;
+    for (uint32_t i = 0; i < backup->map.collection_count; i++) {
+        struct kho_map_collection collection;
+        kho_map_collection(&backup->map, i, &collection);
+        if (collection.kind != kind || !is_selected(backup, &collection))
+            continue;
+        int rc = back_up(backup, &collection, error);
+        if (rc == KHO_ECANCELED)
+            return rc;
+        if (rc != 0) {
+            backup->options->failed(backup->options->arg, error);
+            report_failure(backup, collection.name, rc);
+        }
+    }
+    return 0;
+}
+
+/* --- Backing up the cluster ------------------------------------------------------------------- */
+
+/* Returns true if two encoded maps have the same policy, and the same collections behind it. */
+static bool same_policy(const struct point_buffer *left, const struct point_buffer *right)
+{
+    struct kho_policy a = {0}, b = {0};
+    bool same = policy_from_map(left->bytes, left->len, &a) == 0 &&
+                policy_from_map(right->bytes, right->len, &b) == 0 && policy_equal(&a, &b) &&
+                a.collection_count == b.collection_count;
+    for (size_t i = 0; same && i < a.collection_count; i++)
+        same = a.collections[i].id == b.collections[i].id &&
+               a.collections[i].dataset == b.collections[i].dataset;
+    policy_fini(&a);
+    policy_fini(&b);
+    return same;
+}
+
+/* Writes a point of the policy, unless the latest one has the same policy and master key. */
+static int back_up_policy(struct backup *backup, struct ops_error *error)
+{
+    const struct catalog_entry *last = catalog_find(backup->catalog, POLICY_POINTS, 0);
+    struct point point = point_begin(backup, POLICY_POINTS);
+    struct catalog_file file = {.entry = NULL};
+    const struct point *previous = &file.reader.point;
+    bool unchanged = last != NULL && catalog_file_open(&file, last, error) == 0 &&
+                     same_collection(previous, &point) && previous->encrypted == point.encrypted &&
+                     previous->key_id == point.key_id &&
+                     same_policy(&file.reader.map, &backup->encoded_map);
+    catalog_file_close(&file);
+    int rc = unchanged ? 0 : write_point(backup, &point, error);
+    if (rc == 0 && !unchanged)
+        backup->options->done(backup->options->arg, &point);
+    return rc;
+}
+
+static int back_up_rules(struct backup *backup, struct ops_error *error)
+{
+    const struct backup_options *options = backup->options;
+    struct catalog catalog;
+    unsigned failures = 0;
+    int rc;
+    /* Another backup holds this lock only briefly. */
+    while ((rc = catalog_init_locked(&catalog, options->dir, &options->keyring, CATALOG_RULES,
+                                     error)) == -EBUSY &&
+           copy_retry(KHO_EBUSY, &failures))
+        catalog_fini(&catalog);
+    backup->catalog = &catalog;
+    if (rc == 0 && !options->accept_new)
+        rc = succession_check_cluster(&catalog, &backup->map, error);
+    if (rc == 0)
+        rc = back_up_policy(backup, error);
+    if (rc == 0)
+        rc = back_up_kind(backup, KHO_COLLECTION_LEDGER, error);
+    backup->catalog = NULL;
+    catalog_fini(&catalog);
+    return rc;
 }
 
 static int back_up_all(struct backup *backup, struct ops_error *error)
 {
     const struct backup_options *options = backup->options;
-    struct kho_completion listed;
-    int rc = remote_collections(&backup->remote, &listed);
-    if (rc != 0)
-        ops_fail(error, rc, "cannot list the collections: %s",
-                 remote_strerror(&backup->remote, rc));
+    struct catalog catalog;
+    int rc = catalog_init_locked(&catalog, options->dir, &options->keyring, CATALOG_RECORDS, error);
+    if (rc == 0)
+        rc = back_up_rules(backup, error);
     for (size_t i = 0; rc == 0 && i < options->name_count; i++) {
-        if (is_listed(&listed, options->names[i]))
+        if (dataset_of(backup, options->names[i]) != 0)
             continue;
         ops_no_collection(error, options->names[i]);
         options->failed(options->arg, error);
     }
-    for (size_t i = 0; rc == 0 && i < listed.count; i++) {
-        if (!is_selected(options, listed.collections[i].name))
-            continue;
-        int status = back_up(backup, &listed.collections[i], error);
-        if (status == KHO_ECANCELED)
-            rc = status;
-        else if (status != 0)
-            options->failed(options->arg, error);
-    }
-    kho_completions_release(&listed, 1);
+    backup->catalog = &catalog;
+    if (rc == 0)
+        rc = back_up_kind(backup, KHO_COLLECTION_HOLD, error);
+    if (rc == 0)
+        rc = back_up_kind(backup, KHO_COLLECTION_ORDINARY, error);
+    backup->catalog = NULL;
+    catalog_fini(&catalog);
     return rc;
+}
+
+/* Copies the newest available map, and makes the completion queue fetch it too. */
+static int fetch_map(struct backup *backup, struct ops_error *error)
+{
+    struct kho_completion listed = {0};
+    const void *bytes;
+    size_t len;
+    int rc = kho_map_export(remote_refresh(&backup->remote), &bytes, &len);
+    if (rc == 0) {
+        backup->encoded_map = (struct point_buffer){.bytes = ops_copy(bytes, len), .len = len};
+        rc = kho_map_decode(backup->encoded_map.bytes, len, &backup->map);
+    }
+    if (rc == 0)
+        rc = remote_collections(&backup->remote, &listed);
+    kho_completions_release(&listed, 1);
+    return rc == 0 ? 0
+                   : ops_fail(error, rc, "cannot list the collections: %s",
+                              remote_strerror(&backup->remote, rc));
+}
+
+int backup_check_encryption(const struct target *target, const struct backup_options *options,
+                            struct ops_error *error)
+{
+    if (options->keyring.count > 0 || options->unencrypted || target_certs(target) == NULL)
+        return 0;
+    return ops_fail(error, OPS_EUSAGE,
+                    "the backup of a secured cluster needs a key; create one with 'kho key add "
+                    "FILE' and give --key-file FILE, or allow readable files with --unencrypted");
 }
 
 int backup_run(const struct target *target, const struct backup_options *options,
                struct ops_error *error)
 {
     struct backup backup = {.options = options};
-    int rc = catalog_init_locked(&backup.catalog, options->dir, &options->keyring, error);
+    int rc = backup_check_encryption(target, options, error);
     if (rc == 0)
         rc = remote_init(&backup.remote, target, error);
     if (rc == 0)
-        rc = back_up_all(&backup, error);
-    remote_fini(&backup.remote);
-    catalog_fini(&backup.catalog);
-    return rc;
-}
-
-/* --- Checking the points ---------------------------------------------------------------------- */
-
-static void check_points(const struct catalog *catalog, const struct backup_options *options)
-{
-    struct ops_error failure;
-    bool restorable = false, any_failed = false;
-    for (size_t i = 0; i < catalog->count; i++) {
-        const struct catalog_entry *entry = &catalog->entries[i];
-        struct point point, previous;
-        if (options->name_count > 0 && !is_selected(options, entry->collection))
-            continue;
-        int rc = catalog_verify(entry, options->observer, &point, &failure);
-        /* Do not check the link to a previous point that has already been reported as failed. */
-        if (rc == 0 && !entry->full && (restorable || !any_failed))
-            rc = catalog_previous(catalog, entry, &point, &previous, &failure);
-        restorable = rc == 0 && (entry->full || restorable);
-        any_failed |= rc != 0;
-        if (restorable)
-            options->done(options->arg, &point);
-        else if (rc != 0)
-            options->failed(options->arg, &failure);
-        else
-            ops_warn(options->observer, "%s cannot be restored, because its chain is broken",
-                     entry->path);
-    }
-}
-
-int backup_check(const struct backup_options *options, struct ops_error *error)
-{
-    struct catalog catalog;
-    int rc = catalog_init(&catalog, options->dir, &options->keyring, error);
-    if (rc == 0 && catalog.count == 0)
-        rc = ops_fail(error, KHO_ENOCOLLECTION, "%s holds no backup", options->dir);
-    for (size_t i = 0; rc == 0 && i < options->name_count; i++)
-        if (catalog_find(&catalog, options->names[i], 0) == NULL)
-            rc = ops_fail(error, KHO_ENOCOLLECTION, "%s holds no backup of %s", options->dir,
-                          options->names[i]);
+        rc = fetch_map(&backup, error);
     if (rc == 0)
-        check_points(&catalog, options);
-    catalog_fini(&catalog);
+        rc = options->rules_only ? back_up_rules(&backup, error) : back_up_all(&backup, error);
+    /* A failure of the whole backup is one of each collection. */
+    bool failed = rc != 0 && rc != -EBUSY && rc != KHO_ECANCELED;
+    for (uint32_t i = 0; failed && i < backup.map.collection_count; i++) {
+        struct kho_map_collection collection;
+        kho_map_collection(&backup.map, i, &collection);
+        if (is_selected(&backup, &collection))
+            report_failure(&backup, collection.name, rc);
+    }
+    remote_fini(&backup.remote);
+    free(backup.encoded_map.bytes);
     return rc;
 }

@@ -19,9 +19,10 @@
 
 #include "client/ops/base/directory.h"
 #include "client/ops/base/memory.h"
+#include "client/ops/cluster/reserved.h"
+#include "client/ops/erasure/ledger.h"
 
 #define NAME_FORMAT "%s.%06u.%s"
-#define LOCK_FILE   "lock"
 #define PART_SUFFIX ".part" /* see atomic_file.h */
 
 static const char *kind_name(bool full)
@@ -62,7 +63,9 @@ static int entry_compare(const void *left, const void *right)
     return order != 0 ? order : (a->number > b->number) - (a->number < b->number);
 }
 
-static int list_points(struct catalog *catalog, struct ops_error *error)
+/* With `clean`, this also removes partial files. Those of reserved collections may be in use under
+ * the other lock. They stay until the next attempt at the same point overwrites them. */
+static int list_points(struct catalog *catalog, bool clean, struct ops_error *error)
 {
     struct dirent **files;
     int count = scandir(catalog->dir, &files, NULL, NULL);
@@ -72,7 +75,8 @@ static int list_points(struct catalog *catalog, struct ops_error *error)
     for (int i = 0; i < count; i++) {
         struct catalog_entry entry;
         char *path = ops_format("%s/%s", catalog->dir, files[i]->d_name);
-        if (catalog->lock >= 0 && name_parse(files[i]->d_name, PART_SUFFIX, &entry))
+        if (clean && name_parse(files[i]->d_name, PART_SUFFIX, &entry) &&
+            !collection_is_reserved(entry.collection))
             (void)unlink(path); /* if it stays, it only wastes space */
         if (name_parse(files[i]->d_name, "", &entry)) {
             entry.path = path;
@@ -92,13 +96,13 @@ int catalog_init(struct catalog *catalog, const char *dir, const struct keyring 
                  struct ops_error *error)
 {
     *catalog = (struct catalog){.dir = dir, .keyring = keyring, .lock = -1};
-    return list_points(catalog, error);
+    return list_points(catalog, false, error);
 }
 
 /* Locks the directory through a lock file in it, because NFS locks only writable files. */
-static int lock_directory(struct catalog *catalog, struct ops_error *error)
+static int lock_directory(struct catalog *catalog, enum catalog_lock lock, struct ops_error *error)
 {
-    char *path = ops_format("%s/%s", catalog->dir, LOCK_FILE);
+    char *path = ops_format("%s/%s", catalog->dir, lock == CATALOG_RULES ? "lock-rules" : "lock");
     int rc = 0;
     catalog->lock = open(path, O_WRONLY | O_CREAT | O_NOFOLLOW | O_CLOEXEC, 0600);
     if (catalog->lock < 0 || flock(catalog->lock, LOCK_EX | LOCK_NB) != 0)
@@ -111,14 +115,14 @@ static int lock_directory(struct catalog *catalog, struct ops_error *error)
 }
 
 int catalog_init_locked(struct catalog *catalog, const char *dir, const struct keyring *keyring,
-                        struct ops_error *error)
+                        enum catalog_lock lock, struct ops_error *error)
 {
     *catalog = (struct catalog){.dir = dir, .keyring = keyring, .lock = -1};
     int rc = directory_create(dir);
     if (rc != 0)
         return ops_fail(error, rc, "cannot create the directory %s: %s", dir, kho_strerror(rc));
-    rc = lock_directory(catalog, error);
-    return rc == 0 ? list_points(catalog, error) : rc;
+    rc = lock_directory(catalog, lock, error);
+    return rc == 0 ? list_points(catalog, lock == CATALOG_RECORDS, error) : rc;
 }
 
 void catalog_fini(struct catalog *catalog)
@@ -243,21 +247,35 @@ void catalog_file_close(struct catalog_file *file)
         fclose(file->stored);
 }
 
-int catalog_verify(const struct catalog_entry *entry, const struct ops_observer *observer,
-                   struct point *ret_point, struct ops_error *error)
+int catalog_check_encrypted(const struct catalog_entry *entry, bool encrypted,
+                            struct ops_error *error)
+{
+    if (encrypted || entry->keyring->count == 0)
+        return 0;
+    return ops_fail(error, KHO_ECHECKSUM,
+                    "the chain of %s is not encrypted, so it could be forged; if you trust it, "
+                    "repeat the command without a key",
+                    entry->path);
+}
+
+int catalog_read(const struct catalog_entry *entry, catalog_visit_fn visit, void *arg,
+                 const struct ops_observer *observer, struct point *ret_point,
+                 struct ops_error *error)
 {
     struct point_block *block = abort_if_null(calloc(1, sizeof *block));
     struct catalog_file file;
     int rc = catalog_file_open(&file, entry, error);
     if (rc == 0) {
         struct ops_progress progress = {.what = "verify", .total = file.reader.point.size};
-        while ((rc = catalog_file_next(&file, block, error)) > 0) {
+        while ((rc = catalog_file_next(&file, block, error)) > 0 && visit(arg, block)) {
             progress.records = file.reader.records;
             progress.bytes = progress.done = file.reader.offset;
             ops_progress(observer, &progress);
         }
         ops_progress(observer, NULL);
     }
+    if (rc > 0)
+        rc = ops_fail(error, KHO_ECANCELED, "reading %s was cancelled", entry->path);
     if (rc == 0)
         *ret_point = file.reader.point;
     catalog_file_close(&file);
@@ -266,10 +284,33 @@ int catalog_verify(const struct catalog_entry *entry, const struct ops_observer 
     return rc;
 }
 
+struct adding {
+    struct ledger *ledger;
+    bool changed;
+};
+
+static bool add_block(void *arg, const struct point_block *block)
+{
+    struct adding *adding = arg;
+    for (size_t i = 0; i < block->count; i++)
+        adding->changed |=
+            ledger_add(adding->ledger, block->records[i].key, block->records[i].key_len);
+    return true;
+}
+
+int catalog_add_to_ledger(const struct catalog_entry *entry, struct ledger *ledger,
+                          struct ops_error *error)
+{
+    struct adding adding = {.ledger = ledger};
+    struct point point;
+    int rc = catalog_read(entry, add_block, &adding, NULL, &point, error);
+    return rc != 0 ? rc : adding.changed;
+}
+
 /* --- Chains ----------------------------------------------------------------------------------- */
 
-static int read_header(const struct catalog_entry *entry, struct point *ret_point,
-                       struct ops_error *error)
+int catalog_header(const struct catalog_entry *entry, struct point *ret_point,
+                   struct ops_error *error)
 {
     struct catalog_file file;
     int rc = catalog_file_open(&file, entry, error);
@@ -289,7 +330,7 @@ int catalog_previous(const struct catalog *catalog, const struct catalog_entry *
                         "the backup chain is incomplete: %s needs point %u, which is missing; put "
                         "that file back",
                         entry->path, entry->number - 1);
-    int rc = read_header(&entry[-1], &previous, error);
+    int rc = catalog_header(&entry[-1], &previous, error);
     if (rc != 0)
         return rc;
     if (!point_follows(point, &previous))
@@ -306,7 +347,7 @@ int catalog_chain(const struct catalog *catalog, const struct catalog_entry *las
                   struct point_chain *ret_chain, struct ops_error *error)
 {
     struct point point;
-    int rc = read_header(last, &point, error);
+    int rc = catalog_header(last, &point, error);
     if (rc != 0)
         return rc;
     struct point_chain chain = {.first = last,

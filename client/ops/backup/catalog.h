@@ -2,7 +2,7 @@
  *
  * Point N of a collection is the file NAME.N.full or NAME.N.incremental, where N has at least six
  * digits. The chain of a point is the latest full point up to it, and all points in between. Other
- * files are ignored.
+ * files are ignored. Each change of the policy is a full point of POLICY_POINTS, without records.
  *
  * The functions fail with KHO_ECHECKSUM for a damaged file, KHO_EDAMAGED for an incomplete chain,
  * KHO_EWRONGKEY, KHO_EVERSION or -errno. */
@@ -13,6 +13,8 @@
 #include "client/ops/base/error.h"
 #include "client/ops/base/observer.h"
 #include "client/ops/encryption/encrypted_file.h"
+
+#define POLICY_POINTS "kho.policy"
 
 struct catalog_entry {
     char collection[COLLECTION_NAME_SIZE];
@@ -34,10 +36,13 @@ struct catalog {
  * catalog_fini() in any case. */
 int catalog_init(struct catalog *catalog, const char *dir, const struct keyring *keyring,
                  struct ops_error *error);
+/* The policy and the ledgers have a lock of their own, so that a long backup of records does not
+ * delay them. */
+enum catalog_lock { CATALOG_RECORDS, CATALOG_RULES };
 /* Like catalog_init(), for a backup. It creates the directory if necessary, locks it against other
  * backups (-EBUSY), and removes the files that an interrupted backup has left. */
 int catalog_init_locked(struct catalog *catalog, const char *dir, const struct keyring *keyring,
-                        struct ops_error *error);
+                        enum catalog_lock lock, struct ops_error *error);
 void catalog_fini(struct catalog *catalog);
 
 /* Returns the path for a point. The caller frees it. */
@@ -63,9 +68,23 @@ int catalog_file_next(struct catalog_file *file, struct point_block *block,
                       struct ops_error *error);
 void catalog_file_close(struct catalog_file *file);
 
-/* Reads and verifies a whole point, and returns its header.  */
-int catalog_verify(const struct catalog_entry *entry, const struct ops_observer *observer,
-                   struct point *ret_point, struct ops_error *error);
+/* Fails with KHO_ECHECKSUM if the catalog has a master key but the point or its chain is not
+ * `encrypted`, because it could then be forged. */
+int catalog_check_encrypted(const struct catalog_entry *entry, bool encrypted,
+                            struct ops_error *error);
+/* Reads only a point's header. */
+int catalog_header(const struct catalog_entry *entry, struct point *ret_point,
+                   struct ops_error *error);
+/* Receives a block of records, which is borrowed. Returns false to stop with KHO_ECANCELED. */
+typedef bool (*catalog_visit_fn)(void *arg, const struct point_block *block);
+/* Reads and verifies a whole point, passes its blocks to `visit`, and returns its header. */
+int catalog_read(const struct catalog_entry *entry, catalog_visit_fn visit, void *arg,
+                 const struct ops_observer *observer, struct point *ret_point,
+                 struct ops_error *error);
+struct ledger;
+/* Adds the entries in a point of a ledger to `ledger`. Returns 1 if that has changed it, else 0. */
+int catalog_add_to_ledger(const struct catalog_entry *entry, struct ledger *ledger,
+                          struct ops_error *error);
 /* Checks that `point`, the header of the incremental backup `entry`, continues the previous catalog
  * entry. Stores that entry's header in *ret_previous, which may be the same as `point`. */
 int catalog_previous(const struct catalog *catalog, const struct catalog_entry *entry,

@@ -17,10 +17,9 @@
 #define POINT_MAGIC 0x426F686Bu /* "khoB" */
 
 enum {
-    POINT_FORMAT = 2,
+    POINT_FORMAT = 3,
     CHECKSUM_AT = POINT_HEADER - 8,
     RECORD_HEADER = 24,
-    NO_SEPARATOR = 0xFFFF,
     BLOCK_FULL = 256 << 10, /* a block ends with the record that reaches this size */
     BLOCK_RAW_MAX = BLOCK_FULL + RECORD_HEADER + KHO_KEY_MAX + KHO_VALUE_MAX
 };
@@ -59,21 +58,17 @@ bool point_follows(const struct point *point, const struct point *previous)
 
 static void header_encode(const struct point *point, uint8_t to[POINT_HEADER])
 {
-    const struct kho_collection_info *settings = &point->settings;
     memset(to, 0, POINT_HEADER);
     kho_store32(to, POINT_MAGIC);
     kho_store32(to + 4, POINT_FORMAT);
     kho_store64(to + 8, point->id);
     kho_store64(to + 16, point->parent);
     kho_store32(to + 24, point->number);
-    kho_store32(to + 28, settings->id);
+    kho_store32(to + 28, point->collection_id);
     memcpy(to + 32, point->cluster, 16);
     memcpy(to + 48, point->collection, strlen(point->collection));
-    to[113] = (uint8_t)settings->replicas;
-    kho_store16(to + 114, settings->separator < 0 ? NO_SEPARATOR : (uint16_t)settings->separator);
-    kho_store32(to + 116, settings->retention_s);
-    kho_store32(to + 120, settings->keep_deletes_s);
-    kho_store32(to + 124, settings->expiry != 0);
+    to[112] = point->kind;
+    kho_store64(to + 120, point->dataset);
     kho_store64(to + 128, point->started_ms);
     kho_store64(to + 136, point->records);
     kho_store64(to + 144, point->size);
@@ -85,17 +80,13 @@ static void header_encode(const struct point *point, uint8_t to[POINT_HEADER])
 /* Returns false if a field is out of range. */
 static bool header_decode(const uint8_t from[POINT_HEADER], struct point *point)
 {
-    uint16_t separator = kho_load16(from + 114);
     *point = (struct point){
         .id = kho_load64(from + 8),
         .parent = kho_load64(from + 16),
         .number = kho_load32(from + 24),
-        .settings = {.id = kho_load32(from + 28),
-                     .replicas = from[113],
-                     .separator = separator == NO_SEPARATOR ? -1 : separator,
-                     .retention_s = kho_load32(from + 116),
-                     .keep_deletes_s = kho_load32(from + 120),
-                     .expiry = kho_load32(from + 124) != 0},
+        .collection_id = kho_load32(from + 28),
+        .kind = from[112],
+        .dataset = kho_load64(from + 120),
         .started_ms = kho_load64(from + 128),
         .records = kho_load64(from + 136),
         .size = kho_load64(from + 144),
@@ -104,7 +95,7 @@ static bool header_decode(const uint8_t from[POINT_HEADER], struct point *point)
     memcpy(point->collection, from + 48, 64);
     memcpy(point->from.bytes, from + 152, 48);
     memcpy(point->to.bytes, from + 200, 48);
-    return point->id != 0 && point->number != 0 && point->settings.separator <= UINT8_MAX &&
+    return point->id != 0 && point->number != 0 && point->kind <= KHO_COLLECTION_LEDGER &&
            collection_name_valid(point->collection, strlen(point->collection));
 }
 
@@ -116,23 +107,14 @@ static int write_bytes(struct point_writer *writer, const uint8_t *bytes, size_t
     return fwrite(bytes, 1, len, writer->out) == len ? 0 : stream_error();
 }
 
-int point_writer_init(struct point_writer *writer, FILE *out, const struct point *point)
+static int write_block(struct point_writer *writer, const struct point_buffer *raw)
 {
-    static const uint8_t placeholder[POINT_HEADER];
-    *writer = (struct point_writer){.out = out, .point = *point};
-    writer->point.records = 0;
-    writer->point.size = POINT_HEADER;
-    return write_bytes(writer, placeholder, sizeof placeholder);
-}
-
-static int write_block(struct point_writer *writer)
-{
-    int raw_len = (int)writer->raw.len, bound = LZ4_compressBound(raw_len);
+    int raw_len = (int)raw->len, bound = LZ4_compressBound(raw_len);
     int rc = buffer_reserve(&writer->stored, POINT_BLOCK_HEADER + (size_t)bound);
     if (rc != 0)
         return rc;
     uint8_t *block = writer->stored.bytes;
-    int stored_len = LZ4_compress_default((const char *)writer->raw.bytes,
+    int stored_len = LZ4_compress_default((const char *)raw->bytes,
                                           (char *)block + POINT_BLOCK_HEADER, raw_len, bound);
     KHO_ASSERT(stored_len > 0);
     size_t len = POINT_BLOCK_HEADER + (size_t)stored_len;
@@ -142,6 +124,18 @@ static int write_block(struct point_writer *writer)
     writer->point.size += len;
     writer->raw.len = writer->pending = 0;
     return write_bytes(writer, block, len);
+}
+
+int point_writer_init(struct point_writer *writer, FILE *out, const struct point *point,
+                      const struct point_buffer *map)
+{
+    static const uint8_t placeholder[POINT_HEADER];
+    KHO_ASSERT(map->len > 0 && map->len <= BLOCK_RAW_MAX);
+    *writer = (struct point_writer){.out = out, .point = *point};
+    writer->point.records = 0;
+    writer->point.size = POINT_HEADER;
+    int rc = write_bytes(writer, placeholder, sizeof placeholder);
+    return rc == 0 ? write_block(writer, map) : rc;
 }
 
 int point_writer_add(struct point_writer *writer, const struct kho_result *record)
@@ -166,13 +160,13 @@ int point_writer_add(struct point_writer *writer, const struct kho_result *recor
     writer->raw.len += len;
     writer->point.records++;
     bool full = ++writer->pending == POINT_BLOCK_RECORDS || writer->raw.len >= BLOCK_FULL;
-    return full ? write_block(writer) : 0;
+    return full ? write_block(writer, &writer->raw) : 0;
 }
 
 int point_writer_end(struct point_writer *writer)
 {
     uint8_t header[POINT_HEADER];
-    int rc = writer->pending > 0 ? write_block(writer) : 0;
+    int rc = writer->pending > 0 ? write_block(writer, &writer->raw) : 0;
     if (rc != 0)
         return rc;
     if (fseeko(writer->out, 0, SEEK_SET) != 0)
@@ -210,28 +204,6 @@ static int check_size(struct point_reader *reader, uint64_t size)
     reader->offset = kho_min(size, reader->point.size);
     return damaged(reader, size < reader->point.size ? "the file is truncated"
                                                      : "data follows the last block");
-}
-
-int point_reader_init(struct point_reader *reader, FILE *in, uint64_t size)
-{
-    uint8_t header[POINT_HEADER];
-    *reader = (struct point_reader){.in = in};
-    int rc = read_bytes(reader, header, sizeof header);
-    if (rc != 0)
-        return rc;
-    if (kho_load32(header) != POINT_MAGIC)
-        return damaged(reader, "the file does not start like a backup point");
-    if (kho_load64(header + CHECKSUM_AT) != XXH3_64bits(header, CHECKSUM_AT))
-        return damaged(reader, "the header does not match its checksum");
-    if (kho_load32(header + 4) != POINT_FORMAT) {
-        reader->problem =
-            "the file has another format version; use the version of kho that wrote it";
-        return KHO_EVERSION;
-    }
-    if (!header_decode(header, &reader->point))
-        return damaged(reader, "the header is invalid");
-    reader->offset = POINT_HEADER;
-    return check_size(reader, size);
 }
 
 /* Returns the length of the record that starts the `len` bytes, or 0 if it is invalid. */
@@ -293,26 +265,58 @@ static int read_block(struct point_reader *reader)
     return rc;
 }
 
+/* Reads the next block's contents into `raw`, and advances to the block after it. */
+static int decompress_block(struct point_reader *reader, struct point_buffer *raw)
+{
+    int rc = read_block(reader);
+    if (rc != 0)
+        return rc;
+    const uint8_t *stored = reader->stored.bytes;
+    raw->len = kho_load32(stored + 12);
+    rc = buffer_reserve(raw, raw->len);
+    if (rc != 0)
+        return rc;
+    if (LZ4_decompress_safe((const char *)stored + POINT_BLOCK_HEADER, (char *)raw->bytes,
+                            (int)kho_load32(stored + 8), (int)raw->len) != (int)raw->len)
+        return damaged(reader, "the block cannot be decompressed");
+    reader->offset += reader->stored.len;
+    return 0;
+}
+
+int point_reader_init(struct point_reader *reader, FILE *in, uint64_t size)
+{
+    uint8_t header[POINT_HEADER];
+    *reader = (struct point_reader){.in = in};
+    int rc = read_bytes(reader, header, sizeof header);
+    if (rc != 0)
+        return rc;
+    if (kho_load32(header) != POINT_MAGIC)
+        return damaged(reader, "the file does not start like a backup point");
+    if (kho_load64(header + CHECKSUM_AT) != XXH3_64bits(header, CHECKSUM_AT))
+        return damaged(reader, "the header does not match its checksum");
+    if (kho_load32(header + 4) != POINT_FORMAT) {
+        reader->problem =
+            "the file has another format version; use the version of kho that wrote it";
+        return KHO_EVERSION;
+    }
+    if (!header_decode(header, &reader->point))
+        return damaged(reader, "the header is invalid");
+    reader->offset = POINT_HEADER;
+    rc = check_size(reader, size);
+    return rc == 0 ? decompress_block(reader, &reader->map) : rc;
+}
+
 int point_reader_next(struct point_reader *reader, struct point_block *block)
 {
     if (reader->offset == reader->point.size)
         return reader->records == reader->point.records
                    ? 0
                    : damaged(reader, "the number of records differs from that in the header");
-    int rc = read_block(reader);
+    int rc = decompress_block(reader, &block->raw);
     if (rc != 0)
         return rc;
-    const uint8_t *stored = reader->stored.bytes;
-    block->raw.len = kho_load32(stored + 12);
-    rc = buffer_reserve(&block->raw, block->raw.len);
-    if (rc != 0)
-        return rc;
-    int len =
-        LZ4_decompress_safe((const char *)stored + POINT_BLOCK_HEADER, (char *)block->raw.bytes,
-                            (int)kho_load32(stored + 8), (int)block->raw.len);
-    if (len != (int)block->raw.len || !block_parse(block))
-        return damaged(reader, "the block's records are invalid");
-    reader->offset += reader->stored.len;
+    if (!block_parse(block))
+        return damaged(reader, "the preceding block's records are invalid");
     reader->records += block->count;
     return 1;
 }
@@ -320,6 +324,7 @@ int point_reader_next(struct point_reader *reader, struct point_block *block)
 void point_reader_fini(struct point_reader *reader)
 {
     free(reader->stored.bytes);
+    free(reader->map.bytes);
 }
 
 void point_block_fini(struct point_block *block)

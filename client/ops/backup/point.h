@@ -1,25 +1,24 @@
 /* point.h: writes and reads the file of one backup point. A point holds either all records of a
  * collection (a full point), or the changes since the previous point (an incremental point).
  *
- * Numbers are little-endian. The file is a header, followed by blocks up to its end. If the backup
- * has a master key, all of this is the contents of an encrypted file (encrypted_file.h).
+ * Numbers are little-endian. The file is a header, followed by blocks up to its end. The first
+ * block holds the cluster map with its signature, which is the policy and has the collection's
+ * settings. The other blocks hold records. If the backup has a master key, all of this is the
+ * contents of an encrypted file (encrypted_file.h).
  *
  *   off len header
  *     0   4 magic           "khoB"
- *     4   4 format          2. A reader refuses any other format. Later formats keep the size of
+ *     4   4 format          3. A reader refuses any other format. Later formats keep the size of
  *                           the header and the place of its checksum
  *     8   8 id              random; never zero
  *    16   8 parent          the id of the previous point, or zero in a full point
  *    24   4 number          counts the collection's points in the directory, from 1
- *    28   4 collection_id
+ *    28   4 collection_id   0 in a point that has only the policy
  *    32  16 cluster         the id of the cluster
  *    48  64 collection      the name, NUL-padded
- *   112   1 reserved        0
- *   113   1 replicas
- *   114   2 separator       0xFFFF for none
- *   116   4 retention_s
- *   120   4 keep_deletes_s
- *   124   4 expiry          0 or 1
+ *   112   1 kind            enum kho_collection_kind
+ *   113   7 reserved        0
+ *   120   8 dataset         the id of the collection's data set
  *   128   8 started_ms      when the backup began, by the clock of its machine
  *   136   8 records         including deletions
  *   144   8 size            of the whole file
@@ -32,7 +31,7 @@
  *                           block's offset, so a block is valid only in its own place
  *     8   4 stored_len
  *    12   4 raw_len
- *    16     stored_len bytes: 1 to 1,024 records, compressed together with LZ4
+ *    16     stored_len bytes: the map, or 1 to 1,024 records, compressed together with LZ4
  *
  *   off len record
  *     0   2 key_len         1 to 1,024
@@ -62,7 +61,9 @@ struct point {
     uint32_t number;
     uint8_t cluster[16];
     char collection[COLLECTION_NAME_SIZE];
-    struct kho_collection_info settings; /* its `name` is not used */
+    uint32_t collection_id;
+    uint8_t kind; /* enum kho_collection_kind */
+    uint64_t dataset;
     uint64_t started_ms, records, size;
     struct kho_feed_cursor from, to;
     /* These two are not in the point's header. `key_id` is the short id of the master key. */
@@ -86,8 +87,10 @@ struct point_writer {
 };
 
 /* These three return 0, -ENOMEM, or the -errno of a failed write. `out` is borrowed, and must be an
- * empty file. Call point_writer_fini() in any case. */
-int point_writer_init(struct point_writer *writer, FILE *out, const struct point *point);
+ * empty file. `map` is the encoded map, which is not empty. Call point_writer_fini() in any case.
+ */
+int point_writer_init(struct point_writer *writer, FILE *out, const struct point *point,
+                      const struct point_buffer *map);
 int point_writer_add(struct point_writer *writer, const struct kho_result *record);
 /* Writes the last block and the header. Until then, a reader refuses the file. */
 int point_writer_end(struct point_writer *writer);
@@ -106,10 +109,12 @@ struct point_reader {
     struct point point;
     uint64_t offset, records; /* the next block's offset, and the number of records before it */
     struct point_buffer stored;
+    struct point_buffer
+        map;             /* the encoded map; nothing has checked its contents or its signature */
     const char *problem; /* after KHO_ECHECKSUM or KHO_EVERSION: what is wrong at `offset` */
 };
 
-/* Reads the header, and compares the file's `size` with it. `in` is borrowed. Returns 0,
+/* Reads the header and the map, and checks the file's `size`. `in` is borrowed. Returns 0,
  * KHO_EVERSION (another format), KHO_ECHECKSUM (any damage) or -errno. Call point_reader_fini() in
  * any case. */
 int point_reader_init(struct point_reader *reader, FILE *in, uint64_t size);

@@ -1,237 +1,256 @@
 /* restore.c: see restore.h.
  *
- * A restore first verifies all files of the chain. It then creates a collection with a temporary
- * name, and copies the points into it from the oldest to the newest, with several blocks in flight.
- * Finally it renames the collection, so services see either all records or none.
+ * A restore first verifies the files of all chains. One change of the map then commits the policy,
+ * and creates the collections in the state FILLING. After they are filled, a second change makes
+ * them LIVE. A single collection instead gets its name in a take-over, after its holds are LIVE.
+ * The ledgers are read again before and after that switch, for the erasures that ran meanwhile.
  *
- * Failure: a bad chain or an existing collection is refused before anything is written. After a
- * later error or a cancellation, the temporary collection is dropped. After a crash it remains. */
+ * Failure: a bad chain is refused before anything is written. A copy that is not finished is never
+ * continued, because it could have records of another point. The next restore discards it. Finished
+ * copies of a whole cluster are in the journal, and stay. */
 #include "client/ops/backup/restore.h"
 
-#include "client/ops/base/memory.h"
-#include "client/ops/copy/copy.h"
+#include "client/ops/backup/fill.h"
+#include "client/ops/cluster/reserved.h"
 
-enum { BLOCKS_IN_FLIGHT = 8 };
-
-struct slot {
-    struct point_block block;
-    struct copy copy;
-};
-
-struct restore {
-    const struct restore_options *options;
-    struct ops_error *error;
-    struct restore_result result;
-    struct remote remote;
-    char staging[COLLECTION_NAME_SIZE];
-    struct slot slots[BLOCKS_IN_FLIGHT]; /* a ring buffer of the blocks in flight */
-    uint64_t blocks;                     /* the number of blocks sent so far */
-    struct ops_progress progress;
-};
-
-static int fail(struct restore *restore, int status)
+static bool is_whole(const struct restore_plan *plan)
 {
-    if (status == KHO_ECOLLECTIONEXISTS)
-        return ops_fail(restore->error, status,
-                        "a collection named %s already exists, so nothing was restored; choose "
-                        "another name with --as, or add --take-over to rename it out of the way",
-                        restore->options->name);
-    return ops_fail(restore->error, status, "%s was not restored: %s", restore->options->name,
-                    kho_strerror(status));
+    return plan->options->collection == NULL;
 }
 
-/* Refuses unencrypted files if the user has given a master key, because they could be forged. */
-static int check_encrypted(const struct catalog_entry *entry, bool encrypted,
-                           struct ops_error *error)
+static int fail(const struct restore_item *item, int status, struct ops_error *error)
 {
-    if (encrypted || entry->keyring->count == 0)
-        return 0;
-    return ops_fail(error, KHO_ECHECKSUM,
-                    "the chain of %s is not encrypted, so it could be forged; if you trust it, "
-                    "repeat the command without a key",
-                    entry->path);
+    return status == 0 ? 0
+                       : ops_fail(error, status, "%s was not restored: %s", item->name,
+                                  status == KHO_ECHANGED ? "another admin has changed its copy"
+                                                         : ops_strerror(status));
 }
 
-static bool canceled(const struct restore *restore)
+/* --- Preparing -------------------------------------------------------------------------------- */
+
+static bool proceed_cb(void *arg, const struct point_block *block)
 {
-    return !restore->options->proceed(restore->options->arg);
+    const struct restore_plan *plan = arg;
+    (void)block;
+    return plan->options->proceed(plan->options->arg);
+}
+
+static int verify(struct restore_plan *plan, struct restore_item *item, struct ops_error *error)
+{
+    struct point point;
+    int rc = 0;
+    for (const struct catalog_entry *entry = item->chain.first;
+         item->action == RESTORE_COPY && rc == 0 && entry <= item->chain.last; entry++)
+        rc = catalog_read(entry, proceed_cb, plan, plan->options->observer, &point, error);
+    return rc;
+}
+
+/* Returns true if `name` is an unfinished copy that the item replaces. */
+static bool is_leftover(const struct restore_item *item, const char *name)
+{
+    return restore_creates(item) && item->action != RESTORE_FINISHED &&
+           (strcmp(name, item->filled) == 0 ||
+            remote_is_staging_name(name, item->name, RESTORE_STAGING));
+}
+
+/* Discards the unfinished copies of earlier restores, and commits the policy. */
+static int commit_policy(struct restore_plan *plan, struct ops_error *error)
+{
+    const struct kho_policy *current = &plan->policy.current;
+    struct connection *connection = plan->remote.connection;
+    bool discarded = false;
+    for (size_t c = 0; c < current->collection_count; c++)
+        for (size_t i = 0; i < plan->item_count; i++) {
+            const struct kho_collection_info *one = &current->collections[c];
+            if (one->state != KHO_COLLECTION_FILLING || !is_leftover(&plan->items[i], one->name))
+                continue;
+            /* While the admin read the plan, another restore may have finished this collection. */
+            struct kho_collection_info now;
+            int rc = remote_find(&plan->remote, one->name, &now);
+            if (rc == 0)
+                rc = now.id == one->id && now.state == KHO_COLLECTION_FILLING
+                         ? remote_drop(&plan->remote, one->name)
+                         : KHO_ECHANGED;
+            if (rc != 0)
+                return fail(&plan->items[i], rc, error);
+            discarded = true;
+        }
+    remote_refresh(&plan->remote);
+    return discarded ? policy_apply(connection, &plan->wanted, 0, error)
+                     : policy_plan_apply(&plan->policy, connection, error);
+}
+
+/* Finds the id and the data set that the item's collection has got, and stores its ledger. The
+ * lookup also makes the completion queue fetch the new map. */
+static int adopt(struct restore_plan *plan, struct restore_item *item, struct ops_error *error)
+{
+    struct kho_collection_info created;
+    if (restore_creates(item)) {
+        int rc = remote_find(&plan->remote, item->filled, &created);
+        if (rc != 0 || created.state != KHO_COLLECTION_FILLING)
+            return fail(item, rc != 0 ? rc : KHO_ECHANGED, error);
+        item->settings.id = created.id;
+        item->settings.dataset = created.dataset;
+    }
+    return ledger_store(&item->ledger, plan->remote.connection, item->settings.dataset, error);
 }
 
 /* --- Copying ---------------------------------------------------------------------------------- */
 
-/* Waits until the slot's block has been written, and repeats the write if necessary. */
-static int slot_finish(struct restore *restore, struct slot *slot)
+static int journal_write(struct restore_plan *plan, const struct restore_item *item)
 {
-    unsigned failures = 0;
-    int rc;
-    while ((rc = copy_wait(&slot->copy)) != 0 && !canceled(restore) && copy_retry(rc, &failures))
-        copy_start(&slot->copy);
-    rc = canceled(restore) ? KHO_ECANCELED : rc;
-    return rc == 0 ? 0 : fail(restore, rc);
-}
-
-static void slot_start(struct restore *restore, struct slot *slot)
-{
-    slot->copy = (struct copy){.remote = &restore->remote,
-                               .collection = restore->staging,
-                               .records = slot->block.records,
-                               .count = slot->block.count,
-                               .read_s = copy_now_s()};
-    copy_start(&slot->copy);
-    restore->blocks++;
-    restore->result.records += slot->block.count;
-    restore->progress.records = restore->progress.done = restore->result.records;
-    restore->progress.bytes += slot->block.raw.len;
-    ops_progress(restore->options->observer, &restore->progress);
-}
-
-static void leave_out_erased(struct restore *restore, struct point_block *block)
-{
-    size_t kept = 0;
-    for (size_t i = 0; i < block->count; i++) {
-        const struct kho_result *record = &block->records[i];
-        if (!restore->options->is_erased(restore->options->arg, record))
-            block->records[kept++] = *record;
-    }
-    restore->result.erased += block->count - kept;
-    block->count = kept;
-}
-
-static int copy_point(struct restore *restore, const struct catalog_entry *entry)
-{
-    struct catalog_file file;
-    int rc = catalog_file_open(&file, entry, restore->error);
-    /* The file may have been replaced since the chain was checked. */
-    if (rc == 0)
-        rc = check_encrypted(entry, file.reader.point.encrypted, restore->error);
-    while (rc == 0) {
-        struct slot *slot = &restore->slots[restore->blocks % BLOCKS_IN_FLIGHT];
-        rc = slot_finish(restore, slot);
-        if (rc != 0 || (rc = catalog_file_next(&file, &slot->block, restore->error)) <= 0)
-            break;
-        leave_out_erased(restore, &slot->block);
-        slot_start(restore, slot);
-        rc = 0;
-    }
-    catalog_file_close(&file);
+    char value[RESTORE_JOURNAL_VALUE];
+    const struct kho_item entry = reserved_item(item->name, restore_journal_value(item, value));
+    const struct kho_request put = {
+        .operation = KHO_OP_PUT, .collection = RESTORE_JOURNAL, .items = &entry, .count = 1};
+    struct kho_completion written;
+    int rc = remote_call(&plan->remote, put, &written);
+    kho_completions_release(&written, 1);
     return rc;
 }
 
-/* Copies the points, oldest first. In another order, a restore that takes over a day could purge a
- * tombstone before the key's older record arrives, and the deleted record would reappear. */
-static int copy_chain(struct restore *restore)
+static int copy(struct restore_plan *plan, struct restore_item *item, struct ops_error *error)
 {
-    const struct point_chain *chain = &restore->options->chain;
-    int rc = 0;
-    restore->progress = (struct ops_progress){.what = "restore", .total = chain->records};
-    for (const struct catalog_entry *entry = chain->first; rc == 0 && entry <= chain->last; entry++)
-        rc = copy_point(restore, entry);
-    for (size_t i = 0; i < BLOCKS_IN_FLIGHT; i++) {
-        if (rc == 0)
-            rc = slot_finish(restore, &restore->slots[i]);
-        (void)copy_wait(&restore->slots[i].copy);
-        point_block_fini(&restore->slots[i].block);
-    }
-    ops_progress(restore->options->observer, NULL);
-    return rc;
-}
-
-/* --- The collection --------------------------------------------------------------------------- */
-
-/* Applies the final settings to the restored collection, and renames it to its final name. */
-static int publish(struct restore *restore)
-{
-    struct remote *remote = &restore->remote;
-    struct kho_collection_info staged, named;
-    int rc =
-        remote_enable_expiry(remote, restore->staging, &restore->options->chain.point.settings);
-    if (rc == 0)
-        rc = remote_find(remote, restore->staging, &staged);
-    if (rc != 0)
-        return fail(restore, rc);
-    rc = remote_rename(remote, restore->staging, restore->options->name,
-                       restore->options->take_over);
-    if (rc == 0 || (remote_find(remote, restore->options->name, &named) == 0 && named.id != 0 &&
-                    named.id == staged.id))
+    struct fill fill = {.remote = &plan->remote,
+                        .chain = &item->chain,
+                        .collection = item->filled,
+                        .ledger = &item->ledger,
+                        .proceed = plan->options->proceed,
+                        .arg = plan->options->arg,
+                        .observer = plan->options->observer};
+    if (item->action != RESTORE_COPY)
         return 0;
-    if (!kho_error_is_retryable(rc))
-        return fail(restore, rc);
-    ops_fail(restore->error, rc,
-             "all records were restored to %s, but it may not have been renamed to %s: %s; "
-             "finish with 'kho collection rename'",
-             restore->staging, restore->options->name, kho_strerror(rc));
-    restore->staging[0] = '\0';
-    return rc;
+    int rc = fill_run(&fill, error);
+    item->records = fill.records;
+    item->erased = fill.erased;
+    ledger_mark_applied(&item->ledger);
+    return rc == 0 && is_whole(plan) ? fail(item, journal_write(plan, item), error) : rc;
 }
 
-static int build_collection(struct restore *restore)
+/* Erases what has been erased since the copy began, in its own data set or in that of its source.
+ */
+static int apply_later_erasures(struct restore_plan *plan, struct restore_item *item,
+                                const char *name, struct ops_error *error)
 {
-    struct kho_collection_info staged;
-    remote_staging_name(restore->options->name, RESTORE_STAGING, restore->staging);
-    int rc = remote_create_copy(&restore->remote, restore->staging,
-                                &restore->options->chain.point.settings);
-    if (rc == 0) /* The lookup makes the completion queue fetch the map with the new collection. */
-        rc = remote_find(&restore->remote, restore->staging, &staged);
-    rc = rc == 0 ? copy_chain(restore) : fail(restore, rc);
+    struct connection *connection = plan->remote.connection;
+    if (item->chain.last == NULL || !restore_creates(item) ||
+        item->settings.kind != KHO_COLLECTION_ORDINARY)
+        return 0;
+    remote_refresh(&plan->remote);
+    int rc = ledger_load(&item->ledger, connection, item->chain.point.dataset, error);
+    const struct kho_collection_info *holder = connection_collection(connection, item->name);
+    uint64_t dataset = holder != NULL ? holder->dataset : item->settings.dataset;
+    if (rc == 0 && dataset != item->chain.point.dataset)
+        rc = ledger_load(&item->ledger, connection, dataset, error);
+    if (rc == 0 && ledger_has_new(&item->ledger))
+        rc = ledger_apply(&item->ledger, connection, name, plan->options->observer, &item->erased,
+                          error);
+    return rc == 0 ? ledger_store(&item->ledger, connection, dataset, error) : rc;
+}
+
+static int before_switch(struct restore_plan *plan, struct restore_item *item,
+                         struct ops_error *error)
+{
+    return apply_later_erasures(plan, item, item->filled, error);
+}
+
+/* The switch stands even if this fails, so a failure is only a warning. */
+static int after_switch(struct restore_plan *plan, struct restore_item *item,
+                        struct ops_error *error)
+{
+    if (apply_later_erasures(plan, item, item->name, error) != 0)
+        ops_warn(plan->options->observer,
+                 "warning: %s is restored, but repeat any erasure that ran during this command: %s",
+                 item->name, error->message);
+    return 0;
+}
+
+/* --- The switch ------------------------------------------------------------------------------- */
+
+/* Makes all collections that have their final names LIVE, in one change of the map. */
+static int make_live(struct restore_plan *plan, struct ops_error *error)
+{
+    struct connection *connection = plan->remote.connection;
+    struct policy_plan change = {.steps = NULL};
+    int rc = 0;
+    remote_refresh(&plan->remote);
+    struct kho_policy policy = policy_of_cluster(connection);
+    for (size_t i = 0; rc == 0 && i < plan->item_count; i++) {
+        const struct restore_item *item = &plan->items[i];
+        struct kho_collection_info *filled = policy_collection(&policy, item->filled);
+        if (restore_creates(item) && (filled == NULL || filled->id != item->settings.id))
+            rc = fail(item, KHO_ECHANGED, error);
+        else if (restore_creates(item) && strcmp(item->filled, item->name) == 0)
+            filled->state = KHO_COLLECTION_LIVE;
+    }
     if (rc == 0)
-        rc = publish(restore);
-    if (rc != 0 && remote_drop(&restore->remote, restore->staging) != 0)
-        ops_detail(restore->error,
-                   "the incomplete copy may remain; remove it with 'kho collection drop %s'",
-                   restore->staging);
+        rc = policy_plan_init(&change, connection, &policy, POLICY_SET_STATES, error);
+    if (rc == 0 && change.change_count > 0)
+        rc = policy_plan_apply(&change, connection, error);
+    policy_plan_fini(&change);
+    policy_fini(&policy);
     return rc;
 }
 
-/* Checks that the collection's name can be used, and then verifies the files, which is slower. */
-static int check_before_writing(struct restore *restore)
+/* Gives a single collection its name. Only a take-over also makes it LIVE, so the check that the
+ * name is still free is a step of its own. */
+static int take_name(struct restore_plan *plan, struct restore_item *item, struct ops_error *error)
 {
-    const struct point_chain *chain = &restore->options->chain;
-    struct kho_collection_info existing;
-    struct point point;
-    int rc = remote_find(&restore->remote, restore->options->name, &existing);
-    if (rc == 0 && existing.id != 0 && !restore->options->take_over)
+    struct kho_collection_info named;
+    int rc = remote_find(&plan->remote, item->name, &named);
+    if (rc == 0 && named.id != 0 && !plan->options->take_over)
         rc = KHO_ECOLLECTIONEXISTS;
     if (rc != 0)
-        return fail(restore, rc);
-    if (existing.id != 0 && snprintf(restore->result.replaced, COLLECTION_NAME_SIZE, "%s.%u",
-                                     restore->options->name, existing.id) >= COLLECTION_NAME_SIZE)
-        return ops_fail(
-            restore->error, KHO_ECOLLECTIONNAME,
-            "--take-over cannot rename the existing collection, because %s.%u is too long "
-            "for a name; rename it yourself first",
-            restore->options->name, existing.id);
-    for (const struct catalog_entry *entry = chain->first; rc == 0 && entry <= chain->last; entry++)
-        rc = catalog_verify(entry, restore->options->observer, &point, restore->error);
+        return fail(item, rc, error);
+    rc = remote_rename(&plan->remote, item->filled, item->name, true);
+    if (rc == 0 ||
+        (remote_find(&plan->remote, item->name, &named) == 0 && named.id == item->settings.id))
+        return 0;
+    if (!kho_error_is_retryable(rc))
+        return fail(item, rc, error);
+    return ops_fail(error, rc,
+                    "it is unknown whether the restored collection has become %s: %s; run the "
+                    "command again",
+                    item->name, kho_strerror(rc));
+}
+
+typedef int (*step_fn)(struct restore_plan *plan, struct restore_item *item,
+                       struct ops_error *error);
+
+static int for_each_item(struct restore_plan *plan, step_fn step, struct ops_error *error)
+{
+    int rc = 0;
+    for (size_t i = 0; rc == 0 && i < plan->item_count; i++)
+        rc = step(plan, &plan->items[i], error);
     return rc;
 }
 
-int restore_find_chain(const struct catalog *catalog, const char *collection, uint32_t number,
-                       struct point_chain *ret_chain, struct ops_error *error)
+int restore_run(struct restore_plan *plan, struct ops_error *error)
 {
-    const struct catalog_entry *last = catalog_find(catalog, collection, number);
-    if (last == NULL)
-        return ops_fail(error, KHO_ENOCOLLECTION,
-                        "%s holds no %s of %s; 'kho backup %s --check' lists its points",
-                        catalog->dir, number != 0 ? "such point" : "backup", collection,
-                        catalog->dir);
-    int rc = catalog_chain(catalog, last, ret_chain, error);
-    return rc == 0 ? check_encrypted(last, ret_chain->encrypted, error) : rc;
-}
-
-int restore_run(const struct target *target, const struct restore_options *options,
-                struct restore_result *ret_result, struct ops_error *error)
-{
-    struct restore *restore = abort_if_null(calloc(1, sizeof *restore));
-    restore->options = options;
-    restore->error = error;
-    int rc = remote_init(&restore->remote, target, error);
+    bool staged = !is_whole(plan) && !plan->options->keys_only;
+    int rc = for_each_item(plan, verify, error);
+    if (rc != 0)
+        return rc;
+    rc = commit_policy(plan, error);
     if (rc == 0)
-        rc = check_before_writing(restore);
+        rc = for_each_item(plan, adopt, error);
     if (rc == 0)
-        rc = canceled(restore) ? fail(restore, KHO_ECANCELED) : build_collection(restore);
+        rc = for_each_item(plan, copy, error);
     if (rc == 0)
-        *ret_result = restore->result;
-    remote_fini(&restore->remote);
-    free(restore);
+        rc = for_each_item(plan, before_switch, error);
+    if (rc == 0)
+        rc = make_live(plan, error);
+    if (rc == 0 && staged)
+        rc = take_name(plan, &plan->items[0], error);
+    if (rc == 0)
+        rc = for_each_item(plan, after_switch, error);
+    if (rc == 0 && is_whole(plan) && (rc = remote_drop(&plan->remote, RESTORE_JOURNAL)) != 0)
+        ops_fail(error, rc, "the collections are restored, but %s could not be removed: %s",
+                 RESTORE_JOURNAL, ops_strerror(rc));
+    if (rc != 0 && is_whole(plan))
+        ops_detail(error, "run the command again to continue the restore");
+    else if (rc != 0 && staged && remote_drop(&plan->remote, plan->items[0].filled) != 0)
+        ops_detail(error, "the incomplete copy %s may remain; the next restore of %s removes it",
+                   plan->items[0].filled, plan->items[0].name);
     return rc;
 }

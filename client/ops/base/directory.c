@@ -13,12 +13,17 @@
 
 #include "client/ops/base/memory.h"
 
+int directory_sync_fd(int fd)
+{
+    return fsync(fd) == 0 || errno == EINVAL || errno == EOPNOTSUPP ? 0 : -errno;
+}
+
 int directory_sync(const char *directory)
 {
     int fd = open(directory, O_RDONLY | O_DIRECTORY | O_CLOEXEC);
     if (fd < 0)
         return -errno;
-    int status = fsync(fd) == 0 ? 0 : -errno;
+    int status = directory_sync_fd(fd);
     close(fd);
     return status;
 }

@@ -5,8 +5,10 @@
 
 #include <stddef.h>
 
-/* Makes the entries of a directory durable. */
+/* Makes the entries of a directory durable. It also succeeds on a file system that cannot sync a
+ * directory, such as some network shares, where that is left to the server. */
 int directory_sync(const char *directory);
+int directory_sync_fd(int fd);
 /* Makes the directory entry of `path` durable. */
 int directory_sync_parent(const char *path);
 /* Durably creates a directory with mode 0700, unless it exists. */

@@ -28,6 +28,8 @@ const char *status_code_name(int status)
         return "ENOLOCAL";
     case OPS_EUNHEALTHY:
         return "EUNHEALTHY";
+    case OPS_EFOREIGN:
+        return "EFOREIGN";
     case OPS_EOPEN:
         return "EOPEN";
     default:

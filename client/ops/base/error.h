@@ -9,6 +9,7 @@ enum ops_status {
     OPS_ENOLOCAL = -2003,   /* the directory holds no local cluster */
     OPS_EUNHEALTHY = -2004, /* the cluster is degraded, or a node is unhealthy */
     OPS_EOPEN = -2011,      /* a receipt is still open */
+    OPS_EFOREIGN = -2021,   /* the directory holds the backups of another cluster or collection */
     OPS_EFAILED = -2005     /* a failure without a more specific code */
 };
 /* Like kho_strerror(), but names the `kho` commands that help if a collection is missing. */

@@ -14,6 +14,7 @@
 #include "client/ops/cluster/connection.h"
 
 #define LAYOUT_COLLECTION     "kho.imports" /* also reserved; see transfer/csv_layout.h */
+#define RESTORE_JOURNAL       "kho.restore" /* also reserved; see backup/restore.c */
 #define HEALTH_KEY_DOWN       "nodes/down"
 #define HEALTH_KEY_REPAIR_JOB "job/repair"
 #define HEALTH_PREFIX_BACKUP  "backup/"

@@ -169,9 +169,8 @@ bool remote_is_staging_name(const char *text, const char *name, const char *purp
            text[prefix_len + strspn(text + prefix_len, "0123456789abcdef")] == '\0';
 }
 
-/* Fetches the newest map, and returns the client to use for changing it. It first runs the event
- * loop once to update the loop's cached time, from which deadlines are measured. */
-static struct kho *admin_client(struct remote *remote)
+/* The event loop runs once first, to update its cached time, from which deadlines are measured. */
+struct kho *remote_refresh(struct remote *remote)
 {
     struct waited_status waited = {.done = false};
     struct kho *client = remote->connection->client;
@@ -186,7 +185,7 @@ int remote_create_copy(struct remote *remote, const char *name,
                        const struct kho_collection_info *settings)
 {
     struct waited_status waited = {.done = false};
-    struct kho *client = admin_client(remote);
+    struct kho *client = remote_refresh(remote);
     struct kho_cluster_info info;
     int rc = kho_cluster(client, &info);
     if (rc != 0)
@@ -208,14 +207,15 @@ int remote_enable_expiry(struct remote *remote, const char *name,
     struct kho_collection_info named = *settings;
     named.name = name;
     const unsigned which = KHO_SET_RETENTION | KHO_SET_KEEP_DELETES | KHO_SET_EXPIRY;
-    int rc = kho_collection_set(admin_client(remote), &named, which, 0, waited_status_cb, &waited);
+    int rc =
+        kho_collection_set(remote_refresh(remote), &named, which, 0, waited_status_cb, &waited);
     return connection_await(remote->connection, rc, &waited);
 }
 
 int remote_rename(struct remote *remote, const char *name, const char *to, bool take_over)
 {
     struct waited_status waited = {.done = false};
-    int rc = kho_collection_rename(admin_client(remote), name, to, take_over, 0, waited_status_cb,
+    int rc = kho_collection_rename(remote_refresh(remote), name, to, take_over, 0, waited_status_cb,
                                    &waited);
     return connection_await(remote->connection, rc, &waited);
 }
@@ -225,7 +225,7 @@ int remote_drop(struct remote *remote, const char *name)
     struct waited_status waited = {.done = false};
     if (name[0] == '\0')
         return 0;
-    int rc = kho_collection_delete(admin_client(remote), name, 0, waited_status_cb, &waited);
+    int rc = kho_collection_delete(remote_refresh(remote), name, 0, waited_status_cb, &waited);
     rc = connection_await(remote->connection, rc, &waited);
     return rc == KHO_ENOCOLLECTION ? 0 : rc;
 }
@@ -238,7 +238,7 @@ int remote_prepare_reports(struct remote *remote)
     int rc = remote_find(remote, HEALTH_COLLECTION, &health);
     if (rc != 0 || health.id != 0)
         return rc;
-    admin_client(remote);
+    remote_refresh(remote);
     rc = connection_create_collection(remote->connection, HEALTH_COLLECTION);
     return rc == 0 ? remote_find(remote, HEALTH_COLLECTION, &health) : rc;
 }

@@ -35,6 +35,8 @@ int remote_call(struct remote *remote, struct kho_request request,
                 struct kho_completion *ret_completion);
 /* Lists the collections in the newest available map. Release *ret_completion in any case. */
 int remote_collections(struct remote *remote, struct kho_completion *ret_completion);
+/* Fetches the newest available map for the connection, and returns the connection's client. */
+struct kho *remote_refresh(struct remote *remote);
 /* Looks up a collection's id and settings. The id is 0 if there is no such collection. */
 int remote_find(struct remote *remote, const char *name, struct kho_collection_info *ret_settings);
 /* Returns the epoch of the map in which the queue looks up names. It contacts no node. */

@@ -443,11 +443,16 @@ static bool some_slot_below(const struct ledger *ledger, enum slot_state state, 
     return false;
 }
 
+bool ledger_has_new(const struct ledger *ledger)
+{
+    return some_slot_below(ledger, SLOT_APPLIED, false);
+}
+
 int ledger_apply_new(struct ledger *ledger, struct connection *connection, const char *name,
                      const struct ops_observer *observer, uint64_t *erased, struct ops_error *error)
 {
     struct applying applying = {.ledger = ledger};
-    if (!some_slot_below(ledger, SLOT_APPLIED, false))
+    if (!ledger_has_new(ledger))
         return 0;
     for (size_t i = 0; i < kho_min(ledger->noted_count, NOTED_MAX); i++) {
         const struct kho_item *noted = &ledger->noted[i];

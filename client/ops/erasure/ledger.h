@@ -69,6 +69,8 @@ int ledger_enforce(struct connection *connection, uint64_t dataset, const char *
 void ledger_note_deletion(struct ledger *ledger, const void *key, size_t key_len);
 /* Declares that the present entries have been applied, for example by an earlier process. */
 void ledger_mark_applied(struct ledger *ledger);
+/* Returns true if some entry has not been applied yet. */
+bool ledger_has_new(const struct ledger *ledger);
 /* Works like ledger_apply(), for the entries that have not been applied yet. It also erases the
  * values that copied deletions have already hidden. Call it after a round of the source's feed that
  * began after the entries were added. The noted deletions then normally supply all keys, so that no

@@ -26,8 +26,10 @@ static const struct number repair_numbers[] = {
     {NUMBER(repair_record, bytes_copied)},    {NUMBER(repair_record, finished_at_ms)},
     {NUMBER(repair_record, expiry_at_ms)},    {NUMBER(repair_record, records_expired)},
     {NUMBER(repair_record, expiry_failures)}, {.name = NULL}};
-static const struct number backup_numbers[] = {
-    {NUMBER(backup_record, point)}, {NUMBER(backup_record, started_at_ms)}, {.name = NULL}};
+static const struct number backup_numbers[] = {{NUMBER(backup_record, point)},
+                                               {NUMBER(backup_record, started_at_ms)},
+                                               {NUMBER(backup_record, failed_at_ms)},
+                                               {.name = NULL}};
 static const struct number mirror_numbers[] = {{NUMBER(mirror_record, updated_at_ms)},
                                                {NUMBER(mirror_record, copied_until_ms)},
                                                {.name = NULL}};
@@ -93,13 +95,17 @@ bool repair_record_decode(const void *bytes, size_t len, struct repair_record *r
 
 char *backup_record_encode(const struct backup_record *record)
 {
-    return encode(json_object(), backup_numbers, record);
+    return encode(json_pack("{s:s}", "code", printable(record->code)), backup_numbers, record);
 }
 
 bool backup_record_decode(const void *bytes, size_t len, struct backup_record *ret_record)
 {
     json_t *json = json_loadb(bytes, len, 0, NULL);
-    bool valid = decode_numbers(json, backup_numbers, ret_record);
+    const char *code;
+    bool valid = decode_numbers(json, backup_numbers, ret_record) &&
+                 json_unpack(json, "{s:s}", "code", &code) == 0;
+    if (valid)
+        snprintf(ret_record->code, sizeof ret_record->code, "%s", printable(code));
     json_decref(json);
     return valid;
 }

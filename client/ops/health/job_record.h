@@ -30,9 +30,11 @@ struct repair_record {
     uint64_t expiry_failures; /* the expiry passes that have failed since `expiry_at_ms` */
 };
 
-/* The latest complete backup of a collection. */
+/* The latest complete backup of a collection, and any failure since. */
 struct backup_record {
-    uint64_t point, started_at_ms;
+    uint64_t point, started_at_ms; /* both are 0 if there is none */
+    uint64_t failed_at_ms;         /* when a later backup last failed, or 0 */
+    char code[JOB_TEXT_SIZE];      /* status_code_name() of that failure, or "" */
 };
 
 /* The mirror of a collection writes this to both its source and its target cluster. */

@@ -76,7 +76,8 @@
  *   112   8 trashed_s    when it was moved to the trash, in seconds since 1970; otherwise 0
  *   120   1 kind         enum kho_collection_kind
  *   121   1 state        enum kho_collection_state
- *   122   6 reserved     0
+ *   122   1 inherited    1 if its records began as a copy, or it has taken over a name; else 0
+ *   123   5 reserved     0
  *
  * The placement table follows: for each partition `width` x { node 2 }. The nodes of a partition
  * are distinct, and the first R are its replicas. The epochs come next:
@@ -151,6 +152,7 @@ struct map_collection {
     uint64_t dataset; /* decoding replaces a stored 0 with map_default_dataset() */
     uint64_t trashed_s;
     uint8_t kind, state;
+    bool inherited;
     uint64_t quota_bytes;
     bool unaudited, zstd;
     uint32_t retention_s, keep_deletes_s, loss_epoch;
@@ -344,6 +346,7 @@ static inline void map_collection(const struct map *m, uint32_t index, struct ma
     ret->trashed_s = kho_load64(p + 112);
     ret->kind = p[120];
     ret->state = p[121];
+    ret->inherited = p[122] != 0;
     ret->quota_bytes = kho_load64(p + 96);
     ret->unaudited = p[93] != 0 && ret->kind != KHO_COLLECTION_HOLD;
     ret->zstd = p[95] != 0;
@@ -792,6 +795,7 @@ static inline void map_encode(const struct map_parts *parts, uint8_t *to)
         kho_store64(p + 112, c->trashed_s);
         p[120] = c->kind;
         p[121] = c->state;
+        p[122] = c->inherited;
         kho_store32(p + 80, c->retention_s);
         kho_store32(p + 84, c->keep_deletes_s);
         kho_store32(p + 88, c->loss_epoch);

@@ -13,7 +13,7 @@ import time
 import pytest
 
 from clusters import issue
-from harness import AGENT, BIN, ROOT, Manager, path, run, start_subprocess, wait_for
+from harness import AGENT, BIN, KHO, ROOT, Manager, path, run, start_subprocess, wait_for
 from members import free_ports
 
 DIST = pathlib.Path(ROOT, "client/dist")
@@ -66,6 +66,9 @@ def settings_of(job, seeds, certs):
     settings = "cluster = %s\ncerts = %s\n" % (seeds, certs)
     if job == "monitor":
         settings += "listen = 127.0.0.1:%d\n" % free_ports(1)[0]
+    if job == "backup":
+        run(KHO, "key", "add", path("backup.keys"))
+        settings += "key-file = %s\n" % path("backup.keys")
     if job == "mirror":
         settings += "arguments = records\nto = 127.0.0.1:2\nto-certs = %s\n" % issue("admin", "target")
     return settings

@@ -20,12 +20,13 @@ from harness import AGENT, KHO, Program, path, run, say, wait_for
 pytestmark = pytest.mark.guard
 
 DIR = "backup"  # in the directory of the test, where programs run
+PLAIN = "--unencrypted"  # so that the tests can change the files
 FULL, SECOND = "people.000001.full", "people.000002.incremental"
 
 
 def back_up(cluster, *args):
     """Returns the new points by collection."""
-    return {point["collection"]: point for point in cluster.kho("backup", DIR, "--json", *args).json()["points"]}
+    return {point["collection"]: point for point in cluster.kho("backup", PLAIN, DIR, "--json", *args).json()["points"]}
 
 
 def files():
@@ -94,17 +95,13 @@ def test_each_point_is_listed_and_restores_records_versions_and_settings(cluster
 
 
 def test_existing_collection_and_damaged_chain_are_refused_and_change_nothing(cluster, history):
-    longest = "n" * 64
-    cluster.kho("collection", "create", longest)
     before = collections(cluster)
-    refused(cluster.kho("restore", DIR, "people", "--as", longest, "--take-over", "--json", expect=2),
-            "ECOLLECTIONNAME", "too long")
     refused(cluster.kho("restore", DIR, "people", "--point", "1", "--json", expect=6),
             "ECOLLECTIONEXISTS", "--take-over")
     refused(cluster.kho("restore", DIR, "people", "--point", "9", "--json", expect=7), "ENOCOLLECTION", "no such point")
-    refused(cluster.kho("backup", DIR, "nobody", "--json", expect=7), "ENOCOLLECTION", "nobody")
+    refused(cluster.kho("backup", PLAIN, DIR, "nobody", "--json", expect=7), "ENOCOLLECTION", "nobody")
     for _ in range(2):
-        cluster.kho("backup", path("other"), "people")
+        cluster.kho("backup", PLAIN, path("other"), "people")
 
     bad = path("bad")
     for name, damage, code, word in (
@@ -118,8 +115,8 @@ def test_existing_collection_and_damaged_chain_are_refused_and_change_nothing(cl
         damage(os.path.join(bad, name))
         refused(run(KHO, "backup", bad, "--check", "--json", expect=5), code, word)
         refused(cluster.kho("restore", bad, "people", "--take-over", "--json", expect=5), code, word)
-    refused(cluster.kho("backup", bad, "people", "--json", expect=5), "EDAMAGED", "--full")
-    assert cluster.kho("backup", bad, "people", "--full", "--json").json()["points"][0]["full"], \
+    refused(cluster.kho("backup", PLAIN, bad, "people", "--json", expect=5), "EDAMAGED", "--full")
+    assert cluster.kho("backup", PLAIN, bad, "people", "--full", "--json").json()["points"][0]["full"], \
         "--full starts a new chain"
     assert collections(cluster) == before, "no collection was created or renamed"
     check_equal(records(cluster, "people"), history[2], "people is unchanged")
@@ -127,16 +124,16 @@ def test_existing_collection_and_damaged_chain_are_refused_and_change_nothing(cl
 
 def test_full_disk_kill_and_concurrent_backup_leave_the_chain_intact(cluster, history):
     intact = files()
-    refused(run("sh", "-c", 'ulimit -f 64; exec "$@"', "sh", KHO, "--dir", cluster.dir, "backup", DIR,
+    refused(run("sh", "-c", 'ulimit -f 64; exec "$@"', "sh", KHO, "--dir", cluster.dir, "backup", DIR, PLAIN,
                 "people", "--full", "--json", expect=6), "EFBIG", "intact")
     assert files() == intact, "the failed backup has left nothing"
     # The backup cannot get its records while two nodes are paused.
     paused = [cluster.pid(name) for name in "bc"]
     for pid in paused:
         os.kill(pid, signal.SIGSTOP)
-    stuck = cluster.kho_background("backup", DIR, "people", "--deadline", "60s")
+    stuck = cluster.kho_background("backup", PLAIN, DIR, "people", "--deadline", "60s")
     wait_for("the partial file", lambda: "people.000004.incremental.part" in files())
-    refused(cluster.kho("backup", DIR, "logs", "--json", expect=6), "EBUSY", "another backup")
+    refused(cluster.kho("backup", PLAIN, DIR, "logs", "--json", expect=6), "EBUSY", "another backup")
     stuck.process.kill()
     stuck.wait(expect=-signal.SIGKILL)
     for pid in paused:
@@ -153,7 +150,8 @@ def test_backup_starts_a_new_chain_after_a_restore_or_a_refused_cursor(cluster, 
     back_up(cluster, "people", "--full")
 
     say("a restore takes over the name, and the next backup is a full one")
-    replaced = cluster.kho("restore", DIR, "people", "--point", "2", "--take-over", "--json").json()["replaced"]
+    replaced = cluster.kho("restore", DIR, "people", "--point", "2", "--take-over", "--json").json()
+    replaced = replaced["collections"][0]["replaced"]
     check_equal(records(cluster, "people"), history[1], "people is back at point 2")
     check_equal(records(cluster, replaced), history[2], "the previous collection is kept")
     back_up(cluster, "people")
@@ -166,7 +164,7 @@ def test_backup_starts_a_new_chain_after_a_restore_or_a_refused_cursor(cluster, 
         header = last.read(200) + old.read(248)[200:]  # with the cursor of the replaced collection
         last.seek(0)
         last.write(header + struct.pack("<Q", xxh3(header, len(header))))
-    assert "no longer known" in cluster.kho("backup", DIR, "people").text, \
+    assert "no longer known" in cluster.kho("backup", PLAIN, DIR, "people").text, \
         "the backup says why it is a full one"
     cluster.kho("restore", DIR, "people", "--as", "point6")
     check_equal(records(cluster, "point6"), history[1], "the new chain equals the source")
@@ -177,7 +175,7 @@ def test_backup_and_restore_do_not_wait_for_a_node_that_is_down(cluster):
     cluster.kho("collection", "create", "people")
     load(cluster, "people", range(100), "first")
     cluster.kill("c")
-    cluster.kho("backup", DIR, "--deadline", "10m", within=30)
+    cluster.kho("backup", PLAIN, DIR, "--deadline", "10m", within=30)
     cluster.kho("restore", DIR, "people", "--as", "copy", "--deadline", "10m", within=30)
     check_equal(records(cluster, "copy"), records(cluster, "people"), "the copy is complete")
 
@@ -185,7 +183,7 @@ def test_backup_and_restore_do_not_wait_for_a_node_that_is_down(cluster):
 def test_job_backs_up_what_is_due_and_outlasts_failures(cluster):
     def configure(every):
         with open(path("backup.conf"), "w", encoding="utf-8") as conf:
-            conf.write("cluster = %s\ncerts = %s\narguments = %s people logs later\nevery = %s\n" % (
+            conf.write("cluster = %s\ncerts = %s\narguments = %s people logs later\nunencrypted = yes\nevery = %s\n" % (
                 cluster.seeds(), cluster.admin, path(DIR), every))
 
     def wait_for_point(name):
@@ -216,10 +214,10 @@ def test_job_backs_up_what_is_due_and_outlasts_failures(cluster):
     check_equal(records(cluster, "copy"), records(cluster, "people"), "the job's chain is restored")
 
 
-def test_unfinished_copies_are_backed_up_only_if_they_are_named(cluster):
-    staging = ["people.restoring-0123abcd", "a.b.mirroring-ffffffff"]
-    ordinary = ["people.restoring-monday", "people.exported-0123abcd", "mirroring-0123abcd"]
-    for name in staging + ordinary:
+def test_backup_needs_a_key_and_omits_the_trash(cluster):
+    for name in "people", "drafts":
         cluster.kho("collection", "create", name)
-    assert set(back_up(cluster)) == set(ordinary)
-    assert set(back_up(cluster, *staging)) == set(staging)
+    cluster.kho("collection", "drop", "drafts", "--yes")
+    refused(cluster.kho("backup", DIR, "--json", expect=2), "EUSAGE", "--key-file", "--unencrypted")
+    assert set(back_up(cluster)) == {"people"}
+    assert files().keys() == {"people.000001.full", "kho.policy.000001.full", "lock", "lock-rules"}

@@ -1,5 +1,5 @@
 """Encrypted backups and exports hide their records, need their key, and are refused after any change.
-A restore or an import leaves out the records that a receipt has erased."""
+A restore leaves out the records that were erased."""
 
 import json
 import os
@@ -57,7 +57,7 @@ def cluster(clusters):
 @pytest.fixture
 def chain(cluster):
     """The points of three backups: a plain one, an encrypted one, and another after a change."""
-    points = [back_up(cluster), back_up(cluster, *KEY)]
+    points = [back_up(cluster, "--unencrypted"), back_up(cluster, *KEY)]
     cluster.kho("put", "people", "citizen0/a", "changed")
     return points + [back_up(cluster, *KEY)]
 
@@ -91,8 +91,7 @@ def test_wrong_keys_and_plain_or_changed_files_are_refused(cluster, chain):
                 first_key)
         assert "--key-file" in cluster.kho("import", "x", EXPORT, "--create", *key, expect=6).text, \
             "the remedy is named"
-    refused(cluster.kho("backup", DIR, "people", "--json", expect=6), "EWRONGKEY", "--full",
-            "only if you give a key")
+    refused(cluster.kho("backup", DIR, "people", "--unencrypted", "--json", expect=6), "EWRONGKEY", first_key)
     refused(cluster.kho("restore", DIR, "people", "--point", "1", "--as", "x", "--json", *KEY, expect=5),
             "ECHECKSUM", "not encrypted")
     shutil.copytree(path(DIR), path("bad"))
@@ -133,11 +132,10 @@ def test_restore_makes_no_core_dump_and_refuses_a_plain_point_that_appears_after
     assert collections(cluster).keys() == before, "no collection was created"
 
 
-def test_receipts_keep_erased_records_out_of_old_and_new_chains(cluster, chain):
+def test_ledger_keeps_erased_records_out_of_old_and_new_chains(cluster, chain):
     first_key = chain[1]["key"]
     expected = records(cluster, "people")
     cluster.kho("restore", DIR, "people", "--as", "restored", *KEY)
-    cluster.kho("export", "people", EXPORT, "--yes", *KEY)
 
     say("after a rotation, the next backup starts a new chain, and the old one stays readable")
     run(KHO, "key", "add", KEYS)
@@ -147,42 +145,22 @@ def test_receipts_keep_erased_records_out_of_old_and_new_chains(cluster, chain):
     assert [entry["key"] for entry in listed] == [None, first_key, first_key, point["key"]], \
         "--check shows the keys"
 
-    say("receipts keep erased records out of a restore and an import")
+    say("the ledger keeps erased records out of a restore")
     cluster.kho("del", "people", "citizen2/b")  # The backups still have it.
     cluster.kho("erase", "people", "citizen1/a", "citizen3/a", "--receipt", RECEIPTS)
     cluster.kho("erase", "people", "citizen2", "--group", "--receipt", RECEIPTS)
     cluster.kho("erase", "restored", "citizen4/a", "--receipt", RECEIPTS)
     cluster.kho("put", "people", "citizen3/a", "registered again")
-    back_up(cluster, *KEY)
-    result = cluster.kho("restore", DIR, "people", "--point", "3", "--as", "old", "--erased", RECEIPTS,
-                         "--json", *KEY)
+    cluster.kho("backup", DIR, *KEY)
+    result = cluster.kho("restore", DIR, "people", "--point", "3", "--as", "old", "--json", *KEY)
     left = {key: row
             for key,
             row in expected.items() if key not in ("citizen1/a", "citizen2/a", "citizen2/b", "citizen3/a")}
     check_equal(records(cluster, "old"), left, "exactly the collection's erased records are missing")
     # An incremental point may repeat records that were written just before the previous one.
-    counts, total = result.json(), listed[1]["records"] + listed[2]["records"]
+    counts, total = result.json()["collections"][0], listed[1]["records"] + listed[2]["records"]
     assert counts["erased"] >= 4 and counts["records"] + counts["erased"] == total, \
         "they are counted: %s" % result
-    text = cluster.kho("restore", DIR, "people", "--as", "new", "--erased", RECEIPTS, *KEY).text
-    assert "warning" not in text, "the original receipts need no warning: " + text
+    cluster.kho("restore", DIR, "people", "--as", "new", *KEY)
     check_equal(records(cluster, "new"), records(cluster, "people"),
                 "a record from after the erasure is restored")
-    result = cluster.kho("import", "imported", EXPORT, "--create", "--erased", RECEIPTS, "--erased-from",
-                         "people", "--json", *KEY)
-    assert records(cluster, "imported").keys() == left.keys() and result.json()["erased"] == 4, \
-        "the import leaves them out"
-    write(path("receipts", "damaged.receipt"), b"not a receipt")
-    refused(cluster.kho("restore", DIR, "people", "--as", "x", "--erased", RECEIPTS, "--json", *KEY,
-                        expect=None), "ERECEIPT", "damaged.receipt")
-    os.remove(path("receipts", "damaged.receipt"))
-
-    say("the receipt of a repeated erasure also matches later records, so a restore warns")
-    cluster.kho("put", "people", "citizen3/a", "changed after the backup")
-    cluster.kho("erase", "people", "--from-receipt", RECEIPTS, "--receipt", path("repeated"))
-    text = cluster.kho("restore", DIR, "people", "--point", "3", "--as", "repeated", "--erased",
-                       path("repeated"), *KEY).text
-    check_equal(records(cluster, "repeated"), left, "no erased record is restored")
-    # Repeating a group's erasure makes one receipt for its known keys, and one for the group.
-    assert len(os.listdir(path("repeated"))) == 3 and text.count("original receipt") == 2, \
-        "only the two receipts without groups get the warning: " + text

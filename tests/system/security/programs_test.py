@@ -142,8 +142,8 @@ def test_records_are_imported_and_copied_with_the_least_rights(clusters, cluster
     cluster.grant("police", "kho.imports", "read")
     exported = cluster.kho("export", "records", "-", "--format", "csv", "--certs", police).out
     assert sorted(exported.split()) == sorted(CSV.split()), "the export is complete: %s" % exported
-    refused(cluster, police, ("backup", path("denied"), "other"), "other")
-    backup = "backup", path("backup"), "records", "--certs", police
+    refused(cluster, police, ("backup", path("denied"), "other", "--unencrypted"), "other")
+    backup = "backup", path("backup"), "records", "--unencrypted", "--certs", police
     assert "grant write on it" in cluster.kho(*backup).text, "the report needs a grant"
     cluster.grant("police", "kho.health", "write")
     cluster.kho(*backup)

@@ -88,7 +88,7 @@ static int head_write(struct writer *writer)
         return status;
     status = atomic_file_write(archive_path(writer->dir, "head", &path), bytes, len);
     free(bytes);
-    return status == 0 ? sync_fd(writer->dir_fd) : status;
+    return status == 0 ? directory_sync_fd(writer->dir_fd) : status;
 }
 
 /* Returns false if the open volume's file was removed or replaced. Writes would not detect that. */
@@ -182,7 +182,7 @@ static int volume_create(struct writer *writer, struct crypto_bytes checkpoint)
     int status = write_at(writer->volume_fd, checkpoint.data, checkpoint.len, 0);
     if (status == 0)
         status = volume_hash_start(writer->crypto, checkpoint, head->volume_hash);
-    return status == 0 ? sync_fd(writer->dir_fd) : status;
+    return status == 0 ? directory_sync_fd(writer->dir_fd) : status;
 }
 
 /* Ends the last volume, if there is one, and starts the next. */
@@ -259,7 +259,7 @@ static int head_open(struct writer *writer, const struct kho_id *cluster)
     if (archive_head_is_outdated(writer->dir, &writer->head, &owner))
         return failed(writer, KHO_ECHECKSUM, "the file 'head' is older than the volumes");
     /* The process that wrote this head may have died before its directory entry was durable. */
-    return failed(writer, sync_fd(writer->dir_fd), "cannot sync the directory");
+    return failed(writer, directory_sync_fd(writer->dir_fd), "cannot sync the directory");
 }
 
 /* Finishes a removal that a crash has interrupted, and rebuilds missing indexes. A search does not
@@ -322,7 +322,7 @@ static int map_append(struct writer *writer, const struct map *map)
         status = sync_fd(fd);
     close(fd);
     if (status == 0)
-        status = sync_fd(writer->dir_fd);
+        status = directory_sync_fd(writer->dir_fd);
     writer->head.maps_length += map->length;
     return status == 0 ? maps_hash_add(writer->crypto, map, writer->head.maps_hash) : status;
 }

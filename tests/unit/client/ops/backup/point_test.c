@@ -14,12 +14,9 @@ static const struct point HEADER = {
     .number = 4,
     .cluster = {1, 2, 3},
     .collection = "a-name-of-sixty-four-characters.a-name-of-sixty-four-characters.",
-    .settings = {.id = 9,
-                 .replicas = 3,
-                 .separator = '/',
-                 .retention_s = 10,
-                 .keep_deletes_s = 11,
-                 .expiry = 1},
+    .collection_id = 9,
+    .kind = KHO_COLLECTION_LEDGER,
+    .dataset = UINT64_MAX - 2,
     .started_ms = 1700000000000,
     .from = {{[47] = 5}},
     .to = {{[47] = 6}},
@@ -31,6 +28,11 @@ static const struct kho_result SMALL[] = {
     {.key = "\0\n", .key_len = 2, .version = {1, 0}},
 };
 
+static uint8_t g_map[] = {'m', 'a', 'p'};
+static const struct point_buffer MAP = {.bytes = g_map, .len = sizeof g_map};
+/* LZ4 adds one byte to so short a map. */
+enum { RECORDS_AT = POINT_HEADER + POINT_BLOCK_HEADER + sizeof g_map + 1 };
+
 static struct point_block g_block;
 
 /* Writes `count` records, repeating the `distinct` given ones. The caller frees the bytes. */
@@ -39,7 +41,7 @@ static struct point_buffer write_file(const struct kho_result *records, size_t d
 {
     struct point_writer writer;
     FILE *out = tmpfile();
-    assert_int_equal(point_writer_init(&writer, out, &HEADER), 0);
+    assert_int_equal(point_writer_init(&writer, out, &HEADER, &MAP), 0);
     for (size_t i = 0; i < count; i++)
         assert_int_equal(point_writer_add(&writer, &records[i % distinct]), 0);
     assert_int_equal(point_writer_end(&writer), 0);
@@ -82,7 +84,7 @@ static long read_file(uint8_t *bytes, size_t len, const struct kho_result *recor
     return rc != 0 ? rc : (long)count;
 }
 
-/* The header keeps the settings, the time and the cursors. */
+/* A point keeps its data set, its time, its cursors and the map. */
 static void test_header(void **state)
 {
     struct point_buffer file = write_file(SMALL, 3, 3);
@@ -93,10 +95,10 @@ static void test_header(void **state)
     assert_int_equal(point_reader_init(&reader, in, file.len), 0);
     assert_string_equal(point->collection, HEADER.collection);
     assert_true(point->id == 77 && point->parent == 76 && point->number == 4);
-    assert_true(point->settings.id == 9);
-    assert_true(point->settings.replicas == 3 && point->settings.separator == '/');
-    assert_true(point->settings.retention_s == 10 && point->settings.keep_deletes_s == 11);
-    assert_true(point->settings.expiry == 1 && point->started_ms == HEADER.started_ms);
+    assert_true(point->collection_id == 9 && point->kind == KHO_COLLECTION_LEDGER);
+    assert_true(point->dataset == HEADER.dataset && point->started_ms == HEADER.started_ms);
+    assert_int_equal(reader.map.len, MAP.len);
+    assert_memory_equal(reader.map.bytes, MAP.bytes, MAP.len);
     assert_true(point->records == 3 && point->size == file.len);
     assert_memory_equal(point->cluster, HEADER.cluster, sizeof HEADER.cluster);
     assert_memory_equal(&point->from, &HEADER.from, sizeof HEADER.from);
@@ -114,7 +116,7 @@ static void test_round_trip(void **state)
     for (size_t i = 0; i < KHO_COUNT_OF(counts); i++) {
         struct point_buffer file = write_file(SMALL, 3, counts[i]);
         assert_int_equal(read_file(file.bytes, file.len, SMALL, 3), counts[i]);
-        assert_true(file.len < POINT_HEADER + 64 + counts[i]);
+        assert_true(file.len < RECORDS_AT + 64 + counts[i]);
         free(file.bytes);
     }
 }
@@ -156,9 +158,9 @@ static void test_damage(void **state)
 static void test_misplaced_block(void **state)
 {
     struct point_buffer file = write_file(SMALL, 1, (size_t)2 * POINT_BLOCK_RECORDS);
-    size_t block_len = (file.len - POINT_HEADER) / 2;
+    size_t block_len = (file.len - RECORDS_AT) / 2;
     (void)state;
-    memcpy(file.bytes + POINT_HEADER + block_len, file.bytes + POINT_HEADER, block_len);
+    memcpy(file.bytes + RECORDS_AT + block_len, file.bytes + RECORDS_AT, block_len);
     assert_int_equal(read_file(file.bytes, file.len, SMALL, 1), KHO_ECHECKSUM);
     free(file.bytes);
 }
@@ -168,7 +170,7 @@ static void test_other_format(void **state)
 {
     struct point_buffer file = write_file(SMALL, 3, 3);
     (void)state;
-    for (uint8_t format = 1; format <= 3; format += 2) {
+    for (uint8_t format = 2; format <= 4; format += 2) {
         file.bytes[4] = format;
         kho_store64(file.bytes + POINT_HEADER - 8, XXH3_64bits(file.bytes, POINT_HEADER - 8));
         assert_int_equal(read_file(file.bytes, file.len, SMALL, 3), KHO_EVERSION);
@@ -193,7 +195,7 @@ static void test_full_disk(void **state)
     struct point_writer writer;
     FILE *out = fopen("/dev/full", "we");
     (void)state;
-    assert_int_equal(point_writer_init(&writer, out, &HEADER), 0);
+    assert_int_equal(point_writer_init(&writer, out, &HEADER, &MAP), 0);
     assert_int_equal(point_writer_add(&writer, &SMALL[0]), 0);
     assert_int_equal(point_writer_end(&writer), -ENOSPC);
     point_writer_fini(&writer);

@@ -49,7 +49,8 @@ static void test_future(void **state)
  * dropped. */
 static void test_backups(void **state)
 {
-    static const struct backup_record records[] = {{1, 999000}, {2, 0}, {3, 1005000}};
+    static const struct backup_record records[] = {
+        {1, 999000, 0, ""}, {2, 0, 0, ""}, {3, 1005000, 1006000, "ENOSPC"}};
     struct snapshot snapshot = {.taken_at_ms = NOW_MS};
     (void)state;
     for (size_t i = 0; i < KHO_COUNT_OF(records); i++) {
@@ -62,6 +63,8 @@ static void test_backups(void **state)
     struct snapshot_copy *copies = snapshot.backups.items;
     assert_int_equal(snapshot.backups.count, 2);
     assert_true(copies[0].backup.point == 3 && copies[0].age_s == 5);
+    assert_int_equal(copies[0].backup.failed_at_ms, 1006000);
+    assert_string_equal(copies[0].backup.code, "ENOSPC");
     assert_true(copies[1].backup.point == 1 && copies[1].age_s == 1);
     free(copies);
 }

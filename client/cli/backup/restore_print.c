@@ -1,0 +1,155 @@
+/* restore_print.c: see restore_print.h. */
+#include "client/cli/backup/restore_print.h"
+
+#include "client/cli/output/print.h"
+#include "client/cli/security/plan_print.h"
+
+/* An action's stable name, its explanation, and the status that it causes. */
+struct wording {
+    const char *name, *text;
+    int status;
+};
+
+static const struct wording item_wordings[] = {
+    [RESTORE_COPY] = {"copy", "", 0},
+    [RESTORE_FINISHED] = {"finished", "an earlier run has copied it", 0},
+    [RESTORE_EMPTY] = {"empty", "it was never backed up, and is created without records", 0},
+    [RESTORE_EXISTS] = {"exists", "the cluster has it, and keeps it as it is", 0},
+    [RESTORE_DROPPED] = {"dropped", "the newest policy no longer has it; name it to restore it", 0},
+    [RESTORE_MISSING] =
+        {"missing", "it was never backed up; --allow-empty creates a collection without records",
+         OPS_EUNHEALTHY},
+    [RESTORE_TAKEN] = {"taken",
+                       "another collection has its name; drop that, or name it and add --take-over",
+                       OPS_EUNHEALTHY}};
+
+static const struct wording key_wordings[] = {
+    [KEY_ADD] = {"add", "the collection has no such record", 0},
+    [KEY_OVERWRITE] = {"overwrite", "", 0},
+    [KEY_SAME] = {"same", "the collection has the value of the backup", 0},
+    [KEY_ABSENT] = {"absent", "the backup has no such record", KHO_ENOTFOUND},
+    [KEY_ERASED] = {"erased", "its record was erased", KHO_ENOTFOUND},
+    [KEY_EXPIRED] = {"expired", "its expiry time has passed", KHO_ENOTFOUND},
+    [KEY_CHANGED] = {"changed", "it was written meanwhile; run the command again", KHO_ECHANGED}};
+
+static void print_item(FILE *out, const struct restore_plan *plan, const struct restore_item *item)
+{
+    const struct point *point = &item->chain.point;
+    struct small_text text;
+    fprintf(out, "%-8s %s: %s", item_wordings[item->action].name, item->name,
+            item_wordings[item->action].text);
+    if (item->action == RESTORE_COPY)
+        fprintf(out, "point %u of %s, from %s", point->number, point->collection,
+                clock_time(point->started_ms, true, &text));
+    fputc('\n', out);
+    if (item->replaced[0] != '\0')
+        fprintf(out,
+                "         The present collection moves to the trash. The name keeps its grants "
+                "and settings.\n");
+    if (!restore_creates(item) || item->settings.kind != KHO_COLLECTION_ORDINARY)
+        return;
+    if (item->settings.retention_s != 0)
+        fprintf(out,
+                "         After the restore, the repair daemon deletes its records that are older "
+                "than %s.\n",
+                period_text(item->settings.retention_s, &text));
+    if (item->settings.expiry)
+        fprintf(out, "         After the restore, the repair daemon deletes its records whose "
+                     "expiry time has passed.\n");
+    if (item->replaced[0] == '\0' && plan->options->without_rules)
+        fprintf(out, "         It gets none of the grants in the backup.\n");
+}
+
+static void print_key(FILE *out, const struct restored_key *key)
+{
+    struct key_text name;
+    struct small_text live, saved;
+    fprintf(out, "%-9s %s: %s", key_wordings[key->action].name,
+            key_escape(key->saved.key, key->saved.key_len, &name), key_wordings[key->action].text);
+    if (key->action == KEY_OVERWRITE)
+        fprintf(out, "%zu bytes from %s replace %zu bytes from %s", key->saved.value_len,
+                version_time(key->saved.version, &saved), key->live_len,
+                version_time(key->live_version, &live));
+    fputc('\n', out);
+}
+
+void restore_print_plan(FILE *out, const struct restore_plan *plan, const struct restore_keys *keys)
+{
+    const struct policy_source *source = plan->inventory.signed_by;
+    struct small_text date;
+    if (source != NULL && (plan->adopts_rules || plan->options->collection == NULL))
+        fprintf(out, "The admin %s signed the backup's newest policy on %s.\n", source->signer.name,
+                clock_time(source->signed_ms, true, &date));
+    if (plan->adopts_rules || plan->options->collection == NULL)
+        plan_print(out, &plan->policy);
+    for (size_t i = 0; keys->count == 0 && i < plan->item_count; i++)
+        print_item(out, plan, &plan->items[i]);
+    for (size_t i = 0; i < keys->count; i++)
+        print_key(out, &keys->keys[i]);
+}
+
+void restore_print_result(const struct restore_plan *plan, const struct restore_keys *keys)
+{
+    struct small_text records, erased;
+    size_t written = 0;
+    for (size_t i = 0; i < keys->count; i++)
+        written += keys->keys[i].action <= KEY_OVERWRITE;
+    if (keys->count > 0)
+        printf("restored %zu record%s\n", written, plural(written));
+    for (size_t i = 0; i < plan->item_count; i++) {
+        const struct restore_item *item = &plan->items[i];
+        if (item->action == RESTORE_COPY)
+            printf("restored %s: %s change%s applied, %s erased record%s left out\n", item->name,
+                   human_count(item->records, &records), plural(item->records),
+                   human_count(item->erased, &erased), plural(item->erased));
+        if (item->replaced[0] != '\0')
+            printf("the previous collection is in the trash, as %s\n", item->replaced);
+    }
+}
+
+json_t *restore_json(const struct restore_plan *plan, const struct restore_keys *keys)
+{
+    const struct policy_source *source = plan->inventory.signed_by;
+    json_t *items = json_array(), *records = json_array();
+    for (size_t i = 0; i < plan->item_count; i++) {
+        const struct restore_item *item = &plan->items[i];
+        json_array_append_new(
+            items, json_pack("{s:s, s:s, s:s?, s:I, s:I, s:I, s:I}", "collection", item->name,
+                             "action", item_wordings[item->action].name, "replaced",
+                             item->replaced[0] != '\0' ? item->replaced : NULL, "point",
+                             (json_int_t)item->chain.point.number, "started_at_ms",
+                             (json_int_t)item->chain.point.started_ms, "records",
+                             (json_int_t)item->records, "erased", (json_int_t)item->erased));
+    }
+    for (size_t i = 0; i < keys->count; i++) {
+        const struct restored_key *key = &keys->keys[i];
+        json_array_append_new(records, json_pack("{s:o, s:s}", "key",
+                                                 text_json(key->saved.key, key->saved.key_len),
+                                                 "action", key_wordings[key->action].name));
+    }
+    return json_pack("{s:s?, s:o, s:o, s:o, s:o}", "signer",
+                     source != NULL ? source->signer.name : NULL, "signed_at_ms",
+                     source != NULL ? json_integer((json_int_t)source->signed_ms) : json_null(),
+                     "policy", plan_json(&plan->policy), "collections", items, "keys", records);
+}
+
+static int report_gap(const struct wording *wording, const char *name, int code)
+{
+    if (wording->status == 0)
+        return code;
+    return more_serious_exit_code(
+        code, report_error(wording->status, "%s was not restored: %s", name, wording->text));
+}
+
+int restore_report_gaps(const struct restore_plan *plan, const struct restore_keys *keys)
+{
+    struct key_text text;
+    int code = EXIT_OK;
+    for (size_t i = 0; i < plan->item_count; i++)
+        code = report_gap(&item_wordings[plan->items[i].action], plan->items[i].name, code);
+    for (const struct restored_key *key = keys->keys; key != NULL && key < keys->keys + keys->count;
+         key++)
+        code = report_gap(&key_wordings[key->action],
+                          key_escape(key->saved.key, key->saved.key_len, &text), code);
+    return code;
+}

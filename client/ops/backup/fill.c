@@ -1,0 +1,118 @@
+/* fill.c: see fill.h. The points are copied from the oldest to the newest, with several blocks in
+ * flight. A block whose write fails is repeated a few times. */
+#include "client/ops/backup/fill.h"
+
+#include "client/ops/base/memory.h"
+#include "client/ops/copy/copy.h"
+#include "client/ops/erasure/ledger.h"
+
+enum { BLOCKS_IN_FLIGHT = 8 };
+
+struct slot {
+    struct point_block block;
+    struct copy copy;
+};
+
+struct filling {
+    struct fill *fill;
+    struct ops_error *error;
+    struct slot slots[BLOCKS_IN_FLIGHT]; /* a ring buffer of the blocks in flight */
+    uint64_t blocks;                     /* the number of blocks sent so far */
+    struct ops_progress progress;
+};
+
+static bool canceled(const struct filling *filling)
+{
+    return !filling->fill->proceed(filling->fill->arg);
+}
+
+/* Waits until the slot's block has been written, and repeats the write if necessary. */
+static int slot_finish(struct filling *filling, struct slot *slot)
+{
+    unsigned failures = 0;
+    int rc;
+    while ((rc = copy_wait(&slot->copy)) != 0 && !canceled(filling) && copy_retry(rc, &failures))
+        copy_start(&slot->copy);
+    rc = canceled(filling) ? KHO_ECANCELED : rc;
+    return rc == 0 ? 0
+                   : ops_fail(filling->error, rc, "%s was not restored: %s",
+                              filling->fill->chain->point.collection, ops_strerror(rc));
+}
+
+static void slot_start(struct filling *filling, struct slot *slot)
+{
+    slot->copy = (struct copy){.remote = filling->fill->remote,
+                               .collection = filling->fill->collection,
+                               .records = slot->block.records,
+                               .count = slot->block.count,
+                               .read_s = copy_now_s()};
+    copy_start(&slot->copy);
+    filling->blocks++;
+    filling->fill->records += slot->block.count;
+    filling->progress.records = filling->progress.done = filling->fill->records;
+    filling->progress.bytes += slot->block.raw.len;
+    ops_progress(filling->fill->observer, &filling->progress);
+}
+
+static void leave_out_erased(struct filling *filling, struct point_block *block)
+{
+    size_t kept = 0;
+    for (size_t i = 0; i < block->count; i++) {
+        const struct kho_result *record = &block->records[i];
+        if (!ledger_suppresses(filling->fill->ledger, record->key, record->key_len,
+                               record->version))
+            block->records[kept++] = *record;
+    }
+    filling->fill->erased += block->count - kept;
+    block->count = kept;
+}
+
+static int copy_point(struct filling *filling, const struct catalog_entry *entry)
+{
+    struct catalog_file file;
+    int rc = catalog_file_open(&file, entry, filling->error);
+    /* The file may have been replaced since the chain was checked. */
+    if (rc == 0)
+        rc = catalog_check_encrypted(entry, file.reader.point.encrypted, filling->error);
+    while (rc == 0) {
+        struct slot *slot = &filling->slots[filling->blocks % BLOCKS_IN_FLIGHT];
+        rc = slot_finish(filling, slot);
+        if (rc != 0 || (rc = catalog_file_next(&file, &slot->block, filling->error)) <= 0)
+            break;
+        leave_out_erased(filling, &slot->block);
+        slot_start(filling, slot);
+        rc = 0;
+    }
+    catalog_file_close(&file);
+    return rc;
+}
+
+/* Copies the points, oldest first. In another order, a restore that takes over a day could purge a
+ * tombstone before the key's older record arrives, and the deleted record would reappear. */
+static int copy_chain(struct filling *filling)
+{
+    const struct point_chain *chain = filling->fill->chain;
+    int rc = 0;
+    filling->progress =
+        (struct ops_progress){.what = chain->point.collection, .total = chain->records};
+    for (const struct catalog_entry *entry = chain->first; rc == 0 && entry <= chain->last; entry++)
+        rc = copy_point(filling, entry);
+    for (size_t i = 0; i < BLOCKS_IN_FLIGHT; i++) {
+        if (rc == 0)
+            rc = slot_finish(filling, &filling->slots[i]);
+        (void)copy_wait(&filling->slots[i].copy);
+        point_block_fini(&filling->slots[i].block);
+    }
+    ops_progress(filling->fill->observer, NULL);
+    return rc;
+}
+
+int fill_run(struct fill *fill, struct ops_error *error)
+{
+    struct filling *filling = abort_if_null(calloc(1, sizeof *filling));
+    filling->fill = fill;
+    filling->error = error;
+    int rc = copy_chain(filling);
+    free(filling);
+    return rc;
+}

@@ -1,0 +1,267 @@
+/* inventory.c: see inventory.h.
+ *
+ * A service has written the directory, so a policy counts only once trust.h has accepted it.
+ *
+ * Failure: an old point that is damaged must not block a recovery. But to go on without the latest
+ * policy or without a part of a ledger would bring back withdrawn grants and erased records. The
+ * admin must choose that, by moving the file away. */
+#include "client/ops/backup/inventory.h"
+
+#include <internal/base/base.h>
+
+#include "client/ops/base/memory.h"
+#include "client/ops/base/text.h"
+#include "client/ops/cluster/reserved.h"
+#include "client/ops/policy/policy.h"
+
+#define LEDGER_PREFIX "kho.erased."
+
+static int advise_removal(struct ops_error *error)
+{
+    if (error->status != KHO_EWRONGKEY)
+        ops_detail(error, "to restore without what this file holds, move it out of the directory");
+    return error->status;
+}
+
+/* --- The points ------------------------------------------------------------------------------- */
+
+/* Returns the index of the source with this map, which it adds if necessary. */
+static size_t source_of(struct inventory *inventory, const struct point_buffer *map)
+{
+    for (size_t i = inventory->source_count; i-- > 0;)
+        if (inventory->sources[i].len == map->len &&
+            memcmp(inventory->sources[i].bytes, map->bytes, map->len) == 0)
+            return i;
+    *ARRAY_PUSH(inventory->sources, inventory->source_count) =
+        (struct policy_source){.bytes = ops_copy(map->bytes, map->len), .len = map->len};
+    return inventory->source_count - 1;
+}
+
+int inventory_init(struct inventory *inventory, const char *dir, const struct keyring *keyring,
+                   bool whole, const struct ops_observer *observer, struct ops_error *error)
+{
+    const struct catalog *catalog = &inventory->catalog;
+    size_t unreadable = 0;
+    *inventory = (struct inventory){.observer = observer};
+    int rc = catalog_init(&inventory->catalog, dir, keyring, error);
+    if (rc == 0 && catalog->count == 0)
+        rc = ops_fail(error, KHO_ENOCOLLECTION, "%s holds no backup", dir);
+    inventory->points = abort_if_null(calloc(catalog->count + 1, sizeof *inventory->points));
+    for (size_t i = 0; rc == 0 && i < catalog->count; i++) {
+        const struct catalog_entry *entry = &catalog->entries[i];
+        struct catalog_file file;
+        if (catalog_file_open(&file, entry, error) == 0)
+            inventory->points[i] = (struct inventory_point){
+                .header = file.reader.point, .source = source_of(inventory, &file.reader.map)};
+        else if ((whole || strcmp(entry->collection, POLICY_POINTS) == 0) &&
+                 entry == catalog_find(catalog, entry->collection, 0))
+            rc = advise_removal(error);
+        else
+            unreadable++;
+        catalog_file_close(&file);
+    }
+    if (rc == 0 && unreadable > 0)
+        ops_warn(observer, "warning: %zu point%s in %s cannot be read; see 'kho backup --check'",
+                 unreadable, plural(unreadable), dir);
+    return rc;
+}
+
+void inventory_fini(struct inventory *inventory)
+{
+    for (size_t i = 0; i < inventory->source_count; i++)
+        free((void *)inventory->sources[i].bytes);
+    for (size_t i = 0; i < inventory->head_count; i++)
+        policy_fini(&inventory->heads[i].policy);
+    free(inventory->heads);
+    free(inventory->sources);
+    free(inventory->points);
+    policy_fini(&inventory->newest);
+    catalog_fini(&inventory->catalog);
+}
+
+const struct catalog_entry *inventory_latest(const struct inventory *inventory, uint64_t dataset)
+{
+    const struct point *latest = NULL;
+    size_t found = 0;
+    for (size_t i = 0; i < inventory->catalog.count; i++) {
+        const struct point *point = &inventory->points[i].header;
+        if (point->dataset != dataset || point->kind != KHO_COLLECTION_ORDINARY)
+            continue;
+        /* The numbers order the points of one name, even if a clock has jumped. */
+        if (latest == NULL || strcmp(latest->collection, point->collection) == 0 ||
+            point->started_ms > latest->started_ms) {
+            latest = point;
+            found = i;
+        }
+    }
+    return latest != NULL ? &inventory->catalog.entries[found] : NULL;
+}
+
+/* --- The policies ----------------------------------------------------------------------------- */
+
+/* Returns true if the cluster has written a point with records of the data set, or any point if
+ * `dataset` is 0. */
+static bool has_written(const struct inventory *inventory, const uint8_t *cluster, uint64_t dataset)
+{
+    for (size_t i = 0; i < inventory->catalog.count; i++) {
+        const struct point *point = &inventory->points[i].header;
+        if (memcmp(point->cluster, cluster, sizeof point->cluster) == 0 &&
+            (dataset == 0 || (point->dataset == dataset && point->kind != KHO_COLLECTION_LEDGER)))
+            return true;
+    }
+    return false;
+}
+
+/* Returns the newest usable map of the clusters that have no head yet, or NULL. */
+static const struct policy_source *next_head(const struct inventory *inventory, bool unverified)
+{
+    const struct policy_source *newest = NULL;
+    for (size_t i = 0; i < inventory->source_count; i++) {
+        const struct policy_source *source = &inventory->sources[i];
+        bool usable = unverified ? source->epoch != 0 : source->refusal == NULL;
+        for (size_t h = 0; usable && h < inventory->head_count; h++)
+            usable = memcmp(inventory->heads[h].cluster, source->cluster, 16) != 0;
+        if (usable && (newest == NULL || (memcmp(newest->cluster, source->cluster, 16) == 0
+                                              ? source->epoch > newest->epoch
+                                              : source->signed_ms > newest->signed_ms)))
+            newest = source;
+    }
+    return newest;
+}
+
+static void add_head(struct inventory *inventory, const uint8_t *cluster, struct kho_policy policy)
+{
+    struct inventory_head *head = ARRAY_PUSH(inventory->heads, inventory->head_count);
+    memcpy(head->cluster, cluster, sizeof head->cluster);
+    head->policy = policy;
+}
+
+static void warn_of_refused(const struct inventory *inventory, const struct policy_source *chosen)
+{
+    for (size_t i = 0; i < inventory->source_count; i++) {
+        const struct policy_source *source = &inventory->sources[i];
+        struct small_text date;
+        if (source->refusal != NULL && source->signed_ms > chosen->signed_ms)
+            ops_warn(inventory->observer, "warning: the newer policy of %s is ignored: %s",
+                     clock_time(source->signed_ms, true, &date), source->refusal);
+    }
+}
+
+/* Chooses the newest policy. Fails if that of a secured cluster meets an insecure target. */
+static int choose(struct inventory *inventory, struct connection *connection, bool secured,
+                  struct ops_error *error)
+{
+    struct kho_map map;
+    size_t index;
+    int rc = policy_choose(connection, inventory->sources, inventory->source_count, &index,
+                           &inventory->newest, error);
+    if (rc != 0)
+        return rc;
+    const struct policy_source *chosen = &inventory->sources[index];
+    warn_of_refused(inventory, chosen);
+    if (secured)
+        inventory->signed_by = chosen;
+    else if (kho_map_decode(chosen->bytes, chosen->len, &map) == 0 &&
+             rules_counts(&map).level != KHO_SECURITY_OFF)
+        return ops_fail(error, KHO_EUNSIGNED,
+                        "the backup is of a secured cluster, but this cluster is insecure, so "
+                        "everybody could read the records");
+    return 0;
+}
+
+int inventory_judge(struct inventory *inventory, struct connection *connection, bool without_rules,
+                    struct ops_error *error)
+{
+    const struct kho_map map = policy_map(connection);
+    add_head(inventory, map.cluster, policy_of_cluster(connection));
+    int rc = choose(inventory, connection, rules_counts(&map).level != KHO_SECURITY_OFF, error);
+    /* A cluster that has written the backup has a newer policy of its own. */
+    if (rc == KHO_EUNSIGNED && !without_rules && !has_written(inventory, map.cluster, 0)) {
+        ops_detail(error,
+                   "restore into a secured cluster with the backup's CA, or add "
+                   "--without-rules to leave out its grants, limits, auditors and revocations");
+        return rc;
+    }
+    if (rc != 0 && rc != KHO_EUNSIGNED)
+        return rc;
+    for (const struct policy_source *source;
+         (source = next_head(inventory, rc != 0 && without_rules)) != NULL;) {
+        struct kho_policy policy;
+        int decoded = policy_from_map(source->bytes, source->len, &policy);
+        KHO_ASSERT(decoded == 0);
+        if (without_rules || inventory->signed_by == NULL)
+            policy_remove_security(&policy);
+        add_head(inventory, source->cluster, policy);
+    }
+    return 0;
+}
+
+const struct inventory_head *inventory_decider(const struct inventory *inventory, uint64_t dataset)
+{
+    for (size_t h = 0; h < inventory->head_count; h++) {
+        const struct inventory_head *head = &inventory->heads[h];
+        /* During a restore, the trash may hold what the admin has dropped to make room for it. */
+        bool restoring = policy_collection(&head->policy, RESTORE_JOURNAL) != NULL;
+        for (size_t i = 0; i < head->policy.collection_count; i++) {
+            const struct kho_collection_info *one = &head->policy.collections[i];
+            if (one->dataset == dataset &&
+                (collection_in_use(one) ? one->kind == KHO_COLLECTION_ORDINARY
+                                        : one->state == KHO_COLLECTION_TRASHED && !restoring))
+                return head;
+        }
+        if (has_written(inventory, head->cluster, dataset))
+            return head;
+    }
+    return NULL;
+}
+
+/* --- The ledgers ------------------------------------------------------------------------------ */
+
+/* Returns true if the points from `first` to `last` may be those of a ledger of the data set. A
+ * take-over can move a ledger to another data set, so any of its points counts. */
+static bool is_ledger_of(const struct inventory *inventory, const struct catalog_entry *first,
+                         const struct catalog_entry *last, uint64_t dataset)
+{
+    bool readable = false, matches = false;
+    for (const struct catalog_entry *entry = first; entry <= last; entry++) {
+        const struct point *point = &inventory_point(inventory, entry)->header;
+        readable |= point->id != 0;
+        matches |= point->kind == KHO_COLLECTION_LEDGER && point->dataset == dataset;
+    }
+    return readable ? matches
+                    : strncmp(first->collection, LEDGER_PREFIX, strlen(LEDGER_PREFIX)) == 0;
+}
+
+/* Adds the points of one ledger, the newest first. If the admin has given a key, an unencrypted
+ * point could be forged, so it may only repeat what the later points have. */
+static int load_points(const struct inventory *inventory, const struct catalog_entry *first,
+                       const struct catalog_entry *last, struct ledger *ledger,
+                       struct ops_error *error)
+{
+    struct point_chain chain;
+    for (const struct catalog_entry *entry = last + 1; entry-- > first;) {
+        int rc = catalog_add_to_ledger(entry, ledger, error);
+        if (rc > 0)
+            rc = catalog_check_encrypted(entry, inventory_point(inventory, entry)->header.encrypted,
+                                         error);
+        if (rc != 0)
+            return advise_removal(error);
+    }
+    if (catalog_chain(&inventory->catalog, last, &chain, error) != 0)
+        ops_warn(inventory->observer, "warning: erased records may return: %s", error->message);
+    return 0;
+}
+
+int inventory_load_ledger(const struct inventory *inventory, uint64_t dataset,
+                          struct ledger *ledger, struct ops_error *error)
+{
+    const struct catalog *catalog = &inventory->catalog;
+    int rc = 0;
+    for (const struct catalog_entry *first = catalog->entries, *last;
+         rc == 0 && first < catalog->entries + catalog->count; first = last + 1) {
+        last = catalog_find(catalog, first->collection, 0);
+        if (is_ledger_of(inventory, first, last, dataset))
+            rc = load_points(inventory, first, last, ledger, error);
+    }
+    return rc;
+}

@@ -1,0 +1,70 @@
+/* inventory.h: what a backup directory knows beyond single chains: the headers of all points, the
+ * policies in them, and the ledgers.
+ *
+ * A directory can have points of several clusters that have followed each other. The newest policy
+ * of each is a *head*. The target of the restore is a head too, and counts as the newest. */
+#ifndef KHO_CLIENT_OPS_BACKUP_INVENTORY_H
+#define KHO_CLIENT_OPS_BACKUP_INVENTORY_H
+
+#include "client/ops/backup/catalog.h"
+#include "client/ops/erasure/ledger.h"
+#include "client/ops/policy/trust.h"
+
+struct inventory_point {
+    struct point header; /* its `id` is 0 if the point cannot be read */
+    size_t source;       /* the index of its map in `sources` */
+};
+
+struct inventory_head {
+    uint8_t cluster[16];
+    struct kho_policy policy;
+};
+
+struct inventory {
+    struct catalog catalog;
+    const struct ops_observer *observer;
+    struct inventory_point *points; /* parallel to the catalog's entries */
+    struct policy_source *sources;  /* the distinct maps, whose bytes the inventory owns */
+    size_t source_count;
+    /* inventory_judge() sets the rest. */
+    struct inventory_head
+        *heads; /* the target, and then the others from the newest to the oldest */
+    size_t head_count;
+    const struct policy_source *signed_by; /* the newest map whose signature is verified, or NULL */
+    struct kho_policy newest;              /* its policy, with all known revocations; or empty */
+};
+
+/* Reads the headers of all points. A point that cannot be read is a warning, unless it is the
+ * latest one of the policy or, with `whole`, of any collection. The arguments are borrowed. Returns
+ * 0 or an error of the catalog. Call inventory_fini() in any case. */
+int inventory_init(struct inventory *inventory, const char *dir, const struct keyring *keyring,
+                   bool whole, const struct ops_observer *observer, struct ops_error *error);
+void inventory_fini(struct inventory *inventory);
+
+/* Verifies the policies against the target's CAs, and finds the heads. Fails with KHO_EUNSIGNED if
+ * the rules cannot be verified or enforced in the target, unless `without_rules` is set. */
+int inventory_judge(struct inventory *inventory, struct connection *connection, bool without_rules,
+                    struct ops_error *error);
+/* Returns the head that says what has become of a data set, or NULL. That is the newest one whose
+ * cluster has had the data set. A cluster that has never had it has not dropped it either. */
+const struct inventory_head *inventory_decider(const struct inventory *inventory, uint64_t dataset);
+
+/* Returns the latest point of an ordinary collection of the data set, under any name, or NULL. */
+const struct catalog_entry *inventory_latest(const struct inventory *inventory, uint64_t dataset);
+/* Adds the entries of all points of the data set's ledgers. Returns 0 or an error of the catalog.
+ */
+int inventory_load_ledger(const struct inventory *inventory, uint64_t dataset,
+                          struct ledger *ledger, struct ops_error *error);
+
+static inline const struct inventory_point *inventory_point(const struct inventory *inventory,
+                                                            const struct catalog_entry *entry)
+{
+    return &inventory->points[entry - inventory->catalog.entries];
+}
+
+static inline bool collection_in_use(const struct kho_collection_info *collection)
+{
+    return collection->state == KHO_COLLECTION_LIVE || collection->state == KHO_COLLECTION_MIRRORED;
+}
+
+#endif

@@ -1,0 +1,229 @@
+/* restore_keys.c: see restore_keys.h.
+ *
+ * A restored record gets a new version, which no earlier erasure suppresses. The ledger is
+ * therefore read again just before the writes and after them. If an erasure has come in between,
+ * the new record is deleted again.
+ *
+ * Failure: the first error ends the writes. A second run finds the records that are already back.
+ */
+#include "client/ops/backup/restore_keys.h"
+
+#include <internal/base/clock.h>
+
+#include "client/ops/base/escape.h"
+#include "client/ops/base/memory.h"
+
+static struct restore_item *item_of(const struct restore_keys *keys)
+{
+    return &keys->plan->items[0];
+}
+
+/* --- Reading the backup ----------------------------------------------------------------------- */
+
+/* Returns the length of the part of a key that is compared: its group, or all of it. */
+static size_t compared_len(const struct restore_keys *keys, const void *key, size_t key_len)
+{
+    int separator = keys->groups ? item_of(keys)->settings.separator : -1;
+    const char *end = separator >= 0 ? memchr(key, separator, key_len) : NULL;
+    return end != NULL ? (size_t)(end - (const char *)key) : key_len;
+}
+
+static bool selects(const struct restore_keys *keys, const struct kho_item *wanted,
+                    const struct kho_result *record)
+{
+    size_t len = compared_len(keys, wanted->key, wanted->key_len);
+    return len == compared_len(keys, record->key, record->key_len) &&
+           memcmp(wanted->key, record->key, len) == 0;
+}
+
+/* Keeps a copy of the record, unless its key has one with a higher version. */
+static void remember(struct restore_keys *keys, const struct kho_result *record)
+{
+    size_t at = 0;
+    while (at < keys->count &&
+           (keys->keys[at].saved.key_len != record->key_len ||
+            memcmp(keys->keys[at].saved.key, record->key, record->key_len) != 0))
+        at++;
+    if (at == keys->count)
+        (void)ARRAY_PUSH(keys->keys, keys->count);
+    struct kho_result *saved = &keys->keys[at].saved;
+    if (record->version.counter != saved->version.counter
+            ? record->version.counter < saved->version.counter
+            : record->version.writer < saved->version.writer)
+        return;
+    free((void *)saved->key);
+    free((void *)saved->value);
+    *saved = *record;
+    saved->key = ops_copy(record->key, record->key_len);
+    saved->value = ops_copy(record->value, record->value_len);
+}
+
+static bool block_cb(void *arg, const struct point_block *block)
+{
+    struct restore_keys *keys = arg;
+    for (size_t i = 0; i < block->count; i++)
+        for (size_t w = 0; w < keys->wanted_count; w++)
+            if (selects(keys, &keys->wanted[w], &block->records[i]))
+                remember(keys, &block->records[i]);
+    return true;
+}
+
+/* Forgets the keys that the backup has as deleted, and lists each wanted key that has no record. */
+static void list_absent(struct restore_keys *keys)
+{
+    size_t kept = 0;
+    for (size_t i = 0; i < keys->count; i++) {
+        if (!keys->keys[i].saved.deleted) {
+            keys->keys[kept++] = keys->keys[i];
+            continue;
+        }
+        free((void *)keys->keys[i].saved.key);
+        free((void *)keys->keys[i].saved.value);
+    }
+    keys->count = kept;
+    for (const struct kho_item *wanted = keys->wanted; wanted < keys->wanted + keys->wanted_count;
+         wanted++) {
+        size_t at = 0;
+        while (at < keys->count && !selects(keys, wanted, &keys->keys[at].saved))
+            at++;
+        if (at == keys->count)
+            *ARRAY_PUSH(keys->keys, keys->count) =
+                (struct restored_key){.action = KEY_ABSENT,
+                                      .saved = {.key = ops_copy(wanted->key, wanted->key_len),
+                                                .key_len = wanted->key_len}};
+    }
+}
+
+/* --- The live collection ---------------------------------------------------------------------- */
+
+static bool is_erased(const struct restore_keys *keys, const struct restored_key *key)
+{
+    return ledger_suppresses(&item_of(keys)->ledger, key->saved.key, key->saved.key_len,
+                             key->saved.version);
+}
+
+/* Performs one request for the key. KHO_ENOTFOUND and KHO_ECHANGED do not fill in `error`. */
+static int call(const struct restore_keys *keys, int operation, const struct restored_key *key,
+                struct kho_item item, struct kho_completion *ret_completion,
+                struct ops_error *error)
+{
+    struct key_text text;
+    item.key = key->saved.key;
+    item.key_len = key->saved.key_len;
+    const struct kho_request request = {
+        .operation = operation, .collection = item_of(keys)->name, .items = &item, .count = 1};
+    int rc = remote_call(&keys->plan->remote, request, ret_completion);
+    if (rc != 0 && rc != KHO_ENOTFOUND && rc != KHO_ECHANGED)
+        ops_fail(error, rc, "%s: %s; run the command again",
+                 key_escape(item.key, item.key_len, &text), ops_strerror(rc));
+    return rc;
+}
+
+static int compare(const struct restore_keys *keys, struct restored_key *key,
+                   struct ops_error *error)
+{
+    const struct kho_result *saved = &key->saved;
+    struct kho_completion got;
+    int rc = call(keys, KHO_OP_GET, key, (struct kho_item){0}, &got, error);
+    if (rc == 0) {
+        bool same = got.records->value_len == saved->value_len &&
+                    (saved->value_len == 0 ||
+                     memcmp(got.records->value, saved->value, saved->value_len) == 0);
+        key->action = same ? KEY_SAME : KEY_OVERWRITE;
+        key->live_version = got.records->version;
+        key->live_len = got.records->value_len;
+    }
+    kho_completions_release(&got, 1);
+    return rc == KHO_ENOTFOUND ? 0 : rc;
+}
+
+int restore_keys_plan(struct restore_keys *keys, struct ops_error *error)
+{
+    const struct restore_item *item = item_of(keys);
+    struct point point;
+    int rc = 0;
+    for (const struct catalog_entry *entry = item->chain.first;
+         rc == 0 && entry <= item->chain.last; entry++) {
+        rc = catalog_read(entry, block_cb, keys, keys->plan->options->observer, &point, error);
+        if (rc == 0)
+            rc = catalog_check_encrypted(entry, point.encrypted, error);
+    }
+    list_absent(keys);
+    for (size_t i = 0; rc == 0 && i < keys->count && keys->keys[i].action != KEY_ABSENT; i++) {
+        struct restored_key *key = &keys->keys[i];
+        if (!item->settings.expiry)
+            key->saved.expires_s = 0;
+        if (is_erased(keys, key))
+            key->action = KEY_ERASED;
+        else if (key->saved.expires_s != 0 && key->saved.expires_s <= wall_clock_ms() / 1000)
+            key->action = KEY_EXPIRED;
+        else
+            rc = compare(keys, key, error);
+    }
+    return rc;
+}
+
+/* Writes the record, and stores its new version in `written`. */
+static int write_key(const struct restore_keys *keys, struct restored_key *key,
+                     struct ops_error *error)
+{
+    const struct kho_item item = {.value = key->saved.value,
+                                  .value_len = key->saved.value_len,
+                                  .expires_s = key->saved.expires_s,
+                                  .condition =
+                                      key->action == KEY_ADD ? KHO_IF_ABSENT : KHO_IF_VERSION,
+                                  .version = key->live_version};
+    struct kho_completion written;
+    int rc = call(keys, KHO_OP_PUT, key, item, &written, error);
+    if (rc == 0)
+        key->written = written.records->version;
+    if (rc == KHO_ECHANGED)
+        key->action = KEY_CHANGED;
+    kho_completions_release(&written, 1);
+    return rc == KHO_ECHANGED ? 0 : rc;
+}
+
+/* Reads the ledger again, and takes back each planned or written record that it suppresses. */
+static int honour_erasures(struct restore_keys *keys, struct ops_error *error)
+{
+    struct restore_item *item = item_of(keys);
+    remote_refresh(&keys->plan->remote);
+    int rc =
+        ledger_load(&item->ledger, keys->plan->remote.connection, item->settings.dataset, error);
+    for (size_t i = 0; rc == 0 && i < keys->count; i++) {
+        struct restored_key *key = &keys->keys[i];
+        struct kho_completion deleted;
+        struct key_text text;
+        if (key->action > KEY_OVERWRITE || !is_erased(keys, key))
+            continue;
+        key->action = KEY_ERASED;
+        if (key->written.counter == 0)
+            continue;
+        ops_warn(keys->plan->options->observer,
+                 "warning: %s was erased while it was being restored; erase it again",
+                 key_escape(key->saved.key, key->saved.key_len, &text));
+        const struct kho_item own = {.condition = KHO_IF_VERSION, .version = key->written};
+        rc = call(keys, KHO_OP_DEL, key, own, &deleted, error);
+        rc = rc == KHO_ECHANGED ? 0 : rc;
+        kho_completions_release(&deleted, 1);
+    }
+    return rc;
+}
+
+int restore_keys_write(struct restore_keys *keys, struct ops_error *error)
+{
+    int rc = honour_erasures(keys, error);
+    for (size_t i = 0; rc == 0 && i < keys->count; i++)
+        if (keys->keys[i].action <= KEY_OVERWRITE)
+            rc = write_key(keys, &keys->keys[i], error);
+    return rc == 0 ? honour_erasures(keys, error) : rc;
+}
+
+void restore_keys_fini(struct restore_keys *keys)
+{
+    for (size_t i = 0; i < keys->count; i++) {
+        free((void *)keys->keys[i].saved.key);
+        free((void *)keys->keys[i].saved.value);
+    }
+    free(keys->keys);
+}

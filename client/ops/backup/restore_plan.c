@@ -1,0 +1,439 @@
+/* restore_plan.c: see restore_plan.h.
+ *
+ * The plan has one item per collection, and a policy that creates those to copy in the state
+ * FILLING. The whole cluster is restored under the final names. A single collection is filled under
+ * a temporary name, so that it never writes to an existing collection.
+ *
+ * Failure: all that can be refused is refused here, before the first change. That includes a
+ * damaged ledger. Only the blocks of the other points are verified later. */
+#include "client/ops/backup/restore_plan.h"
+
+#include <internal/base/base.h>
+
+#include "client/ops/base/memory.h"
+#include "client/ops/cluster/reserved.h"
+#include "client/ops/cluster/trash.h"
+#include "client/ops/policy/policy.h"
+
+static const struct inventory_head *target_head(const struct restore_plan *plan)
+{
+    return &plan->inventory.heads[0];
+}
+
+static const struct kho_collection_info *in_target(const struct restore_plan *plan,
+                                                   const char *name)
+{
+    return policy_collection(&target_head(plan)->policy, name);
+}
+
+/* --- Items ------------------------------------------------------------------------------------ */
+
+static struct restore_item *item_find(const struct restore_plan *plan, const char *name)
+{
+    for (size_t i = 0; i < plan->item_count; i++)
+        if (strcmp(plan->items[i].name, name) == 0)
+            return &plan->items[i];
+    return NULL;
+}
+
+static struct restore_item *item_add(struct restore_plan *plan, const char *name)
+{
+    struct restore_item *item = ARRAY_PUSH(plan->items, plan->item_count);
+    snprintf(item->name, sizeof item->name, "%s", name);
+    snprintf(item->filled, sizeof item->filled, "%s", name);
+    return item;
+}
+
+static int item_set_chain(const struct restore_plan *plan, struct restore_item *item,
+                          const struct catalog_entry *last, struct ops_error *error)
+{
+    int rc = catalog_chain(&plan->inventory.catalog, last, &item->chain, error);
+    return rc == 0 ? catalog_check_encrypted(last, item->chain.encrypted, error) : rc;
+}
+
+static void want_grants(struct restore_plan *plan, const struct kho_policy *from, const char *name,
+                        const char *new_name)
+{
+    for (size_t i = 0; i < from->grant_count; i++) {
+        struct kho_policy_grant grant = from->grants[i];
+        if (strcmp(grant.collection, name) != 0)
+            continue;
+        snprintf(grant.collection, sizeof grant.collection, "%s", new_name);
+        *ARRAY_PUSH(plan->wanted.grants, plan->wanted.grant_count) = grant;
+    }
+}
+
+/* Adds the item's collection to the wanted policy. Settings that no trusted admin has signed must
+ * not turn the audit log off. */
+static void item_want(struct restore_plan *plan, struct restore_item *item, bool trusted)
+{
+    const struct kho_map map = policy_map(plan->remote.connection);
+    if (item->settings.replicas > map.replicas) {
+        ops_warn(plan->options->observer, "warning: %s had %u replicas, but this cluster has %u",
+                 item->name, item->settings.replicas, map.replicas);
+        item->settings.replicas = 0;
+    }
+    if (!trusted && rules_counts(&map).level != KHO_SECURITY_OFF)
+        item->settings.unaudited = 0;
+    item->settings.state = KHO_COLLECTION_FILLING;
+    struct kho_collection_info wanted = item->settings;
+    wanted.name = item->filled;
+    policy_add_collection(&plan->wanted, &wanted);
+}
+
+const char *restore_journal_value(const struct restore_item *item,
+                                  char ret_value[RESTORE_JOURNAL_VALUE])
+{
+    snprintf(ret_value, RESTORE_JOURNAL_VALUE, "collection %x point %llx", item->settings.id,
+             (unsigned long long)item->chain.point.id);
+    return ret_value;
+}
+
+/* Sets the action to RESTORE_FINISHED if the journal has this chain for this collection. */
+static int item_consult_journal(struct restore_plan *plan, struct restore_item *item,
+                                struct ops_error *error)
+{
+    char value[RESTORE_JOURNAL_VALUE];
+    const struct kho_item key = reserved_item(item->name, restore_journal_value(item, value));
+    const struct kho_request get = {
+        .operation = KHO_OP_GET, .collection = RESTORE_JOURNAL, .items = &key, .count = 1};
+    struct kho_completion got;
+    int rc = remote_call(&plan->remote, get, &got);
+    if (rc == 0 && got.records->value_len == key.value_len &&
+        memcmp(got.records->value, value, key.value_len) == 0)
+        item->action = RESTORE_FINISHED;
+    kho_completions_release(&got, 1);
+    if (rc == 0 || rc == KHO_ENOTFOUND)
+        return 0;
+    return ops_fail(error, rc, "cannot read how far the restore has come: %s", ops_strerror(rc));
+}
+
+/* Plans a collection or a hold of a policy in the backup, under its own name. */
+static int plan_listed(struct restore_plan *plan, const struct inventory_head *head,
+                       const struct kho_collection_info *listed, struct ops_error *error)
+{
+    const struct kho_collection_info *existing = in_target(plan, listed->name);
+    bool is_hold = listed->kind == KHO_COLLECTION_HOLD;
+    bool resumes = in_target(plan, RESTORE_JOURNAL) != NULL;
+    const struct catalog_entry *last = is_hold
+                                           ? catalog_find(&plan->inventory.catalog, listed->name, 0)
+                                           : inventory_latest(&plan->inventory, listed->dataset);
+    /* Of two clusters that have used the name, the newer one counts if it has backed it up. */
+    struct restore_item *item = item_find(plan, listed->name);
+    if (item != NULL && item->action != RESTORE_MISSING)
+        return 0;
+    item = item != NULL ? item : item_add(plan, listed->name);
+    item->settings = *listed;
+    item->settings.id = existing != NULL ? existing->id : 0;
+    if (existing != NULL && (collection_in_use(existing) || !(resumes || is_hold)))
+        item->action = is_hold ? RESTORE_EXISTS : RESTORE_TAKEN;
+    else if (last == NULL)
+        item->action = plan->options->allow_empty && !is_hold ? RESTORE_EMPTY : RESTORE_MISSING;
+    else
+        item->action = RESTORE_COPY;
+    int rc = item->action == RESTORE_COPY ? item_set_chain(plan, item, last, error) : 0;
+    if (rc == 0 && item->action == RESTORE_COPY && existing != NULL && resumes)
+        rc = item_consult_journal(plan, item, error);
+    if (rc == 0 && restore_creates(item)) {
+        item_want(plan, item, plan->inventory.signed_by != NULL);
+        want_grants(plan, &head->policy, listed->name, item->filled);
+    }
+    return rc;
+}
+
+/* --- The cluster-wide part -------------------------------------------------------------------- */
+
+/* Wants the limits, the auditors, and the reserved collections with their grants, unless the target
+ * has already had a data set of the backup. Its own policy is then the newer one. */
+static void want_cluster_wide(struct restore_plan *plan)
+{
+    const struct inventory *inventory = &plan->inventory;
+    for (size_t i = 0; i < inventory->catalog.count; i++) {
+        const struct point *point = &inventory->points[i].header;
+        bool repeats = i > 0 && point->dataset == inventory->points[i - 1].header.dataset;
+        if (memcmp(point->cluster, target_head(plan)->cluster, sizeof point->cluster) == 0 ||
+            (!repeats && inventory_decider(inventory, point->dataset) == target_head(plan)))
+            return;
+    }
+    if (inventory->head_count < 2)
+        return;
+    const struct kho_policy *newest = &inventory->heads[1].policy;
+    for (size_t i = 0; i < newest->limit_count; i++)
+        *ARRAY_PUSH(plan->wanted.limits, plan->wanted.limit_count) = newest->limits[i];
+    for (size_t i = 0; i < newest->auditor_count; i++)
+        *ARRAY_PUSH(plan->wanted.auditors, plan->wanted.auditor_count) = newest->auditors[i];
+    for (size_t i = 0; inventory->signed_by != NULL && i < newest->collection_count; i++) {
+        struct kho_collection_info reserved = newest->collections[i];
+        if (!collection_is_reserved(reserved.name) || reserved.kind != KHO_COLLECTION_ORDINARY ||
+            reserved.state != KHO_COLLECTION_LIVE || plan->options->without_rules)
+            continue;
+        reserved.dataset = 0;
+        policy_add_collection(&plan->wanted, &reserved);
+        want_grants(plan, newest, reserved.name, reserved.name);
+    }
+}
+
+/* --- The whole cluster ------------------------------------------------------------------------ */
+
+/* Adds an item for each remaining collection of the directory, which the restore leaves out. */
+static void plan_unlisted(struct restore_plan *plan)
+{
+    const struct inventory *inventory = &plan->inventory;
+    const struct kho_policy *target = &target_head(plan)->policy;
+    for (size_t i = 0; i < inventory->catalog.count; i++) {
+        const struct point *point = &inventory->points[i].header;
+        const struct catalog_entry *entry = &inventory->catalog.entries[i];
+        bool covered = point->collection_id == 0 || item_find(plan, point->collection) != NULL ||
+                       entry != catalog_find(&inventory->catalog, point->collection, 0) ||
+                       entry != inventory_latest(inventory, point->dataset);
+        for (size_t k = 0; !covered && k < plan->item_count; k++)
+            covered = plan->items[k].chain.last == entry;
+        if (covered)
+            continue;
+        struct restore_item *item = item_add(plan, point->collection);
+        item->settings.dataset = point->dataset;
+        item->action = RESTORE_DROPPED;
+        for (size_t k = 0; k < target->collection_count; k++)
+            if (target->collections[k].dataset == point->dataset &&
+                target->collections[k].kind == KHO_COLLECTION_ORDINARY &&
+                collection_in_use(&target->collections[k]))
+                item->action = RESTORE_EXISTS;
+    }
+}
+
+static int plan_cluster(struct restore_plan *plan, struct ops_error *error)
+{
+    const struct inventory *inventory = &plan->inventory;
+    int rc = 0;
+    for (size_t h = 1; h < inventory->head_count; h++) {
+        const struct inventory_head *head = &inventory->heads[h];
+        for (size_t i = 0; rc == 0 && i < head->policy.collection_count; i++) {
+            const struct kho_collection_info *one = &head->policy.collections[i];
+            const struct inventory_head *decider = inventory_decider(inventory, one->dataset);
+            if (collection_in_use(one) && (decider == head || decider == NULL) &&
+                (one->kind == KHO_COLLECTION_HOLD || !collection_is_reserved(one->name)))
+                rc = plan_listed(plan, head, one, error);
+        }
+    }
+    if (plan->wanted.collection_count > 0)
+        policy_add_collection(&plan->wanted,
+                              &(struct kho_collection_info){.name = RESTORE_JOURNAL,
+                                                            .separator = -1,
+                                                            .state = KHO_COLLECTION_FILLING});
+    plan_unlisted(plan);
+    want_cluster_wide(plan);
+    return rc;
+}
+
+/* --- One collection --------------------------------------------------------------------------- */
+
+static int find_chain(struct restore_plan *plan, struct ops_error *error)
+{
+    const struct restore_options *options = plan->options;
+    const struct catalog_entry *last =
+        catalog_find(&plan->inventory.catalog, options->collection, options->point);
+    if (last == NULL)
+        return ops_fail(error, KHO_ENOCOLLECTION,
+                        "%s holds no %s of %s; 'kho backup %s --check' lists its points",
+                        options->dir, options->point != 0 ? "such point" : "backup",
+                        options->collection, options->dir);
+    int rc = item_set_chain(plan, item_add(plan, options->name), last, error);
+    const struct point *point = &plan->items[0].chain.point;
+    if (rc == 0 && (point->kind != KHO_COLLECTION_ORDINARY || point->collection_id == 0))
+        return ops_fail(error, OPS_EUSAGE,
+                        "%s is restored only with its collection or the whole cluster; name the "
+                        "collection, or none",
+                        options->collection);
+    return rc;
+}
+
+/* Checks that the name can be given to the restored collection, or can take single records. */
+static int check_name(const struct restore_plan *plan, struct ops_error *error)
+{
+    const struct restore_options *options = plan->options;
+    const struct kho_collection_info *existing = in_target(plan, options->name);
+    if (existing != NULL && existing->state != KHO_COLLECTION_LIVE)
+        return ops_fail(error, KHO_ECOLLECTIONEXISTS,
+                        "another restore or a mirror is writing to %s, so nothing was restored; "
+                        "finish that, or choose another name with --as",
+                        options->name);
+    if (options->keys_only)
+        return existing != NULL ? 0 : ops_no_collection(error, options->name);
+    if (existing != NULL && !options->take_over)
+        return ops_fail(error, KHO_ECOLLECTIONEXISTS,
+                        "a collection named %s already exists, so nothing was restored; choose "
+                        "another name with --as, or add --take-over to move it to the trash",
+                        options->name);
+    return 0;
+}
+
+/* Returns the data set's collection that is in use, or else its latest in the trash, or NULL. */
+static const struct kho_collection_info *collection_of(const struct inventory_head *head,
+                                                       uint64_t dataset)
+{
+    const struct kho_collection_info *found = NULL;
+    for (size_t i = 0; head != NULL && i < head->policy.collection_count; i++) {
+        const struct kho_collection_info *one = &head->policy.collections[i];
+        if (one->dataset == dataset && one->kind == KHO_COLLECTION_ORDINARY &&
+            one->state != KHO_COLLECTION_FILLING && (found == NULL || !collection_in_use(found)))
+            found = one;
+    }
+    return found;
+}
+
+/* Takes the settings of a collection that no policy has any more from the map of its own point. */
+static int plan_dropped(struct restore_plan *plan, struct restore_item *item,
+                        struct ops_error *error)
+{
+    const struct inventory *inventory = &plan->inventory;
+    const struct policy_source *source =
+        &inventory->sources[inventory_point(inventory, item->chain.last)->source];
+    struct kho_policy own = {0};
+    (void)policy_from_map(source->bytes, source->len, &own); /* if it fails, `own` stays empty */
+    const struct kho_collection_info *listed =
+        policy_collection(&own, item->chain.point.collection);
+    int rc = listed != NULL ? 0
+                            : ops_fail(error, KHO_ECHECKSUM,
+                                       "the map in %s lacks its collection; "
+                                       "restore another point",
+                                       item->chain.last->path);
+    if (listed != NULL) {
+        uint64_t dataset = item->settings.dataset;
+        item->settings = *listed;
+        item->settings.dataset = dataset;
+        item_want(plan, item, source->refusal == NULL);
+    }
+    policy_fini(&own);
+    return rc;
+}
+
+static int plan_collection(struct restore_plan *plan, struct ops_error *error)
+{
+    const struct restore_options *options = plan->options;
+    const struct inventory *inventory = &plan->inventory;
+    const struct kho_collection_info *existing = in_target(plan, options->name);
+    struct restore_item *item = &plan->items[0];
+    if (options->keys_only) {
+        item->action = RESTORE_EXISTS;
+        item->settings = *existing;
+        return 0;
+    }
+    /* The name's rules are those of the data set that has had the name last. */
+    const struct catalog_entry *last = catalog_find(&inventory->catalog, options->collection, 0);
+    uint64_t dataset = inventory_point(inventory, last)->header.dataset;
+    dataset = dataset != 0 ? dataset : item->chain.point.dataset;
+    const struct inventory_head *head = inventory_decider(inventory, dataset);
+    const struct kho_collection_info *listed = collection_of(head, dataset);
+    bool is_copy = strcmp(options->name, options->collection) != 0;
+    bool adopts = !is_copy && head != NULL && head != target_head(plan);
+    int rc = 0;
+    remote_staging_name(options->name, RESTORE_STAGING, item->filled);
+    if (existing != NULL)
+        snprintf(item->replaced, sizeof item->replaced, KHO_TRASH_PREFIX "%u", existing->id);
+    if (listed != NULL)
+        item->settings = *listed;
+    item->settings.dataset = is_copy ? 0 : dataset;
+    if (listed != NULL)
+        item_want(plan, item, head == target_head(plan) || inventory->signed_by != NULL);
+    else
+        rc = plan_dropped(plan, item, error);
+    if (existing != NULL) {
+        item->settings.retention_s = existing->retention_s;
+        item->settings.expiry = existing->expiry;
+    }
+    if (listed != NULL && collection_in_use(listed) &&
+        strcmp(listed->name, options->collection) != 0)
+        ops_warn(options->observer, "warning: %s was renamed to %s, which may have later points",
+                 options->collection, listed->name);
+    if (adopts && existing == NULL && listed != NULL && collection_in_use(listed))
+        want_grants(plan, &head->policy, listed->name, item->filled);
+    for (size_t i = 0; adopts && rc == 0 && i < head->policy.collection_count; i++) {
+        const struct kho_collection_info *one = &head->policy.collections[i];
+        if (one->dataset == dataset && one->kind == KHO_COLLECTION_HOLD && collection_in_use(one))
+            rc = plan_listed(plan, head, one, error);
+    }
+    if (adopts)
+        want_cluster_wide(plan);
+    return rc;
+}
+
+/* --- Ledgers ---------------------------------------------------------------------------------- */
+
+/* Loads the ledgers of each data set that the item's records or its name have belonged to. */
+static int load_ledgers(struct restore_plan *plan, struct restore_item *item,
+                        struct ops_error *error)
+{
+    const struct inventory *inventory = &plan->inventory;
+    const struct kho_collection_info *existing = in_target(plan, item->name);
+    struct kho_map_collection trashed;
+    uint64_t *datasets = NULL;
+    size_t count = 0;
+    *ARRAY_PUSH(datasets, count) = item->settings.dataset;
+    if (existing != NULL && item->chain.last != NULL)
+        *ARRAY_PUSH(datasets, count) = existing->dataset;
+    else if (item->chain.last != NULL && trash_find(plan->remote.connection, item->name, &trashed))
+        *ARRAY_PUSH(datasets, count) = trashed.dataset;
+    for (size_t i = 0; item->chain.last != NULL && i < inventory->catalog.count; i++) {
+        const struct point *point = &inventory->points[i].header;
+        if (strcmp(point->collection, item->chain.point.collection) == 0 &&
+            point->dataset != datasets[count - 1])
+            *ARRAY_PUSH(datasets, count) = point->dataset;
+    }
+    int rc = 0;
+    for (size_t i = 0; rc == 0 && i < count; i++) {
+        if (datasets[i] == 0 || (i > 0 && datasets[i] == datasets[0]))
+            continue;
+        rc = ledger_load(&item->ledger, plan->remote.connection, datasets[i], error);
+        if (rc == 0)
+            rc = inventory_load_ledger(inventory, datasets[i], &item->ledger, error);
+    }
+    if (item->ledger.refused > 0)
+        ops_warn(plan->options->observer,
+                 "warning: %zu entries in the ledger of %s are invalid or dated in the future, and "
+                 "are ignored; check this machine's clock",
+                 item->ledger.refused, item->name);
+    free(datasets);
+    return rc;
+}
+
+int restore_plan_init(struct restore_plan *plan, const struct target *target,
+                      const struct restore_options *options, struct ops_error *error)
+{
+    bool whole = options->collection == NULL;
+    *plan = (struct restore_plan){.options = options};
+    int rc = inventory_init(&plan->inventory, options->dir, &options->keyring, whole,
+                            options->observer, error);
+    if (rc == 0 && !whole)
+        rc = find_chain(plan, error);
+    if (rc == 0)
+        rc = remote_init(&plan->remote, target, error);
+    if (rc != 0)
+        return rc;
+    connection_refresh(plan->remote.connection);
+    rc = inventory_judge(&plan->inventory, plan->remote.connection, options->without_rules, error);
+    if (rc == 0 && !whole)
+        rc = check_name(plan, error);
+    if (rc == 0)
+        rc = whole ? plan_cluster(plan, error) : plan_collection(plan, error);
+    for (size_t i = 0; rc == 0 && i < plan->item_count; i++)
+        if (plan->items[i].settings.kind == KHO_COLLECTION_ORDINARY)
+            rc = load_ledgers(plan, &plan->items[i], error);
+    policy_add_revocations(&plan->wanted, plan->inventory.newest.revocations,
+                           plan->inventory.newest.revocation_count);
+    if (rc == 0)
+        rc = policy_plan_init(&plan->policy, plan->remote.connection, &plan->wanted, 0, error);
+    for (size_t i = 0; i < plan->policy.change_count; i++)
+        plan->adopts_rules |= plan->policy.steps[i].entry.subject > POLICY_SETTING;
+    return rc;
+}
+
+void restore_plan_fini(struct restore_plan *plan)
+{
+    for (size_t i = 0; i < plan->item_count; i++)
+        ledger_fini(&plan->items[i].ledger);
+    free(plan->items);
+    policy_plan_fini(&plan->policy);
+    policy_fini(&plan->wanted);
+    remote_fini(&plan->remote);
+    inventory_fini(&plan->inventory);
+}

@@ -1,0 +1,84 @@
+/* restore_plan.h: decides what a restore will do, and changes nothing. restore.h carries it out.
+ *
+ * Whichever point is restored, each collection gets the settings, grants and holds of the newest
+ * policy that knows its data set (inventory.h). If that is the target's own policy, the backup adds
+ * only its revocations. */
+#ifndef KHO_CLIENT_OPS_BACKUP_RESTORE_PLAN_H
+#define KHO_CLIENT_OPS_BACKUP_RESTORE_PLAN_H
+
+#include "client/ops/backup/inventory.h"
+#include "client/ops/copy/remote.h"
+#include "client/ops/policy/plan.h"
+
+/* All pointers are borrowed until restore_plan_fini(). */
+struct restore_options {
+    const char *dir;
+    struct keyring keyring;
+    const char *collection; /* NULL for the whole cluster */
+    bool without_rules;     /* leave out the backup's grants, limits and auditors */
+    bool allow_empty; /* for the whole cluster: also create the collections that have no backup */
+    /* For one collection. */
+    uint32_t point;   /* 0 for the latest */
+    const char *name; /* the name that it gets; see remote_check_name() */
+    bool take_over;   /* move a collection that has the name to the trash, instead of failing */
+    bool keys_only;   /* the collection exists, and gets single records (restore_keys.h) */
+    /* Returns false to cancel. Only restore_run() calls it, before any change and between blocks.
+     */
+    bool (*proceed)(void *arg);
+    void *arg;
+    const struct ops_observer *observer;
+};
+
+enum restore_action {
+    RESTORE_COPY,     /* the chain is copied into a new collection */
+    RESTORE_FINISHED, /* an interrupted restore has already copied it */
+    RESTORE_EMPTY,    /* it has no backup, and is created empty */
+    /* The actions below create no collection. */
+    RESTORE_EXISTS,  /* the target has it, and keeps it */
+    RESTORE_DROPPED, /* it has points, but the newest policy no longer has it */
+    RESTORE_MISSING, /* the newest policy has it, but it has no backup */
+    RESTORE_TAKEN    /* another collection of the target has its name */
+};
+
+struct restore_item {
+    enum restore_action action;
+    char name[COLLECTION_NAME_SIZE];
+    char filled[COLLECTION_NAME_SIZE];   /* its name while it is being filled */
+    char replaced[COLLECTION_NAME_SIZE]; /* the trash name of the collection it replaces, or "" */
+    /* Its `name` is not used. `id` is that in the target, once the collection exists there. */
+    struct kho_collection_info settings;
+    struct point_chain chain; /* `last` is NULL if it has no backup */
+    struct ledger ledger;     /* the union of its ledgers; empty for a hold */
+    uint64_t records, erased; /* the results, as in struct fill */
+};
+
+struct restore_plan {
+    const struct restore_options *options;
+    struct inventory inventory;
+    struct remote remote;
+    struct restore_item *items; /* in the restore of one collection, that is the first */
+    size_t item_count;
+    struct kho_policy wanted;  /* what the restore adds to the target's policy */
+    struct policy_plan policy; /* the resulting changes */
+    bool adopts_rules; /* `wanted` has grants, limits, auditors or revocations that are new */
+};
+
+/* Connects to the target, and makes the plan. Returns 0, KHO_ENOCOLLECTION (there is no such
+ * point), KHO_ECOLLECTIONEXISTS, or an error of inventory.h, policy_plan_init() or the cluster.
+ * Call restore_plan_fini() in any case. The plan must not be moved. */
+int restore_plan_init(struct restore_plan *plan, const struct target *target,
+                      const struct restore_options *options, struct ops_error *error);
+void restore_plan_fini(struct restore_plan *plan);
+
+static inline bool restore_creates(const struct restore_item *item)
+{
+    return item->action < RESTORE_EXISTS;
+}
+
+/* A restore of the whole cluster has the collection RESTORE_JOURNAL until it is finished. There,
+ * the name of each collection that is completely copied has the value that this function writes. */
+enum { RESTORE_JOURNAL_VALUE = 48 };
+const char *restore_journal_value(const struct restore_item *item,
+                                  char ret_value[RESTORE_JOURNAL_VALUE]);
+
+#endif

@@ -1,0 +1,25 @@
+/* succession.h: decides whether a cluster and its collections may add points to a directory.
+ *
+ * The latest point is what a restore brings back. A reinstalled cluster, or a collection that was
+ * dropped and created again, must therefore not write it. One whose records came from a restore, a
+ * mirror or a take-over continues the backups of its predecessor.
+ *
+ * Both functions return 0, OPS_EFOREIGN, or the error of a point that they could not read. */
+#ifndef KHO_CLIENT_OPS_BACKUP_SUCCESSION_H
+#define KHO_CLIENT_OPS_BACKUP_SUCCESSION_H
+
+#include <kho/admin.h>
+
+#include "client/ops/backup/catalog.h"
+
+/* Accepts a cluster that has written to the directory before, and one that has inherited a
+ * collection of the directory. It refuses a cluster whose restore is unfinished. */
+int succession_check_cluster(const struct catalog *catalog, const struct kho_map *map,
+                             struct ops_error *error);
+/* Accepts a collection of the map that has written to the directory before, one whose name has no
+ * readable points, and one that has inherited its records. */
+int succession_check_collection(const struct catalog *catalog, const struct kho_map *map,
+                                const struct kho_map_collection *collection,
+                                struct ops_error *error);
+
+#endif

@@ -1,0 +1,174 @@
+/* upkeep.c: see upkeep.h.
+ *
+ * The points of one collection are verified from the oldest to the newest, which finds the full
+ * point that makes the earlier ones unnecessary. Those are then removed from the newest to the
+ * oldest, so whatever remains after a crash is the start of a chain, and can be restored.
+ *
+ * Failure: a point that cannot be read stays, because nothing shows that it is unnecessary. */
+#include "client/ops/backup/upkeep.h"
+
+#include <errno.h>
+#include <unistd.h>
+
+#include <internal/base/clock.h>
+
+#include "client/ops/erasure/ledger.h"
+#include "client/ops/policy/document.h"
+
+struct upkeep {
+    const struct upkeep_options *options;
+    const struct backup_options *backup;
+    struct catalog catalog;
+    struct kho_policy policy; /* that of the latest point of the policy, or else empty */
+    struct ledger kept;       /* the entries in the points of one ledger that stay */
+    bool canceled;
+};
+
+/* --- Removing --------------------------------------------------------------------------------- */
+
+/* Returns true if the latest policy has each revocation of the map that has not expired. */
+static bool revocations_are_kept(const struct upkeep *upkeep, const struct point_buffer *map)
+{
+    struct kho_policy policy = {0};
+    bool kept = policy_from_map(map->bytes, map->len, &policy) == 0;
+    for (size_t i = 0; kept && i < policy.revocation_count; i++)
+        kept = policy.revocations[i].until_s < wall_clock_ms() / 1000 ||
+               policy_revocation(&upkeep->policy, policy.revocations[i].fingerprint) != NULL;
+    policy_fini(&policy);
+    return kept;
+}
+
+/* Returns true if a point has nothing that exists nowhere else. `newer_cluster` is the cluster of
+ * the next point, and receives that of this one. */
+static bool is_unnecessary(struct upkeep *upkeep, const struct catalog_entry *entry,
+                           uint8_t newer_cluster[16])
+{
+    struct catalog_file file;
+    struct ops_error ignored;
+    const struct point *point = &file.reader.point;
+    bool unnecessary = catalog_file_open(&file, entry, &ignored) == 0 &&
+                       revocations_are_kept(upkeep, &file.reader.map);
+    if (point->collection_id == 0 && memcmp(point->cluster, newer_cluster, 16) != 0)
+        unnecessary = false;
+    memcpy(newer_cluster, point->cluster, 16);
+    if (point->kind == KHO_COLLECTION_LEDGER)
+        unnecessary &= catalog_add_to_ledger(entry, &upkeep->kept, &ignored) == 0;
+    catalog_file_close(&file);
+    return unnecessary;
+}
+
+/* Removes the points from `first` up to the full point `kept`, which has the header `point`. */
+static void prune(struct upkeep *upkeep, const struct catalog_entry *first,
+                  const struct catalog_entry *kept, struct point *point)
+{
+    struct ops_error failure;
+    bool chain_stays = false;
+    if (point->kind == KHO_COLLECTION_LEDGER &&
+        catalog_add_to_ledger(kept, &upkeep->kept, &failure) < 0)
+        kept = first;
+    for (const struct catalog_entry *entry = kept; entry-- > first;) {
+        chain_stays |= !is_unnecessary(upkeep, entry, point->cluster);
+        if (!chain_stays && unlink(entry->path) != 0) {
+            int rc = -errno;
+            ops_fail(&failure, rc, "cannot remove %s: %s", entry->path, kho_strerror(rc));
+            upkeep->backup->failed(upkeep->backup->arg, &failure);
+            break;
+        }
+        if (!chain_stays && upkeep->options->removed != NULL)
+            upkeep->options->removed(upkeep->backup->arg, entry->path);
+        chain_stays &= !entry->full;
+    }
+    ledger_fini(&upkeep->kept);
+}
+
+/* --- Verifying -------------------------------------------------------------------------------- */
+
+static bool proceed_cb(void *arg, const struct point_block *block)
+{
+    struct upkeep *upkeep = arg;
+    (void)block;
+    upkeep->canceled |=
+        upkeep->backup->proceed != NULL && !upkeep->backup->proceed(upkeep->backup->arg);
+    return !upkeep->canceled;
+}
+
+/* Verifies the `count` points of one collection, and then removes its old ones. */
+static void check_collection(struct upkeep *upkeep, const struct catalog_entry *first, size_t count)
+{
+    const struct backup_options *backup = upkeep->backup;
+    const struct catalog_entry *kept = first;
+    const uint64_t keep_ms = upkeep->options->keep_s * UINT64_C(1000);
+    struct point point, previous, kept_point;
+    struct ops_error failure;
+    bool restorable = false, any_failed = false;
+    for (const struct catalog_entry *entry = first; entry < first + count; entry++) {
+        int rc = catalog_read(entry, proceed_cb, upkeep, backup->observer, &point, &failure);
+        if (!proceed_cb(upkeep, NULL))
+            return;
+        /* Do not check the link to a previous point that has already been reported as failed. */
+        if (rc == 0 && !entry->full && (restorable || !any_failed))
+            rc = catalog_previous(&upkeep->catalog, entry, &point, &previous, &failure);
+        restorable = rc == 0 && (entry->full || restorable);
+        any_failed |= rc != 0;
+        if (restorable && backup->done != NULL)
+            backup->done(backup->arg, &point);
+        else if (rc != 0)
+            backup->failed(backup->arg, &failure);
+        else if (!restorable)
+            ops_warn(backup->observer, "%s cannot be restored, because its chain is broken",
+                     entry->path);
+        if (restorable && entry->full && keep_ms != 0 &&
+            point.started_ms + keep_ms <= wall_clock_ms()) {
+            kept = entry;
+            kept_point = point;
+        }
+    }
+    if (kept != first)
+        prune(upkeep, first, kept, &kept_point);
+    if (!restorable && upkeep->options->broken != NULL)
+        upkeep->options->broken(backup->arg, first->collection);
+}
+
+static bool is_named(const struct backup_options *backup, const char *collection)
+{
+    for (size_t i = 0; i < backup->name_count; i++)
+        if (strcmp(backup->names[i], collection) == 0)
+            return true;
+    return backup->name_count == 0;
+}
+
+/* If this fails, the policy stays empty, and the check of its point reports the cause. */
+static void read_latest_policy(struct upkeep *upkeep)
+{
+    const struct catalog_entry *entry = catalog_find(&upkeep->catalog, POLICY_POINTS, 0);
+    struct catalog_file file = {.entry = NULL};
+    struct ops_error ignored;
+    if (entry != NULL && catalog_file_open(&file, entry, &ignored) == 0)
+        (void)policy_from_map(file.reader.map.bytes, file.reader.map.len, &upkeep->policy);
+    catalog_file_close(&file);
+}
+
+int upkeep_run(const struct upkeep_options *options, struct ops_error *error)
+{
+    const struct backup_options *backup = options->backup;
+    struct upkeep upkeep = {.options = options, .backup = backup};
+    const struct catalog *catalog = &upkeep.catalog;
+    int rc = catalog_init(&upkeep.catalog, backup->dir, &backup->keyring, error);
+    if (rc == 0 && catalog->count == 0)
+        rc = ops_fail(error, KHO_ENOCOLLECTION, "%s holds no backup", backup->dir);
+    for (size_t i = 0; rc == 0 && i < backup->name_count; i++)
+        if (catalog_find(catalog, backup->names[i], 0) == NULL)
+            rc = ops_fail(error, KHO_ENOCOLLECTION, "%s holds no backup of %s", backup->dir,
+                          backup->names[i]);
+    read_latest_policy(&upkeep);
+    for (size_t at = 0, count; rc == 0 && at < catalog->count; at += count) {
+        const struct catalog_entry *first = &catalog->entries[at];
+        count = (size_t)(catalog_find(catalog, first->collection, 0) - first) + 1;
+        if (is_named(backup, first->collection))
+            check_collection(&upkeep, first, count);
+        rc = upkeep.canceled ? ops_fail(error, KHO_ECANCELED, "the check was cancelled") : 0;
+    }
+    policy_fini(&upkeep.policy);
+    catalog_fini(&upkeep.catalog);
+    return rc;
+}

@@ -1,0 +1,26 @@
+/* upkeep.h: verifies the points in a backup directory, and removes old chains. It needs no cluster,
+ * and may run beside a backup. */
+#ifndef KHO_CLIENT_OPS_BACKUP_UPKEEP_H
+#define KHO_CLIENT_OPS_BACKUP_UPKEEP_H
+
+#include "client/ops/backup/backup.h"
+
+struct upkeep_options {
+    /* The directory, the names, the keys and the callbacks. Without names, all points are checked.
+     * `done` may be NULL.
+     */
+    const struct backup_options *backup;
+    /* If this is not 0, a chain is removed once an intact full point that follows it is this old.
+     * A point stays if it has a revocation that the latest policy lacks, or a ledger entry that
+     * the remaining points lack. So does the last policy of each cluster. */
+    uint32_t keep_s;
+    /* These receive backup->arg, and may be NULL. */
+    void (*removed)(void *arg, const char *path);
+    void (*broken)(void *arg, const char *collection); /* its latest point cannot be restored */
+};
+
+/* Reads and verifies every point of the collections, and removes the old ones. Returns 0 if it has
+ * tried them all, KHO_ENOCOLLECTION if a collection has none, KHO_ECANCELED or -errno. */
+int upkeep_run(const struct upkeep_options *options, struct ops_error *error);
+
+#endif

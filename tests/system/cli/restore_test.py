@@ -1,0 +1,443 @@
+"""A restore brings back the rules with the records: the newest policy, all revocations, the holds and
+the erasures. The clusters are secured and share a CA, and a service takes the backups."""
+
+import contextlib
+import glob
+import json
+import os
+import pty
+import shutil
+import signal
+import struct
+import time
+
+import pytest
+
+from certs import CA
+from copies import check_equal, collections, load, records, refused
+from guide import Site, blocks
+from harness import AGENT, BIN, KHO, Program, path, run, say, wait_for
+
+DIR, KEY = "backup", ("--key-file", "backup.keys")  # in the directory of the test
+
+
+class Single:
+    """A cluster of one node. Its commands run as the admin, unless `who` names another party."""
+
+    def __init__(self, clusters, name, ca):
+        self.ca = ca
+        self.node = clusters.member(name, secure=ca is not None, certs=ca and ca.issue("node", name)).start()
+        run(KHO, "cluster", "init", self.node.address, "--names", name, "--partitions", "64",
+            "--map", path(name + ".map"), *self.certs("admin/lan"))
+
+    def certs(self, who):
+        return ("--certs", os.path.join(self.ca.dir, who)) if self.ca else ()
+
+    def words(self, *args, who="admin/lan"):
+        return *args, "--cluster", self.node.address, *self.certs(who)
+
+    def kho(self, *args, who="admin/lan", **options):
+        return run(KHO, *self.words(*args, who=who), **options)
+
+    def grant(self, service, collection, rights, purpose="work"):
+        self.kho("grant", "add", service, collection, rights, "--purpose", purpose, "--until", "2090-01-01")
+
+    def create(self, name, *settings, count=10):
+        self.kho("collection", "create", name, *settings)
+        self.grant("backup", name, "list", "backup")
+        self.grant("tax", name, "read")
+        load(self, name, range(count), "first")
+
+    def back_up(self, *args, **options):
+        return self.kho("backup", DIR, *KEY, "--json", *args, who="service/backup", **options)
+
+    def restore(self, *args, **options):
+        """Returns the action for each collection or key."""
+        result = self.kho("restore", DIR, *KEY, "--json", "--yes", *args, **options).json()
+        return ({row["key"]: row["action"] for row in result["keys"]} or
+                {row["collection"]: row["action"] for row in result["collections"]})
+
+    def policy(self):
+        return self.kho("policy", "export").out.decode()
+
+    def reads(self, collection, key="k/1", who="service/tax"):
+        return self.kho("get", collection, key, who=who, expect=None).code
+
+
+@pytest.fixture
+def ca():
+    authority = CA()
+    for role, name in ("admin", "lan"), ("admin", "minh"), ("service", "tax"), ("service", "backup"):
+        authority.issue(role, name)
+    run(KHO, "key", "add", KEY[1])
+    return authority
+
+
+@pytest.fixture
+def new(clusters, ca):
+    names = iter("abcdef")
+    return lambda authority=ca: Single(clusters, next(names), authority)
+
+
+@pytest.fixture
+def old(new):
+    cluster = new()
+    cluster.kho("status", expect=None)
+    cluster.grant("backup", "kho.health", "write", "backup")
+    cluster.create("people")
+    return cluster
+
+
+def points():
+    return {name for name in os.listdir(path(DIR)) if name.endswith((".full", ".incremental"))}
+
+
+def shifted(seconds):
+    """Returns the environment of a program whose clock is ahead."""
+    with open(path("clock"), "wb") as file:
+        file.write(struct.pack("q", seconds * 10**9))
+    return {"LD_PRELOAD": os.path.join(os.path.dirname(BIN), "lib", "libclock_shift.so"),
+            "KHO_CLOCK_SHIFT": path("clock"), "ASAN_OPTIONS": "verify_asan_link_order=0"}
+
+
+def revoke_minh(cluster):
+    cluster.kho("cert", "revoke", *glob.glob(path("pki/issued/admin.minh.*.pem")))
+
+
+def erase(cluster, *keys):
+    cluster.kho("erase", "people", *keys, "--receipt", "receipts")
+
+
+def holds(cluster):
+    return [row["name"] for row in cluster.kho("cluster", "map", "--json").json()["collections"]
+            if row["name"].startswith("kho.hold.")]
+
+
+@contextlib.contextmanager
+def agreeing():
+    """Yields a line for the shell, after which a terminal answers one question with yes."""
+    master, terminal = pty.openpty()
+    os.write(master, b"y\n")
+    try:
+        yield "exec <%s\n" % os.ttyname(terminal)
+    finally:
+        os.close(master)
+        os.close(terminal)
+
+
+@pytest.mark.guard
+def test_runbook_restores_records_a_collection_and_a_lost_cluster(clusters):
+    def follow(heading):
+        commands, = blocks("runbook.md", heading)
+        assert len(commands.splitlines()) <= 5
+        with agreeing() as answer:
+            return site.follow(answer + commands.replace("/srv/backup", DIR)).text
+
+    def read(key):
+        return site.kho("get", "people", key, certs="pki/service/tax").out
+
+    site = Site(clusters)
+    site.follow("kho cert ca pki --admin lan --nodes a,b,c; kho key add backup.keys\n"
+                "kho cert issue service tax --ca pki; kho cert issue service backup --ca pki", certs=None)
+    site.start_secured()
+    site.follow("""kho cluster init 10.0.0.1:7700 10.0.0.2:7700 10.0.0.3:7700 --map first.map; kho status
+        kho collection create people --separator /
+        kho grant add tax people write --purpose assessment --until 1y
+        kho grant add backup people list --purpose backup --until 1y
+        kho grant add backup kho.health write --purpose backup --until 1y
+        kho put people 001099012345/name Lan; kho put people 2/name Minh""")
+    backup = "backup", DIR, *KEY
+    site.kho(*backup, certs="pki/service/backup")
+
+    site.follow("kho put people 001099012345/name wrong; kho del people 2/name")
+    assert "overwrite 001099012345/name: 3 bytes" in follow("Some records are wrong")
+    assert read("001099012345/name") == b"Lan"
+    follow("A collection is wrong")
+    assert read("2/name") == b"Minh", "the service keeps its grant"
+    site.kho(*backup, certs="pki/service/backup")
+
+    for node in site.nodes:
+        node.kill()
+        shutil.rmtree(node.data)
+        node.init_data_dir()
+    site.start_secured()
+    assert "The admin lan signed" in follow("The whole cluster is lost")
+    assert read("001099012345/name") == b"Lan"
+    site.kho("put", "people", "3/name", "Hoa", certs="pki/service/tax")
+    assert "will not show" not in site.kho(*backup, certs="pki/service/backup").text
+    assert "people.000003.full" in points(), "the backups continue in the same directory"
+
+
+def test_every_setting_and_rule_survives(clusters, ca):
+    """The source has three nodes, so that a collection can have fewer replicas than the default."""
+    source = clusters.local(collection=None, service=False)
+    source.kho("collection", "create", "plain")
+    source.kho("collection", "create", "people", "--separator", "/", "--replicas", "2")
+    source.kho("collection", "set", "people", "--audit", "off", "--compression", "zstd", "--expiry", "on",
+               "--keep-deletes", "7d", "--quota", "1G", "--retention", "5y")
+    source.grant("tax", "people", "read")
+    source.kho("status", expect=None)
+    source.grant("backup", "kho.health", "write")
+    source.kho("limit", "tax", "--ops", "500")
+    source.kho("auditor", "add", "main")
+    exported = source.kho("policy", "export").out.decode()
+    sections = {block.splitlines()[0]: dict(line.split(" = ") for line in block.splitlines()[1:] if " = " in line)
+                for block in exported.split("\n\n")}
+    plain, people = sections["[collection plain]"], sections["[collection people]"]
+    assert len(plain) >= 8 and all(people[word] != plain[word] for word in plain), \
+        "the test changes every setting that the policy has"
+    source.kho("backup", DIR, *KEY)
+
+    nodes = [clusters.member(name, certs=source.issue("node", name)).start() for name in "def"]
+    admin = "--certs", source.admin
+    run(KHO, "cluster", "init", *(node.address for node in nodes), "--names", "d,e,f", *admin)
+    run(KHO, "restore", DIR, *KEY, "--yes", "--cluster", nodes[0].address, *admin)
+    assert run(KHO, "policy", "export", "--cluster", nodes[0].address, *admin).out.decode() == exported
+
+
+def test_old_point_gets_the_newest_policy_and_all_erasures(old, new):
+    old.grant("police", "people", "read")
+    old.back_up()
+    old.kho("grant", "rm", "police", "people")
+    revoke_minh(old)
+    erase(old, "k/2")
+    old.back_up()
+    expected, policy = records(old, "people"), old.policy()
+
+    target = new()
+    result = target.kho("restore", DIR, "people", "--point", "1", *KEY, expect=2)
+    assert "The admin lan signed" in result.text and "--yes" in result.text and not collections(target)
+    assert target.restore("people", "--point", "1") == {"people": "copy"}
+    check_equal(records(target, "people"), expected, "the erased record is left out")
+    assert target.policy() == policy
+    assert (target.reads("people"), target.reads("people", who="admin/minh")) == (0, 10)
+
+    say("the target has stored the ledger, and its own policy is now the newest")
+    for file in glob.glob(path(DIR, "kho.erased.*")):
+        os.remove(file)
+    target.kho("grant", "rm", "tax", "people")
+    policy = target.policy()
+    target.restore("people", "--point", "1", "--take-over")
+    check_equal(records(target, "people"), expected, "the erased record is still left out")
+    assert target.restore() == {"people": "exists"}
+    assert target.policy() == policy and target.reads("people") == 10
+
+
+def test_holds_are_restored_untouched_and_released_ones_stay_released(old, new):
+    old.kho("hold", "add", "case-1", "people", "k/1", "k/2")
+    first, = holds(old)
+    old.kho("hold", "add", "case-2", "people", "k/3")
+    preserved = records(old, first)
+    assert len(old.back_up("people").json()["points"]) == 3, "naming the collection includes its holds"
+    old.kho("hold", "release", "case-2", "--yes")
+    old.kho("del", "people", "k/1")
+    old.restore("people", "--take-over")
+    assert holds(old) == [first], "the cluster's own policy is newer than the backup"
+    old.back_up()
+
+    for words in (), ("people",):
+        target = new()
+        assert target.restore(*words) == {"people": "copy", first: "copy"}
+        check_equal(records(target, first), preserved, "the hold is restored")
+        refused(target.kho("erase", "people", "k/2", "--receipt", "receipts", "--json", expect=None), "EHELD", "case-1")
+
+    say("a hold that the service cannot read fails the backup")
+    old.kho("grant", "rm", "backup", "people")
+    old.grant("backup", "people", "list", "other")
+    refused(old.back_up(expect=10), "EDENIED", first, "legal hold")
+
+
+def test_dropped_renamed_and_unsaved_collections(old, new):
+    for name in "drafts", "orders":
+        old.create(name)
+    old.back_up()
+    old.kho("collection", "drop", "drafts", "--yes")
+    old.kho("collection", "rename", "orders", "sales")
+    old.create("cache")
+    old.back_up("people")
+
+    target = new()
+    assert target.restore(expect=8) == {"people": "copy", "sales": "copy", "drafts": "dropped", "cache": "missing"}
+    assert collections(target).keys() - {"kho.health"} == {"people", "sales"} and target.reads("sales") == 0
+    assert target.restore("--allow-empty")["cache"] == "empty" and target.reads("cache") == 1
+    target.restore("drafts")
+    assert len(records(target, "drafts")) == 10 and target.reads("drafts") == 10, "its grants were dropped"
+
+
+def test_killed_restore_resumes_and_nothing_expires_or_is_backed_up_meanwhile(old, new):
+    old.kho("collection", "set", "people", "--retention", "1s", "--yes")
+    old.create("second", count=1)
+    old.kho("put", "second", "large", "-", stdin=os.urandom(4 << 20))
+    old.back_up()
+    saved = points()
+
+    target = new()
+    restore = Program(KHO, *target.words("restore", DIR, *KEY, "--yes", "--max-rate", "256K"))
+    wait_for("the first collection", lambda: target.kho("get", "kho.restore", "people", expect=None).code == 0)
+    restore.process.kill()
+    assert "deletes its records that are older than 1s" in restore.wait(expect=-signal.SIGKILL).text
+    target.kho("expire")
+    assert target.reads("people") == 10
+    refused(target.back_up(expect=6), "EFOREIGN", "not finished")
+    assert points() == saved
+
+    assert target.restore() == {"people": "finished", "second": "copy"}
+    for name in "people", "second":
+        check_equal(records(target, name), records(old, name), name + " is complete")
+    assert target.policy() == old.policy()
+    target.back_up()
+
+
+def test_new_cluster_and_new_collection_do_not_become_the_latest_backup(old, new):
+    old.back_up()
+    saved, expected = points(), records(old, "people")
+
+    target = new()
+    target.create("people", count=1)
+    refused(target.back_up(expect=6), "EFOREIGN", "another cluster", "--accept-new")
+    assert points() == saved
+    assert target.restore(expect=8) == {"people": "taken"}
+    target.restore("people", "--take-over")
+    check_equal(records(target, "people"), expected, "the records are back")
+    target.back_up()
+
+    old.kho("collection", "drop", "people", "--yes")
+    old.create("people", count=1)
+    refused(old.back_up(expect=6), "EFOREIGN", "people", "created anew")
+    report = json.loads(old.kho("get", "kho.health", "backup/people").out)
+    assert (report["point"], report["code"]) == (1, "EFOREIGN"), "the report keeps the last point"
+    assert [point["point"] for point in old.back_up("--accept-new").json()["points"]] == [3]
+    old.back_up()
+    assert json.loads(old.kho("get", "kho.health", "backup/people").out)["failed_at_ms"] == 0
+
+
+def test_rules_are_not_dropped_silently(old, new):
+    old.kho("collection", "set", "people", "--audit", "off", "--retention", "5y")
+    old.back_up()
+    other = CA("other-pki")
+    other.issue("admin", "lan")
+    for target in new(other), new(None):
+        for words in (), ("people",), ("people", "--as", "copy"):
+            refused(target.kho("restore", DIR, *words, *KEY, "--yes", "--json", expect=None), "EUNSIGNED",
+                    "--without-rules")
+        assert not collections(target)
+        assert target.restore("--without-rules") == {"people": "copy"}
+        policy = target.policy()
+        assert "retention = 5y" in policy and "grant =" not in policy
+        assert ("audit = on" in policy) == (target.ca is not None), "an unverified policy cannot turn the log off"
+
+
+def test_single_records_are_restored_and_nothing_else_changes(old):
+    old.kho("collection", "create", "citizens", "--separator", "/")
+    old.kho("collection", "drop", "people", "--yes", "--permanent")
+    old.kho("collection", "rename", "citizens", "people")
+    old.grant("backup", "people", "list", "backup")
+    for key in "1/name", "1/home", "1/job", "1/secret", "12/name", "2/name":
+        old.kho("put", "people", key, "saved")
+    old.back_up()
+    for key in "1/name", "1/born", "12/name", "3/name":
+        old.kho("put", "people", key, "later")
+    old.kho("del", "people", "1/home")
+    erase(old, "1/secret")
+    before = records(old, "people")
+
+    result = old.kho("restore", DIR, "people", "--group", "1", *KEY, expect=2)
+    assert "overwrites 1 record;" in result.text and records(old, "people") == before
+    assert old.restore("people", "--group", "1", expect=1) == {
+        "1/name": "overwrite", "1/home": "add", "1/job": "same", "1/secret": "erased"}
+    assert old.restore("people", "2/name", "3/name", expect=1) == {"2/name": "same", "3/name": "absent"}
+    assert {key: old.kho("get", "people", key).out for key in records(old, "people")} == {
+        "1/name": b"saved", "1/home": b"saved", "1/job": b"saved", "1/born": b"later", "12/name": b"later",
+        "2/name": b"saved", "3/name": b"later"}
+
+    say("a write or an erasure after the plan prevails")
+    old.kho("del", "people", "2/name")
+    master, terminal = pty.openpty()
+    restore = Program("sh", "-c", 'exec "$@" <%s >plan' % os.ttyname(terminal), "sh", KHO,
+                      *old.words("restore", DIR, "people", "12/name", "2/name", *KEY))
+    wait_for("the plan", lambda: os.path.exists(path("plan")) and os.path.getsize(path("plan")) > 0)
+    old.kho("put", "people", "12/name", "meanwhile")
+    erase(old, "2/name")
+    os.write(master, b"y\n")
+    restore.wait(expect=9)
+    os.close(master)
+    os.close(terminal)
+    assert old.kho("get", "people", "12/name").out == b"meanwhile"
+    old.kho("get", "people", "2/name", expect=1)
+
+
+def test_job_copies_rules_at_once_and_writes_nothing_while_idle(old, new):
+    erase(old, "k/1")
+    job = Program(AGENT, *old.words("backup", DIR, *KEY, "--json", who="service/backup"))
+
+    def next_round(pattern):
+        job.process.send_signal(signal.SIGHUP)
+        wait_for(pattern, lambda: glob.glob(path(DIR, pattern)))
+
+    wait_for("the first round", lambda: os.path.exists(path(DIR, "checked")))
+    erase(old, "k/2")
+    revoke_minh(old)
+    next_round("kho.erased.*.000002.incremental")
+    time.sleep(1)  # A point may repeat the writes that are within the feed's lag.
+    old.create("marker")
+    next_round("marker.000001.full")
+    idle = points()
+    os.remove(path(DIR, "checked"))
+    next_round("checked")
+    job.stop()
+    assert points() == idle and "people.000002.incremental" not in idle
+
+    target = new()
+    target.restore()
+    assert [target.reads("people", key) for key in ("k/1", "k/2", "k/3")] == [1, 1, 0]
+    assert target.reads("people", "k/3", who="admin/minh") == 10
+
+
+def test_pruning_keeps_what_exists_nowhere_else(old, new):
+    def prune(**options):
+        before = points()
+        run(KHO, "backup", DIR, *KEY, "--prune", "30d", **options)
+        return {name.split(".")[0] + name[name.index(".0000", -20):] for name in before - points()}
+
+    erase(old, "k/1")
+    revoke_minh(old)
+    old.back_up()
+    old.back_up()
+    old.back_up("--full")
+    assert prune() == set(), "the chains are recent"
+    later = {"environment": shifted(40 * 86400)}
+
+    say("a damaged full point does not replace the chain before it")
+    shutil.copy(path(DIR, "people.000003.full"), path("intact"))
+    os.truncate(path(DIR, "people.000003.full"), 300)
+    assert prune(expect=5, **later) == {"kho.000001.full", "kho.000002.incremental"}, "only the ledger's old chain goes"
+    shutil.copy(path("intact"), path(DIR, "people.000003.full"))
+
+    say("a cluster that lacks the revocation and the erasure does not replace them")
+    other = new()
+    other.create("people")
+    other.back_up("--accept-new")
+    assert prune(**later) == set()
+    other.restore("people", "--point", "3", "--take-over")
+    other.back_up()
+    assert prune(**later) == {"people.000001.full", "people.000002.incremental", "people.000003.full",
+                              "people.000004.full", "kho.000002.full"}
+    assert "kho.policy.000001.full" in points(), "the last policy of each cluster stays"
+
+
+def test_job_replaces_a_damaged_chain(old):
+    old.back_up()
+    with open(path(DIR, "people.000001.full"), "r+b") as file:
+        file.truncate(300)
+    job = Program(AGENT, *old.words("backup", DIR, *KEY, "--json", who="service/backup"))
+    wait_for("a new chain", lambda: "people.000002.full" in points())
+    assert "ECHECKSUM" in job.stop().text
+
+
+def test_backup_to_a_share_that_cannot_sync_a_directory(old):
+    source = """#include <errno.h>
+        #include <sys/stat.h>
+        int fsync(int fd) { struct stat s; errno = EINVAL; return fstat(fd, &s) != 0 || S_ISDIR(s.st_mode) ? -1 : 0; }"""
+    run("cc", "-shared", "-fPIC", "-o", "share.so", "-x", "c", "-", stdin=source.encode())
+    old.back_up(environment={"LD_PRELOAD": path("share.so"), "ASAN_OPTIONS": "verify_asan_link_order=0"})
+    assert points() == {"kho.policy.000001.full", "people.000001.full"}
