@@ -340,7 +340,7 @@ class Nodes:
     """The cluster, with one method per action of the suite."""
 
     ACTIONS = {"kill", "start", "pause", "resume", "fill_disk", "fail_large_writes",
-              "fail_audit_log", "grant", "grant_erase", "rewrite"}
+              "fail_audit_log", "grant", "grant_erase", "hold", "rewrite"}
 
     def __init__(self, clusters):
         self.nodes = {name: clusters.member(name, options=("--config", self.configure(name, "")))
@@ -361,6 +361,9 @@ class Nodes:
 
     def grant_erase(self, collection):
         self.cluster.grant("officer", collection, "erase")
+
+    def hold(self, key):
+        self.cluster.kho("hold", "add", "case-17", "erased", key)
 
     def rewrite(self, receipt):
         """Has the nodes rewrite their files for a saved receipt. Only its file is advanced."""

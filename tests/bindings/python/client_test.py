@@ -320,6 +320,16 @@ class ClientTest(Checks, unittest.TestCase):
             self.client.put(CAS, "expired", "1", expires=1000)
         self.assertEqual(self.client.update(CAS, "expired", lambda value: "2").expires, 1000)
 
+    def test_a_large_group_is_erased_in_parts(self):
+        client, name = self.client, f"{NOTES}.groups"
+        client.create_collection(name, separator="/")
+        client.put_batch(name, {f"42/{i}": "" for i in range(4097)}, timeout=60)
+        with self.assertRaisesRegex(kho.Error, "E2BIG.* use parts"):
+            client.erase_groups(name, ["42"])
+        for part in range(2):
+            client.erase_groups(name, ["42"], part=part, parts=2)
+        self.assertEqual(list(client.list(name)), [])
+
     def test_a_version_has_one_text_form(self):
         self.assertEqual(str(kho.Version(12, 255)), "12-000000ff")
         self.assertEqual(kho.Version.parse("12-000000ff"), (12, 255))
