@@ -151,11 +151,11 @@ def _replace(
 ) -> Steps:
     """Write or delete a key if it still has the record `old`."""
     item = Item(key, if_version=old.version if old else Version(0, 0))
-    operation = native.OP_DEL
+    operation, expires = native.OP_DEL, None
     if value is not None:
         operation = native.OP_PUT
         item.value = value
-        item.expires = old.expires if old else None
+        item.expires = expires = old.expires if old else None
     record: Record
     try:
         record = yield calls.WriteItem(
@@ -167,6 +167,6 @@ def _replace(
         )
     except InDoubtError as write:
         record = yield from resolve(write, backoff.remaining())
-    record.value, record.expires = value, item.expires
+    record.value, record.expires = value, expires
     record.deleted = value is None
     return record
