@@ -15,7 +15,7 @@
 #include <internal/proto/erasure.h>
 
 #include "client/ops/base/memory.h"
-#include "client/ops/cluster/topology.h"
+#include "client/ops/cluster/trash.h"
 #include "client/ops/erasure/receipt_call.h"
 
 enum { PAGE_RECORDS = 4096, BATCH_RECORDS = 1024, NOTED_MAX = 16384 };
@@ -232,17 +232,11 @@ const struct kho_collection_info *ledger_find(const struct connection *connectio
 
 uint64_t ledger_dataset_of(const struct connection *connection, const char *name)
 {
-    struct kho_map_collection collection, found = {0};
-    struct kho_map map = {0};
-    topology_map(connection->client, &map);
-    for (uint32_t i = 0; i < map.collection_count; i++) {
-        kho_map_collection(&map, i, &collection);
-        if (strcmp(collection.name, name) == 0)
-            return collection.dataset;
-        if (strcmp(collection.former_name, name) == 0 && collection.trashed_s >= found.trashed_s)
-            found = collection;
-    }
-    return found.dataset;
+    const struct kho_collection_info *found = connection_collection(connection, name);
+    struct kho_map_collection dropped;
+    if (found != NULL)
+        return found->dataset;
+    return trash_find(connection, name, &dropped) ? dropped.dataset : 0;
 }
 
 /* Adds an entry from a cluster. Its nodes have already bounded the version by their own clocks. */

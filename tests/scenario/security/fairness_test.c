@@ -347,7 +347,8 @@ static void shards_share_a_quota(void **state)
     story_end(s);
 }
 
-/* Deleting invented keys cannot fill the index. Existing keys can still be written and deleted. */
+/* Deleting invented keys cannot fill the index. Existing keys can still be written and deleted,
+ * and any key can still be erased. */
 static void a_quota_bounds_tombstones(void **state)
 {
     enum { BATCH = 128, ALLOWED = (1 << 20) / KHO_RECORD_HEADER + 1 };
@@ -355,6 +356,8 @@ static void a_quota_bounds_tombstones(void **state)
     struct raw raw;
     (void)state;
     set_quota(s, 1000);
+    story_grant(s, "tax", RECORDS, KHO_RIGHT_WRITE);
+    story_run_ms(s, 100);
     open_as(s, &raw, &tax);
     for (unsigned i = 0; i < ALLOWED + 4 * BATCH;) {
         struct message m = {.type = WIRE_WRITE};
@@ -373,6 +376,12 @@ static void a_quota_bounds_tombstones(void **state)
     assert_int_equal(status_of(reply, 0), KHO_EQUOTA);
     assert_int_equal(status_of(reply, 1), 0);
     assert_int_equal(status_of(reply, 2), 0);
+    m = (struct message){.type = WIRE_WRITE};
+    add_record(&m, make_record(s, RECORDS, "absent", NULL));
+    assert_int_equal(status_of(ask(&raw, &m), 0), KHO_EQUOTA);
+    raw_close(&raw);
+    open_as(s, &raw, &health);
+    assert_int_equal(status_of(ask(&raw, &m), 0), 0);
     raw_close(&raw);
     story_end(s);
 }

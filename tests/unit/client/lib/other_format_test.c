@@ -24,14 +24,14 @@ static void test_receipt(void **state)
 {
     (void)state;
     uint8_t bytes[256] = "khorcpt";
-    for (uint8_t format = 1; format <= 3; format++) {
+    for (uint8_t format = 2; format <= 4; format++) {
         struct kho_receipt *receipt;
         const char *reason = NULL;
         bytes[8] = format;
         assert_int_equal(receipt_verify(NULL, NULL, bytes, sizeof bytes, &receipt, &reason),
                          KHO_ERECEIPT);
         assert_string_equal(
-            reason, format == 2
+            reason, format == 3
                         ? "it is damaged, or is not a receipt"
                         : "it has another format version; use the version of kho that wrote it");
     }
@@ -43,7 +43,7 @@ static void test_audit_block(void **state)
     uint8_t bytes[1024] = {0};
     struct audit_header header = {.length = sizeof bytes, .sequence = 1};
     audit_header_encode(&header, bytes);
-    for (uint8_t format = 1; format <= 3; format++) {
+    for (uint8_t format = 2; format <= 4; format++) {
         bytes[4] = format;
         assert_int_equal(audit_header_decode(bytes, sizeof bytes, &header),
                          format == 2 ? 0 : KHO_EVERSION);
