@@ -673,7 +673,7 @@ static const struct kho_cursor *cursor_take(void)
     static struct kho_cursor cursor;
     for (size_t i = 0; i < sizeof cursor.bytes; i++)
         cursor.bytes[i] = (uint8_t)(i < 14 ? fuzz_take(g_in, 1) : 0);
-    cursor.bytes[13] = 2;
+    cursor.bytes[13] = 3;
     return &cursor;
 }
 

@@ -22,6 +22,7 @@ static const char STYLE[] =
     "p{margin:.4em 0}table{width:100%;border-collapse:collapse;table-layout:fixed;font-size:.92em}"
     "th,td{border:1px solid #999;padding:.3em .5em;text-align:left;vertical-align:top}"
     "th{background:#eee}th:nth-child(-n+3){width:17%}tr{break-inside:avoid}"
+    "@media screen{section{overflow-x:auto}table{min-width:44em}}"
     "@page{size:A4;margin:16mm}@media print{body{margin:0;padding:0;font-size:10pt}}";
 
 static void escaped_print(const char *text)

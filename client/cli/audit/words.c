@@ -64,7 +64,10 @@ char *access_describe(const struct access *access, enum language language, const
     if (access->records > 1)
         fprintf(out, "%s%" PRIu32 " %s", remark(&remarks), access->records,
                 english ? "records" : "bản ghi");
-    if (access->times > 1)
+    if (access->times > 1 && access->hedged && until == NULL)
+        fprintf(out, english ? "%sfrom %" PRIu32 " servers" : "%stừ %" PRIu32 " máy chủ",
+                remark(&remarks), access->times);
+    else if (access->times > 1)
         fprintf(out, "%s%" PRIu32 " %s", remark(&remarks), access->times,
                 english ? "times" : "lần");
     if (until != NULL)

@@ -60,6 +60,8 @@ def test_hostile_client_hides_nothing(site):
     replicas = [Replica(site, node, "civil") for node in site.nodes]
     for replica in replicas + replicas[:2]:
         assert VALUE.encode() in replica.read(call=1, actor=b"once")
+    for replica in replicas:
+        assert VALUE.encode() in replica.read(call=4, actor=b"hedged")
     first = replicas[0]
     assert VALUE.encode() in first.read(key=b"", call=2, actor=b"kho expiry")
     one_partition = struct.pack("<IIIBB2xQI4x", first.collection, first.partition, first.partition + 1, 0, 1, 0, 1)
@@ -67,9 +69,10 @@ def test_hostile_client_hides_nothing(site):
     collect(site)
     answer = who()
     assert [(row["actor"], row["action"], row["times"]) for row in answer["accesses"][1:]] == [
-        ("once", "read", 5), ("kho expiry", "read", 1), ("backup%1B[2J%FF", "scanned", 1)]
+        ("once", "read", 5), ("hedged", "read", 3), ("kho expiry", "read", 1), ("backup%1B[2J%FF", "scanned", 1)]
     assert answer["bulk"] == answer["maintenance"] == []
-    assert "read (5 times)" in run(KHO, "audit", "who", "audit", "people", KEY).text
+    text = run(KHO, "audit", "who", "audit", "people", KEY).text
+    assert "read (5 times)" in text and "read (from 3 servers)" in text
 
 
 @pytest.mark.parametrize("actor", ["x" * 129, "two\nlines", "\u202egnirts"], ids=["long", "control", "bidi"])
@@ -88,6 +91,7 @@ def test_page_for_the_citizen(site, settings):
     collect(site)
     hold, = {row["collection"] for row in who()["accesses"]} - {"people"}
     site.kho("get", hold, KEY, "--actor", "Judge Binh")
+    collect(site)
     site.nodes[0].kill()
     site.nodes[0].start()
     site.kho("collection", "drop", "people", "--yes")

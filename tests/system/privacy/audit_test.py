@@ -159,7 +159,7 @@ def test_each_access_appears_once_even_if_it_goes_to_one_replica(site):
     site.kho("put", "people", "001099012345/tax", "1", certs="pki/service/civil")
     site.kho("put", "people", "001099099999/id", "Binh", certs="pki/service/civil")
     site.kho("ls", "people", "--group", "001099012345", certs="pki/service/civil")
-    wait_for("the collector to archive the listing", lambda: "listed" in [row[2] for row in summary(who())])
+    wait_for("the collector to archive the listing", lambda: "scanned" in [row[2] for row in summary(who())])
     assert "another 'kho audit collect'" in collect(site, expect=6).text, "the archive is locked"
     running.process.kill()
     running.wait(expect=-9)

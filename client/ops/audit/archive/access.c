@@ -241,7 +241,7 @@ static void entry_absorb(struct access *access, const struct access *entry)
 static struct access call_merge(struct access *entries, size_t length)
 {
     uint32_t verbs = 0, counts[VERBS] = {0}, count = 0;
-    bool targeted = false, fetched = false, changed = false;
+    bool targeted = false, fetched = false, changed = false, repeated = false;
     array_sort(entries, length, sizeof *entries, by_step);
     struct access access = entries[0];
     for (const struct access *entry = entries; entry < entries + length; entry++) {
@@ -255,6 +255,7 @@ static struct access call_merge(struct access *entries, size_t length)
                           (access.records == 0 ||
                            key_fingerprint_compare(entry[-1].fingerprint, entry->fingerprint) != 0);
         count = step_count(entry, previous, count);
+        repeated |= verb == VERB_READ && count > 1 && previous->sources[0] == entry->sources[0];
         counts[verb] = (uint32_t)kho_max(counts[verb], count);
         verbs |= 1u << verb;
         targeted |= is_targeted(entry);
@@ -271,6 +272,7 @@ static struct access call_merge(struct access *entries, size_t length)
     if (access.kind == AUDIT_EVENT)
         return access;
     verbs_choose(&access, verbs, counts);
+    access.hedged = access.verbs == VERB(READ) && (verbs & VERB(SCANNED)) == 0 && !repeated;
     access.section = targeted ? SECTION_DIRECT : section_of(&access, verbs);
     return access;
 }

@@ -62,6 +62,7 @@ struct access {
     uint64_t entries;
     uint32_t verbs;   /* a bit for each enum verb; 0 for an event */
     uint32_t times;   /* how often one record was sent or stored, or a shard repeated a step */
+    bool hedged;      /* it has only read, and `times` replicas have each sent the value once */
     uint32_t records; /* the number of different keys; 0 if it has only ranges */
     enum access_section section;
 };

@@ -107,7 +107,7 @@ static void test_refused(void **state)
     assert_int_equal(
         client_list(cluster->client, "people", &cursor, 9, 0, 0, NULL, cluster->now, NULL),
         -EINVAL);
-    cursor.bytes[13] = 2;
+    cursor.bytes[13] = 3;
     kho_store32(cursor.bytes, KHO_PARTITIONS_MAX + 1);
     assert_int_equal(
         client_list(cluster->client, "people", &cursor, 9, 0, 0, NULL, cluster->now, NULL),
