@@ -61,23 +61,28 @@ def test_binding_uses_the_environment_and_the_versions_of_the_command_line(scrip
 @pytest.mark.unsanitized
 def test_each_call_names_its_own_actor_in_the_audit_log(script, language, clusters):
     cluster = clusters.local("notes")
+    cluster.grant(cluster.SERVICE, "notes", "list,write,erase")
     notes, key = b"notes".hex(), b"k".hex()
-    calls = [("Lan, hồ sơ 1", ["put", notes, key, "00"]), ("Lan, hồ sơ 2", ["get_batch", notes, key]),
-             ("", ["get", notes, key]), ("Minh", ["delete_if", notes, key, "-", "-", "0"])]
+    calls = [("Lan, hồ sơ 1", "wrote", ["put", notes, key, "00"]),
+             ("Lan, hồ sơ 2", "read", ["get_batch", notes, key]),
+             ("", "read", ["get", notes, key]),
+             ("Minh", "deleted", ["delete_if", notes, key, "-", "-", "0"]),
+             ("Hoa", "erased", ["erase", notes, key])]
     expected = []
     for args in [[], ["--asyncio"]] if language == "python" else [[]]:
         driver = Driver(language, "bindings", script, "driver", *args, KHO_CERTS=cluster.service)
         assert driver.exchange(["open", cluster.seeds()]) == [["ok"]]
         driver.exchange(["actor", b"two\nlines".hex()])
         assert "the actor is invalid" in " ".join(driver.exchange(["get", notes, key])[0])
-        for actor, command in calls:
+        for actor, action, command in calls:
             driver.exchange(["actor", actor.encode().hex() or "-"])
             assert driver.exchange(command)[-1] == ["ok"]
-            expected.append(actor)
+            expected.append((actor, action))
         driver.program.wait()
 
     auditor = ("--certs", cluster.issue("auditor", "main"))
     cluster.kho("auditor", "add", "main")
     cluster.kho("audit", "collect", "audit", "--once", *auditor)
     accesses = cluster.kho("audit", "who", "audit", "notes", "k", "--json", *auditor).json()["accesses"]
-    assert [access.get("actor") or "" for access in accesses] == expected
+    # Calls that follow each other closely can be listed in either order.
+    assert sorted((access.get("actor") or "", access["action"]) for access in accesses) == sorted(expected)
