@@ -152,7 +152,7 @@ def test_records_expire_by_the_settings_of_the_collection_that_holds_them(cluste
     cluster.kho("expire", "missing", expect=7)
 
     say("the repair daemon applies a retention, and reports it")
-    cluster.kho("collection", "set", "permits", "--retention", "1s", "--expiry", "off")
+    cluster.kho("collection", "set", "permits", "--retention", "1s", "--expiry", "off", "--yes")
     wait_for("the records are older than the retention",
              lambda: cluster.kho("expire", "permits", "--dry-run", "--json").json()["expired"] == 5)
     repair_job(cluster)  # The first status creates the collection for the daemon's job record.
