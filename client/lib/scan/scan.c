@@ -128,19 +128,24 @@ static int scan_init_partitions(struct client *client, struct kho_scan *scan)
 
 /* Looks up the collection's name in the current map, and copies its id and settings. If the name
  * now belongs to another collection, the scan switches to that one only if it has not listed any
- * range yet. */
-static void scan_follow_name(const struct client *client, struct kho_scan *scan)
+ * range yet. Returns 0, or an error if the scan's collection has been moved to the trash. */
+static int scan_follow_name(const struct client *client, struct kho_scan *scan)
 {
     struct map_collection collection;
     int index = map_collection_by_name(&client->map, scan->part.name);
+    if ((index < 0 || scan->part.collection_fixed) && !map_is_trash_name(scan->part.name) &&
+        map_find_collection(&client->map, scan->part.collection, &collection) &&
+        collection.state == KHO_COLLECTION_TRASHED)
+        return index < 0 ? KHO_ENOCOLLECTION : KHO_ECOLLECTIONGONE;
     if (index < 0)
-        return;
+        return 0;
     map_collection(&client->map, (uint32_t)index, &collection);
     if (scan->part.collection_fixed && collection.id != scan->part.collection)
-        return;
+        return 0;
     scan->part.collection = collection.id;
     scan->keys = map_key_scheme(&client->map, collection.id);
     scan->replicas = collection.replicas;
+    return 0;
 }
 
 /* --- Pages of PLAN and STREAM ----------------------------------------------------------------- */
@@ -172,7 +177,8 @@ static int page_fill(struct client *client, struct scan_page *page, struct kho_n
 {
     struct kho_scan *scan = page->scan;
     int rc = scan->partition_count == 0 ? scan_init_partitions(client, scan) : 0;
-    scan_follow_name(client, scan);
+    if (rc == 0)
+        rc = scan_follow_name(client, scan);
     if (rc == 0 && scan->phase == SCAN_PLAN && !scan_in_flight(scan))
         rc = scan_plan(client, scan, now);
     if (rc == 0 && scan->phase == SCAN_STREAM)

@@ -640,8 +640,8 @@ static void test_entries(void **state)
     change = (struct kho_security_change){.action = KHO_SECURITY_LIMIT, .limit = {"tax", 10, 0}};
     assert_int_equal(story_security_change(s->client, change), 0);
     struct call_result r = {0};
-    assert_int_equal(wait_status(s->client, &r, submit_collection_drop(&r, s->client, "events", 0)),
-                     0);
+    assert_int_equal(
+        wait_status(s->client, &r, submit_collection_delete(&r, s->client, "events", 0)), 0);
     assert_int_equal(node_map(s, 0)->security.grant_count, 2);
     assert_int_equal(node_map(s, 0)->security.limit_count, 1);
     change.limit.operations = 0;

@@ -88,7 +88,7 @@ def test_kept_collection_and_real_data_survive_later_and_refused_runs(cluster, t
 
 def test_run_of_unknown_size_stops_at_half_of_the_free_memory(clusters):
     small = clusters.loopback("a", options=("--memory", "92M"), secure=False)  # TLS needs more memory.
-    small.kho("collection", "drop", "records", "--yes")
+    small.kho("collection", "drop", "records", "--permanent", "--yes")
     address = small.cluster
     result = run(BENCH, "append", "--cluster", address, "--seconds", "200", "--rate", "20000",
                  "--value", "40", expect=1, within=120)

@@ -96,7 +96,7 @@ static void test_collections(void **state)
     after.collections[0].name[0] = 'w';
     after.collections[1].id = 3;
     expect(&before, &after,
-           "collection 'y' dropped; collection 'x' renamed to 'w'; collection 'y' created");
+           "collection 'y' deleted; collection 'x' renamed to 'w'; collection 'y' created");
 }
 
 static void test_rebalancing(void **state)

@@ -97,10 +97,14 @@ static void collections(void **state)
 {
     (void)state;
     after.parts.collection_count = 1;
+    expect("collection 'drafts' deleted");
+    after.collections[1].state = KHO_COLLECTION_TRASHED;
     expect("collection 'drafts' dropped");
+    after.collections[1].state = KHO_COLLECTION_MIRRORED;
+    expect("collection 'drafts' is now mirrored");
     after.collections[1].id = 11;
     after.collections[1].since = 11;
-    expect("collection 'drafts' dropped; collection 'drafts' created");
+    expect("collection 'drafts' deleted; collection 'drafts' created");
     snprintf(after.collections[0].name, sizeof after.collections[0].name, "memos");
     expect("collection 'notes' renamed to 'memos'");
 }
