@@ -134,6 +134,7 @@ static const struct known_scenario {
     {MUTATION_erase_now_by_anyone, "access_test"},
     {MUTATION_group_lists_others, "erase_node_test"},
     {MUTATION_group_lists_values, "erase_node_test"},
+    {MUTATION_held_written, "hold_test"},
     {MUTATION_held_erased, "hold_test"},
     {MUTATION_held_dropped, "hold_test"},
     {MUTATION_footer_searched, "hostile_writer_test"},

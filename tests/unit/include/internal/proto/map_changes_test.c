@@ -242,6 +242,18 @@ static void new_data_directories_are_named(void **state)
     assert_int_equal(first.count, 4);
 }
 
+/* A hold is placed when it is sealed. A node that has missed the release still reports it. */
+static void legal_holds(void **state)
+{
+    (void)state;
+    before.collections[1].kind = after.collections[1].kind = KHO_COLLECTION_HOLD;
+    before.collections[1].state = KHO_COLLECTION_FILLING;
+    expect("legal hold 'drafts' placed");
+    before.collections[1].kind = KHO_COLLECTION_HOLD;
+    after.parts.collection_count = 1;
+    expect("legal hold 'drafts' released; collection 'drafts' deleted");
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -253,6 +265,7 @@ int main(void)
         cmocka_unit_test_setup(too_many, reset),
         cmocka_unit_test_setup(new_data_directories_are_named, reset),
         cmocka_unit_test_setup(nothing_is_left_out, reset),
+        cmocka_unit_test_setup(legal_holds, reset),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }
