@@ -39,7 +39,7 @@ kho_man_page(dist/man/kho-node.8.scd kho-node)
 kho_man_page(dist/man/kho-node.conf.5.scd kho-node)
 
 # Install the systemd unit, its user and an initial configuration.
-configure_file(dist/kho-node.service.in kho-node.service @ONLY)
-install(FILES ${CMAKE_CURRENT_BINARY_DIR}/kho-node.service DESTINATION lib/systemd/system)
+configure_file(dist/kho-node@.service.in kho-node@.service @ONLY)
+install(FILES ${CMAKE_CURRENT_BINARY_DIR}/kho-node@.service DESTINATION lib/systemd/system)
 install(FILES dist/kho-node.sysusers DESTINATION lib/sysusers.d RENAME kho.conf)
 kho_install_conf(kho-node.conf)

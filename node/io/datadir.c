@@ -272,7 +272,7 @@ const char *datadir_create_remedy(int code)
 {
     if (code == EROFS)
         return "; mount the file system read-write; under systemd, a directory outside "
-               "/var/lib/kho also needs ReadWritePaths= in the unit";
+               "/var/lib/kho/NAME also needs ReadWritePaths= in the unit";
     if (code == ENOSPC || code == EDQUOT)
         return "; free some disk space";
     return code == EACCES ? "; make the user that runs kho-node the directory's owner" : "";

@@ -5,11 +5,9 @@
  * wrong cluster. */
 #include "client/agent/common/kho_conf.h"
 
-#include <errno.h>
 #include <limits.h>
 #include <unistd.h>
 
-#include <internal/base/address.h>
 #include <internal/program/config.h>
 
 #include "client/ops/cluster/local_dir.h"
@@ -39,9 +37,8 @@ const struct option_spec args_globals[] = {
     {NULL, NULL, NULL},
 };
 
-/* The settings that select the cluster, highest priority first. All are global options except
- * "node-config", which names a node's configuration file. That node is then used as the seed. */
-static const char *const cluster_choices[] = {"dir", "cluster", "node-config", NULL};
+/* The settings that select the cluster, highest priority first. */
+static const char *const cluster_choices[] = {"dir", "cluster", NULL};
 
 /* The settings of all files. */
 struct settings {
@@ -52,8 +49,7 @@ struct settings {
 
 static bool read_file(struct settings *settings, const char *path, bool required)
 {
-    static const struct option_spec extra[] = {{"node-config", "FILE", NULL}, {NULL, NULL, NULL}};
-    static const struct command topic = {.words = "options", .options = extra};
+    static const struct command topic = {.words = "options"};
     const struct config_format format = {
         .section = "kho",
         /* A file may not set these, because they would change the output that scripts read. */
@@ -99,57 +95,6 @@ static bool read_files(struct settings *settings)
            read_file(settings, KHO_INSTALLED_CONF, false) && read_file(settings, own, false);
 }
 
-/* Reads the address and the data directory from a node's file, and ignores its other settings. */
-static bool read_node_file(struct args *node, const char *path)
-{
-    static const struct option_spec specs[] = {
-        {"listen", "HOST:PORT", NULL}, {"data", "DIR", NULL}, {NULL, NULL, NULL}};
-    static const struct command run = {.words = "run", .options = specs};
-    static const struct config_format format = {
-        .section = "node", .skip_unknown = true, .remedy = UNREADABLE_REMEDY};
-    node->command = &run;
-    return config_read(node, path, &format);
-}
-
-/* Makes the node's "listen" address the default value of the option "cluster". */
-static bool add_seed(struct args *args, const struct args *node, const char *source)
-{
-    const char *listen = args_flag(node, "listen") ? args_text(node, "listen") : "127.0.0.1";
-    struct address address;
-    struct address_text text;
-    const char *problem = address_parse(listen, strlen(listen), &address);
-    if (problem != NULL)
-        return args_fail(args, "%s: cannot connect to '%s': %s", args_source(node, "listen"),
-                         listen, problem);
-    const char *host = address_scope(address.host) != ADDRESS_WILDCARD ? address.host
-                       : strchr(address.host, ':') != NULL             ? "::1"
-                                                                       : "127.0.0.1";
-    return args_add_default(args, "cluster", address_format(host, address.port, &text), source);
-}
-
-/* Uses the node on this machine as the seed, if the node's file that `setting` names exists. */
-static bool add_own_node(struct args *args, const struct args_default *setting)
-{
-    struct args node = {.program = args->program, .error = args->error};
-    bool good = access(setting->text, F_OK) != 0 ||
-                (read_node_file(&node, setting->text) && add_seed(args, &node, setting->source));
-    args_fini(&node);
-    return good;
-}
-
-/* Returns true if the data directory named in a node's configuration file exists. The file alone
- * proves nothing, because installing kho creates it on every machine. */
-static bool node_exists(const struct args *args, const char *node_file)
-{
-    char ignored[ARGS_ERROR_MAX];
-    struct args node = {.program = args->program, .error = ignored};
-    read_node_file(&node, node_file);
-    const char *data = args_text(&node, "data");
-    bool exists = access(data != NULL ? data : node_file, F_OK) == 0 || errno != ENOENT;
-    args_fini(&node);
-    return exists;
-}
-
 /* Adds "cluster" or "dir" unless the command line has chosen the cluster. */
 static bool choose_cluster(struct args *args, const struct args_default *choice,
                            bool is_local_command)
@@ -165,8 +110,6 @@ static bool choose_cluster(struct args *args, const struct args_default *choice,
         return true;
     if (is_local_command && strcmp(choice->name, "dir") != 0)
         return true;
-    if (strcmp(choice->name, "node-config") == 0)
-        return add_own_node(args, choice);
     return args_add_default(args, choice->name, choice->text, choice->source);
 }
 
@@ -193,8 +136,7 @@ static bool apply(struct args *args, const struct settings *settings)
         if (!args_add_default(args, name, setting->text, setting->source))
             return false;
     }
-    if (choice == NULL || strcmp(choice->name, "dir") == 0 ||
-        (strcmp(choice->name, "node-config") == 0 && !node_exists(args, choice->text)))
+    if (choice == NULL || strcmp(choice->name, "dir") == 0)
         return true;
     args->cluster_file = strdup(settings->choice_path);
     return args->cluster_file != NULL || args_fail(args, "out of memory");

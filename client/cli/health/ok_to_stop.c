@@ -115,7 +115,7 @@ const struct command command_node_ok_to_stop = {
                "the deadline.\n\n"
                "The answer describes this moment and reserves nothing, so two admins who ask at "
                "the same time can both get a yes.",
-    .examples = "kho node ok-to-stop b && sudo systemctl restart kho-node\n"
+    .examples = "kho node ok-to-stop b && sudo systemctl restart kho-node@b\n"
                 "kho node ok-to-stop hn1 hn2 --json",
     .options = ok_to_stop_options,
     .words_min = 1,

@@ -26,10 +26,6 @@ that cluster instead of the one that the files name.
 # SETTINGS
 
 @settings GLOBAL OPTIONS
-*node-config = FILE*
-	The configuration file of a node on this machine. If it exists and neither
-	*cluster* nor *dir* is set, the node's *listen* address is the seed.
-
 # ENVIRONMENT
 
 *KHO_CLUSTER*, *KHO_CERTS*, *KHO_ETCD*, *KHO_ACTOR*

@@ -109,8 +109,6 @@ static int setting_cb(void *arg, const char *section, const char *name, const ch
     const struct config_format *format = reader->format;
     const char *similar = NULL;
     const struct option_spec *spec = args_spec_find(reader->args, name, &similar);
-    if (spec == NULL && format->skip_unknown)
-        return 1;
     if (*section != '\0' && strcmp(section, format->section) != 0)
         return refuse(reader, "unknown section [%s]; put the options in [%s]", section,
                       format->section);

@@ -16,7 +16,6 @@ struct config_format {
     /* "arguments" lines list the positional arguments, separated by spaces. They apply if the
      * command line has none. */
     bool has_arguments;
-    bool skip_unknown;  /* the file belongs to another program, so unknown names are ignored */
     const char *remedy; /* what to do if the file cannot be read */
 };
 

@@ -7,14 +7,14 @@ kho-node - storage node of the kho replicated record store
 @sections
 # FILES
 
-_/etc/kho/kho-node.conf_
-	The options of *kho-node.service*; see *kho-node.conf*(5).
+_/etc/kho/kho-node-NAME.conf_
+	The options of *kho-node@NAME.service*, which runs one node per disk; see *kho-node.conf*(5).
 
-_/var/lib/kho/data_
+_/var/lib/kho/NAME/data_
 	The data directory of that service. Never restore it from a copy, because
 	the node would forget writes that it has acknowledged.
 
-_/var/lib/kho/data/node-key_
+_/var/lib/kho/NAME/data/node-key_
 	The private key with which the node signs attestations, audit blocks and
 	erasure statements. The first start with *--certs* creates it.
 

@@ -34,9 +34,8 @@ def home():
 
 @pytest.fixture
 def shipped():
-    """A copy of the file that the package installs, in the directory of a node's configuration."""
-    os.mkdir(path("node"))
-    return shutil.copy(os.path.join(ROOT, "client/dist/kho.conf"), path("node"))
+    """A copy of the file that the package installs."""
+    return shutil.copy(os.path.join(ROOT, "client/dist/kho.conf"), path("shipped.conf"))
 
 
 @pytest.fixture(scope="module")
@@ -94,23 +93,13 @@ def test_missing_file_is_reported():
 
 
 @pytest.mark.quick
-def test_shipped_file_finds_the_node_of_this_machine_wherever_it_listens(production, shipped):
-    assert "no cluster was given" in kho("status", expect=2, KHO_CONFIG=shipped).text, "no node is here"
-    write("node/kho-node.conf", "[node]\ndata = /data\nlisten = 127.0.0.9:1\n")
-    assert "127.0.0.9:1 " in seeds_tried("--deadline", "100ms", KHO_CONFIG=shipped)
-    write("node/kho-node.conf", "listen = 0.0.0.0:%d\n" % production.port("a"))
-    assert "production" in kho("collection", "ls", KHO_CONFIG=shipped).text, "a wildcard address"
-
-
-def test_shipped_file_uses_the_default_port_if_the_node_names_none(own_network, shipped):
-    write("node/kho-node.conf", "[node]\ndata = /data\n# listen = a\n")
-    assert "127.0.0.1:7700 " in seeds_tried("--deadline", "100ms", KHO_CONFIG=shipped)
+def test_shipped_file_names_no_cluster(shipped):
+    assert "no cluster was given" in kho("status", expect=2, KHO_CONFIG=shipped).text
 
 
 @pytest.mark.quick
-def test_repair_daemon_keeps_the_other_sources_when_it_merges_its_own_file(production, seed, shipped):
-    write("node/kho-node.conf", "listen = 0.0.0.0:%d\n" % production.port("a"))
-    for environment in (dict(KHO_CONFIG=shipped), dict(KHO_CLUSTER=seed)):
+def test_repair_daemon_keeps_the_other_sources_when_it_merges_its_own_file(seed):
+    for environment in (dict(KHO_CONFIG=write("seed.conf", "cluster = %s\n" % seed)), dict(KHO_CLUSTER=seed)):
         daemon = Program(KHO, "repair", "--watch", "--json", "--config", write("repair.conf", ""),
                          environment=environment)
         assert any(b'"watching"' in line for line in daemon.process.stdout), \
@@ -127,10 +116,7 @@ def test_local_cluster_uses_neither_the_cluster_nor_the_etcd_of_a_file(clusters,
     trial = clusters.local("trial", directory="kho-local", secure=False)
     result = kho("local", "up", KHO_CONFIG=conf)
     assert "names another cluster" in result.text and "etcd" not in trial.local_status(), str(result)
-    for data, warns in ((path("node"), True), (path("never-initialised"), False)):
-        write("node/kho-node.conf", "data = %s\n" % data)
-        assert ("names another cluster" in kho("local", "up", KHO_CONFIG=shipped).text) == warns, \
-            "only a node with a data directory counts as another cluster: %s" % data
+    assert "names another cluster" not in kho("local", "up", KHO_CONFIG=shipped).text
     result = kho("collection", "ls", KHO_CONFIG=conf)
     assert b"trial" in result.out and b"using the local cluster" in result.err, str(result)
     assert b"trial" in kho("collection", "ls", "--dir", trial.dir, KHO_CONFIG=conf, KHO_CLUSTER=seed).out, \
