@@ -6,6 +6,8 @@
 #include "client/agent/common/kho_conf.h"
 
 #include <limits.h>
+#include <stdio.h>
+#include <string.h>
 #include <unistd.h>
 
 #include <internal/program/config.h>
