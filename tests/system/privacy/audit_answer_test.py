@@ -55,6 +55,26 @@ def test_each_call_is_one_line(site):
         assert lines(answer["maintenance"]) == [("lan", "", "kho expiry", "scanned"), ("lan", "", "", "scanned")]
 
 
+def test_rewrite_belongs_to_its_read_and_repair_is_maintenance(site):
+    other = CITIZEN + "/tax"
+    site.nodes[2].stop()
+    for key in KEY, other:
+        service(site, "civil", "put", "people", key, VALUE, "--deadline", "3s")
+    site.nodes[2].start()
+    site.nodes[0].stop()
+    service(site, "reader", "get", "people", KEY, "--actor", LAN)
+    site.nodes[0].start()
+    site.kho("repair")
+    collect(site)
+    answer = who()
+    assert lines(answer["accesses"]) == [("civil", "", "", "wrote"), ("reader", "", LAN, "read")]
+    assert answer["accesses"][1]["nodes"] == ["b", "c"] and answer["accesses"][1]["entries"] > 4
+    answer = who(other)
+    assert lines(answer["accesses"]) == [("civil", "", "", "wrote")]
+    assert lines(answer["maintenance"]) == [("lan", "", "", "read", "copied")]
+
+
+@pytest.mark.guard
 def test_hostile_client_hides_nothing(site):
     service(site, "civil", "put", "people", KEY, VALUE)
     replicas = [Replica(site, node, "civil") for node in site.nodes]
