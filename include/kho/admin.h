@@ -521,6 +521,7 @@ KHO_API int kho_collection_delete(struct kho *client, const char *name, uint32_t
  * settings other than `replicas` and `separator`, its data set, and the state MIRRORED. The
  * incoming collection loses its own grants, and its holds, ledgers and predecessors join the name's
  * data set. With take_over, a FILLING collection also becomes LIVE, whether or not `to` exists.
+ * If it was created with the id of a data set, the joined data set has that id.
  *
  * If the name `to` was dropped and is still in the trash, the collection continues that data set.
  * If it was FILLING or in the trash and has no grants, it also gets the dropped name's grants. A

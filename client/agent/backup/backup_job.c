@@ -35,7 +35,7 @@ struct schedule {
     uint32_t keep_s;
     uint64_t retry_ms; /* the pause after the previous round if it failed, else 0 */
     unsigned failures; /* the number of failures in the current round */
-    bool current;      /* the previous round had no failure */
+    bool current;      /* nothing has failed since the start of the previous round */
     struct target target;
     struct backup_options options; /* those of the current round */
     uint64_t rules_due_ms;         /* when to copy the policy and the ledgers, by monotonic_ms() */
@@ -71,6 +71,7 @@ static void failed_cb(void *arg, const struct ops_error *failure)
     struct schedule *schedule = ((struct job *)arg)->state;
     int detail_len = (int)strcspn(failure->details, "\n");
     schedule->failures++;
+    schedule->current = false;
     logger_event(LEVEL_ERROR, "backup_failed", failure->status, NULL, "%s%s%.*s", failure->message,
                  detail_len > 0 ? "; " : "", detail_len, failure->details);
 }
@@ -106,7 +107,7 @@ static bool proceed_cb(void *job)
     if (monotonic_ms() >= schedule->rules_due_ms) {
         struct backup_options rules = schedule->options;
         rules.rules_only = true;
-        rules.full = false;
+        rules.renew_reports = false;
         rules.proceed = supervise_cb;
         run_backup(job, &rules);
         /* A slow copy must leave time for the work that it has interrupted. */
@@ -173,6 +174,7 @@ static int prepare_round(struct job *job, struct ops_error *error)
                                      .unencrypted = args_flag(args, "unencrypted"),
                                      .full_every_ms = schedule->full_every_ms,
                                      .every_ms = schedule->every_ms,
+                                     .renew_reports = !schedule->current,
                                      .done = done_cb,
                                      .failed = failed_cb,
                                      .proceed = proceed_cb,

@@ -126,8 +126,14 @@ void dataset_rename(struct map_update_parts *parts, struct map_collection *colle
     if (collection->kind == KHO_COLLECTION_ORDINARY) {
         /* If the data set stays in use under another name, it keeps its holds and its ledgers. */
         bool is_copy = dataset_has_other_current(parts, collection);
+        /* Backups identify a restored data set by its id, so that id must survive. */
+        bool is_restored =
+            collection->state == KHO_COLLECTION_FILLING &&
+            collection->dataset != map_default_dataset(&parts->parts.cluster, collection->id);
         if (previous != NULL && is_copy)
             collection->dataset = previous->dataset;
+        else if (previous != NULL && is_restored)
+            dataset_relabel(parts, previous->dataset, collection->dataset);
         else if (previous != NULL)
             dataset_relabel(parts, collection->dataset, previous->dataset);
         else if (is_copy && comes_into_use)

@@ -55,6 +55,19 @@ static uint64_t dataset_of(const struct backup *backup, const char *name)
     return 0;
 }
 
+/* Returns true if the data set has an ordinary collection, which with `in_use` must be in use. */
+static bool has_collection(const struct backup *backup, uint64_t dataset, bool in_use)
+{
+    for (uint32_t i = 0; i < backup->map.collection_count; i++) {
+        struct kho_map_collection collection;
+        kho_map_collection(&backup->map, i, &collection);
+        if (collection.dataset == dataset && collection.kind == KHO_COLLECTION_ORDINARY &&
+            (!in_use || is_in_use(&collection)))
+            return true;
+    }
+    return false;
+}
+
 static bool is_selected(const struct backup *backup, const struct kho_map_collection *collection)
 {
     const struct backup_options *options = backup->options;
@@ -89,7 +102,6 @@ static void report_point(struct backup *backup, const struct point *point)
                  rc == KHO_EDENIED
                      ? "ask an admin to run 'kho status' once, and to grant write on it"
                      : kho_strerror(rc));
-    backup->options->done(backup->options->arg, point);
 }
 
 /* Adds a failure to a collection's report, which keeps its latest point. The caller reports the
@@ -258,16 +270,12 @@ static bool has_changed(struct backup *backup, const struct point *last)
     return changed;
 }
 
-/* Returns false if the point `last` is recent enough. One from the future never is. */
-static bool is_due(struct backup *backup, const struct catalog_entry *last,
-                   const struct point *point)
+/* Returns false if the latest point is recent enough. One from the future never is. */
+static bool is_due(struct backup *backup, const struct point *latest, const struct point *point)
 {
-    struct point previous;
-    struct ops_error ignored;
-    return catalog_header(last, &previous, &ignored) != 0 || !same_collection(&previous, point) ||
-           previous.started_ms > point->started_ms ||
-           point->started_ms - previous.started_ms >= backup->options->every_ms ||
-           (point->kind == KHO_COLLECTION_LEDGER && has_changed(backup, &previous));
+    return !same_collection(latest, point) || latest->started_ms > point->started_ms ||
+           point->started_ms - latest->started_ms >= backup->options->every_ms ||
+           (point->kind == KHO_COLLECTION_LEDGER && has_changed(backup, latest));
 }
 
 /* Makes `point` incremental if the chain that ends with `last` can be continued. */
@@ -300,12 +308,16 @@ static int back_up(struct backup *backup, const struct kho_map_collection *colle
 {
     const struct backup_options *options = backup->options;
     const struct catalog_entry *last = catalog_find(backup->catalog, collection->name, 0);
-    struct point point = point_begin(backup, collection->name);
+    struct point latest, point = point_begin(backup, collection->name);
     point.collection_id = collection->id;
     point.kind = collection->kind;
     point.dataset = collection->dataset;
-    if (last != NULL && !is_due(backup, last, &point))
+    if (last != NULL && catalog_header(last, &latest, error) == 0 &&
+        !is_due(backup, &latest, &point)) {
+        if (options->renew_reports)
+            report_point(backup, &latest);
         return 0;
+    }
     int rc = options->accept_new
                  ? 0
                  : succession_check_collection(backup->catalog, &backup->map, collection, error);
@@ -322,9 +334,11 @@ static int back_up(struct backup *backup, const struct kho_map_collection *colle
         point.from = (struct kho_feed_cursor){{0}};
         rc = write_point(backup, &point, error);
     }
-    if (rc == 0)
-        report_point(backup, &point);
-    return rc;
+    if (rc != 0)
+        return rc;
+    report_point(backup, &point);
+    options->done(options->arg, &point);
+    return 0;
 }
 
 /* Backs up the selected collections of one kind. Returns 0 or KHO_ECANCELED. */
@@ -336,7 +350,20 @@ static int back_up_kind(struct backup *backup, enum kho_collection_kind kind,
         kho_map_collection(&backup->map, i, &collection);
         if (collection.kind != kind || !is_selected(backup, &collection))
             continue;
+        /* A ledger outlives its collection, and no service can be granted access to it then. A job
+         * stops trying once the collection has also left the trash. */
+        bool orphaned =
+            kind == KHO_COLLECTION_LEDGER && !has_collection(backup, collection.dataset, true);
+        if (orphaned && backup->options->every_ms != 0 &&
+            !has_collection(backup, collection.dataset, false))
+            continue;
         int rc = back_up(backup, &collection, error);
+        if (rc == KHO_EDENIED && orphaned) {
+            ops_warn(backup->options->observer,
+                     "warning: only an admin can back up %s, the ledger of a dropped collection",
+                     collection.name);
+            continue;
+        }
         if (rc == KHO_ECANCELED)
             return rc;
         if (rc != 0) {

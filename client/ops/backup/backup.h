@@ -22,6 +22,8 @@ struct backup_options {
     /* Skip a collection until its latest point is this old. A ledger that has changed, and a policy
      * that has changed, are always copied. */
     uint64_t every_ms;
+    /* Also write the reports of skipped collections, which may still show an earlier failure. */
+    bool renew_reports;
     /* Receives each point that was written, or that was checked and can be restored. */
     void (*done)(void *arg, const struct point *point);
     /* Receives the failure of one collection or point. The others are still processed. */

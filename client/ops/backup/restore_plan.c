@@ -294,8 +294,7 @@ static int plan_dropped(struct restore_plan *plan, struct restore_item *item,
         policy_collection(&own, item->chain.point.collection);
     int rc = listed != NULL ? 0
                             : ops_fail(error, KHO_ECHECKSUM,
-                                       "the map in %s lacks its collection; "
-                                       "restore another point",
+                                       "the map in %s lacks its collection; restore another point",
                                        item->chain.last->path);
     if (listed != NULL) {
         uint64_t dataset = item->settings.dataset;
@@ -345,6 +344,11 @@ static int plan_collection(struct restore_plan *plan, struct ops_error *error)
         strcmp(listed->name, options->collection) != 0)
         ops_warn(options->observer, "warning: %s was renamed to %s, which may have later points",
                  options->collection, listed->name);
+    if (adopts && existing != NULL && inventory->signed_by != NULL)
+        ops_warn(options->observer,
+                 "warning: %s keeps the grants that it has in this cluster; to get those of the "
+                 "backup, drop it before the restore",
+                 options->name);
     if (adopts && existing == NULL && listed != NULL && collection_in_use(listed))
         want_grants(plan, &head->policy, listed->name, item->filled);
     for (size_t i = 0; adopts && rc == 0 && i < head->policy.collection_count; i++) {

@@ -241,6 +241,13 @@ def test_holds_are_restored_untouched_and_released_ones_stay_released(old, new):
         check_equal(records(target, first), preserved, "the hold is restored")
         refused(target.kho("erase", "people", "k/2", "--receipt", "receipts", "--json", expect=None), "EHELD", "case-1")
 
+    say("a hold that is released after a take-over in another cluster stays released")
+    target = new()
+    target.create("people")
+    assert target.restore("people", "--take-over") == {"people": "copy", first: "copy"}
+    target.kho("hold", "release", "case-1", "--yes")
+    assert target.restore("people", "--take-over") == {"people": "copy"} and holds(target) == []
+
     say("a hold that the service cannot read fails the backup")
     old.kho("grant", "rm", "backup", "people")
     old.grant("backup", "people", "list", "other")
@@ -391,6 +398,42 @@ def test_job_copies_rules_at_once_and_writes_nothing_while_idle(old, new):
     target.restore()
     assert [target.reads("people", key) for key in ("k/1", "k/2", "k/3")] == [1, 1, 0]
     assert target.reads("people", "k/3", who="admin/minh") == 10
+
+
+def test_job_copies_an_erasure_during_a_long_backup(old):
+    erase(old, "k/1")
+    old.kho("put", "people", "large", "-", stdin=os.urandom(8 << 20))
+    job = Program(AGENT, *old.words("backup", DIR, *KEY, "--every", "12s", "--max-rate", "128K",
+                                    who="service/backup"))
+    wait_for("the backup to begin", lambda: os.path.exists(path(DIR, "people.000001.full.part")))
+    erase(old, "k/2")
+    wait_for("the ledger's next point", lambda: glob.glob(path(DIR, "kho.erased.*.000002.incremental")))
+    job.stop()
+    assert "people.000001.full" not in points()
+
+
+def test_dropped_collection_returns_with_its_grants_and_its_ledger_fails_no_backup(old):
+    erase(old, "k/2")
+    old.back_up()
+    old.kho("collection", "drop", "people", "--yes")
+    assert old.restore() == {"people": "dropped"}
+    old.restore("people")
+    assert (old.reads("people"), old.reads("people", "k/2")) == (0, 1)
+    old.back_up()
+    old.kho("collection", "drop", "people", "--yes", "--permanent")
+    assert "the ledger of a dropped collection" in old.back_up().text
+
+
+def test_job_clears_a_reported_failure_that_is_over(old):
+    def code():
+        return json.loads(old.kho("get", "kho.health", "backup/people").out)["code"]
+
+    old.back_up()
+    old.kho("backup", "/proc/nowhere", *KEY, who="service/backup", expect=6)
+    assert code() == "ENOENT"
+    job = Program(AGENT, *old.words("backup", DIR, *KEY, who="service/backup"))
+    wait_for("the report", lambda: code() == "")
+    job.stop()
 
 
 def test_pruning_keeps_what_exists_nowhere_else(old, new):
