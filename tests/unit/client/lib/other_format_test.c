@@ -46,7 +46,7 @@ static void test_audit_block(void **state)
     for (uint8_t format = 2; format <= 4; format++) {
         bytes[4] = format;
         assert_int_equal(audit_header_decode(bytes, sizeof bytes, &header),
-                         format == 2 ? 0 : KHO_EVERSION);
+                         format == AUDIT_FORMAT ? 0 : KHO_EVERSION);
     }
 }
 
