@@ -422,6 +422,8 @@ int access_policy_load(const struct server *server, struct access_policy *policy
     bool audited =
         map->security.level != KHO_SECURITY_OFF &&
         (!settings.unaudited || (log != NULL && !audit_log_noted_off(log, map, collection)));
+    /* A copy must take all that its original has, even if that exceeds the quota. */
+    uint64_t quota_bytes = settings.state == KHO_COLLECTION_LIVE ? settings.quota_bytes : 0;
     *policy =
         (struct access_policy){.collection = collection,
                                .allowed = KHO_MUTATION(first_entry_decides) ? policy->allowed : 0,
@@ -429,7 +431,7 @@ int access_policy_load(const struct server *server, struct access_policy *policy
                                .audited = audited,
                                .sealed = map_collection_is_sealed(&settings),
                                .ledger = settings.kind == KHO_COLLECTION_LEDGER,
-                               .quota_bytes = settings.quota_bytes,
+                               .quota_bytes = quota_bytes,
                                .keys = map_key_scheme(map, collection)};
     return 0;
 }

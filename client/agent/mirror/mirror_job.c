@@ -6,6 +6,12 @@
 #include "client/ops/base/text.h"
 #include "client/ops/mirror/mirror.h"
 
+const char *const *mirror_names(const struct args *args)
+{
+    static const char *const none[] = {NULL};
+    return args->word_count > 0 ? args->words : none;
+}
+
 static bool proceed_cb(void *job)
 {
     return job_supervise(job);
@@ -14,38 +20,28 @@ static bool proceed_cb(void *job)
 static void event_cb(void *arg, const struct mirror_event *event)
 {
     struct job *job = arg;
-    const char *name = job->started.words[0];
-    switch (event->kind) {
-    case MIRROR_WAITING:
-        job_report(job, LEVEL_WARNING, "mirror_waiting", event->status,
-                   json_pack("{s:s}", "cluster", event->cluster),
-                   "the mirror of %s is waiting after an error in the %s cluster: %s", name,
-                   event->cluster, kho_strerror(event->status));
-        break;
-    case MIRROR_RESUMED:
-        job_report(job, LEVEL_INFO, "mirror_resumed", 0, NULL, "the mirror of %s has resumed",
-                   name);
-        break;
-    case MIRROR_RESTARTED:
-        job_report(job, LEVEL_WARNING, "mirror_restarted", event->status, NULL,
-                   "%s was replaced in the source, or its changes are no longer known; the mirror "
-                   "makes a new copy",
-                   name);
-        break;
-    case MIRROR_FILLING:
-        job_report(job, LEVEL_INFO, "mirror_filling", 0,
-                   json_pack("{s:s}", "staging", event->staging), "copying all records of %s to %s",
-                   name, event->staging);
-        break;
-    case MIRROR_FILLED:
-        job_report(job, LEVEL_INFO, "mirror_filled", 0, NULL, "the copy of %s is complete", name);
-        if (event->replaced_id != 0)
-            logger_event(LEVEL_WARNING, "mirror_replaced", 0, NULL,
-                         "the previous collection in the target is now named %s.%u; drop it when "
-                         "you no longer need it",
-                         name, event->replaced_id);
-        break;
-    }
+    static const struct {
+        enum log_level level;
+        const char *code, *text;
+    } events[] = {
+        [MIRROR_WAITING] = {LEVEL_WARNING, "mirror_waiting", "waiting after an error: "},
+        [MIRROR_RESUMED] = {LEVEL_INFO, "mirror_resumed", "the mirror has resumed"},
+        [MIRROR_RESTARTED] = {LEVEL_WARNING, "mirror_restarted",
+                              "the source was replaced, or its changes are no longer known"},
+        [MIRROR_FILLING] = {LEVEL_INFO, "mirror_filling", "copying all records"},
+        [MIRROR_FILLED] = {LEVEL_INFO, "mirror_filled", "the copy is complete"},
+        [MIRROR_TRASHED] = {LEVEL_WARNING, "mirror_trashed",
+                            "the target's previous collection is now in its trash"},
+        [MIRROR_HELD] = {LEVEL_INFO, "mirror_held", "a hold was copied"},
+        [MIRROR_RELEASED] = {LEVEL_WARNING, "mirror_released", "a hold was released"},
+    };
+    const char *name = event->collection;
+    bool failed = event->kind == MIRROR_WAITING;
+    job->failure = 0; /* the same error of another collection is no repetition */
+    job_report(job, events[event->kind].level, events[event->kind].code,
+               failed ? event->error->status : 0, json_pack("{s:s*}", "collection", name),
+               "%s%s%s%s", name != NULL ? name : "", name != NULL ? ": " : "",
+               events[event->kind].text, failed ? event->error->message : "");
 }
 
 static bool configure(struct job *job, const struct args *args)
@@ -94,13 +90,12 @@ static int run_and_log(struct job *job, const struct mirror_options *options,
     uint64_t records;
     job_ready(job);
     job_report(job, LEVEL_INFO, "started", 0, json_pack("{s:s}", "version", kho_version_string()),
-               "mirroring %s from %s to %s", options->name, options->source.seeds,
-               options->target.seeds);
+               "mirroring from %s to %s", options->source.seeds, options->target.seeds);
     int rc = mirror_run(options, &records, error);
     if (rc == 0)
         logger_event(LEVEL_INFO, options->once ? "mirror_caught_up" : "stopped", 0,
                      json_pack("{s:I}", "records", (json_int_t)records),
-                     "the mirror of %s has %s; %s change%s copied", options->name,
+                     "the mirror has %s; %s change%s copied",
                      options->once ? "caught up" : "stopped", human_count(records, &count),
                      plural(records));
     return rc;
@@ -109,15 +104,16 @@ static int run_and_log(struct job *job, const struct mirror_options *options,
 static int run(struct job *job, struct ops_error *error)
 {
     const struct args *args = &job->started;
-    struct mirror_options options = {.name = args->words[0],
+    struct mirror_options options = {.names = mirror_names(args),
                                      .once = args_flag(args, "once"),
                                      .take_over = args_flag(args, "take-over"),
                                      .event = event_cb,
                                      .proceed = proceed_cb,
                                      .arg = job,
                                      .observer = job->state};
-    if (remote_check_name(options.name, error) != 0)
-        return error->status;
+    for (size_t i = 0; i < args->word_count; i++)
+        if (remote_check_name(args->words[i], error) != 0)
+            return error->status;
     if (job_target(job, &options.source, error) != 0)
         return error->status;
     int rc = derive_target(args, &options.source, &options.target, error);
@@ -131,13 +127,12 @@ static const struct option_spec job_options[] = {MIRROR_OPTIONS, {NULL, NULL, NU
 
 const struct job_type mirror_job = {
     .command = {.words = "mirror",
-                .arguments = "NAME",
-                .summary = "Keep a copy of a collection in another cluster.",
-                .details = "'kho help mirror' describes the copy, and how to promote it.",
-                .examples = "kho-agent mirror people --to 10.1.0.1:7700,10.1.0.2:7700",
+                .arguments = "[COLLECTION...]",
+                .summary = "Keep copies of collections in another cluster.",
+                .details = "'kho help mirror' describes the copies, and how to promote them.",
+                .examples = "kho-agent mirror --to 10.1.0.1:7700,10.1.0.2:7700",
                 .options = job_options,
-                .words_min = 1,
-                .words_max = 1},
+                .words_max = -1},
     .state_size = sizeof(struct ops_observer),
     .configure = configure,
     .run = run,

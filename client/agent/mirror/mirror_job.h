@@ -11,6 +11,9 @@
         {"to-etcd", "URL,...", "The etcd that is the target's map authority, if it has one."},     \
         BULK_RATE_OPTION, JOB_OPTIONS
 
+/* Returns the arguments as a list that ends with NULL, even if there are none. */
+const char *const *mirror_names(const struct args *args);
+
 /* The mirror job. Its job.state is the struct ops_observer that receives the progress. */
 extern const struct job_type mirror_job;
 

@@ -118,6 +118,12 @@ static int settings_apply(struct map_update_parts *parts, struct map_collection 
                           const struct map_collection *settings, unsigned which)
 {
     const struct map_collection before = *collection;
+    if (which == KHO_SET_DATASET) {
+        if (before.kind != KHO_COLLECTION_HOLD || settings->dataset == 0)
+            return -EPERM;
+        collection->dataset = settings->dataset;
+        return before.dataset != settings->dataset ? 0 : -EALREADY;
+    }
     if (before.kind == KHO_COLLECTION_LEDGER && before.state == KHO_COLLECTION_LIVE)
         return -EPERM;
     if ((which & KHO_SET_STATE) != 0) {
@@ -324,7 +330,7 @@ int client_collection_set(struct client *client, const struct kho_collection_inf
         releases ? &(struct kho_collection_info){.name = settings->name} : settings);
     if (status != 0)
         return status;
-    if (which > SETTINGS_ALL)
+    if (which > SETTINGS_ALL && which != KHO_SET_DATASET)
         return -EINVAL;
     struct collection *collection = collection_new(client, settings->name, collection_edit_set);
     if (collection != NULL) {

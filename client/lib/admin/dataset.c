@@ -126,9 +126,10 @@ void dataset_rename(struct map_update_parts *parts, struct map_collection *colle
     if (collection->kind == KHO_COLLECTION_ORDINARY) {
         /* If the data set stays in use under another name, it keeps its holds and its ledgers. */
         bool is_copy = dataset_has_other_current(parts, collection);
-        /* Backups identify a restored data set by its id, so that id must survive. */
+        /* Backups and mirrors identify a copied data set by its id, so that id must survive. */
         bool is_restored =
-            collection->state == KHO_COLLECTION_FILLING &&
+            (collection->state == KHO_COLLECTION_FILLING ||
+             (collection->state == KHO_COLLECTION_MIRRORED && holder == NULL)) &&
             collection->dataset != map_default_dataset(&parts->parts.cluster, collection->id);
         if (previous != NULL && is_copy)
             collection->dataset = previous->dataset;

@@ -84,7 +84,7 @@ static bool is_selected(const struct backup *backup, const struct kho_map_collec
 
 static int report(struct backup *backup, const char *name, const struct backup_record *record)
 {
-    int rc = remote_prepare_reports(&backup->remote);
+    int rc = remote_prepare(&backup->remote, HEALTH_COLLECTION);
     return rc != 0 ? rc
                    : remote_report(&backup->remote, HEALTH_PREFIX_BACKUP, name,
                                    backup_record_encode(record), true);

@@ -49,8 +49,7 @@ static int verify(struct restore_plan *plan, struct restore_item *item, struct o
 static bool is_leftover(const struct restore_item *item, const char *name)
 {
     return restore_creates(item) && item->action != RESTORE_FINISHED &&
-           (strcmp(name, item->filled) == 0 ||
-            remote_is_staging_name(name, item->name, RESTORE_STAGING));
+           (strcmp(name, item->filled) == 0 || remote_is_staging_name(name, item->name));
 }
 
 /* Discards the unfinished copies of earlier restores, and commits the policy. */

@@ -326,7 +326,7 @@ static int plan_collection(struct restore_plan *plan, struct ops_error *error)
     bool is_copy = strcmp(options->name, options->collection) != 0;
     bool adopts = !is_copy && head != NULL && head != target_head(plan);
     int rc = 0;
-    remote_staging_name(options->name, RESTORE_STAGING, item->filled);
+    remote_staging_name(options->name, item->filled);
     if (existing != NULL)
         snprintf(item->replaced, sizeof item->replaced, KHO_TRASH_PREFIX "%u", existing->id);
     if (listed != NULL)

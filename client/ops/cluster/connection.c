@@ -299,7 +299,8 @@ int connection_create_collection(struct connection *connection, const char *coll
     const struct kho_collection_info settings = {.name = collection,
                                                  .separator = -1,
                                                  .unaudited =
-                                                     strcmp(collection, HEALTH_COLLECTION) == 0};
+                                                     strcmp(collection, HEALTH_COLLECTION) == 0 ||
+                                                     strcmp(collection, MIRROR_COLLECTION) == 0};
     struct waited_status waited = {.done = false};
     int rc = kho_collection_create_with(connection->client, &settings, connection->deadline_ms,
                                         waited_status_cb, &waited);

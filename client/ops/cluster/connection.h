@@ -95,9 +95,11 @@ void connection_refresh_if_missing(struct connection *connection, const char *co
 /* Returns the id of a collection, or 0 if the cluster has no collection of that name. */
 uint32_t connection_collection_id(struct connection *connection, const char *name);
 #define HEALTH_COLLECTION "kho.health" /* see ops/cluster/reserved.h */
+#define MIRROR_COLLECTION "kho.mirror" /* see ops/mirror/mirror_state.h */
 
 /* Creates a collection with the default settings, unless it exists. Returns 0 or an error code.
- * kho.health is not audited, because it has no personal data and the probes would fill the log. */
+ * kho.health and kho.mirror are not audited, because they have no personal data, and the probes and
+ * heartbeats would fill the log. */
 int connection_create_collection(struct connection *connection, const char *collection);
 
 /* Queries a statistic of one node. Returns 0 if the node does not respond. */

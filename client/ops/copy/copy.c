@@ -65,19 +65,33 @@ static int written_status(const struct kho_completion *written)
     return written->status < 0 ? written->status : 0;
 }
 
-int copy_wait(struct copy *copy)
+bool copy_poll(struct copy *copy, int timeout_ms)
 {
     for (size_t i = 0; i < KHO_COUNT_OF(copy->tags); i++) {
         struct kho_completion written = {0};
         if (copy->tags[i] == 0)
             continue;
-        int rc = kho_queue_wait(copy->remote->queue, copy->tags[i], -1, &written);
+        int rc = kho_queue_wait(copy->remote->queue, copy->tags[i], timeout_ms, &written);
+        if (rc == -ETIMEDOUT)
+            return false;
         if (copy->status == 0)
             copy->status = rc != 0 ? rc : written_status(&written);
         kho_completions_release(&written, 1);
         copy->tags[i] = 0;
     }
+    return true;
+}
+
+int copy_wait(struct copy *copy)
+{
+    copy_poll(copy, -1);
     return copy->status;
+}
+
+void copy_cancel(const struct copy *copy)
+{
+    for (size_t i = 0; i < KHO_COUNT_OF(copy->tags); i++)
+        kho_queue_cancel(copy->remote->queue, copy->tags[i]);
 }
 
 bool copy_is_transient(int status)

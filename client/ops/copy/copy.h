@@ -31,6 +31,11 @@ void copy_start(struct copy *copy);
  * purges its tombstones after a day (R7), and an older record would then bring a deleted key back.
  * The versions of the source cannot prevent that, because every write takes a new ballot. */
 int copy_wait(struct copy *copy);
+/* Waits for about `timeout_ms`. Returns true if the batch has ended, with the result in `status`.
+ */
+bool copy_poll(struct copy *copy, int timeout_ms);
+/* Makes the batch end soon. The caller must still wait for it. */
+void copy_cancel(const struct copy *copy);
 
 /* Returns true if a batch or a page that has failed with `status` may succeed if it is repeated. */
 bool copy_is_transient(int status);

@@ -154,62 +154,30 @@ uint64_t remote_random_id(void)
     return id;
 }
 
-void remote_staging_name(const char *name, const char *purpose, char ret[COLLECTION_NAME_SIZE])
+void remote_staging_name(const char *name, char ret[COLLECTION_NAME_SIZE])
 {
-    snprintf(ret, COLLECTION_NAME_SIZE, "%.40s.%s-%08x", name, purpose,
-             (uint32_t)remote_random_id());
+    snprintf(ret, COLLECTION_NAME_SIZE, "%.40s.restoring-%08x", name, (uint32_t)remote_random_id());
 }
 
-bool remote_is_staging_name(const char *text, const char *name, const char *purpose)
+bool remote_is_staging_name(const char *text, const char *name)
 {
     char example[COLLECTION_NAME_SIZE];
-    remote_staging_name(name, purpose, example);
+    remote_staging_name(name, example);
     size_t prefix_len = (size_t)(strrchr(example, '-') + 1 - example);
     return strlen(text) == strlen(example) && memcmp(text, example, prefix_len) == 0 &&
            text[prefix_len + strspn(text + prefix_len, "0123456789abcdef")] == '\0';
 }
 
-/* The event loop runs once first, to update its cached time, from which deadlines are measured. */
 struct kho *remote_refresh(struct remote *remote)
 {
     struct waited_status waited = {.done = false};
     struct kho *client = remote->connection->client;
+    /* Update the loop's cached time, from which deadlines are measured. */
     uv_run(&remote->connection->loop, UV_RUN_NOWAIT);
     (void)connection_await(remote->connection,
                            kho_map_refresh(client, REFRESH_MS, waited_status_cb, &waited),
                            &waited); /* if the authority is down, the caller's change fails */
     return client;
-}
-
-int remote_create_copy(struct remote *remote, const char *name,
-                       const struct kho_collection_info *settings)
-{
-    struct waited_status waited = {.done = false};
-    struct kho *client = remote_refresh(remote);
-    struct kho_cluster_info info;
-    int rc = kho_cluster(client, &info);
-    if (rc != 0)
-        return rc;
-    const struct kho_collection_info copy = {
-        .name = name,
-        .replicas = settings->replicas < info.replicas ? settings->replicas : 0,
-        .separator = settings->separator,
-        .keep_deletes_s = settings->keep_deletes_s,
-    };
-    rc = kho_collection_create_with(client, &copy, 0, waited_status_cb, &waited);
-    return connection_await(remote->connection, rc, &waited);
-}
-
-int remote_enable_expiry(struct remote *remote, const char *name,
-                         const struct kho_collection_info *settings)
-{
-    struct waited_status waited = {.done = false};
-    struct kho_collection_info named = *settings;
-    named.name = name;
-    const unsigned which = KHO_SET_RETENTION | KHO_SET_KEEP_DELETES | KHO_SET_EXPIRY;
-    int rc =
-        kho_collection_set(remote_refresh(remote), &named, which, 0, waited_status_cb, &waited);
-    return connection_await(remote->connection, rc, &waited);
 }
 
 int remote_rename(struct remote *remote, const char *name, const char *to, bool take_over)
@@ -232,15 +200,15 @@ int remote_drop(struct remote *remote, const char *name)
 
 /* --- Reports ---------------------------------------------------------------------------------- */
 
-int remote_prepare_reports(struct remote *remote)
+int remote_prepare(struct remote *remote, const char *name)
 {
-    struct kho_collection_info health;
-    int rc = remote_find(remote, HEALTH_COLLECTION, &health);
-    if (rc != 0 || health.id != 0)
+    struct kho_collection_info found;
+    int rc = remote_find(remote, name, &found);
+    if (rc != 0 || found.id != 0)
         return rc;
     remote_refresh(remote);
-    rc = connection_create_collection(remote->connection, HEALTH_COLLECTION);
-    return rc == 0 ? remote_find(remote, HEALTH_COLLECTION, &health) : rc;
+    rc = connection_create_collection(remote->connection, name);
+    return rc == 0 ? remote_find(remote, name, &found) : rc;
 }
 
 /* Starts a request and never waits, not even for room in the queue. */

@@ -46,31 +46,17 @@ int remote_epoch(struct remote *remote, uint64_t *ret_epoch);
 int remote_check_name(const char *name, struct ops_error *error);
 /* Returns random bits for a name or an id that must differ from those of other processes. */
 uint64_t remote_random_id(void);
-/* The values for `purpose` in remote_staging_name(), which become part of the name. */
-#define MIRROR_STAGING  "mirroring"
-#define RESTORE_STAGING "restoring"
-/* Generates a temporary name for a collection that is renamed to `name` when it is complete. */
-void remote_staging_name(const char *name, const char *purpose, char ret[COLLECTION_NAME_SIZE]);
+/* Generates a temporary name for a restored collection that later gets the name `name`. */
+void remote_staging_name(const char *name, char ret[COLLECTION_NAME_SIZE]);
 /* Returns true if remote_staging_name() could have returned `text`. */
-bool remote_is_staging_name(const char *text, const char *name, const char *purpose);
-/* Creates a collection for a copy, with at most as many replicas as the cluster has.
- *
- * Expiry and retention stay off until remote_enable_expiry(). If the copy deleted an expired record
- * by itself, that deletion would get a new version. It would then shadow a later change from the
- * source, such as one that has extended the record's life. A copy is always audited,
- * because the settings in a backup or in another
- * cluster must not be able to turn auditing off. */
-int remote_create_copy(struct remote *remote, const char *name,
-                       const struct kho_collection_info *settings);
-int remote_enable_expiry(struct remote *remote, const char *name,
-                         const struct kho_collection_info *settings);
+bool remote_is_staging_name(const char *text, const char *name);
 /* Works like kho_collection_rename(). */
 int remote_rename(struct remote *remote, const char *name, const char *to, bool take_over);
 /* Drops a staging collection. It is no error if the name is empty or does not exist. */
 int remote_drop(struct remote *remote, const char *name);
 
-/* Creates kho.health unless it exists. */
-int remote_prepare_reports(struct remote *remote);
+/* Creates a reserved collection, such as kho.health, unless it exists. */
+int remote_prepare(struct remote *remote, const char *name);
 /* Writes `text`, a job's status for `collection`, to kho.health and frees it. If `text` is NULL, it
  * deletes the status. `prefix` is a HEALTH_PREFIX_* of cluster/reserved.h. Without `wait`, the
  * outcome is ignored, so a cluster that is down does not delay the caller. */

@@ -1,4 +1,5 @@
-/* mirror.h: keeps a copy of a collection in another cluster. */
+/* mirror.h: keeps copies of collections in another cluster, with their settings, holds and ledgers,
+ * and with the signed policy that a promotion needs (promote.h). */
 #ifndef KHO_CLIENT_OPS_MIRROR_MIRROR_H
 #define KHO_CLIENT_OPS_MIRROR_MIRROR_H
 
@@ -6,25 +7,28 @@
 #include "client/ops/copy/remote.h"
 
 enum mirror_event_kind {
-    MIRROR_WAITING,   /* a call has failed with `status` in `cluster`, and will be repeated */
-    MIRROR_RESUMED,   /* a page has been copied after such a failure */
+    MIRROR_WAITING,   /* a step has failed, and will be repeated */
+    MIRROR_RESUMED,   /* a step has succeeded after such a failure */
     MIRROR_RESTARTED, /* the feed cannot continue, so a new copy is needed */
-    MIRROR_FILLING,   /* all records are being copied to the collection `staging` */
-    MIRROR_FILLED     /* `staging` was renamed; `replaced_id` is the collection it replaced, or 0 */
+    MIRROR_FILLING,   /* all records are being copied */
+    MIRROR_FILLED,    /* the new copy has taken the name */
+    MIRROR_TRASHED,   /* the target's collection was replaced or dropped, and is in the trash */
+    MIRROR_HELD,      /* the copy of a hold is complete */
+    MIRROR_RELEASED   /* the copy of a hold was released */
 };
 
 struct mirror_event {
     enum mirror_event_kind kind;
-    int status;
-    const char *cluster; /* "source" or "target" */
-    const char *staging;
-    uint32_t replaced_id;
+    const char *collection;        /* NULL if the event concerns all collections */
+    const struct ops_error *error; /* for MIRROR_WAITING */
 };
 
 struct mirror_options {
-    const char *name; /* the collection's name in both clusters; see remote_check_name() */
+    /* The collections, ended by NULL; see remote_check_name(). The mirror keeps following one that
+     * is renamed. An empty list selects every LIVE collection, including future ones. */
+    const char *const *names;
     struct target source, target;
-    bool once;      /* end when the copy has caught up, and do not wait long for a cluster */
+    bool once;      /* end when the copies have caught up, and do not wait long for a cluster */
     bool take_over; /* replace a collection in the target that is not this mirror's copy */
     void (*event)(void *arg, const struct mirror_event *event);
     bool (*proceed)(void *arg); /* is called between steps, and returns false to stop the mirror */
@@ -33,10 +37,12 @@ struct mirror_options {
 };
 
 /* Runs the mirror until it is stopped, or with `once` until it has caught up. It then returns 0 and
- * the number of changes that it has copied. It fails with -EBUSY if another process maintains the
- * copy, KHO_ECOLLECTIONEXISTS if the name belongs to another collection, KHO_EMALFORMED for an
- * invalid state, or OPS_EUSAGE if both clusters are the same. With `once`, it also returns
- * KHO_ECANCELED and the errors of the clusters. */
+ * the number of changes that it has copied. A collection that fails does not hold up the others.
+ *
+ * It fails with -EBUSY if another process maintains a copy, KHO_ECOLLECTIONEXISTS if the target has
+ * other collections in place of all copies, KHO_EMALFORMED for an invalid state, or OPS_EUSAGE if
+ * both clusters are the same. With `once`, it also returns KHO_ECANCELED, and the error of any
+ * collection that has not caught up. */
 int mirror_run(const struct mirror_options *options, uint64_t *ret_records,
                struct ops_error *error);
 

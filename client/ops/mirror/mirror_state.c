@@ -19,12 +19,11 @@
 #include "client/ops/base/memory.h"
 #include "client/ops/copy/copy.h"
 
-#define STATE_COLLECTION "kho.mirror"
-#define STATE_MEMBERS    "{s:i, s:s, s:s, s:s, s:s, s:b, s:I, s:I, s:I, s:I, s:I, s:I}"
+#define STATE_MEMBERS "{s:i, s:s, s:s, s:s, s:s, s:b, s:I, s:I, s:I, s:I, s:I}"
 
-enum { STATE_FORMAT = 3, WATCH_MS = 100, HOST_SIZE = 65 };
+enum { STATE_FORMAT = 4, WATCH_MS = 100, HOST_SIZE = 65 };
 
-/* --- The record ------------------------------------------------------------------------------- */
+/* --- The records ------------------------------------------------------------------------------ */
 
 /* Returns the state as JSON text, with `holder` as its holder. The caller frees the text. */
 static char *state_encode(const struct mirror_state *state, const char *holder)
@@ -32,102 +31,120 @@ static char *state_encode(const struct mirror_state *state, const char *holder)
     char source[2 * sizeof state->source + 1], cursor[2 * sizeof state->cursor + 1];
     hex_encode(state->source, sizeof state->source, source);
     hex_encode(state->cursor.bytes, sizeof state->cursor, cursor);
-    json_t *json = abort_if_null(json_pack(
-        STATE_MEMBERS, "format", STATE_FORMAT, "holder", holder, "source", source, "staging",
-        state->staging, "cursor", cursor, "expiry", state->settings.expiry, "named_id",
-        (json_int_t)state->named_id, "copied_until_ms", (json_int_t)state->copied_until_ms,
-        "staging_id", (json_int_t)state->staging_id, "staging_since_ms",
-        (json_int_t)state->staging_since_ms, "retention_s", (json_int_t)state->settings.retention_s,
-        "keep_deletes_s", (json_int_t)state->settings.keep_deletes_s));
+    json_t *json = abort_if_null(
+        json_pack(STATE_MEMBERS, "format", STATE_FORMAT, "holder", holder, "name", state->name,
+                  "source", source, "cursor", cursor, "erasing", state->erasing, "source_epoch",
+                  (json_int_t)state->source_epoch, "source_id", (json_int_t)state->source_id,
+                  "copy_id", (json_int_t)state->copy_id, "copied_until_ms",
+                  (json_int_t)state->copied_until_ms, "staging_id", (json_int_t)state->staging_id));
     char *text = abort_if_null(json_dumps(json, JSON_COMPACT));
     json_decref(json);
     return text;
 }
 
-/* Decodes the state's record, which a node could forge. The mirror drops and fills the staging
- * collection with an admin's rights, so it accepts only a name that it could have generated. */
-static int state_decode(const struct kho_result *record, const char *name,
-                        struct mirror_state *ret_state)
+static int state_decode(const struct kho_result *record, struct mirror_state *ret_state)
 {
     json_t *json = json_loadb(record->value, record->value_len, 0, NULL);
-    const char *holder, *source, *staging, *cursor;
-    json_int_t named_id, copied_until_ms, staging_id, staging_since_ms, retention_s, keep_deletes_s;
-    struct mirror_state state = {.named_id = 0};
+    const char *holder, *name, *source, *cursor;
+    json_int_t source_epoch, source_id, copy_id, copied_until_ms, staging_id;
+    struct mirror_state state = {.copy_id = 0};
     int format;
-    int rc = json_unpack(
-        json, STATE_MEMBERS, "format", &format, "holder", &holder, "source", &source, "staging",
-        &staging, "cursor", &cursor, "expiry", &state.settings.expiry, "named_id", &named_id,
-        "copied_until_ms", &copied_until_ms, "staging_id", &staging_id, "staging_since_ms",
-        &staging_since_ms, "retention_s", &retention_s, "keep_deletes_s", &keep_deletes_s);
-    bool valid = rc == 0 && format == STATE_FORMAT &&
-                 (staging[0] == '\0' || remote_is_staging_name(staging, name, MIRROR_STAGING)) &&
+    int rc = json_unpack(json, STATE_MEMBERS, "format", &format, "holder", &holder, "name", &name,
+                         "source", &source, "cursor", &cursor, "erasing", &state.erasing,
+                         "source_epoch", &source_epoch, "source_id", &source_id, "copy_id",
+                         &copy_id, "copied_until_ms", &copied_until_ms, "staging_id", &staging_id);
+    bool valid = rc == 0 && format == STATE_FORMAT && collection_name_valid(name, strlen(name)) &&
                  hex_decode(source, state.source, sizeof state.source) &&
                  hex_decode(cursor, state.cursor.bytes, sizeof state.cursor);
     if (valid) {
         snprintf(state.holder, sizeof state.holder, "%s", holder);
-        snprintf(state.staging, sizeof state.staging, "%s", staging);
-        state.named_id = (uint32_t)named_id;
+        snprintf(state.name, sizeof state.name, "%s", name);
+        state.source_epoch = (uint64_t)source_epoch;
+        state.source_id = (uint32_t)source_id;
+        state.copy_id = (uint32_t)copy_id;
         state.copied_until_ms = (uint64_t)copied_until_ms;
         state.staging_id = (uint32_t)staging_id;
-        state.staging_since_ms = (uint64_t)staging_since_ms;
-        state.settings.retention_s = (uint32_t)retention_s;
-        state.settings.keep_deletes_s = (uint32_t)keep_deletes_s;
         *ret_state = state;
     }
     json_decref(json);
     return valid ? 0 : KHO_EMALFORMED;
 }
 
-/* Reads, writes or deletes the state's record. This function sets the key of `item`. */
-static int call_on_record(struct mirror_claim *claim, enum kho_operation operation,
-                          struct kho_item item, struct kho_completion *ret_completion)
+/* Reads or writes the data set's record "state" or "map". This function sets the key of `item`. */
+static int call_on_record(const struct mirror_claim *claim, const char *record,
+                          enum kho_operation operation, struct kho_item item,
+                          struct kho_completion *ret_completion)
 {
-    item.key = claim->name;
-    item.key_len = strlen(claim->name);
+    char key[32];
+    item.key = key;
+    item.key_len =
+        (size_t)snprintf(key, sizeof key, "%s/%016llx", record, (unsigned long long)claim->dataset);
     const struct kho_request request = {
-        .operation = (int)operation, .collection = STATE_COLLECTION, .items = &item, .count = 1};
-    return remote_call(claim->target, request, ret_completion);
+        .operation = (int)operation, .collection = MIRROR_COLLECTION, .items = &item, .count = 1};
+    return remote_call(claim->holder->target, request, ret_completion);
 }
 
-static int state_read(struct mirror_claim *claim, struct mirror_state *ret_state,
-                      struct kho_version *ret_version)
+static bool is_absent(int status)
+{
+    return status == KHO_ENOTFOUND || status == KHO_ENOCOLLECTION;
+}
+
+int mirror_claim_load(struct mirror_claim *claim)
 {
     struct kho_completion read;
-    int rc = call_on_record(claim, KHO_OP_GET, (struct kho_item){0}, &read);
-    if (rc == 0 && (rc = state_decode(&read.records[0], claim->name, ret_state)) == 0)
-        *ret_version = read.records[0].version;
+    int rc = call_on_record(claim, "state", KHO_OP_GET, (struct kho_item){0}, &read);
+    if (rc == 0 && (rc = state_decode(&read.records[0], &claim->state)) == 0)
+        claim->version = read.records[0].version;
     kho_completions_release(&read, 1);
-    if (rc != KHO_ENOTFOUND && rc != KHO_ENOCOLLECTION)
+    if (!is_absent(rc))
         return rc;
-    *ret_state = (struct mirror_state){.named_id = 0};
-    *ret_version = (struct kho_version){0};
+    *claim = (struct mirror_claim){.holder = claim->holder, .dataset = claim->dataset};
     return 0;
 }
 
-/* Stores `text` as the state (NULL deletes it), if the stored version is still claim->version. */
+/* Stores `text` as the state, if the stored version is still claim->version. */
 static int state_write(struct mirror_claim *claim, const char *text)
 {
     const struct kho_item item = {.value = text,
-                                  .value_len = text != NULL ? strlen(text) : 0,
+                                  .value_len = strlen(text),
                                   .condition =
                                       claim->version.counter != 0 ? KHO_IF_VERSION : KHO_IF_ABSENT,
                                   .version = claim->version};
     struct kho_completion written;
-    int rc = call_on_record(claim, text != NULL ? KHO_OP_PUT : KHO_OP_DEL, item, &written);
+    int rc = call_on_record(claim, "state", KHO_OP_PUT, item, &written);
     if (rc == 0)
         claim->version = written.records[0].version;
     kho_completions_release(&written, 1);
     return rc;
 }
 
+int mirror_map_store(const struct mirror_claim *claim, const void *map, size_t len)
+{
+    struct kho_completion written;
+    int rc = call_on_record(claim, "map", KHO_OP_PUT,
+                            (struct kho_item){.value = map, .value_len = len}, &written);
+    kho_completions_release(&written, 1);
+    return rc;
+}
+
+int mirror_map_load(const struct mirror_claim *claim, void **ret_map, size_t *ret_len)
+{
+    struct kho_completion read;
+    int rc = call_on_record(claim, "map", KHO_OP_GET, (struct kho_item){0}, &read);
+    *ret_len = rc == 0 ? read.records[0].value_len : 0;
+    *ret_map = ops_copy(rc == 0 ? read.records[0].value : NULL, *ret_len);
+    kho_completions_release(&read, 1);
+    return is_absent(rc) ? 0 : rc;
+}
+
 /* --- The holder ------------------------------------------------------------------------------- */
 
-void mirror_claim_init(struct mirror_claim *claim, struct remote *target, const char *name)
+void mirror_holder_init(struct mirror_holder *holder, struct remote *target)
 {
     char host[HOST_SIZE] = "?";
     gethostname(host, sizeof host - 1);
-    *claim = (struct mirror_claim){.target = target, .name = name};
-    snprintf(claim->self, sizeof claim->self, "%s:%d:%08x", host, (int)getpid(),
+    *holder = (struct mirror_holder){.target = target};
+    snprintf(holder->self, sizeof holder->self, "%s:%d:%08x", host, (int)getpid(),
              (uint32_t)remote_random_id());
 }
 
@@ -135,78 +152,62 @@ void mirror_claim_init(struct mirror_claim *claim, struct remote *target, const 
  * machine, its pid is checked, so that a restart after a crash does not have to wait. */
 static bool has_rival(const struct mirror_claim *claim)
 {
-    const char *holder = claim->state.holder;
-    size_t host_len = strcspn(claim->self, ":") + 1;
-    if (holder[0] == '\0' || strcmp(holder, claim->self) == 0)
+    const char *holder = claim->state.holder, *self = claim->holder->self;
+    size_t host_len = strcspn(self, ":") + 1;
+    if (holder[0] == '\0' || strcmp(holder, self) == 0 ||
+        strcmp(holder, claim->holder->silent) == 0)
         return false;
-    if (strncmp(holder, claim->self, host_len) != 0)
+    if (strncmp(holder, self, host_len) != 0)
         return true;
     long pid = strtol(holder + host_len, NULL, 10);
     return pid <= 0 || pid > INT_MAX || kill((pid_t)pid, 0) == 0 || errno != ESRCH;
 }
 
-int mirror_claim_load(struct mirror_claim *claim)
+int mirror_claim_await(struct mirror_claim *claim)
 {
+    struct mirror_holder *holder = claim->holder;
     /* Between two saves of the state, a running mirror may spend up to two call deadlines. */
-    double patience_s = 2.0 * (claim->target->connection->deadline_ms + MIRROR_HEARTBEAT_MS) / 1000;
-    int rc = state_read(claim, &claim->state, &claim->version);
+    double patience_s =
+        2.0 * (holder->target->connection->deadline_ms + MIRROR_HEARTBEAT_MS) / 1000;
     const struct kho_version first = claim->version;
+    int rc = 0;
     for (double until_s = copy_now_s() + patience_s; rc == 0 && has_rival(claim);) {
         if (claim->version.counter != first.counter || claim->version.writer != first.writer)
             return -EBUSY;
         if (copy_now_s() >= until_s)
-            break;
-        if (claim->proceed != NULL && !claim->proceed(claim->arg))
+            memcpy(holder->silent, claim->state.holder, sizeof holder->silent);
+        if (holder->proceed != NULL && !holder->proceed(holder->arg))
             return KHO_ECANCELED;
         uv_sleep(WATCH_MS);
-        rc = state_read(claim, &claim->state, &claim->version);
+        rc = mirror_claim_load(claim);
     }
     return rc;
-}
-
-static int create_collection(struct mirror_claim *claim)
-{
-    struct kho_collection_info found;
-    const struct kho_collection_info settings = {.separator = -1};
-    int rc = remote_find(claim->target, STATE_COLLECTION, &found);
-    if (rc != 0 || found.id != 0)
-        return rc;
-    rc = remote_create_copy(claim->target, STATE_COLLECTION, &settings);
-    if (rc != 0 && rc != KHO_ECOLLECTIONEXISTS)
-        return rc;
-    return remote_find(claim->target, STATE_COLLECTION, &found);
 }
 
 /* Like state_write(), but retries if the stored version has changed only through this process's own
  * earlier write, whose outcome was unknown. Returns -EBUSY if another process changed it. */
-static int write_as_holder(struct mirror_claim *claim, const char *text)
-{
-    int rc = claim->version.counter == 0 ? create_collection(claim) : 0;
-    while (rc == 0 && (rc = state_write(claim, text)) == KHO_ECHANGED) {
-        struct mirror_state stored;
-        struct kho_version version;
-        rc = state_read(claim, &stored, &version);
-        if (rc == 0 && strcmp(stored.holder, claim->self) != 0) {
-            memcpy(claim->state.holder, stored.holder, sizeof stored.holder);
-            return -EBUSY;
-        }
-        if (rc == 0)
-            claim->version = version;
-    }
-    return rc;
-}
-
 static int save_with_holder(struct mirror_claim *claim, const char *holder)
 {
     char *text = state_encode(&claim->state, holder);
-    int rc = write_as_holder(claim, text);
+    int rc =
+        claim->version.counter == 0 ? remote_prepare(claim->holder->target, MIRROR_COLLECTION) : 0;
+    while (rc == 0 && (rc = state_write(claim, text)) == KHO_ECHANGED) {
+        struct mirror_claim stored = *claim;
+        rc = mirror_claim_load(&stored);
+        if (rc == 0 && strcmp(stored.state.holder, claim->holder->self) != 0) {
+            memcpy(claim->state.holder, stored.state.holder, sizeof stored.state.holder);
+            rc = -EBUSY;
+        }
+        if (rc == 0)
+            claim->version = stored.version;
+    }
     free(text);
     return rc;
 }
 
 int mirror_claim_save(struct mirror_claim *claim)
 {
-    return save_with_holder(claim, claim->self);
+    return save_with_holder(claim, claim->holder->self);
 }
 
 int mirror_claim_release(struct mirror_claim *claim)
@@ -214,20 +215,56 @@ int mirror_claim_release(struct mirror_claim *claim)
     return save_with_holder(claim, "");
 }
 
-int mirror_claim_delete(struct mirror_claim *claim)
+int mirror_claim_fail(const struct mirror_claim *claim, int status, struct ops_error *error)
 {
-    return write_as_holder(claim, NULL);
+    const char *holder = claim->state.holder;
+    struct key_text escaped;
+    if (status == KHO_EMALFORMED)
+        return ops_fail(error, status,
+                        "a state in the target's " MIRROR_COLLECTION
+                        " has another format version, or is forged");
+    if (status != -EBUSY)
+        return ops_fail(error, status, "in the target cluster: %s",
+                        remote_strerror(claim->holder->target, status));
+    if (holder[0] == '\0')
+        return ops_fail(error, status, "another process has taken over or promoted the copy");
+    return ops_fail(error, status, "another mirror is running (%.96s); stop it first",
+                    bytes_escape(holder, strlen(holder), &escaped));
 }
 
-bool mirror_state_adopt(struct mirror_state *state, uint32_t named_id)
+/* --- The copies ------------------------------------------------------------------------------- */
+
+bool mirror_selects(const char *const *names, const char *name)
 {
-    if (named_id != 0 && named_id == state->staging_id) {
-        state->named_id = named_id;
-        state->copied_until_ms = kho_feed_cursor_time_ms(&state->cursor);
-        state->staging[0] = '\0';
-        state->staging_id = 0;
-    } else if (named_id == 0) {
-        state->copied_until_ms = 0;
-    }
-    return named_id == 0 || named_id == state->named_id;
+    bool selected = names[0] == NULL;
+    for (; *names != NULL; names++)
+        selected |= strcmp(*names, name) == 0;
+    return selected;
+}
+
+struct kho_collection_info mirror_settings(const struct kho_collection_info *source,
+                                           const struct kho_collection_info *copy)
+{
+    struct kho_collection_info settings = *source;
+    settings.name = copy->name;
+    settings.state = copy->state;
+    settings.replicas = copy->replicas;
+    settings.separator = copy->separator;
+    return settings;
+}
+
+const char *mirror_staging_name(uint64_t dataset, char ret_name[COLLECTION_NAME_SIZE])
+{
+    snprintf(ret_name, COLLECTION_NAME_SIZE, MIRROR_COLLECTION ".%016llx",
+             (unsigned long long)dataset);
+    return ret_name;
+}
+
+void mirror_state_adopt(struct mirror_state *state, uint32_t current_id)
+{
+    if (current_id != state->staging_id)
+        return;
+    state->copy_id = current_id;
+    state->copied_until_ms = kho_feed_cursor_time_ms(&state->cursor);
+    state->staging_id = 0;
 }

@@ -1,10 +1,12 @@
-/* mirror_state.h: what a mirror stores in the target cluster: which collection is its copy, how far
- * the copy has come, and which process maintains it.
+/* mirror_state.h: what a mirror stores in the target cluster about one data set: which collection
+ * is its copy, how far the copy has come, which process maintains it, and the source's signed map.
  *
- * The state is a JSON object in the reserved collection kho.mirror, under the name of the
- * mirrored collection. Every write of it is conditional, so only one process can continue from a
- * given state. That process is the holder. It rewrites the state regularly to show that it lives.
- */
+ * The state is a JSON object in the reserved collection kho.mirror, under the data set's id. Every
+ * write of it is conditional, so only one process can continue from a given state. That process is
+ * the holder. It rewrites the state regularly to show that it lives. The map is a second record.
+ *
+ * A node could forge both records. The state therefore names no collection to change, and counts
+ * only for one that the target's signed map shows as MIRRORED. The map is verified before use. */
 #ifndef KHO_CLIENT_OPS_MIRROR_MIRROR_STATE_H
 #define KHO_CLIENT_OPS_MIRROR_MIRROR_STATE_H
 
@@ -14,49 +16,68 @@ enum { MIRROR_HEARTBEAT_MS = 1000, MIRROR_HOLDER_SIZE = 96 };
 
 struct mirror_state {
     char holder[MIRROR_HOLDER_SIZE]; /* "HOST:PID:NONCE"; empty after a clean stop */
+    char name[COLLECTION_NAME_SIZE]; /* the name by which the collection was last selected */
     uint8_t source[16];              /* the id of the source cluster */
-    /* The id of the target collection that the mirror may write to or replace; 0 if none. */
-    uint32_t named_id;
-    /* Collection `named_id` has every write from before this time; 0 if it is incomplete. */
-    uint64_t copied_until_ms;
-    /* The collection that is being filled and will take over the name, or an empty string. The name
-     * is stored before the collection is created, and the id afterwards. */
-    char staging[COLLECTION_NAME_SIZE];
-    uint32_t staging_id;
-    uint64_t staging_since_ms;
-    struct kho_feed_cursor cursor; /* how far `staging`, or else the named collection, is copied */
-    /* The source's retention_s, keep_deletes_s and expiry, which apply after a promotion. */
-    struct kho_collection_info settings;
+    uint64_t source_epoch;           /* the newest map of the source that the mirror has seen */
+    uint32_t source_id;              /* the id of the collection in the source */
+    uint32_t copy_id;                /* the id of the complete copy, or 0 */
+    uint64_t copied_until_ms;        /* that copy has every write from before this time */
+    uint32_t staging_id;             /* the id of a new copy that is being filled, or 0 */
+    struct kho_feed_cursor cursor;   /* how far the new copy, or else the complete one, has come */
+    int erasing;                     /* 1 if the target's ledgers may have unapplied entries */
 };
 
-/* The handle through which one process reads and writes the stored state of a mirror. */
-struct mirror_claim {
+/* A process that holds states. */
+struct mirror_holder {
     struct remote *target;
-    const char *name;
     char self[MIRROR_HOLDER_SIZE];
-    struct mirror_state state;
-    struct kho_version version; /* the version of the stored state; zero if there is none */
-    /* The caller may set these. mirror_claim_load() stops waiting if proceed() returns false. */
+    char silent[MIRROR_HOLDER_SIZE]; /* another holder that has been found dead */
+    /* The caller may set these. mirror_claim_await() stops waiting if proceed() returns false. */
     bool (*proceed)(void *arg);
     void *arg;
 };
 
-/* Prepares access to the state of the collection `name`. `target` and `name` are borrowed. */
-void mirror_claim_init(struct mirror_claim *claim, struct remote *target, const char *name);
-/* Reads the state, which is zero if none is stored, and writes nothing. If it has another holder,
- * this waits until that one proves to be alive (-EBUSY) or has been silent for too long. Returns 0,
- * -EBUSY, KHO_ECANCELED, KHO_EMALFORMED or an error of the cluster. */
-int mirror_claim_load(struct mirror_claim *claim);
-/* Stores the state, with this process as its holder. Returns 0, -EBUSY if another process has
- * changed the state, or an error of the cluster, after which the call may be repeated. */
-int mirror_claim_save(struct mirror_claim *claim);
-/* These work like mirror_claim_save(), but store the state without a holder, or delete it. */
-int mirror_claim_release(struct mirror_claim *claim);
-int mirror_claim_delete(struct mirror_claim *claim);
+/* The handle through which a process reads and writes one state. The caller sets the first two
+ * members, and zeroes the others. */
+struct mirror_claim {
+    struct mirror_holder *holder;
+    uint64_t dataset;
+    struct mirror_state state;
+    struct kho_version version; /* the version of the stored state; zero if there is none */
+};
 
-/* Updates the state after a rename or a drop in the target. `named_id` is the id of the collection
- * that now has the mirrored name, or 0. Returns false if the mirror does not own that
- * collection. */
-bool mirror_state_adopt(struct mirror_state *state, uint32_t named_id);
+/* Gives this process a name. `target` is borrowed. */
+void mirror_holder_init(struct mirror_holder *holder, struct remote *target);
+
+/* The following functions return 0 or an error of the cluster, after which they may be repeated. */
+
+/* Reads the state, which is zero if none is stored. It can also return KHO_EMALFORMED. */
+int mirror_claim_load(struct mirror_claim *claim);
+/* If the loaded state has another holder, waits until that one proves to be alive (-EBUSY) or has
+ * been silent for too long. It can also return KHO_ECANCELED or KHO_EMALFORMED. */
+int mirror_claim_await(struct mirror_claim *claim);
+/* Stores the state, with this process as its holder. Returns -EBUSY if another process has changed
+ * the state. */
+int mirror_claim_save(struct mirror_claim *claim);
+/* Works like mirror_claim_save(), but stores the state without a holder. */
+int mirror_claim_release(struct mirror_claim *claim);
+/* Describes a failure of one of these functions, and returns `status`. */
+int mirror_claim_fail(const struct mirror_claim *claim, int status, struct ops_error *error);
+
+/* Stores the source's encoded map. */
+int mirror_map_store(const struct mirror_claim *claim, const void *map, size_t len);
+/* Reads that map, for the caller to free. Its length is 0 if none is stored. */
+int mirror_map_load(const struct mirror_claim *claim, void **ret_map, size_t *ret_len);
+
+/* Returns true if the list `names`, which ends with NULL, is empty or contains `name`. */
+bool mirror_selects(const char *const *names, const char *name);
+/* Returns `copy` with all settings of `source` that can change. */
+struct kho_collection_info mirror_settings(const struct kho_collection_info *source,
+                                           const struct kho_collection_info *copy);
+/* Returns the name under which a new copy of the data set is filled. */
+const char *mirror_staging_name(uint64_t dataset, char ret_name[COLLECTION_NAME_SIZE]);
+/* Notes that the collection with this id is the data set's current one in the target. If that is
+ * the new copy, it becomes the complete one. */
+void mirror_state_adopt(struct mirror_state *state, uint32_t current_id);
 
 #endif

@@ -1,67 +1,305 @@
 /* promote.c: see promote.h.
  *
- * A promotion turns the copy into an ordinary collection, and needs only the target cluster. It
- * becomes the holder of the mirror's state, applies the source's settings, and deletes the state.
- * A mirror that starts later finds a collection that it does not own, and refuses to write to it.
+ * A promotion becomes the holder of each copy's state, so that a mirror that was only paused stops
+ * when it wakes. The states stay, and tell a later mirror that its source is outdated.
  *
- * Failure: the state is deleted last, so an interrupted promotion can be repeated. */
+ * Failure: nothing before the change of the map prevents another attempt, or the mirror's return.
+ */
 #include "client/ops/mirror/promote.h"
 
 #include <errno.h>
 
-#include "client/ops/base/escape.h"
-#include "client/ops/cluster/reserved.h"
-#include "client/ops/mirror/mirror_state.h"
+#include <internal/base/base.h>
 
-int mirror_forget(struct remote *remote, const char *name, struct ops_error *error)
+#include "client/ops/base/memory.h"
+#include "client/ops/cluster/reserved.h"
+#include "client/ops/erasure/ledger.h"
+
+int mirror_forget(struct remote *remote, const char *const *names, struct ops_error *error)
 {
-    int rc = remote_report(remote, HEALTH_PREFIX_MIRROR, name, NULL, true);
+    struct kho_policy policy = policy_of_cluster(remote->connection);
+    int rc = 0;
+    for (size_t i = 0; rc == 0 && i < policy.collection_count; i++) {
+        const struct kho_collection_info *one = &policy.collections[i];
+        if (mirror_selects(names, one->name) &&
+            (names[0] != NULL || one->state == KHO_COLLECTION_LIVE))
+            rc = remote_report(remote, HEALTH_PREFIX_MIRROR, one->name, NULL, true);
+    }
+    policy_fini(&policy);
     if (rc == 0 || rc == KHO_ENOCOLLECTION)
         return 0;
-    return ops_fail(error, rc, "cannot forget the mirror of %s: %s", name,
-                    remote_strerror(remote, rc));
+    return ops_fail(error, rc, "cannot forget the mirror: %s", remote_strerror(remote, rc));
 }
 
-/* Returns 0, KHO_ENOCOLLECTION if there is no complete copy, or an error of mirror_claim_load(). */
-static int promote(struct mirror_claim *claim)
+/* --- The copies and their policy -------------------------------------------------------------- */
+
+static int add_copy(struct promotion *promotion, const struct kho_collection_info *collection,
+                    struct ops_error *error)
 {
-    struct mirror_state *state = &claim->state;
-    struct kho_collection_info named;
-    int rc = mirror_claim_load(claim);
-    if (rc == 0)
-        rc = remote_find(claim->target, claim->name, &named);
-    if (rc != 0)
+    struct promotion_copy *copy = ARRAY_PUSH(promotion->copies, promotion->copy_count);
+    snprintf(copy->name, sizeof copy->name, "%s", collection->name);
+    copy->claim = (struct mirror_claim){&promotion->holder, .dataset = collection->dataset};
+    int rc = mirror_claim_load(&copy->claim);
+    if (rc == 0 && !promotion->options->plan_only)
+        rc = mirror_claim_await(&copy->claim);
+    mirror_state_adopt(&copy->claim.state, collection->id);
+    return rc == 0 ? 0 : mirror_claim_fail(&copy->claim, rc, error);
+}
+
+static int select_copies(struct promotion *promotion, const struct kho_policy *target,
+                         struct ops_error *error)
+{
+    const char *const *names = promotion->options->names;
+    const char *missing = NULL;
+    int rc = 0;
+    for (size_t i = 0; names[i] != NULL; i++) {
+        const struct kho_collection_info *one = policy_collection(target, names[i]);
+        missing = one == NULL || one->state != KHO_COLLECTION_MIRRORED ? names[i] : missing;
+    }
+    for (size_t i = 0; rc == 0 && missing == NULL && i < target->collection_count; i++)
+        if (target->collections[i].state == KHO_COLLECTION_MIRRORED &&
+            mirror_selects(names, target->collections[i].name))
+            rc = add_copy(promotion, &target->collections[i], error);
+    if (rc != 0 || promotion->copy_count > 0)
         return rc;
-    if (!mirror_state_adopt(state, named.id) || state->copied_until_ms == 0)
-        return KHO_ENOCOLLECTION;
-    rc = mirror_claim_save(claim);
-    if (rc == 0)
-        rc = remote_drop(claim->target, state->staging);
-    if (rc == 0)
-        rc = remote_enable_expiry(claim->target, claim->name, &state->settings);
-    if (rc == 0)
-        rc = mirror_forget(claim->target, claim->name, NULL);
-    return rc == 0 ? mirror_claim_delete(claim) : rc;
+    return ops_fail(error, KHO_ENOCOLLECTION,
+                    "this cluster has no complete mirror of %s; check that --cluster names the "
+                    "target, and that it is not promoted already",
+                    missing != NULL ? missing : "any collection");
 }
 
-int mirror_promote(struct remote *target, const char *name, uint64_t *ret_copied_until_ms,
-                   struct ops_error *error)
+/* Chooses the newest of the maps that are stored with the copies. */
+static int choose_policy(struct promotion *promotion, struct kho_policy *ret_policy,
+                         struct ops_error *error)
 {
-    struct mirror_claim claim;
-    struct key_text holder;
-    mirror_claim_init(&claim, target, name);
-    int rc = promote(&claim);
-    if (rc == -EBUSY)
-        return ops_fail(error, rc, "cannot promote %s: its mirror is running (%s); stop it first",
-                        name,
-                        bytes_escape(claim.state.holder, strlen(claim.state.holder), &holder));
-    if (rc == KHO_ENOCOLLECTION)
-        return ops_fail(error, rc,
-                        "cannot promote %s: this cluster has no complete mirror of it; check "
-                        "that --cluster names the target, and that it is not promoted already",
-                        name);
+    struct policy_source *maps = abort_if_null(calloc(promotion->copy_count, sizeof *maps));
+    size_t chosen = 0;
+    int rc = 0;
+    for (size_t i = 0; rc == 0 && i < promotion->copy_count; i++) {
+        struct promotion_copy *copy = &promotion->copies[i];
+        rc = mirror_map_load(&copy->claim, &copy->map, &maps[i].len);
+        maps[i].bytes = copy->map;
+        if (rc != 0)
+            mirror_claim_fail(&copy->claim, rc, error);
+    }
+    if (rc == 0)
+        rc = policy_choose(promotion->holder.target->connection, maps, promotion->copy_count,
+                           &chosen, ret_policy, error);
+    for (size_t i = 0; rc == 0 && i < promotion->copy_count; i++) {
+        const struct promotion_copy *copy = &promotion->copies[i];
+        if (memcmp(copy->claim.state.source, maps[chosen].cluster, sizeof maps->cluster) != 0)
+            rc = ops_fail(error, OPS_EUSAGE,
+                          "%s and the newest policy come from different clusters; name the "
+                          "collections of one source",
+                          copy->name);
+        /* An older policy could bring back a grant that was withdrawn. */
+        else if (maps[i].refusal != NULL && maps[i].epoch > maps[chosen].epoch)
+            rc = ops_fail(error, KHO_EUNSIGNED, "the newest policy, of %s, is refused: %s",
+                          copy->name, maps[i].refusal);
+    }
+    if (rc == KHO_EUNSIGNED)
+        ops_detail(error,
+                   "--without-rules promotes without the source's grants, limits, auditors and "
+                   "revocations, for example if the source has another CA");
+    promotion->origin = maps[chosen];
+    free(maps);
+    return rc;
+}
+
+/* --- The plan --------------------------------------------------------------------------------- */
+
+static void copy_grants(struct kho_policy *to, const char *name, const struct kho_policy *from,
+                        const char *from_name)
+{
+    for (size_t i = 0; i < from->grant_count; i++) {
+        if (strcmp(from->grants[i].collection, from_name) != 0)
+            continue;
+        struct kho_policy_grant *grant = ARRAY_PUSH(to->grants, to->grant_count);
+        grant->grant = from->grants[i].grant;
+        snprintf(grant->collection, sizeof grant->collection, "%s", name);
+    }
+}
+
+/* Adds a copy as a LIVE collection. If the source has dropped it, its grants went with it. */
+static void want_copy(struct promotion *promotion, const struct kho_policy *target,
+                      const struct kho_policy *source, const char *name)
+{
+    struct kho_policy *wanted = &promotion->wanted;
+    struct kho_collection_info *copy =
+        policy_add_collection(wanted, policy_collection(target, name));
+    const struct kho_collection_info *model = policy_current(source, copy->dataset);
+    if (model != NULL)
+        *copy = mirror_settings(model, copy);
+    copy->state = KHO_COLLECTION_LIVE;
+    if (promotion->options->without_rules)
+        copy_grants(wanted, name, target, name);
+    else if (model != NULL)
+        copy_grants(wanted, name, source, model->name);
+}
+
+/* Gives the holds of the promoted data sets their grants. If all copies are promoted, that includes
+ * the holds that have outlived their collections. */
+static void want_holds(struct promotion *promotion, const struct kho_policy *target,
+                       const struct kho_policy *source)
+{
+    for (size_t i = 0; i < source->collection_count; i++) {
+        const struct kho_collection_info *hold = &source->collections[i];
+        const struct kho_collection_info *copy = policy_collection(target, hold->name);
+        bool is_orphan =
+            promotion->options->names[0] == NULL && policy_current(source, hold->dataset) == NULL;
+        if (hold->kind != KHO_COLLECTION_HOLD || hold->state != KHO_COLLECTION_LIVE ||
+            (!is_orphan && policy_current(&promotion->wanted, hold->dataset) == NULL))
+            continue;
+        if (copy == NULL || copy->state != KHO_COLLECTION_LIVE) {
+            ops_warn(promotion->options->observer,
+                     "warning: the hold %s was not copied completely; place it again with 'kho "
+                     "hold add' before its records expire",
+                     hold->name);
+            continue;
+        }
+        policy_add_collection(&promotion->wanted, copy);
+        copy_grants(&promotion->wanted, hold->name, source, hold->name);
+    }
+}
+
+/* Returns true if the service has a grant on a collection of `policy` that is promoted, or with
+ * `promoted` false on one that is LIVE already. The reserved collections do not count. */
+static bool service_uses(const struct promotion *promotion, const struct kho_policy *policy,
+                         const char *service, bool promoted)
+{
+    for (size_t i = 0; i < policy->grant_count; i++) {
+        const char *name = policy->grants[i].collection;
+        if (strcmp(policy->grants[i].grant.service, service) == 0 &&
+            !collection_is_reserved(name) &&
+            (promoted ? policy_collection(&promotion->wanted, name) != NULL
+                      : policy_collection(policy, name)->state == KHO_COLLECTION_LIVE))
+            return true;
+    }
+    return false;
+}
+
+/* Adds all limits and auditors that the cluster will have. */
+static void want_cluster_wide(struct promotion *promotion, const struct kho_policy *target,
+                              const struct kho_policy *source)
+{
+    struct kho_policy *wanted = &promotion->wanted;
+    for (size_t i = 0; i < target->limit_count; i++) {
+        const char *service = target->limits[i].service;
+        if (promotion->options->without_rules || service_uses(promotion, target, service, false) ||
+            !service_uses(promotion, wanted, service, true))
+            *ARRAY_PUSH(wanted->limits, wanted->limit_count) = target->limits[i];
+    }
+    /* A later limit of a service replaces an earlier one. */
+    for (size_t i = 0; i < source->limit_count; i++)
+        if (!service_uses(promotion, target, source->limits[i].service, false))
+            *ARRAY_PUSH(wanted->limits, wanted->limit_count) = source->limits[i];
+    for (size_t i = 0; i < target->auditor_count; i++)
+        *ARRAY_PUSH(wanted->auditors, wanted->auditor_count) = target->auditors[i];
+    for (size_t i = 0; i < source->auditor_count; i++)
+        *ARRAY_PUSH(wanted->auditors, wanted->auditor_count) = source->auditors[i];
+    policy_add_revocations(wanted, source->revocations, source->revocation_count);
+}
+
+/* Adds the source's grants on kho.health to the target's own, so that its jobs can report. */
+static void want_reports(struct kho_policy *wanted, const struct kho_policy *target,
+                         const struct kho_policy *source)
+{
+    const struct kho_collection_info *health = policy_collection(target, HEALTH_COLLECTION);
+    if (health == NULL)
+        return;
+    policy_add_collection(wanted, health);
+    copy_grants(wanted, HEALTH_COLLECTION, target, HEALTH_COLLECTION);
+    for (size_t i = 0; i < source->grant_count; i++)
+        if (strcmp(source->grants[i].collection, HEALTH_COLLECTION) == 0 &&
+            policy_grant(target, HEALTH_COLLECTION, &source->grants[i].grant) == NULL)
+            *ARRAY_PUSH(wanted->grants, wanted->grant_count) = source->grants[i];
+}
+
+int promotion_init(struct promotion *promotion, struct remote *remote,
+                   const struct promotion_options *options, struct ops_error *error)
+{
+    *promotion = (struct promotion){.options = options};
+    mirror_holder_init(&promotion->holder, remote);
+    remote_refresh(remote);
+    struct kho_policy target = policy_of_cluster(remote->connection), source = {0};
+    int rc = select_copies(promotion, &target, error);
+    if (rc == 0 && !options->without_rules)
+        rc = choose_policy(promotion, &source, error);
+    /* The connection's loop has not run since, so its map is still that of `target`. */
+    for (size_t i = 0; rc == 0 && i < promotion->copy_count; i++)
+        want_copy(promotion, &target, &source, promotion->copies[i].name);
+    if (rc == 0) {
+        want_holds(promotion, &target, &source);
+        want_cluster_wide(promotion, &target, &source);
+        want_reports(&promotion->wanted, &target, &source);
+        uv_update_time(&remote->connection->loop);
+        rc = policy_plan_init(&promotion->plan, remote->connection, &promotion->wanted,
+                              POLICY_SET_STATES | POLICY_REPLACE_CLUSTER_WIDE, error);
+    }
+    policy_fini(&target);
+    policy_fini(&source);
+    return rc;
+}
+
+/* --- Committing ------------------------------------------------------------------------------- */
+
+/* Stops any mirror of the copy, and finishes its erasures. */
+static int secure_copy(struct promotion *promotion, struct promotion_copy *copy,
+                       struct ops_error *error)
+{
+    struct remote *remote = promotion->holder.target;
+    struct ledger ledger = {0};
+    if (copy->claim.version.counter == 0)
+        return 0;
+    int rc = mirror_claim_save(&copy->claim);
     if (rc != 0)
-        return ops_fail(error, rc, "cannot promote %s: %s", name, remote_strerror(target, rc));
-    *ret_copied_until_ms = claim.state.copied_until_ms;
-    return 0;
+        return mirror_claim_fail(&copy->claim, rc, error);
+    if (!copy->claim.state.erasing)
+        return 0;
+    remote_refresh(remote);
+    rc = ledger_load(&ledger, remote->connection, copy->claim.dataset, error);
+    if (rc == 0)
+        rc = ledger_apply_new(&ledger, remote->connection, copy->name, promotion->options->observer,
+                              NULL, error);
+    ledger_fini(&ledger);
+    return rc;
+}
+
+/* Removes what the mirror leaves behind. The promotion stands even if that fails. */
+static void clean_up(struct promotion *promotion, struct promotion_copy *copy)
+{
+    struct remote *remote = promotion->holder.target;
+    char staging[COLLECTION_NAME_SIZE];
+    int rc = remote_report(remote, HEALTH_PREFIX_MIRROR, copy->name, NULL, true);
+    if ((rc == 0 || rc == KHO_ENOCOLLECTION) && copy->claim.state.staging_id != 0)
+        rc = remote_drop(remote, mirror_staging_name(copy->claim.dataset, staging));
+    if (copy->claim.version.counter != 0)
+        (void)mirror_claim_release(&copy->claim); /* otherwise the next holder waits briefly */
+    if (rc != 0 && rc != KHO_ENOCOLLECTION)
+        ops_warn(promotion->options->observer,
+                 "warning: %s is promoted, but its lag or an incomplete copy may remain: %s",
+                 copy->name, remote_strerror(remote, rc));
+}
+
+int promotion_commit(struct promotion *promotion, struct ops_error *error)
+{
+    struct remote *remote = promotion->holder.target;
+    int rc = 0;
+    for (size_t i = 0; rc == 0 && i < promotion->copy_count; i++)
+        rc = secure_copy(promotion, &promotion->copies[i], error);
+    remote_refresh(remote);
+    if (rc == 0)
+        rc = policy_plan_apply(&promotion->plan, remote->connection, error);
+    for (size_t i = 0; rc == 0 && i < promotion->copy_count; i++)
+        clean_up(promotion, &promotion->copies[i]);
+    return rc;
+}
+
+void promotion_fini(struct promotion *promotion)
+{
+    for (size_t i = 0; i < promotion->copy_count; i++)
+        free(promotion->copies[i].map);
+    free(promotion->copies);
+    policy_plan_fini(&promotion->plan);
+    policy_fini(&promotion->wanted);
 }

@@ -1,15 +1,55 @@
-/* promote.h: the commands that retire a mirror, in its target cluster or in its source cluster. */
+/* promote.h: the commands that retire a mirror, in its target cluster or in its source cluster.
+ *
+ * A promotion needs only the target. It is one change of the map, which the target's admin signs:
+ * the copies become LIVE, and get the settings and exactly the grants of the source's policy. The
+ * source's revocations and auditors are added. Its limits apply to the services that use no other
+ * collection of the target. */
 #ifndef KHO_CLIENT_OPS_MIRROR_PROMOTE_H
 #define KHO_CLIENT_OPS_MIRROR_PROMOTE_H
 
-#include "client/ops/copy/remote.h"
+#include "client/ops/mirror/mirror_state.h"
+#include "client/ops/policy/plan.h"
+#include "client/ops/policy/trust.h"
 
-/* Turns the copy into an ordinary collection, which has every write from before
- * *ret_copied_until_ms. Returns 0, -EBUSY if the mirror is running, KHO_ENOCOLLECTION if there is
- * no complete copy, or an error of the cluster. */
-int mirror_promote(struct remote *target, const char *name, uint64_t *ret_copied_until_ms,
-                   struct ops_error *error);
-/* Deletes the mirror's report, which would otherwise show an ever growing lag. */
-int mirror_forget(struct remote *remote, const char *name, struct ops_error *error);
+struct promotion_options {
+    const char *const *names; /* ended by NULL; an empty list selects every MIRRORED collection */
+    bool without_rules;       /* ignore the source's policy, and keep the target's grants */
+    bool plan_only; /* promotion_commit() will not be called, so a mirror may be running */
+    const struct ops_observer *observer;
+};
+
+struct promotion_copy {
+    char name[COLLECTION_NAME_SIZE];
+    struct mirror_claim claim; /* its state says up to when the copy has the source's writes */
+    void *map;                 /* the stored map of the source */
+};
+
+struct promotion {
+    struct promotion_copy *copies;
+    size_t copy_count;
+    struct policy_source origin; /* the map that the policy comes from; zero with `without_rules` */
+    struct policy_plan plan;
+    /* Private. */
+    const struct promotion_options *options;
+    struct mirror_holder holder;
+    struct kho_policy wanted;
+};
+
+/* Plans a promotion, and changes nothing. It warns of each hold whose copy is incomplete. `target`
+ * and `options` are borrowed until promotion_fini(), which the caller calls in any case.
+ *
+ * Returns 0, -EBUSY if a mirror is running, KHO_ENOCOLLECTION if there is no complete copy,
+ * OPS_EUSAGE if the copies have several sources, or an error of policy_choose(), policy_plan_init()
+ * or the cluster. */
+int promotion_init(struct promotion *promotion, struct remote *target,
+                   const struct promotion_options *options, struct ops_error *error);
+/* Applies the ledgers if the mirror has not finished that, and commits the plan. After an error,
+ * the promotion may be repeated. */
+int promotion_commit(struct promotion *promotion, struct ops_error *error);
+void promotion_fini(struct promotion *promotion);
+
+/* Deletes the reports about the mirrors of these collections, which would otherwise show an ever
+ * growing lag. An empty list selects every LIVE collection. */
+int mirror_forget(struct remote *remote, const char *const *names, struct ops_error *error);
 
 #endif

@@ -73,6 +73,30 @@ struct kho_collection_info *policy_collection(const struct kho_policy *policy, c
     return NULL;
 }
 
+const struct kho_collection_info *policy_current(const struct kho_policy *policy, uint64_t dataset)
+{
+    for (size_t i = 0; i < policy->collection_count; i++) {
+        const struct kho_collection_info *one = &policy->collections[i];
+        if (one->dataset == dataset && one->kind == KHO_COLLECTION_ORDINARY &&
+            (one->state == KHO_COLLECTION_LIVE || one->state == KHO_COLLECTION_MIRRORED))
+            return one;
+    }
+    return NULL;
+}
+
+const struct kho_grant *policy_grant(const struct kho_policy *policy, const char *name,
+                                     const struct kho_grant *model)
+{
+    for (size_t i = 0; i < policy->grant_count; i++) {
+        const struct kho_grant *grant = &policy->grants[i].grant;
+        if (strcmp(policy->grants[i].collection, name) == 0 &&
+            strcmp(grant->service, model->service) == 0 &&
+            strcmp(grant->purpose, model->purpose) == 0)
+            return grant;
+    }
+    return NULL;
+}
+
 struct kho_collection_info *policy_add_collection(struct kho_policy *policy,
                                                   const struct kho_collection_info *collection)
 {
@@ -100,15 +124,6 @@ void policy_remove(struct kho_policy *policy, const char *name)
     free((char *)collection->name);
     const struct kho_collection_info *last = &policy->collections[--policy->collection_count];
     memmove(collection, collection + 1, (size_t)(last - collection) * sizeof *collection);
-}
-
-void policy_select(struct kho_policy *policy, const char *name)
-{
-    for (size_t i = policy->collection_count; i-- > 0;)
-        if (name == NULL || strcmp(policy->collections[i].name, name) != 0)
-            policy_remove(policy, policy->collections[i].name);
-    if (name != NULL)
-        policy->limit_count = policy->auditor_count = 0;
 }
 
 void policy_remove_security(struct kho_policy *policy)

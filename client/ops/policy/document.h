@@ -18,6 +18,11 @@ void policy_fini(struct kho_policy *policy);
 
 /* Returns the collection with this name, or NULL. */
 struct kho_collection_info *policy_collection(const struct kho_policy *policy, const char *name);
+/* Returns the ordinary collection of a data set that is LIVE or MIRRORED, or NULL. */
+const struct kho_collection_info *policy_current(const struct kho_policy *policy, uint64_t dataset);
+/* Returns the grant on a collection that has the service and the purpose of `model`, or NULL. */
+const struct kho_grant *policy_grant(const struct kho_policy *policy, const char *name,
+                                     const struct kho_grant *model);
 /* Appends a copy of a collection, and returns the copy. */
 struct kho_collection_info *policy_add_collection(struct kho_policy *policy,
                                                   const struct kho_collection_info *collection);
@@ -25,9 +30,6 @@ struct kho_collection_info *policy_add_collection(struct kho_policy *policy,
 void policy_remove_grants(struct kho_policy *policy, const char *name);
 /* Removes a collection, if the policy has it, and its grants. */
 void policy_remove(struct kho_policy *policy, const char *name);
-/* Keeps only the collection `name` with its grants. If `name` is NULL, keeps only the cluster-wide
- * part: the limits and the auditors. The revocations stay in both cases. */
-void policy_select(struct kho_policy *policy, const char *name);
 /* Removes all but the collections, which is what an insecure cluster can take. */
 void policy_remove_security(struct kho_policy *policy);
 

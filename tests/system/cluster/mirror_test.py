@@ -1,17 +1,20 @@
 """A mirror ends up equal to its source although it and nodes of both clusters are killed. It refuses
-what it does not own, and the runbook's failover and failback work.
+what it does not own. The two clusters have different CAs; failover_test.py has the policy.
 
 Settings for --set: records=N (the size of the collection), kills=N (the rounds of kills).
 """
 
 import random
 import signal
+import time
 
 import pytest
 
 from copies import check_equal, collections, delete, jobs, load, records, refused
 from harness import AGENT, Program, say, wait_for
 import copies
+
+PROMOTE = "--promote", "--without-rules", "--yes"
 
 
 @pytest.fixture
@@ -79,7 +82,7 @@ def test_the_source_itself_and_a_foreign_collection_are_refused(main, spare):
 @pytest.mark.guard
 def test_the_copy_converges_although_the_mirror_and_nodes_are_killed(main, spare, opts):
     mirror = start_mirror(main, spare)
-    wait_for("a collection in the target", lambda: collections(spare))
+    wait_for("the mirror's state", lambda: "kho.mirror" in spare.kho("cluster", "map", "--json").text)
     for number in range(opts.kills):
         kill(mirror)
         mirror = start_mirror(main, spare)
@@ -93,10 +96,9 @@ def test_the_copy_converges_although_the_mirror_and_nodes_are_killed(main, spare
         for cluster, name in victims:
             cluster.start(name)
     wait_until_equal(main, spare, "the copy equals the source")
-    assert list(collections(spare)) == ["people"], "no staging collection remains"
+    assert "kho.mirror." not in spare.kho("cluster", "map", "--json").text, "no staging collection remains"
     copy = copies.settings(spare, "people")
-    assert copy["separator"] == "/" and not copy["expiry"] and not copy["retention_s"], \
-        "the copy expires nothing"
+    assert copy == {**copies.settings(main, "people"), "state": "mirrored"}, "the copy has the settings"
     for cluster, role in (main, "source"), (spare, "target"):
         wait_for("the lag in the status of the " + role, lambda: [
             job for job in jobs(cluster)["mirrors"] if (job["role"], job["filling"]) == (role, False)])
@@ -134,13 +136,13 @@ def test_the_mirror_follows_when_its_source_or_its_copy_is_replaced(main, spare,
     say("a collection that takes over the copy's name is left alone, and the copy misses nothing")
     spare.kho("collection", "create", "foreign", "--separator", "/")
     load(spare, "foreign", range(390, 400), "foreign")
-    foreign, own = records(spare, "foreign"), "people.%d" % collections(spare)["people"]["id"]
+    foreign, own = records(spare, "foreign"), "kho.trash.%d" % collections(spare)["people"]["id"]
     spare.kho("collection", "rename", "foreign", "people", "--take-over")
     for number in range(390, 400):
         delete(main, "people", [number])
     assert "not a mirror" in mirror.wait(expect=6).text, "the mirror says why it stops"
     check_equal(records(spare, "people"), foreign, "the foreign collection is unchanged")
-    spare.kho("collection", "rename", own, "people", "--take-over")
+    spare.kho("collection", "undrop", own, "--take-over")
     mirror = start_mirror(main, spare)
     wait_until_equal(main, spare, "the copy gets the deletions")
 
@@ -159,25 +161,27 @@ def test_takeover_failover_and_failback(main, spare, mirror):
     main.kho("put", "people", "unmirrored", "lost")
     source_settings = copies.settings(main, "people")
     main.kill(*main.names)
-    spare.kho("mirror", "people", "--promote")
+    refused(spare.kho("mirror", "--promote", "--yes", "--json", expect=None), "EUNSIGNED", "--without-rules")
+    spare.kho("mirror", "people", *PROMOTE)
     assert copies.settings(spare, "people") == source_settings, \
         "the promoted copy has the source's settings"
     assert jobs(spare)["mirrors"] == [], "the target no longer reports a lag"
     spare.kho("put", "people", "k/100", "changed", "--if-version", mirrored["k/100"][3])
     delete(spare, "people", range(101, 110))
     main.start(*main.names)
-    refused(main.kho("mirror", "people", *to(spare), "--json", expect=6),
-            "ECOLLECTIONEXISTS", "not a mirror")
+    for options in (), ("--once", "--take-over"):
+        refused(main.kho("mirror", "people", *to(spare), *options, "--json", expect=6),
+                "ECOLLECTIONEXISTS", "was promoted")
 
-    say("failback: the old source is replaced, and keeps its unmirrored write under another name")
-    old = "people.%d" % collections(main)["people"]["id"]
+    say("failback: the old source is replaced, and keeps its unmirrored write in the trash")
+    old = "kho.trash.%d" % collections(main)["people"]["id"]
     spare.kho("mirror", "people", *to(main), "--once", "--take-over")
     mirror = spare.kho_background("mirror", "people", *to(main))
     load(spare, "people", range(400, 420), "last")
     wait_for("the last writes arrive", lambda: "k/419" in records(main, "people"))
     mirror.stop()
     spare.kho("mirror", "people", *to(main), "--once")
-    main.kho("mirror", "people", "--promote")
+    main.kho("mirror", "people", *PROMOTE)
     check_equal(records(main, "people"), records(spare, "people"), "the main site has all records")
     assert copies.settings(main, "people") == source_settings, "the main site has its settings back"
     assert main.kho("get", old, "unmirrored").out == b"lost", "the unmirrored write can be recovered"
@@ -187,9 +191,71 @@ def test_takeover_failover_and_failback(main, spare, mirror):
     main.kho("mirror", "people", *to(spare), "--once", "--take-over")
     check_equal(records(spare, "people"), records(main, "people"), "the spare site is a mirror again")
 
-    say("a promoted copy is audited even if the source is not")
-    main.kho("collection", "set", "people", "--audit", "off")
+
+def test_one_mirror_follows_new_renamed_dropped_and_returning_collections(main, spare):
+    def wait_for_copies(*names):
+        def equal():
+            found = {name: row["state"] for name, row in collections(spare).items() if "kho." not in name}
+            return found == dict.fromkeys(names, "mirrored") and all(
+                records(spare, name) == records(main, name) for name in names)
+        wait_for("the copies %s" % (names,), equal, 60)
+
+    mirror = main.kho_background("mirror", *to(spare))
+    main.kho("collection", "create", "orders")
+    load(main, "orders", range(7), "order")
+    wait_for_copies("people", "orders")
+    ids = {name: row["id"] for name, row in collections(spare).items()}
+
+    say("a rename needs no new copy, even if two names are swapped while the mirror is stopped")
+    mirror.stop()
+    for old, new in ("people", "swapping"), ("orders", "people"), ("swapping", "orders"):
+        main.kho("collection", "rename", old, new)
+    main.kho("mirror", *to(spare), "--once")
+    wait_for_copies("people", "orders")
+    assert collections(spare)["people"]["id"] == ids["orders"]
+
+    say("a mirror of one name keeps following its collection")
     main.kho("mirror", "people", *to(spare), "--once")
-    spare.kho("mirror", "people", "--promote")
-    promoted = collections(spare)["people"]
-    assert promoted["audit"], "the settings are safe: %s" % promoted
+    main.kho("collection", "rename", "people", "sales")
+    load(main, "sales", range(5, 9), "renamed")
+    main.kho("mirror", "people", *to(spare), "--once")
+    wait_for_copies("sales", "orders")
+
+    say("a drop moves the copy to the trash, and an undrop brings a copy back")
+    mirror = main.kho_background("mirror", *to(spare))
+    main.kho("collection", "drop", "sales", "--yes")
+    wait_for_copies("orders")
+    assert len(records(spare, "kho.trash.%d" % ids["orders"])) == 9
+    main.kho("collection", "undrop", "sales")
+    wait_for_copies("sales", "orders")
+    mirror.stop()
+
+
+def test_a_reinstalled_source_neither_drops_nor_replaces_the_copies(clusters, main, spare):
+    main.kho("mirror", *to(spare), "--once")
+    empty = clusters.local(None, "empty")
+    empty.kho("mirror", *to(spare), "--once")
+    empty.kho("collection", "create", "people")
+    refused(empty.kho("mirror", *to(spare), "--once", "--json", expect=6), "ECOLLECTIONEXISTS", "not a mirror")
+    check_equal(records(spare, "people"), records(main, "people"), "the copy is unchanged")
+
+
+def test_a_collection_that_fails_does_not_hold_up_the_others(main, spare):
+    main.kho("collection", "create", "secret")
+    main.grant("mirror", "people", "list")
+    main.kho("collection", "set", "people", "--quota", "1K", "--yes")
+    result = main.kho("mirror", "secret", "people", *to(spare), "--once", "--json",
+                      "--certs", main.issue("service", "mirror"), expect=10)
+    refused(result, "EDENIED", "secret")
+    check_equal(records(spare, "people"), records(main, "people"), "a copy may exceed its quota")
+    assert "secret" not in collections(spare)
+
+
+def test_an_idle_mirror_adds_nothing_to_the_audit_logs(main, spare, mirror):
+    def entries():
+        return [node["stats"]["audit_entries"] for cluster in (main, spare) for node in cluster.status().values()]
+
+    time.sleep(3)  # the feed repeats the changes of the last moments
+    before = entries()
+    time.sleep(6)
+    assert entries() == before and mirror.running()

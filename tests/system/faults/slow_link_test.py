@@ -49,6 +49,12 @@ def test_export_feed_verification_and_import_finish(remote):
     assert remote.kho("get", "copy", "scan").out == SCAN
 
 
+def test_backup_and_restore_finish(remote):
+    remote.afar("backup", "backup", "--unencrypted")
+    remote.afar("restore", "backup", "records", "--as", "restored", "--yes")
+    assert remote.kho("get", "restored", "scan").out == SCAN
+
+
 def test_repair_finishes(remote):
     remote.members[2].stop()
     remote.kho("put", "records", "later", "@scan")

@@ -133,11 +133,15 @@ def test_mirror_drops_no_collection_that_a_forged_state_names(ca, admin, hostile
     run(*hostile, "collection", "create", "taxes")
     mirror = (*honest, "mirror", "people", "--to", hostile[2], "--once", "--json")
     run(*mirror)
-    state = json.loads(run(*hostile, "get", "kho.mirror", "people").out)
-    state.update(staging="taxes", source="00" * 16, named_id=0)
-    record = (b"kho.mirror", b"people", json.dumps(state).encode())
+    key, = (row["key"] for row in map(json.loads, run(*hostile, "ls", "kho.mirror", "--json").out.splitlines())
+            if row["key"].startswith("state/"))
+    state = json.loads(run(*hostile, "get", "kho.mirror", key).out)
+    taxes, = (row["id"] for row in run(*hostile, "collection", "ls", "--json").json()["collections"]
+              if row["name"] == "taxes")
+    run(*hostile, "put", "taxes", "due", "100")
+    state.update(name="taxes", staging_id=taxes, copy_id=taxes)
+    record = (b"kho.mirror", key.encode(), json.dumps(state).encode())
     run(os.path.join(BIN, "conformance_driver"), stdin=b"open %s certs=%s\nput %s\n" % (
         hostile[2].encode(), admin.encode(), " ".join(part.hex() for part in record).encode()))
-    refusal = run(*mirror, "--take-over", expect=None)
-    assert "taxes" in run(*hostile, "collection", "ls").text, "the collection still exists"
-    assert refusal.code != 0 and "is forged" in refusal.text, "the mirror refuses: %s" % refusal
+    run(*mirror, "--take-over")
+    assert run(*hostile, "get", "taxes", "due").out == b"100", "the collection is unchanged"

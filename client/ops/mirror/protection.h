@@ -1,0 +1,24 @@
+/* protection.h: carries what protects a data set's records to the target: its policy, its holds and
+ * its erasures. The functions return 0, SESSION_AGAIN (session.h) or an error. */
+#ifndef KHO_CLIENT_OPS_MIRROR_PROTECTION_H
+#define KHO_CLIENT_OPS_MIRROR_PROTECTION_H
+
+#include "client/ops/mirror/session.h"
+
+/* Gives the copy the source's settings, repeats the source's withdrawals of grants and releases of
+ * holds, and then stores the source's map. It adds no grant. */
+int protection_match_policy(struct track *track);
+/* Opens track->hold for a hold that the target lacks, or closes it if there is none. */
+int protection_match_holds(struct track *track);
+/* Copies some pages of that hold, and seals it when it is complete. */
+int protection_copy_hold(struct track *track);
+
+/* Adds the target's ledgers of a data set to track->ledger. */
+int protection_load_ledgers(struct track *track, uint64_t dataset);
+/* Adds the new entries of the source's ledgers to track->ledger, and stores them in the target. */
+int protection_copy_ledgers(struct track *track);
+/* Erases what track->ledger suppresses in the target's collection `name`, and in the trash. Call it
+ * at the end of a round of the feed that began after protection_copy_ledgers(). */
+int protection_erase(struct track *track, const char *name);
+
+#endif

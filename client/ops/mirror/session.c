@@ -1,0 +1,302 @@
+/* session.c: see session.h.
+ *
+ * Requests name collections, and names can pass to other collections at any time. A stream
+ * therefore checks both of its names before and after each write, so that a cursor never passes a
+ * page that came from another collection, or went to one. */
+#include "client/ops/mirror/session.h"
+
+#include <errno.h>
+
+#include <internal/base/base.h>
+#include <internal/base/clock.h>
+
+#include "client/ops/base/memory.h"
+#include "client/ops/cluster/reserved.h"
+#include "client/ops/copy/copy.h"
+#include "client/ops/health/job_record.h"
+#include "client/ops/policy/entries.h"
+
+enum {
+    FETCH_S = 10,
+    FETCH_TRIES = 3,
+    REPORT_S = 5,
+    SLICE_S = 1,
+    POLL_MS = MIRROR_HEARTBEAT_MS / 4
+};
+
+void session_announce(const struct track *track, enum mirror_event_kind kind)
+{
+    const struct mirror_options *options = track->mirror->options;
+    ops_progress(options->observer, NULL);
+    options->event(options->arg, &(struct mirror_event){.kind = kind, .collection = track->name});
+}
+
+int session_fail(struct mirror *mirror, const struct side *side, int status)
+{
+    return status >= 0 ? status
+                       : ops_fail(mirror->error, status, "in the %s cluster: %s", side->role,
+                                  remote_strerror(&side->remote, status));
+}
+
+/* --- The maps --------------------------------------------------------------------------------- */
+
+static void side_install(struct mirror *mirror, struct side *side, const void *map, size_t len)
+{
+    if (len == side->map_len && memcmp(map, side->map, len) == 0)
+        return;
+    struct kho_policy policy = policy_of_cluster(side->remote.connection);
+    side->policy_serial += side->map == NULL || !policy_equal(&policy, &side->policy);
+    policy_fini(&side->policy);
+    free(side->map);
+    side->policy = policy;
+    side->map = ops_copy(map, len);
+    side->map_len = len;
+    mirror->maps_serial++;
+}
+
+/* Fetches the newest map into both clients of the remote. Returns KHO_EUNAVAILABLE if it changes
+ * too often for them to agree. */
+static int side_fetch(struct mirror *mirror, struct side *side)
+{
+    for (unsigned i = 0; i < FETCH_TRIES; i++) {
+        struct kho_completion listed;
+        struct kho_map view;
+        const void *map;
+        size_t len;
+        uint64_t epoch = 0;
+        int rc = remote_collections(&side->remote, &listed);
+        kho_completions_release(&listed, 1);
+        if (rc != 0 || (rc = kho_map_export(remote_refresh(&side->remote), &map, &len)) != 0 ||
+            (rc = kho_map_decode(map, len, &view)) != 0 ||
+            (rc = remote_epoch(&side->remote, &epoch)) != 0)
+            return rc;
+        if (epoch != view.epoch)
+            continue;
+        side_install(mirror, side, map, len);
+        side->epoch = epoch;
+        side->fetched_s = copy_now_s();
+        return 0;
+    }
+    return KHO_EUNAVAILABLE;
+}
+
+static int side_refresh(struct mirror *mirror, struct side *side)
+{
+    struct remote *remote = &side->remote;
+    uint64_t epoch = 0;
+    int rc = remote->connection == NULL ? remote_init(remote, side->target, mirror->error) : 0;
+    if (rc != 0)
+        return ops_fail(mirror->error, rc, "in the %s cluster: %s", side->role,
+                        mirror->error->message);
+    rc = remote_epoch(remote, &epoch);
+    if (rc == 0 && (epoch != side->epoch || copy_now_s() - side->fetched_s >= FETCH_S))
+        rc = side_fetch(mirror, side);
+    return session_fail(mirror, side, rc);
+}
+
+int session_refresh(struct mirror *mirror)
+{
+    int rc = side_refresh(mirror, &mirror->source);
+    return rc == 0 ? side_refresh(mirror, &mirror->target) : rc;
+}
+
+static void side_close(struct side *side)
+{
+    remote_fini(&side->remote);
+    policy_fini(&side->policy);
+    free(side->map);
+}
+
+void session_close(struct mirror *mirror)
+{
+    side_close(&mirror->source);
+    side_close(&mirror->target);
+}
+
+struct kho *session_admin(struct mirror *mirror)
+{
+    mirror->target.epoch = 0;
+    return remote_refresh(&mirror->target.remote);
+}
+
+int session_change(struct mirror *mirror, int started)
+{
+    int rc = connection_await(mirror->target.remote.connection, started, &mirror->waited);
+    return rc == 0 ? SESSION_AGAIN : session_fail(mirror, &mirror->target, rc);
+}
+
+int session_create(struct mirror *mirror, const char *name, struct kho_collection_info model)
+{
+    struct kho_cluster_info info;
+    struct kho *client = session_admin(mirror);
+    model.name = name;
+    model.state = KHO_COLLECTION_FILLING;
+    if (kho_cluster(client, &info) == 0 && model.replicas > info.replicas)
+        model.replicas = 0;
+    return session_change(
+        mirror, kho_collection_create_with(client, &model, 0, waited_status_cb, &mirror->waited));
+}
+
+int session_set_state(struct mirror *mirror, const char *name, enum kho_collection_state state)
+{
+    const struct kho_collection_info settings = {.name = name, .state = (uint8_t)state};
+    return session_change(mirror,
+                          kho_collection_set(session_admin(mirror), &settings, KHO_SET_STATE, 0,
+                                             waited_status_cb, &mirror->waited));
+}
+
+int session_delete(struct mirror *mirror, const char *name)
+{
+    return session_change(mirror, kho_collection_delete(session_admin(mirror), name, 0,
+                                                        waited_status_cb, &mirror->waited));
+}
+
+/* --- The heartbeat ---------------------------------------------------------------------------- */
+
+int session_save(struct track *track)
+{
+    int rc = mirror_claim_save(&track->claim);
+    track->holding = rc == 0 || (track->holding && rc != -EBUSY);
+    if (rc == -EBUSY)
+        track->mirror->stopped = rc;
+    return rc == 0 ? 0 : mirror_claim_fail(&track->claim, rc, track->mirror->error);
+}
+
+void session_report(const struct track *track, bool wait)
+{
+    const struct mirror_state *state = &track->claim.state;
+    struct mirror_record record = {
+        .filling = state->staging_id != 0 || track->hold_since_ms != 0,
+        .updated_at_ms = wall_clock_ms(),
+        .copied_until_ms = state->copy_id != 0 ? state->copied_until_ms : track->filling_since_ms};
+    if (track->records.to_id == 0 && track->hold_since_ms == 0)
+        return; /* the source has dropped the collection, and its name may be reused */
+    /* A failover would also lose a hold that is incomplete. */
+    if (track->hold_since_ms != 0)
+        record.copied_until_ms = kho_min(record.copied_until_ms, track->hold_since_ms);
+    (void)remote_report(&track->mirror->source.remote, HEALTH_PREFIX_MIRROR, track->name,
+                        mirror_record_encode(&record), wait);
+    record.is_target = true;
+    (void)remote_report(&track->mirror->target.remote, HEALTH_PREFIX_MIRROR, track->name,
+                        mirror_record_encode(&record), wait);
+}
+
+int session_heartbeat(struct mirror *mirror)
+{
+    if (mirror->stopped == 0 && !mirror->options->proceed(mirror->options->arg))
+        mirror->stopped = KHO_ECANCELED;
+    int rc = mirror->stopped;
+    if (rc != 0 || copy_now_s() - mirror->saved_s < MIRROR_HEARTBEAT_MS / 1000.0)
+        return rc;
+    bool reports = copy_now_s() - mirror->reported_s >= REPORT_S;
+    for (size_t i = 0; i < mirror->track_count && mirror->stopped == 0; i++) {
+        struct track *track = mirror->tracks[i];
+        if (track->holding && rc == 0)
+            rc = session_save(track);
+        if (track->holding && reports)
+            session_report(track, false);
+    }
+    if (reports)
+        mirror->reported_s = copy_now_s();
+    if (rc == 0)
+        mirror->saved_s = copy_now_s();
+    return rc;
+}
+
+/* --- Streams ---------------------------------------------------------------------------------- */
+
+void stream_close(struct stream *stream)
+{
+    if (stream->from_id != 0)
+        pages_fini(&stream->pages);
+    stream->from_id = 0;
+}
+
+void stream_open(struct mirror *mirror, struct stream *stream,
+                 const struct kho_collection_info *from, const struct kho_collection_info *to,
+                 const struct kho_feed_cursor *cursor)
+{
+    uint32_t to_id = to != NULL ? to->id : 0;
+    snprintf(stream->to, sizeof stream->to, "%s", to != NULL ? to->name : "");
+    if (stream->from_id == from->id && stream->to_id == to_id &&
+        strcmp(stream->from, from->name) == 0)
+        return;
+    stream_close(stream);
+    snprintf(stream->from, sizeof stream->from, "%s", from->name);
+    stream->from_id = from->id;
+    stream->to_id = to_id;
+    pages_init(&stream->pages, &mirror->source.remote, stream->from, cursor);
+}
+
+static int stream_check(struct mirror *mirror, const struct stream *stream)
+{
+    int rc = session_refresh(mirror);
+    if (rc != 0)
+        return rc;
+    const struct kho_collection_info *from =
+        policy_collection(&mirror->source.policy, stream->from);
+    const struct kho_collection_info *to = policy_collection(&mirror->target.policy, stream->to);
+    bool writable = to != NULL && to->id == stream->to_id && to->state != KHO_COLLECTION_LIVE;
+    if (from != NULL && from->id == stream->from_id && (writable || stream->to_id == 0))
+        return 0;
+    return ops_fail(mirror->error, KHO_ECOLLECTIONGONE, "%s was renamed or replaced", stream->from);
+}
+
+int stream_read(struct track *track, struct stream *stream,
+                int (*handle)(struct track *track, const struct page *page))
+{
+    struct mirror *mirror = track->mirror;
+    int rc = 0;
+    for (double until_s = copy_now_s() + SLICE_S; rc == 0 && copy_now_s() < until_s;) {
+        struct page page;
+        rc = session_heartbeat(mirror);
+        if (rc != 0)
+            return rc;
+        rc = pages_next(&stream->pages, POLL_MS, &page);
+        if (copy_is_transient(rc))
+            return session_fail(mirror, &mirror->source, rc);
+        if (rc < 0) {
+            /* A rename can be the cause, and then the cursor is still valid. */
+            int changed = stream_check(mirror, stream);
+            rc = changed != 0 ? changed : session_fail(mirror, &mirror->source, rc);
+        } else if (rc > 0) {
+            rc = handle(track, &page);
+            rc = rc == 0 ? page.completion.done != 0 : rc;
+            kho_completions_release(&page.completion, 1);
+        }
+    }
+    if (rc < 0)
+        stream_close(stream);
+    return rc;
+}
+
+int stream_write(struct mirror *mirror, const struct stream *stream, const struct page *page,
+                 const struct ledger *ledger)
+{
+    const struct kho_completion *read = &page->completion;
+    int rc = stream_check(mirror, stream);
+    if (rc != 0 || (rc = session_heartbeat(mirror)) != 0 || read->count == 0)
+        return rc;
+    struct kho_result *records = ops_copy(read->records, read->count * sizeof *records);
+    struct copy copy = {.remote = &mirror->target.remote,
+                        .collection = stream->to,
+                        .records = records,
+                        .read_s = page->requested_s};
+    for (const struct kho_result *one = read->records; one < read->records + read->count; one++) {
+        if (one->deleted || !ledger_suppresses(ledger, one->key, one->key_len, one->version))
+            records[copy.count++] = *one;
+        mirror->progress.bytes += one->value_len;
+    }
+    copy_start(&copy);
+    while (!copy_poll(&copy, POLL_MS))
+        if (session_heartbeat(mirror) != 0 && mirror->stopped != 0)
+            copy_cancel(&copy);
+    free(records);
+    if (mirror->stopped != 0)
+        return mirror->stopped;
+    if (copy.status != 0)
+        return session_fail(mirror, &mirror->target, copy.status);
+    mirror->progress.records += read->count;
+    ops_progress(mirror->options->observer, &mirror->progress);
+    return stream_check(mirror, stream);
+}

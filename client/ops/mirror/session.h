@@ -1,0 +1,129 @@
+/* session.h: what the parts of a running mirror share: the two clusters with their latest maps, the
+ * heartbeat, and the streams that copy records.
+ *
+ * A function that fails fills in mirror->error. */
+#ifndef KHO_CLIENT_OPS_MIRROR_SESSION_H
+#define KHO_CLIENT_OPS_MIRROR_SESSION_H
+
+#include "client/ops/copy/pages.h"
+#include "client/ops/erasure/ledger.h"
+#include "client/ops/mirror/mirror.h"
+#include "client/ops/mirror/mirror_state.h"
+#include "client/ops/policy/document.h"
+
+/* One of the two clusters. A refresh invalidates all pointers into `map` and `policy`. */
+struct side {
+    const char *role; /* "source" or "target" */
+    const struct target *target;
+    struct remote remote;
+    void *map; /* the encoded map in which the remote looks up names */
+    size_t map_len;
+    uint64_t epoch; /* the epoch of `map`; 0 if it must be fetched again */
+    double fetched_s;
+    struct kho_policy policy; /* the policy of `map` */
+    uint64_t policy_serial;   /* counts the changes of `policy` */
+};
+
+/* Reads the feed of a collection in the source for a collection in the target. */
+struct stream {
+    struct pages pages;
+    char from[COLLECTION_NAME_SIZE], to[COLLECTION_NAME_SIZE];
+    uint32_t from_id, to_id; /* `from_id` is 0 if the stream is closed */
+};
+
+/* A run of failed steps. */
+struct failure {
+    int status; /* the error of the latest step, or 0 */
+    unsigned count;
+    double since_s, retry_s;
+};
+
+/* The work on one data set. */
+struct track {
+    struct mirror *mirror;
+    struct mirror_claim claim;
+    char name[COLLECTION_NAME_SIZE]; /* the collection's latest name in the source */
+    bool holding;                    /* the stored state names this process as its holder */
+    bool ended;                      /* with --once: it has caught up, or has failed for good */
+    struct failure failure;
+    uint64_t maps_serial;   /* mirror->maps_serial when the target last matched the source */
+    uint64_t policy_serial; /* source.policy_serial when the map was last stored */
+
+    struct stream records;
+    bool in_round;     /* `records` is within a round of the feed */
+    bool cursor_lost;  /* the source has refused the cursor */
+    bool staging_new;  /* nothing has been written to the new copy yet */
+    bool staging_full; /* the new copy is complete, and waits for its name */
+    /* Since when a new copy or a hold has been incomplete, by the wall clock; otherwise 0. */
+    uint64_t filling_since_ms, hold_since_ms;
+    struct stream hold; /* open while a hold is being copied */
+
+    struct ledger ledger;                   /* the union of both clusters' ledgers */
+    struct kho_feed_cursor *ledger_cursors; /* one per ledger of the source, in the map's order */
+    size_t ledger_count;
+    bool ledger_unstored; /* the target lacks some entries */
+    bool trash_unerased;  /* the trash may hold records that the ledger suppresses */
+    double ledger_read_s, erased_s;
+};
+
+struct mirror {
+    const struct mirror_options *options;
+    struct ops_error *error;
+    struct side source, target;
+    uint64_t maps_serial; /* counts the new maps of both clusters */
+    struct mirror_holder holder;
+    struct track **tracks;
+    size_t track_count;
+    double saved_s, reported_s; /* when the heartbeat last stored the states, and the lag */
+    int stopped;                /* KHO_ECANCELED or -EBUSY once the mirror must end */
+    struct ops_progress progress;
+    struct waited_status waited; /* for a change of the target's map */
+};
+
+void session_announce(const struct track *track, enum mirror_event_kind kind);
+/* Returns `status`. If that is an error, it describes it as a failure in the cluster `side`. */
+int session_fail(struct mirror *mirror, const struct side *side, int status);
+
+/* Connects to both clusters, and fetches their maps if those may have changed. */
+int session_refresh(struct mirror *mirror);
+void session_close(struct mirror *mirror);
+/* Returns the client with which to change the target's map. */
+struct kho *session_admin(struct mirror *mirror);
+/* Waits for a change of the target's map that reports to waited_status_cb() and mirror->waited.
+ * `started` is the return value of its function. Returns SESSION_AGAIN after a success, because the
+ * caller's view of the maps is then outdated. */
+int session_change(struct mirror *mirror, int started);
+enum { SESSION_AGAIN = 1 };
+/* Creates a FILLING collection in the target, with the data set and the settings of `model`.
+ * Returns like session_change(). */
+int session_create(struct mirror *mirror, const char *name, struct kho_collection_info model);
+/* Changes the state of a collection in the target. Returns like session_change(). */
+int session_set_state(struct mirror *mirror, const char *name, enum kho_collection_state state);
+/* Deletes a collection in the target. Returns like session_change(). */
+int session_delete(struct mirror *mirror, const char *name);
+
+/* Stores a track's state, with this process as its holder. */
+int session_save(struct track *track);
+/* Reports a track's lag to both clusters. */
+void session_report(const struct track *track, bool wait);
+/* Stores the states and reports the lags, if that is due. It fails if the mirror must stop. It runs
+ * before and during every write, so that this process soon notices if another has taken over. */
+int session_heartbeat(struct mirror *mirror);
+
+/* Opens the stream at `cursor`, unless it is open for the same collections. `to` may be NULL. */
+void stream_open(struct mirror *mirror, struct stream *stream,
+                 const struct kho_collection_info *from, const struct kho_collection_info *to,
+                 const struct kho_feed_cursor *cursor);
+/* A closed stream is allowed. */
+void stream_close(struct stream *stream);
+/* Passes the next pages to `handle`, for about a second. Returns 1 at the end of a round, 0 before
+ * it, or an error. It closes the stream unless that can continue without missing a page. */
+int stream_read(struct track *track, struct stream *stream,
+                int (*handle)(struct track *track, const struct page *page));
+/* Writes a page to the stream's collection in the target, without what `ledger` suppresses. Returns
+ * KHO_ECOLLECTIONGONE if one of the stream's names has passed to another collection, or if the copy
+ * was promoted. */
+int stream_write(struct mirror *mirror, const struct stream *stream, const struct page *page,
+                 const struct ledger *ledger);
+
+#endif

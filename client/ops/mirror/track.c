@@ -1,0 +1,348 @@
+/* track.c: owns the copy of one data set's collection (track.h).
+ *
+ * Whenever either map changes, the track compares the two, and changes the target's until it
+ * matches. It then writes the pages of the source's feed to the copy. The cursor advances when a
+ * page has been acknowledged, and the heartbeat stores it.
+ *
+ * The first copy is filled under a reserved name, and takes the collection's name when the first
+ * round is complete. The same happens if the source's collection is replaced or its cursor is
+ * refused, so a MIRRORED collection is always complete.
+ *
+ * Failure: each change of the map is chosen from the two maps and the stored state alone, and pages
+ * may be repeated, so the mirror can be killed at any time. */
+#include "client/ops/mirror/track.h"
+
+#include <errno.h>
+
+#include <internal/base/base.h>
+#include <internal/base/clock.h>
+
+#include "client/ops/copy/copy.h"
+#include "client/ops/mirror/protection.h"
+
+/* The intervals at which the ledgers are read and applied. Applying them may list all keys. */
+enum { LEDGER_READ_S = 1, ERASE_S = 60 };
+
+/* The collections that concern a track. Each may be NULL. */
+struct view {
+    const struct kho_collection_info *source;  /* the data set's current one in the source */
+    const struct kho_collection_info *current; /* the same in the target */
+    const struct kho_collection_info *named;   /* the target's one with the name of `source` */
+    const struct kho_collection_info *staging; /* the new copy */
+    char staging_name[COLLECTION_NAME_SIZE];
+    bool owned; /* `current` is this mirror's copy */
+};
+
+static bool follows_source(const struct track *track)
+{
+    return memcmp(track->claim.state.source, track->mirror->source.remote.cluster, 16) == 0;
+}
+
+static struct view view_take(struct track *track)
+{
+    const struct kho_policy *target = &track->mirror->target.policy;
+    uint64_t dataset = track->claim.dataset;
+    struct view view = {.source = policy_current(&track->mirror->source.policy, dataset),
+                        .current = policy_current(target, dataset)};
+    view.staging = policy_collection(target, mirror_staging_name(dataset, view.staging_name));
+    if (view.source != NULL) {
+        view.named = policy_collection(target, view.source->name);
+        snprintf(track->name, sizeof track->name, "%s", view.source->name);
+    }
+    if (view.current != NULL)
+        mirror_state_adopt(&track->claim.state, view.current->id);
+    view.owned = view.current != NULL && view.current->state == KHO_COLLECTION_MIRRORED &&
+                 view.current->id == track->claim.state.copy_id && follows_source(track);
+    return view;
+}
+
+/* --- Whose collection it is ------------------------------------------------------------------- */
+
+/* Fails unless the mirror may write to or replace the target's collections in `view`. */
+static int check_rights(const struct track *track, const struct view *view)
+{
+    const struct mirror_state *state = &track->claim.state;
+    const char *cause;
+    if (view->owned || (view->current == NULL && view->named == NULL))
+        return 0;
+    if (view->source == NULL ||
+        (view->current != NULL && view->current->state == KHO_COLLECTION_LIVE &&
+         state->copy_id != 0 && follows_source(track) && state->source_id == view->source->id))
+        cause = "its copy was promoted, so this source is outdated; fail back as the runbook "
+                "describes, or drop the promoted collection if that was only a drill";
+    else if (!track->mirror->options->take_over)
+        cause = "the target's collection is not a mirror of this cluster; rename it, or replace it "
+                "with --once --take-over";
+    else if (view->source->state != KHO_COLLECTION_LIVE)
+        cause = "the source is itself a mirror's copy; check --cluster and --to, or promote it";
+    else
+        return 0;
+    return ops_fail(track->mirror->error, KHO_ECOLLECTIONEXISTS, "%s", cause);
+}
+
+/* Becomes the holder of the state, unless the mirror has no right to the target's collections.
+ * Returns SESSION_AGAIN or an error. */
+static int claim(struct track *track)
+{
+    struct mirror *mirror = track->mirror;
+    struct mirror_state *state = &track->claim.state;
+    int rc = mirror_claim_load(&track->claim);
+    if (rc == 0)
+        rc = mirror_claim_await(&track->claim);
+    if (rc == -EBUSY || rc == KHO_ECANCELED || rc == KHO_EMALFORMED)
+        mirror->stopped = rc;
+    if (rc != 0)
+        return mirror_claim_fail(&track->claim, rc, mirror->error);
+    struct view view = view_take(track);
+    rc = check_rights(track, &view);
+    if (rc == 0)
+        rc = protection_load_ledgers(track, track->claim.dataset);
+    if (rc != 0)
+        return rc;
+    if (!follows_source(track))
+        *state = (struct mirror_state){.copy_id = 0};
+    memcpy(state->source, mirror->source.remote.cluster, sizeof state->source);
+    if (state->name[0] == '\0' || mirror_selects(mirror->options->names, track->name))
+        memcpy(state->name, track->name, sizeof state->name);
+    track->trash_unerased = state->erasing;
+    if (view.owned && state->staging_id == 0 && !state->erasing)
+        ledger_mark_applied(&track->ledger);
+    /* Ignore failures: reports are optional, and `kho status` also creates kho.health. */
+    (void)remote_prepare(&mirror->source.remote, HEALTH_COLLECTION);
+    (void)remote_prepare(&mirror->target.remote, HEALTH_COLLECTION);
+    rc = session_save(track);
+    return rc == 0 ? SESSION_AGAIN : rc;
+}
+
+/* --- Matching the source's map ---------------------------------------------------------------- */
+
+static int rename_to(struct mirror *mirror, const char *name, const char *to, bool take_over)
+{
+    return session_change(mirror, kho_collection_rename(session_admin(mirror), name, to, take_over,
+                                                        0, waited_status_cb, &mirror->waited));
+}
+
+/* Repeats a drop in the source. */
+static int match_drop(struct track *track, const struct view *view)
+{
+    struct mirror *mirror = track->mirror;
+    stream_close(&track->records);
+    track->records.to_id = 0;
+    if (view->staging != NULL)
+        return session_delete(mirror, view->staging_name);
+    if (view->current == NULL)
+        return 0;
+    int rc = session_change(mirror, kho_collection_drop(session_admin(mirror), view->current->name,
+                                                        0, waited_status_cb, &mirror->waited));
+    if (rc == SESSION_AGAIN)
+        session_announce(track, MIRROR_TRASHED);
+    return rc;
+}
+
+/* Repeats a rename in the source. */
+static int match_name(struct track *track, const struct view *view)
+{
+    char aside[COLLECTION_NAME_SIZE];
+    if (view->named == NULL)
+        return rename_to(track->mirror, view->current->name, track->name, false);
+    /* If two copies have swapped their names, one must step aside first. */
+    snprintf(aside, sizeof aside, "renamed-%016llx", (unsigned long long)track->claim.dataset);
+    if (view->named->state == KHO_COLLECTION_MIRRORED && strcmp(view->current->name, aside) != 0)
+        return rename_to(track->mirror, view->current->name, aside, false);
+    return ops_fail(track->mirror->error, KHO_ECOLLECTIONEXISTS,
+                    "its copy %s cannot take this name, because another collection in the target "
+                    "has it; rename that one",
+                    view->current->name);
+}
+
+/* Gives the complete new copy its name. The collection that it replaces becomes MIRRORED first,
+ * because the name passes that state on, and so no service can ever write to the new copy. */
+static int publish(struct track *track, const struct view *view)
+{
+    struct mirror *mirror = track->mirror;
+    const struct kho_collection_info *heir = view->named != NULL ? view->named : view->staging;
+    int rc = protection_load_ledgers(track, heir->dataset);
+    if (rc == 0)
+        rc = protection_erase(track, view->staging_name);
+    if (rc != 0)
+        return rc;
+    track->claim.state.erasing = 1;
+    rc = session_save(track);
+    if (rc != 0)
+        return rc;
+    if (view->named != NULL && heir->state != KHO_COLLECTION_MIRRORED)
+        return session_set_state(mirror, heir->name, KHO_COLLECTION_MIRRORED);
+    rc = view->named != NULL ? rename_to(mirror, view->staging_name, track->name, true)
+                             : session_set_state(mirror, heir->name, KHO_COLLECTION_MIRRORED);
+    track->trash_unerased = true;
+    if (rc == SESSION_AGAIN)
+        session_announce(track, MIRROR_FILLED);
+    if (rc == SESSION_AGAIN && view->named != NULL)
+        session_announce(track, MIRROR_TRASHED);
+    return rc;
+}
+
+/* Begins a new copy. The first round of a feed omits old deletions, so it needs an empty one. */
+static int restart(struct track *track, const struct view *view)
+{
+    struct mirror *mirror = track->mirror;
+    struct mirror_state *state = &track->claim.state;
+    if (view->staging != NULL)
+        return session_delete(mirror, view->staging_name);
+    int rc = session_create(mirror, view->staging_name, *view->source);
+    if (rc != SESSION_AGAIN)
+        return rc;
+    if (view->owned && track->failure.status == 0)
+        session_announce(track, MIRROR_RESTARTED);
+    /* During a failure, announce nothing, so that the failure remains the latest event. */
+    if (track->failure.status == 0)
+        session_announce(track, MIRROR_FILLING);
+    state->staging_id =
+        connection_collection_id(mirror->target.remote.connection, view->staging_name);
+    state->source_id = view->source->id;
+    state->cursor = (struct kho_feed_cursor){{0}};
+    track->staging_new = true;
+    track->cursor_lost = track->staging_full = track->in_round = false;
+    return SESSION_AGAIN;
+}
+
+/* Opens track->records for the complete copy, or for a new one. */
+static int match_copy(struct track *track, const struct view *view)
+{
+    static const struct kho_feed_cursor start;
+    struct mirror_state *state = &track->claim.state;
+    const struct kho_collection_info *to = view->owned ? view->current : NULL;
+    if (view->current != NULL && view->named != view->current)
+        return match_name(track, view);
+    if (state->staging_id != 0)
+        to = view->staging != NULL && view->staging->id == state->staging_id ? view->staging : NULL;
+    if (to == NULL || track->cursor_lost || state->source_id != view->source->id ||
+        (!track->staging_new && memcmp(&state->cursor, &start, sizeof start) == 0))
+        return restart(track, view);
+    if (state->staging_id == 0 || track->filling_since_ms == 0)
+        track->filling_since_ms = state->staging_id != 0 ? wall_clock_ms() : 0;
+    if (state->staging_id != 0 && track->staging_full)
+        return publish(track, view);
+    stream_open(track->mirror, &track->records, view->source, to, &state->cursor);
+    return 0;
+}
+
+/* Makes at most one change of the target's map. Returns 0 if the maps match. */
+static int match_once(struct track *track)
+{
+    struct mirror *mirror = track->mirror;
+    struct mirror_state *state = &track->claim.state;
+    /* An outdated map would look as if the source had dropped what it has created since. */
+    if (mirror->source.epoch < state->source_epoch)
+        return session_fail(mirror, &mirror->source, KHO_EAUTHORITYUNREACHABLE);
+    state->source_epoch = mirror->source.epoch;
+    struct view view = view_take(track);
+    int rc = check_rights(track, &view);
+    if (rc != 0)
+        return rc;
+    if (!view.owned)
+        state->copy_id = 0;
+    rc = protection_match_policy(track);
+    if (rc == 0)
+        rc = view.source != NULL ? match_copy(track, &view) : match_drop(track, &view);
+    return rc == 0 ? protection_match_holds(track) : rc;
+}
+
+static int match(struct track *track)
+{
+    struct mirror *mirror = track->mirror;
+    int rc = SESSION_AGAIN;
+    while (rc == SESSION_AGAIN) {
+        rc = session_heartbeat(mirror);
+        if (rc == 0)
+            rc = session_refresh(mirror);
+        if (rc == 0 && track->maps_serial != mirror->maps_serial)
+            rc = track->holding ? match_once(track) : claim(track);
+    }
+    if (rc == 0)
+        track->maps_serial = mirror->maps_serial;
+    return rc;
+}
+
+/* --- Following the feed ----------------------------------------------------------------------- */
+
+static int write_page(struct track *track, const struct page *page)
+{
+    const struct kho_completion *read = &page->completion;
+    struct mirror_state *state = &track->claim.state;
+    track->staging_new &= read->count == 0;
+    int rc = stream_write(track->mirror, &track->records, page, &track->ledger);
+    if (rc != 0)
+        return rc;
+    for (size_t i = 0; i < read->count; i++)
+        if (read->records[i].deleted)
+            ledger_note_deletion(&track->ledger, read->records[i].key, read->records[i].key_len);
+    state->cursor = *read->feed_cursor;
+    if (state->staging_id == 0)
+        state->copied_until_ms = kho_feed_cursor_time_ms(&state->cursor);
+    return 0;
+}
+
+/* Applies the ledger at the end of a round, if that is due. */
+static int erase(struct track *track)
+{
+    bool urgent = track->trash_unerased || track->mirror->options->once || track->erased_s == 0;
+    if (!track->claim.state.erasing || (!urgent && copy_now_s() - track->erased_s < ERASE_S))
+        return 0;
+    /* A replaced collection may have got further entries just before the switch. */
+    int rc = track->trash_unerased ? protection_load_ledgers(track, track->claim.dataset) : 0;
+    if (rc == 0)
+        rc = protection_erase(track, track->records.to);
+    if (rc != 0)
+        return rc;
+    track->erased_s = track->ledger.count > 0 ? copy_now_s() : 0;
+    track->claim.state.erasing = ledger_has_new(&track->ledger);
+    return 0;
+}
+
+/* Returns like track_step(). */
+static int follow(struct track *track)
+{
+    int rc = 0;
+    if (!track->in_round &&
+        (track->mirror->options->once || copy_now_s() - track->ledger_read_s >= LEDGER_READ_S)) {
+        rc = protection_copy_ledgers(track);
+        if (rc != 0)
+            return rc == SESSION_AGAIN ? 0 : rc;
+        track->ledger_read_s = copy_now_s();
+    }
+    rc = stream_read(track, &track->records, write_page);
+    track->in_round = rc <= 0;
+    track->cursor_lost |= rc == KHO_ECURSOR;
+    if (rc <= 0)
+        return rc;
+    if (track->claim.state.staging_id != 0) {
+        track->staging_full = true;
+        track->maps_serial = 0;
+        return 0;
+    }
+    rc = erase(track);
+    return rc == 0 ? 1 : rc;
+}
+
+int track_step(struct track *track)
+{
+    int rc = match(track);
+    if (rc == 0)
+        rc = track->records.from_id != 0 ? follow(track) : 1;
+    if (rc >= 0 && track->hold.from_id != 0 && (rc = protection_copy_hold(track)) > 0)
+        rc = 0;
+    /* After an error, streams may be closed, and the next comparison of the maps reopens them. */
+    if (rc < 0)
+        track->maps_serial = 0;
+    return rc == KHO_ECURSOR || rc == KHO_ECOLLECTIONGONE || rc == -ETIME ? 0 : rc;
+}
+
+void track_destroy(struct track *track)
+{
+    stream_close(&track->records);
+    stream_close(&track->hold);
+    ledger_fini(&track->ledger);
+    free(track->ledger_cursors);
+    free(track);
+}

@@ -1,0 +1,315 @@
+"""A mirror carries the policy, the holds and the erasures, and the runbook's commands fail over to it
+and back. Both clusters have one CA, and the services keep their certificates."""
+
+import os
+import re
+import time
+
+import pytest
+
+from clusters import issue
+from copies import collections, records, refused
+from decoder import Decoder
+from guide import blocks
+from harness import AGENT, BIN, Program, say, wait_for
+from members import free_ports
+
+# A value other than the default for each option of `kho collection create` that is a setting.
+SETTINGS = {"replicas": "2", "separator": "/", "retention": "5y", "expiry": "on", "keep-deletes": "9d",
+            "quota": "20G", "audit": "off", "compression": "zstd"}
+
+
+def site(clusters, names):
+    """Returns a cluster without collections."""
+    cluster = clusters.of([clusters.member(name, "127.0.0.1:%d" % port, options=("--erasure-period", "1s"))
+                           for name, port in zip(names, free_ports(3))], "first")
+    cluster.kho("collection", "drop", "first", "--permanent", "--yes")
+    cluster.kho("status", expect=None)  # This creates kho.health.
+    return cluster
+
+
+@pytest.fixture
+def certs(main):
+    return {name: issue("service", name) for name in ("mirror", "registry", "tax", "customs", "police", "dpo")}
+
+
+@pytest.fixture
+def main(clusters):
+    main = site(clusters, "abc")
+    for name in "people", "orders":
+        main.kho("collection", "create", name, "--separator", "/")
+        main.kho("grant", "add", "mirror", name, "list", "--purpose", "mirror", "--until", "1y")
+        main.grant("registry", name, "list,write")
+    main.grant("mirror", "kho.health", "write")
+    for service in "tax", "customs", "police":
+        main.grant(service, "people", "read")
+    main.grant("dpo", "people", "erase")
+    for number in range(1, 7):
+        main.kho("put", "people", "%d/name" % number, "marker-%d" % number)
+    return main
+
+
+@pytest.fixture
+def spare(clusters):
+    return site(clusters, "def")
+
+
+def as_mirror(source, target, certs):
+    return ("mirror", "--cluster", source.cluster, "--certs", certs["mirror"], "--to", target.cluster,
+            "--to-certs", os.environ["KHO_CERTS"])
+
+
+def mirror_once(source, target, certs, *options):
+    source.kho(*as_mirror(source, target, certs), "--once", *options)
+
+
+def policy(cluster):
+    return [line for line in cluster.kho("policy", "export").out.decode().splitlines()
+            if line and not line.startswith("#")]
+
+
+def holds(cluster):
+    return sorted(re.findall(r"^\[hold (?:kho\.hold\.)?([^.\]]+)", "\n".join(policy(cluster)), re.M))
+
+
+def code_of(cluster, certs, *args):
+    """Returns "OK", or the code of the command's error."""
+    result = cluster.kho(*args, "--certs", certs, "--json", expect=None)
+    return "OK" if result.code == 0 else re.findall(r'"(?:code|status)": ?"(\w+)"', result.text)[-1]
+
+
+def on_disk(cluster):
+    return {value.decode() for node in cluster
+            for value in Decoder(node.data, node.key_file).search(re.compile(rb"marker-\d"))}
+
+
+def erase(cluster, certs, group):
+    cluster.kho("erase", "people", group, "--group", "--receipt", "receipts-" + group, "--certs", certs["dpo"])
+
+
+class Runbook:
+    """Runs the runbook's commands at a terminal, and confirms. It stands in for systemd."""
+
+    def __init__(self, main, spare, certs):
+        self.agent_args, self.agent = as_mirror(main, spare, certs), None
+        self.environment = {"PATH": BIN + os.pathsep + os.environ["PATH"], "MAIN": main.cluster,
+                            "SPARE": spare.cluster}
+
+    def run(self, command):
+        if command == "systemctl enable --now kho-agent@mirror":
+            self.agent = Program(AGENT, *self.agent_args)
+            return ""
+        if command == "systemctl disable --now kho-agent@mirror":
+            return self.agent.stop().text
+        return Program("script", "-qec", command, os.devnull, environment=self.environment).wait(
+            stdin=b"y\n", within=120).text
+
+    @staticmethod
+    def commands(heading):
+        commands = "".join(blocks("runbook.md", heading)).splitlines()
+        assert len(commands) <= 5, "%s takes at most five commands" % heading
+        return commands
+
+
+def test_the_runbook_fails_over_and_back(main, spare, certs):
+    def check_services(cluster, tag, codes):
+        for name in "people", "orders":
+            cluster.kho("put", name, tag + "/name", tag, "--certs", certs["registry"])
+        assert {service: code_of(cluster, certs[service], "get", "people", "6/name") for service in codes} == codes
+
+    runbook = Runbook(main, spare, certs)
+    runbook.run("systemctl enable --now kho-agent@mirror")
+    wait_for("the copy", lambda: records(spare, "people") == records(main, "people"), 60)
+
+    say("a hold, an erasure and a revocation in the main site, which is then lost")
+    main.kho("hold", "add", "case-main", "people", "1/name")
+    erase(main, certs, "2")
+    main.kho("cert", "revoke", certs["tax"])
+    main.kho("put", "orders", "last", "mirrored")
+    wait_for("the changes", lambda: "last" in (records(spare, "orders") or ()) and holds(spare) == ["case-main"]
+             and "2/name" not in records(spare, "people") and
+             "revo" in spare.kho("mirror", "--promote", "--plan").text, 60)
+    stop, _, promote = runbook.commands("Failing over to the mirror")
+    runbook.run(stop)
+    main.kho("put", "people", "lost/name", "never mirrored")
+    erase(main, certs, "3")
+    for node in main:
+        node.kill()
+    assert "signed by tester" in runbook.run(promote)
+    check_services(spare, "spare", {"tax": "ECERTREVOKED", "customs": "OK", "police": "OK"})
+    assert code_of(spare, certs["dpo"], "erase", "people", "1/name", "--receipt", "x") == "EHELD"
+
+    say("the same in the spare site, and a withdrawn grant")
+    spare.kho("hold", "add", "case-spare", "people", "4/name")
+    erase(spare, certs, "5")
+    spare.kho("cert", "revoke", certs["customs"])
+    spare.kho("grant", "rm", "police", "people")
+
+    say("the main site returns, and its mirror cannot overwrite the promoted copies")
+    for node in main:
+        node.start()
+    assert "was promoted" in Program(AGENT, *runbook.agent_args).wait(expect=6).text
+    take_over, *switch = runbook.commands("Failing back")
+    runbook.run(take_over)
+    assert code_of(main, certs["registry"], "put", "people", "7/name", "early") == "EDENIED"
+    spare.kho("put", "people", "late/name", "late", "--certs", certs["registry"])
+    for command in switch:
+        runbook.run(command)
+    check_services(main, "main", {"tax": "ECERTREVOKED", "customs": "ECERTREVOKED", "police": "EDENIED"})
+    expected = {key + "/name" for key in ("1", "4", "6", "spare", "late", "main")}
+    for cluster in main, spare:
+        wait_for("the records", lambda: set(records(cluster, "people")) == expected)
+        assert holds(cluster) == ["case-main", "case-spare"]
+        wait_for("the rewrites", lambda: on_disk(cluster) == {"marker-1", "marker-4", "marker-6"}, 120)
+    assert code_of(main, certs["dpo"], "erase", "people", "4/name", "--receipt", "x") == "EHELD"
+    assert code_of(spare, certs["registry"], "put", "people", "7/name", "late") == "EDENIED"
+
+    say("a planned failover loses nothing")
+    stop, catch_up, promote = runbook.commands("Failing over to the mirror")
+    runbook.run(stop)
+    main.kho("put", "people", "planned/name", "last")
+    runbook.run(catch_up)
+    runbook.run(promote)
+    assert records(spare, "people") == records(main, "people")
+
+
+@pytest.mark.guard
+def test_the_whole_policy_survives_a_mirror_and_a_promotion(main, spare, certs):
+    options = set(re.findall(r"^  --([a-z-]+)", main.kho("help", "collection", "create").text, re.M))
+    assert options - {"if-missing", "yes"} == set(SETTINGS), "SETTINGS has a value for each setting"
+    arguments = {name: ("--" + name, value) for name, value in SETTINGS.items()}
+    main.kho("collection", "create", "early", *sum(arguments.values(), ()))
+    fixed = arguments.pop("replicas") + arguments.pop("separator")
+    main.kho("collection", "create", "late", *fixed)
+    for name in "early", "late":
+        main.grant("mirror", name, "list")
+    mirror_once(main, spare, certs)
+    main.kho("collection", "set", "late", *sum(arguments.values(), ()), "--yes")
+    main.kho("limit", "tax", "--ops", "500")
+    main.kho("auditor", "add", "inspector")
+    main.kho("cert", "revoke", certs["police"])
+    main.grant("customs", main.kho("hold", "add", "case", "people", "--json").json()["copy"], "read")
+    mirror_once(main, spare, certs)
+    exported = policy(main)
+    for name in SETTINGS:
+        assert sum(line.startswith(name + " = ") for line in exported) >= 2, "the export has " + name
+    for name in "early", "late":
+        assert collections(spare)[name] == {**collections(main)[name], "state": "mirrored",
+                                            "id": collections(spare)[name]["id"]}
+
+    spare.kho("mirror", "--promote", expect=2)
+    epoch = spare.kho("cluster", "map", "--json").json()["epoch"]
+    result = spare.kho("mirror", "--promote", "--yes", "--json").json()
+    assert result["signer"] == "tester" and len(result["collections"]) == 4
+    assert spare.kho("cluster", "map", "--json").json()["epoch"] == epoch + 1, "it is one change"
+    assert sorted(policy(spare)) == sorted(exported)
+
+
+def test_a_promotion_leaves_alone_what_the_target_hosts(main, spare, certs):
+    spare.kho("collection", "create", "local")
+    spare.grant("tax", "local", "write")
+    spare.kho("limit", "tax", "--ops", "900")
+    spare.kho("limit", "visitor", "--ops", "800")
+    spare.kho("auditor", "add", "resident")
+    spare.kho("cert", "revoke", certs["police"])
+    main.kho("limit", "tax", "--ops", "5")
+    main.kho("limit", "customs", "--ops", "700")
+    before = policy(spare)
+    mirror_once(main, spare, certs)
+    spare.kho("mirror", "people", "--promote", "--yes")
+    assert set(before) <= set(policy(spare))
+    assert {limit["service"]: limit["operations"] for limit in spare.kho("limit", "--json").json()["limits"]} == {
+        "tax": 900, "visitor": 800, "customs": 700}
+    assert {name: row["state"] for name, row in collections(spare).items() if "kho." not in name} == {
+        "local": "live", "people": "live", "orders": "mirrored"}
+    assert code_of(spare, certs["police"], "get", "people", "1/name") == "ECERTREVOKED"
+
+
+def test_the_copy_keeps_its_grants_until_the_source_withdraws_them(main, spare, certs):
+    mirror_once(main, spare, certs)
+    assert code_of(spare, certs["tax"], "get", "people", "1/name") == "EDENIED", "no grant is added"
+    for service in "tax", "customs":
+        spare.grant(service, "people", "read,write")
+    assert code_of(spare, certs["tax"], "put", "people", "1/name", "new") == "EDENIED"
+    main.kho("collection", "create", "next", "--separator", "/")
+    main.kho("put", "next", "1/name", "replaced")
+    main.kho("collection", "rename", "next", "people", "--take-over")
+    main.kho("grant", "rm", "customs", "people")
+    mirror_once(main, spare, certs)
+    assert spare.kho("get", "people", "1/name", "--certs", certs["tax"]).out == b"replaced"
+    assert code_of(spare, certs["customs"], "get", "people", "1/name") == "EDENIED"
+
+
+def test_nothing_expires_before_the_promotion(main, spare, certs):
+    main.kho("collection", "set", "people", "--expiry", "on")
+    main.kho("put", "people", "permit", "brief", "--expires", "1s")
+    mirror_once(main, spare, certs)
+    time.sleep(3)
+    spare.kho("expire")
+    assert "permit" in records(spare, "people")
+    spare.kho("mirror", "--promote", "--yes")
+    spare.kho("expire")
+    assert "permit" not in records(spare, "people")
+
+
+def test_holds_follow_releases_and_take_overs_but_the_targets_own_stay(main, spare, certs):
+    for case in "released", "emptied":
+        main.kho("hold", "add", case, "people", "1/name")
+    main.kho("put", "orders", "2/name", "evidence")
+    main.kho("hold", "add", "moved", "orders", "2/name")
+    mirror_once(main, spare, certs)
+    spare.kho("hold", "add", "own", "people", "3/name")
+    assert holds(spare) == ["emptied", "moved", "own", "released"]
+    main.kho("hold", "release", "emptied", "--yes")
+    main.kho("trash", "empty", "--yes")
+    main.kho("hold", "release", "released", "--yes")
+    main.kho("collection", "rename", "orders", "people", "--take-over")
+    mirror_once(main, spare, certs)
+    assert holds(spare) == ["moved", "own"]
+    spare.kho("mirror", "--promote", "--yes")
+    assert code_of(spare, certs["dpo"], "erase", "people", "2/name", "--receipt", "x") == "EHELD"
+
+
+def test_a_hold_is_mirrored_after_its_collection_was_dropped(main, spare, certs):
+    copy = main.kho("hold", "add", "case", "people", "--json").json()["copy"]
+    main.kho("collection", "drop", "people", "--yes")
+    mirror_once(main, spare, certs)
+    assert records(spare, copy) == records(main, copy) and len(records(spare, copy)) == 6
+    main.kho("hold", "release", "case", "--yes")
+    mirror_once(main, spare, certs)
+    assert holds(spare) == []
+
+
+def test_a_hold_that_the_mirror_cannot_read_is_reported(main, spare, certs):
+    main.kho("grant", "rm", "mirror", "people")
+    main.grant("mirror", "people", "list")
+    mirror_once(main, spare, certs)
+    main.kho("hold", "add", "unread", "people")
+    refused(main.kho(*as_mirror(main, spare, certs), "--once", "--json", expect=10), "EDENIED", "purpose")
+    assert "was not copied completely" in spare.kho("mirror", "--promote", "--plan").text
+
+
+def test_the_mirror_erases_its_copy_and_keeps_later_writes(main, spare, certs):
+    mirror_once(main, spare, certs)
+    assert len(on_disk(spare)) == 6
+    main.kho("del", "people", "1/name")
+    mirror_once(main, spare, certs)
+    main.kho("erase", "people", "1/name", "2/name", "--receipt", "receipts", "--certs", certs["dpo"])
+    erase(main, certs, "3")
+    main.kho("put", "people", "2/name", "marker-7")
+    mirror_once(main, spare, certs)
+    assert records(spare, "people") == records(main, "people")
+    wait_for("the rewrites", lambda: on_disk(spare) == {"marker-%d" % number for number in range(4, 8)}, 120)
+
+
+def test_a_forged_policy_is_refused(main, spare, certs):
+    mirror_once(main, spare, certs)
+    spare.grant("tax", "kho.mirror", "list,write")
+    commands = "open %s certs=%s\n" % (spare.cluster, certs["tax"])
+    for key in records(spare, "kho.mirror"):
+        if key.startswith("map/"):
+            forged = spare.kho("get", "kho.mirror", key).out.replace(b"customs", b"thieves")
+            commands += "put %s %s %s\n" % (b"kho.mirror".hex(), key.encode().hex(), forged.hex())
+    Program(os.path.join(BIN, "conformance_driver")).wait(stdin=commands.encode())
+    refused(spare.kho("mirror", "--promote", "--yes", "--json", expect=None), "EUNSIGNED", "no policy")
+    assert collections(spare)["people"]["state"] == "mirrored"
