@@ -141,10 +141,13 @@ static int apply_later_erasures(struct restore_plan *plan, struct restore_item *
     uint64_t dataset = holder != NULL ? holder->dataset : item->settings.dataset;
     if (rc == 0 && dataset != item->chain.point.dataset)
         rc = ledger_load(&item->ledger, connection, dataset, error);
-    if (rc == 0 && ledger_has_new(&item->ledger))
+    bool has_new = ledger_has_new(&item->ledger);
+    if (rc == 0 && has_new)
         rc = ledger_apply(&item->ledger, connection, name, plan->options->observer, &item->erased,
                           error);
-    return rc == 0 ? ledger_store(&item->ledger, connection, dataset, error) : rc;
+    if (rc == 0 && (has_new || dataset != item->settings.dataset))
+        rc = ledger_store(&item->ledger, connection, dataset, error);
+    return rc;
 }
 
 static int before_switch(struct restore_plan *plan, struct restore_item *item,
