@@ -21,6 +21,8 @@
  * - one replica that loses its record, its disk, the tail of its log or only a value, and its
  *   repair. Further suspects that have lost nothing would only remove votes;
  * - a rebalance that is finished or cancelled, with such a loss before, during or after it;
+ * - a rebalance that raises the replica count from 1 to 3, or from 3 to 5. The old placement is
+ *   then a part of the new one. A single replica cannot be repaired, so it loses nothing;
  * - the purge of one tombstone.
  *
  * All nodes change their epoch in one step. A request is served only in its own epoch (R5), so the
@@ -73,6 +75,16 @@ static const struct clause ballots_clauses[] = {
                           NULL},
     [MOVE_FENCES] = {"move-fences", "a new placement gets the promises of the old one", "move",
                      NULL},
+    [GROW_JOINT] = {"grow-joint", "the replica count rises through a joint map", "grow3", NULL},
+    [NEW_OWN_MAJORITY] = {"new-own-majority",
+                          "the new placement needs its own majority, not that of the old count",
+                          "grow5", NULL},
+    [OLD_OWN_MAJORITY] = {"old-own-majority",
+                          "the old placement needs its own majority, not that of the new count",
+                          "grow3", NULL},
+    [OLD_OWN_OVERLAP] = {"old-own-overlap",
+                         "repair lists R - Q + 1 old replicas, with the Q of the old count",
+                         "grow5", NULL},
     [DAMAGED_NO_PROMISE] = {"damaged-no-promise", "a damaged replica gives no promise", "damage",
                             NULL},
     [SUSPECT_PROMISE_NO_VOTE] = {"suspect-promise", "a suspect's promise is not a vote", "tail",
@@ -169,6 +181,14 @@ static const struct scenario ballots_scenarios[] = {
     {"move-value", "2 ballots, one replica moves, a replica loses the value",
      BOUNDS(.ballots = 2, .moves = 1, .loss = LOSS_VALUE)},
     {"move2", "2 ballots, two replicas move", BOUNDS(.ballots = 2, .moves = 2)},
+    {"grow3", "3 ballots, from 1 to 3 replicas", BOUNDS(.ballots = 3, .from = 1)},
+    {"grow3-commits", "2 ballots, from 1 to 3 replicas, a consumer, commits in flight and restarts",
+     BOUNDS(.ballots = 2, .from = 1, .feed = true, .commits = true)},
+    {"grow3-append", "an append, 2 ballots, a consumer, from 1 to 3 replicas",
+     BOUNDS(.ballots = 2, .from = 1, .feed = true, .append = true)},
+    {"grow5", "2 ballots, from 3 to 5 replicas", BOUNDS(.ballots = 2, .from = 3)},
+    {"grow5-feed", "1 ballot, a consumer, from 3 to 5 replicas",
+     BOUNDS(.ballots = 1, .from = 3, .feed = true)},
     {"feed", "3 ballots, a consumer", BOUNDS(.ballots = 3, .feed = true)},
     {"feed-now", "2 ballots, a consumer, the cursor \"now\"",
      BOUNDS(.ballots = 2, .feed = true, .from_now = true)},
@@ -229,6 +249,10 @@ static const struct scenario large_scenarios[] = {
      BOUNDS(.ballots = 2, .moves = 2, .loss = LOSS_DISK)},
     {"move2-tail", "2 ballots, two replicas move, a suspect loses its tail",
      BOUNDS(.ballots = 2, .moves = 2, .loss = LOSS_TAIL)},
+    {"grow5-wipe", "2 ballots, from 3 to 5 replicas, a replica loses its disk",
+     BOUNDS(.ballots = 2, .from = 3, .loss = LOSS_DISK)},
+    {"grow5-tail", "2 ballots, from 3 to 5 replicas, a suspect loses its tail",
+     BOUNDS(.ballots = 2, .from = 3, .loss = LOSS_TAIL)},
     {"feed-move", "2 ballots, a consumer, one replica moves",
      BOUNDS(.ballots = 2, .feed = true, .moves = 1)},
     {"feed-move-value", "1 ballot, a consumer, one replica moves, a replica loses the value",
@@ -243,6 +267,8 @@ static void ballots_begin(void *state, const void *arg)
     for (uint32_t i = 0; i < NODES_MAX; i++)
         s->node_names[i] = (uint8_t)i;
     s->moves = bounds->moves;
+    s->old_count = bounds->from != 0 ? bounds->from : 3;
+    s->new_count = (uint8_t)(bounds->from != 0 ? bounds->from + 2 : 3);
     s->fixed_nodes = bounds->backfill;
     s->loss_pending = bounds->loss != LOSS_NONE;
     s->ballots[0].tombstone = true;
@@ -272,12 +298,12 @@ static void ballots_sort(void *state)
     struct state *s = state;
     if (s->rebalance == FINISHED) {
         range_sort(s, s->moves, node_count(s));
-    } else if (s->moves > 0 && s->rebalance != CANCELLED) {
+    } else if (old_placement(s) != new_placement(s) && s->rebalance != CANCELLED) {
         range_sort(s, 0, s->moves);
-        range_sort(s, s->moves, 3);
-        range_sort(s, 3, node_count(s));
+        range_sort(s, s->moves, s->old_count);
+        range_sort(s, s->old_count, node_count(s));
     } else {
-        range_sort(s, s->fixed_nodes, 3);
+        range_sort(s, s->fixed_nodes, s->old_count);
     }
 }
 
@@ -288,6 +314,7 @@ static const char *ballots_violation(const void *state)
         [STALE_READ] = "a read missed a value that was chosen before it",
         [FALSE_VERDICT] = "a write in doubt got a false verdict",
         [CHANGE_MISSED] = "the feed missed a change",
+        [NO_QUORUM] = "all replicas together are no quorum",
         [FEED_WENT_BACK] = "the feed delivered a value that does not follow the previous one"};
     return descriptions[((const struct state *)state)->violation];
 }

@@ -7,7 +7,7 @@
 
 #include <internal/base/base.h>
 
-enum { NODES_MAX = 5, BALLOTS_MAX = 4, OLD_PLACEMENT = 0x07 };
+enum { NODES_MAX = 5, BALLOTS_MAX = 4 };
 
 enum ballots_clause {
     PROMISE_REFUSES,
@@ -23,6 +23,10 @@ enum ballots_clause {
     PROMISES_IN_EPOCH,
     PROMISES_IN_BOTH,
     MOVE_FENCES,
+    GROW_JOINT,
+    NEW_OWN_MAJORITY,
+    OLD_OWN_MAJORITY,
+    OLD_OWN_OVERLAP,
     DAMAGED_NO_PROMISE,
     SUSPECT_PROMISE_NO_VOTE,
     SUSPECT_ALL_PROMISE,
@@ -67,6 +71,7 @@ struct ballots_bounds {
     uint8_t ballots;
     uint8_t loss;  /* enum loss; it strikes one replica, once */
     uint8_t moves; /* how many replicas a rebalance replaces */
+    uint8_t from;  /* the old replica count, if a rebalance adds two replicas instead; else 0 */
     bool commits;  /* a write is in flight before it is durable, and replicas restart */
     bool deletes;  /* a write may be a delete, and one tombstone is purged */
     bool append;   /* the first write is an append with an unprepared ballot */
@@ -131,7 +136,15 @@ struct backfill {
 };
 
 enum rebalance { NOT_BEGUN, JOINT, FINISHED, CANCELLED };
-enum violation { NO_VIOLATION, FORK, STALE_READ, FALSE_VERDICT, CHANGE_MISSED, FEED_WENT_BACK };
+enum violation {
+    NO_VIOLATION,
+    FORK,
+    STALE_READ,
+    FALSE_VERDICT,
+    CHANGE_MISSED,
+    FEED_WENT_BACK,
+    NO_QUORUM
+};
 
 struct state {
     struct node nodes[NODES_MAX];
@@ -140,7 +153,10 @@ struct state {
     struct round round;
     struct pass pass;
     struct backfill backfill;
-    uint8_t moves;        /* as in the bounds */
+    uint8_t moves;                /* as in the bounds */
+    uint8_t old_count, new_count; /* the sizes of the old and the new placement */
+    /* The majority that each of them needs while the map is joint. */
+    uint8_t old_majority, new_majority;
     uint8_t fixed_nodes;  /* how many of the first nodes have a role of their own */
     uint8_t rebalance;    /* enum rebalance */
     uint8_t watermark;    /* the purge watermark of the map */
@@ -167,18 +183,28 @@ static inline uint8_t set_of(uint32_t member)
 
 static inline uint32_t node_count(const struct state *s)
 {
-    return 3u + s->moves;
+    return (uint32_t)s->moves + s->new_count;
+}
+
+static inline uint32_t old_placement(const struct state *s)
+{
+    return (1u << s->old_count) - 1;
+}
+
+static inline uint32_t new_placement(const struct state *s)
+{
+    return ((1u << s->new_count) - 1) << s->moves;
 }
 
 /* The two placements are equal unless the map is joint. */
 static inline uint32_t previous_placement(const struct state *s)
 {
-    return (uint32_t)OLD_PLACEMENT << (s->rebalance == FINISHED ? s->moves : 0);
+    return s->rebalance == FINISHED ? new_placement(s) : old_placement(s);
 }
 
 static inline uint32_t current_placement(const struct state *s)
 {
-    return s->rebalance == JOINT ? (uint32_t)OLD_PLACEMENT << s->moves : previous_placement(s);
+    return s->rebalance == JOINT ? new_placement(s) : previous_placement(s);
 }
 
 static inline bool is_replica(const struct state *s, uint32_t i)
@@ -186,16 +212,24 @@ static inline bool is_replica(const struct state *s, uint32_t i)
     return set_has(previous_placement(s) | current_placement(s), i);
 }
 
-static inline bool is_majority(uint32_t placement, uint32_t nodes)
+static inline uint32_t set_count(uint32_t set)
 {
-    nodes &= placement;
-    return (nodes & (nodes - 1)) != 0;
+    return (uint32_t)__builtin_popcount(set);
+}
+
+static inline bool is_majority(const struct state *s, uint32_t placement, uint32_t nodes)
+{
+    uint32_t majority = set_count(placement) / 2 + 1;
+    if (s->rebalance == JOINT)
+        majority = placement == old_placement(s) ? s->old_majority : s->new_majority;
+    return set_count(nodes & placement) >= majority;
 }
 
 /* A quorum is a majority of votes, or a response from every replica (R3). */
-static inline bool is_quorum(uint32_t placement, uint32_t votes, uint32_t responded)
+static inline bool is_quorum(const struct state *s, uint32_t placement, uint32_t votes,
+                             uint32_t responded)
 {
-    return is_majority(placement, votes) || (responded & placement) == placement;
+    return is_majority(s, placement, votes) || (responded & placement) == placement;
 }
 
 static inline uint8_t visible_version(const struct node *node)

@@ -48,8 +48,8 @@ void reports_update(struct search *search, struct state *s)
     for (; undecided != 0; undecided &= undecided - 1) {
         uint32_t version = (uint32_t)__builtin_ctz(undecided);
         uint32_t holders = version_holders(s, version);
-        if ((is_majority(previous_placement(s), holders) &&
-             is_majority(current_placement(s), holders)) ||
+        if ((is_majority(s, previous_placement(s), holders) &&
+             is_majority(s, current_placement(s), holders)) ||
             !search_enabled(search, READ_CHOSEN))
             version_choose(s, version);
     }
@@ -76,8 +76,8 @@ static bool is_highest_of_quorum(struct search *search, const struct state *s, u
         if (node->health != SUSPECT || !search_enabled(search, SUSPECT_READ_NO_VOTE))
             votes |= set_of(i);
     }
-    return reported && is_quorum(previous_placement(s), votes, responded) &&
-           is_quorum(current_placement(s), votes, responded);
+    return reported && is_quorum(s, previous_placement(s), votes, responded) &&
+           is_quorum(s, current_placement(s), votes, responded);
 }
 
 /* --- Writes in doubt -------------------------------------------------------------------------- */
@@ -118,6 +118,12 @@ static void verdict_steps(struct search *search, const struct state *s, uint32_t
 
 void check_steps(struct search *search, const struct state *s)
 {
+    /* While the count rises, a write must succeed if all replicas acknowledge it. */
+    if (!is_majority(s, previous_placement(s), current_placement(s) | previous_placement(s))) {
+        struct state next = *s;
+        next.violation = NO_QUORUM;
+        search_step(search, &next, "all replicas acknowledge a write");
+    }
     for (uint32_t version = 0; version <= BALLOTS_MAX; version++) {
         if (set_has(s->chosen, version))
             verdict_steps(search, s, version);

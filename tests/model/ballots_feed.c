@@ -37,8 +37,8 @@ static bool round_has_quorum(struct search *search, const struct state *s)
         votes |= (uint32_t)(s->nodes[i].feed_response == VOTE) << i;
         responded |= (uint32_t)(s->nodes[i].feed_response != NO_RESPONSE) << i;
     }
-    return is_quorum(previous_placement(s), votes, responded) &&
-           (is_quorum(current_placement(s), votes, responded) ||
+    return is_quorum(s, previous_placement(s), votes, responded) &&
+           (is_quorum(s, current_placement(s), votes, responded) ||
             !search_enabled(search, FEED_IN_BOTH));
 }
 

@@ -47,12 +47,12 @@ static void epoch_end(struct search *search, struct state *s)
     s->marker_new = false;
 }
 
-/* Lists the nodes in `pair`. Returns false if their listings would prove nothing. */
-static bool pass_list(struct search *search, struct state *s, uint32_t pair)
+/* Lists the `nodes`. Returns false if their listings would prove nothing. */
+static bool pass_list(struct search *search, struct state *s, uint32_t nodes)
 {
     for (uint32_t i = 0; i < node_count(s); i++) {
         struct node *node = &s->nodes[i];
-        if (!set_has(pair, i))
+        if (!set_has(nodes, i))
             continue;
         if (node->health == DAMAGED ||
             (node->health == SUSPECT && search_enabled(search, SUSPECT_NOT_LISTED)))
@@ -64,8 +64,8 @@ static bool pass_list(struct search *search, struct state *s, uint32_t pair)
     return true;
 }
 
-/* `s` has a new map, for the reason `cause`. If there is anything to repair, a pass lists two
- * replicas of the previous placement. Listing the third as well could only raise the results. */
+/* `s` has a new map, for the reason `cause`. If there is anything to repair, a pass lists R - Q + 1
+ * replicas of the previous placement. Listing more could only raise the results. */
 static void epoch_steps(struct search *search, struct state *s, const char *cause)
 {
     epoch_end(search, s);
@@ -73,12 +73,14 @@ static void epoch_steps(struct search *search, struct state *s, const char *caus
         STEP(search, s, "new epoch: %s", cause);
         return;
     }
-    for (uint32_t i = 0; i < node_count(s); i++) {
+    uint32_t placement = previous_placement(s);
+    uint32_t counted = search_enabled(search, OLD_OWN_OVERLAP) ? placement : current_placement(s);
+    uint32_t needed = set_count(placement) - set_count(counted) / 2;
+    for (uint32_t nodes = placement; nodes != 0; nodes = (nodes - 1) & placement) {
         struct state next = *s;
-        if (set_has(previous_placement(s), i) &&
-            pass_list(search, &next, previous_placement(s) & ~(uint32_t)set_of(i)))
-            STEP(search, &next, "new epoch: %s; repair lists version %d and promise %d without n%d",
-                 cause, next.pass.version, next.pass.promise, s->node_names[i]);
+        if (set_count(nodes) == needed && pass_list(search, &next, nodes))
+            STEP(search, &next, "new epoch: %s; repair lists version %d and promise %d on %u nodes",
+                 cause, next.pass.version, next.pass.promise, needed);
     }
 }
 
@@ -153,7 +155,7 @@ static void fence(struct state *s, uint32_t i)
     s->nodes[i].promise = (uint8_t)kho_max(s->nodes[i].promise, s->pass.promise);
 }
 
-/* Node i has a marker from an earlier epoch, and the pass has listed two other replicas. */
+/* Node i has a marker from an earlier epoch, and the pass has listed enough other replicas. */
 static void marker_steps(struct search *search, const struct state *s, uint32_t i)
 {
     const struct node *node = &s->nodes[i];
@@ -191,11 +193,14 @@ void pass_update(struct state *s)
 /* The new placement stands alone once a majority of it is complete and fenced. */
 static void finish_steps(struct search *search, const struct state *s)
 {
-    for (uint32_t left_out = s->moves; left_out < node_count(s); left_out++) {
+    uint32_t placement = new_placement(s);
+    for (uint32_t nodes = placement; nodes != 0; nodes = (nodes - 1) & placement) {
+        if (set_count(nodes) != s->new_count / 2u + 1)
+            continue;
         struct state next = *s;
         bool complete = true;
         for (uint32_t i = s->moves; i < node_count(s); i++) {
-            if (i == left_out)
+            if (!set_has(nodes, i))
                 continue;
             complete &= s->nodes[i].complete;
             if (search_enabled(search, MOVE_FENCES))
@@ -211,7 +216,13 @@ static void rebalance_steps(struct search *search, const struct state *s)
 {
     struct state next = *s;
     if (s->rebalance == NOT_BEGUN) {
-        next.rebalance = JOINT;
+        next.rebalance = search_enabled(search, GROW_JOINT) ? JOINT : FINISHED;
+        next.old_majority =
+            (uint8_t)((search_enabled(search, OLD_OWN_MAJORITY) ? s->old_count : s->new_count) / 2 +
+                      1);
+        next.new_majority =
+            (uint8_t)((search_enabled(search, NEW_OWN_MAJORITY) ? s->new_count : s->old_count) / 2 +
+                      1);
         epoch_steps(search, &next, "a rebalance begins");
     } else if (s->rebalance == JOINT) {
         next.rebalance = CANCELLED;
@@ -256,7 +267,7 @@ void repair_steps(struct search *search, const struct state *s)
         struct state next = *s;
         epoch_steps(search, &next, "a replica has a new marker");
     }
-    if (bounds->moves > 0)
+    if (old_placement(s) != new_placement(s))
         rebalance_steps(search, s);
     if (bounds->deletes)
         purge_steps(search, s);

@@ -70,8 +70,8 @@ static bool has_promises(struct search *search, const struct state *s, uint32_t 
         votes |= (uint32_t)set_has(s->nodes[i].voted, b) << i;
         responded |= (uint32_t)set_has(s->nodes[i].promised, b) << i;
     }
-    return is_quorum(previous_placement(s), votes, responded) &&
-           (is_quorum(current_placement(s), votes, responded) ||
+    return is_quorum(s, previous_placement(s), votes, responded) &&
+           (is_quorum(s, current_placement(s), votes, responded) ||
             !search_enabled(search, PROMISES_IN_BOTH));
 }
 
@@ -197,8 +197,9 @@ static void copy_step(struct search *search, const struct state *s, uint32_t ver
     if (!would_store(&s->nodes[i], version))
         return;
     uint32_t holders = version_holders(s, version);
-    bool enough = search_enabled(search, COPY_CHOSEN) ? is_majority(previous_placement(s), holders)
-                                                      : holders != 0;
+    bool enough = search_enabled(search, COPY_CHOSEN)
+                      ? is_majority(s, previous_placement(s), holders)
+                      : holders != 0;
     if (!enough && !set_has(s->chosen, version))
         return;
     struct state next = *s;
