@@ -1,6 +1,7 @@
 /* quorum.h: the replicas of a collection in one partition, and the quorums among them.
  *
- * A quorum is Q = quorum_of(R) of the collection's R replicas, which is a majority.
+ * A quorum is a majority of a placement. While the replica count rises, the two placements differ
+ * in size, so no function here takes the size of a quorum: each derives it from its placement.
  *
  * Each replica has a replica index, counted from 0, and a set of replicas is a bit mask. During a
  * rebalance, the indexes cover both the current and the previous placement, up to 2 R replicas, and
@@ -29,13 +30,24 @@ static inline uint32_t replica_mask_count(replica_mask_t mask)
 {
     return (uint32_t)__builtin_popcount(mask);
 }
-/* Returns true if the mask has at least `need` replicas. It uses a loop because `need` is small,
- * and because popcount is a function call on CPUs without that instruction. */
-static inline bool replica_mask_has_at_least(replica_mask_t mask, uint32_t need)
+/* Returns Q, the size of the placement's quorums. */
+static inline uint32_t placement_quorum(replica_mask_t placement)
 {
-    for (; need > 0 && mask != 0; need--)
-        mask = (replica_mask_t)(mask & (mask - 1));
-    return need == 0;
+    return quorum_of(replica_mask_count(placement));
+}
+/* Returns R - Q + 1. That many replicas of the placement overlap with each of its quorums. */
+static inline uint32_t placement_overlap(replica_mask_t placement)
+{
+    return replica_mask_count(placement) - placement_quorum(placement) + 1;
+}
+/* Returns true if `mask` has a majority of `placement`. It pairs off the replicas inside and
+ * outside the mask, because popcount is a function call on CPUs without that instruction. */
+static inline bool placement_has_quorum(replica_mask_t placement, replica_mask_t mask)
+{
+    uint32_t inside = placement & mask, outside = placement & ~inside;
+    for (; inside != 0 && outside != 0; outside &= outside - 1)
+        inside &= inside - 1;
+    return inside != 0;
 }
 /* Returns the replicas of either placement. */
 static inline replica_mask_t placements_all(struct placements placements)
@@ -52,31 +64,27 @@ static inline bool placements_joint(struct placements placements)
 {
     return placements.current != placements.previous;
 }
-/* Returns true if `mask` has at least `need` replicas of the current placement, and also of the
- * previous one. */
-static inline bool placements_have_quorum(struct placements placements, replica_mask_t mask,
-                                          uint32_t need)
+/* Returns true if `mask` has a majority of the current placement, and also of the previous one. */
+static inline bool placements_have_quorum(struct placements placements, replica_mask_t mask)
 {
-    return replica_mask_has_at_least(mask & placements.current, need) &&
-           (!placements_joint(placements) ||
-            replica_mask_has_at_least(mask & placements.previous, need));
+    return placement_has_quorum(placements.current, mask) &&
+           (!placements_joint(placements) || placement_has_quorum(placements.previous, mask));
 }
 /* Returns true if enough replicas of `placement` have responded for a read or a ballot. That
- * requires `quorum` replicas in `votes`, or all replicas in `responded` (R3). `responded` has every
+ * requires a majority in `votes`, or all replicas in `responded` (R3). `responded` has every
  * replica that responded, and `votes` has those among them that are not suspect. */
 static inline bool placement_voted(replica_mask_t placement, replica_mask_t votes,
-                                   replica_mask_t responded, uint32_t quorum)
+                                   replica_mask_t responded)
 {
-    return replica_mask_has_at_least(votes & placement, quorum) ||
-           (responded & placement) == placement;
+    return placement_has_quorum(placement, votes) || (responded & placement) == placement;
 }
 /* Like placement_voted(), but the condition must hold in both placements. */
 static inline bool placements_voted(struct placements placements, replica_mask_t votes,
-                                    replica_mask_t responded, uint32_t quorum)
+                                    replica_mask_t responded)
 {
-    return placement_voted(placements.current, votes, responded, quorum) &&
+    return placement_voted(placements.current, votes, responded) &&
            (!placements_joint(placements) ||
-            placement_voted(placements.previous, votes, responded, quorum));
+            placement_voted(placements.previous, votes, responded));
 }
 
 /* Fills `ret_nodes` with the map indexes of the nodes that hold a partition, for a collection with

@@ -212,7 +212,7 @@ static bool item_has_quorum(const struct client *client, const struct erasure_ca
         if (call->shards[first + routing_shard(client, nodes[k], partition)].status == 0)
             searched |= replica_bit(k);
     }
-    return placements_have_quorum(placements, searched, quorum_of(search->hold.replicas));
+    return placements_have_quorum(placements, searched);
 }
 
 int erasure_holds_end(const struct client *client, const struct erasure_call *call)

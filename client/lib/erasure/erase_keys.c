@@ -169,7 +169,7 @@ static bool group_has_quorum(const struct client *client, const struct erasure_c
             (session != NULL ? session->clock_serial : 0) >= clock_serial)
             listed |= replica_bit(k);
     }
-    return placements_have_quorum(placements, listed, quorum_of(replicas));
+    return placements_have_quorum(placements, listed);
 }
 
 bool erasure_groups_are_fenced(const struct client *client, const struct erasure_call *call)

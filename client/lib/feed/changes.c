@@ -54,7 +54,6 @@ struct replicas {
     uint32_t count;
     struct changes_source *sources[REPLICA_INDEXES_MAX];
     struct placements placements;
-    uint32_t quorum;
     replica_mask_t listed; /* undamaged replicas whose response covers the merge position */
     replica_mask_t suspects, requested, failed;
 };
@@ -258,7 +257,7 @@ static void replicas_gather(struct client *client, struct changes *changes,
 static bool replicas_voted(const struct replicas *replicas, replica_mask_t responded)
 {
     return placements_voted(replicas->placements, responded & (replica_mask_t)~replicas->suspects,
-                            responded, replicas->quorum);
+                            responded);
 }
 
 /* Returns the highest fence that a quorum of the listed replicas has reached. */
@@ -343,8 +342,8 @@ static void merge_key(const struct client *client, const struct replicas *replic
         have |= same ? replica_bit(k) : 0;
         change.holders |= same && heads[k]->state != WIRE_VALUE_UNKNOWN ? replica_bit(k) : 0;
     }
-    change.chosen = placements_have_quorum(replicas->placements, have, replicas->quorum) ||
-                    KHO_MUTATION(feed_settles);
+    change.chosen =
+        placements_have_quorum(replicas->placements, have) || KHO_MUTATION(feed_settles);
     /* Skip a tombstone that is old enough to be purged; only a feed's first round lists those.
      * Writing it to all replicas would undo its purge, and the consumer has nothing to delete. But
      * keep it if it may hide a value: if a replica has listed an older version, or if no quorum has
@@ -397,7 +396,7 @@ int changes_pull(struct client *client, struct changes *changes, struct changes_
                  struct kho_now now)
 {
     KHO_ASSERT(changes_current(client, changes));
-    struct replicas replicas = {.quorum = quorum_of(changes->query.replicas)};
+    struct replicas replicas = {0};
     changes->due_ns = CLIENT_NEVER;
     for (uint32_t i = 0; i < changes->source_count && !changes_finished(changes); i++)
         if (changes->sources[i].state == SOURCE_IDLE)

@@ -137,7 +137,7 @@ static uint64_t ballot_node_time(const struct client *client, const struct key_o
             session->wall_received_ns + BALLOT_AGE_MAX_MS * CLIENT_MS_NS >= asked_ns)
             recent |= replica_bit(k);
     }
-    if (!placements_have_quorum(key_op->placements, recent, key_op->call->quorum))
+    if (!placements_have_quorum(key_op->placements, recent))
         return 0;
     for (uint32_t k = 0; k < key_op->replica_count; k++) {
         if (times[k] <= latest)
@@ -145,10 +145,10 @@ static uint64_t ballot_node_time(const struct client *client, const struct key_o
         replica_mask_t reached = 0;
         for (uint32_t other = 0; other < key_op->replica_count; other++)
             reached |= times[other] >= times[k] ? replica_bit(other) : 0;
-        if (placements_have_quorum(key_op->placements, reached, key_op->call->quorum))
+        if (placements_have_quorum(key_op->placements, reached))
             latest = times[k];
     }
-    return key_op->call->quorum > 1 ? latest : skew_confirmed_time(client, latest, now);
+    return key_op->replica_count > 1 ? latest : skew_confirmed_time(client, latest, now);
 }
 
 /* Returns the counter that the next ballot must exceed. */
@@ -296,10 +296,9 @@ static void ballot_check_clocks(struct client *client, struct key_op *key_op, st
     if (ballot_node_time(client, key_op, now) != 0) {
         ballot_begin(client, key_op, now);
     } else if (!placements_have_quorum(key_op->placements,
-                                       ballot_summarise(client, key_op, now).available,
-                                       key_op->call->quorum)) {
+                                       ballot_summarise(client, key_op, now).available)) {
         ballot_fail(client, key_op, now);
-    } else if (key_op->call->quorum == 1 && key_op_pending_replicas(key_op) == 0) {
+    } else if (key_op->replica_count == 1 && key_op_pending_replicas(key_op) == 0) {
         /* A second node must confirm the only replica's time (R15.6). A relay contacts all nodes,
          * and each response carries its node's time. */
         (void)clock_relay_start_all(client, now.wall_ms, now);
@@ -394,8 +393,8 @@ static bool ballot_has_promises(const struct key_op *key_op)
     struct placements placements = key_op->placements;
     if (KHO_MUTATION(both_placements))
         placements.current = placements.previous;
-    return placements_voted(placements, key_op->votes, key_op->responded,
-                            KHO_MUTATION(promise_quorum_one) ? 1 : key_op->call->quorum);
+    return placements_voted(placements, key_op->votes, key_op->responded) ||
+           (KHO_MUTATION(promise_quorum_one) && key_op->votes != 0);
 }
 
 /* Returns true if the nodes' time shows that the ballot is older than BALLOT_AGE_MAX_MS. That can
@@ -454,11 +453,11 @@ static void ballot_check_promises(struct client *client, struct key_op *key_op, 
         proposer->contended = true;
     }
     struct ballot_view view = ballot_summarise(client, key_op, now);
-    if (!placements_voted(key_op->placements, view.trusted, view.able, call->quorum)) {
+    if (!placements_voted(key_op->placements, view.trusted, view.able)) {
         ballot_fail(client, key_op, now);
     } else if (view.awaited != 0 &&
                placements_voted(key_op->placements, key_op->votes | view.awaited,
-                                key_op->responded | view.awaited, call->quorum)) {
+                                key_op->responded | view.awaited)) {
         ballot_wait(client, key_op, now);
     } else {
         ballot_note_loss(client, key_op, now);
@@ -621,10 +620,10 @@ void ballot_propose(struct client *client, struct key_op *key_op, struct kho_now
 static void ballot_check_acks(struct client *client, struct key_op *key_op, struct kho_now now)
 {
     struct proposer *proposer = proposer_of(key_op);
-    uint32_t quorum = KHO_MUTATION(write_quorum_one) ? 1 : key_op->call->quorum;
     KHO_ASSERT(key_op->phase == KEY_OP_WRITE && proposer->step == PROPOSER_PROPOSING);
     KHO_ASSERT(version_compare(key_op->version, proposer->ballot) == 0);
-    if (placements_have_quorum(key_op->placements, key_op->acks, quorum)) {
+    if (placements_have_quorum(key_op->placements, key_op->acks) ||
+        (KHO_MUTATION(write_quorum_one) && key_op->acks != 0)) {
         if (key_op->call->is_catch_up)
             key_op_applied(client, key_op, now);
         else if (proposer->rewriting)
@@ -636,7 +635,7 @@ static void ballot_check_acks(struct client *client, struct key_op *key_op, stru
     /* Wait while a quorum of acknowledgements is possible. Also wait if the outstanding responses
      * may all be refusals, which would prove that no replica has stored the record. */
     struct ballot_view view = ballot_summarise(client, key_op, now);
-    if (placements_have_quorum(key_op->placements, key_op->acks | view.awaited, quorum) ||
+    if (placements_have_quorum(key_op->placements, key_op->acks | view.awaited) ||
         (key_op->acks == 0 && (view.awaited & view.sent) != 0)) {
         ballot_wait(client, key_op, now);
         return;
@@ -644,7 +643,7 @@ static void ballot_check_acks(struct client *client, struct key_op *key_op, stru
     /* If an unprepared ballot was too far ahead, the clocks may have been set back. Try again,
      * because only a PREPARE shows whether the replicas would accept another ballot. */
     bool unprepared = proposer->ballot.writer == KHO_WRITER_UNPREPARED;
-    if (!placements_have_quorum(key_op->placements, view.able, quorum) &&
+    if (!placements_have_quorum(key_op->placements, view.able) &&
         !(unprepared && key_op->refusal == KHO_ETOOFAR)) {
         ballot_fail(client, key_op, now);
         return;

@@ -42,7 +42,7 @@ static bool chosen_look_below(const struct key_op *key_op, struct reader_view *v
 {
     struct version highest = view->highest;
     *view = reader_summarise(key_op, &highest);
-    return placements_voted(key_op->placements, view->votes, view->responded, key_op->call->quorum);
+    return placements_voted(key_op->placements, view->votes, view->responded);
 }
 
 /* Narrows the view to a version that the read may return. Returns false if there is none. */
@@ -51,9 +51,8 @@ static bool chosen_find(const struct key_op *key_op, struct reader_view *view)
     do {
         if (version_compare(view->highest, proposer_of(key_op)->at_least) < 0)
             return false;
-        if (placements_have_quorum(key_op->placements, view->holders,
-                                   KHO_MUTATION(read_quorum_one) ? 1 : key_op->call->quorum) ||
-            KHO_MUTATION(read_chosen))
+        if (placements_have_quorum(key_op->placements, view->holders) ||
+            KHO_MUTATION(read_quorum_one) || KHO_MUTATION(read_chosen))
             return true;
     } while (chosen_look_below(key_op, view));
     return false;
@@ -68,8 +67,7 @@ static bool chosen_may_copy(const struct key_op *key_op, const struct reader_vie
         return false;
     return KHO_MUTATION(write_back_chosen) ||
            (placements_joint(key_op->placements) &&
-            replica_mask_has_at_least(view->holders & key_op->placements.previous,
-                                      key_op->call->quorum));
+            placement_has_quorum(key_op->placements.previous, view->holders));
 }
 
 static bool chosen_in_hand(const struct key_op *key_op, struct version version)

@@ -219,7 +219,6 @@ static int key_op_precise_status(const struct client *client, const struct key_o
     if ((status != KHO_EUNAVAILABLE && status != KHO_EDAMAGED) || key_op->phase < KEY_OP_QUERY ||
         key_op->replica_ops == NULL)
         return status;
-    const struct kv_call *call = key_op->call;
     replica_mask_t accepted = 0;
     int refusal = status;
     for (struct replica_op *r = replica_ops_begin(key_op); r < replica_ops_end(key_op); r++) {
@@ -232,7 +231,7 @@ static int key_op_precise_status(const struct client *client, const struct key_o
         else
             accepted |= replica_op_bit(r);
     }
-    return placements_have_quorum(key_op->placements, accepted, call->quorum) ? status : refusal;
+    return placements_have_quorum(key_op->placements, accepted) ? status : refusal;
 }
 
 /* A key op whose replicas are known to be down fails without a request, so no node can tell the

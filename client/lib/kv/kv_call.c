@@ -328,7 +328,6 @@ static void kv_call_apply_settings(struct kv_call *call, const struct map_collec
 {
     call->in_ledger = collection->kind == KHO_COLLECTION_LEDGER;
     call->replicas = collection->replicas;
-    call->quorum = quorum_of(collection->replicas);
 }
 
 /* Binds the call to a collection. Returns 0 or an error of cas_bind(). */

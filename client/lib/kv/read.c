@@ -232,9 +232,8 @@ static bool reader_next_to_probe(const struct client *client, const struct key_o
  * client notices when that replica recovers. */
 static void reader_probe_quorum(struct client *client, struct key_op *key_op, struct kho_now now)
 {
-    uint32_t enough = key_op->call->quorum;
     replica_mask_t votes = reader_votes_expected(client, key_op, now);
-    while (!placements_have_quorum(key_op->placements, votes, enough)) {
+    while (!placements_have_quorum(key_op->placements, votes)) {
         struct replica_op *next;
         bool healthy =
             reader_next_to_probe(client, key_op, now, &next) && client->hedge_ns != CLIENT_NEVER;
@@ -464,8 +463,7 @@ void reader_write_back(struct client *client, struct key_op *key_op, const struc
 {
     bool needs_confirm;
     if (placements_have_quorum(key_op->placements,
-                               reader_send_write_backs(client, key_op, view, &needs_confirm, now),
-                               key_op->call->quorum))
+                               reader_send_write_backs(client, key_op, view, &needs_confirm, now)))
         return;
     if (key_op->confirming && !key_op->replica_ops[key_op->confirm_replica].session->unavailable)
         return;
@@ -489,18 +487,16 @@ static void reader_no_majority(struct client *client, struct key_op *key_op, str
 
 void reader_advance(struct client *client, struct key_op *key_op, struct kho_now now)
 {
-    const struct kv_call *call = key_op->call;
     if (key_op->phase != KEY_OP_READ)
         return;
     struct reader_view view = reader_summarise(key_op, NULL);
-    uint32_t votes = KHO_MUTATION(read_quorum_one) ? 1 : call->quorum;
-    if (!placements_voted(key_op->placements, view.votes, view.responded, votes)) {
+    if (!placements_voted(key_op->placements, view.votes, view.responded) &&
+        !(KHO_MUTATION(read_quorum_one) && view.votes != 0)) {
         if (!key_op->queried_all &&
-            !placements_have_quorum(key_op->placements, reader_votes_expected(client, key_op, now),
-                                    call->quorum))
+            !placements_have_quorum(key_op->placements, reader_votes_expected(client, key_op, now)))
             reader_probe_all(client, key_op, now);
         if (!placements_voted(key_op->placements, view.votes | view.pending,
-                              view.responded | view.pending, call->quorum))
+                              view.responded | view.pending))
             reader_no_majority(client, key_op, now);
         return;
     }

@@ -124,7 +124,6 @@ static bool relay_serves_below(const struct client *client, uint32_t node, uint6
 static bool relay_quorum_is_blocked(const struct client *client, uint64_t epoch, struct kho_now now)
 {
     const struct map *map = &client->map;
-    uint32_t quorum = quorum_of(map->replicas);
     bool serves[KHO_MAP_NODES_MAX] = {false};
     for (uint32_t i = 0; i < client->endpoint_count; i++)
         serves[i] = relay_serves_below(client, i, epoch, now);
@@ -135,7 +134,7 @@ static bool relay_quorum_is_blocked(const struct client *client, uint64_t epoch,
         uint32_t count = placements_nodes(map, partition, map->replicas, nodes, &placements);
         for (uint32_t k = 0; k < count; k++)
             serving |= serves[nodes[k]] ? replica_bit(k) : 0;
-        if (!placements_have_quorum(placements, serving, quorum))
+        if (!placements_have_quorum(placements, serving))
             return true;
     }
     return false;

@@ -14,7 +14,7 @@ struct replica_set {
     uint16_t nodes[REPLICA_INDEXES_MAX];
     uint32_t count;
     struct placements placements;
-    uint32_t replicas, quorum;
+    uint32_t replicas;
     /* One mask per bit of enum ability: the replicas that have that ability. */
     replica_mask_t respond, vote, supply, copy, write, promise, intact;
     replica_mask_t working; /* the replicas that have all abilities */
@@ -51,7 +51,7 @@ static void replica_set_init(struct replica_set *set, const struct map *map,
                              const struct availability_node *nodes, uint32_t partition,
                              uint32_t replicas)
 {
-    *set = (struct replica_set){.replicas = replicas, .quorum = quorum_of(replicas)};
+    *set = (struct replica_set){.replicas = replicas};
     set->count = placements_nodes(map, partition, replicas, set->nodes, &set->placements);
     for (uint32_t k = 0; k < set->count; k++) {
         unsigned abilities = abilities_in(&nodes[set->nodes[k]], partition);
@@ -85,7 +85,7 @@ static uint32_t replica_counts_used(const struct map *map)
 
 static bool can_vote(const struct replica_set *set, replica_mask_t up)
 {
-    return placements_voted(set->placements, set->vote & up, set->respond & up, set->quorum);
+    return placements_voted(set->placements, set->vote & up, set->respond & up);
 }
 
 /* Returns true if a get can reach a quorum of voting replicas, one replica with the value, and a
@@ -95,7 +95,7 @@ static bool has_read_quorum(const struct replica_set *set, replica_mask_t up)
     replica_mask_t old = set->placements.previous;
     replica_mask_t holders = (replica_mask_t)((set->respond & old) | set->copy);
     return can_vote(set, up) && (set->supply & old & up) != 0 &&
-           placements_have_quorum(set->placements, holders & up, set->quorum);
+           placements_have_quorum(set->placements, holders & up);
 }
 
 /* Returns the replicas that are certain to have every value. */
@@ -118,7 +118,7 @@ static bool can_read(const struct replica_set *set, replica_mask_t up)
 static bool can_write(const struct replica_set *set, replica_mask_t up)
 {
     return can_vote(set, set->promise & up) &&
-           placements_have_quorum(set->placements, set->write & up, set->quorum);
+           placements_have_quorum(set->placements, set->write & up);
 }
 
 static bool available_without(const struct replica_set *set, replica_mask_t stopped)

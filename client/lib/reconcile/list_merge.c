@@ -189,7 +189,7 @@ static bool merge_has_quorum(const struct merge *merge, bool count_in_flight)
         if (!replica->suspect)
             votes |= replica_bit(k);
     }
-    return placements_voted(merge->placements, votes, reported, merge->votes_needed);
+    return placements_voted(merge->placements, votes, reported);
 }
 
 /* Returns the reason why there are too few votes. Damage takes priority over an unreachable
@@ -260,7 +260,7 @@ static bool merge_send_next(struct client *client, struct merge *merge, struct k
 static void merge_advance(struct client *client, struct merge *merge, struct kho_now now)
 {
     int rc;
-    if (merge->votes_needed > 0 && !merge_has_quorum(merge, false)) {
+    if (merge->by_quorum && !merge_has_quorum(merge, false)) {
         uint32_t waiting = merge_count_requests(merge, true);
         /* If the requests in flight can supply enough votes, no further replica is queried. An
          * extra replica sends only index entries, so it would respond before the one that is
@@ -270,7 +270,7 @@ static void merge_advance(struct client *client, struct merge *merge, struct kho
         merge_end(client, merge, merge_quorum_error(merge), now);
         return;
     }
-    if (merge->votes_needed == 0 && merge_count_requests(merge, true) > 0)
+    if (!merge->by_quorum && merge_count_requests(merge, true) > 0)
         return;
     rc = merge_responses(client, merge);
     merge_end(client, merge, rc, now);
@@ -423,7 +423,7 @@ static void merge_ended(struct client *client, struct request *request, int stat
     replica->status = status;
     /* A newer map ends a listing's merge at once. Votes from two epochs do not form a quorum (R5),
      * and the replica indices refer to the older map. */
-    if (status == KHO_EEPOCHOLD && replica->merge->votes_needed > 0)
+    if (status == KHO_EEPOCHOLD && replica->merge->by_quorum)
         merge_end(client, replica->merge, status, now);
     else
         merge_advance(client, replica->merge, now);
@@ -434,7 +434,7 @@ static int merge_send(struct client *client, struct merge *merge, uint32_t k, st
     struct merge_replica *replica = &merge->per_replica[k];
     KHO_ASSERT(k < merge->replicas && !replica->requested);
     bool is_record_source =
-        merge->votes_needed > 0 ? merge_count_requests(merge, false) == 0 : k == merge->source;
+        merge->by_quorum ? merge_count_requests(merge, false) == 0 : k == merge->source;
     bool records = merge->with_records && is_record_source;
     struct wire_list_request query = {
         .collection = merge->collection,
@@ -473,8 +473,9 @@ int merge_start(struct client *client, struct merge *merge, struct kho_now now)
     KHO_ASSERT(!merge->active && merge->replicas <= REPLICA_INDEXES_MAX);
     merge_stop(client, merge);
     uint32_t all = merge->replicas - replica_mask_count(merge->skip);
-    bool quorum_only = merge->votes_needed > 0 && !placements_joint(merge->placements);
-    uint32_t request_count = quorum_only ? (uint32_t)kho_min(merge->votes_needed, all) : all;
+    bool quorum_only = merge->by_quorum && !placements_joint(merge->placements);
+    uint32_t request_count =
+        quorum_only ? (uint32_t)kho_min(placement_quorum(merge->placements.current), all) : all;
     KHO_ASSERT(request_count > 0);
     for (uint32_t i = 0; i < request_count; i++)
         if (!merge_send_next(client, merge, now)) {

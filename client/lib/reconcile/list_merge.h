@@ -61,7 +61,7 @@ struct merge_replica {
 
 struct merge;
 /* Called once when the merge ends, unless it was stopped. If `status` is 0, `entries`, `count` and
- * `next` are valid. The status can also be -ENOMEM. If `votes_needed` is not 0, it can also be the
+ * `next` are valid. The status can also be -ENOMEM. If `by_quorum` is set, it can also be the
  * status of a failed request, or KHO_EUNKNOWN if damage markers leave too few votes. */
 typedef void (*merge_end_fn)(struct client *client, struct merge *merge, int status,
                              struct kho_now now);
@@ -76,15 +76,15 @@ struct merge {
     uint16_t nodes[REPLICA_INDEXES_MAX];
     struct placements placements;
     replica_mask_t skip; /* replicas that are not queried */
-    /* The number of valid responses (votes, R3) needed in each placement. A listing sets it to the
-     * quorum. The merge then queries this many replicas (all during a rebalance), and another one
-     * whenever one fails. A repair sets it to 0. The merge then queries all replicas, waits for
-     * all, and fails only if memory runs out. */
-    uint8_t votes_needed;
+    /* A listing sets this, because it needs a quorum of valid responses (votes, R3). The merge then
+     * queries a quorum (all replicas during a rebalance), and another replica whenever one fails.
+     * For a repair, the merge queries all replicas, waits for all, and fails only if memory runs
+     * out. */
+    bool by_quorum;
     /* If set, one replica sends its records along with its index entries. That is the first replica
-     * queried, or replica `source` if `votes_needed` is 0. */
+     * queried, or replica `source` without `by_quorum`. */
     bool with_records;
-    uint8_t source; /* the replica index for `with_records`; used only if `votes_needed` is 0 */
+    uint8_t source; /* the replica index for `with_records`; unused with `by_quorum` */
     uint64_t deadline_ns;
     /* How long a response may make no progress (struct request). If it is not 0, a response that
      * keeps arriving can outlast deadline_ns, so the owner must enforce its own deadline. */

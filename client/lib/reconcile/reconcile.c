@@ -16,7 +16,7 @@
  * PROBE and READ are skipped. Tombstones are still probed, because the watermarks decide whether
  * they are copied.
  *
- * For a listing (`votes_needed` is not 0), a key is finished when two conditions hold. Q replicas
+ * For a listing (`by_quorum` is set), a key is finished when two conditions hold. Q replicas
  * that are not suspect, or else all replicas, have reported its version (R3). And Q replicas
  * durably have the highest version. A get follows the same rule, so reads stay monotonic.
  *
@@ -130,8 +130,7 @@ static int reconcile_no_source_status(const struct reconcile *reconcile,
                : KHO_EDAMAGED;
 }
 
-int reconcile_check_votes(const struct reconcile *reconcile, const struct reconcile_slot *slot,
-                          uint32_t quorum)
+int reconcile_check_votes(const struct reconcile *reconcile, const struct reconcile_slot *slot)
 {
     replica_mask_t votes = 0, reported = 0;
     for (uint32_t k = 0; k < reconcile->replicas; k++) {
@@ -141,7 +140,7 @@ int reconcile_check_votes(const struct reconcile *reconcile, const struct reconc
         if (!reconcile->per_replica[k].suspect)
             votes |= replica_bit(k);
     }
-    if (placements_voted(reconcile->placements, votes, reported, quorum))
+    if (placements_voted(reconcile->placements, votes, reported))
         return 0;
     return slot->probed == reconcile_all(reconcile) ? KHO_EUNKNOWN : KHO_EUNAVAILABLE;
 }
@@ -162,7 +161,7 @@ static void reconcile_classify(const struct reconcile *reconcile, struct reconci
         if (same && reported->state != WIRE_VALUE_UNKNOWN) {
             entry->have |= replica_bit(k);
             slot->sources |= replica_bit(k);
-        } else if (same && reconcile->votes_needed > 0) {
+        } else if (same && reconcile->by_quorum) {
             /* The replica has the version but has lost the value. It still counts towards a
              * listing's quorum for that version (R2). A later repair restores the value. */
             entry->have |= replica_bit(k);
@@ -189,7 +188,7 @@ void reconcile_skip_purged(const struct reconcile *reconcile, struct reconcile_s
  * that it has. It may hold the only copy, so a repair uses the listed version instead. */
 static void reconcile_use_listed(const struct reconcile *reconcile, struct reconcile_slot *slot)
 {
-    for (uint32_t k = 0; reconcile->votes_needed == 0 && k < reconcile->replicas; k++)
+    for (uint32_t k = 0; !reconcile->by_quorum && k < reconcile->replicas; k++)
         if ((slot->probed & slot->listed & replica_bit(k)) != 0 &&
             slot->reported[k].state == WIRE_UNKNOWN) {
             slot->reported[k].version = slot->listed_version;
@@ -202,7 +201,7 @@ static void reconcile_decide(struct client *client, struct reconcile *reconcile,
                              struct reconcile_slot *slot)
 {
     struct reconcile_entry *entry = reconcile_entry_of(reconcile, slot);
-    int votes_status = reconcile_check_votes(reconcile, slot, reconcile->chosen_quorum);
+    int votes_status = reconcile_check_votes(reconcile, slot);
     reconcile_use_listed(reconcile, slot);
     slot->must_settle = false;
     entry->version = (struct version){0};
@@ -218,11 +217,11 @@ static void reconcile_decide(struct client *client, struct reconcile *reconcile,
             entry->state = reported->state;
         }
     }
-    if (reconcile->votes_needed > 0 && votes_status != 0) {
+    if (reconcile->by_quorum && votes_status != 0) {
         reconcile_finish(client, reconcile, slot, votes_status);
         return;
     }
-    if (reconcile->chosen_quorum > 0 && !KHO_MUTATION(repair_copies_unchosen) &&
+    if (!reconcile->loss_accepted && !KHO_MUTATION(repair_copies_unchosen) &&
         reconcile_cas_decide(client, reconcile, slot, votes_status))
         return;
     if (version_is_zero(entry->version)) {
@@ -233,11 +232,10 @@ static void reconcile_decide(struct client *client, struct reconcile *reconcile,
     bool deleted = entry->state == WIRE_TOMBSTONE;
     if (deleted)
         reconcile_skip_purged(reconcile, slot);
-    bool enough =
-        reconcile->votes_needed > 0
-            ? placements_have_quorum(reconcile->placements, entry->have, reconcile->votes_needed)
-            : slot->targets == 0 || (deleted && KHO_MUTATION(repair_skips_deletes));
-    if (enough && (deleted || reconcile->votes_needed == 0))
+    bool enough = reconcile->by_quorum
+                      ? placements_have_quorum(reconcile->placements, entry->have)
+                      : slot->targets == 0 || (deleted && KHO_MUTATION(repair_skips_deletes));
+    if (enough && (deleted || !reconcile->by_quorum))
         reconcile_finish(client, reconcile, slot, 0);
     else if (enough)
         slot->targets = 0; /* the record must be read, but not copied */
@@ -286,13 +284,12 @@ static bool reconcile_has_source(const struct reconcile *reconcile,
 static void reconcile_end_probe_if_done(struct client *client, struct reconcile *reconcile,
                                         struct kho_now now)
 {
-    bool waiting = false, enough = reconcile->votes_needed > 0 && !reconcile->await_all_probes;
+    bool waiting = false, enough = reconcile->by_quorum && !reconcile->await_all_probes;
     for (uint32_t k = 0; k < reconcile->replicas; k++)
         waiting |= reconcile->per_replica[k].requested;
     for (uint32_t i = 0; i < reconcile->window_size && enough; i++)
         enough = reconcile->slots[i].finished || !reconcile->slots[i].needs_probe ||
-                 (reconcile_check_votes(reconcile, &reconcile->slots[i],
-                                        reconcile->chosen_quorum) == 0 &&
+                 (reconcile_check_votes(reconcile, &reconcile->slots[i]) == 0 &&
                   reconcile_has_source(reconcile, &reconcile->slots[i]));
     if (!waiting || enough)
         reconcile_probe_done(client, reconcile, now);
@@ -547,10 +544,7 @@ int reconcile_start(struct client *client, struct reconcile *reconcile, struct k
 {
     KHO_ASSERT(reconcile->phase == RECONCILE_IDLE && reconcile->count > 0 &&
                reconcile->skip != reconcile_all(reconcile));
-    reconcile->chosen_quorum = reconcile->loss_accepted
-                                   ? 0
-                                   : quorum_of(replica_mask_count(reconcile->placements.previous));
-    reconcile->restricted = reconcile->votes_needed > 0 && client_is_restricted(client);
+    reconcile->restricted = reconcile->by_quorum && client_is_restricted(client);
     reconcile->failed = 0;
     reconcile->settle_error = 0;
     reconcile->copied = reconcile->copied_bytes = 0;

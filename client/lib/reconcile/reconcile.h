@@ -87,9 +87,9 @@ struct reconcile {
     uint16_t nodes[REPLICA_INDEXES_MAX];
     struct placements placements;
     replica_mask_t skip; /* replicas that are not contacted */
-    /* For a listing, this is the quorum: in each placement, that many replicas must respond and
-     * have the version. It is 0 for a repair, which updates all responding replicas. */
-    uint8_t votes_needed;
+    /* A listing sets this: a quorum must respond and have the version. A repair instead updates all
+     * responding replicas. */
+    bool by_quorum;
     bool headers_only; /* the owner does not need the values; only for a listing */
     /* Only for a repair: an admin has accepted a loss of data, so the newest version is copied even
      * if no quorum has it. */
@@ -119,9 +119,6 @@ struct reconcile {
 
     /* Private state. */
     enum reconcile_phase phase;
-    /* How many replicas must have a version before it is delivered or copied: a quorum, or 0 if a
-     * loss is accepted. During a rebalance, only the old replicas count. */
-    uint8_t chosen_quorum;
     bool restricted; /* the client may not copy records, so it uses settle.h instead (R11) */
     struct settle settle;
     uint64_t settle_epoch; /* the epoch in which `settle` was started */

@@ -35,8 +35,7 @@ static void reconcile_adopt_newer(const struct reconcile *reconcile, struct reco
     slot->targets = reconcile_active(reconcile) & slot->probed & (replica_mask_t)~replica_bit(k);
     if (record_is_tombstone(record))
         reconcile_skip_purged(reconcile, slot);
-    if (reconcile->votes_needed > 0 &&
-        placements_have_quorum(reconcile->placements, entry->have, reconcile->votes_needed))
+    if (reconcile->by_quorum && placements_have_quorum(reconcile->placements, entry->have))
         slot->targets = 0;
     reconcile_restrict(reconcile, slot);
 }
@@ -205,9 +204,8 @@ static void reconcile_writes_done(struct client *client, struct reconcile *recon
         reconcile_release_record(client, reconcile, slot);
         const struct reconcile_entry *entry = reconcile_entry_of(reconcile, slot);
         bool enough =
-            reconcile->votes_needed > 0 &&
-            placements_have_quorum(reconcile->placements, entry->have, reconcile->votes_needed);
-        if (enough || (!slot->needs_probe && reconcile->votes_needed == 0))
+            reconcile->by_quorum && placements_have_quorum(reconcile->placements, entry->have);
+        if (enough || (!slot->needs_probe && !reconcile->by_quorum))
             reconcile_finish(client, reconcile, slot, enough ? 0 : slot->refusal);
         else if (!slot->needs_probe || slot->probe_count >= RECONCILE_PROBES_MAX)
             reconcile_finish(client, reconcile, slot,

@@ -51,9 +51,8 @@ static inline struct reconcile_entry *reconcile_entry_of(const struct reconcile 
 /* Returns true if `holders` is a quorum, so that a version which they have may be copied (R8). */
 static inline bool reconcile_is_chosen(const struct reconcile *reconcile, replica_mask_t holders)
 {
-    return replica_mask_has_at_least(holders & reconcile->placements.previous,
-                                     reconcile->chosen_quorum) ||
-           KHO_MUTATION(repair_copies_unchosen);
+    return placement_has_quorum(reconcile->placements.previous, holders) ||
+           reconcile->loss_accepted || KHO_MUTATION(repair_copies_unchosen);
 }
 /* If the key needs a copy that this client may not send, selects a quorum read instead (R11). */
 static inline void reconcile_restrict(const struct reconcile *reconcile,
@@ -78,10 +77,9 @@ void reconcile_end(struct client *client, struct reconcile *reconcile, int statu
  * reconciliation. */
 bool reconcile_replica_failed(struct client *client, struct reconcile *reconcile, uint32_t k,
                               int status, struct kho_now now);
-/* Returns 0 if `quorum` replicas that are not suspect, or all R replicas, have reported the key's
+/* Returns 0 if a quorum that is not suspect, or all R replicas, have reported the key's
  * version or its absence (R3). Otherwise returns KHO_EUNKNOWN or KHO_EUNAVAILABLE. */
-int reconcile_check_votes(const struct reconcile *reconcile, const struct reconcile_slot *slot,
-                          uint32_t quorum);
+int reconcile_check_votes(const struct reconcile *reconcile, const struct reconcile_slot *slot);
 /* Delivers a record to the owner. Then buffers it if some replica needs a copy, and otherwise
  * finishes the key. Returns false if memory runs out. */
 bool reconcile_use_record(struct client *client, struct reconcile *reconcile,

@@ -56,7 +56,7 @@ bool reconcile_cas_decide(struct client *client, struct reconcile *reconcile,
                           struct reconcile_slot *slot, int votes_status)
 {
     struct reconcile_entry *entry = reconcile_entry_of(reconcile, slot);
-    bool repairing = reconcile->votes_needed == 0;
+    bool repairing = !reconcile->by_quorum;
     /* A repair requires the listed version. If no replica listed its value, that version may have
      * been discarded since, so the newest probed version is required instead. */
     if (repairing)
@@ -138,9 +138,8 @@ static bool settled_key_use(struct client *client, struct reconcile *reconcile,
     struct holders holders = holders_of(reconcile, slot, record->version);
     entry->state = record_is_tombstone(record) ? WIRE_TOMBSTONE : WIRE_PRESENT;
     entry->have = holders_reached(holders);
-    slot->targets = reconcile->votes_needed > 0
-                        ? 0
-                        : slot->probed & (replica_mask_t) ~(entry->have | holders.newer);
+    slot->targets =
+        reconcile->by_quorum ? 0 : slot->probed & (replica_mask_t) ~(entry->have | holders.newer);
     if (record_is_tombstone(record))
         reconcile_skip_purged(reconcile, slot);
     return reconcile_use_record(client, reconcile, slot, record, now);

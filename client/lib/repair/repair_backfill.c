@@ -155,7 +155,7 @@ static bool table_is_chosen(const struct client *client, const struct repair *re
         if (repair_has_digests(repair, nodes[k]) && other != NULL && digests_equal(own, other))
             equal |= replica_bit(k);
     }
-    return replica_mask_has_at_least(equal & placements.previous, quorum_of(collection->replicas));
+    return placement_has_quorum(placements.previous, equal);
 }
 
 /* Returns true if a quorum had all of the node's records in the partition, so all may be copied. */

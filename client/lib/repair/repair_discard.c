@@ -48,7 +48,7 @@ static bool version_never_acknowledged(const struct repair_unit *unit,
     replica_mask_t lack = placements_all(merge->placements) & (replica_mask_t)~entry->have;
     uint32_t lacking_count = replica_mask_count(lack & merge->placements.previous);
     return (lack & (merge->damaged | merge->suspects)) == 0 &&
-           lacking_count >= unit->replicas - unit->quorum + 1u;
+           lacking_count >= placement_overlap(merge->placements.previous);
 }
 
 /* Returns true if no replica has the value, and the version was never acknowledged or its loss is

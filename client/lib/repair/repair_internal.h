@@ -88,8 +88,6 @@ struct repair_unit {
     bool moved;
     /* The state of the current collection. The masks below use the indices of merge.nodes. */
     uint32_t collection; /* index in the map */
-    uint8_t replicas;    /* the collection's replica count, R */
-    uint8_t quorum;
     /* The map already records a data loss in this collection, after the damage (repair_loss.c). */
     bool loss_recorded;
     replica_mask_t listed;  /* replicas that have returned every page of the listing so far */

@@ -110,7 +110,7 @@ static bool unit_prove_complete(struct client *client, struct repair_unit *unit)
     bool too_many_damaged = false;
     struct placements placements = unit->merge.placements;
     replica_mask_t all = placements_all(placements);
-    uint32_t needed = unit->replicas - unit->quorum + 1u;
+    uint32_t needed = placement_overlap(placements.previous);
     for (uint32_t k = 0; k < unit->merge.replicas; k++) {
         replica_mask_t bit = replica_bit(k);
         if ((unit->marked & unit_replica_bit(unit, k)) == 0)
@@ -142,8 +142,8 @@ static void unit_prove_moved(struct repair_unit *unit)
 {
     struct placements placements = unit->merge.placements;
     replica_mask_t complete = unit->listed & (replica_mask_t) ~(unit->damaged | unit->incomplete);
-    if (!unit_enough_listed(unit, placements.previous, 0, unit->quorum) ||
-        replica_mask_count(complete & placements.current) < unit->quorum ||
+    if (!unit_enough_listed(unit, placements.previous, 0, placement_quorum(placements.previous)) ||
+        !placement_has_quorum(placements.current, complete) ||
         (placements_joining(placements) & (replica_mask_t)~complete) != 0 ||
         (unit->listed & placements.current & (replica_mask_t)~complete) != 0)
         unit->moved = false;
@@ -225,7 +225,7 @@ static bool unit_lacks_votes(const struct repair_unit *unit)
         (merge->responded & (replica_mask_t)~merge->damaged) | unit_new_directories(unit);
     replica_mask_t trusted = (able & (replica_mask_t)~merge->suspects) | unit_new_directories(unit);
     return merge->responded == placements_all(merge->placements) &&
-           !placements_voted(merge->placements, trusted, able, unit->quorum);
+           !placements_voted(merge->placements, trusted, able);
 }
 
 /* Starts to copy those records of the listed page that some responding replica lacks. Returns false
@@ -355,9 +355,9 @@ static bool unit_listing_is_useless(const struct client *client, const struct re
 {
     struct placements placements = unit->merge.placements;
     bool not_rebalancing = !unit->rebalancing && !placements_joint(placements);
-    uint32_t needed = unit->replicas - unit->quorum + 1u + not_rebalancing;
+    uint32_t needed = placement_overlap(placements.previous) + not_rebalancing;
     return reachable != placements_all(placements) &&
-           !replica_mask_has_at_least(reachable & placements.previous, needed) &&
+           replica_mask_count(reachable & placements.previous) < needed &&
            repair_digests_empty(client, unit->repair, unit->collection, unit->partition);
 }
 
@@ -451,8 +451,6 @@ static void unit_collection_begin(struct client *client, struct repair_unit *uni
     struct merge *merge = &unit->merge;
     struct map_collection collection;
     map_collection(&client->map, unit->collection, &collection);
-    unit->replicas = collection.replicas;
-    unit->quorum = quorum_of(collection.replicas);
     unit->loss_recorded = repair_loss_is_recorded(unit->repair, &collection);
     merge->collection = collection.id;
     merge->replicas = (uint8_t)placements_nodes(&client->map, unit->partition, collection.replicas,
@@ -511,7 +509,7 @@ static bool unit_proved_empty(const struct client *client, const struct repair_u
             !repair_bit(repair->nodes[nodes[k]].damaged, unit->partition))
             undamaged |= replica_bit(k);
     return replica_mask_count(undamaged & placements.previous) >=
-           c.replicas - quorum_of(c.replicas) + 1u;
+           placement_overlap(placements.previous);
 }
 
 /* Returns true if the digests prove that the partition's new placement has all records of the
@@ -532,8 +530,7 @@ static bool unit_digests_prove_moved(const struct client *client, const struct r
     for (uint32_t k = 0; k < replica_count; k++)
         if (repair_has_digests(repair, nodes[k]))
             reported |= replica_bit(k);
-    return replica_mask_count(reported & placements.previous) >= quorum_of(c.replicas) &&
-           replica_mask_count(reported & placements.current) >= quorum_of(c.replicas) &&
+    return placements_have_quorum(placements, reported) &&
            (placements_joining(placements) & (replica_mask_t)~reported) == 0 &&
            !repair_digests_differ(client, repair, collection, unit->partition);
 }

@@ -92,7 +92,7 @@ struct list {
     uint32_t collection;
     uint16_t collection_tag; /* list_collection_tag() of the collection; 0 until a range has been
                                 listed */
-    uint8_t replicas, quorum;
+    uint8_t replicas;
     /* `range_partitions` is the maximum number of partitions in the next range. It is set to 1
      * after damage, and then doubled. `range_entries` is the number of entries to request per
      * replica. */
@@ -300,7 +300,7 @@ static bool list_quorum_reachable(struct client *client, const struct list *list
         if (session != NULL && !session_lost(client, session, now))
             reachable |= replica_bit(k);
     }
-    return placements_have_quorum(placements, reachable, list->quorum);
+    return placements_have_quorum(placements, reachable);
 }
 
 /* Returns true if a replica of the current partition may be able to vote soon: it is disconnected
@@ -418,7 +418,7 @@ static void list_reconcile(struct client *client, struct list *list, struct kho_
     reconcile->replicas = list->merge.replicas;
     reconcile->placements = list->merge.placements;
     memcpy(reconcile->nodes, list->merge.nodes, sizeof reconcile->nodes);
-    reconcile->votes_needed = list->quorum;
+    reconcile->by_quorum = true;
     reconcile->headers_only = !list->with_values;
     reconcile->entries = list->batch;
     reconcile->count = list->batch_count;
@@ -449,7 +449,7 @@ static enum list_verdict list_process_entry(struct client *client, struct list *
 {
     struct record record = {0};
     uint32_t index;
-    bool enough = placements_have_quorum(list->merge.placements, entry->have, list->quorum) ||
+    bool enough = placements_have_quorum(list->merge.placements, entry->have) ||
                   KHO_MUTATION(list_returns_unchosen);
     bool settled = enough && entry->state == WIRE_PRESENT;
     if ((enough && entry->state == WIRE_TOMBSTONE) ||
@@ -647,7 +647,6 @@ static void list_start_range(struct client *client, struct list *list, struct kh
         list_enter_group(list, map, collection.id);
     list->collection = collection.id;
     list->replicas = collection.replicas;
-    list->quorum = quorum_of(collection.replicas);
     list_set_phase(list, LIST_MERGE);
     struct merge *merge = &list->merge;
     merge_stop(client, merge);
@@ -657,7 +656,7 @@ static void list_start_range(struct client *client, struct list *list, struct kh
     merge->limit = list->group.key_len > 0
                        ? list->range_entries
                        : (uint32_t)kho_min(list->range_entries, list->limit - list->count);
-    merge->votes_needed = list->quorum;
+    merge->by_quorum = true;
     merge->with_records = list_mode(list, list->cursor.partition) == LIST_MODE_RECORDS;
     merge->stall_ns = REQUEST_TIMEOUT_NS << list->timeouts;
     merge->deadline_ns = now.mono_ns + merge->stall_ns;

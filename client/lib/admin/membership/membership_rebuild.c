@@ -44,9 +44,8 @@ static bool plan_add_collection(const struct map *map, struct member *member, ui
     }
     member->rebuild_plan.records += own != 0 ? records : 0;
     member->rebuild_plan.bytes += own != 0 ? bytes : 0;
-    uint32_t needed = collection->replicas - quorum_of(collection->replicas) + 1;
-    return (own & placements.previous) != 0 &&
-           !replica_mask_has_at_least(intact & placements.previous, needed);
+    return (own & placements.previous) != 0 && replica_mask_count(intact & placements.previous) <
+                                                   placement_overlap(placements.previous);
 }
 
 /* What the change does to the node's entry in the current map. */

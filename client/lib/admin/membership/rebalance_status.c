@@ -158,15 +158,15 @@ static bool replicas_check_blocked(const struct client *client, struct rebalance
         unreachable = responded ? unreachable : nodes[k];
         damaged = has_marker ? nodes[k] : damaged;
     }
-    if (sources < quorum_of(replicas) && damaged >= 0)
+    if (sources < placement_quorum(placements.previous) && damaged >= 0)
         note_blocked(client, rebalance, partition, KHO_REBALANCE_SOURCE_DAMAGED, (uint32_t)damaged);
-    else if (sources < quorum_of(replicas) && unreachable >= 0)
+    else if (sources < placement_quorum(placements.previous) && unreachable >= 0)
         note_blocked(client, rebalance, partition, KHO_REBALANCE_SOURCE_UNREACHABLE,
                      (uint32_t)unreachable);
     else if (joining >= 0)
         note_blocked(client, rebalance, partition, KHO_REBALANCE_TARGET_UNREACHABLE,
                      (uint32_t)joining);
-    else if (targets < quorum_of(replicas) && missing >= 0)
+    else if (targets < placement_quorum(placements.current) && missing >= 0)
         note_blocked(client, rebalance, partition, KHO_REBALANCE_TARGET_UNREACHABLE,
                      (uint32_t)missing);
     else

@@ -260,7 +260,7 @@ static void values_choose_batch(struct values *values)
 {
     for (uint32_t i = 0; i < values->merge.count && values->count < values->count_max; i++) {
         struct merge_entry *entry = &values->merge.entries[i];
-        if (!replica_mask_has_at_least(entry->have_value, 2))
+        if (replica_mask_count(entry->have_value) < 2)
             continue;
         uint32_t first = (uint32_t)__builtin_ctz(entry->have_value);
         if (values->count == 0)

@@ -168,7 +168,7 @@ struct kv_call {
     int unresolved_error;  /* why the current map does not let the call start */
     uint32_t collection;
     struct key_scheme key_scheme;
-    uint8_t replicas, quorum;
+    uint8_t replicas;
     bool in_ledger; /* the collection is a ledger, where a put may be applied twice */
     uint64_t bytes; /* total size of keys and values */
     char collection_name[KHO_NAME_MAX + 1];

@@ -62,7 +62,7 @@ static void merge_begin(struct client *client, struct merge *merge, uint8_t vote
     merge->limit = 100;
     merge->replicas = REPLICAS;
     merge->placements = (struct placements){(1u << REPLICAS) - 1, (1u << REPLICAS) - 1};
-    merge->votes_needed = votes;
+    merge->by_quorum = votes > 0;
     merge->deadline_ns = CLIENT_NEVER;
     merge->end = merged;
     for (uint16_t i = 0; i < REPLICAS; i++)
