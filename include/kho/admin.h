@@ -81,7 +81,7 @@ struct kho_map_collection {
 };
 
 /* The nodes that hold one partition, as indexes for kho_map_node. A collection with R replicas uses
- * the first R entries of each array. */
+ * the first R entries of each array, or all if there are fewer. */
 struct kho_map_partition {
     unsigned count;          /* entries in `nodes` */
     unsigned previous_count; /* entries in `previous`; 0 unless the partition is rebalancing */
@@ -615,7 +615,10 @@ enum kho_node_verb {
     KHO_NODE_SET_AUTHORITY, /* make `name` the map authority */
     KHO_NODE_REBALANCE,     /* begin the next rebalancing round, and change no node */
     /* Set the `address` of `name`, and readmit it if its data directory is new. */
-    KHO_NODE_SET_ADDRESS
+    KHO_NODE_SET_ADDRESS,
+    /* Raise the cluster's replica count to `replicas`, in one round. The collections that have the
+     * old count follow. While that round is in progress, a request for the old count cancels it. */
+    KHO_NODE_SET_REPLICAS
 };
 struct kho_node_change {
     size_t struct_size;
@@ -641,6 +644,7 @@ struct kho_node_change {
      * other data directory that is removed from a signed map is listed in that map as lost (struct
      * kho_lost_directory). */
     uint8_t erased[16];
+    unsigned replicas; /* for SET_REPLICAS: 1 to KHO_REPLICAS_MAX */
 };
 struct kho_node_change_result {
     uint64_t epoch;           /* the epoch of the client's map when the call ended */
@@ -671,6 +675,7 @@ typedef void (*kho_node_change_cb)(struct kho *client, int status,
  * - -EBUSY: REMOVE names a node that still holds partitions, or SET_ADDRESS names a new data
  *   directory while the node still responds at its old address. The errors of SET_ADDRESS also
  *   apply to a REPLACE that keeps the name.
+ * - -ERANGE: SET_REPLICAS would lower the count.
  * - KHO_EOVERLAP: a REPLACE keeps the name and changes the address, but partitions are at risk.
  * - KHO_EREBALANCING: the round of another change is in progress; run kho_repair.
  * - A `cause` of struct kho_peer_error: no node responds at the address.

@@ -342,7 +342,8 @@ void store_promise(struct store *store, const struct wire_prepare_request *reque
 int store_fence(struct store *store, uint64_t below, struct kho_now now)
 {
     const struct store_state *shared = &store->shared;
-    bool under_repair = shared->manifest.markers.count > 0 || shared->map.previous_count > 0;
+    bool under_repair =
+        shared->manifest.markers.count > 0 || shared->map.partitions_rebalancing > 0;
     if (store->phase != STORE_READY)
         return KHO_ESTOPPING;
     if (below <= store->promises.floor)

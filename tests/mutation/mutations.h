@@ -73,6 +73,9 @@
     X(same_epoch, "a proposal is sent again in a new epoch")                                       \
     X(promises_of_one_epoch, "promises of two epochs count together")                              \
     X(both_placements, "promises of the old placement are enough")                                 \
+    X(old_count_ignored, "while the replica count rises, a majority of the new count is enough")   \
+    X(old_majority_suffices,                                                                       \
+      "while the replica count rises, a majority of the old count is enough")                      \
     X(ballot_unique, "two proposals of one client can get the same ballot")                        \
     X(unprepared_in_rebalance, "an append skips its promises during a rebalance")                  \
     X(unprepared_despite_damage, "a replica that cannot vote stores an append without promises")   \

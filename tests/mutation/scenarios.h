@@ -46,6 +46,8 @@ static const struct known_scenario {
     {MUTATION_same_epoch, "ballot_test"},
     {MUTATION_promises_of_one_epoch, "ballot_test"},
     {MUTATION_both_placements, "ballot_test"},
+    {MUTATION_old_count_ignored, "replica_count_test"},
+    {MUTATION_old_majority_suffices, "replica_count_test"},
     {MUTATION_ballot_unique, "ballot_test"},
     {MUTATION_limit_without_step, "ballot_test"},
     {MUTATION_order_swapped, "contention_test"},

@@ -1,5 +1,6 @@
 /* node.c: the commands that change the membership: `node add`, `drain`, `undrain`, `replace`,
- * `remove`, `reweight`, `set-zone`, `set-address` and `readmit`, and `cluster rebalance`. */
+ * `remove`, `reweight`, `set-zone`, `set-address` and `readmit`, `cluster rebalance` and `cluster
+ * set-replicas`. */
 #include <errno.h>
 #include <stdlib.h>
 
@@ -171,6 +172,19 @@ static int rebalance_command(const struct args *args)
     return run(args, &wanted, "rebalanced");
 }
 
+static int set_replicas_run(const struct args *args)
+{
+    uint64_t replicas = 0;
+    if (!units_parse_count(args->words[0], &replicas) || replicas < 1 ||
+        replicas > KHO_REPLICAS_MAX) {
+        report_message("a replica count is a number from 1 to %d, not '%s'", KHO_REPLICAS_MAX,
+                       args->words[0]);
+        return EXIT_USAGE;
+    }
+    struct kho_node_change wanted = {.verb = KHO_NODE_SET_REPLICAS, .replicas = (unsigned)replicas};
+    return run(args, &wanted, "replica count set");
+}
+
 static int readmit_run(const struct args *args)
 {
     const char *name = args->words[0];
@@ -337,6 +351,21 @@ const struct command command_cluster_rebalance = {
     .words_min = 0,
     .words_max = 0,
     .run = rebalance_command,
+};
+const struct command command_cluster_set_replicas = {
+    .words = "cluster set-replicas",
+    .arguments = "R",
+    .summary = "Raise the number of replicas of each record.",
+    .details = "The cluster needs at least R nodes, and all must be running. Collections that have "
+               "the cluster's replica count follow, and those with a lower one keep it. The count "
+               "cannot be lowered, but until the data has been copied, the old count cancels the "
+               "change.\n\n" RESUMABLE,
+    .examples = "kho cluster set-replicas 5 --plan\n"
+                "kho cluster set-replicas 5",
+    .options = plan_options,
+    .words_min = 1,
+    .words_max = 1,
+    .run = set_replicas_run,
 };
 const struct command command_node_readmit = {
     .words = "node readmit",

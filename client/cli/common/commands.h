@@ -35,6 +35,7 @@
     X(command_cluster_init, "Cluster")                                                             \
     X(command_cluster_map, NULL)                                                                   \
     X(command_cluster_rebalance, NULL)                                                             \
+    X(command_cluster_set_replicas, NULL)                                                          \
     X(command_cluster_set_authority, NULL)                                                         \
     X(command_node_add, "Nodes")                                                                   \
     X(command_node_ok_to_stop, NULL)                                                               \

@@ -26,7 +26,7 @@ int kho_map_decode(const void *bytes, size_t len, struct kho_map *ret_map)
     *ret_map = (struct kho_map){.epoch = view.epoch,
                                 .changed_ms = view.changed_ms,
                                 .partitions = view.partitions,
-                                .partitions_rebalancing = view.previous_count,
+                                .partitions_rebalancing = view.partitions_rebalancing,
                                 .replicas = view.replicas,
                                 .node_count = view.node_count,
                                 .collection_count = view.collection_count,
@@ -87,14 +87,14 @@ void kho_map_partition(const struct kho_map *map, uint32_t index,
 {
     struct map view = unwrap(map);
     KHO_ASSERT(index < view.partitions);
-    const uint8_t *previous = map_previous(&view, index);
+    struct map_placement previous = map_previous_placement(&view, index, view.width);
     *ret_partition = (struct kho_map_partition){
-        .count = view.width, .previous_count = previous != NULL ? view.width : 0};
-    for (uint32_t k = 0; k < view.width; k++) {
+        .count = view.width,
+        .previous_count = map_is_rebalancing(&view, index) ? previous.count : 0};
+    for (uint32_t k = 0; k < view.width; k++)
         ret_partition->nodes[k] = map_replica(&view, index, k);
-        if (previous != NULL)
-            ret_partition->previous[k] = map_row_replica(previous, k);
-    }
+    for (uint32_t k = 0; k < ret_partition->previous_count; k++)
+        ret_partition->previous[k] = map_placement_node(previous, k);
 }
 
 void kho_map_security(const struct kho_map *map, struct kho_map_security *ret_security)

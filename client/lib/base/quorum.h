@@ -67,6 +67,8 @@ static inline bool placements_joint(struct placements placements)
 /* Returns true if `mask` has a majority of the current placement, and also of the previous one. */
 static inline bool placements_have_quorum(struct placements placements, replica_mask_t mask)
 {
+    if (KHO_MUTATION(old_majority_suffices) && (placements.previous & ~placements.current) == 0)
+        return placement_has_quorum(placements.previous, mask);
     return placement_has_quorum(placements.current, mask) &&
            (!placements_joint(placements) || placement_has_quorum(placements.previous, mask));
 }
@@ -95,22 +97,24 @@ static inline uint32_t placements_nodes(const struct map *map, uint32_t partitio
                                         uint32_t replicas, uint16_t ret_nodes[REPLICA_INDEXES_MAX],
                                         struct placements *ret_placements)
 {
-    const uint8_t *row = map->previous_count > 0 ? map_previous(map, partition) : NULL;
-    uint32_t count = replicas;
-    for (uint32_t k = 0; k < replicas; k++)
-        ret_nodes[k] = map_replica(map, partition, k);
-    *ret_placements = (struct placements){(replica_mask_t)((1u << replicas) - 1),
-                                          (replica_mask_t)((1u << replicas) - 1)};
-    if (row == NULL)
+    struct map_placement current = map_current_placement(map, partition, replicas);
+    uint32_t count = current.count;
+    for (uint32_t k = 0; k < count; k++)
+        ret_nodes[k] = map_placement_node(current, k);
+    *ret_placements = (struct placements){(replica_mask_t)((1u << count) - 1),
+                                          (replica_mask_t)((1u << count) - 1)};
+    if (map->partitions_rebalancing == 0 ||
+        (map_is_widening(map) && KHO_MUTATION(old_count_ignored)))
         return count;
+    struct map_placement previous = map_previous_placement(map, partition, replicas);
     ret_placements->previous = 0;
-    for (uint32_t k = 0; k < replicas; k++) {
+    for (uint32_t k = 0; k < previous.count; k++) {
         uint32_t index = 0;
-        while (index < replicas && ret_nodes[index] != map_row_replica(row, k))
+        while (index < current.count && ret_nodes[index] != map_placement_node(previous, k))
             index++;
-        if (index == replicas) {
+        if (index == current.count) {
             index = count++;
-            ret_nodes[index] = map_row_replica(row, k);
+            ret_nodes[index] = map_placement_node(previous, k);
         }
         ret_placements->previous |= replica_bit(index);
     }

@@ -18,6 +18,7 @@ static void draft_unpack(const struct map *map, struct map_update_parts *to, str
         .partitions = map->partitions,
         .replicas = map->replicas,
         .width = map->width,
+        .previous_width = map_is_widening(map) ? map->previous_width : 0,
         .authority = map->authority,
         .etcd_id = map->etcd_id,
         .etcd_since = map->etcd_since,
@@ -58,7 +59,8 @@ void map_draft_destroy(struct client *client, struct map_update_parts *parts)
 static struct map_update_parts *draft_allocate(struct client *client)
 {
     const struct map *map = &client->map;
-    size_t cells = (size_t)map->partitions * map->width;
+    /* The edit may raise the replica count. */
+    size_t cells = (size_t)map->partitions * KHO_MAP_REPLICAS_MAX;
     struct map_update_parts *parts = client_allocate_zeroed(client, sizeof *parts);
     if (parts == NULL)
         return NULL;

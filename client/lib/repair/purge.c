@@ -330,7 +330,8 @@ static void watermark_raised(struct client *client, struct map_update *change, i
     } else if (status != 0) {
         /* The purge is skipped. The replicas are equal, so the repair has still succeeded. */
         repair_end(client, repair, 0);
-    } else if (repair->partitions != client->map.partitions || client->map.previous_count > 0 ||
+    } else if (repair->partitions != client->map.partitions ||
+               client->map.partitions_rebalancing > 0 ||
                client->map.epoch != repair->purge_epoch + 1) {
         repair_restart(client, repair, now); /* another admin has also changed the map */
     } else {

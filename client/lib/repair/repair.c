@@ -174,7 +174,8 @@ static void repair_update_totals(const struct client *client, struct repair *rep
     result->nodes_unreached = 0;
     result->records_lost = 0;
     result->epoch = client_has_map(client) ? client->map.epoch : 0;
-    result->partitions_rebalancing = client_has_map(client) ? client->map.previous_count : 0;
+    result->partitions_rebalancing =
+        client_has_map(client) ? client->map.partitions_rebalancing : 0;
     result->partitions_rebalanced = 0;
     if (repair->skip_reasons == NULL || repair->lost == NULL || repair->moved == NULL ||
         repair->unfenced == NULL)
@@ -258,7 +259,7 @@ static uint64_t repair_placement_hash(const struct client *client)
     const struct map *map = &client->map;
     size_t nodes = (size_t)map->node_count * KHO_MAP_NODE;
     return XXH3_64bits_withSeed(map->table, (size_t)(map->bytes + map->length - map->table),
-                                XXH3_64bits(map->nodes, nodes));
+                                XXH3_64bits_withSeed(map->nodes, nodes, map->previous_width));
 }
 
 static bool repair_is_updating_map(const struct repair *repair)
@@ -286,7 +287,7 @@ static void repair_conclude(struct client *client, struct repair *repair, struct
         status = KHO_EUNAVAILABLE;
     else if (repair->damaged_partitions > 0 && repair->too_many_damaged)
         status = KHO_EOVERLAP;
-    else if (repair->all_collections && client->map.previous_count > 0)
+    else if (repair->all_collections && client->map.partitions_rebalancing > 0)
         status = repair->finish_error != 0 ? repair->finish_error : KHO_EREBALANCING;
     else if (repair->damaged_partitions > 0)
         status = repair->raise_error != 0 ? repair->raise_error : KHO_EDAMAGEMARKER;
@@ -433,7 +434,7 @@ static int repair_finish_edit(struct client *client, struct map_update *change,
         /* Another admin has changed the placement, so the new replicas may lack records. */
         return KHO_EEPOCHOLD;
     parts->parts.previous = NULL;
-    parts->parts.previous_count = 0;
+    parts->parts.previous_count = parts->parts.previous_width = 0;
     for (uint32_t i = 0; i < parts->parts.node_count; i++)
         if (parts->nodes[i].state == MAP_NODE_JOINING)
             parts->nodes[i].state = MAP_NODE_UP;
@@ -458,8 +459,8 @@ static void repair_finish_ended(struct client *client, struct map_update *change
 void repair_clear_done(struct client *client, struct repair *repair, struct kho_now now)
 {
     repair_update_totals(client, repair);
-    if (repair->all_collections && client->map.previous_count > 0 &&
-        repair->result.partitions_rebalanced == client->map.previous_count) {
+    if (repair->all_collections && client->map.partitions_rebalancing > 0 &&
+        repair->result.partitions_rebalanced == client->map.partitions_rebalancing) {
         repair_set_phase(repair, REPAIR_FINISH);
         repair_update_map(client, repair, repair_finish_edit, repair_finish_ended, now);
         return;

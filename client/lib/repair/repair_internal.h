@@ -252,8 +252,8 @@ void repair_clear_done(struct client *client, struct repair *repair, struct kho_
 static inline bool repair_is_rebalancing(const struct client *client, const struct repair *repair,
                                          uint32_t partition)
 {
-    return repair->all_collections && client->map.previous_count > 0 &&
-           map_previous(&client->map, partition) != NULL && !repair_bit(repair->moved, partition);
+    return repair->all_collections && map_is_rebalancing(&client->map, partition) &&
+           !repair_bit(repair->moved, partition);
 }
 
 /* Returns true if the node has returned its digests and is still reachable. */

@@ -104,7 +104,7 @@ int nodes_refusal(const struct client *client)
         refused += refusal != 0;
         first = first != 0 ? first : refusal;
     }
-    return refused + quorum_of(map->replicas) > map->replicas ? first : 0;
+    return refused > map_failures_tolerated(map) ? first : 0;
 }
 
 /* --- Denials ---------------------------------------------------------------------------------- */

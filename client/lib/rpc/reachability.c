@@ -112,7 +112,7 @@ static bool node_needed(const struct client *client, const struct session *sessi
         return true;
     for (uint32_t i = 0; i < client->endpoint_count; i++)
         failing += endpoint_failing(client->endpoints[i]);
-    return failing + quorum_of(client->map.replicas) > client->map.replicas;
+    return failing > map_failures_tolerated(&client->map);
 }
 
 /* --- Timers ----------------------------------------------------------------------------------- */

@@ -283,7 +283,8 @@ struct topology_warning topology_check_map(const struct kho_map *map,
         kho_map_node(map, i, &nodes[i]);
     if (change != NULL)
         count = predict_change(nodes, count, change);
-    struct topology_warning warning = overload_warning(nodes, count, map->replicas);
+    unsigned replicas = change != NULL && change->replicas != 0 ? change->replicas : map->replicas;
+    struct topology_warning warning = overload_warning(nodes, count, replicas);
     free(nodes);
     return warning;
 }

@@ -213,10 +213,44 @@ static bool describe_rebuild_failure(const struct rebalance *rebalance,
     return rc == KHO_EOVERLAP || rc == KHO_EDAMAGED;
 }
 
+/* Explains the errors that are specific to a change of the replica count. Returns 0 for others. */
+static int describe_replicas(const struct rebalance *rebalance, unsigned replicas, int rc,
+                             struct ops_error *error)
+{
+    struct kho_cluster_info info;
+    if (kho_cluster(rebalance->connection->client, &info) != 0)
+        return 0;
+    if (rc == -ERANGE)
+        return ops_fail(error, OPS_EFAILED,
+                        "the replica count cannot be lowered from %u to %u; restore a backup into "
+                        "a new cluster instead",
+                        info.replicas, replicas);
+    if (rc == -EINVAL)
+        return ops_fail(error, OPS_EFAILED,
+                        "%u replicas need at least %u nodes that are not draining; add nodes with "
+                        "'kho node add' first",
+                        replicas, replicas);
+    if (rc == KHO_ETOOLARGE)
+        return ops_fail(error, rc,
+                        "the cluster map has no room for %u replicas of each partition; restore a "
+                        "backup into a new cluster with fewer partitions instead",
+                        replicas);
+    if (rc == 0 && rebalance->rounds > 0 && info.replicas < replicas)
+        return ops_fail(error, OPS_EFAILED,
+                        "another admin has cancelled the change; the replica count is %u",
+                        info.replicas);
+    return 0;
+}
+
 int change_error_describe(struct rebalance *rebalance, const struct kho_node_change *wanted,
                           int status, struct ops_error *error)
 {
     struct kho *client = rebalance->connection->client;
+    int rc = wanted->verb == KHO_NODE_SET_REPLICAS
+                 ? describe_replicas(rebalance, wanted->replicas, status, error)
+                 : 0;
+    if (rc != 0)
+        return rc;
     if ((status == KHO_EAUTHORITYUNREACHABLE && describe_lost_authority(client, error)) ||
         (status == KHO_EINCARNATION && describe_refused_authority(client, error)) ||
         (rebalance_keeps_name(wanted) &&

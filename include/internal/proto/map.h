@@ -15,7 +15,8 @@
  *    48   8 seed         the seed of the key hash
  *    56   4 partitions   P: a power of two, 1 to 8,192
  *    60   1 R            the number of replicas, 1 to 7
- *    61   2 reserved     0
+ *    61   1 previous_width  while R is being raised, the width before that; otherwise 0
+ *    62   1 reserved     0
  *    63   1 width        nodes per partition in the placement table; at least R
  *    64   2 node_count   1 to 1,024
  *    66   2 collection_count  0 to 1,024
@@ -24,7 +25,7 @@
  *    72   4 last_id      the highest id that a collection has ever had, or 0 in a first map
  *    76   4 length       of the whole map
  *    80   8 changed_ms   the wall time of this change; R10 limits it in a signed map
- *    88   4 previous_count  the number of previous rows; 0 unless the cluster is rebalancing
+ *    88   4 previous_count  the number of previous rows; 0 unless partitions are moving
  *    92   8 etcd_id      the id of the etcd cluster if etcd commits map changes, else 0
  *   100   8 etcd_since   the epoch in which etcd took over, which is that of the last map that a
  *                        node committed; 1 to `epoch`, or 0 if a node is the authority
@@ -90,6 +91,10 @@
  * row, and also among the first R nodes of its previous row (R5).
  *     0   4 partition
  *     4   width x { node 2 }, width x { since 4 }, both as in the table
+ *
+ * R is raised by appending nodes to every row of the table. Until they are filled, all partitions
+ * are rebalancing, and the previous placement has only the first `previous_width` nodes of each
+ * row. That row is the partition's previous row if it has one, and otherwise its table row.
  *
  * Then come the host_tail remaining characters of each node's host name, in the
  * order of the nodes and without terminators. Last, with flags bit 5, comes the section that
@@ -169,6 +174,7 @@ struct map {
     uint64_t seed;
     uint32_t partitions;
     uint8_t replicas, width;
+    uint8_t previous_width; /* equals `width` unless R is being raised */
     uint16_t node_count, collection_count, authority;
     uint64_t changed_ms;
     uint64_t etcd_id, etcd_since; /* etcd_since is 0 if a node is the authority */
@@ -179,6 +185,7 @@ struct map {
     const uint8_t *nodes, *collections, *table, *since;
     const uint8_t *previous; /* the previous placement: previous_count rows of map_row_size() */
     uint32_t previous_count;
+    uint32_t partitions_rebalancing; /* those with a previous row, or all while R is being raised */
     const uint8_t *host_tails;
     struct map_security security;
 };
@@ -234,8 +241,8 @@ static inline size_t map_row_size(uint32_t width)
     return 4 + (size_t)width * 6;
 }
 /* Returns a partition's row in the previous placement, which lists its replicas before the
- * rebalance. Read it with map_row_replica() and map_row_since(). Returns NULL if the partition is
- * not rebalancing. */
+ * rebalance. Read it with map_row_replica() and map_row_since(). Returns NULL if it has none.
+ * Quorums must use map_previous_placement() instead. */
 static inline const uint8_t *map_previous(const struct map *m, uint32_t partition)
 {
     size_t size = map_row_size(m->width);
@@ -260,6 +267,40 @@ static inline uint16_t map_row_replica(const uint8_t *row, uint32_t k)
 static inline uint32_t map_row_since(const struct map *m, const uint8_t *row, uint32_t k)
 {
     return kho_load32(row + 4 + (size_t)m->width * 2 + (size_t)k * 4);
+}
+/* Returns true while R is being raised. */
+static inline bool map_is_widening(const struct map *m)
+{
+    return m->previous_width < m->width;
+}
+static inline bool map_is_rebalancing(const struct map *m, uint32_t partition)
+{
+    return map_is_widening(m) || map_previous(m, partition) != NULL;
+}
+/* The nodes that hold a collection's records of one partition, in one of the two placements. */
+struct map_placement {
+    const uint8_t *nodes;
+    uint32_t count;
+};
+static inline uint16_t map_placement_node(struct map_placement placement, uint32_t k)
+{
+    return kho_load16(placement.nodes + (size_t)k * 2);
+}
+/* These return the placements of a collection with `replicas` replicas. They are equal unless the
+ * partition is rebalancing, and can then differ in size. */
+static inline struct map_placement map_current_placement(const struct map *m, uint32_t partition,
+                                                         uint32_t replicas)
+{
+    return (struct map_placement){m->table + (size_t)partition * m->width * 2,
+                                  (uint32_t)kho_min(replicas, m->width)};
+}
+static inline struct map_placement map_previous_placement(const struct map *m, uint32_t partition,
+                                                          uint32_t replicas)
+{
+    const uint8_t *row = map_previous(m, partition);
+    return (struct map_placement){row != NULL ? row + 4
+                                              : m->table + (size_t)partition * m->width * 2,
+                                  (uint32_t)kho_min(replicas, m->previous_width)};
 }
 /* Returns the total length of the host name tails of the first `count` nodes. A tail is the part of
  * a host name that does not fit in the node's entry. */
@@ -489,29 +530,34 @@ static inline uint8_t quorum_of(uint32_t replicas)
 {
     return (uint8_t)(replicas / 2 + 1);
 }
-/* Returns true if the node is among the first `replicas` nodes of the partition. */
-static inline bool map_is_replica(const struct map *m, uint32_t partition, uint32_t replicas,
-                                  uint32_t node)
+/* Returns how many replicas of the smaller placement can fail without blocking its quorums. */
+static inline uint32_t map_failures_tolerated(const struct map *m)
+{
+    uint32_t replicas = (uint32_t)kho_min(m->replicas, m->previous_width);
+    return replicas - quorum_of(replicas);
+}
+static inline bool map_placement_has(struct map_placement placement, uint32_t node)
 {
     bool found = false;
     /* The loop does not stop at a match. The node's position is effectively random, so comparing
      * all entries costs less than a mispredicted branch. */
-    for (uint32_t k = 0; k < replicas; k++)
-        found |= map_replica(m, partition, k) == node;
+    for (uint32_t k = 0; k < placement.count; k++)
+        found |= map_placement_node(placement, k) == node;
     return found;
+}
+/* Returns true if the node is among the first `replicas` nodes of the partition. */
+static inline bool map_is_replica(const struct map *m, uint32_t partition, uint32_t replicas,
+                                  uint32_t node)
+{
+    return map_placement_has(map_current_placement(m, partition, replicas), node);
 }
 /* Like map_is_replica(), but also true for a replica in the previous placement of a rebalancing
  * partition. A node serves and keeps all partitions for which this is true. */
 static inline bool map_is_replica_in_any_placement(const struct map *m, uint32_t partition,
                                                    uint32_t replicas, uint32_t node)
 {
-    if (map_is_replica(m, partition, replicas, node))
-        return true;
-    const uint8_t *row = m->previous_count > 0 ? map_previous(m, partition) : NULL;
-    bool found = false;
-    for (uint32_t k = 0; row != NULL && k < replicas; k++)
-        found |= map_row_replica(row, k) == node;
-    return found;
+    return map_is_replica(m, partition, replicas, node) ||
+           map_placement_has(map_previous_placement(m, partition, replicas), node);
 }
 /* Returns the epoch in which the node became a replica of the partition. It searches the current
  * placement and then the previous one, and returns 0 if the node is in neither. */
@@ -639,6 +685,7 @@ static inline int map_decode(const uint8_t *bytes, size_t length, struct map *re
         .partitions = kho_load32(bytes + 56),
         .replicas = bytes[60],
         .width = bytes[63],
+        .previous_width = bytes[61] != 0 ? bytes[61] : bytes[63],
         .node_count = kho_load16(bytes + 64),
         .collection_count = kho_load16(bytes + 66),
         .authority = kho_load16(bytes + 68),
@@ -656,8 +703,9 @@ static inline int map_decode(const uint8_t *bytes, size_t length, struct map *re
         m.partitions > KHO_PARTITIONS_MAX || (m.partitions & (m.partitions - 1)) != 0)
         return KHO_EMAP;
     if (m.replicas < 1 || m.replicas > KHO_MAP_REPLICAS_MAX || m.width < m.replicas ||
-        m.width > KHO_MAP_REPLICAS_MAX)
+        m.width > KHO_MAP_REPLICAS_MAX || bytes[61] >= m.replicas)
         return KHO_EMAP;
+    m.partitions_rebalancing = map_is_widening(&m) ? m.partitions : m.previous_count;
     if (m.node_count < m.width || m.node_count > KHO_MAP_NODES_MAX || m.authority >= m.node_count ||
         m.collection_count > KHO_MAP_COLLECTIONS_MAX ||
         (kho_load16(bytes + 70) & ~KHO_MAP_FLAG_SIGNED) != 0 || m.watermark > KHO_COUNTER_MAX ||
@@ -699,6 +747,7 @@ struct map_parts {
     uint64_t epoch, seed, changed_ms, etcd_id, etcd_since, change_id, watermark;
     uint32_t partitions;
     uint8_t replicas, width;
+    uint8_t previous_width; /* 0 unless R is being raised */
     uint16_t authority, node_count, collection_count;
     const struct map_node *nodes;
     const struct map_collection *collections;
@@ -749,6 +798,7 @@ static inline void map_encode(const struct map_parts *parts, uint8_t *to)
     kho_store64(to + 48, parts->seed);
     kho_store32(to + 56, parts->partitions);
     to[60] = parts->replicas;
+    to[61] = parts->previous_width;
     to[63] = parts->width;
     kho_store16(to + 64, parts->node_count);
     kho_store16(to + 66, parts->collection_count);

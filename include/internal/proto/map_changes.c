@@ -160,7 +160,11 @@ static void authority_compare(struct changes *changes)
 
 static void rebalancing_compare(struct changes *changes)
 {
-    uint32_t old = changes->before->previous_count, left = changes->after->previous_count;
+    uint32_t old = changes->before->partitions_rebalancing,
+             left = changes->after->partitions_rebalancing;
+    if (changes->before->replicas != changes->after->replicas)
+        add(changes, "the replica count is now %u (was %u)", changes->after->replicas,
+            changes->before->replicas);
     if (old == 0 && left > 0)
         add(changes, "rebalancing of %u partition%s started", left, plural(left));
     else if (old > 0 && left == 0)

@@ -121,6 +121,19 @@ static const char *replica_since_refusal(const struct map *current, const struct
     return NULL;
 }
 
+/* Returns true if `next` keeps the replica count, or begins, finishes or cancels a rise (R5). A map
+ * that skips epochs can be the result of several such steps. */
+static bool replica_count_may_follow(const struct map *current, const struct map *next)
+{
+    if (next->width - next->replicas != current->width - current->replicas)
+        return false;
+    if (!map_is_widening(current))
+        return next->previous_width == current->width;
+    if (map_is_widening(next))
+        return next->width == current->width && next->previous_width == current->previous_width;
+    return next->width == current->width || next->width == current->previous_width;
+}
+
 static const char *fields_refusal(const struct map *current, const struct map *next,
                                   enum map_trust trust, uint64_t wall_ms)
 {
@@ -132,8 +145,9 @@ static const char *fields_refusal(const struct map *current, const struct map *n
         reason = legal_hold_refusal(current, next, trust);
     if (reason != NULL || current == NULL)
         return reason;
-    if (next->replicas != current->replicas || next->width != current->width)
-        return "it changes the number of replicas";
+    if ((next->epoch == current->epoch + 1 || trust == MAP_PROPOSED) &&
+        !replica_count_may_follow(current, next))
+        return "it changes the number of replicas without a rebalance";
     return trust != MAP_COMMITTED ? replica_since_refusal(current, next) : NULL;
 }
 

@@ -140,17 +140,14 @@ static void promise_count_add(struct promise_count *count, struct attestations p
     }
 }
 
-/* Returns true if a majority of non-suspect replicas, or all replicas, signed `proof` (R8.4). `row`
- * is the partition's row in the previous placement, or NULL to check the current placement. */
-static bool placement_has_promised(const struct map *map, uint32_t partition, const uint8_t *row,
-                                   uint32_t replicas, struct attestations proof)
+/* Returns true if a majority of non-suspect replicas, or all replicas, signed `proof` (R8.4). */
+static bool placement_has_promised(struct map_placement placement, struct attestations proof)
 {
     struct promise_count count = {0};
-    for (uint32_t k = 0; k < replicas; k++)
-        promise_count_add(&count, proof,
-                          row != NULL ? map_row_replica(row, k) : map_replica(map, partition, k));
-    uint32_t quorum = KHO_MUTATION(rewrite_quorum) ? 1 : quorum_of(replicas);
-    return count.votes >= quorum || count.signers == replicas;
+    for (uint32_t k = 0; k < placement.count; k++)
+        promise_count_add(&count, proof, map_placement_node(placement, k));
+    uint32_t quorum = KHO_MUTATION(rewrite_quorum) ? 1 : quorum_of(placement.count);
+    return count.votes >= quorum || count.signers == placement.count;
 }
 
 static int check_promises(struct server *server, uint32_t replicas,
@@ -158,10 +155,9 @@ static int check_promises(struct server *server, uint32_t replicas,
 {
     const struct map *map = store_map(server->store);
     uint32_t partition = subject->key.partition;
-    const uint8_t *previous = map->previous_count > 0 ? map_previous(map, partition) : NULL;
-    if (!placement_has_promised(map, partition, NULL, replicas, proof))
+    if (!placement_has_promised(map_current_placement(map, partition, replicas), proof))
         return KHO_ESIGNATURE;
-    if (previous != NULL && !placement_has_promised(map, partition, previous, replicas, proof) &&
+    if (!placement_has_promised(map_previous_placement(map, partition, replicas), proof) &&
         !KHO_MUTATION(rewrite_both_placements))
         return KHO_ESIGNATURE;
     int status = 0;

@@ -40,7 +40,8 @@ static void stream_restrict(const struct server *server, uint8_t *wanted)
         uint32_t replica_index = 0;
         while (wanted[p] != KHO_STREAM_NOTHING && replica_index < map->width &&
                map_replica(map, p, replica_index) != self &&
-               !(rebalancing && map_row_replica(row, replica_index) == self))
+               !(rebalancing && replica_index < map->previous_width &&
+                 map_row_replica(row, replica_index) == self))
             replica_index++;
         wanted[p] = replica_index == map->width ? KHO_STREAM_NOTHING
                                                 : (uint8_t)kho_max(wanted[p], replica_index);

@@ -242,9 +242,14 @@ static int member_copy_arguments(struct member *member, const struct kho_node_ch
 {
     bool needs_address = change->verb == KHO_NODE_ADD || change->verb == KHO_NODE_REPLACE ||
                          change->verb == KHO_NODE_SET_ADDRESS;
-    if (change->verb < KHO_NODE_ADD || change->verb > KHO_NODE_SET_ADDRESS)
+    if (change->verb < KHO_NODE_ADD || change->verb > KHO_NODE_SET_REPLICAS)
         return -EINVAL;
-    if (change->verb != KHO_NODE_REBALANCE && !member_copy_name(member->name, change->name))
+    bool sets_replicas = change->verb == KHO_NODE_SET_REPLICAS;
+    if (sets_replicas && (change->replicas < 1 || change->replicas > KHO_REPLICAS_MAX))
+        return -EINVAL;
+    member->replicas = sets_replicas ? change->replicas : 0;
+    if (change->verb != KHO_NODE_REBALANCE && !sets_replicas &&
+        !member_copy_name(member->name, change->name))
         return change->verb == KHO_NODE_ADD || change->name == NULL ? -EINVAL : -ENOENT;
     if (change->verb == KHO_NODE_REPLACE &&
         !member_copy_name(member->replacement, change->replacement))

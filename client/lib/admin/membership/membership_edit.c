@@ -16,6 +16,9 @@
  * - An unreachable node is replaced. The old replicas always have all data, so the set of new
  *   replicas may change (same model).
  *
+ * A rise of the replica count is a round too. It appends nodes to all rows at once, and needs no
+ * previous rows (map.h). Only a request for the old count rolls it back.
+ *
  * A node that is drained or replaced stays in the map until it holds nothing, because it is a
  * source of the copying. A separate change then removes it. If it is the map authority, the change
  * that drains or replaces it also selects a new authority. */
@@ -157,7 +160,7 @@ static int member_edit_nodes(struct member *member, struct map_update_parts *par
     if (member->verb == KHO_NODE_ADD)
         return member_add(member, parts, member->name, member->weight != 0 ? member->weight : 100,
                           member->zone);
-    if (member->verb == KHO_NODE_REBALANCE)
+    if (member->verb == KHO_NODE_REBALANCE || member->verb == KHO_NODE_SET_REPLICAS)
         return 0;
     if (node == NULL)
         return -ENOENT;
@@ -201,7 +204,7 @@ static bool member_replaces_drained(const struct map *map, const struct member *
     map_node(map, (uint32_t)old_index, &old);
     if (by_index >= 0)
         map_node(map, (uint32_t)by_index, &replacement);
-    return map->previous_count == 0 && old.state == MAP_NODE_DRAINING &&
+    return map->partitions_rebalancing == 0 && old.state == MAP_NODE_DRAINING &&
            replacement.state == MAP_NODE_DRAINING;
 }
 
@@ -223,14 +226,6 @@ static int member_target_table(const struct client *client, const struct member 
     return 0;
 }
 
-/* Returns the map index of the k-th node that holds the partition's records now. During a
- * rebalance, this is a replica of the old placement. */
-static uint32_t current_holder(const struct map *map, uint32_t partition, uint32_t k)
-{
-    const uint8_t *previous = map_previous(map, partition);
-    return previous != NULL ? map_row_replica(previous, k) : map_replica(map, partition, k);
-}
-
 /* Adds to the result the records and bytes that must be copied to the partition's new replicas, of
  * which there are `replicas_new`. The amounts come from the digests. The partition also counts as
  * at risk if one of its present replicas did not respond. */
@@ -242,9 +237,12 @@ static void member_count_transfer(const struct client *client, struct member *me
         struct map_collection collection;
         uint64_t records = 0, bytes = 0;
         map_collection(map, c, &collection);
-        for (uint32_t k = 0; k < collection.replicas; k++) {
+        if (member->replicas > map->replicas && collection.replicas < map->replicas)
+            continue; /* it keeps its own, lower count */
+        struct map_placement old = map_previous_placement(map, partition, collection.replicas);
+        for (uint32_t k = 0; k < old.count; k++) {
             const struct wire_digest_entry *entry = digest_set_find(
-                &member->digest_set, current_holder(map, partition, k), collection.id, partition);
+                &member->digest_set, map_placement_node(old, k), collection.id, partition);
             records = kho_max(records, entry != NULL ? entry->count : 0);
             bytes = kho_max(bytes, entry != NULL ? entry->bytes : 0);
         }
@@ -252,8 +250,9 @@ static void member_count_transfer(const struct client *client, struct member *me
         member->result.bytes += bytes * replicas_new;
     }
     bool at_risk = false;
-    for (uint32_t k = 0; member->has_digests && k < map->width; k++)
-        at_risk |= member->digest_set.nodes[current_holder(map, partition, k)].status != 0;
+    struct map_placement holders = map_previous_placement(map, partition, map->width);
+    for (uint32_t k = 0; member->has_digests && k < holders.count; k++)
+        at_risk |= member->digest_set.nodes[map_placement_node(holders, k)].status != 0;
     member->result.partitions_at_risk += at_risk;
 }
 
@@ -282,6 +281,7 @@ static void parts_set_row(struct map_update_parts *parts, uint32_t partition, co
     KHO_ASSERT(partition < parts->parts.partitions && width <= KHO_MAP_REPLICAS_MAX);
     uint16_t *table = parts->table + (size_t)partition * width;
     uint32_t *since = parts->since + (size_t)partition * width;
+    uint32_t old_width = parts->parts.previous_width != 0 ? parts->parts.previous_width : width;
     uint32_t new_since[KHO_MAP_REPLICAS_MAX];
     uint8_t *to = parts->previous + parts->parts.previous_count++ * map_row_size(width);
     kho_store32(to, partition);
@@ -296,7 +296,7 @@ static void parts_set_row(struct map_update_parts *parts, uint32_t partition, co
         for (uint32_t j = 0; j < width; j++) {
             if (table[j] == row[k])
                 new_since[k] = since[j];
-            if (map_row_replica(to, j) == row[k])
+            if (j < old_width && map_row_replica(to, j) == row[k])
                 new_since[k] = kho_load32(to + 4 + (size_t)width * 2 + (size_t)j * 4);
         }
     }
@@ -334,15 +334,19 @@ static int member_start_round(struct client *client, struct member *member,
         member->result.replicas += new_replicas;
         member_count_transfer(client, member, partition, new_replicas);
         /* Defer the row if the round is at its limit, or if the map has no space for it. A row that
-         * is already being rebalanced needs no more space. */
-        if (member->result.partitions == rows || (previous_row == NULL && capacity == 0)) {
+         * already has a previous row needs no more space. Nor does one in which only the nodes
+         * change that a rise of the replica count has appended. */
+        bool needs_space =
+            previous_row == NULL && memcmp(from, to, client->map.previous_width * sizeof *to) != 0;
+        if (member->result.partitions == rows || (needs_space && capacity == 0)) {
             member->result.partitions_left++;
             if (previous_row != NULL)
                 memcpy(parts->previous + p->previous_count++ * row, previous_row, row);
             continue;
         }
-        capacity -= previous_row == NULL;
+        capacity -= needs_space;
         parts_set_row(parts, partition, to, previous_row);
+        p->previous_count -= previous_row == NULL && !needs_space;
         member->result.partitions++;
     }
     return member->result.partitions == 0 && member->result.partitions_left > 0 ? KHO_ETOOLARGE : 0;
@@ -373,7 +377,8 @@ static int member_edit_placement(struct client *client, struct member *member,
     }
     client_release(client, target);
     /* If there is nothing to copy, joining nodes are up at once. */
-    for (uint32_t i = 0; rc == 0 && p->previous_count == 0 && i < p->node_count; i++)
+    bool copies = p->previous_count > 0 || p->previous_width > 0;
+    for (uint32_t i = 0; rc == 0 && !copies && i < p->node_count; i++)
         if (parts->nodes[i].state == MAP_NODE_JOINING)
             parts->nodes[i].state = MAP_NODE_UP;
     return rc;
@@ -450,6 +455,91 @@ static int member_count_remaining_work(struct client *client, struct member *mem
     /* -EINVAL means that too few nodes remain for a new table, so no work is left. */
     return rc == -EINVAL ? 0 : rc;
 }
+
+/* --- The replica count ------------------------------------------------------------------------ */
+
+/* Sets the replica count of the cluster, and of each collection that had the old count or would
+ * exceed the new one. The rows of the table lose their last cells, or get empty ones. */
+static void parts_set_replicas(struct map_update_parts *parts, uint8_t replicas)
+{
+    struct map_parts *p = &parts->parts;
+    size_t kept = kho_min(p->width, replicas);
+    for (size_t i = 0; i < p->partitions; i++) {
+        /* The rows move in place, so they are visited from the end if they grow. */
+        size_t row = replicas > p->width ? p->partitions - 1 - i : i;
+        uint16_t *cells = parts->table + row * replicas;
+        uint32_t *since = parts->since + row * replicas;
+        memmove(cells, parts->table + row * p->width, kept * sizeof *cells);
+        memmove(since, parts->since + row * p->width, kept * sizeof *since);
+        for (size_t k = kept; k < replicas; k++) {
+            cells[k] = PLACEMENT_NONE;
+            since[k] = (uint32_t)p->epoch;
+        }
+    }
+    for (uint32_t i = 0; i < p->collection_count; i++)
+        if (parts->collections[i].replicas >= kho_min(p->replicas, replicas))
+            parts->collections[i].replicas = replicas;
+    p->previous_width = replicas > p->width ? p->width : 0;
+    p->replicas = p->width = replicas;
+}
+
+/* Appends the new replicas to every row. If the balance also requires old replicas to move, later
+ * rounds do that. Returns 0, -EINVAL if there are too few nodes, KHO_ETOOLARGE or -ENOMEM. */
+static int member_raise_replicas(struct client *client, struct member *member,
+                                 struct map_update_parts *parts)
+{
+    struct map_parts *p = &parts->parts;
+    struct kho_node_change_result *result = &member->result;
+    result->max_load =
+        placement_fullest(parts->nodes, p->node_count, p->partitions, p->width, parts->table);
+    parts_set_replicas(parts, (uint8_t)member->replicas);
+    if (map_size(p) + MEMBER_RESERVE_BYTES > signing_size_max(p))
+        return KHO_ETOOLARGE;
+    uint16_t *target = client_allocate(client, (size_t)p->partitions * p->width * sizeof *target);
+    if (target == NULL)
+        return -ENOMEM;
+    int rc = member_target_table(client, member, parts, target);
+    for (uint32_t partition = 0; rc == 0 && partition < p->partitions; partition++) {
+        uint16_t *row = parts->table + (size_t)partition * p->width;
+        const uint16_t *to = target + (size_t)partition * p->width;
+        uint32_t new_replicas = row_count_new_nodes(to, row, p->width);
+        result->partitions++;
+        result->replicas += new_replicas;
+        member_count_transfer(client, member, partition, new_replicas);
+        /* These nodes are not in the row yet, because a node that stays keeps its column. */
+        for (uint32_t k = p->previous_width; k < p->width; k++)
+            row[k] = to[k];
+    }
+    if (rc == 0)
+        result->max_load_after =
+            placement_fullest(parts->nodes, p->node_count, p->partitions, p->width, target);
+    client_release(client, target);
+    return rc;
+}
+
+/* Begins a rise of the replica count, or rolls back the one in progress. A rise begins only if all
+ * nodes that accept records are connected, because its larger quorums apply at once. */
+static int member_edit_replicas(struct client *client, struct member *member,
+                                struct map_update_parts *parts)
+{
+    const struct map *map = &client->map;
+    if (map_is_widening(map) && member->replicas == map->previous_width) {
+        parts_roll_back(parts);
+        parts_set_replicas(parts, map->previous_width);
+        return 0;
+    }
+    if (member->replicas < map->replicas)
+        return -ERANGE;
+    if (map->partitions_rebalancing > 0)
+        return KHO_EREBALANCING;
+    bool absent = false;
+    for (uint32_t i = 0; !member->dry_run && i < map->node_count; i++)
+        absent |= parts->nodes[i].state != MAP_NODE_DRAINING &&
+                  map_update_check_authority(client, i, member->change.now) != 0;
+    return absent ? KHO_EUNAVAILABLE : member_raise_replicas(client, member, parts);
+}
+
+/* --- Checks ----------------------------------------------------------------------------------- */
 
 /* Checks whether the node at `index` of the current map is unreachable. Returns 0 if it is,
  * `error_if_reachable` if it is connected, KHO_EUNAVAILABLE if that is not known yet, or
@@ -579,8 +669,11 @@ int member_edit(struct client *client, struct map_update *change, struct map_upd
         return uncertified;
     /* Clear the result of an attempt on an earlier map. */
     member->result = (struct kho_node_change_result){0};
-    bool rebalancing = client->map.previous_count > 0;
-    bool rolls_back = rebalancing && member_rolls_back(member, parts);
+    if (member->verb == KHO_NODE_SET_REPLICAS && member->replicas != client->map.replicas)
+        return member_edit_replicas(client, member, parts);
+    bool rebalancing = client->map.partitions_rebalancing > 0;
+    bool rolls_back =
+        rebalancing && !map_is_widening(&client->map) && member_rolls_back(member, parts);
     bool no_data_moves =
         member->verb == KHO_NODE_SET_AUTHORITY || member->verb == KHO_NODE_SET_ADDRESS;
     int refusal = rebalancing && !rolls_back && !no_data_moves

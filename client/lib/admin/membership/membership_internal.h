@@ -14,6 +14,7 @@ struct member {
     uint16_t port;
     bool has_zone, force, dry_run;
     uint32_t weight, partitions_max;
+    uint32_t replicas; /* 0 unless the verb is KHO_NODE_SET_REPLICAS */
     /* Set for a replacement that keeps the name. `verb` is then KHO_NODE_SET_ADDRESS, and
      * `rebuild_plan` describes what a repair must copy to the node (membership_rebuild.h). */
     bool rebuilds;

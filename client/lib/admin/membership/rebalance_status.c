@@ -195,7 +195,7 @@ static void rebalance_count_progress(const struct client *client, struct rebalan
     const struct map *map = &client->map;
     for (uint32_t p = 0; p < map->partitions; p++) {
         bool complete = true;
-        if (map_previous(map, p) == NULL)
+        if (!map_is_rebalancing(map, p))
             continue;
         for (uint32_t c = 0; c < map->collection_count; c++)
             complete &= collection_count(client, rebalance, c, p);
@@ -254,12 +254,13 @@ static void rebalance_page_listed(struct client *client, struct merge *merge, in
 static bool rebalance_source_damaged(const struct client *client, const struct rebalance *rebalance,
                                      uint32_t partition)
 {
-    const uint8_t *row = map_previous(&client->map, partition);
+    const struct map *map = &client->map;
+    struct map_placement old = map_previous_placement(map, partition, map->width);
     bool has_marker = false;
-    for (uint32_t k = 0; row != NULL && k < client->map.width; k++)
+    for (uint32_t k = 0; k < old.count; k++)
         has_marker |=
-            digest_set_damaged(&rebalance->digest_set, map_row_replica(row, k), partition);
-    return has_marker;
+            digest_set_damaged(&rebalance->digest_set, map_placement_node(old, k), partition);
+    return has_marker && map_is_rebalancing(map, partition);
 }
 
 /* Lists the next page, moving on to the next collection or damaged partition as needed. Ends the
@@ -322,7 +323,7 @@ static void rebalance_start(struct client *client, struct admin_call *base, stru
     struct rebalance *rebalance = rebalance_of(base);
     uint64_t left = rebalance->base.call.deadline_ns - now.mono_ns;
     rebalance->result.epoch = client->map.epoch;
-    if (client->map.previous_count == 0) {
+    if (client->map.partitions_rebalancing == 0) {
         admin_call_end(client, &rebalance->base, 0, now);
         return;
     }
