@@ -93,6 +93,8 @@ struct sim_event {
     X(member)                                                                                      \
     X(join)                                                                                        \
     X(leave)                                                                                       \
+    X(more_replicas)                                                                               \
+    X(replicas_cancelled)                                                                          \
     /* etcd as map authority */                                                                    \
     X(authority_to_etcd)                                                                           \
     X(authority_to_node)                                                                           \

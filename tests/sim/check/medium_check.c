@@ -135,12 +135,13 @@ uint32_t medium_partition(const struct workload *w, const struct tracked_key *tr
  * instead, whether it has the key or not. */
 static uint32_t count_copies(struct workload *w, const struct medium_view *view,
                              const struct tracked_key *tracked, struct version least,
-                             struct node *const *nodes, bool repaired, uint32_t *ret_weak)
+                             struct node *const *nodes, uint32_t count, bool repaired,
+                             uint32_t *ret_weak)
 {
     const struct cluster_options *o = &w->cluster->options;
     uint32_t partition = medium_partition(w, tracked), copies = 0;
     *ret_weak = 0;
-    for (uint32_t k = 0; k < o->replicas; k++) {
+    for (uint32_t k = 0; k < count; k++) {
         const struct node *node = nodes[k];
         const struct medium_record *r =
             medium_scan_newest(&view->scans[node->index][partition % o->shards],
@@ -169,20 +170,22 @@ static uint32_t count_copies(struct workload *w, const struct medium_view *view,
 static void key_check(struct workload *w, const struct known *known, const struct medium_view *view,
                       const struct tracked_key *tracked, bool repaired)
 {
-    const struct cluster_options *o = &w->cluster->options;
     uint32_t partition = medium_partition(w, tracked);
     struct version least = known->highest_acknowledged[tracked->history_key];
     const struct map *map = workload_newest_map(w);
-    const uint8_t *row = map != NULL ? map_previous(map, partition) : NULL;
+    bool rebalancing = map != NULL && map_is_rebalancing(map, partition);
+    struct map_placement old = {.count = workload_replica_count(w)};
+    if (rebalancing)
+        old = map_previous_placement(map, partition, old.count);
     struct node *nodes[KHO_MAP_REPLICAS_MAX];
     uint32_t weak;
     if (version_is_zero(least))
         return;
-    for (uint32_t k = 0; k < o->replicas; k++)
-        nodes[k] = row != NULL ? workload_node_at(w, map, map_row_replica(row, k))
+    for (uint32_t k = 0; k < old.count; k++)
+        nodes[k] = rebalancing ? workload_node_at(w, map, map_placement_node(old, k))
                                : workload_replica(w, partition, k);
-    uint32_t copies = count_copies(w, view, tracked, least, nodes, repaired, &weak);
-    uint32_t wanted = repaired ? o->replicas : quorum_of(o->replicas) - weak;
+    uint32_t copies = count_copies(w, view, tracked, least, nodes, old.count, repaired, &weak);
+    uint32_t wanted = repaired ? old.count : quorum_of(old.count) - weak;
     w->checked.keys++;
     if (copies < wanted)
         sim_fail(w->sim,
@@ -190,7 +193,7 @@ static void key_check(struct workload *w, const struct known *known, const struc
                  "but %u are required",
                  repaired ? "after repair" : "after the faults ended", tracked->history_key,
                  (unsigned long long)least.counter, least.writer, copies, wanted);
-    if (repaired && row != NULL)
+    if (repaired && rebalancing)
         sim_fail(w->sim, "after repair, partition %u is still being rebalanced", partition);
 }
 

@@ -86,6 +86,12 @@ struct node *workload_replica(const struct workload *w, uint32_t partition, uint
                        : &w->cluster->nodes[cluster_map_replica(o, partition, k)];
 }
 
+uint32_t workload_replica_count(const struct workload *w)
+{
+    const struct map *map = workload_newest_map(w);
+    return map != NULL ? map->replicas : w->cluster->options.replicas;
+}
+
 bool node_is_weak(const struct workload *w, const struct node *node)
 {
     return (int32_t)node->index == w->weak_node || (int32_t)node->index == w->second_weak_node;

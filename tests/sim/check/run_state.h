@@ -74,10 +74,17 @@ struct plan {
     bool churn;           /* large values are overwritten, so segments are reclaimed and reused */
     bool power_cut_on_reuse; /* a node loses power whenever it reuses a segment */
     bool rebalancing;        /* nodes join and leave all the time */
+    uint8_t replicas_goal;   /* the count to which admins raise the replicas, or 0 */
     bool lists_auditor;      /* the map lists the auditor, so that the nodes keep blocks for it */
     /* Two nodes are weak, so the damage may exceed what replication can survive. */
     bool unsurvivable;
 };
+
+/* Returns true if the run begins with one replica, which survives no damage. */
+static inline bool plan_has_single_replica(const struct plan *plan)
+{
+    return plan->replicas_goal == 3;
+}
 
 /* A key that the workload uses and the history tracks. */
 struct tracked_key {
@@ -280,5 +287,7 @@ struct node *workload_node_at(const struct workload *workload, const struct map 
                               uint32_t index);
 /* Returns the node that the newest map names as replica `k` of the partition. */
 struct node *workload_replica(const struct workload *workload, uint32_t partition, uint32_t k);
+/* Returns the replica count in the newest map. */
+uint32_t workload_replica_count(const struct workload *workload);
 
 #endif

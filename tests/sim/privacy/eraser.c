@@ -286,7 +286,7 @@ static void person_erase(struct eraser *e, uint32_t person)
 /* Erases a node that drains and has no partitions left, if there is one. */
 static void drained_node_erase(struct eraser *e, const struct map *map)
 {
-    for (uint32_t i = 0; i < map->node_count && map->previous_count == 0; i++) {
+    for (uint32_t i = 0; i < map->node_count && map->partitions_rebalancing == 0; i++) {
         struct map_node entry;
         map_node(map, i, &entry);
         if (entry.state != MAP_NODE_DRAINING)

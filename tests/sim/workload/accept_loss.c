@@ -91,7 +91,7 @@ static void accept_loss(struct workload *w, struct sim_client *sim_client)
         cluster_run(w->cluster, SIM_S);
     }
     for (size_t i = 0; status != 0 && i < w->tracked_count; i++)
-        for (uint32_t k = 0; k < w->cluster->options.replicas; k++)
+        for (uint32_t k = 0; k < workload_replica_count(w); k++)
             (void)verdict_probe(w, &w->tracked_keys[i], k, &(struct wire_probe_response){0});
     if (status != 0)
         sim_fail(w->sim, "unsurvivable damage: the loss can't be accepted: %d", status);

@@ -198,7 +198,7 @@ static void expect_usable(const struct buggy_client *buggy_client, const char *k
  * checks that a correct client can still put and delete the key. */
 static void key_attack(struct buggy_client *buggy_client, const char *key)
 {
-    uint32_t replicas = buggy_client->w->cluster->options.replicas;
+    uint32_t replicas = workload_replica_count(buggy_client->w);
     uint32_t count = 1 + (uint32_t)rng_below(&buggy_client->rng, replicas);
     uint32_t first = (uint32_t)rng_below(&buggy_client->rng, replicas);
     uint64_t limit = counter_ahead(buggy_client, KHO_COUNTER_COPY_AHEAD_MS);
@@ -229,7 +229,7 @@ static void key_attack(struct buggy_client *buggy_client, const char *key)
 static void promise_attack(struct buggy_client *buggy_client, const char *key)
 {
     const struct cluster *cluster = buggy_client->w->cluster;
-    uint32_t replicas = cluster->options.replicas;
+    uint32_t replicas = workload_replica_count(buggy_client->w);
     uint32_t count = 1 + (uint32_t)rng_below(&buggy_client->rng, replicas);
     uint32_t first = (uint32_t)rng_below(&buggy_client->rng, replicas);
     const uint64_t counters[] = {
@@ -279,7 +279,7 @@ static void map_attack(const struct buggy_client *buggy_client, uint64_t epoch_i
 static void purge_attack(const struct buggy_client *buggy_client)
 {
     static const char key[] = "buggy-deleted";
-    uint32_t quorum = quorum_of(buggy_client->w->cluster->options.replicas), stored = 0;
+    uint32_t quorum = quorum_of(workload_replica_count(buggy_client->w)), stored = 0;
     uint64_t watermark = counter_ahead(buggy_client, HOUR_MS);
     if (workload_newest_map(buggy_client->w)->watermark >= counter_ahead(buggy_client, 0))
         /* Skip this attack if the map's purge watermark is in the future, which happens after the

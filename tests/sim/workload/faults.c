@@ -180,7 +180,10 @@ void faults_choose(struct workload *w)
             /* Disable damaging faults in a run with constant rebalancing. With them, a joining node
              * must be the weak node (membership_begin()), so most nodes could never be added. */
             injector->enabled = false;
-        if (w->plan.rebalancing && injector->fault == SIM_FAULT_member) {
+        if (plan_has_single_replica(&w->plan) && fault_is_damaging(injector->fault))
+            injector->enabled = false;
+        if ((w->plan.rebalancing || w->plan.replicas_goal != 0) &&
+            injector->fault == SIM_FAULT_member) {
             injector->enabled = !w->limits.fault_disabled[i];
             injector->interval_ns = REBALANCE_INTERVAL_NS;
         }
@@ -425,11 +428,12 @@ static void injector_fire(void *owner, uint64_t round)
     injector_run(injector);
     /* Stop at the round's limit. For disk damage, the limit applies to attempts, because damage may
      * be noticed late or never. For other faults, it applies to actual occurrences. */
-    uint64_t limit = injector->fault == SIM_FAULT_long_pause ? LONG_PAUSES_PER_ROUND_MAX
-                     : injector->fault == SIM_FAULT_stale && w->plan.power_cut_on_reuse ? UINT32_MAX
-                     : injector->fault == SIM_FAULT_member && w->plan.rebalancing
-                         ? UINT32_MAX
-                         : FAULTS_PER_ROUND_MAX;
+    uint64_t limit =
+        injector->fault == SIM_FAULT_long_pause ? LONG_PAUSES_PER_ROUND_MAX
+        : injector->fault == SIM_FAULT_stale && w->plan.power_cut_on_reuse ? UINT32_MAX
+        : injector->fault == SIM_FAULT_member && (w->plan.rebalancing || w->plan.replicas_goal != 0)
+            ? UINT32_MAX
+            : FAULTS_PER_ROUND_MAX;
     if ((is_disk_damage(injector->fault)
              ? ++injector->attempts
              : w->sim->faults[injector->fault] - injector->count_before_round) < limit)

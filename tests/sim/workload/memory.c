@@ -75,7 +75,7 @@ void memory_fill(struct workload *w)
 /* Returns true if all replicas have an index entry for the key. */
 static bool on_all_replicas(struct workload *w, const struct tracked_key *tracked)
 {
-    for (uint32_t k = 0; k < w->cluster->options.replicas; k++) {
+    for (uint32_t k = 0; k < workload_replica_count(w); k++) {
         struct wire_probe_response response;
         if (verdict_probe(w, tracked, k, &response) != 0 ||
             (response.state != WIRE_PRESENT && response.state != WIRE_TOMBSTONE))

@@ -68,11 +68,10 @@ int verdict_probe(struct workload *w, const struct tracked_key *tracked, uint32_
  * discards the version. */
 static bool newest_write_in_doubt_is_lost(struct workload *w, const struct tracked_key *tracked)
 {
-    const struct cluster_options *o = &w->cluster->options;
     uint32_t holders = 0;
     struct version newest = {0};
     bool value_intact = false;
-    for (uint32_t k = 0; k < o->replicas; k++) {
+    for (uint32_t k = 0; k < workload_replica_count(w); k++) {
         struct wire_probe_response probed;
         if (verdict_probe(w, tracked, k, &probed) != 0 || probed.state == WIRE_UNKNOWN)
             return false;
@@ -83,7 +82,7 @@ static bool newest_write_in_doubt_is_lost(struct workload *w, const struct track
         value_intact = (order == 0 && value_intact) || probed.state != WIRE_VALUE_UNKNOWN;
         newest = probed.version;
     }
-    return !value_intact && holders < quorum_of(o->replicas) &&
+    return !value_intact && holders < quorum_of(workload_replica_count(w)) &&
            version_compare(newest,
                            history_highest_acknowledged(&w->history, tracked->history_key)) > 0;
 }
@@ -166,7 +165,7 @@ void verdict_read_all(struct workload *w, struct sim_client *sim_client, bool re
                        workload_exempts(w, EXEMPT_doubtful_value_lost,
                                         newest_write_in_doubt_is_lost(w, tracked));
         if (status != 0 && status != KHO_ENOTFOUND && !excused) {
-            for (uint32_t k = 0; k < w->cluster->options.replicas; k++)
+            for (uint32_t k = 0; k < workload_replica_count(w); k++)
                 (void)verdict_probe(w, tracked, k, &(struct wire_probe_response){0});
             sim_fail(w->sim, "%s: get of key %u fails: %s", when, tracked->history_key,
                      kho_error_name(status) != NULL ? kho_error_name(status) : "a system error");
@@ -267,7 +266,7 @@ static bool some_replica_lags_in_purging(struct workload *w, struct sim_client *
     call_result_fini(&result);
     for (size_t i = 0; differ && i < w->tracked_count; i++) {
         uint64_t purged = 0, kept = UINT64_MAX;
-        for (uint32_t k = 0; k < w->cluster->options.replicas; k++) {
+        for (uint32_t k = 0; k < workload_replica_count(w); k++) {
             struct wire_probe_response probed;
             (void)verdict_probe(w, &w->tracked_keys[i], k, &probed);
             purged = kho_max(purged, probed.watermark);
@@ -363,7 +362,7 @@ static void probe_all(struct workload *w, bool repaired)
         uint32_t collection = tracked->in_events ? 2 : 1;
         struct key_hash hash;
         uint32_t partition = medium_locate(w, collection, tracked->bytes, tracked->len, &hash);
-        for (uint32_t k = 0; k < o->replicas && !w->sim->failed; k++) {
+        for (uint32_t k = 0; k < workload_replica_count(w) && !w->sim->failed; k++) {
             struct node *node = workload_replica(w, partition, k);
             struct wire_probe_response probed = {0};
             struct raw *raw = &raws[node->index * shards + partition % shards];
@@ -566,7 +565,7 @@ static uint32_t count_voting_replicas(struct workload *w, const struct tracked_k
 {
     const struct cluster_options *o = &w->cluster->options;
     uint32_t count = 0, partition = medium_partition(w, tracked);
-    for (uint32_t k = 0; k < o->replicas && !w->sim->failed; k++) {
+    for (uint32_t k = 0; k < workload_replica_count(w) && !w->sim->failed; k++) {
         struct node *node = workload_replica(w, partition, k);
         struct wire_probe_response probed;
         struct raw raw;
@@ -589,7 +588,7 @@ static void unsurvivable_check_status(struct workload *w, const struct tracked_k
         return;
     bool unreachable = status == KHO_EUNAVAILABLE || status == KHO_EDEADLINE;
     uint32_t voters = count_voting_replicas(w, tracked);
-    if (!unreachable || voters >= quorum_of(w->cluster->options.replicas))
+    if (!unreachable || voters >= quorum_of(workload_replica_count(w)))
         sim_fail(w->sim, "unsurvivable damage: get of key %u fails though %u replicas can vote: %s",
                  tracked->history_key, voters,
                  kho_error_name(status) != NULL ? kho_error_name(status) : "a system error");

@@ -77,6 +77,15 @@ static void rebalance_plan(const struct sim *sim, struct plan *p, struct cluster
     p->think_ns = random_in_range(sim, "rebalance think", 50, 300) * SIM_MS;
 }
 
+/* Plans a rise of the replica count from 1 to 3, or from 3 to 5. */
+static void replicas_plan(const struct sim *sim, struct plan *p, struct cluster_options *o)
+{
+    o->replicas = one_in(sim, "one replica", 2) ? 1 : 3;
+    p->replicas_goal = (uint8_t)(o->replicas + 2);
+    o->standbys = (uint32_t)random_in_range(sim, "spare standbys", 0, 1);
+    o->nodes = p->replicas_goal + o->standbys + one_in(sim, "spare node", 2);
+}
+
 /* Chooses the settings of "records", and whether it is a copy. */
 static void records_plan(const struct sim *sim, struct plan *p, struct cluster_options *o)
 {
@@ -168,7 +177,10 @@ void plan_from_seed(struct sim *sim, struct plan *ret_plan, struct cluster_optio
                      one_in(sim, "rebalancing", 8);
     if (p->rebalancing)
         rebalance_plan(sim, p, o);
-    if (o->nodes - o->standbys > o->replicas && !one_in(sim, "no zones", 4))
+    else if (!p->unsurvivable && o->filler_collections == 0 && !p->power_cut_on_reuse &&
+             one_in(sim, "more replicas", 6))
+        replicas_plan(sim, p, o);
+    if (o->nodes - o->standbys > o->replicas && o->replicas > 1 && !one_in(sim, "no zones", 4))
         o->zones = o->replicas;
     authority_plan(sim, p, o);
     p->condition_ppm = (uint32_t)one_of(sim, "conditions", 200000, 600000, 950000);
@@ -327,6 +339,8 @@ void workload_run_limited(struct workload *w, struct sim *sim, const struct limi
               w->plan.unsurvivable ? " (unsurvivable)" : "", run_security_name(w->plan.security),
               w->plan.rounds, options.nodes, options.shards, options.clients, w->plan.keys,
               w->plan.calls);
+    if (w->plan.replicas_goal != 0)
+        sim_trace(sim, "plan: from %u to %u replicas", options.replicas, w->plan.replicas_goal);
     privacy_observe(w, &options);
     w->cluster = cluster_create(sim, &options);
     if (!sim->failed && w->plan.security != RUN_SECURITY_OFF) {

@@ -61,6 +61,8 @@ static void admin_call_check(const struct admin_action *admin_call,
  * or if its outcome is unknown. */
 static bool may_need_another_rebalance(enum kho_node_verb verb, const struct call_result *result)
 {
+    if (verb == KHO_NODE_SET_REPLICAS)
+        return true; /* it never moves the old replicas, and can cancel a round that did */
     if (verb != KHO_NODE_UNDRAIN && verb != KHO_NODE_REMOVE)
         return false;
     if (result->crashed)

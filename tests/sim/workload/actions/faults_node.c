@@ -47,7 +47,7 @@ bool damaging_fault_enabled(const struct workload *w)
  * R = 3 does not survive two replicas that cannot vote at the same time. One such replica may
  * already exist if the weak node's disk may be damaged, or if a node is joining, because that node
  * may lose its first map. In those cases the other nodes get the setting `prefix_only` (disk.h),
- * with which a power cut never makes a shard suspect. */
+ * with which a power cut never makes a shard suspect. All nodes get it if R is 1. */
 static void configure_power_cut(struct workload *w, struct node *node)
 {
     const struct injector *garbage = &w->injectors[SIM_FAULT_garbage];
@@ -56,7 +56,7 @@ static void configure_power_cut(struct workload *w, struct node *node)
     for (uint32_t i = 0; i < node->shard_count; i++) {
         struct vdisk_faults *faults = vdisk_faults(node->shards[i].disk);
         faults->garbage = weak && garbage->enabled ? garbage->rate_ppm : 0;
-        faults->prefix_only = !weak && damaged;
+        faults->prefix_only = (!weak && damaged) || plan_has_single_replica(&w->plan);
     }
 }
 

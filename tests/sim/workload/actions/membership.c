@@ -225,6 +225,26 @@ static struct kho_node_change pick_change(struct workload *w, const struct map *
     return change;
 }
 
+/* In a run that raises the replica count, often asks for that count, and sometimes cancels a rise
+ * that is in progress. Returns true if it has submitted a change. */
+static bool change_replica_count(struct workload *w, struct sim_client *sim_client,
+                                 const struct map *map)
+{
+    bool cancels = map_is_widening(map);
+    if (!cancels && map->replicas >= w->plan.replicas_goal)
+        return false;
+    if (rng_below(&w->admin_rng, cancels ? 8 : 2) != 0)
+        return false;
+    const struct kho_node_change change = {.struct_size = sizeof change,
+                                           .verb = KHO_NODE_SET_REPLICAS,
+                                           .replicas = cancels ? map->previous_width
+                                                               : w->plan.replicas_goal};
+    sim_trace(w->sim, "admin: client %u sets %u replicas", sim_client->index, change.replicas);
+    sim_fault(w->sim, cancels ? SIM_FAULT_replicas_cancelled : SIM_FAULT_more_replicas);
+    admin_submit_node_change(w, sim_client, &change);
+    return true;
+}
+
 void admin_random_membership_change(struct workload *w)
 {
     struct sim_client *sim_client = admin_pick_client(w);
@@ -235,7 +255,9 @@ void admin_random_membership_change(struct workload *w)
     if (sim_client == NULL || map == NULL || w->admin_calls >= w->plan.admin_calls_max ||
         w->plan.unsurvivable || o->nodes <= o->replicas || o->filler_collections > 0)
         return;
-    if (map->previous_count > 0 && rng_below(&w->admin_rng, 4) > 0) {
+    if (change_replica_count(w, sim_client, map))
+        return;
+    if (map->partitions_rebalancing > 0 && rng_below(&w->admin_rng, 4) > 0) {
         /* Usually run a repair instead of a change. A repair advances the rebalance in progress,
          * which must finish before the next change. */
         admin_repair(w);

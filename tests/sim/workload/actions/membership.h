@@ -4,8 +4,8 @@
 
 #include "tests/sim/check/run_state.h"
 
-/* Submits a random change of the membership or the placement, if there are more nodes than
- * replicas. */
+/* Submits a random change of the membership, the placement or the replica count, if there are more
+ * nodes than replicas. */
 void admin_random_membership_change(struct workload *workload);
 /* A rebalance that was rolled back may leave two replicas of a partition in one zone, and kho then
  * advises the admin to rebalance again. If that has happened, this function starts the rebalance

@@ -310,30 +310,28 @@ static void write_prepare(struct hostile *h, const struct loot *loot, const stru
         a->proof.count = (uint32_t)rng_below(&h->rng, a->proof.count);
         break;
     case 6:
-        for (uint32_t i = 1; i < h->w->cluster->options.replicas && !a->copy; i++)
+        for (uint32_t i = 1; i < workload_replica_count(h->w) && !a->copy; i++)
             memcpy(a->proof.attestations[i], a->proof.attestations[0], ATTESTATION_SIZE);
-        a->proof.count = a->copy ? 1 : h->w->cluster->options.replicas;
+        a->proof.count = a->copy ? 1 : workload_replica_count(h->w);
         break;
     default:
         break;
     }
 }
 
-/* Returns true if the signers include a read quorum that is not suspect, or all replicas. `row` is
- * that of the previous placement, or NULL for the current one. */
-static bool placement_has_signed(const struct proof *proof, uint32_t partition, const uint8_t *row)
+/* Returns true if the signers include a read quorum that is not suspect, or all replicas. */
+static bool placement_has_signed(const struct proof *proof, struct map_placement placement)
 {
-    const struct map *map = proof->map;
     uint32_t signers = 0, voters = 0; /* a bit per replica */
     for (uint32_t i = 0; i < proof->count; i++)
-        for (uint32_t k = 0; k < map->replicas; k++) {
-            uint32_t node = row != NULL ? map_row_replica(row, k) : map_replica(map, partition, k);
+        for (uint32_t k = 0; k < placement.count; k++) {
+            uint32_t node = map_placement_node(placement, k);
             uint32_t bit = (uint32_t)(attestation_node(proof->attestations[i]) == node) << k;
             signers |= bit;
             voters |= attestation_kind(proof->attestations[i]) == ATTESTATION_PROMISE ? bit : 0;
         }
-    return (uint32_t)__builtin_popcount(voters) >= quorum_of(map->replicas) ||
-           __builtin_popcount(signers) == map->replicas;
+    return (uint32_t)__builtin_popcount(voters) >= quorum_of(placement.count) ||
+           (uint32_t)__builtin_popcount(signers) == placement.count;
 }
 
 /* Returns the reason why a node with this map must refuse the write, or NULL. */
@@ -346,8 +344,8 @@ static const char *write_defect(const struct write_attack *a, const struct map *
         return "no attestation";
     if (a->proof.map != map)
         return "signatures from another epoch";
-    if (!(placement_has_signed(&a->proof, partition, NULL) &&
-          placement_has_signed(&a->proof, partition, map_previous(map, partition))))
+    if (!(placement_has_signed(&a->proof, map_current_placement(map, partition, map->replicas)) &&
+          placement_has_signed(&a->proof, map_previous_placement(map, partition, map->replicas))))
         return "the promises of less than a quorum";
     return NULL;
 }

@@ -142,12 +142,37 @@ static void other_fields_are_bounded(void **state)
     assert_int_equal(push(&current, &next, MAP_COMMITTED), KHO_EMAPLIMIT);
 }
 
+/* The replica count rises only through a map with both placements, and falls only from that map. */
+static void replica_count_needs_a_rebalance(void **state)
+{
+    enum { ONE, RISING, TWO, STAGES };
+    static const bool allowed[STAGES][STAGES] = {
+        [ONE] = {true, true, false}, [RISING] = {true, true, true}, [TWO] = {false, false, true}};
+    (void)state;
+    for (int pair = 0; pair < STAGES * STAGES; pair++) {
+        const int stages[2] = {pair / STAGES, pair % STAGES};
+        struct draft maps[2];
+        for (unsigned i = 0; i < 2; i++) {
+            draft_init(&maps[i], 5 + i);
+            maps[i].parts.replicas = maps[i].parts.width = stages[i] == ONE ? 1 : 2;
+            maps[i].parts.previous_width = stages[i] == RISING;
+            maps[i].collection.replicas = maps[i].parts.replicas;
+        }
+        assert_int_equal(push(&maps[0], &maps[1], MAP_PROPOSED),
+                         allowed[stages[0]][stages[1]] ? 0 : KHO_EMAPLIMIT);
+        /* A node that was away may have missed the maps in between. */
+        maps[1].parts.epoch = 9;
+        assert_int_equal(push(&maps[0], &maps[1], MAP_COMMITTED), 0);
+    }
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(epochs_cannot_be_exhausted),
         cmocka_unit_test(every_node_can_catch_up),
         cmocka_unit_test(purge_watermark_is_bounded),
+        cmocka_unit_test(replica_count_needs_a_rebalance),
         cmocka_unit_test(other_fields_are_bounded),
     };
     return cmocka_run_group_tests_name("map_limits", tests, NULL, NULL);
