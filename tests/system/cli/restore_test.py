@@ -318,6 +318,23 @@ def test_new_cluster_and_new_collection_do_not_become_the_latest_backup(old, new
     assert json.loads(old.kho("get", "kho.health", "backup/people").out)["failed_at_ms"] == 0
 
 
+def test_backups_continue_after_a_failover_and_keep_what_was_not_mirrored(old, new):
+    old.create("logs")
+    old.back_up()
+    spare = new()
+    old.kho("mirror", "people", "--to", spare.node.address, "--to-certs", path("pki/admin/lan"), "--once")
+    refused(spare.back_up(expect=6), "EFOREIGN", "another cluster")
+    spare.kho("mirror", "people", "--promote", "--yes")
+    spare.kho("put", "people", "later", "value")
+    spare.kho("grant", "rm", "tax", "people")
+    assert [point["point"] for point in spare.back_up().json()["points"]] == [2]
+
+    target = new()
+    assert target.restore() == {"people": "copy", "logs": "copy"}
+    check_equal(records(target, "people"), records(spare, "people"), "the spare's point is restored")
+    assert (target.reads("people"), target.reads("logs")) == (10, 0)
+
+
 def test_rules_are_not_dropped_silently(old, new):
     old.kho("collection", "set", "people", "--audit", "off", "--retention", "5y")
     old.back_up()
