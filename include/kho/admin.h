@@ -521,7 +521,8 @@ KHO_API int kho_collection_delete(struct kho *client, const char *name, uint32_t
  * settings other than `replicas` and `separator`, its data set, and the state MIRRORED. The
  * incoming collection loses its own grants, and its holds, ledgers and predecessors join the name's
  * data set. With take_over, a FILLING collection also becomes LIVE, whether or not `to` exists.
- * If it was created with the id of a data set, the joined data set has that id.
+ * If it was created with the id of a data set, the joined data set has that id. That also holds
+ * for a MIRRORED collection that gets a free name.
  *
  * If the name `to` was dropped and is still in the trash, the collection continues that data set.
  * If it was FILLING or in the trash and has no grants, it also gets the dropped name's grants. A
@@ -556,7 +557,7 @@ enum kho_collection_setting {
     KHO_SET_AUDIT = 16,       /* unaudited */
     KHO_SET_COMPRESSION = 32, /* compression */
     KHO_SET_STATE = 64,       /* state, which can be KHO_COLLECTION_TRASHED only for a hold */
-    KHO_SET_DATASET = 128     /* dataset; only of a hold, and without another flag */
+    KHO_SET_DATASET = 128     /* dataset; only of a hold or the trash, and without another flag */
 };
 
 /* Changes the collection named settings->name. `which` is a bitwise OR of KHO_SET_* flags, and

@@ -119,7 +119,8 @@ static int settings_apply(struct map_update_parts *parts, struct map_collection 
 {
     const struct map_collection before = *collection;
     if (which == KHO_SET_DATASET) {
-        if (before.kind != KHO_COLLECTION_HOLD || settings->dataset == 0)
+        bool movable = before.kind == KHO_COLLECTION_HOLD || before.state == KHO_COLLECTION_TRASHED;
+        if (!movable || settings->dataset == 0)
             return -EPERM;
         collection->dataset = settings->dataset;
         return before.dataset != settings->dataset ? 0 : -EALREADY;

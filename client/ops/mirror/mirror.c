@@ -42,7 +42,7 @@ static int select_copies(struct mirror *mirror)
         const struct kho_collection_info *one = &target->collections[i];
         const struct kho_collection_info *current = policy_current(target, one->dataset);
         struct mirror_claim claim = {.holder = &mirror->holder, .dataset = one->dataset};
-        if (one->kind == KHO_COLLECTION_LEDGER || one->state == KHO_COLLECTION_TRASHED ||
+        if (one->kind == KHO_COLLECTION_LEDGER ||
             (current != NULL && current->state == KHO_COLLECTION_LIVE) ||
             track_find(mirror, one->dataset) != NULL)
             continue;

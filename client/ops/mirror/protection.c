@@ -281,7 +281,7 @@ int protection_erase(struct track *track, const char *name)
     const struct kho_policy *target = &mirror->target.policy;
     int rc = ledger_apply_new(&track->ledger, connection, name, &observer, NULL, mirror->error);
     /* A replaced collection can have erased keys that the copy never had. */
-    for (size_t i = 0; rc == 0 && track->trash_unerased && i < target->collection_count; i++) {
+    for (size_t i = 0; rc == 0 && i < target->collection_count; i++) {
         const struct kho_collection_info *old = &target->collections[i];
         if (old->dataset == track->claim.dataset && old->kind == KHO_COLLECTION_ORDINARY &&
             old->state == KHO_COLLECTION_TRASHED)

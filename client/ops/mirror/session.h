@@ -62,7 +62,7 @@ struct track {
     struct kho_feed_cursor *ledger_cursors; /* one per ledger of the source, in the map's order */
     size_t ledger_count;
     bool ledger_unstored; /* the target lacks some entries */
-    bool trash_unerased;  /* the trash may hold records that the ledger suppresses */
+    bool trash_unerased;  /* a replaced collection may hold records that the ledger suppresses */
     double ledger_read_s, erased_s;
 };
 

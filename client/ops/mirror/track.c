@@ -56,6 +56,18 @@ static struct view view_take(struct track *track)
     return view;
 }
 
+/* Returns one of the data set's ordinary collections in the trash, or NULL. */
+static const struct kho_collection_info *trash_of(const struct side *side, uint64_t dataset)
+{
+    for (size_t i = 0; i < side->policy.collection_count; i++) {
+        const struct kho_collection_info *one = &side->policy.collections[i];
+        if (one->dataset == dataset && one->kind == KHO_COLLECTION_ORDINARY &&
+            one->state == KHO_COLLECTION_TRASHED)
+            return one;
+    }
+    return NULL;
+}
+
 /* --- Whose collection it is ------------------------------------------------------------------- */
 
 /* Fails unless the mirror may write to or replace the target's collections in `view`. */
@@ -105,7 +117,7 @@ static int claim(struct track *track)
     if (state->name[0] == '\0' || mirror_selects(mirror->options->names, track->name))
         memcpy(state->name, track->name, sizeof state->name);
     track->trash_unerased = state->erasing;
-    if (view.owned && state->staging_id == 0 && !state->erasing)
+    if ((view.owned || view.source == NULL) && state->staging_id == 0 && !state->erasing)
         ledger_mark_applied(&track->ledger);
     /* Ignore failures: reports are optional, and `kho status` also creates kho.health. */
     (void)remote_prepare(&mirror->source.remote, HEALTH_COLLECTION);
@@ -122,6 +134,23 @@ static int rename_to(struct mirror *mirror, const char *name, const char *to, bo
                                                         0, waited_status_cb, &mirror->waited));
 }
 
+/* If the source's collection has taken over another name, its old copies must join that name's data
+ * set, so that later erasures reach them. */
+static int match_trash(struct track *track)
+{
+    struct mirror *mirror = track->mirror;
+    const struct kho_collection_info *old = trash_of(&mirror->target, track->claim.dataset);
+    for (size_t i = 0; old != NULL && i < mirror->source.policy.collection_count; i++) {
+        const struct kho_collection_info *heir = &mirror->source.policy.collections[i];
+        const struct kho_collection_info joined = {.name = old->name, .dataset = heir->dataset};
+        if (heir->id == track->claim.state.source_id && heir->dataset != old->dataset)
+            return session_change(mirror, kho_collection_set(session_admin(mirror), &joined,
+                                                             KHO_SET_DATASET, 0, waited_status_cb,
+                                                             &mirror->waited));
+    }
+    return 0;
+}
+
 /* Repeats a drop in the source. */
 static int match_drop(struct track *track, const struct view *view)
 {
@@ -131,7 +160,7 @@ static int match_drop(struct track *track, const struct view *view)
     if (view->staging != NULL)
         return session_delete(mirror, view->staging_name);
     if (view->current == NULL)
-        return 0;
+        return match_trash(track);
     int rc = session_change(mirror, kho_collection_drop(session_admin(mirror), view->current->name,
                                                         0, waited_status_cb, &mirror->waited));
     if (rc == SESSION_AGAIN)
@@ -283,34 +312,41 @@ static int write_page(struct track *track, const struct page *page)
     return 0;
 }
 
-/* Applies the ledger at the end of a round, if that is due. */
-static int erase(struct track *track)
+/* Copies the ledgers before a round, if that is due. */
+static int copy_ledgers(struct track *track)
+{
+    if (!track->mirror->options->once && copy_now_s() - track->ledger_read_s < LEDGER_READ_S)
+        return 0;
+    int rc = protection_copy_ledgers(track);
+    if (rc == 0)
+        track->ledger_read_s = copy_now_s();
+    return rc;
+}
+
+/* Applies the ledger to the collection `name` at the end of a round, if that is due. Returns 1 or
+ * an error. */
+static int erase(struct track *track, const char *name)
 {
     bool urgent = track->trash_unerased || track->mirror->options->once || track->erased_s == 0;
     if (!track->claim.state.erasing || (!urgent && copy_now_s() - track->erased_s < ERASE_S))
-        return 0;
+        return 1;
     /* A replaced collection may have got further entries just before the switch. */
     int rc = track->trash_unerased ? protection_load_ledgers(track, track->claim.dataset) : 0;
     if (rc == 0)
-        rc = protection_erase(track, track->records.to);
+        rc = protection_erase(track, name);
     if (rc != 0)
         return rc;
     track->erased_s = track->ledger.count > 0 ? copy_now_s() : 0;
     track->claim.state.erasing = ledger_has_new(&track->ledger);
-    return 0;
+    return 1;
 }
 
 /* Returns like track_step(). */
 static int follow(struct track *track)
 {
-    int rc = 0;
-    if (!track->in_round &&
-        (track->mirror->options->once || copy_now_s() - track->ledger_read_s >= LEDGER_READ_S)) {
-        rc = protection_copy_ledgers(track);
-        if (rc != 0)
-            return rc == SESSION_AGAIN ? 0 : rc;
-        track->ledger_read_s = copy_now_s();
-    }
+    int rc = track->in_round ? 0 : copy_ledgers(track);
+    if (rc != 0)
+        return rc == SESSION_AGAIN ? 0 : rc;
     rc = stream_read(track, &track->records, write_page);
     track->in_round = rc <= 0;
     track->cursor_lost |= rc == KHO_ECURSOR;
@@ -321,15 +357,30 @@ static int follow(struct track *track)
         track->maps_serial = 0;
         return 0;
     }
-    rc = erase(track);
-    return rc == 0 ? 1 : rc;
+    return erase(track, track->records.to);
+}
+
+/* Repeats the erasures in a collection that both clusters have in their trash. Returns like
+ * track_step(). */
+static int follow_trash(struct track *track)
+{
+    struct mirror *mirror = track->mirror;
+    char name[COLLECTION_NAME_SIZE];
+    const struct kho_collection_info *old = trash_of(&mirror->target, track->claim.dataset);
+    if (old == NULL || trash_of(&mirror->source, track->claim.dataset) == NULL)
+        return 1;
+    snprintf(name, sizeof name, "%s", old->name);
+    int rc = copy_ledgers(track);
+    if (rc != 0)
+        return rc == SESSION_AGAIN ? 0 : rc;
+    return erase(track, name);
 }
 
 int track_step(struct track *track)
 {
     int rc = match(track);
     if (rc == 0)
-        rc = track->records.from_id != 0 ? follow(track) : 1;
+        rc = track->records.from_id != 0 ? follow(track) : follow_trash(track);
     if (rc >= 0 && track->hold.from_id != 0 && (rc = protection_copy_hold(track)) > 0)
         rc = 0;
     /* After an error, streams may be closed, and the next comparison of the maps reopens them. */

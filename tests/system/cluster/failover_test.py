@@ -79,8 +79,12 @@ def code_of(cluster, certs, *args):
 
 
 def on_disk(cluster):
-    return {value.decode() for node in cluster
-            for value in Decoder(node.data, node.key_file).search(re.compile(rb"marker-\d"))}
+    """Returns the values in the nodes' files, or None if a rewrite has changed the files meanwhile."""
+    try:
+        return {value.decode() for node in cluster
+                for value in Decoder(node.data, node.key_file).search(re.compile(rb"marker-\d"))}
+    except (AssertionError, FileNotFoundError):
+        return None
 
 
 def erase(cluster, certs, group):
@@ -300,6 +304,26 @@ def test_the_mirror_erases_its_copy_and_keeps_later_writes(main, spare, certs):
     mirror_once(main, spare, certs)
     assert records(spare, "people") == records(main, "people")
     wait_for("the rewrites", lambda: on_disk(spare) == {"marker-%d" % number for number in range(4, 8)}, 120)
+
+
+def test_erasures_reach_the_copies_in_the_targets_trash(main, spare, certs):
+    main.kho("put", "orders", "8/name", "marker-8")
+    main.kho("put", "orders", "9/name", "marker-9")
+    mirror_once(main, spare, certs)
+    old = {name: "kho.trash.%d" % collections(spare)[name]["id"] for name in ("people", "orders")}
+    main.kho("collection", "rename", "orders", "people", "--take-over")
+    mirror_once(main, spare, certs)
+    erase(main, certs, "1")
+    erase(main, certs, "8")
+    mirror_once(main, spare, certs)
+    assert set(records(spare, old["people"])) == {"%d/name" % number for number in range(2, 7)}
+    assert set(records(spare, old["orders"])) == {"9/name"}
+
+    main.kho("collection", "drop", "people", "--yes")
+    mirror_once(main, spare, certs)
+    main.kho("erase", "people", "9/name", "2/name", "--receipt", "receipts")
+    mirror_once(main, spare, certs)
+    wait_for("the rewrites", lambda: on_disk(spare) == {"marker-%d" % number for number in range(3, 7)}, 120)
 
 
 def test_a_forged_policy_is_refused(main, spare, certs):
