@@ -60,6 +60,7 @@ struct kho_map_node {
     uint8_t incarnation[16]; /* the id of the node's data directory */
     uint64_t since;          /* the epoch in which the node was added */
     uint64_t readmitted;     /* the epoch in which its incarnation last changed, or 0 */
+    uint64_t machine;        /* the 48-bit id of the machine that it has reported, or 0 */
 };
 
 struct kho_map_collection {
@@ -213,6 +214,7 @@ struct kho_node_health {
      * a node that is already down, it is 1 unless one of its partitions is unavailable. */
     int safe_to_stop;
     uint32_t partitions; /* partitions of which the node is a replica, in either placement */
+    int shares_machine;  /* 1 if another node of its machine holds one of its partitions */
 };
 
 /* The cluster's health, computed from the shards' reports by the quorum rules (R2 to R5). A
@@ -233,9 +235,16 @@ struct kho_health_report {
      * `copies_wanted` is the number that this worst partition should have. If `partitions_short` is
      * 0, both are the cluster's number of replicas. */
     unsigned copies_min, copies_wanted;
-    /* How many more nodes, or whole zones, can fail in the worst case before a partition becomes
-     * unavailable. Both are 0 if one already is. */
-    unsigned node_failures_tolerated, zone_failures_tolerated;
+    /* How many more nodes, machines or whole zones can fail in the worst case before a partition
+     * becomes unavailable. All are 0 if one already is. */
+    unsigned node_failures_tolerated, machine_failures_tolerated, zone_failures_tolerated;
+    unsigned machines, zones; /* those with a node that is up or joining */
+    /* Partitions with two replicas on one machine, or in one zone, after the current round of
+     * rebalancing. The former make the cluster degraded, unless `one_machine` is set. */
+    uint32_t partitions_sharing_machine, partitions_sharing_zone;
+    /* 1 if all nodes run on one machine. Unless their addresses are loopback addresses, as in a
+     * trial cluster, no zone may then fail. */
+    int one_machine;
     /* Partitions that have a replica among the nodes in options.stopping, and that are unavailable
      * now or would be without those nodes. It is safe to stop the nodes together if this is 0. */
     uint32_t partitions_lost_if_stopped;
@@ -614,7 +623,7 @@ enum kho_node_verb {
     KHO_NODE_REMOVE,        /* remove `name`, which holds no partitions, from the map */
     KHO_NODE_SET,           /* set the `weight` and `zone` of `name` */
     KHO_NODE_SET_AUTHORITY, /* make `name` the map authority */
-    KHO_NODE_REBALANCE,     /* begin the next rebalancing round, and change no node */
+    KHO_NODE_REBALANCE,     /* record the nodes' machines, and begin the next round */
     /* Set the `address` of `name`, and readmit it if its data directory is new. */
     KHO_NODE_SET_ADDRESS,
     /* Raise the cluster's replica count to `replicas`, in one round. The collections that have the
@@ -646,6 +655,9 @@ struct kho_node_change {
      * kho_lost_directory). */
     uint8_t erased[16];
     unsigned replicas; /* for SET_REPLICAS: 1 to KHO_REPLICAS_MAX */
+    /* For ADD, DRAIN and UNDRAIN: a further node to change in the same map, or NULL. Only its
+     * `name`, `address`, `zone`, `weight` and `next` are used. */
+    const struct kho_node_change *next;
 };
 struct kho_node_change_result {
     uint64_t epoch;           /* the epoch of the client's map when the call ended */
@@ -663,6 +675,7 @@ struct kho_node_change_result {
     /* The name in the certificate of the node at the given address, or empty. A signed map can list
      * the node only under this name; the error is KHO_ENODENAME otherwise. */
     char certified_name[KHO_PRINCIPAL_NAME_MAX + 1];
+    uint32_t subject; /* the node that an error is about: how many `next` links lead to it */
 };
 /* Receives the outcome of kho_node_change. `result` is valid during the callback. */
 typedef void (*kho_node_change_cb)(struct kho *client, int status,
@@ -907,17 +920,18 @@ typedef void (*kho_init_cb)(int status, const char *message, const void *map, si
 KHO_API int kho_cluster_init(struct uv_loop_s *loop, const struct kho_cluster_plan *plan,
                              uint32_t deadline_ms, kho_init_cb cb, void *arg);
 /* Computes the first map that kho_cluster_init would create, without contacting any node. Its
- * settings and placement are exact. Its ids, time and shard counts are placeholders, so it is only
- * for kho_map_decode. `ret_map` must have room for KHO_MAP_SIZE_MAX bytes.
+ * settings are exact, and it tells machines apart by their addresses. Its ids, time and shard
+ * counts are placeholders, so it is only for kho_map_decode. `ret_map` must have room for
+ * KHO_MAP_SIZE_MAX bytes.
  *
  * Returns the map's length. Otherwise returns -EINVAL, KHO_EADDRESS, KHO_ETOOLARGE or -ENOMEM, and
  * writes the cause to `ret_message`, a buffer of `message_size` bytes. */
 KHO_API int kho_cluster_preview(const struct kho_cluster_plan *plan, void *ret_map,
                                 char *ret_message, size_t message_size);
 /* Computes the share of all records, from 0 to 1, that each of `count` nodes holds once the cluster
- * is balanced. Only a node's zone, weight and state matter, and the nodes need not be those of a
- * map. Returns 0, -ENOMEM, or -EINVAL if `replicas` is invalid or exceeds the number of nodes that
- * accept records. */
+ * is balanced. Only a node's zone, machine, address, weight and state matter, and the nodes need
+ * not be those of a map. Returns 0, -ENOMEM, or -EINVAL if `replicas` is invalid or exceeds the
+ * number of nodes that accept records. */
 KHO_API int kho_node_shares(const struct kho_map_node *nodes, uint32_t count, unsigned replicas,
                             double *ret_shares);
 

@@ -17,6 +17,7 @@ struct shard_options {
     uint32_t shard_count; /* the number of shards in the data directory */
     struct kho_id incarnation;
     struct kho_id boot;
+    uint64_t machine; /* the id of the node's machine, or 0 if it is unknown */
     uint64_t seed;
     /* The size of a segment file: 32 MiB to 256 MiB, a multiple of 1 MiB. Tests may use as little
      * as 1 MiB if each of their records fits. */

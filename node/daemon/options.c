@@ -7,6 +7,7 @@
 #include <assert.h>
 
 #include <internal/base/address.h>
+#include <internal/base/hash.h>
 #include <internal/base/units.h>
 #include <internal/program/config.h>
 #include <internal/program/help.h>
@@ -103,6 +104,10 @@ static const struct spec run_specs[] = {
       "Address to listen on. The port defaults to 7700; port 0 selects a free one and logs it. "
       "Default: 127.0.0.1:7700."},
      KIND_ADDRESS, FILE_AT_START, FIELD(listen), 1, KHO_ADDRESS_SIZE},
+    {{"machine", "NAME",
+      "A name that all nodes of this machine share, so that they hold different records. Set it "
+      "in containers and cloned images. Default: KHO_MACHINE, or the contents of /etc/machine-id."},
+     KIND_TEXT, FILE_AT_START, FIELD(machine), 1, OPTIONS_NAME_MAX},
     {{"certs", "DIR",
       "Serve mutual TLS 1.3 with the files cert.pem, key.pem and ca.pem in DIR. The certificate "
       "must have the role node. The files are reloaded when they change and on SIGHUP. The node "
@@ -281,8 +286,9 @@ static bool command_line_read(struct args *args, int argc, char **argv)
         return args_fail(args,
                          "unexpected argument '%.200s': the data directory is already '%.200s'",
                          args->words[args->word_count - 1], data != NULL ? data : args->words[0]);
-    /* The environment variable selects the engine even if another program starts the node. */
-    return args_add_default(args, "io-engine", args_environment("KHO_IO_ENGINE"), "KHO_IO_ENGINE");
+    /* The environment variables apply even if another program starts the node. */
+    return args_add_default(args, "machine", args_environment("KHO_MACHINE"), "KHO_MACHINE") &&
+           args_add_default(args, "io-engine", args_environment("KHO_IO_ENGINE"), "KHO_IO_ENGINE");
 }
 
 /* Reads the command line and the configuration file into `options`. Returns false if the command
@@ -402,6 +408,20 @@ struct shard_tuning options_tuning(const struct options *options, uint32_t shard
                                  .erasure_period_ms = options->erasure_period_ms};
 }
 
+/* Returns the id of the node's machine, or 0 if that is unknown, as in most containers. */
+static uint64_t machine_of(const struct options *options)
+{
+    if (options->machine[0] != '\0')
+        return machine_id(options->machine);
+    char name[33];
+    FILE *file = fopen("/etc/machine-id", "re");
+    if (file == NULL)
+        return 0;
+    bool valid = fscanf(file, "%32[0-9a-f]", name) == 1;
+    fclose(file);
+    return valid ? machine_id(name) : 0;
+}
+
 void options_shard(const struct options *options, uint32_t shards, struct shard_options *ret_shard,
                    char *ret_warning)
 {
@@ -409,6 +429,7 @@ void options_shard(const struct options *options, uint32_t shards, struct shard_
     ret_warning[0] = '\0';
     shard_options_init(ret_shard);
     ret_shard->shard_count = shards;
+    ret_shard->machine = machine_of(options);
     ret_shard->clients_max = capacity_clients(clients_wanted(options, shards), shards, ret_warning);
     ret_shard->connections_max = ret_shard->clients_max + CAPACITY_ADMIN_CONNECTIONS;
     uint64_t memory = shard_memory(options, shards);

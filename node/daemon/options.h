@@ -18,7 +18,8 @@ struct options {
     /* Options of `run` and `check`. */
     char config[OPTIONS_PATH_MAX];
     char listen[KHO_ADDRESS_SIZE];
-    char certs[OPTIONS_PATH_MAX]; /* the certificate directory; empty if not given */
+    char certs[OPTIONS_PATH_MAX];   /* the certificate directory; empty if not given */
+    char machine[OPTIONS_NAME_MAX]; /* empty if not given */
     uint64_t insecure;
     uint64_t recluster_rate;
     uint64_t memory_bytes;

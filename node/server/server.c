@@ -116,6 +116,7 @@ void server_hello(const struct server *server, struct wire_hello_node *ret_hello
         .shard_count = options->shard_count,
         .incarnation = options->incarnation,
         .boot = options->boot,
+        .machine = options->machine,
         .durable = store_durable(store),
         .wall_ms = server->shared.now.wall_ms,
     };

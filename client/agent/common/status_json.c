@@ -265,6 +265,7 @@ static void fill_availability(json_t *json, const struct snapshot *snapshot)
     ADD_COUNT(json, &snapshot->availability, copies_min);
     ADD_COUNT(json, &snapshot->availability, copies_wanted);
     ADD_COUNT(json, &snapshot->availability, node_failures_tolerated);
+    ADD_COUNT(json, &snapshot->availability, machine_failures_tolerated);
     ADD_COUNT(json, &snapshot->availability, zone_failures_tolerated);
     json_t *zones = add(json, "critical_zones", json_array());
     LIST_EACH (zone, snapshot->critical_zones)
@@ -320,6 +321,8 @@ static void add_measurements(json_t *json, const struct snapshot *snapshot)
     add(json, "trash_bytes", count_if(snapshot->has_contents, snapshot->trash.bytes));
     add(json, "authority", text(snapshot_authority_name(snapshot)));
     add(json, "in_etcd", json_boolean(snapshot->authority == NULL));
+    ADD_COUNT(json, &snapshot->availability, machines);
+    ADD_COUNT(json, &snapshot->availability, partitions_sharing_machine);
     ADD_COUNT(json, snapshot, zones);
     ADD_COUNT(json, snapshot, partitions_sharing_zone);
     ADD_COUNT(json, snapshot, partitions_rebalancing);

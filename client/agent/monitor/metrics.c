@@ -208,6 +208,8 @@ static void add_cluster(struct scope scope, const struct snapshot *snapshot)
         "The working replicas of the partition that has the fewest.");
     add(scope, "kho_cluster_tolerated_node_failures", availability->node_failures_tolerated,
         "How many more nodes can fail before a partition becomes unavailable.");
+    add(scope, "kho_cluster_tolerated_machine_failures", availability->machine_failures_tolerated,
+        "How many more machines can fail before a partition becomes unavailable.");
     add(scope, "kho_cluster_tolerated_zone_failures", availability->zone_failures_tolerated,
         "How many more zones can fail before a partition becomes unavailable.");
     add_real(scope, "kho_cluster_version_lead_seconds",

@@ -61,8 +61,8 @@ static const char *separator_text(int separator, struct key_text *text)
 
 static void print_nodes(const struct kho_map *map)
 {
-    static const char *const titles[] = {"NODE",    "ADDRESS", "ZONE",   ">WEIGHT",
-                                         ">SHARDS", "STATE",   ">SINCE", ">PARTITIONS"};
+    static const char *const titles[] = {"NODE",  "ADDRESS", "ZONE",        ">WEIGHT", ">SHARDS",
+                                         "STATE", ">SINCE",  ">PARTITIONS", "MACHINE"};
     struct table table;
     struct small_text text;
     table_init(&table, titles, sizeof titles / sizeof titles[0]);
@@ -77,6 +77,7 @@ static void print_nodes(const struct kho_map *map)
         table_add(&table, states[node.state]);
         table_addf(&table, "%llu", (unsigned long long)node.since);
         table_add(&table, human_count(partitions_held(map, i), &text));
+        table_addf(&table, "%012llx", (unsigned long long)node.machine);
     }
     table_print(&table);
     table_fini(&table);
@@ -138,11 +139,12 @@ static json_t *nodes_json(const struct kho_map *map)
         json_array_append_new(
             list,
             abort_if_null(json_pack(
-                "{s:s, s:s, s:s, s:i, s:s, s:I, s:i, s:s, s:I, s:I, s:I}", "name", node.name,
+                "{s:s, s:s, s:s, s:i, s:s, s:I, s:i, s:s, s:I, s:I, s:I, s:o}", "name", node.name,
                 "incarnation", incarnation, "address", node.address, "port", node.port, "zone",
                 node.zone, "weight", (json_int_t)node.weight, "shards", node.shards, "state",
                 states[node.state], "since", (json_int_t)node.since, "readmitted",
-                (json_int_t)node.readmitted, "partitions", (json_int_t)partitions_held(map, i))));
+                (json_int_t)node.readmitted, "partitions", (json_int_t)partitions_held(map, i),
+                "machine", json_sprintf("%012llx", (unsigned long long)node.machine))));
     }
     return list;
 }

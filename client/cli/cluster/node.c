@@ -16,7 +16,28 @@
 #include "client/ops/erasure/node_erase.h"
 #include "client/ops/membership/change_error.h"
 
-/* Checks the options, connects and applies the change. Returns an exit code. */
+/* Applies the change to all nodes that the arguments select. Returns an exit code. */
+static int run_on_selected(const struct args *args, struct rebalance *rebalance,
+                           const struct kho_node_change *wanted, const char *outcome)
+{
+    struct node_names names = topology_select(rebalance->connection->client, args->words,
+                                              args->word_count, args_flag(args, "machine"));
+    struct kho_node_change *list = abort_if_null(calloc(names.count, sizeof *list));
+    for (size_t i = 0; i < names.count; i++) {
+        list[i] = *wanted;
+        list[i].name = names.items[i];
+        list[i].next = i + 1 < names.count ? &list[i + 1] : NULL;
+        if (args_flag(args, "machine"))
+            report_message("selected node %s", names.items[i]);
+    }
+    int code = node_change_show(args, rebalance, list, outcome);
+    free(list);
+    node_names_fini(&names);
+    return code;
+}
+
+/* Checks the options, connects and applies the change. If it lacks a name, the arguments select the
+ * nodes. Returns an exit code. */
 static int run(const struct args *args, struct kho_node_change *wanted, const char *outcome)
 {
     struct rebalance rebalance = {.remove = node_erase_and_remove};
@@ -24,11 +45,14 @@ static int run(const struct args *args, struct kho_node_change *wanted, const ch
     int code;
     if (!parse_max_rate(args, &rebalance.max_rate))
         return EXIT_USAGE;
-    if (wanted->address != NULL && node_address_check(wanted->address, &error) != 0)
-        return report_failure(&error);
+    for (const struct kho_node_change *one = wanted; one != NULL; one = one->next)
+        if (one->address != NULL && node_address_check(one->address, &error) != 0)
+            return report_failure(&error);
     rebalance.connection = connection_open_admin(args, &code);
     if (rebalance.connection != NULL)
-        code = node_change_show(args, &rebalance, wanted, outcome);
+        code = wanted->name == NULL && wanted->verb <= KHO_NODE_REMOVE
+                   ? run_on_selected(args, &rebalance, wanted, outcome)
+                   : node_change_show(args, &rebalance, wanted, outcome);
     connection_close(rebalance.connection);
     return code;
 }
@@ -44,11 +68,24 @@ static bool parse_weight(const struct args *args, unsigned *ret_weight)
 
 static int add_run(const struct args *args)
 {
-    struct kho_node_change wanted = {.verb = KHO_NODE_ADD,
-                                     .name = args->words[0],
-                                     .address = args->words[1],
-                                     .zone = args_text(args, "zone")};
-    return parse_weight(args, &wanted.weight) ? run(args, &wanted, "added") : EXIT_USAGE;
+    size_t count = args->word_count / 2;
+    unsigned weight;
+    if (args->word_count % 2 != 0)
+        return report_error(OPS_EUSAGE, "'%s' has no address; give a NAME and a HOST:PORT per node",
+                            args->words[args->word_count - 1]);
+    if (!parse_weight(args, &weight))
+        return EXIT_USAGE;
+    struct kho_node_change *list = abort_if_null(calloc(count, sizeof *list));
+    for (size_t i = 0; i < count; i++)
+        list[i] = (struct kho_node_change){.verb = KHO_NODE_ADD,
+                                           .name = args->words[2 * i],
+                                           .address = args->words[2 * i + 1],
+                                           .zone = args_text(args, "zone"),
+                                           .weight = weight,
+                                           .next = i + 1 < count ? &list[i + 1] : NULL};
+    int code = run(args, list, "added");
+    free(list);
+    return code;
 }
 
 static int replace_run(const struct args *args)
@@ -69,19 +106,19 @@ static int replace_run(const struct args *args)
 
 static int drain_run(const struct args *args)
 {
-    struct kho_node_change wanted = {.verb = KHO_NODE_DRAIN, .name = args->words[0]};
+    struct kho_node_change wanted = {.verb = KHO_NODE_DRAIN, .force = args_flag(args, "force")};
     return run(args, &wanted, "drained");
 }
 
 static int undrain_run(const struct args *args)
 {
-    struct kho_node_change wanted = {.verb = KHO_NODE_UNDRAIN, .name = args->words[0]};
+    struct kho_node_change wanted = {.verb = KHO_NODE_UNDRAIN};
     return run(args, &wanted, "undrained");
 }
 
 static int remove_run(const struct args *args)
 {
-    struct kho_node_change wanted = {.verb = KHO_NODE_REMOVE, .name = args->words[0]};
+    struct kho_node_change wanted = {.verb = KHO_NODE_REMOVE};
     return run(args, &wanted, "removed");
 }
 
@@ -214,7 +251,7 @@ static int readmit_run(const struct args *args)
     }
 
 static const struct option_spec join_options[] = {
-    {"zone", "ZONE", "The node's zone (default: its own zone, or that of the node it replaces)."},
+    {"zone", "ZONE", "The node's zone (default: that of its machine, or of the node it replaces)."},
     {"weight", "N",
      "The node's capacity relative to the others (default: 100, or that of the node it replaces)."},
     PLAN,
@@ -222,6 +259,15 @@ static const struct option_spec join_options[] = {
     {NULL, NULL, NULL},
 };
 static const struct option_spec plan_options[] = {PLAN, MAX_RATE_OPTION, {NULL, NULL, NULL}};
+static const struct option_spec select_options[] = {
+    MACHINE_OPTION, PLAN, MAX_RATE_OPTION, {NULL, NULL, NULL}};
+static const struct option_spec drain_options[] = {
+    MACHINE_OPTION,
+    {"force", NULL, "Proceed if one of the nodes is the map authority, and is permanently lost."},
+    PLAN,
+    MAX_RATE_OPTION,
+    {NULL, NULL, NULL},
+};
 static const struct option_spec set_address_options[] = {
     {"all", NULL, "Record the address of every moved node that is found among the seeds."},
     {NULL, NULL, NULL},
@@ -234,14 +280,14 @@ static const struct option_spec set_address_options[] = {
 
 const struct command command_node_add = {
     .words = "node add",
-    .arguments = "NAME HOST:PORT",
-    .summary = "Add a running, empty node and move data to it.",
+    .arguments = "NAME HOST:PORT...",
+    .summary = "Add running, empty nodes and move data to them.",
     .details = RESUMABLE,
     .examples = "kho node add d 10.0.0.4:7700 --zone rack1 --plan\n"
-                "kho node add d 10.0.0.4:7700 --zone rack1",
+                "kho node add d1 10.0.0.4:7700 d2 10.0.0.4:7701 --zone rack1",
     .options = join_options,
     .words_min = 2,
-    .words_max = 2,
+    .words_max = -1,
     .run = add_run,
 };
 const struct command command_node_replace = {
@@ -262,40 +308,41 @@ const struct command command_node_replace = {
 };
 const struct command command_node_drain = {
     .words = "node drain",
-    .arguments = "NAME",
-    .summary = "Move a node's data to the other nodes.",
+    .arguments = "NAME...",
+    .summary = "Move the data of some nodes to the others.",
     .details = "A drained node can be removed with 'kho node remove'.\n\n" RESUMABLE,
     .examples = "kho node drain d --plan\n"
-                "kho node drain d --max-rate 200M",
-    .options = plan_options,
+                "kho node drain d1 d2 --max-rate 200M\n"
+                "kho node drain --machine 10.0.0.4 --force",
+    .options = drain_options,
     .words_min = 1,
-    .words_max = 1,
+    .words_max = -1,
     .run = drain_run,
 };
 const struct command command_node_undrain = {
     .words = "node undrain",
-    .arguments = "NAME",
-    .summary = "Cancel a drain and move data back to the node.",
+    .arguments = "NAME...",
+    .summary = "Cancel a drain and move data back to the nodes.",
     .details = RESUMABLE,
     .examples = "kho node undrain d",
-    .options = plan_options,
+    .options = select_options,
     .words_min = 1,
-    .words_max = 1,
+    .words_max = -1,
     .run = undrain_run,
 };
 const struct command command_node_remove = {
     .words = "node remove",
-    .arguments = "NAME",
-    .summary = "Remove a drained node, or cancel a join in progress.",
+    .arguments = "NAME...",
+    .summary = "Remove drained nodes, or cancel a join in progress.",
     .details =
         "In a secured cluster, the command first makes the node erase its files, and waits for "
         "that. "
         "A node that is unreachable is removed too, but its data directory then keeps every new "
         "receipt open; see 'kho help node destroyed'.",
     .examples = "kho node remove d",
-    .options = plan_options,
+    .options = select_options,
     .words_min = 1,
-    .words_max = 1,
+    .words_max = -1,
     .run = remove_run,
 };
 const struct command command_node_reweight = {

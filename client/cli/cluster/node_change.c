@@ -95,16 +95,16 @@ static void print_done(const struct args *args, const struct rebalance *rebalanc
 static void interrupted_cb(void *arg)
 {
     const struct kho_node_change *wanted = arg;
-    const char *name = wanted->name;
+    const char *name = wanted->name, *more = wanted->next != NULL ? " ..." : "";
     ops_progress(&terminal_observer, NULL);
     if (wanted->verb == KHO_NODE_ADD)
         report_message(
-            "interrupted: run the command again, or cancel the change with 'kho node remove %s'",
-            name);
+            "interrupted: run the command again, or cancel the change with 'kho node remove %s%s'",
+            name, more);
     else if (wanted->verb == KHO_NODE_DRAIN)
         report_message(
-            "interrupted: run the command again, or cancel the change with 'kho node undrain %s'",
-            name);
+            "interrupted: run the command again, or cancel the change with 'kho node undrain %s%s'",
+            name, more);
     else
         report_message("interrupted: run the command again to resume");
     raise(SIGINT);
@@ -136,8 +136,9 @@ static void report_warnings(const struct rebalance *rebalance, const struct kho_
         zone_warning_report(warning);
         print_json_member("warnings", zone_warning_json(warning));
     }
-    if (wanted->address != NULL)
-        node_address_warn(client, wanted->address, &terminal_observer);
+    for (const struct kho_node_change *one = wanted; one != NULL && one->address != NULL;
+         one = one->next)
+        node_address_warn(client, one->address, &terminal_observer);
     if (wanted->plan && wanted->verb == KHO_NODE_REMOVE && rebalance->change.partitions_left > 0)
         report_message("the removal itself moves nothing; this plan shows what 'kho cluster "
                        "rebalance' would move afterwards");

@@ -23,4 +23,12 @@ void report_unchanged(void);
  * as "unreached" in the JSON result. Returns EXIT_OK, or EXIT_DEGRADED if there is such a node. */
 int report_withdrawal(struct connection *connection);
 
+/* The option of the commands that pass their arguments to topology_select(). */
+#define MACHINE_OPTION                                                                             \
+    {                                                                                              \
+        "machine", NULL,                                                                           \
+            "Select all nodes of each named machine. Give its name or id, or the name or host of " \
+            "one of its nodes."                                                                    \
+    }
+
 #endif

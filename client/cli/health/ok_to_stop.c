@@ -1,31 +1,31 @@
 /* ok_to_stop.c: `kho node ok-to-stop` says whether every partition would still have its quorums if
  * the named nodes stopped. */
 #include <stdlib.h>
-#include <string.h>
 
 #include "client/cli/common/commands.h"
 #include "client/cli/common/connect.h"
 #include "client/cli/output/print.h"
+#include "client/ops/cluster/topology.h"
 #include "client/ops/membership/stop_check.h"
 
-/* Returns the arguments joined by `separator`, for the caller to free. */
-static char *join_names(const struct args *args, const char *separator)
+/* Returns the names of the checked nodes as "a, b", for the caller to free. */
+static char *join_names(const struct stop_check *check)
 {
-    size_t size = 1;
-    for (size_t i = 0; i < args->word_count; i++)
-        size += strlen(args->words[i]) + strlen(separator);
-    char *names = abort_if_null(calloc(1, size)), *end = names;
-    for (size_t i = 0; i < args->word_count; i++)
-        end = stpcpy(stpcpy(end, i > 0 ? separator : ""), args->words[i]);
+    char *names = ops_format("%s", check->names[0]);
+    for (size_t i = 1; i < check->count; i++) {
+        char *longer = ops_format("%s, %s", names, check->names[i]);
+        free(names);
+        names = longer;
+    }
     return names;
 }
 
-static json_t *answer_json(const struct args *args, const struct stop_check *check)
+static json_t *answer_json(const struct stop_check *check)
 {
     const struct kho_health_report *report = &check->snapshot->availability;
     json_t *nodes = json_array();
-    for (size_t i = 0; i < args->word_count; i++)
-        json_array_append_new(nodes, json_string(args->words[i]));
+    for (size_t i = 0; i < check->count; i++)
+        json_array_append_new(nodes, json_string(check->names[i]));
     return json_pack(
         "{s:b, s:o, s:b, s:i, s:i, s:i, s:i, s:b, s:s?}", "ok_to_stop", check->ok, "nodes", nodes,
         "includes_authority", stop_check_names(check, check->snapshot->authority), "partitions",
@@ -39,7 +39,7 @@ static int report_answer(const struct args *args, const struct stop_check *check
 {
     const struct kho_health_report *report = &check->snapshot->availability;
     bool ok = check->ok;
-    char *names = join_names(args, ", ");
+    char *names = join_names(check);
     struct small_text count, total;
     human_count(report->partitions, &total);
     if (report->partitions_unavailable > 0)
@@ -62,7 +62,7 @@ static int report_answer(const struct args *args, const struct stop_check *check
             "copy; see 'kho status'",
             names, human_count(report->partitions_lost_if_stopped, &count), total.text);
     if (args_flag(args, "json")) {
-        print_json_result(answer_json(args, check), false);
+        print_json_result(answer_json(check), false);
     } else if (ok) {
         print_wrapped(stdout, 0, 0, "It is safe to stop %s: every partition keeps its quorums.",
                       names);
@@ -92,15 +92,22 @@ static int ok_to_stop_run(const struct args *args)
         return code;
     struct stop_check check;
     struct ops_error error;
-    int rc = stop_check_run(&check, connection, args->words, args->word_count,
+    bool machines = args_flag(args, "machine");
+    if (machines)
+        connection_refresh(connection); /* an outdated map could lack some nodes of a machine */
+    struct node_names names =
+        topology_select(connection->client, args->words, args->word_count, machines);
+    int rc = stop_check_run(&check, connection, (const char *const *)names.items, names.count,
                             !args_flag(args, "no-probe"), &error);
     code = rc == 0 ? report_answer(args, &check) : report_failure(&error);
     connection_close(connection);
     stop_check_fini(&check);
+    node_names_fini(&names);
     return code;
 }
 
 static const struct option_spec ok_to_stop_options[] = {
+    MACHINE_OPTION,
     {"no-probe", NULL, "Do not write test records; rely on what the nodes report."},
     {NULL, NULL, NULL},
 };
@@ -116,7 +123,7 @@ const struct command command_node_ok_to_stop = {
                "The answer describes this moment and reserves nothing, so two admins who ask at "
                "the same time can both get a yes.",
     .examples = "kho node ok-to-stop b && sudo systemctl restart kho-node@b\n"
-                "kho node ok-to-stop hn1 hn2 --json",
+                "kho node ok-to-stop --machine 10.0.0.2 --json",
     .options = ok_to_stop_options,
     .words_min = 1,
     .words_max = -1,

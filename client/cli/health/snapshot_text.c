@@ -147,6 +147,11 @@ static void print_tolerance(const struct snapshot *snapshot)
         return;
     if (nodes == 0)
         print_critical_zones(snapshot);
+    else if (availability->machine_failures_tolerated < nodes && !availability->one_machine)
+        print_wrapped(stdout, 0, 2,
+                      "The cluster tolerates the failure of any %u node%s, but of %u machine%s.",
+                      nodes, plural(nodes), availability->machine_failures_tolerated,
+                      plural(availability->machine_failures_tolerated));
     else if (zones == 0)
         print_wrapped(stdout, 0, 2,
                       "The cluster tolerates the failure of any %u node%s, but losing a whole zone "

@@ -321,6 +321,7 @@ static int init_identify(const struct client *client, struct cluster_init *init,
         return status;
     n->incarnation = hello->incarnation;
     n->key_id = hello->key_id;
+    n->machine = hello->machine;
     n->shards = (uint16_t)hello->shard_count;
     init->nodes[index].state = INIT_IDENTIFIED;
     init->identified_count++;

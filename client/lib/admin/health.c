@@ -9,10 +9,13 @@
  * The call fails like the status call, and also if a node to stop is not in the map. */
 #include "client/lib/admin/health.h"
 
+#include <internal/base/address.h>
+
 #include <internal/proto/map_signature.h>
 
 #include "client/lib/admin/status.h"
 #include "client/lib/placement/availability.h"
+#include "client/lib/placement/domain.h"
 
 enum {
     DAMAGE_PROBES_MAX = 512, /* partitions per PROBE request */
@@ -54,6 +57,8 @@ struct health {
     uint32_t damage_unfinished; /* damage queries that are running or paused */
     /* These two arrays are parallel to the nodes of the map. */
     struct availability_node *nodes;
+    struct map_node *entries; /* per node, like `domains` */
+    struct domain *domains;
     struct kho_node_health *node_health;
     char stopping[];
 };
@@ -344,15 +349,16 @@ static int health_begin(struct client *client, struct health *health, struct kho
     health->shards = client_allocate_zeroed(client, shard_count * sizeof *health->shards);
     health->nodes = client_allocate_zeroed(client, node_count * sizeof *health->nodes);
     health->node_health = client_allocate_zeroed(client, node_count * sizeof *health->node_health);
+    health->entries = client_allocate(client, node_count * sizeof *health->entries);
+    health->domains = client_allocate(client, node_count * sizeof *health->domains);
     if (health->damage == NULL || health->shards == NULL || health->nodes == NULL ||
-        health->node_health == NULL)
+        health->entries == NULL || health->domains == NULL || health->node_health == NULL)
         return -ENOMEM;
     for (uint32_t i = 0; i < shard_count; i++) {
         uint32_t index = status->shard_queries[i].node;
         struct availability_node *node = &health->nodes[index];
         if (node->shard_count++ == 0)
             node->shards = &health->shards[i];
-        node->zone = status->results[index].zone;
     }
     health->patience_end_ns = health->retry_ns = CLIENT_NEVER;
     health->map_hash = client->map.hash;
@@ -387,9 +393,13 @@ static void health_stop(struct client *client, struct admin_call *base)
     client_release(client, health->damage);
     client_release(client, health->shards);
     client_release(client, health->nodes);
+    client_release(client, health->entries);
+    client_release(client, health->domains);
     health->damage = NULL;
     health->shards = NULL;
     health->nodes = NULL;
+    health->entries = NULL;
+    health->domains = NULL;
     health->damage_unfinished = 0;
     status_stop(client, base);
 }
@@ -403,6 +413,42 @@ static void health_free_result(struct client *client, struct admin_call *base)
     status_free_result(client, base);
 }
 
+/* Computes the availability, with the machines that the nodes report now. */
+static void health_compute(struct client *client, struct health *health,
+                           struct kho_health_report *report)
+{
+    uint32_t count = health->status.node_count;
+    struct map_node *entries = health->entries;
+    for (uint32_t i = 0; i < count; i++) {
+        map_node(&client->map, i, &entries[i]);
+        routing_update_machine(client, &entries[i]);
+    }
+    bool one_machine = domains_find(entries, count, health->domains);
+    for (uint32_t i = 0; i < count; i++) {
+        health->nodes[i].machine = health->domains[i].machine;
+        health->nodes[i].zone = health->domains[i].zone;
+    }
+    availability_compute(&client->map, health->nodes, report, health->node_health);
+    bool machine_seen[KHO_MAP_NODES_MAX] = {false}, zone_seen[KHO_MAP_NODES_MAX] = {false};
+    for (uint32_t i = 0; i < count; i++) {
+        const struct domain *domain = &health->domains[i];
+        if (entries[i].state != MAP_NODE_UP && entries[i].state != MAP_NODE_JOINING)
+            continue;
+        report->machines += !machine_seen[domain->machine];
+        report->zones += !zone_seen[domain->zone];
+        machine_seen[domain->machine] = zone_seen[domain->zone] = true;
+    }
+    report->one_machine = one_machine;
+    if (one_machine) {
+        report->machines = 1;
+        report->machine_failures_tolerated = 0;
+        if (address_scope(entries[0].address) != ADDRESS_LOOPBACK)
+            report->zone_failures_tolerated = 0;
+    } else if (report->partitions_sharing_machine > 0) {
+        report->verdict = KHO_DEGRADED;
+    }
+}
+
 static void health_finish(struct client *client, struct admin_call *base, int code,
                           struct kho_now now)
 {
@@ -412,7 +458,7 @@ static void health_finish(struct client *client, struct admin_call *base, int co
         return;
     status_finish(client, base, code, now);
     health_update_shards(client, health);
-    availability_compute(&client->map, health->nodes, report, health->node_health);
+    health_compute(client, health, report);
     report->node_count = health->status.node_count;
     report->nodes = health->status.results;
     report->node_health = health->node_health;

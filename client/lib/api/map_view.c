@@ -45,6 +45,7 @@ void kho_map_node(const struct kho_map *map, uint32_t index, struct kho_map_node
     *ret_node = (struct kho_map_node){.port = node.port,
                                       .shards = node.shards,
                                       .weight = node.weight,
+                                      .machine = node.machine,
                                       .state = (enum kho_node_state)node.state,
                                       .since = node.since,
                                       .readmitted = node.readmitted};

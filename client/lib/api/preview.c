@@ -6,6 +6,7 @@
 
 #include "client/lib/admin/bootstrap_spec.h"
 #include "client/lib/api/options.h"
+#include "client/lib/placement/domain.h"
 #include "client/lib/placement/targets.h"
 
 int kho_cluster_preview(const struct kho_cluster_plan *plan, void *ret_map, char *ret_message,
@@ -23,14 +24,19 @@ int kho_cluster_preview(const struct kho_cluster_plan *plan, void *ret_map, char
     size_t cells = (size_t)parsed.partitions * parsed.replicas;
     uint16_t *table = calloc(cells, sizeof *table);
     uint32_t *since = calloc(cells, sizeof *since);
-    rc = table != NULL && since != NULL ? bootstrap_spec_place(&parsed, table, since) : -ENOMEM;
+    struct domain *domains = calloc(parsed.node_count, sizeof *domains);
+    rc = table != NULL && since != NULL && domains != NULL
+             ? bootstrap_spec_place(&parsed, table, since)
+             : -ENOMEM;
     if (rc == 0) {
         struct map_parts parts = bootstrap_spec_parts(&parsed, table, since);
+        domains_find(parsed.nodes, parsed.node_count, domains);
         /* A valid map needs ids that are distinct and not zero. */
         parts.cluster.bytes[0] = 1;
         for (uint32_t i = 0; i < parsed.node_count; i++) {
             kho_store32(parsed.nodes[i].incarnation.bytes, i + 1);
             parsed.nodes[i].shards = 1;
+            memmove(parsed.nodes[i].zone, domains[i].zone_name, sizeof parsed.nodes[i].zone);
         }
         map_encode(&parts, ret_map);
         rc = (int)map_size(&parts);
@@ -39,6 +45,7 @@ int kho_cluster_preview(const struct kho_cluster_plan *plan, void *ret_map, char
     }
     free(table);
     free(since);
+    free(domains);
     bootstrap_spec_fini(&parsed);
     return rc;
 }
@@ -54,6 +61,8 @@ int kho_node_shares(const struct kho_map_node *nodes, uint32_t count, unsigned r
         return -ENOMEM;
     for (uint32_t i = 0; i < count; i++) {
         members[i].weight = nodes[i].weight;
+        members[i].machine = nodes[i].machine;
+        memcpy(members[i].address, nodes[i].address, sizeof members[i].address - 1);
         members[i].state = (uint8_t)nodes[i].state;
         memcpy(members[i].zone, nodes[i].zone, sizeof members[i].zone - 1);
     }

@@ -155,24 +155,32 @@ static bool survives(const struct replica_set *set, replica_mask_t stopped,
     return true;
 }
 
-/* Returns how many nodes, or zones if `by_zone` is set, can fail before the set is unavailable. The
- * result is at most `limit`. */
+enum unit { UNIT_NODE, UNIT_MACHINE, UNIT_ZONE };
+
+/* Returns the replicas that fail together with replica `k` if its node, machine or zone fails. */
+static replica_mask_t group_of(const struct replica_set *set, const struct availability_node *nodes,
+                               enum unit unit, uint32_t k)
+{
+    const struct availability_node *node = &nodes[set->nodes[k]];
+    replica_mask_t group = replica_bit(k);
+    for (uint32_t j = 0; unit != UNIT_NODE && j < set->count; j++) {
+        const struct availability_node *other = &nodes[set->nodes[j]];
+        group |= bit_if(
+            unit == UNIT_ZONE ? other->zone == node->zone : other->machine == node->machine, j);
+    }
+    return group;
+}
+
+/* Returns how many units can fail before the set is unavailable, but at most `limit`. */
 static unsigned failures_tolerated(const struct replica_set *set,
-                                   const struct availability_node *nodes, bool by_zone,
+                                   const struct availability_node *nodes, enum unit unit,
                                    unsigned limit)
 {
     replica_mask_t groups[REPLICA_INDEXES_MAX] = {0}, grouped = 0;
     uint32_t group_count = 0;
-    for (uint32_t k = 0; limit > 0 && k < set->count; k++) {
-        if ((grouped & replica_bit(k)) != 0)
-            continue;
-        const char *zone = nodes[set->nodes[k]].zone;
-        replica_mask_t group = replica_bit(k);
-        for (uint32_t j = k + 1; by_zone && zone[0] != '\0' && j < set->count; j++)
-            group |= bit_if(strcmp(nodes[set->nodes[j]].zone, zone) == 0, j);
-        groups[group_count++] = group;
-        grouped |= group;
-    }
+    for (uint32_t k = 0; limit > 0 && k < set->count; k++)
+        if ((grouped & replica_bit(k)) == 0)
+            grouped |= groups[group_count++] = group_of(set, nodes, unit, k);
     while (limit > 0 && !survives(set, 0, groups, group_count, limit))
         limit--;
     return limit;
@@ -227,15 +235,36 @@ static void examine(const struct replica_set *set, const struct availability_nod
     if (set->working != all)
         note_copies(set, findings);
     report->node_failures_tolerated =
-        failures_tolerated(set, nodes, false, report->node_failures_tolerated);
+        failures_tolerated(set, nodes, UNIT_NODE, report->node_failures_tolerated);
+    report->machine_failures_tolerated =
+        failures_tolerated(set, nodes, UNIT_MACHINE, report->machine_failures_tolerated);
     report->zone_failures_tolerated =
-        failures_tolerated(set, nodes, true, report->zone_failures_tolerated);
+        failures_tolerated(set, nodes, UNIT_ZONE, report->zone_failures_tolerated);
     for (uint32_t k = 0; k < set->count; k++) {
         struct kho_node_health *health = &node_health[set->nodes[k]];
         health->safe_to_stop =
             health->safe_to_stop && available && available_without(set, replica_bit(k));
         health->can_read &= (set->respond & replica_bit(k)) != 0;
     }
+}
+
+/* Counts the partition if two replicas of its current placement share a machine or a zone. */
+static void count_sharing(const struct replica_set *set, const struct availability_node *nodes,
+                          struct kho_health_report *report, struct kho_node_health *node_health)
+{
+    replica_mask_t current = set->placements.current;
+    bool machine = false, zone = false;
+    for (uint32_t k = 0; k < set->count; k++) {
+        if ((current & replica_bit(k)) == 0)
+            continue;
+        zone |= (group_of(set, nodes, UNIT_ZONE, k) & current) != replica_bit(k);
+        if ((group_of(set, nodes, UNIT_MACHINE, k) & current) == replica_bit(k))
+            continue;
+        machine = true;
+        node_health[set->nodes[k]].shares_machine = 1;
+    }
+    report->partitions_sharing_machine += machine;
+    report->partitions_sharing_zone += zone;
 }
 
 static struct kho_node_health node_health_from_shards(const struct availability_node *node)
@@ -260,6 +289,7 @@ void availability_compute(const struct map *map, const struct availability_node 
         .copies_min = map->replicas,
         .copies_wanted = map->replicas,
         .node_failures_tolerated = map->replicas,
+        .machine_failures_tolerated = map->replicas,
         .zone_failures_tolerated = map->replicas,
     };
     for (uint32_t i = 0; i < map->node_count; i++)
@@ -274,6 +304,7 @@ void availability_compute(const struct map *map, const struct availability_node 
         /* The last set has the most replicas, so it includes the nodes of all others. */
         for (uint32_t k = 0; k < set.count; k++)
             ret_nodes[set.nodes[k]].partitions++;
+        count_sharing(&set, nodes, ret_report, ret_nodes);
         ret_report->partitions_unreadable += findings.unreadable;
         ret_report->partitions_unwritable += findings.unwritable;
         ret_report->partitions_unavailable += findings.unreadable || findings.unwritable;

@@ -28,8 +28,8 @@ struct availability_shard {
 struct availability_node {
     const struct availability_shard *shards;
     uint32_t shard_count;
-    const char *zone; /* empty if the node is in a zone of its own */
-    bool stopping;    /* the caller asks what would be lost if this node were stopped */
+    uint32_t machine, zone; /* as in struct domain */
+    bool stopping;          /* the caller asks what would be lost if this node were stopped */
 };
 
 /* In the two functions below, `nodes` has one entry per node of the map. They check the cluster's
@@ -37,7 +37,7 @@ struct availability_node {
 
 /* Returns true if every partition can be read and written. */
 bool availability_complete(const struct map *map, const struct availability_node *nodes);
-/* Sets the members of `ret_report` from `epoch` to `partitions_worst`, and zeroes the
+/* Sets the members of `ret_report` that describe partitions and failures, and zeroes the
  * others. `ret_nodes` receives one entry per node. */
 void availability_compute(const struct map *map, const struct availability_node *nodes,
                           struct kho_health_report *ret_report, struct kho_node_health *ret_nodes);

@@ -198,21 +198,6 @@ static void cancel_cycles(struct placement *p, struct cycles *graph)
     }
 }
 
-/* Puts each node that keeps a partition back at its previous replica index. */
-static void restore_columns(struct placement *p)
-{
-    for (uint32_t i = 0; i < p->partitions; i++) {
-        const uint16_t *previous = p->current + (size_t)i * p->width;
-        uint16_t *cells = row_of(p, i);
-        for (uint32_t k = 0; k < p->width; k++)
-            for (uint32_t j = 0; j < p->width; j++)
-                if (cells[j] == previous[k]) {
-                    cells[j] = cells[k];
-                    cells[k] = previous[k];
-                }
-    }
-}
-
 int placement_minimise_moves(struct placement *p)
 {
     size_t n = p->targets.node_count + 1u;
@@ -231,7 +216,6 @@ int placement_minimise_moves(struct placement *p)
         graph.predecessor = graph.cell + n * n;
         graph.visited_by = graph.predecessor + n;
         cancel_cycles(p, &graph);
-        restore_columns(p);
     }
     free(graph.cost);
     free(graph.cell);

@@ -1,13 +1,14 @@
-/* placement.c: computes the assignment table from the nodes' targets (targets.h), in four stages:
+/* placement.c: computes the assignment table from the nodes' targets (targets.h), in five stages:
  *
  * - keep_valid_cells() copies the current table. It leaves empty the cells of ineligible nodes, and
- *   those that break the zone rule.
+ *   those that break the rules for a row.
  * - fill_empty_cells() gives each empty cell to the allowed zone that is furthest below its target,
  *   and within it to the node that is furthest below its target.
  * - placement_equalise() takes cells from nodes above their target. A cell goes to another zone if
  *   its whole zone is above its target, and otherwise stays within the zone. The data of each cell
  *   moves at most once.
  * - placement_minimise_moves() looks for a smaller change that meets the same targets.
+ * - placement_spread_shards() exchanges cells between nodes to balance the shards of each.
  *
  * The order of the rows and the tie-breaks come from a hash, not from indexes. Otherwise six nodes
  * would always form the same two triples, and the loss of one node would load only two others.
@@ -23,6 +24,7 @@
 #include "client/lib/placement/balance.h"
 #include "client/lib/placement/min_moves.h"
 #include "client/lib/placement/placement_table.h"
+#include "client/lib/placement/shards.h"
 
 /* --- Emptying and filling --------------------------------------------------------------------- */
 
@@ -78,7 +80,22 @@ static void order_new_row(const struct placement *p, uint32_t row, uint32_t *pre
     }
 }
 
-static void fill_empty_cells(struct placement *p, uint32_t *prefix_counts)
+/* Puts each node that keeps a partition back at its previous replica index. */
+static void restore_columns(struct placement *p)
+{
+    for (uint32_t i = 0; i < p->partitions; i++) {
+        const uint16_t *previous = p->current + (size_t)i * p->width;
+        uint16_t *cells = row_of(p, i);
+        for (uint32_t k = 0; k < p->width; k++)
+            for (uint32_t j = 0; j < p->width; j++)
+                if (cells[j] == previous[k]) {
+                    cells[j] = cells[k];
+                    cells[k] = previous[k];
+                }
+    }
+}
+
+static void fill_empty_cells(struct placement *p)
 {
     for (uint32_t i = 0; i < p->partitions; i++) {
         uint16_t *cells = row_of(p, p->order[i]);
@@ -91,8 +108,6 @@ static void fill_empty_cells(struct placement *p, uint32_t *prefix_counts)
             KHO_ASSERT(node != NO_INDEX);
             cell_set(p, &cells[k], node);
         }
-        if (prefix_counts != NULL)
-            order_new_row(p, p->order[i], prefix_counts);
     }
 }
 
@@ -109,7 +124,7 @@ static void shuffle_rows(struct placement *p)
     }
 }
 
-static int placement_run(struct placement *p, const uint16_t *current)
+static int placement_run(struct placement *p, const struct map_node *nodes, const uint16_t *current)
 {
     const struct targets *targets = &p->targets;
     uint32_t n = targets->node_count, z = targets->zone_count;
@@ -137,12 +152,18 @@ static int placement_run(struct placement *p, const uint16_t *current)
         rc = targets_round(targets, p->load, p->target, p->zone_target);
         if (rc == 0) {
             heaps_build(p, items);
-            fill_empty_cells(p, prefix_counts);
+            fill_empty_cells(p);
             rc = placement_equalise(p);
         }
         if (rc == 0)
             rc = placement_minimise_moves(p);
+        if (rc == 0)
+            rc = placement_spread_shards(p, nodes);
     }
+    if (rc == 0 && current != NULL)
+        restore_columns(p);
+    for (uint32_t i = 0; rc == 0 && current == NULL && i < p->partitions; i++)
+        order_new_row(p, p->order[i], prefix_counts);
     free(p->memory);
     free(p->nodes);
     free(prefix_counts);
@@ -160,7 +181,7 @@ int placement_balance(const struct map_node *nodes, uint32_t node_count, uint32_
     int rc =
         p.table == NULL ? -ENOMEM : targets_init(&p.targets, nodes, node_count, partitions, width);
     if (rc == 0)
-        rc = placement_run(&p, current);
+        rc = placement_run(&p, nodes, current);
     if (rc == 0)
         memcpy(ret_table, p.table, bytes);
     if (p.table != NULL)

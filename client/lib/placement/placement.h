@@ -2,9 +2,10 @@
  * Only admin tools compute it. Clients read the table from the map.
  *
  * The table has one row per partition, stored consecutively, and `width` cells per row, one per
- * replica. A cell holds a node index or PLACEMENT_NONE. A row never contains a node twice, and
- * contains two nodes of one zone only if there are too few zones. The zones are then used as evenly
- * as possible. A node without a zone name forms its own zone. A node is ineligible, and holds
+ * replica. A cell holds a node index or PLACEMENT_NONE. A row never contains a node twice. It
+ * contains two nodes of one machine only if there are too few machines, and two of one zone only if
+ * there are too few zones (domain.h). These are then used as evenly as possible.
+ * A node is ineligible, and holds
  * nothing, if it is draining, is out or has weight 0.
  *
  * A node's load is the number of cells that it holds, and its target is the number that it should
@@ -19,11 +20,11 @@
 
 #define PLACEMENT_NONE UINT16_MAX
 
-/* Fills `ret_table` so that every node is within one cell of its target. The result differs as
- * little as possible from the table `current`, and a node that remains in its row keeps its replica
- * index. A collection with k replicas uses only the first k columns. If `current` is NULL, the
- * first k columns are therefore also balanced by weight, for every k. The same input gives the same
- * table on every machine.
+/* Fills `ret_table` so that every node is within one cell of its target, and its shards are
+ * balanced (shards.h). The result differs as little as possible from the table `current`, and a
+ * node that remains in its row keeps its replica index. A collection with k replicas uses only the
+ * first k columns. If `current` is NULL, the first k columns are therefore also balanced by weight,
+ * for every k. The same input gives the same table on every machine.
  *
  * Returns 0, -EINVAL if fewer than `width` nodes are eligible, or -ENOMEM. After an error,
  * `ret_table` is unchanged. */

@@ -49,10 +49,15 @@ static void heap_sift(const struct placement *p, struct heap *heap, uint32_t at)
     heap_put(heap, at, item);
 }
 
+/* Orders the items by inserting them one at a time, because heap_sift() requires that all other
+ * items are in order. */
 static void heap_build(const struct placement *p, struct heap *heap)
 {
-    for (uint32_t at = heap->count; at-- > 0;)
+    uint32_t count = heap->count;
+    for (uint32_t at = 0; at < count; at++) {
+        heap->count = at + 1;
         heap_sift(p, heap, at);
+    }
 }
 
 void heaps_build(struct placement *p, uint32_t *items)
@@ -78,12 +83,19 @@ void heaps_build(struct placement *p, uint32_t *items)
 
 /* --- Rows ------------------------------------------------------------------------------------- */
 
-static bool row_has(const struct placement *p, const uint16_t *cells, uint32_t node)
+/* Returns true if the node is not in the row yet, and its machine is allowed in the row in place of
+ * cell `except`. */
+static bool row_allows_node(const struct placement *p, const uint16_t *cells, uint32_t except,
+                            uint32_t node)
 {
-    bool found = false;
-    for (uint32_t k = 0; k < p->width; k++)
-        found |= cells[k] == node;
-    return found;
+    const uint32_t *machine = p->targets.machine;
+    uint32_t count = 0;
+    for (uint32_t k = 0; k < p->width; k++) {
+        if (cells[k] == node)
+            return false;
+        count += k != except && cells[k] != PLACEMENT_NONE && machine[cells[k]] == machine[node];
+    }
+    return count < p->targets.machine_limit_per_row;
 }
 
 /* Returns true if a node of the zone is allowed in the row in place of cell `except`. */
@@ -93,12 +105,12 @@ static bool row_allows_zone(const struct placement *p, const uint16_t *cells, ui
     uint32_t count = 0;
     for (uint32_t k = 0; k < p->width; k++)
         count += k != except && cells[k] != PLACEMENT_NONE && p->targets.zone[cells[k]] == zone;
-    return count < kho_min(p->targets.zone_limit_per_row, p->targets.zone_node_counts[zone]);
+    return count < p->targets.zone_row_cells_max[zone];
 }
 
 bool row_allows(const struct placement *p, const uint16_t *cells, uint32_t except, uint32_t node)
 {
-    return p->targets.zone[node] != NO_INDEX && !row_has(p, cells, node) &&
+    return p->targets.zone[node] != NO_INDEX && row_allows_node(p, cells, except, node) &&
            row_allows_zone(p, cells, except, p->targets.zone[node]);
 }
 
@@ -121,39 +133,30 @@ void cell_set(struct placement *p, uint16_t *cell, uint32_t node)
 }
 
 /* Returns the item with the largest deficit among those allowed in cell `k` of the row `cells`, or
- * NO_INDEX. The items are zones if `zones` is set, and otherwise nodes. The search is best-first
- * from the root. Only the few items already in the row are skipped, so it is short. */
-static uint32_t heap_neediest(const struct placement *p, const struct heap *heap,
-                              const uint16_t *cells, uint32_t k, bool zones)
+ * NO_INDEX. It searches the subtree at position `at`, and descends only below items that are not
+ * allowed. */
+static uint32_t heap_neediest(const struct placement *p, const struct heap *heap, uint32_t at,
+                              const uint16_t *cells, uint32_t k)
 {
-    uint32_t frontier[2 * KHO_MAP_REPLICAS_MAX + 4], count = 0;
-    if (heap->count > 0)
-        frontier[count++] = 0;
-    while (count > 0) {
-        uint32_t best = 0;
-        for (uint32_t i = 1; i < count; i++)
-            if (heap->key(p, heap->items[frontier[i]]) > heap->key(p, heap->items[frontier[best]]))
-                best = i;
-        uint32_t at = frontier[best], item = heap->items[at];
-        if (zones ? row_allows_zone(p, cells, k, item) : !row_has(p, cells, item))
-            return item;
-        frontier[best] = frontier[--count];
-        for (uint32_t child = 2 * at + 1; child <= 2 * at + 2; child++)
-            if (child < heap->count) {
-                KHO_ASSERT(count < KHO_COUNT_OF(frontier));
-                frontier[count++] = child;
-            }
-    }
-    return NO_INDEX;
+    if (at >= heap->count)
+        return NO_INDEX;
+    uint32_t item = heap->items[at];
+    if (heap == &p->zones ? row_allows_zone(p, cells, k, item) : row_allows_node(p, cells, k, item))
+        return item;
+    uint32_t left = heap_neediest(p, heap, 2 * at + 1, cells, k);
+    uint32_t right = heap_neediest(p, heap, 2 * at + 2, cells, k);
+    if (left == NO_INDEX || right == NO_INDEX)
+        return left == NO_INDEX ? right : left;
+    return heap->key(p, right) > heap->key(p, left) ? right : left;
 }
 
 uint32_t neediest_zone(const struct placement *p, const uint16_t *cells, uint32_t k)
 {
-    return heap_neediest(p, &p->zones, cells, k, true);
+    return heap_neediest(p, &p->zones, 0, cells, k);
 }
 
 uint32_t neediest_node(const struct placement *p, uint32_t zone, const uint16_t *cells, uint32_t k)
 {
     KHO_ASSERT(zone < p->targets.zone_count);
-    return heap_neediest(p, &p->nodes[zone], cells, k, false);
+    return heap_neediest(p, &p->nodes[zone], 0, cells, k);
 }

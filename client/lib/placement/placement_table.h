@@ -1,5 +1,5 @@
-/* placement_table.h: the table under construction, shared by placement.c, balance.c and
- * min_moves.c. A node's deficit is its target minus its load. */
+/* placement_table.h: the table under construction, shared by the stages that placement.c
+ * lists. A node's deficit is its target minus its load. */
 #ifndef KHO_CLIENT_LIB_PLACEMENT_PLACEMENT_TABLE_H
 #define KHO_CLIENT_LIB_PLACEMENT_PLACEMENT_TABLE_H
 
@@ -40,8 +40,8 @@ static inline uint16_t *row_of(const struct placement *p, uint32_t row)
     return p->table + (size_t)row * p->width;
 }
 /* Returns true if `node` may replace the holder of cell number `except` in the row `cells`. The
- * node must be eligible, must not be in the row yet, and must not exceed the row's limit for its
- * zone. */
+ * node must be eligible, must not be in the row yet, and must not exceed the row's limits for its
+ * machine and its zone. */
 bool row_allows(const struct placement *p, const uint16_t *cells, uint32_t except, uint32_t node);
 /* Assigns the cell to the node, and updates the loads and the heaps. */
 void cell_set(struct placement *p, uint16_t *cell, uint32_t node);

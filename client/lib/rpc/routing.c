@@ -64,6 +64,15 @@ struct session *routing_session(struct client *client, uint32_t node, uint32_t s
     return endpoint->sessions[shard];
 }
 
+void routing_update_machine(const struct client *client, struct map_node *node)
+{
+    int index = map_node_by_incarnation(&client->map, &node->incarnation);
+    const struct session *session = index >= 0 ? client->endpoints[index]->sessions[0] : NULL;
+    if (session != NULL && session->hello_known && session->hello.status == 0 &&
+        kho_id_equal(&session->hello.incarnation, &node->incarnation))
+        node->machine = session->hello.machine;
+}
+
 uint32_t routing_shard(const struct client *client, uint32_t node, uint32_t partition)
 {
     return KHO_MUTATION(wrong_shard) ? 0 : partition % client->endpoints[node]->shards;

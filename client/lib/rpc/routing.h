@@ -44,6 +44,9 @@ int routing_map_adopt(struct client *client, const uint8_t *bytes, size_t len, s
  * which then connects. Returns NULL if memory runs out. `node` and `shard` must be in range. */
 struct session *routing_session(struct client *client, uint32_t node, uint32_t shard,
                                 struct kho_now now);
+/* Sets node->machine to what the node of the current map with the same data directory has last
+ * reported to this client, if anything. */
+void routing_update_machine(const struct client *client, struct map_node *node);
 /* Parses the seed addresses of options.cluster and starts to look for the map. Returns 0, -EINVAL
  * or -ENOMEM. */
 int routing_open(struct client *client, const char *seeds, struct kho_now now);

@@ -9,6 +9,7 @@
 #include <string.h>
 
 #include <internal/base/address.h>
+#include <internal/base/hash.h>
 
 #include "client/ops/base/memory.h"
 
@@ -166,28 +167,55 @@ unsigned topology_zone_count(struct kho *client)
     return zones;
 }
 
-static bool shares_zone(const struct kho_map *map, uint32_t partition)
+/* Returns how well `word` names the node's machine. A machine's own name or id ranks highest. */
+static int machine_match(const struct kho_map_node *node, const char *word)
 {
-    struct kho_map_node nodes[KHO_REPLICAS_MAX];
-    struct kho_map_partition replicas;
-    kho_map_partition(map, partition, &replicas);
-    for (uint32_t k = 0; k < replicas.count; k++) {
-        kho_map_node(map, replicas.nodes[k], &nodes[k]);
-        for (uint32_t j = 0; j < k && nodes[k].zone[0] != '\0'; j++)
-            if (strcmp(nodes[j].zone, nodes[k].zone) == 0)
-                return true;
-    }
-    return false;
+    char id[17];
+    snprintf(id, sizeof id, "%012llx", (unsigned long long)node->machine);
+    if (node->machine == machine_id(word) || strcmp(id, word) == 0)
+        return 2;
+    return strcmp(node->name, word) == 0 || strcmp(node->address, word) == 0;
 }
 
-unsigned topology_partitions_sharing_zone(struct kho *client)
+/* Appends the nodes of the machine that `word` names, or `word` itself if it names none. */
+static void add_machine(const struct kho_map *map, const char *word, struct node_names *names)
 {
-    struct kho_map map;
-    uint32_t partitions = topology_map(client, &map) ? map.partitions : 0;
-    unsigned sharing = 0;
-    for (uint32_t partition = 0; partition < partitions; partition++)
-        sharing += shares_zone(&map, partition);
-    return sharing;
+    struct kho_map_node node, found = {.machine = 0};
+    int best = 0;
+    for (uint32_t i = 0; i < map->node_count; i++) {
+        kho_map_node(map, i, &node);
+        if (machine_match(&node, word) > best) {
+            best = machine_match(&node, word);
+            found = node;
+        }
+    }
+    if (best == 0)
+        *ARRAY_PUSH(names->items, names->count) = abort_if_null(strdup(word));
+    for (uint32_t i = 0; best > 0 && i < map->node_count; i++) {
+        kho_map_node(map, i, &node);
+        if (node.machine != 0 && found.machine != 0 ? node.machine == found.machine
+                                                    : strcmp(node.address, found.address) == 0)
+            *ARRAY_PUSH(names->items, names->count) = abort_if_null(strdup(node.name));
+    }
+}
+
+struct node_names topology_select(struct kho *client, const char *const *words, size_t count,
+                                  bool machines)
+{
+    struct node_names names = {.count = 0};
+    struct kho_map map = {.node_count = 0};
+    if (machines)
+        topology_map(client, &map);
+    for (size_t i = 0; i < count; i++)
+        add_machine(&map, words[i], &names);
+    return names;
+}
+
+void node_names_fini(struct node_names *names)
+{
+    for (size_t i = 0; i < names->count; i++)
+        free(names->items[i]);
+    free(names->items);
 }
 
 /* --- Unequal zones ---------------------------------------------------------------------------- */
@@ -278,12 +306,14 @@ struct topology_warning topology_check_map(const struct kho_map *map,
                                            const struct kho_node_change *change)
 {
     uint32_t count = map->node_count;
-    struct kho_map_node *nodes = abort_if_null(calloc(count + 1, sizeof *nodes));
+    struct kho_map_node *nodes = abort_if_null(calloc(count, sizeof *nodes));
     for (uint32_t i = 0; i < count; i++)
         kho_map_node(map, i, &nodes[i]);
-    if (change != NULL)
-        count = predict_change(nodes, count, change);
     unsigned replicas = change != NULL && change->replicas != 0 ? change->replicas : map->replicas;
+    for (; change != NULL; change = change->next) {
+        nodes = abort_if_null(reallocarray(nodes, count + 1, sizeof *nodes));
+        count = predict_change(nodes, count, change);
+    }
     struct topology_warning warning = overload_warning(nodes, count, replicas);
     free(nodes);
     return warning;

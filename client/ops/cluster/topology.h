@@ -33,9 +33,17 @@ void topology_warn_loopback_names(const char *entered, const char *all,
 /* Returns the number of zones that have a node whose state in the map is "up" or "joining". A node
  * without a zone counts as a zone of its own. */
 unsigned topology_zone_count(struct kho *client);
-/* Returns the number of partitions that will have two replicas in one zone after the current round
- * of rebalancing. */
-unsigned topology_partitions_sharing_zone(struct kho *client);
+
+struct node_names {
+    char **items;
+    size_t count;
+};
+/* Copies the `count` node names in `words`. If `machines` is set, a word stands for all nodes of a
+ * machine, and is its name, its id, or the name or host of one of its nodes. A word that matches
+ * nothing is copied as it is. The caller calls node_names_fini(). */
+struct node_names topology_select(struct kho *client, const char *const *words, size_t count,
+                                  bool machines);
+void node_names_fini(struct node_names *names);
 
 struct topology_warning {
     const char *code; /* a stable name for programs; NULL if there is nothing to warn of */

@@ -295,6 +295,31 @@ static void add_probe_failure(struct snapshot *snapshot)
                        "Read the logs of the nodes, and check their disks and network.");
 }
 
+static void add_shared_machine(struct snapshot *snapshot)
+{
+    const struct kho_health_report *report = &snapshot->availability;
+    struct small_text count;
+    if (report->partitions_sharing_machine == 0 || report->one_machine)
+        return;
+    const struct snapshot_node *node = snapshot->nodes.items;
+    while (!node->health.shares_machine)
+        node++;
+    struct finding *problem =
+        add(snapshot, "machine_shared", NULL,
+            ops_format("Two replicas share a machine, such as that of node %s, in %s partition%s.",
+                       node->name, human_count(report->partitions_sharing_machine, &count),
+                       plural(report->partitions_sharing_machine)));
+    if (report->machines >= snapshot->replicas) {
+        finding_advise(problem, "spread_machines", "Spread the replicas over the machines.");
+        finding_command(problem, "kho cluster rebalance");
+    } else {
+        finding_advise(problem, "add_machine",
+                       "Add a node on another machine. If the machines are clones of one image, "
+                       "set the option 'machine' of their nodes instead.");
+        finding_command(problem, "kho node add NAME HOST:PORT");
+    }
+}
+
 static void add_problems(struct snapshot *snapshot)
 {
     const struct snapshot_node *blocker = snapshot->rebalance.blocked_node;
@@ -314,6 +339,7 @@ static void add_problems(struct snapshot *snapshot)
         finding_advise(problem, "explain_rebalance", "Find out what blocks the rebalance.");
         finding_command(problem, "kho status --why");
     }
+    add_shared_machine(snapshot);
 }
 
 /* --- The next step ---------------------------------------------------------------------------- */

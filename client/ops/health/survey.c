@@ -147,8 +147,8 @@ static void health_cb(struct kho *client, int status, const struct kho_health_re
     copy_rules(&snapshot->security, &map, snapshot->taken_at_ms);
     copy_report(snapshot, client, report);
     copy_settings(snapshot, &info);
-    snapshot->zones = topology_zone_count(client);
-    snapshot->partitions_sharing_zone = topology_partitions_sharing_zone(client);
+    snapshot->zones = report->zones;
+    snapshot->partitions_sharing_zone = report->partitions_sharing_zone;
     snapshot->partitions_rebalancing = map.partitions_rebalancing;
     snapshot->topology = topology_check(client, NULL);
 }

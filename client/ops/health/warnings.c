@@ -3,6 +3,8 @@
 
 #include <stdlib.h>
 
+#include <internal/base/address.h>
+
 #include "client/ops/base/text.h"
 
 enum {
@@ -105,6 +107,16 @@ static void warn_zones_shared(struct snapshot *snapshot)
         finding_advise(warning, "spread_replicas", "Spread the replicas over the zones.");
         finding_command(warning, "kho cluster rebalance");
     }
+}
+
+static void warn_one_machine(struct snapshot *snapshot)
+{
+    if (snapshot->availability.one_machine && snapshot->replicas > 1 &&
+        address_scope(snapshot->nodes.items[0].address) != ADDRESS_LOOPBACK)
+        warn(
+            snapshot, "one_machine", NULL,
+            ops_format("All nodes report the same machine, so its loss would destroy every "
+                       "replica. If they run on clones of one image, set their option 'machine'."));
 }
 
 static void warn_zones_unequal(struct snapshot *snapshot)
@@ -342,6 +354,7 @@ static void warn_privacy(struct snapshot *snapshot)
 void warnings_add(struct snapshot *snapshot)
 {
     warn_replicas_differ(snapshot);
+    warn_one_machine(snapshot);
     warn_zones_shared(snapshot);
     warn_versions_mixed(snapshot);
     warn_scrub_overdue(snapshot);

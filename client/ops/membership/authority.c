@@ -63,6 +63,36 @@ int authority_move_to_etcd(const struct target *target, struct ops_error *error)
     return rc;
 }
 
+static bool drains(const struct kho_node_change *change, const char *name)
+{
+    for (; change != NULL && change->verb == KHO_NODE_DRAIN; change = change->next)
+        if (strcmp(change->name, name) == 0)
+            return true;
+    return false;
+}
+
+bool authority_is_drained(struct kho *client, const struct kho_node_change *change)
+{
+    struct kho_cluster_info info;
+    return kho_cluster(client, &info) == 0 && !info.in_etcd && drains(change, info.authority);
+}
+
+bool authority_successor(struct kho *client, const struct kho_node_change *change,
+                         struct kho_map_node *ret_node)
+{
+    struct kho_map map;
+    struct peers peers = peers_get(client);
+    uint32_t count = topology_map(client, &map) ? map.node_count : 0;
+    bool found = false;
+    for (uint32_t i = 0; i < count && !found; i++) {
+        kho_map_node(&map, i, ret_node);
+        found = i != map.authority && ret_node->state == KHO_STATE_UP &&
+                peers_find(&peers, ret_node->name) == NULL && !drains(change, ret_node->name);
+    }
+    free(peers.errors);
+    return found;
+}
+
 /* Checks that each name in the list "a,b,..." is in the map. */
 static int check_lost_names(struct kho *client, const char *lost, struct ops_error *error)
 {

@@ -10,6 +10,12 @@ int authority_move(struct connection *connection, const struct kho_set_authority
                    struct ops_error *error);
 /* Connects to the target, and makes its etcd the map authority. */
 int authority_move_to_etcd(const struct target *target, struct ops_error *error);
+/* Returns true if a node is the map authority, and `change` drains it. */
+bool authority_is_drained(struct kho *client, const struct kho_node_change *change);
+/* Finds a node that can take over from the map authority: one that is up and reachable, and that
+ * `change` does not drain. Returns false if there is none. */
+bool authority_successor(struct kho *client, const struct kho_node_change *change,
+                         struct kho_map_node *ret_node);
 /* Checks a forced handover between two nodes, after peers_locate(). It fails if a node that is said
  * to be lost is not in the map, or if the authority runs at another address. If an ordinary
  * handover would work, it clears wanted->force. It tells the observer whether force is used. */

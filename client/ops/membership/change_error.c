@@ -5,8 +5,11 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "client/ops/base/memory.h"
+#include "client/ops/base/text.h"
 #include "client/ops/cluster/peers.h"
 #include "client/ops/cluster/topology.h"
+#include "client/ops/membership/authority.h"
 
 static bool is_zone(const char *zone)
 {
@@ -148,28 +151,41 @@ static int describe_status(struct rebalance *rebalance, const struct kho_node_ch
 
 /* Explains that the change failed because the map authority does not respond, and names a node
  * that can take over. Returns false if there is none. */
-static bool describe_lost_authority(struct kho *client, struct ops_error *error)
+static bool describe_lost_authority(struct kho *client, const struct kho_node_change *wanted,
+                                    struct ops_error *error)
 {
-    struct kho_map map;
-    struct kho_map_node authority, node;
-    bool found = false;
-    if (!topology_map(client, &map))
+    struct kho_cluster_info info;
+    struct kho_map_node node;
+    if (!authority_successor(client, wanted, &node) || kho_cluster(client, &info) != 0)
         return false;
+    char *remedy = authority_is_drained(client, wanted)
+                       ? ops_format("run the same command with --force")
+                       : ops_format("run 'kho cluster set-authority %s --force'; then run the same "
+                                    "command again",
+                                    node.name);
+    ops_fail(error, KHO_EAUTHORITYUNREACHABLE,
+             "the authority node, %s, does not respond at its address in the map; start it, or if "
+             "it is permanently lost, %s",
+             info.authority, remedy);
+    free(remedy);
+    return true;
+}
+
+/* Names the unreachable nodes that are not draining, for which a rebalance waits indefinitely. */
+static void suggest_drain(struct kho *client, struct ops_error *error)
+{
     struct peers peers = peers_get(client);
-    kho_map_node(&map, map.authority, &authority);
-    for (uint32_t i = 0; i < map.node_count && !found; i++) {
-        kho_map_node(&map, i, &node);
-        found = i != map.authority && node.state == KHO_STATE_UP &&
-                peers_find(&peers, node.name) == NULL;
-    }
+    struct kho_map_node node;
+    char *names = NULL;
+    for (size_t i = 0; i < peers.count; i++)
+        if (topology_find(client, peers.errors[i].name, &node) && node.state != KHO_STATE_DRAINING)
+            name_list_add(&names, node.name);
+    for (char *comma = names; comma != NULL && (comma = strchr(comma, ',')) != NULL;)
+        *comma = ' ';
+    if (names != NULL)
+        ops_detail(error, "to give up the unreachable nodes, run 'kho node drain %s'", names);
+    free(names);
     free(peers.errors);
-    if (found)
-        ops_fail(error, KHO_EAUTHORITYUNREACHABLE,
-                 "the authority node, %s, does not respond at its address in the map; start "
-                 "it, or if it is permanently lost, run 'kho cluster set-authority %s "
-                 "--force'; then run the same command again",
-                 authority.name, node.name);
-    return found;
 }
 
 /* Explains that the change failed because the map authority's data directory is not the one that
@@ -251,15 +267,21 @@ int change_error_describe(struct rebalance *rebalance, const struct kho_node_cha
                  : 0;
     if (rc != 0)
         return rc;
-    if ((status == KHO_EAUTHORITYUNREACHABLE && describe_lost_authority(client, error)) ||
+    if ((status == KHO_EAUTHORITYUNREACHABLE && describe_lost_authority(client, wanted, error)) ||
         (status == KHO_EINCARNATION && describe_refused_authority(client, error)) ||
         (rebalance_keeps_name(wanted) &&
          describe_rebuild_failure(rebalance, wanted, status, error)))
         return status;
+    for (uint32_t i = 0; i < rebalance->change.subject && wanted->next != NULL; i++)
+        wanted = wanted->next;
     if (status == KHO_ENODENAME && rebalance->change.certified_name[0] != '\0')
         return ops_fail(error, status,
                         "the node at %s has a certificate for the name '%s'; a node joins only "
                         "under its certificate's name, and only if that is not revoked",
                         wanted->address, rebalance->change.certified_name);
-    return describe_status(rebalance, wanted, status, error);
+    rc = describe_status(rebalance, wanted, status, error);
+    if ((status == KHO_EREBALANCING || status == KHO_EUNAVAILABLE) &&
+        rebalance->repair.partitions_rebalancing > 0)
+        suggest_drain(client, error);
+    return rc;
 }

@@ -8,10 +8,13 @@
 #include <internal/base/address.h>
 
 #include "client/ops/base/text.h"
+#include "client/ops/cluster/node_conditions.h"
 #include "client/ops/cluster/peers.h"
 #include "client/ops/cluster/topology.h"
 #include "client/ops/membership/authority.h"
 #include "client/ops/membership/change_error.h"
+
+enum { MACHINES_QUERY_MS = 2000 };
 
 int node_address_check(const char *text, struct ops_error *error)
 {
@@ -91,16 +94,73 @@ static int check_repeated_add(const struct connection *connection,
     return rc;
 }
 
+/* Checks each node of the change, because the library cannot say which name is invalid. */
+static int check_nodes(struct rebalance *rebalance, const struct kho_node_change *wanted,
+                       struct ops_error *error)
+{
+    int rc = check_repeated_add(rebalance->connection, wanted, error);
+    while (rc == 0 && (wanted = wanted->next) != NULL)
+        rc = kho_principal_name_valid(wanted->name)
+                 ? check_repeated_add(rebalance->connection, wanted, error)
+                 : change_error_describe(rebalance, wanted,
+                                         wanted->verb == KHO_NODE_ADD ? -EINVAL : -ENOENT, error);
+    return rc;
+}
+
+/* If the drain includes the map authority, makes another node the authority by force. */
+static int replace_lost_authority(const struct rebalance *rebalance,
+                                  const struct kho_node_change *drain, struct ops_error *error)
+{
+    struct connection *connection = rebalance->connection;
+    struct rebalance handover = {.connection = connection, .observer = rebalance->observer};
+    struct kho_map_node node;
+    if (!authority_is_drained(connection->client, drain) ||
+        !authority_successor(connection->client, drain, &node))
+        return 0;
+    const struct kho_node_change change = {
+        .verb = KHO_NODE_SET_AUTHORITY, .name = node.name, .force = 1};
+    int rc = node_change_run(&handover, change, error);
+    if (rc == 0)
+        connection_refresh(connection);
+    return rc;
+}
+
+/* Removes the nodes one by one, because each is erased first. No data moves in between. */
+static int remove_each(struct rebalance *rebalance, const struct kho_node_change *wanted,
+                       struct ops_error *error)
+{
+    bool unchanged = true;
+    int rc = 0;
+    for (const struct kho_node_change *one = wanted; rc == 0 && one != NULL; one = one->next) {
+        const struct kho_node_change removal = {
+            .verb = KHO_NODE_REMOVE, .name = one->name, .plan = wanted->plan};
+        rc = node_change_run(rebalance, removal, error);
+        unchanged &= rebalance->unchanged;
+    }
+    rebalance->unchanged = unchanged;
+    return rc;
+}
+
 int node_change_run(struct rebalance *rebalance, struct kho_node_change wanted,
                     struct ops_error *error)
 {
     struct connection *connection = rebalance->connection;
     bool keeps_name = rebalance_keeps_name(&wanted);
     wanted.struct_size = sizeof wanted;
+    if (wanted.verb == KHO_NODE_REMOVE && wanted.next != NULL)
+        return remove_each(rebalance, &wanted, error);
     if (wanted.verb == KHO_NODE_SET_ADDRESS || wanted.verb == KHO_NODE_SET_AUTHORITY || keeps_name)
         peers_locate(connection, wanted.address);
-    int rc = wanted.force ? authority_check_force(connection, &wanted, rebalance->observer, error)
-                          : check_repeated_add(connection, &wanted, error);
+    /* A query of all nodes lets each report its machine before the placement is computed. */
+    if (wanted.verb == KHO_NODE_REBALANCE)
+        connection_node_stat(connection, "", STAT_epoch, MACHINES_QUERY_MS);
+    int rc = check_nodes(rebalance, &wanted, error);
+    if (rc == 0 && wanted.force && wanted.verb == KHO_NODE_SET_AUTHORITY) {
+        rc = authority_check_force(connection, &wanted, rebalance->observer, error);
+    } else if (rc == 0 && wanted.force && !wanted.plan) {
+        rc = replace_lost_authority(rebalance, &wanted, error);
+        wanted.force = 0;
+    }
     if (rc != 0)
         return rc;
     bool replacement_in_map = wanted.replacement != NULL && !keeps_name &&

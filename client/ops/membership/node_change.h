@@ -15,7 +15,8 @@ void node_address_warn(struct kho *client, const char *address,
 
 /* Checks a change against the map, commits it and moves the data, or only plans it. The caller has
  * called connection_refresh(). `rebalance` supplies the settings and receives the results. A change
- * that the map already contains succeeds. */
+ * that the map already contains succeeds. A removal may list several nodes, like a drain. A drain
+ * with `force` first replaces the map authority, if that is one of its nodes and is lost. */
 int node_change_run(struct rebalance *rebalance, struct kho_node_change wanted,
                     struct ops_error *error);
 /* Tells the observer what is left to do after a change that has been applied. */

@@ -13,10 +13,10 @@ struct stop_check {
         *snapshot; /* the latest survey; its availability assumes that the named nodes stop */
     bool probed, probe_failed;
     char *unproven; /* the needed nodes that did not commit the probe, as "a,b", or NULL */
+    const char *const *names; /* borrowed from the caller of stop_check_run() */
+    size_t count;
     /* The rest is private. */
     struct connection *connection;
-    const char *const *names;
-    size_t count;
     struct waited_status flush;
 };
 

@@ -7,6 +7,8 @@
 #ifndef KHO_INTERNAL_BASE_HASH_H
 #define KHO_INTERNAL_BASE_HASH_H
 
+#include <string.h>
+
 /* This exposes the size of XXH3_state_t (576 bytes since 0.8.0), so that structs can embed it. */
 #define XXH_STATIC_LINKING_ONLY
 #include <xxhash.h>
@@ -66,5 +68,12 @@ static inline void hash_wide128_update(XXH3_state_t *state, const void *bytes, s
 #define XXH3_128bits_withSeed hash_wide128_seeded
 #define XXH3_128bits_update   hash_wide128_update
 #endif
+
+/* Returns the 48-bit id, which is never 0, of the machine with this name. The id does not reveal
+ * the name, because machine-id(5) asks programs to keep that off the network. */
+static inline uint64_t machine_id(const char *name)
+{
+    return XXH3_64bits(name, strlen(name)) >> 16 | 1;
+}
 
 #endif

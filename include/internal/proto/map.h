@@ -48,7 +48,7 @@
  *   120  32 zone         NUL-padded, may be empty
  *   152   1 state        enum map_node_state
  *   153   1 host_tail    the name's length beyond 64: 0 to 189
- *   154   6 reserved
+ *   154   6 machine      the id of its machine, as in its HELLO, or 0
  *   160   8 since        the epoch in which the node was added
  *   168   8 readmitted   the epoch in which its incarnation last changed, or 0
  *   176  16 key_id       the id of the node key (crypto.h), or zero if the node has none
@@ -141,6 +141,7 @@ struct map_node {
     uint16_t shards;
     uint32_t weight;
     char zone[33];
+    uint64_t machine;
     uint8_t state;
     uint64_t since;
     uint64_t readmitted;
@@ -326,6 +327,7 @@ static inline void map_node(const struct map *m, uint32_t index, struct map_node
     ret->weight = kho_load32(p + 116);
     map_get_text(ret->zone, p + 120, 32);
     ret->state = p[152];
+    ret->machine = kho_load64(p + 152) >> 16;
     ret->since = kho_load64(p + 160);
     ret->readmitted = kho_load64(p + 168);
     memcpy(ret->key_id.bytes, p + 176, 16);
@@ -826,6 +828,8 @@ static inline void map_encode(const struct map_parts *parts, uint8_t *to)
         kho_store32(p + 116, n->weight);
         map_put_text(p + 120, n->zone, 32);
         p[152] = n->state;
+        kho_store32(p + 154, (uint32_t)n->machine);
+        kho_store16(p + 158, (uint16_t)(n->machine >> 32));
         kho_store64(p + 160, n->since);
         kho_store64(p + 168, n->readmitted);
         memcpy(p + 176, n->key_id.bytes, 16);

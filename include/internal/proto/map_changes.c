@@ -70,6 +70,8 @@ static void node_compare(struct changes *changes, const struct map_node *old,
             address_format(node->address, node->port, &to));
     if (strcmp(old->zone, node->zone) != 0)
         add(changes, "node %s moved from zone '%s' to '%s'", node->name, old->zone, node->zone);
+    if (old->machine != node->machine)
+        add(changes, "node %s is on another machine", node->name);
     if (old->weight != node->weight)
         add(changes, "node %s has weight %u (was %u)", node->name, node->weight, old->weight);
 }

@@ -43,7 +43,8 @@
  *    72   8 map_hash     bytes 32 to 39 of the map
  *    80   8 durable      the shard's durable sequence
  *    88   8 wall_ms      the node's time in milliseconds since 1970
- *    96   8 reserved
+ *    96   6 machine      the id of the node's machine (machine_id()), or 0 if it is unknown
+ *   102   2 reserved
  *   104  16 key_id       the id of the node key (crypto.h), or zero if the node has none
  *   120   8 XXH3-64 of the 120 bytes before
  *
@@ -516,6 +517,7 @@ struct wire_hello_node {
     uint64_t map_hash;
     uint64_t durable;
     uint64_t wall_ms;
+    uint64_t machine;
     struct kho_id key_id;
 };
 

@@ -66,6 +66,7 @@ static inline void wire_hello_node_encode(const struct wire_hello_node *h, uint8
     kho_store64(to + 72, h->map_hash);
     kho_store64(to + 80, h->durable);
     kho_store64(to + 88, h->wall_ms);
+    kho_store64(to + 96, h->machine);
     memcpy(to + 104, h->key_id.bytes, 16);
     kho_store64(to + 120, XXH3_64bits(to, 120));
 }
@@ -82,6 +83,7 @@ static inline int wire_hello_node_decode(const uint8_t *from, struct wire_hello_
         .map_hash = kho_load64(from + 72),
         .durable = kho_load64(from + 80),
         .wall_ms = kho_load64(from + 88),
+        .machine = kho_load64(from + 94) >> 16,
     };
     memcpy(h.cluster.bytes, from + 16, 16);
     memcpy(h.incarnation.bytes, from + 32, 16);

@@ -501,6 +501,7 @@ void node_start(struct node *node)
     shard_options_init(&options);
     options.shard_count = node->shard_count;
     options.incarnation = node->incarnation;
+    options.machine = cluster_machine(&cluster->options, node->index);
     options.boot = kho_random_id(&rng);
     options.segment_bytes = cluster->options.segment_bytes;
     options.compact_rate = cluster->options.compact_rate;

@@ -52,6 +52,9 @@ struct cluster_options {
     uint32_t nodes, clients;
     /* Number of nodes, taken from the end of the list, that are not in the first map. */
     uint32_t standbys;
+    /* If set, `replicas` machines run all nodes, and the zones may be missing or contradict them.
+     */
+    bool machines;
     uint32_t zones;  /* equal to `replicas`, or 0 to give each node its own zone */
     uint32_t shards; /* per node, 1 to NODE_SHARDS_MAX */
     uint32_t partitions;
@@ -246,6 +249,8 @@ struct cluster_zone {
     char name[8];
 };
 struct cluster_zone cluster_zone(const struct cluster_options *options, uint64_t n);
+/* Returns the machine id that node number `n` reports, or 0 if each node has its own machine. */
+uint64_t cluster_machine(const struct cluster_options *options, uint32_t n);
 /* Returns the node that cluster_map_make() assigns as replica `k` of the partition. */
 uint32_t cluster_map_replica(const struct cluster_options *options, uint32_t partition, uint32_t k);
 

@@ -12,14 +12,19 @@ struct cluster_zone cluster_zone(const struct cluster_options *o, uint64_t n)
     return zone;
 }
 
-/* Without zones, replicas are assigned round-robin among all nodes. With zones, replica `k` is
- * assigned round-robin among the nodes of zone `k`. */
+uint64_t cluster_machine(const struct cluster_options *o, uint32_t n)
+{
+    return o->machines ? 1 + n % o->replicas : 0;
+}
+
+/* With zones or machines, replica `k` is assigned round-robin among the nodes of zone or machine
+ * `k`. Otherwise replicas are assigned round-robin among all nodes. */
 uint32_t cluster_map_replica(const struct cluster_options *o, uint32_t partition, uint32_t k)
 {
     uint32_t nodes = o->nodes - o->standbys;
-    if (o->zones == 0)
+    if (o->zones == 0 && !o->machines)
         return (partition + k) % nodes;
-    return k + o->zones * (partition % ((nodes - k + o->zones - 1) / o->zones));
+    return k + o->replicas * (partition % ((nodes - k + o->replicas - 1) / o->replicas));
 }
 
 static void map_table_fill(const struct cluster_options *o, uint16_t *table, uint32_t *since)
@@ -60,6 +65,7 @@ uint8_t *cluster_map_make(struct cluster *cluster, uint64_t epoch, size_t *ret_l
         snprintf(nodes[i].name, sizeof nodes[i].name, "n%u", i);
         snprintf(nodes[i].address, sizeof nodes[i].address, "n%u", i);
         memcpy(nodes[i].zone, cluster_zone(o, i).name, sizeof(struct cluster_zone));
+        nodes[i].machine = cluster_machine(o, i);
         nodes[i].incarnation = cluster->nodes[i].incarnation;
         const struct crypto *crypto = cluster->nodes[i].crypto;
         if (o->level != KHO_SECURITY_OFF)

@@ -182,6 +182,8 @@ void plan_from_seed(struct sim *sim, struct plan *ret_plan, struct cluster_optio
         replicas_plan(sim, p, o);
     if (o->nodes - o->standbys > o->replicas && o->replicas > 1 && !one_in(sim, "no zones", 4))
         o->zones = o->replicas;
+    o->machines =
+        o->nodes - o->standbys > o->replicas && o->replicas > 1 && one_in(sim, "machines", 3);
     authority_plan(sim, p, o);
     p->condition_ppm = (uint32_t)one_of(sim, "conditions", 200000, 600000, 950000);
     p->race_ppm = (uint32_t)one_of(sim, "races", 20000, 100000, 400000);

@@ -142,7 +142,7 @@ def cluster_map():
                     (48, 64, "address", b"127.0.0.1"), (112, 2, "port", 7700),
                     (114, 2, "shards", 2),
                     (116, 4, "weight", 100), (120, 32, "zone", b"west"), (152, 1, "state", 2),
-                    (160, 8, "since", 1), (168, 8, "readmitted", 3))
+                    (154, 6, "machine", 0x464544434241), (160, 8, "since", 1), (168, 8, "readmitted", 3))
     collection = MAP.pack(128, (0, 64, "name", b"records"), (64, 4, "id", 2), (68, 1, "R", 0),
                           (70, 2, "separator", 0xFFFF), (72, 8, "since", 2),
                           (104, 8, "dataset", 0x786174))
@@ -192,7 +192,7 @@ def test_descriptions_give_the_golden_vectors(golden):
                             (32, 16, "incarnation", INCARNATION), (48, 16, "boot", BOOT),
                             (64, 8, "epoch", 7),
                             (72, 8, "map_hash", map_hash), (80, 8, "durable", 42),
-                            (88, 8, "wall_ms", WALL_MS)),
+                            (88, 8, "wall_ms", WALL_MS), (96, 6, "machine", 0x464544434241)),
         "map": cluster_map(),
         "record": record(b"key", b"value"),
         "tombstone": record(b"key", None),

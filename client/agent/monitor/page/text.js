@@ -102,8 +102,11 @@ const TEXT = {
   "problem.clock_ahead": ["The clock of {node} is ahead", "Đồng hồ của nút {node} chạy nhanh"],
   "problem.probe_failed": ["A test write or read failed", "Phép thử ghi và đọc thất bại"],
   "problem.rebalance_blocked": ["The rebalance is blocked", "Việc tái cân bằng đang bị chặn"],
+  "problem.machine_shared": ["Some partitions have two replicas on one machine",
+    "Một số phân vùng có hai bản sao trên cùng một máy"],
   "problem.no_response": ["No node responds", "Không nút nào phản hồi"],
 
+  "warning.one_machine": ["All nodes report the same machine.", "Mọi nút đều báo cùng một máy."],
   "warning.zones_shared": ["Some partitions have two replicas in one zone.",
     "Một số phân vùng có hai bản sao nằm cùng một vùng."],
   "warning.zones_unequal": ["The zones are unequal, so {node} holds more than its share.",
@@ -256,6 +259,12 @@ const TEXT = {
   "next.spread_replicas": [
     "Spread the replicas over the zones.",
     "Phân bố lại bản sao ra các vùng."],
+  "next.spread_machines": [
+    "Spread the replicas over the machines.",
+    "Phân bố lại bản sao ra các máy."],
+  "next.add_machine": [
+    "Add a node on another machine. If the machines are clones of one image, set the option 'machine' of their nodes instead.",
+    "Thêm nút trên một máy khác. Nếu các máy được nhân bản từ cùng một ảnh đĩa, hãy đặt tùy chọn 'machine' cho các nút."],
   "next.grow_zone": [
     "Add a node to the zone of node {node}.",
     "Thêm nút vào vùng của nút {node}."],

@@ -2,8 +2,8 @@
  * assigned to them.
  *
  * The call has up to three steps:
- * - For add, replace and set-address, it connects to the given address. The node's HELLO reports
- *   its incarnation and shard count.
+ * - For add, replace and set-address, it connects to each given address in turn. The node's HELLO
+ *   reports its incarnation, machine and shard count.
  * - For a dry run (`dry_run`), it collects the digests of all nodes to estimate how many bytes
  *   would move. A replacement that keeps the name also needs them (membership_rebuild.c).
  * - It has the map authority commit the new map, and pushes the map to all nodes. A dry run only
@@ -54,7 +54,9 @@ static void member_finish(struct client *client, struct admin_call *base, int st
     member->result.epoch = client_has_map(client) ? client->map.epoch : 0;
     member->result.unchanged =
         member->change.already_applied_epoch != 0 && member->change.proposed_epoch == 0;
-    memcpy(member->result.certified_name, member->peer.name, sizeof member->peer.name);
+    member->result.subject = (uint32_t)(member->subject - member->subjects);
+    memcpy(member->result.certified_name, member->subject->peer.name,
+           sizeof member->subject->peer.name);
     base->call.done.member = member->result;
 }
 
@@ -143,8 +145,10 @@ static bool member_readdresses_authority(const struct client *client, const stru
     struct map_node authority;
     map_node(&client->map, client->map.authority, &authority);
     return member->verb == KHO_NODE_SET_ADDRESS &&
-           kho_id_equal(&member->hello.incarnation, &authority.incarnation);
+           kho_id_equal(&member->subject->hello.incarnation, &authority.incarnation);
 }
+
+static void member_contact(struct client *client, struct member *member, struct kho_now now);
 
 static void member_contacted(struct client *client, struct request *request, int status,
                              struct kho_now now)
@@ -156,29 +160,35 @@ static void member_contacted(struct client *client, struct request *request, int
         member_end(client, member, no_response ? session_down_cause(session) : status, now);
         return;
     }
-    member->hello = session->hello;
-    if (member->hello.status != 0) {
-        member_end(client, member, member->hello.status, now);
-    } else if (!kho_id_is_zero(&member->hello.cluster) &&
-               !kho_id_equal(&member->hello.cluster, &client->map.cluster)) {
+    member->subject->hello = session->hello;
+    if (member->subject->hello.status != 0) {
+        member_end(client, member, member->subject->hello.status, now);
+    } else if (!kho_id_is_zero(&member->subject->hello.cluster) &&
+               !kho_id_equal(&member->subject->hello.cluster, &client->map.cluster)) {
         member_end(client, member, KHO_ECLUSTER, now);
-    } else if (kho_id_is_zero(&member->hello.incarnation) || member->hello.shard_count < 1 ||
-               member->hello.shard_count > 256) {
+    } else if (kho_id_is_zero(&member->subject->hello.incarnation) ||
+               member->subject->hello.shard_count < 1 || member->subject->hello.shard_count > 256) {
         member_end(client, member, KHO_EMALFORMED, now);
     } else {
-        member->identified = true;
-        member->peer = session->connect_op.peer;
-        member->loopback = session->connect_op.loopback;
+        member->subject->identified = true;
+        member->subject->peer = session->connect_op.peer;
+        member->subject->loopback = session->connect_op.loopback;
         if (!member_readdresses_authority(client, member))
             member_disconnect(client, member, now);
-        member_continue(client, member, now);
+        if (member->subject + 1 < member->subjects + member->subject_count) {
+            member->subject++;
+            member_contact(client, member, now);
+        } else {
+            member_continue(client, member, now);
+        }
     }
 }
 
 static void member_contact(struct client *client, struct member *member, struct kho_now now)
 {
     uint64_t left = member->base.call.deadline_ns - now.mono_ns;
-    member->adhoc = routing_adhoc_open(client, member->address, member->port, now);
+    member->adhoc =
+        routing_adhoc_open(client, member->subject->address, member->subject->port, now);
     if (member->adhoc == NULL) {
         member_end(client, member, -ENOMEM, now);
         return;
@@ -198,13 +208,13 @@ static void member_start(struct client *client, struct admin_call *base, struct 
 {
     struct member *member = member_of(base);
     bool replaces = member->verb == KHO_NODE_REPLACE || member->rebuilds;
-    if (replaces && map_node_by_name(&client->map, member->name) < 0) {
+    if (replaces && map_node_by_name(&client->map, member->subject->name) < 0) {
         member_end(client, member, -ENOENT, now);
         return;
     }
     if (map_is_signed(&client->map) && !signing_is_admin(client) && !member->dry_run)
         member_end(client, member, KHO_EDENIED, now);
-    else if (member->address[0] != '\0' && !member->identified)
+    else if (member->subject->address[0] != '\0' && !member->subject->identified)
         member_contact(client, member, now);
     else
         member_continue(client, member, now);
@@ -225,51 +235,57 @@ static bool member_copy_name(char to[33], const char *from)
     return true;
 }
 
-static bool member_copy_zone(struct member *member, const char *zone)
+/* Validates and copies the arguments about one node. Returns 0, -EINVAL, KHO_EADDRESS, or -ENOENT
+ * if the name cannot belong to any node. */
+static int member_copy_subject(struct member_subject *subject, enum kho_node_verb verb,
+                               const struct kho_node_change *change)
 {
-    size_t len = zone != NULL ? strlen(zone) : 0;
-    if (!map_zone_valid(zone, len))
-        return false;
-    member->has_zone = zone != NULL;
-    if (zone != NULL)
-        memcpy(member->zone, zone, len + 1);
-    return true;
-}
-
-/* Validates and copies the arguments. Returns 0, -EINVAL, KHO_EADDRESS, or -ENOENT if the name
- * cannot belong to any node. */
-static int member_copy_arguments(struct member *member, const struct kho_node_change *change)
-{
-    bool needs_address = change->verb == KHO_NODE_ADD || change->verb == KHO_NODE_REPLACE ||
-                         change->verb == KHO_NODE_SET_ADDRESS;
-    if (change->verb < KHO_NODE_ADD || change->verb > KHO_NODE_SET_REPLICAS)
-        return -EINVAL;
-    bool sets_replicas = change->verb == KHO_NODE_SET_REPLICAS;
-    if (sets_replicas && (change->replicas < 1 || change->replicas > KHO_REPLICAS_MAX))
-        return -EINVAL;
-    member->replicas = sets_replicas ? change->replicas : 0;
-    if (change->verb != KHO_NODE_REBALANCE && !sets_replicas &&
-        !member_copy_name(member->name, change->name))
-        return change->verb == KHO_NODE_ADD || change->name == NULL ? -EINVAL : -ENOENT;
-    if (change->verb == KHO_NODE_REPLACE &&
-        !member_copy_name(member->replacement, change->replacement))
-        return -EINVAL;
-    if (needs_address) {
+    if (verb != KHO_NODE_REBALANCE && verb != KHO_NODE_SET_REPLICAS &&
+        !member_copy_name(subject->name, change->name))
+        return verb == KHO_NODE_ADD || change->name == NULL ? -EINVAL : -ENOENT;
+    if (verb == KHO_NODE_ADD || verb == KHO_NODE_REPLACE || verb == KHO_NODE_SET_ADDRESS) {
         struct address address;
         if (change->address == NULL ||
             address_parse(change->address, strlen(change->address), &address) != NULL)
             return -EINVAL;
         if (address_unusable(address.host) != NULL)
             return KHO_EADDRESS;
-        memcpy(member->address, address.host, sizeof member->address);
-        member->port = address.port;
+        memcpy(subject->address, address.host, sizeof subject->address);
+        subject->port = address.port;
     }
+    subject->weight = change->weight;
+    subject->has_zone = change->zone != NULL;
+    if (subject->has_zone && !map_zone_valid(change->zone, strlen(change->zone)))
+        return -EINVAL;
+    if (subject->has_zone)
+        memcpy(subject->zone, change->zone, strlen(change->zone) + 1);
+    return 0;
+}
+
+/* Validates and copies all arguments. Returns 0 or an error of member_copy_subject(). */
+static int member_copy_arguments(struct member *member, const struct kho_node_change *change)
+{
+    if (change->verb < KHO_NODE_ADD || change->verb > KHO_NODE_SET_REPLICAS ||
+        (change->next != NULL && change->verb > KHO_NODE_UNDRAIN))
+        return -EINVAL;
+    bool sets_replicas = change->verb == KHO_NODE_SET_REPLICAS;
+    if (sets_replicas && (change->replicas < 1 || change->replicas > KHO_REPLICAS_MAX))
+        return -EINVAL;
+    member->replicas = sets_replicas ? change->replicas : 0;
+    member->subject = member->subjects;
+    for (const struct kho_node_change *one = change; one != NULL; one = one->next) {
+        int rc = member_copy_subject(&member->subjects[member->subject_count++], change->verb, one);
+        if (rc != 0)
+            return rc;
+    }
+    if (change->verb == KHO_NODE_REPLACE &&
+        !member_copy_name(member->replacement, change->replacement))
+        return -EINVAL;
     member->rebuilds =
-        change->verb == KHO_NODE_REPLACE && strcmp(member->name, member->replacement) == 0;
+        change->verb == KHO_NODE_REPLACE && strcmp(member->subject->name, member->replacement) == 0;
     if (member->rebuilds && (change->zone != NULL || change->weight != 0))
         return -EINVAL;
     member->verb = member->rebuilds ? KHO_NODE_SET_ADDRESS : change->verb;
-    member->weight = change->weight;
     member->force = change->force != 0;
     member->dry_run = change->plan != 0;
     member->partitions_max = change->partitions_max;
@@ -284,14 +300,17 @@ static int member_copy_arguments(struct member *member, const struct kho_node_ch
             strncat(member->lost_nodes, names.item, names.len);
         }
     }
-    return member_copy_zone(member, change->zone) ? 0 : -EINVAL;
+    return 0;
 }
 
 int client_change_membership(struct client *client, const struct kho_node_change *change,
                              uint32_t deadline_ms, void *context, struct kho_now now,
                              kho_call_id *ret_call)
 {
-    struct member *member = client_allocate_zeroed(client, sizeof *member);
+    size_t size = sizeof(struct member);
+    for (const struct kho_node_change *one = change; one != NULL; one = one->next)
+        size += sizeof(struct member_subject);
+    struct member *member = client_allocate_zeroed(client, size);
     if (member == NULL)
         return -ENOMEM;
     int rc = member_copy_arguments(member, change);

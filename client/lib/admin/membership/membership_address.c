@@ -40,11 +40,11 @@ static int check_loopback(struct client *client, const struct member *member, ui
     struct map_node other;
     const struct session *session = NULL;
     relocation_read_node(client, &client->map, index, &other);
-    enum address_scope new_scope = address_scope(member->address),
+    enum address_scope new_scope = address_scope(member->subject->address),
                        other_scope = address_scope(other.address);
     if (new_scope != ADDRESS_LOOPBACK) {
         bool changes_address = member->verb == KHO_NODE_SET_ADDRESS;
-        return other_scope == ADDRESS_LOOPBACK && !member->loopback && !changes_address
+        return other_scope == ADDRESS_LOOPBACK && !member->subject->loopback && !changes_address
                    ? KHO_EADDRESS
                    : 0;
     }
@@ -61,10 +61,10 @@ int member_address_check(struct client *client, const struct member *member, str
     const struct map *map = &client->map;
     struct map_node node;
     bool was_loopback = false;
-    int self = map_node_by_incarnation(map, &member->hello.incarnation);
+    int self = map_node_by_incarnation(map, &member->subject->hello.incarnation);
     if (self >= 0) {
         map_node(map, (uint32_t)self, &node);
-        if (address_equal(node.address, node.port, member->address, member->port))
+        if (address_equal(node.address, node.port, member->subject->address, member->subject->port))
             return 0;
         was_loopback = address_scope(node.address) == ADDRESS_LOOPBACK;
     }
@@ -72,9 +72,9 @@ int member_address_check(struct client *client, const struct member *member, str
     int result = 0;
     for (uint32_t i = 0; i < map->node_count; i++) {
         map_node(map, i, &node);
-        bool other = strcmp(node.name, member->name) != 0 && (int)i != self;
+        bool other = strcmp(node.name, member->subject->name) != 0 && (int)i != self;
         if (other && !moves_with_data &&
-            address_equal(node.address, node.port, member->address, member->port))
+            address_equal(node.address, node.port, member->subject->address, member->subject->port))
             return -EADDRINUSE;
         int status = other && !was_loopback ? check_loopback(client, member, i, now) : 0;
         if (status != 0 && status != KHO_EUNAVAILABLE)
@@ -87,11 +87,12 @@ int member_address_check(struct client *client, const struct member *member, str
 
 int member_certificate_check(const struct client *client, const struct member *member)
 {
-    const char *name = member->verb == KHO_NODE_REPLACE ? member->replacement : member->name;
+    const char *name =
+        member->verb == KHO_NODE_REPLACE ? member->replacement : member->subject->name;
     if (!map_is_signed(&client->map) || client->crypto == NULL)
         return 0;
-    if (strcmp(member->peer.name, name) != 0 ||
-        map_is_revoked(&client->map.security, &member->peer))
+    if (strcmp(member->subject->peer.name, name) != 0 ||
+        map_is_revoked(&client->map.security, &member->subject->peer))
         return KHO_ENODENAME;
-    return signing_check_node(&member->hello);
+    return signing_check_node(&member->subject->hello);
 }

@@ -43,11 +43,22 @@ static int parts_find_node(const struct map_update_parts *parts, const char *nam
 
 static int member_set_weight_and_zone(const struct member *member, struct map_node *node)
 {
-    if (member->weight != 0)
-        node->weight = member->weight;
-    if (member->has_zone)
-        memcpy(node->zone, member->zone, sizeof node->zone);
+    if (member->subject->weight != 0)
+        node->weight = member->subject->weight;
+    if (member->subject->has_zone)
+        memcpy(node->zone, member->subject->zone, sizeof node->zone);
     return 0;
+}
+
+/* Copies the new address, and what the node there has reported, into a node's entry. */
+static void subject_record(const struct member_subject *subject, struct map_node *node)
+{
+    node->incarnation = subject->hello.incarnation;
+    node->key_id = subject->hello.key_id;
+    node->machine = subject->hello.machine;
+    node->shards = (uint16_t)subject->hello.shard_count;
+    node->port = subject->port;
+    memcpy(node->address, subject->address, sizeof node->address);
 }
 
 /* Adds the contacted node to the map. If the map already has it under this name, this succeeds, and
@@ -59,17 +70,14 @@ static int member_add(const struct member *member, struct map_update_parts *part
     uint32_t count = parts->parts.node_count;
     int existing = parts_find_node(parts, name);
     for (uint32_t i = 0; i < count; i++) {
-        if (!kho_id_equal(&parts->nodes[i].incarnation, &member->hello.incarnation))
+        if (!kho_id_equal(&parts->nodes[i].incarnation, &member->subject->hello.incarnation))
             continue;
         if ((int)i != existing)
             return -EEXIST;
         if (parts->nodes[i].state != MAP_NODE_DRAINING)
             return 0;
         parts->nodes[i].state = MAP_NODE_JOINING;
-        parts->nodes[i].key_id = member->hello.key_id;
-        parts->nodes[i].port = member->port;
-        parts->nodes[i].shards = (uint16_t)member->hello.shard_count;
-        memcpy(parts->nodes[i].address, member->address, sizeof parts->nodes[i].address);
+        subject_record(member->subject, &parts->nodes[i]);
         return member_set_weight_and_zone(member, &parts->nodes[i]);
     }
     if (existing >= 0)
@@ -77,15 +85,10 @@ static int member_add(const struct member *member, struct map_update_parts *part
     if (count == KHO_MAP_NODES_MAX)
         return KHO_ETOOLARGE;
     struct map_node *node = &parts->nodes[count];
-    *node = (struct map_node){.incarnation = member->hello.incarnation,
-                              .key_id = member->hello.key_id,
-                              .port = member->port,
-                              .shards = (uint16_t)member->hello.shard_count,
-                              .weight = weight,
-                              .state = MAP_NODE_JOINING,
-                              .since = parts->parts.epoch};
+    *node =
+        (struct map_node){.weight = weight, .state = MAP_NODE_JOINING, .since = parts->parts.epoch};
+    subject_record(member->subject, node);
     snprintf(node->name, sizeof node->name, "%s", name);
-    snprintf(node->address, sizeof node->address, "%s", member->address);
     snprintf(node->zone, sizeof node->zone, "%s", zone);
     parts->parts.node_count++;
     return 0;
@@ -97,7 +100,7 @@ static int member_add(const struct member *member, struct map_update_parts *part
 static int member_set_address(const struct member *member, struct map_update_parts *parts,
                               uint32_t index)
 {
-    const struct wire_hello_node *hello = &member->hello;
+    const struct wire_hello_node *hello = &member->subject->hello;
     struct map_node *node = &parts->nodes[index];
     for (uint32_t i = 0; i < parts->parts.node_count; i++)
         if (i != index && kho_id_equal(&parts->nodes[i].incarnation, &hello->incarnation))
@@ -106,13 +109,9 @@ static int member_set_address(const struct member *member, struct map_update_par
         if (!kho_id_is_zero(&hello->cluster))
             /* The directory is not new: it has already belonged to a cluster. */
             return KHO_EINCARNATION;
-        node->incarnation = hello->incarnation;
         node->readmitted = parts->parts.epoch;
     }
-    node->key_id = hello->key_id;
-    node->port = member->port;
-    node->shards = (uint16_t)hello->shard_count;
-    memcpy(node->address, member->address, sizeof node->address);
+    subject_record(member->subject, node);
     return 0;
 }
 
@@ -155,11 +154,13 @@ static int member_new_authority(struct client *client, const struct map_update_p
  * the change. */
 static int member_edit_nodes(struct member *member, struct map_update_parts *parts)
 {
-    int index = member->name[0] != '\0' ? parts_find_node(parts, member->name) : -1;
+    int index =
+        member->subject->name[0] != '\0' ? parts_find_node(parts, member->subject->name) : -1;
     struct map_node *node = index >= 0 ? &parts->nodes[index] : NULL;
     if (member->verb == KHO_NODE_ADD)
-        return member_add(member, parts, member->name, member->weight != 0 ? member->weight : 100,
-                          member->zone);
+        return member_add(member, parts, member->subject->name,
+                          member->subject->weight != 0 ? member->subject->weight : 100,
+                          member->subject->zone);
     if (member->verb == KHO_NODE_REBALANCE || member->verb == KHO_NODE_SET_REPLICAS)
         return 0;
     if (node == NULL)
@@ -174,8 +175,8 @@ static int member_edit_nodes(struct member *member, struct map_update_parts *par
     case KHO_NODE_REPLACE:
         node->state = MAP_NODE_DRAINING;
         return member_add(member, parts, member->replacement,
-                          member->weight != 0 ? member->weight : node->weight,
-                          member->has_zone ? member->zone : node->zone);
+                          member->subject->weight != 0 ? member->subject->weight : node->weight,
+                          member->subject->has_zone ? member->subject->zone : node->zone);
     case KHO_NODE_REMOVE:
         return member_remove(parts, (uint32_t)index);
     case KHO_NODE_SET_ADDRESS:
@@ -198,7 +199,7 @@ static int member_edit_nodes(struct member *member, struct map_update_parts *par
 static bool member_replaces_drained(const struct map *map, const struct member *member)
 {
     struct map_node old, replacement = {.state = MAP_NODE_DRAINING};
-    int old_index = map_node_by_name(map, member->name),
+    int old_index = map_node_by_name(map, member->subject->name),
         by_index = map_node_by_name(map, member->replacement);
     KHO_ASSERT(old_index >= 0);
     map_node(map, (uint32_t)old_index, &old);
@@ -217,7 +218,7 @@ static int member_target_table(const struct client *client, const struct member 
     if (member->verb != KHO_NODE_REPLACE || member_replaces_drained(&client->map, member))
         return placement_balance(parts->nodes, p->node_count, p->partitions, p->width, parts->table,
                                  ret_table);
-    int from = parts_find_node(parts, member->name),
+    int from = parts_find_node(parts, member->subject->name),
         to = parts_find_node(parts, member->replacement);
     KHO_ASSERT(from >= 0 && to >= 0);
     size_t table_len = (size_t)p->partitions * p->width;
@@ -370,6 +371,8 @@ static int member_edit_placement(struct client *client, struct member *member,
     uint16_t *target = client_allocate(client, table_len * sizeof *target);
     if (target == NULL)
         return -ENOMEM;
+    for (uint32_t i = 0; i < p->node_count; i++)
+        routing_update_machine(client, &parts->nodes[i]);
     int rc = member_target_table(client, member, parts, target);
     if (rc == 0) {
         member_report_imbalance(member, parts, target);
@@ -397,7 +400,8 @@ static bool row_contains(const uint16_t *row, uint32_t width, int index)
 static bool member_rolls_back(const struct member *member, const struct map_update_parts *parts)
 {
     const struct map_parts *p = &parts->parts;
-    int index = member->name[0] != '\0' ? parts_find_node(parts, member->name) : -1;
+    int index =
+        member->subject->name[0] != '\0' ? parts_find_node(parts, member->subject->name) : -1;
     uint8_t state = index >= 0 ? parts->nodes[index].state : MAP_NODE_UP;
     bool cancels_drain = member->verb == KHO_NODE_UNDRAIN && state == MAP_NODE_DRAINING;
     bool cancels_join = member->verb == KHO_NODE_REMOVE && state == MAP_NODE_JOINING;
@@ -564,7 +568,7 @@ static int member_check_allowed_in_rebalance(struct client *client, const struct
 {
     const struct map_parts *p = &parts->parts;
     bool leaves = member->verb == KHO_NODE_REPLACE || member->verb == KHO_NODE_DRAIN;
-    int index = leaves ? parts_find_node(parts, member->name) : -1;
+    int index = leaves ? parts_find_node(parts, member->subject->name) : -1;
     if (index < 0 || !row_contains(parts->table, p->partitions * p->width, index))
         return KHO_EREBALANCING;
     return member_check_unreachable(client, (uint32_t)index, KHO_EREBALANCING, now);
@@ -578,10 +582,10 @@ static int member_check_old_address(struct client *client, const struct member *
                                     struct kho_now now)
 {
     struct map_node node;
-    int index = map_node_by_name(&client->map, member->name);
+    int index = map_node_by_name(&client->map, member->subject->name);
     KHO_ASSERT(index >= 0);
     map_node(&client->map, (uint32_t)index, &node);
-    if (kho_id_equal(&node.incarnation, &member->hello.incarnation))
+    if (kho_id_equal(&node.incarnation, &member->subject->hello.incarnation))
         return 0;
     return member_check_unreachable(client, (uint32_t)index, -EBUSY, now);
 }
@@ -639,8 +643,9 @@ static bool member_map_unchanged(const struct client *client, const struct map_u
         const struct map_node *edited = &parts->nodes[i];
         map_node(map, i, &node);
         if (node.state != edited->state || node.weight != edited->weight ||
-            strcmp(node.zone, edited->zone) != 0 || strcmp(node.address, edited->address) != 0 ||
-            node.port != edited->port || !kho_id_equal(&node.incarnation, &edited->incarnation))
+            node.machine != edited->machine || strcmp(node.zone, edited->zone) != 0 ||
+            strcmp(node.address, edited->address) != 0 || node.port != edited->port ||
+            !kho_id_equal(&node.incarnation, &edited->incarnation))
             return false;
     }
     for (uint32_t p = 0; p < map->partitions; p++)
@@ -656,7 +661,40 @@ static bool member_already_removed(const struct member *member,
                                    const struct map_update_parts *parts)
 {
     return member->verb == KHO_NODE_REMOVE && member->change.in_doubt &&
-           parts_find_node(parts, member->name) < 0;
+           parts_find_node(parts, member->subject->name) < 0;
+}
+
+/* Decides whether the change may proceed during a rebalance, and rolls that back if the change
+ * cancels it. One subject that allows the change is enough. Returns 1 after a rollback, 0 if the
+ * rebalance continues, or an error of member_check_allowed_in_rebalance(). */
+static int member_interrupt_rebalance(struct client *client, struct member *member,
+                                      struct map_update_parts *parts)
+{
+    int rc = KHO_EREBALANCING;
+    for (uint32_t i = 0; i < member->subject_count && rc == KHO_EREBALANCING; i++) {
+        member->subject = &member->subjects[i];
+        if (!map_is_widening(&client->map) && member_rolls_back(member, parts)) {
+            parts_roll_back(parts);
+            return 1;
+        }
+        rc = member_check_allowed_in_rebalance(client, member, parts, member->change.now);
+    }
+    return rc;
+}
+
+/* Checks the current subject, and applies the operation to it. */
+static int member_edit_subject(struct client *client, struct member *member,
+                               struct map_update_parts *parts)
+{
+    bool identified = member->subject->identified;
+    if (member->verb == KHO_NODE_REMOVE && parts->parts.node_count == 1)
+        return -EINVAL;
+    int rc = identified ? member_certificate_check(client, member) : 0;
+    if (rc == 0)
+        rc = member_edit_nodes(member, parts);
+    if (rc == 0 && member->verb == KHO_NODE_SET_ADDRESS)
+        rc = member_check_old_address(client, member, member->change.now);
+    return rc == 0 && identified ? member_address_check(client, member, member->change.now) : rc;
 }
 
 int member_edit(struct client *client, struct map_update *change, struct map_update_parts *parts)
@@ -664,31 +702,22 @@ int member_edit(struct client *client, struct map_update *change, struct map_upd
     struct member *member = change->owner;
     if (member_already_removed(member, parts))
         return -EALREADY;
-    int uncertified = member->identified ? member_certificate_check(client, member) : 0;
-    if (uncertified != 0)
-        return uncertified;
     /* Clear the result of an attempt on an earlier map. */
     member->result = (struct kho_node_change_result){0};
     if (member->verb == KHO_NODE_SET_REPLICAS && member->replicas != client->map.replicas)
         return member_edit_replicas(client, member, parts);
-    bool rebalancing = client->map.partitions_rebalancing > 0;
-    bool rolls_back =
-        rebalancing && !map_is_widening(&client->map) && member_rolls_back(member, parts);
     bool no_data_moves =
         member->verb == KHO_NODE_SET_AUTHORITY || member->verb == KHO_NODE_SET_ADDRESS;
-    int refusal = rebalancing && !rolls_back && !no_data_moves
-                      ? member_check_allowed_in_rebalance(client, member, parts, member->change.now)
-                      : 0;
-    if (refusal != 0)
-        return refusal;
+    int rc = client->map.partitions_rebalancing > 0 && !no_data_moves
+                 ? member_interrupt_rebalance(client, member, parts)
+                 : 0;
+    bool rolls_back = rc == 1;
     if (rolls_back)
-        parts_roll_back(parts);
-    bool removes_last_node = member->verb == KHO_NODE_REMOVE && parts->parts.node_count == 1;
-    int rc = removes_last_node ? -EINVAL : member_edit_nodes(member, parts);
-    if (rc == 0 && member->verb == KHO_NODE_SET_ADDRESS)
-        rc = member_check_old_address(client, member, member->change.now);
-    if (rc == 0 && member->identified)
-        rc = member_address_check(client, member, member->change.now);
+        rc = 0;
+    for (uint32_t i = 0; rc == 0 && i < member->subject_count; i++) {
+        member->subject = &member->subjects[i];
+        rc = member_edit_subject(client, member, parts);
+    }
     if (rc == 0 && member->rebuilds)
         rc = member_rebuild_check(client, member, parts);
     if (rc == 0 && !rolls_back && !no_data_moves && member->verb != KHO_NODE_REMOVE)

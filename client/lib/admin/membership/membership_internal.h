@@ -5,29 +5,37 @@
 #include "client/lib/admin/admin_call.h"
 #include "client/lib/reconcile/digests.h"
 
+/* A node that the change is about. */
+struct member_subject {
+    /* A copy of the caller's arguments (struct kho_node_change). */
+    char name[33], address[KHO_HOST_MAX + 1], zone[33];
+    uint16_t port;
+    bool has_zone;
+    uint32_t weight;
+    /* `identified` is set once the HELLO of the node at the new address is in `hello`. */
+    bool identified;
+    bool loopback; /* the address resolves to loopback */
+    struct wire_hello_node hello;
+    struct principal peer; /* the certificate of the node at the new address */
+};
+
 struct member {
     struct admin_call base;
     /* A copy of the caller's arguments (struct kho_node_change). `partitions_max` limits the
      * partitions that one round of rebalancing moves; 0 means no limit. */
     enum kho_node_verb verb;
-    char name[33], replacement[33], address[KHO_HOST_MAX + 1], zone[33];
-    uint16_t port;
-    bool has_zone, force, dry_run;
-    uint32_t weight, partitions_max;
+    char replacement[33];
+    bool force, dry_run;
+    uint32_t partitions_max;
     uint32_t replicas; /* 0 unless the verb is KHO_NODE_SET_REPLICAS */
     /* Set for a replacement that keeps the name. `verb` is then KHO_NODE_SET_ADDRESS, and
      * `rebuild_plan` describes what a repair must copy to the node (membership_rebuild.h). */
     bool rebuilds;
     struct kho_node_change_result rebuild_plan;
     /* The ad hoc connection to the new address. If the node there is the map authority, the
-     * connection stays open until the call ends. `identified` is set once that node's HELLO is in
-     * `hello`. */
+     * connection stays open until the call ends. */
     struct endpoint *adhoc;
     struct request request;
-    bool identified;
-    bool loopback; /* the address resolves to loopback */
-    struct wire_hello_node hello;
-    struct principal peer; /* the certificate of the node at the new address */
 
     struct digest_set digest_set;
     bool has_digests;
@@ -36,6 +44,10 @@ struct member {
     char lost_nodes[512];  /* comma-separated names of other nodes that are also lost */
     struct map_update change;
     struct kho_node_change_result result;
+    /* The subject that is being contacted or edited. If the call fails, the error is about it. */
+    struct member_subject *subject;
+    uint32_t subject_count; /* 1, except for an add, a drain or an undrain of several nodes */
+    struct member_subject subjects[];
 };
 
 #endif

@@ -57,13 +57,14 @@ struct rebuild_edit {
 static struct rebuild_edit rebuild_edit(const struct map *map, const struct member *member)
 {
     struct map_node node;
-    int index = map_node_by_name(map, member->name);
+    int index = map_node_by_name(map, member->subject->name);
     KHO_ASSERT(index >= 0);
     map_node(map, (uint32_t)index, &node);
     return (struct rebuild_edit){
         .index = (uint32_t)index,
-        .new_directory = !kho_id_equal(&node.incarnation, &member->hello.incarnation),
-        .new_address = !address_equal(node.address, node.port, member->address, member->port)};
+        .new_directory = !kho_id_equal(&node.incarnation, &member->subject->hello.incarnation),
+        .new_address = !address_equal(node.address, node.port, member->subject->address,
+                                      member->subject->port)};
 }
 
 void member_rebuild_plan(const struct client *client, struct member *member)
@@ -71,7 +72,7 @@ void member_rebuild_plan(const struct client *client, struct member *member)
     const struct map *map = &client->map;
     struct kho_node_change_result *plan = &member->rebuild_plan;
     *plan = (struct kho_node_change_result){0};
-    if (map_node_by_name(map, member->name) < 0)
+    if (map_node_by_name(map, member->subject->name) < 0)
         return;
     struct rebuild_edit edit = rebuild_edit(map, member);
     uint32_t self = edit.index;

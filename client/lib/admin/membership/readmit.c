@@ -152,6 +152,7 @@ static int admin_edit_readmit(struct client *client, struct map_update *change,
     struct map_node *node = &parts->nodes[index];
     node->incarnation = admin->hello.incarnation;
     node->key_id = admin->hello.key_id;
+    node->machine = admin->hello.machine;
     node->shards = (uint16_t)admin->hello.shard_count;
     node->readmitted = parts->parts.epoch;
     change->lost_authority = -1;

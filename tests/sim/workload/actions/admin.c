@@ -310,7 +310,8 @@ void admin_submit_node_change(struct workload *w, struct sim_client *sim_client,
     admin_call->verb = change->verb;
     admin_call->node_in_client_map =
         map != NULL && change->name != NULL && map_node_by_name(map, change->name) >= 0;
-    record_membership_change(w, change);
+    for (const struct kho_node_change *one = change; one != NULL; one = one->next)
+        record_membership_change(w, one);
     admin_call_check_started(admin_call, submit_node_change(&admin_call->result, sim_client, change,
                                                             w->plan.deadline_ms));
 }

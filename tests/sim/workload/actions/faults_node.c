@@ -4,6 +4,7 @@
 #include "tests/sim/disk/damage.h"
 #include "tests/sim/workload/actions/admin.h"
 #include "tests/sim/workload/actions/faults_disk.h"
+#include "tests/sim/workload/actions/membership.h"
 
 static bool one_in(struct kho_random *rng, uint64_t n)
 {
@@ -216,15 +217,16 @@ static void site_power_cut(struct injector *injector)
               outage_end, w, w->round);
 }
 
-/* Cuts the power of all nodes in the zone of `chosen`. If there are enough zones, no partition has
- * two replicas in one zone, so each partition loses at most one replica. */
+/* Cuts the power of all nodes in the zone, or on the machine, of `chosen`. If there are enough
+ * zones, no partition has two replicas in one zone, so each partition loses at most one replica. */
 static void zone_power_cut(struct injector *injector, const struct node *chosen)
 {
     struct workload *w = injector->workload;
     const struct map *map = workload_newest_map(w);
     int index = workload_map_index(w, map, chosen);
     struct map_node chosen_entry, node;
-    if (w->cluster->options.zones == 0 || map == NULL || index < 0)
+    if ((w->cluster->options.zones == 0 && !w->cluster->options.machines) || map == NULL ||
+        index < 0)
         return;
     map_node(map, (uint32_t)index, &chosen_entry);
     sim_trace(w->sim, "fault: no power in zone %s", chosen_entry.zone);
@@ -234,7 +236,7 @@ static void zone_power_cut(struct injector *injector, const struct node *chosen)
     uint32_t zone_mask = 0;
     for (uint32_t i = 0; i < map->node_count; i++) {
         map_node(map, i, &node);
-        if (strcmp(node.zone, chosen_entry.zone) == 0)
+        if (membership_fail_together(w, &node, &chosen_entry))
             zone_mask |= 1u << workload_node_at(w, map, i)->index;
     }
     for (uint32_t i = 0; i < w->cluster->options.nodes; i++)

@@ -13,37 +13,45 @@
 #include "tests/sim/workload/actions/authority.h"
 #include "tests/sim/workload/actions/faults_node.h"
 
-/* Counts the zones of the nodes that are not draining. A node without a zone counts as its own
- * zone. */
-static uint32_t zones_count(const struct map *map)
+bool membership_fail_together(const struct workload *w, const struct map_node *a,
+                              const struct map_node *b)
+{
+    if (w->cluster->options.machines)
+        return a->machine == b->machine;
+    return a->zone[0] != '\0' && strcmp(a->zone, b->zone) == 0;
+}
+
+/* Counts the zones, or the machines, of the nodes that are not draining. */
+static uint32_t zones_count(const struct workload *w, const struct map *map)
 {
     uint32_t count = 0;
     for (uint32_t i = 0; i < map->node_count; i++) {
         struct map_node node, other;
         bool known = false;
         map_node(map, i, &node);
-        for (uint32_t j = 0; j < i && node.zone[0] != '\0'; j++) {
+        for (uint32_t j = 0; j < i; j++) {
             map_node(map, j, &other);
-            known |= other.state != MAP_NODE_DRAINING && strcmp(other.zone, node.zone) == 0;
+            known |= other.state != MAP_NODE_DRAINING && membership_fail_together(w, &node, &other);
         }
         count += node.state != MAP_NODE_DRAINING && !known;
     }
     return count;
 }
 
-/* Returns a partition with two replicas in one zone although there are enough zones, or -1. */
+/* Returns a partition with two replicas in one zone, or on one machine, although there are enough
+ * of them. Returns -1 if there is none. */
 static int find_partition_with_shared_zone(const struct workload *w)
 {
     const struct map *map = workload_newest_map(w);
-    if (map == NULL || w->cluster->options.zones == 0 || zones_count(map) < map->width)
+    if (map == NULL || zones_count(w, map) < map->width)
         return -1;
     for (uint32_t entry_index = 0; entry_index < map->partitions * map->width; entry_index++) {
         uint32_t partition = entry_index / map->width, k = entry_index % map->width;
         struct map_node node, other;
         map_node(map, map_replica(map, partition, k), &node);
-        for (uint32_t j = 0; j < k && node.zone[0] != '\0'; j++) {
+        for (uint32_t j = 0; j < k; j++) {
             map_node(map, map_replica(map, partition, j), &other);
-            if (strcmp(node.zone, other.zone) == 0)
+            if (membership_fail_together(w, &node, &other))
                 return (int)partition;
         }
     }
@@ -54,7 +62,9 @@ bool membership_rebalance_if_needed(struct workload *w, struct sim_client *sim_c
 {
     const struct kho_node_change next = {.struct_size = sizeof next, .verb = KHO_NODE_REBALANCE};
     struct call_result result = {0};
-    bool due = w->rolled_back && find_partition_with_shared_zone(w) >= 0;
+    /* A replacement takes over the partitions of the old node, whichever machine it is on. */
+    bool due =
+        (w->rolled_back || w->cluster->options.machines) && find_partition_with_shared_zone(w) >= 0;
     w->rolled_back = false;
     if (!due)
         return false;
@@ -72,7 +82,7 @@ void membership_zones_check(struct workload *w)
 {
     int partition = find_partition_with_shared_zone(w);
     if (partition >= 0)
-        sim_fail(w->sim, "partition %d has two replicas in one zone", partition);
+        sim_fail(w->sim, "partition %d has two replicas in one zone or machine", partition);
 }
 
 /* --- Nodes that have left --------------------------------------------------------------------- */
@@ -245,6 +255,19 @@ static bool change_replica_count(struct workload *w, struct sim_client *sim_clie
     return true;
 }
 
+/* Returns a second node for an add, a drain or an undrain, or NULL. A node to add must be in the
+ * map already, because only one standby may join at a time. */
+static const struct node *pick_second(struct workload *w, const struct map *map,
+                                      const struct kho_node_change *change)
+{
+    if (change->verb > KHO_NODE_UNDRAIN || rng_below(&w->admin_rng, 2) == 0)
+        return NULL;
+    struct candidates candidates = pick_candidates(w, map);
+    if (change->verb == KHO_NODE_DRAIN)
+        return candidates.active_count > map->width + 1u ? candidates.member : candidates.draining;
+    return candidates.draining != NULL ? candidates.draining : candidates.member;
+}
+
 void admin_random_membership_change(struct workload *w)
 {
     struct sim_client *sim_client = admin_pick_client(w);
@@ -275,8 +298,18 @@ void admin_random_membership_change(struct workload *w)
                  VNET_PORT + (unsigned)atoi(joining + 1));
         change.address = address;
     }
-    sim_trace(w->sim, "admin: client %u changes node %s: verb %d %s", sim_client->index,
-              change.name, (int)change.verb, address);
+    const struct node *other = pick_second(w, map, &change);
+    char other_address[32];
+    struct kho_node_change second = {.verb = change.verb, .address = other_address};
+    if (other != NULL) {
+        snprintf(other_address, sizeof other_address, "%s:%u", other->name,
+                 VNET_PORT + other->index);
+        second.name = other->name;
+        change.next = &second;
+    }
+    sim_trace(w->sim, "admin: client %u changes node %s%s%s: verb %d %s", sim_client->index,
+              change.name, other != NULL ? " and " : "", other != NULL ? other->name : "",
+              (int)change.verb, address);
     sim_fault(w->sim, SIM_FAULT_member);
     admin_submit_node_change(w, sim_client, &change);
 }

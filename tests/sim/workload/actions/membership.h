@@ -24,4 +24,8 @@ void membership_begin(struct workload *workload, bool weak_node_may_change);
  * also reinitialises the nodes that have left the cluster, and removes them from the mask. */
 void membership_update(struct workload *workload);
 
+/* Returns true if two nodes share a machine or, in a run without machines, a zone. */
+bool membership_fail_together(const struct workload *w, const struct map_node *a,
+                              const struct map_node *b);
+
 #endif

@@ -40,7 +40,7 @@ static void make(struct fixture *f, uint8_t replicas, bool rebalancing)
         snprintf(nodes[i].address, sizeof nodes[i].address, "h%u", i);
         nodes[i].incarnation.bytes[0] = (uint8_t)(i + 1);
         f->shards[i][0].abilities = f->shards[i][1].abilities = ABILITY_ALL;
-        f->nodes[i] = (struct availability_node){f->shards[i], SHARDS, "", false};
+        f->nodes[i] = (struct availability_node){f->shards[i], SHARDS, i, i, false};
     }
     for (uint32_t i = 0; i < PARTITIONS * WIDTH; i++)
         table[i] = (uint16_t)(i % WIDTH);
@@ -105,15 +105,23 @@ static void test_failures(void **state)
     assert_int_equal(expect(&f, PARTITIONS, PARTITIONS).partitions_lost_if_stopped, PARTITIONS);
 }
 
-/* If two replicas share a zone, the cluster tolerates the failure of a node but not of a zone. */
+/* If two replicas share a zone, the cluster tolerates the failure of a node but not of a zone.
+ * The same holds for a machine. */
 static void test_shared_zone(void **state)
 {
     struct fixture f;
     (void)state;
     make(&f, 3, false);
-    f.nodes[0].zone = f.nodes[2].zone = "hanoi";
+    f.nodes[2].zone = f.nodes[0].zone;
     struct kho_health_report report = expect(&f, 0, 0);
     assert_true(report.node_failures_tolerated == 1 && report.zone_failures_tolerated == 0);
+    assert_true(report.machine_failures_tolerated == 1 && report.partitions_sharing_machine == 0);
+    assert_int_equal(report.partitions_sharing_zone, PARTITIONS);
+    f.nodes[2].machine = f.nodes[0].machine;
+    report = expect(&f, 0, 0);
+    assert_true(report.node_failures_tolerated == 1 && report.machine_failures_tolerated == 0);
+    assert_int_equal(report.partitions_sharing_machine, PARTITIONS);
+    assert_true(f.health[0].shares_machine && !f.health[1].shares_machine);
 }
 
 /* A fault affects only the partitions of its shard, and a marker only its own partition. */

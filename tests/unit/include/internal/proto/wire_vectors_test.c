@@ -77,6 +77,7 @@ static void hellos(void **state)
                                    .epoch = 7,
                                    .map_hash = golden_map_hash(),
                                    .durable = 42,
+                                   .machine = 0x464544434241,
                                    .wall_ms = WALL_MS};
     wire_hello_client_encode(&client, bytes);
     expect_vector("hello_client", bytes, KHO_HELLO_CLIENT_SIZE);
@@ -216,6 +217,7 @@ static void map_fields(void **state)
     assert_string_equal(node.name, "a");
     assert_string_equal(node.address, "127.0.0.1");
     assert_string_equal(node.zone, "west");
+    assert_int_equal(node.machine, 0x464544434241);
     assert_memory_equal(node.incarnation.bytes, id_from(0x20).bytes, 16);
     assert_true(node.port == 7700 && node.shards == 2 && node.weight == 100);
     assert_true(node.state == MAP_NODE_UP && node.since == 1 && node.readmitted == 3);

@@ -1,0 +1,129 @@
+"""Servers with several disks: placement and the status know which nodes share a machine, and one
+command adds, drains or removes all nodes of a machine."""
+
+import pytest
+
+from harness import STATUS
+from history import Story
+from members import free_ports
+import network
+
+UNLIMITED = ("--max-rate", "unlimited")
+
+
+def disk(clusters, name):
+    """Returns the node of a disk such as a2, which is on the machine srv-a."""
+    return clusters.member(name, options=("--machine", "srv-" + name[0]))
+
+
+def servers(clusters, names, **options):
+    return clusters.of([disk(clusters, name) for name in names.split()], partitions=64, **options)
+
+
+def status(cluster, expect=0):
+    return cluster.kho(*STATUS, "--json", expect=expect).json()
+
+
+def held(cluster):
+    return {node["name"]: node["partitions"] for node in cluster.kho("cluster", "map", "--json").json()["nodes"]}
+
+
+def add(cluster, *members, options=(), expect=0):
+    words = [word for member in members for word in (member.name, member.address)]
+    return cluster.kho("node", "add", *words, *options, *UNLIMITED, "--json", expect=expect, within=120)
+
+
+@pytest.mark.guard
+def test_second_disk_without_zone_shares_the_load_of_its_machine(clusters):
+    cluster = servers(clusters, "a1 b1 c1", zones=("hanoi", "hue", "saigon"))
+    cluster.kho("put", "records", "key", "value")
+    second = disk(clusters, "a2").start()
+    add(cluster, second)
+    assert held(cluster) == {"a1": 32, "a2": 32, "b1": 64, "c1": 64}
+    report = status(cluster)
+    assert (report["machines"], report["zones"], report["partitions_sharing_machine"]) == (3, 3, 0)
+    assert report["availability"]["machine_failures_tolerated"] == 1
+    for word in "srv-a", "a2":
+        assert cluster.kho("node", "ok-to-stop", "--machine", word, "--json").json()["nodes"] == ["a1", "a2"]
+    cluster.kho("node", "ok-to-stop", "--machine", "srv-a", "srv-b", expect=3)
+    assert "srv-z" in cluster.kho("node", "ok-to-stop", "--machine", "srv-z", expect=None).text
+    second.kill()
+    cluster.members[0].kill()
+    assert cluster.kho("get", "records", "key").out == b"value"
+
+
+def test_too_few_machines_are_degraded_until_the_advice_is_followed(clusters):
+    cluster = servers(clusters, "a1 a2 b1", zones="xyz")
+    report = status(cluster, expect=None)
+    assert report["health"] == "degraded" and report["partitions_sharing_machine"] == 64
+    assert [problem["code"] for problem in report["problems"]] == ["machine_shared"]
+    assert report["next"]["advice"] == "add_machine"
+    assert [report["availability"][unit + "_failures_tolerated"] for unit in ("node", "machine", "zone")] == [1, 0, 0]
+    cluster.kho("node", "ok-to-stop", "--machine", "srv-a", expect=3)
+    add(cluster, disk(clusters, "c1").start())
+    assert status(cluster)["partitions_sharing_machine"] == 0
+
+
+def test_disk_that_moves_to_another_machine_is_noticed(clusters):
+    cluster = servers(clusters, "a1 b1 c1 d1")
+    moved = cluster.members[3]
+    moved.stop()
+    moved.options = ("--machine", "srv-a")
+    moved.start()
+    assert status(cluster, expect=None)["next"]["command"] == "kho cluster rebalance"
+    cluster.kho("cluster", "rebalance", *UNLIMITED)
+    status(cluster)
+    assert held(cluster) == {"a1": 32, "d1": 32, "b1": 64, "c1": 64}
+
+
+def test_one_machine_is_healthy_but_warns_unless_it_is_a_trial(clusters):
+    network.need()
+    machine = network.Machine("server")
+    for host, warns in ("127.0.0.1", False), (machine.host, True):
+        prefix = machine.prefix if warns else ()
+        report = status(clusters.of([clusters.member("n%d" % port, "%s:%d" % (host, port), prefix=prefix)
+                                     for port in free_ports(3)], partitions=64))
+        assert ("one_machine" in [warning["code"] for warning in report["warnings"]]) == warns
+        assert (report["machines"], report["availability"]["machine_failures_tolerated"]) == (1, 0)
+        assert report["availability"]["zone_failures_tolerated"] == (0 if warns else 1)
+
+
+def test_server_is_added_and_the_one_with_the_authority_is_lost(clusters):
+    """Both changes take one round, and no read or write fails."""
+    cluster = servers(clusters, "a1 a2 b1 b2 c1 c2")
+    story = Story("machines", cluster, allowed=("ENOTFOUND",))
+    load = story.load(rate=50, patient=1)
+    story.wait_for_progress(load, 50)
+    new = [disk(clusters, name) for name in ("d1", "d2")]
+    new[0].start()
+    assert "node d2" in add(cluster, *new, expect=None).text and "d1" not in held(cluster), "all or nothing"
+    new[1].start()
+    assert add(cluster, *new, options=("--plan",)).json()["replicas"] == 48
+    assert add(cluster, *new).json()["rounds"] == 1
+    assert add(cluster, *new).json()["changed"] is False
+    assert set(held(cluster).values()) == {24}
+
+    for member in cluster.members[:2]:
+        member.kill()
+    cluster.members = cluster.members[2:] + new
+    drain = ("node", "drain", "--machine", "srv-a", *UNLIMITED, "--json")
+    assert "same command with --force" in cluster.kho(*drain, expect=None, within=60).text
+    assert cluster.kho(*drain, "--force", "--plan").json()["replicas"] == 48
+    assert cluster.kho(*drain, "--force", within=120).json()["rounds"] == 1
+    cluster.kho("node", "remove", "--machine", "srv-a", within=60)
+    assert held(cluster) == dict.fromkeys(("b1", "b2", "c1", "c2", "d1", "d2"), 32)
+    story.wait_for_progress(load, 50)
+    story.verify(with_each_node_down=False)
+
+
+def test_drain_of_one_dead_disk_names_the_other(clusters):
+    cluster = servers(clusters, "a1 b1 c1 d1 d2", zones="xyzzz")
+    cluster.kho("put", "records", "key", "value")
+    for member in cluster.members[3:]:
+        member.kill()
+    assert "'kho node drain d2'" in cluster.kho("node", "drain", "d1", *UNLIMITED, expect=3, within=60).text
+    assert "no node D2" in cluster.kho("node", "drain", "d1", "D2", expect=None).text
+    cluster.kho("node", "drain", "d1", "d2", *UNLIMITED, within=60)
+    cluster.kho("node", "remove", "d1", "d2", within=60)
+    assert held(cluster) == {"a1": 64, "b1": 64, "c1": 64}
+    assert cluster.kho("get", "records", "key").out == b"value"
