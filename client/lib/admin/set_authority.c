@@ -118,7 +118,7 @@ static int handover_edit(struct client *client, struct map_update *change,
         return -EINVAL;
     parts->parts.authority = (uint16_t)index;
     parts->parts.etcd_id = parts->parts.etcd_since = 0;
-    return map_update_check_authority(client, (uint32_t)index, change->now);
+    return map_update_check_connected(client, (uint32_t)index, change->now);
 }
 
 static void handover_update_ended(struct client *client, struct map_update *change, int status,

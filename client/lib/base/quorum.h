@@ -67,8 +67,6 @@ static inline bool placements_joint(struct placements placements)
 /* Returns true if `mask` has a majority of the current placement, and also of the previous one. */
 static inline bool placements_have_quorum(struct placements placements, replica_mask_t mask)
 {
-    if (KHO_MUTATION(old_majority_suffices) && (placements.previous & ~placements.current) == 0)
-        return placement_has_quorum(placements.previous, mask);
     return placement_has_quorum(placements.current, mask) &&
            (!placements_joint(placements) || placement_has_quorum(placements.previous, mask));
 }
@@ -118,6 +116,8 @@ static inline uint32_t placements_nodes(const struct map *map, uint32_t partitio
         }
         ret_placements->previous |= replica_bit(index);
     }
+    if (map_is_widening(map) && KHO_MUTATION(old_majority_suffices))
+        ret_placements->current = ret_placements->previous;
     return count;
 }
 

@@ -86,7 +86,7 @@ void map_update_end(struct client *client, struct map_update *update, int status
 
 /* --- The next map ----------------------------------------------------------------------------- */
 
-int map_update_check_authority(struct client *client, uint32_t node, struct kho_now now)
+int map_update_check_connected(struct client *client, uint32_t node, struct kho_now now)
 {
     const struct session *session = routing_session(client, node, 0, now);
     return session != NULL && session->state == SESSION_UP ? 0 : KHO_EUNAVAILABLE;

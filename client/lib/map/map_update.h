@@ -112,8 +112,8 @@ struct map_update {
     struct kho_now now;         /* the time of the step in which the edit runs */
 };
 
-/* Returns 0 if the node that will become the map authority is connected, else KHO_EUNAVAILABLE. */
-int map_update_check_authority(struct client *client, uint32_t node, struct kho_now now);
+/* Returns 0 if the node is connected, else KHO_EUNAVAILABLE. */
+int map_update_check_connected(struct client *client, uint32_t node, struct kho_now now);
 /* An edit that changes nothing but the epoch. */
 int map_update_raise_epoch(struct client *client, struct map_update *update,
                            struct map_update_parts *parts);

@@ -47,9 +47,9 @@ static void explain(struct snapshot_rebalance *rebalance, const struct snapshot_
     case KHO_REBALANCE_TARGET_UNREACHABLE:
         if (node->status != 0)
             snprintf(rebalance->why, size,
-                     "is unreachable, and without it records would have fewer replicas than "
-                     "before; start it, or cancel the change ('kho node undrain' for a draining "
-                     "node, 'kho node remove' for a joining one)");
+                     "is unreachable, and without it records would lack a replica; start it, or "
+                     "cancel the change ('kho node undrain' for a draining node, 'kho node remove' "
+                     "for a joining one, or 'kho cluster set-replicas' with the old count)");
         break;
     case KHO_REBALANCE_RECORD_LOST:
         snprintf(rebalance->why, size,

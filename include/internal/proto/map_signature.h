@@ -54,7 +54,7 @@ static inline int map_sign(const struct crypto *crypto, uint8_t *bytes, size_t l
 {
     uint8_t message[MAP_SIGNED_SIZE];
     size_t offset = length - crypto->signature_size;
-    struct map map;
+    struct map map = {0};
     memcpy(bytes + 32, map_hash(bytes, length).bytes, 16);
     int status = map_decode(bytes, length, &map);
     if (status == 0)

@@ -539,7 +539,7 @@ static int member_edit_replicas(struct client *client, struct member *member,
     bool absent = false;
     for (uint32_t i = 0; !member->dry_run && i < map->node_count; i++)
         absent |= parts->nodes[i].state != MAP_NODE_DRAINING &&
-                  map_update_check_authority(client, i, member->change.now) != 0;
+                  map_update_check_connected(client, i, member->change.now) != 0;
     return absent ? KHO_EUNAVAILABLE : member_raise_replicas(client, member, parts);
 }
 
@@ -598,7 +598,7 @@ static int member_edit_authority(struct client *client, struct member *member,
     member->change.lost_authority = -1;
     bool authority_changes =
         member->verb == KHO_NODE_SET_AUTHORITY && parts->parts.authority != client->map.authority;
-    if (authority_changes && map_update_check_authority(client, parts->parts.authority, now) != 0)
+    if (authority_changes && map_update_check_connected(client, parts->parts.authority, now) != 0)
         return KHO_EUNAVAILABLE;
     if (authority_changes && member->force) {
         /* With `force`, the admin declares that the map authority is lost. That applies to the
