@@ -97,7 +97,7 @@ install(FILES dist/kho-agent.bash-completion RENAME kho-agent
   DESTINATION ${CMAKE_INSTALL_DATADIR}/bash-completion/completions)
 configure_file(dist/kho-agent@.service.in kho-agent@.service @ONLY)
 install(FILES ${CMAKE_CURRENT_BINARY_DIR}/kho-agent@.service DESTINATION lib/systemd/system)
-foreach(job audit backup mirror monitor repair)
+foreach(job audit backup mirror monitor receipts repair)
   kho_install_conf(kho-${job}.conf)
 endforeach()
 install(FILES dist/prometheus-alerts.yml dist/grafana-dashboard.json

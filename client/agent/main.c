@@ -13,11 +13,12 @@
 #include "client/agent/common/kho_conf.h"
 #include "client/agent/mirror/mirror_job.h"
 #include "client/agent/monitor/monitor.h"
+#include "client/agent/receipts/receipts_job.h"
 #include "client/agent/repair/repair.h"
 
 static const struct program program = {.name = "kho-agent", .globals = args_globals};
-static const struct job_type *const jobs[] = {&repair_job, &monitor_job, &backup_job, &mirror_job,
-                                              &audit_job};
+static const struct job_type *const jobs[] = {&repair_job, &monitor_job, &backup_job,
+                                              &mirror_job, &audit_job,   &receipts_job};
 
 enum { SUMMARY_COLUMN = 12 };
 

@@ -814,6 +814,9 @@ struct kho_principal {
     uint64_t connections;
     uint64_t denials;
     uint64_t throttled_ms; /* how long nodes have paused this party to enforce its rate limit */
+    /* 1 for an auditor that the map no longer lists, but for which a shard keeps entries that take
+     * a quarter of its audit log (R13). */
+    int fills_audit_log;
 };
 typedef void (*kho_principals_cb)(struct kho *client, int status,
                                   const struct kho_principal *principals, size_t count, void *arg);

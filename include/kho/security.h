@@ -39,7 +39,7 @@ enum kho_role {
     KHO_ROLE_NODE,     /* serves records, and may not connect as a client */
     KHO_ROLE_SERVICE,  /* may do what its grants allow */
     KHO_ROLE_MONITOR,  /* sees statistics and digests, and may use the collection kho.health */
-    KHO_ROLE_AUDITOR,  /* sees statistics, digests and the audit log */
+    KHO_ROLE_AUDITOR,  /* like a monitor, and reads the audit log */
     KHO_ROLE_ADMIN,    /* may do everything but read the audit log, and signs maps */
     KHO_ROLES
 };

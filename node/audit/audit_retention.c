@@ -99,3 +99,14 @@ uint64_t audit_retention_held(const struct audit_state *state, const struct audi
     }
     return file->next - kho_max(held_from, file->first);
 }
+
+uint64_t audit_retention_removed_bytes(const struct audit_state *state,
+                                       const struct audit_auditor *auditor)
+{
+    uint64_t bytes = 0;
+    for (const struct audit_file *f = state->files; f < state->files + state->file_count; f++)
+        if (auditor->removed_ms != 0 && f->first <= auditor->removed_at &&
+            f->next > auditor->acknowledged + 1)
+            bytes += f->bytes;
+    return bytes;
+}

@@ -15,7 +15,7 @@
 
 #define ROLE(name) (1u << KHO_ROLE_##name)
 
-/* The collection in which a monitor has every right but `erase`, without a grant. */
+/* The collection in which a monitor or an auditor has every right but `erase`, without a grant. */
 #define HEALTH_COLLECTION "kho.health"
 
 /* A right that no grant can name. It lets a service that may erase in a data set find out which
@@ -329,7 +329,7 @@ static uint32_t rights_look_up(const struct conn *conn, const struct map *map, u
     if (conn->peer.role == KHO_ROLE_SERVICE || KHO_MUTATION(grant_any_role))
         return rights_of_service(conn, map, collection, now_s);
     int index = map_collection_by_id(map, collection);
-    bool health = conn->peer.role == KHO_ROLE_MONITOR && index >= 0 &&
+    bool health = (KINDS[ACCESS_OBSERVE].roles >> conn->peer.role & 1) != 0 && index >= 0 &&
                   index == map_collection_by_name(map, HEALTH_COLLECTION);
     return health ? KHO_RIGHT_READ | KHO_RIGHT_LIST | KHO_RIGHT_WRITE : 0;
 }

@@ -3,13 +3,21 @@
  * Without --once, it waits for a cluster that is down. After an error of the archive, such as a
  * full disk, it opens the archive again and so resumes from the last commit. It ends only if the
  * options are wrong, if the archive cannot be continued, or if the certificate is replaced by that
- * of another auditor. */
+ * of another auditor.
+ *
+ * Without --once, it also verifies the archive when it starts and then at an interval. Every minute
+ * it reports that result, and that it is collecting, for `kho status`. */
 #include "client/agent/audit/audit_job.h"
 
+#include <internal/base/clock.h>
+#include <internal/security/credentials.h>
+
+#include "client/ops/audit/archive/verification.h"
 #include "client/ops/base/memory.h"
 #include "client/ops/base/text.h"
+#include "client/ops/cluster/reserved.h"
 
-enum { RETRY_MS = 1000, SKIP_AFTER_S = 600 };
+enum { RETRY_MS = 1000, SKIP_AFTER_S = 600, VERIFY_EVERY_MS = 7 * DAY_S * 1000 };
 
 json_t *gap_json(const struct gap *gap)
 {
@@ -36,6 +44,65 @@ static void event_cb(const struct collector_event *event, const char *message)
     logger_event(levels[event->severity], event->name, event->status, facts, "%s", message);
 }
 
+static void check_thread(void *arg)
+{
+    struct archive_check *check = arg;
+    char error[CREDENTIALS_ERROR_SIZE];
+    struct credentials *credentials;
+    check->status = credentials_load_cas(check->ca, &credentials, error);
+    if (check->status == 0) {
+        struct verification result = {
+            .dir = check->dir, .crypto = credentials_crypto(credentials), .stop = &check->stop};
+        check->status = verification_run(&result);
+        check->flaws = result.change_count + archive_breaks(&result.head);
+        if (check->status == 0 && check->flaws > 0)
+            check->status = KHO_ECHECKSUM;
+        verification_fini(&result);
+        credentials_unref(credentials);
+    }
+    check->done = true;
+}
+
+/* Starts a verification that is due, or takes the result of one that has ended. */
+static void check_step(struct audit_state *state)
+{
+    struct archive_check *check = &state->check;
+    if (!check->running && clock_ms() >= check->due_ms) {
+        check->done = false;
+        check->running = uv_thread_create(&check->thread, check_thread, check) == 0;
+    } else if (check->running && check->done) {
+        uv_thread_join(&check->thread);
+        check->running = false;
+        check->due_ms = clock_ms() + check->every_ms;
+        state->verified = run_record_of(check->status, 2 * check->every_ms + HEALTH_JOB_SILENT_MS);
+        state->verified.point = check->flaws;
+        state->report_due_ms = 0;
+        if (check->status == 0)
+            logger_event(LEVEL_INFO, "archive_verified", 0, NULL, "%s is intact", check->dir);
+        else
+            logger_event(LEVEL_ERROR, "verification_failed", check->status, NULL,
+                         "the archive has flaws or cannot be read; see 'kho audit verify %s'",
+                         check->dir);
+    }
+}
+
+/* Starts to write the reports if they are due. A collector that keeps failing becomes overdue. */
+static void report_step(struct audit_state *state)
+{
+    struct connection *connection = state->collector.connection;
+    const char *name = credentials_crypto(state->collector.credentials)->self.name;
+    char key[HEALTH_KEY_SIZE];
+    if (state->failing || clock_ms() < state->report_due_ms)
+        return;
+    const struct run_record alive = run_record_of(0, HEALTH_JOB_SILENT_MS);
+    int rc = reserved_put(connection, health_key(HEALTH_PREFIX_AUDIT, name, key),
+                          run_record_encode(&alive));
+    if (state->verified.valid_ms != 0)
+        (void)reserved_put(connection, health_key(HEALTH_PREFIX_ARCHIVE, name, key),
+                           run_record_encode(&state->verified));
+    state->report_due_ms = clock_ms() + (rc == 0 ? HEALTH_JOB_REFRESH_MS : RETRY_MS);
+}
+
 static bool may_continue(void *arg)
 {
     struct job *job = arg;
@@ -43,6 +110,10 @@ static bool may_continue(void *arg)
     if (state->failing && collector_has_committed(&state->collector)) {
         job_report(job, LEVEL_INFO, "collection_recovered", 0, NULL, "collecting again");
         state->failing = false;
+    }
+    if (!state->collector.once) {
+        check_step(state);
+        report_step(state);
     }
     return job_supervise(job);
 }
@@ -108,6 +179,9 @@ static int audit_run(struct job *job, struct ops_error *error)
     job_ready(job);
     status = state->collector.once ? collect_once(job, &connection, error)
                                    : collect_until_stopped(job, &connection, error);
+    state->check.stop = true;
+    if (state->check.running)
+        uv_thread_join(&state->check.thread);
     connection_close(connection);
     collector_fini(&state->collector);
     return status;
@@ -115,7 +189,11 @@ static int audit_run(struct job *job, struct ops_error *error)
 
 static bool audit_configure(struct job *job, const struct args *args)
 {
-    struct collector *collector = &((struct audit_state *)job->state)->collector;
+    struct audit_state *state = job->state;
+    struct collector *collector = &state->collector;
+    state->check.dir = args->words[0];
+    state->check.ca = args_text(args, args_flag(args, "ca") ? "ca" : "certs");
+    state->check.every_ms = VERIFY_EVERY_MS;
     *collector = (struct collector){.dir = args->words[0],
                                     .certs = args_text(args, "certs"),
                                     .once = args_flag(args, "once"),
@@ -124,7 +202,8 @@ static bool audit_configure(struct job *job, const struct args *args)
                                     .on_event = event_cb,
                                     .may_continue = may_continue,
                                     .arg = job};
-    if (!args_period(args, "retention", DAY_S, &collector->retention_s) ||
+    if (!args_long_duration(args, "verify-every", &state->check.every_ms) ||
+        !args_period(args, "retention", DAY_S, &collector->retention_s) ||
         !args_period(args, "skip-after", 0, &collector->skip_after_s))
         return false;
     return collector->certs != NULL ||
@@ -138,6 +217,8 @@ const struct option_spec audit_options[] = {
     {"skip-after", "TIME",
      "Skip a block that a node cannot read for this long (default 10m); --once skips only with "
      "0s."},
+    {"verify-every", "TIME", "Verify the whole archive at the start and this often (default: 7d)."},
+    {"ca", "FILE", "The CAs for that, including retired ones (default: those of --certs)."},
     BULK_RATE_OPTION,
     JOB_OPTIONS,
     {NULL, NULL, NULL},

@@ -4,9 +4,25 @@
 
 #include "client/agent/common/job.h"
 #include "client/ops/audit/collector.h"
+#include "client/ops/health/job_record.h"
+
+/* The verification of the archive, which has its own thread so that it does not delay collecting.
+ * While `running` is set, the job's thread uses only the atomic members. */
+struct archive_check {
+    const char *dir, *ca;
+    uint64_t every_ms, due_ms;
+    uv_thread_t thread;
+    bool running;
+    _Atomic bool done, stop;
+    int status;
+    uint64_t flaws; /* the changed files and the broken chains */
+};
 
 struct audit_state {
     struct collector collector;
+    struct archive_check check;
+    struct run_record verified; /* the result of the last verification, or zero */
+    uint64_t report_due_ms;
     bool failing;    /* a failure has been reported, and nothing has been collected since */
     bool has_result; /* a run with --once has ended, and the collector has its totals */
 };

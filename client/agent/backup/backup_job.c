@@ -35,6 +35,7 @@ struct schedule {
     uint32_t keep_s;
     uint64_t retry_ms; /* the pause after the previous round if it failed, else 0 */
     unsigned failures; /* the number of failures in the current round */
+    int failure;       /* the status of the latest one */
     bool current;      /* nothing has failed since the start of the previous round */
     struct target target;
     struct backup_options options; /* those of the current round */
@@ -71,6 +72,7 @@ static void failed_cb(void *arg, const struct ops_error *failure)
     struct schedule *schedule = ((struct job *)arg)->state;
     int detail_len = (int)strcspn(failure->details, "\n");
     schedule->failures++;
+    schedule->failure = failure->status;
     schedule->current = false;
     logger_event(LEVEL_ERROR, "backup_failed", failure->status, NULL, "%s%s%.*s", failure->message,
                  detail_len > 0 ? "; " : "", detail_len, failure->details);
@@ -109,7 +111,9 @@ static bool proceed_cb(void *job)
         rules.rules_only = true;
         rules.renew_reports = false;
         rules.proceed = supervise_cb;
+        int failure = schedule->failure; /* that of the interrupted work */
         run_backup(job, &rules);
+        schedule->failure = failure;
         /* A slow copy must leave time for the work that it has interrupted. */
         schedule->rules_due_ms = kho_max(schedule->rules_due_ms, monotonic_ms() + RULES_MIN_MS);
     }
@@ -150,6 +154,7 @@ static void check_if_due(struct job *job)
     if (stat(path, &status) != 0 ||
         job_age_s((uint64_t)status.st_mtime * 1000, wall_clock_ms()) * 1000 >
             schedule->check_every_ms) {
+        schedule->failure = 0;
         int rc = upkeep_run(&options, &error);
         if (rc == 0 && (rc = atomic_file_write(path, "", 0)) != 0)
             ops_fail(&error, rc, "cannot write %s: %s", path, kho_strerror(rc));
@@ -157,6 +162,8 @@ static void check_if_due(struct job *job)
             logger_event(LEVEL_INFO, "backups_checked", 0, NULL, "read all points in %s", all.dir);
         else if (rc != KHO_ECANCELED && rc != KHO_ENOCOLLECTION)
             failed_cb(job, &error);
+        if (rc != KHO_ECANCELED && rc != KHO_ENOCOLLECTION)
+            backup_report_check(&schedule->target, schedule->failure, schedule->check_every_ms);
     }
     free(path);
 }

@@ -233,7 +233,11 @@ static void fill_jobs(json_t *json, const struct snapshot *snapshot)
     add(json, "repair",
         snapshot->has_repair ? repair_json(&snapshot->repair, snapshot->repair_stale)
                              : json_null());
-    json_t *list = add(json, "backups", json_array());
+    json_t *list = add(json, "waived", json_array());
+    LIST_EACH (protection, snapshot->protections)
+        if (protection->waived)
+            add(list, NULL, text(protection->key));
+    list = add(json, "backups", json_array());
     LIST_EACH (copy, snapshot->backups) {
         json_t *one = add(list, NULL, json_pack("{s:s}", "collection", copy->collection));
         ADD_COUNT(one, &copy->backup, point);
@@ -340,42 +344,42 @@ static void add_measurements(json_t *json, const struct snapshot *snapshot)
 
 static json_t *finding_json(const struct finding *finding, const char *message)
 {
-    return json_pack("{s:s, s:s?, s:o}", "code", finding->code, "node",
-                     finding->node != NULL ? finding->node->name : NULL, "message", text(message));
-}
-
-static json_t *problem_json(const struct finding *problem)
-{
-    json_t *json = finding_json(problem, problem->message);
-    uint64_t since_ms =
-        problem->cause != 0 && problem->node != NULL ? problem->node->down_since_at_ms : 0;
-    add(json, "since_at_ms", count_if(since_ms != 0, since_ms));
-    add(json, "cause", text(problem->cause != 0 ? status_code_name(problem->cause) : NULL));
+    json_t *json =
+        json_pack("{s:s, s:s?, s:o}", "code", finding->code, "node",
+                  finding->node != NULL ? finding->node->name : NULL, "message", text(message));
+    add(json, "key", text(finding->protection != NULL ? finding->protection->key : NULL));
+    add(json, "advice", text(finding->advice.code));
+    add(json, "command", text(finding->advice.command));
     return json;
 }
 
-static json_t *warning_json(const struct finding *warning)
+/* Describes a problem or a warning. */
+static json_t *listed_json(const struct finding *finding)
 {
-    json_t *json = finding_json(warning, warning->message);
-    if (warning->subject == SUBJECT_PRINCIPAL)
-        add(json, "subject", principal_json(warning->principal));
-    else if (warning->subject == SUBJECT_GRANT)
-        add(json, "subject", json_pack("{s:o}", "ends_at_ms", count(*warning->grant_ends_at_ms)));
-    else if (warning->subject == SUBJECT_QUOTA)
-        add(json, "subject", quota_json(warning->quota, true));
-    else if (warning->subject == SUBJECT_DIRECTORY)
-        add(json, "subject", directory_json(warning->directory));
-    if (warning->subject != SUBJECT_NONE)
-        add(json, warning->subject == SUBJECT_NODES ? "other_nodes" : "others",
-            count(warning->others));
+    json_t *json = finding_json(finding, finding->message);
+    uint64_t since_ms =
+        finding->cause != 0 && finding->node != NULL ? finding->node->down_since_at_ms : 0;
+    add(json, "since_at_ms", count_if(since_ms != 0, since_ms));
+    add(json, "cause", text(finding->cause != 0 ? status_code_name(finding->cause) : NULL));
+    add(json, "lapse", json_boolean(finding->lapse));
+    add(json, "remedy", text(finding->advice.text));
+    if (finding->subject == SUBJECT_PRINCIPAL)
+        add(json, "subject", principal_json(finding->principal));
+    else if (finding->subject == SUBJECT_GRANT)
+        add(json, "subject", json_pack("{s:o}", "ends_at_ms", count(*finding->grant_ends_at_ms)));
+    else if (finding->subject == SUBJECT_QUOTA)
+        add(json, "subject", quota_json(finding->quota, true));
+    else if (finding->subject == SUBJECT_DIRECTORY)
+        add(json, "subject", directory_json(finding->directory));
+    if (finding->subject != SUBJECT_NONE)
+        add(json, finding->subject == SUBJECT_NODES ? "other_nodes" : "others",
+            count(finding->others));
     return json;
 }
 
 static json_t *next_json(const struct finding *next)
 {
     json_t *json = finding_json(next, next->advice.text);
-    add(json, "advice", text(next->advice.code));
-    add(json, "command", text(next->advice.command));
     ADD_TIME(json, &next->advice, seconds);
     return json;
 }
@@ -386,12 +390,12 @@ json_t *status_json(const struct snapshot *snapshot)
     ADD_COUNT(json, snapshot, taken_at_ms);
     json_t *list = add(json, "problems", json_array());
     LIST_EACH (problem, snapshot->problems)
-        add(list, NULL, problem_json(problem));
+        add(list, NULL, listed_json(problem));
     add(json, "next", snapshot->next != NULL ? next_json(snapshot->next) : json_null());
     if (snapshot->has_map) {
         list = add(json, "warnings", json_array());
         LIST_EACH (warning, snapshot->warnings)
-            add(list, NULL, warning_json(warning));
+            add(list, NULL, listed_json(warning));
         add_measurements(json, snapshot);
     }
     list = add(json, "nodes", json_array());

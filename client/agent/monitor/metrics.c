@@ -172,14 +172,22 @@ static void add_histogram(struct scope scope, const char *name, const struct kho
     add_line(family, "_count", scope, count);
 }
 
-/* Adds a sample per code that counts its findings. Findings with equal codes must be adjacent. */
+static bool same_series(const struct finding *a, const struct finding *b)
+{
+    return strcmp(a->code, b->code) == 0 && a->protection == b->protection;
+}
+
+/* Adds a sample per code and protection that counts its findings, which must be adjacent. */
 static void add_findings(struct scope scope, const char *name, const struct finding *findings,
                          size_t count, const char *help)
 {
     for (size_t first = 0, end = 0; first < count; first = end) {
-        while (end < count && strcmp(findings[end].code, findings[first].code) == 0)
+        struct scope series = label(scope, "code", findings[first].code);
+        if (findings[first].protection != NULL)
+            series = label(series, "protection", findings[first].protection->key);
+        while (end < count && same_series(&findings[end], &findings[first]))
             end++;
-        add(label(scope, "code", findings[first].code), name, end - first, help);
+        add(series, name, end - first, help);
     }
 }
 

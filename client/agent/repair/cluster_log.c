@@ -9,7 +9,7 @@
 #include "client/ops/base/text.h"
 #include "client/ops/cluster/node_conditions.h"
 #include "client/ops/cluster/peers.h"
-#include "client/ops/health/map_diff.h"
+#include "client/ops/policy/map_diff.h"
 
 void cluster_log_node(struct kho *client, const struct watched_node *node)
 {

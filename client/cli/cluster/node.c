@@ -377,6 +377,8 @@ const struct command command_node_set_address = {
     .details =
         "The node must already be running at the new address. If it also has a new data directory "
         "from 'kho-node init', it is readmitted, and 'kho repair' then restores its data.\n\n"
+        "Every client uses the address in the map, so never record a forwarded port or a "
+        "tunnel.\n\n"
         "If several nodes have moved, list their new addresses in --cluster. The command "
         "recognises each node by the id of its data directory, so the nodes can be recorded in any "
         "order.",

@@ -28,6 +28,7 @@
     X(command_mirror, NULL)                                                                        \
     X(command_status, "Health and repair")                                                         \
     X(command_monitor, NULL)                                                                       \
+    X(command_waive, NULL)                                                                         \
     X(command_verify, NULL)                                                                        \
     X(command_repair, NULL)                                                                        \
     X(command_expire, NULL)                                                                        \

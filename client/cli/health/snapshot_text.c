@@ -162,10 +162,10 @@ static void print_tolerance(const struct snapshot *snapshot)
                plural(nodes), zones, plural(zones));
 }
 
-static void print_next(const struct finding *next)
+static void print_advice(const char *label, const struct finding *next)
 {
     struct small_text time;
-    print_wrapped(stdout, 0, strlen("Next: "), "Next: %s", next->advice.text);
+    print_wrapped(stdout, 0, strlen("Next: "), "%s: %s", label, next->advice.text);
     if (next->advice.command == NULL)
         return;
     printf("      %s", next->advice.command);
@@ -186,7 +186,11 @@ static void print_summary(const struct snapshot *snapshot, bool details)
     LIST_EACH (warning, snapshot->warnings)
         print_wrapped(stdout, 0, 2, "Warning: %s", warning->message);
     if (snapshot->next != NULL)
-        print_next(snapshot->next);
+        print_advice("Next", snapshot->next);
+    /* The next step may well cure the nodes' other problems, but never another lapse. */
+    LIST_EACH (problem, snapshot->problems)
+        if (details && problem->lapse && problem != snapshot->next)
+            print_advice("Then", problem);
 }
 
 /* --- The table of nodes ----------------------------------------------------------------------- */
@@ -324,24 +328,21 @@ static void print_rebalance(const struct snapshot *snapshot, bool why)
         print_why(snapshot, rebalance);
 }
 
-/* Prints the state of the repair daemon, unless it is idle or has never reported. */
 static void print_repair_job(const struct snapshot *snapshot)
 {
     const struct repair_record *job = &snapshot->repair;
-    double silent_ms = (double)snapshot->taken_at_ms - (double)job->updated_at_ms;
     struct small_text done, total;
-    if (!snapshot->has_repair)
-        return;
-    if (snapshot->repair_stale && silent_ms < 0)
-        PRINT_ROW("Repair", "the repair daemon's report is dated in the future; check the clocks");
-    else if (snapshot->repair_stale)
-        PRINT_ROW("Repair", "the repair daemon has not reported for %s",
-                  human_seconds(silent_ms / 1000, &total));
-    else if (job->state == JOB_RUNNING)
+    if (snapshot->has_repair && !snapshot->repair_stale && job->state == JOB_RUNNING)
         PRINT_ROW("Repair", "running; %s of %s partitions are done",
                   human_count(job->partitions_done, &done), human_count(job->partitions, &total));
-    else if (job->state == JOB_FAILED)
-        PRINT_ROW("Repair", "the daemon's last repair failed with %.24s; see its log", job->code);
+}
+
+static void print_waivers(const struct snapshot *snapshot)
+{
+    size_t lines = 0;
+    LIST_EACH (one, snapshot->protections)
+        if (one->waived)
+            PRINT_ROW(lines++ > 0 ? "" : "Waived", "%s", one->key);
 }
 
 static void print_backups(const struct snapshot *snapshot)
@@ -606,6 +607,7 @@ void snapshot_print(const struct snapshot *snapshot, bool details, bool why)
     print_repair_job(snapshot);
     print_backups(snapshot);
     print_mirrors(snapshot, details);
+    print_waivers(snapshot);
     if (snapshot->security.enforced)
         print_security(snapshot, details);
     print_erasure(snapshot, details);

@@ -130,7 +130,7 @@ static int status_run(const struct args *args)
 static const struct option_spec status_options[] = {
     {"details", NULL,
      "Also show each node's address, records, log, compaction, scrub, master key and audit log, "
-     "and the principals, quotas and legal holds."},
+     "the principals, quotas and legal holds, and the remedy for every lapse."},
     {"why", NULL, "Explain what blocks a rebalancing: the partition, node, record or error."},
     {"watch", NULL, "Refresh every 2 s. With --json, print one line per refresh."},
     {"no-probe", NULL, "Do not write and read test records (the default for an auditor)."},
@@ -143,8 +143,9 @@ const struct command command_status = {
     .summary = "Show whether the cluster serves, and what to do next.",
     .details =
         "The first word is the verdict, which also determines the exit code:\n\n"
-        "HEALTHY\tEvery node responds and has no problem (0).\n"
-        "DEGRADED\tThere is a problem, but all records can be read and written (8).\n"
+        "HEALTHY\tEvery node responds, and there is no problem (0).\n"
+        "DEGRADED\tA node has a problem, or a protection such as a backup has lapsed, but all "
+        "records can be read and written (8).\n"
         "UNAVAILABLE\tSome records cannot be read or cannot be written (3).\n\n"
         "If the other nodes can serve all records, a node that is silent for 0.4 s counts as down. "
         "With --deadline, the command waits up to that long instead. The test records are in the "

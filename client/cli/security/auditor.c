@@ -12,7 +12,10 @@ static void print_changed(const struct connection *connection, const char *name,
                       "certificate, because a node refuses audited requests once its log is full",
                       name);
     else
-        printf("auditor %s is no longer listed\n", name);
+        print_wrapped(
+            stdout, 0, 0,
+            "auditor %s is no longer listed; the nodes keep what it has not collected for 30 days",
+            name);
     if (kho_map_auditor_count(&map) == 0)
         report_message("no auditor is listed now, so nobody is known to keep the audit log");
 }

@@ -82,19 +82,26 @@ static bool is_selected(const struct backup *backup, const struct kho_map_collec
 
 /* --- Reports ---------------------------------------------------------------------------------- */
 
-static int report(struct backup *backup, const char *name, const struct backup_record *record)
+/* The age at which a backup is overdue, unless its interval is long. It suits a daily backup. */
+enum { VALID_MIN_MS = 26 * 3600 * 1000 };
+
+static int report(struct remote *remote, const char *prefix, const char *name,
+                  struct run_record record)
 {
-    int rc = remote_prepare(&backup->remote, HEALTH_COLLECTION);
-    return rc != 0 ? rc
-                   : remote_report(&backup->remote, HEALTH_PREFIX_BACKUP, name,
-                                   backup_record_encode(record), true);
+    int rc = remote_prepare(remote, HEALTH_COLLECTION);
+    return rc != 0 ? rc : remote_report(remote, prefix, name, run_record_encode(&record), true);
 }
 
+/* Reports the point of an ordinary collection. Holds and ledgers are reported together. */
 static void report_point(struct backup *backup, const struct point *point)
 {
-    const struct backup_record record = {.point = point->number,
-                                         .started_at_ms = point->started_ms};
-    int rc = report(backup, point->collection, &record);
+    const struct run_record record = {.point = point->number,
+                                      .started_at_ms = point->started_ms,
+                                      .valid_ms =
+                                          kho_max(2 * backup->options->every_ms, VALID_MIN_MS)};
+    int rc = point->kind == KHO_COLLECTION_ORDINARY
+                 ? report(&backup->remote, HEALTH_PREFIX_BACKUP, point->collection, record)
+                 : 0;
     if (rc != 0)
         ops_warn(backup->options->observer,
                  "%s was backed up, but 'kho status' will not show that: %s: %s", point->collection,
@@ -113,15 +120,26 @@ static void report_failure(struct backup *backup, const char *name, int status)
     const struct kho_request get = {
         .operation = KHO_OP_GET, .collection = HEALTH_COLLECTION, .items = &item, .count = 1};
     struct kho_completion got;
-    struct backup_record record;
+    struct run_record record;
     int rc = remote_call(&backup->remote, get, &got);
-    if (rc != 0 || !backup_record_decode(got.records->value, got.records->value_len, &record))
-        record = (struct backup_record){.point = 0};
+    if (rc != 0 || !run_record_decode(got.records->value, got.records->value_len, &record))
+        record = (struct run_record){.point = 0};
     kho_completions_release(&got, 1);
     record.failed_at_ms = wall_clock_ms();
     snprintf(record.code, sizeof record.code, "%s", status_code_name(status));
     if (rc == 0 || rc == KHO_ENOTFOUND || rc == KHO_ENOCOLLECTION)
-        (void)report(backup, name, &record);
+        (void)report(&backup->remote, HEALTH_PREFIX_BACKUP, name, record);
+}
+
+void backup_report_check(const struct target *target, int status, uint64_t every_ms)
+{
+    struct remote remote = {.connection = NULL};
+    struct ops_error ignored;
+    struct run_record record = run_record_of(status, kho_max(2 * every_ms, VALID_MIN_MS));
+    record.started_at_ms = wall_clock_ms(); /* each check ends the waiver of the previous one */
+    if (remote_init(&remote, target, &ignored) == 0)
+        (void)report(&remote, HEALTH_KEY_CHECK, "", record);
+    remote_fini(&remote);
 }
 
 /* --- Writing a point -------------------------------------------------------------------------- */
@@ -345,6 +363,7 @@ static int back_up(struct backup *backup, const struct kho_map_collection *colle
 static int back_up_kind(struct backup *backup, enum kho_collection_kind kind,
                         struct ops_error *error)
 {
+    int failure = 0;
     for (uint32_t i = 0; i < backup->map.collection_count; i++) {
         struct kho_map_collection collection;
         kho_map_collection(&backup->map, i, &collection);
@@ -366,11 +385,19 @@ static int back_up_kind(struct backup *backup, enum kho_collection_kind kind,
         }
         if (rc == KHO_ECANCELED)
             return rc;
-        if (rc != 0) {
-            backup->options->failed(backup->options->arg, error);
+        if (rc == 0)
+            continue;
+        failure = rc;
+        backup->options->failed(backup->options->arg, error);
+        if (kind == KHO_COLLECTION_ORDINARY)
             report_failure(backup, collection.name, rc);
-        }
     }
+    /* Only the job promises to copy the ledgers every minute. */
+    bool ledgers = kind == KHO_COLLECTION_LEDGER,
+         continuous = ledgers && backup->options->every_ms != 0;
+    if (kind != KHO_COLLECTION_ORDINARY)
+        (void)report(&backup->remote, ledgers ? HEALTH_KEY_LEDGERS : HEALTH_KEY_HOLDS, "",
+                     run_record_of(failure, continuous ? HEALTH_JOB_SILENT_MS : 0));
     return 0;
 }
 
@@ -500,7 +527,7 @@ int backup_run(const struct target *target, const struct backup_options *options
     for (uint32_t i = 0; failed && i < backup.map.collection_count; i++) {
         struct kho_map_collection collection;
         kho_map_collection(&backup.map, i, &collection);
-        if (is_selected(&backup, &collection))
+        if (collection.kind == KHO_COLLECTION_ORDINARY && is_selected(&backup, &collection))
             report_failure(&backup, collection.name, rc);
     }
     remote_fini(&backup.remote);

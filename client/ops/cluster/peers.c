@@ -76,9 +76,11 @@ void peers_explain_moved(const struct peers *peers, struct ops_error *error)
         if (peer->found_at[0] != '\0' && moved++ < LINES_MAX)
             ops_detail(
                 error,
-                "node %s has moved from %s to %s; record that with 'kho node set-address %s %s'",
+                "node %s is not at %s but at %s; if it has moved, run 'kho node set-address %s %s'",
                 peer->name, peer->address, peer->found_at, peer->name, peer->found_at);
     }
+    if (moved > 0)
+        ops_detail(error, "behind NAT or a tunnel, change no address: that cuts off other clients");
     if (moved > 1)
         ops_detail(error,
                    "'kho node set-address --all' records the new addresses of these %zu nodes",

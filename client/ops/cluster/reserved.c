@@ -43,3 +43,18 @@ int reserved_put(struct connection *connection, const char *key, char *value)
     free(value);
     return rc;
 }
+
+static void stored_cb(struct kho *client, const struct kho_result *results, size_t count, void *arg)
+{
+    (void)count;
+    waited_status_cb(client, results->status, arg);
+}
+
+int reserved_store(struct connection *connection, const char *key, const char *value)
+{
+    const struct kho_item item = reserved_item(key, value);
+    struct waited_status waited = {.done = false};
+    int rc = kho_put(connection->client, HEALTH_COLLECTION, &item, 1, connection->deadline_ms,
+                     stored_cb, &waited, NULL);
+    return connection_await(connection, rc, &waited);
+}

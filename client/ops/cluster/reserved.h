@@ -3,9 +3,10 @@
  *
  *   probe/N      a record that probes overwrite and read back; see health/probe.h
  *   nodes/down   since when each node is down; see health/downtime.h
- *   job/repair   the state of the repair job; see health/job_record.h, also for the next two
- *   backup/NAME  the latest backup of the collection NAME
- *   mirror/NAME  the state of its mirror
+ *   job/NAME     the report of a job for the whole cluster; see health/job_record.h
+ *   backup/NAME  the same for the backup of the collection NAME; also mirror/NAME
+ *   audit/NAME   the same for the collector of the auditor NAME; also archive/NAME
+ *   waived/KEY   the waiver of one of these reports; see health/protection.h
  *
  * All records are advisory. A reader must tolerate a record that is missing or malformed. */
 #ifndef KHO_CLIENT_OPS_CLUSTER_RESERVED_H
@@ -17,6 +18,14 @@
 #define RESTORE_JOURNAL       "kho.restore" /* also reserved; see backup/restore.c */
 #define HEALTH_KEY_DOWN       "nodes/down"
 #define HEALTH_KEY_REPAIR_JOB "job/repair"
+#define HEALTH_KEY_LEDGERS    "job/ledgers"
+#define HEALTH_KEY_HOLDS      "job/holds"
+#define HEALTH_KEY_CHECK      "job/check"
+#define HEALTH_KEY_RECEIPTS   "job/receipts"
+#define HEALTH_KEY_SCRUB      "job/scrub"
+#define HEALTH_PREFIX_AUDIT   "audit/"
+#define HEALTH_PREFIX_ARCHIVE "archive/"
+#define HEALTH_PREFIX_WAIVER  "waived/"
 #define HEALTH_PREFIX_BACKUP  "backup/"
 #define HEALTH_PREFIX_MIRROR  "mirror/"
 
@@ -36,5 +45,7 @@ struct kho_item reserved_item(const char *key, const char *value);
  * collection, or an error of kho_put(). To create the collection, call
  * connection_create_collection(). */
 int reserved_put(struct connection *connection, const char *key, char *value);
+/* Writes the text `value` under `key`, and waits. Returns 0 or an error of the put. */
+int reserved_store(struct connection *connection, const char *key, const char *value);
 
 #endif

@@ -2,16 +2,22 @@
 #ifndef KHO_CLIENT_OPS_HEALTH_FINDING_H
 #define KHO_CLIENT_OPS_HEALTH_FINDING_H
 
+#include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
+
+struct snapshot;
 
 /* A finding owns its message, and the text and command of its advice. Its other pointers are static
  * or point into its snapshot. */
 struct finding {
     const char *code; /* a stable name for programs; client/doc/status-json.md lists them */
     char *message;
-    const struct snapshot_node *node; /* may be NULL */
-    int cause;                        /* the error behind a problem, or 0 */
+    const struct snapshot_node *node;    /* may be NULL */
+    int cause;                           /* the error behind a problem, or 0 */
+    const struct protection *protection; /* may be NULL */
+    bool lapse;        /* a promise no longer holds, although the nodes may serve as before */
+    bool blocks_audit; /* it is the cause of a full or filling audit log */
     /* What else a warning is about, which determines the valid member of the union. */
     enum {
         SUBJECT_NONE,
@@ -36,7 +42,12 @@ struct finding {
     } advice;
 };
 
-/* Sets the advice, once. "{node}" in `text` stands for the name of the finding's node. */
+/* Adds a warning, which takes ownership of `message`. If the caller sets `lapse`, it later becomes
+ * a problem. The next call invalidates the result. */
+struct finding *finding_warn(struct snapshot *snapshot, const char *code,
+                             const struct snapshot_node *node, char *message);
+/* Sets the advice, once. `text` may have "{node}" for the name of the finding's node, or "{key}"
+ * for the key of its protection. */
 void finding_advise(struct finding *finding, const char *code, const char *text);
 /* Adds a command to the advice. */
 void finding_command(struct finding *finding, const char *format, ...)

@@ -7,7 +7,9 @@
 #include <jansson.h>
 
 #include <internal/base/base.h>
+#include <internal/base/clock.h>
 
+#include "client/ops/base/error.h"
 #include "client/ops/base/memory.h"
 
 const char *const job_state_names[] = {
@@ -26,10 +28,11 @@ static const struct number repair_numbers[] = {
     {NUMBER(repair_record, bytes_copied)},    {NUMBER(repair_record, finished_at_ms)},
     {NUMBER(repair_record, expiry_at_ms)},    {NUMBER(repair_record, records_expired)},
     {NUMBER(repair_record, expiry_failures)}, {.name = NULL}};
-static const struct number backup_numbers[] = {{NUMBER(backup_record, point)},
-                                               {NUMBER(backup_record, started_at_ms)},
-                                               {NUMBER(backup_record, failed_at_ms)},
-                                               {.name = NULL}};
+static const struct number run_numbers[] = {{NUMBER(run_record, point)},
+                                            {NUMBER(run_record, started_at_ms)},
+                                            {NUMBER(run_record, valid_ms)},
+                                            {NUMBER(run_record, failed_at_ms)},
+                                            {.name = NULL}};
 static const struct number mirror_numbers[] = {{NUMBER(mirror_record, updated_at_ms)},
                                                {NUMBER(mirror_record, copied_until_ms)},
                                                {.name = NULL}};
@@ -93,16 +96,24 @@ bool repair_record_decode(const void *bytes, size_t len, struct repair_record *r
     return valid;
 }
 
-char *backup_record_encode(const struct backup_record *record)
+struct run_record run_record_of(int status, uint64_t valid_ms)
 {
-    return encode(json_pack("{s:s}", "code", printable(record->code)), backup_numbers, record);
+    struct run_record record = {.valid_ms = valid_ms};
+    *(status == 0 ? &record.started_at_ms : &record.failed_at_ms) = wall_clock_ms();
+    snprintf(record.code, sizeof record.code, "%s", status == 0 ? "" : status_code_name(status));
+    return record;
 }
 
-bool backup_record_decode(const void *bytes, size_t len, struct backup_record *ret_record)
+char *run_record_encode(const struct run_record *record)
+{
+    return encode(json_pack("{s:s}", "code", printable(record->code)), run_numbers, record);
+}
+
+bool run_record_decode(const void *bytes, size_t len, struct run_record *ret_record)
 {
     json_t *json = json_loadb(bytes, len, 0, NULL);
     const char *code;
-    bool valid = decode_numbers(json, backup_numbers, ret_record) &&
+    bool valid = decode_numbers(json, run_numbers, ret_record) &&
                  json_unpack(json, "{s:s}", "code", &code) == 0;
     if (valid)
         snprintf(ret_record->code, sizeof ret_record->code, "%s", printable(code));

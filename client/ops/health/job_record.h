@@ -11,6 +11,8 @@
 /* The repair job and the mirror rewrite their records at least every HEALTH_JOB_REFRESH_MS, even
  * while they are idle. */
 enum { HEALTH_JOB_REFRESH_MS = 60000, HEALTH_JOB_STALE_MS = 3 * HEALTH_JOB_REFRESH_MS };
+/* The other jobs that work all the time may be silent for this long. */
+enum { HEALTH_JOB_SILENT_MS = 10 * HEALTH_JOB_REFRESH_MS };
 enum { JOB_TEXT_SIZE = 129 };
 
 enum job_state { JOB_IDLE, JOB_RUNNING, JOB_FAILED, JOB_STATES };
@@ -30,12 +32,16 @@ struct repair_record {
     uint64_t expiry_failures; /* the expiry passes that have failed since `expiry_at_ms` */
 };
 
-/* The latest complete backup of a collection, and any failure since. */
-struct backup_record {
-    uint64_t point, started_at_ms; /* both are 0 if there is none */
-    uint64_t failed_at_ms;         /* when a later backup last failed, or 0 */
-    char code[JOB_TEXT_SIZE];      /* status_code_name() of that failure, or "" */
+/* The latest successful run of a job, such as a collection's backup, and any failure since. */
+struct run_record {
+    uint64_t point;           /* the backup's point, or the number of flaws in an audit archive */
+    uint64_t started_at_ms;   /* 0 if there is none */
+    uint64_t valid_ms;        /* the next success is overdue this long after that; 0 for never */
+    uint64_t failed_at_ms;    /* when a later run last failed, or 0 */
+    char code[JOB_TEXT_SIZE]; /* status_code_name() of that failure, or "" */
 };
+/* Returns the record of a run that has just ended with `status`. */
+struct run_record run_record_of(int status, uint64_t valid_ms);
 
 /* The mirror of a collection writes this to both its source and its target cluster. */
 struct mirror_record {
@@ -47,13 +53,13 @@ struct mirror_record {
 
 /* These return the stored form, for the caller to free. */
 char *repair_record_encode(const struct repair_record *record);
-char *backup_record_encode(const struct backup_record *record);
+char *run_record_encode(const struct run_record *record);
 char *mirror_record_encode(const struct mirror_record *record);
 
 /* These return false if a member is missing, has the wrong type or is negative. The record is then
  * undefined. */
 bool repair_record_decode(const void *bytes, size_t len, struct repair_record *ret_record);
-bool backup_record_decode(const void *bytes, size_t len, struct backup_record *ret_record);
+bool run_record_decode(const void *bytes, size_t len, struct run_record *ret_record);
 bool mirror_record_decode(const void *bytes, size_t len, struct mirror_record *ret_record);
 
 /* Returns the seconds between `at_ms` and `now_ms`, rounded up. The difference is absolute, because

@@ -1,5 +1,5 @@
-/* problems.c: see problems.h. Each problem gets its advice where it is found. The status page has
- * the same advice in text.js, and a test compares the two. */
+/* problems.c: see problems.h. Each problem gets its advice where it is found. The status page
+ * translates the advice in advice.js. */
 #include "client/ops/health/problems.h"
 
 #include <errno.h>
@@ -27,8 +27,8 @@ static struct finding *add(struct snapshot *snapshot, const char *code,
 
 /* --- Advice for nodes that did not respond ---------------------------------------------------- */
 
-/* Gives advice and returns true if certificates or a recreated cluster explain the error `cause` of
- * `node`. `node` is NULL if the client has no map. */
+/* Gives advice and returns true if certificates, this machine or a recreated cluster explain the
+ * error `cause` of `node`. `node` is NULL if the client has no map. */
 static bool advise_on_refusal(const struct snapshot *snapshot, struct finding *problem,
                               const struct snapshot_node *node, int cause)
 {
@@ -39,8 +39,10 @@ static bool advise_on_refusal(const struct snapshot *snapshot, struct finding *p
                        "The nodes refuse this client. Check its certificate, which --certs names.");
         finding_command(problem, "kho cert show DIR");
     } else if (cause == KHO_EUNSIGNED) {
-        finding_advise(problem, "sign_unsigned",
-                       "The map has no valid signature. Sign it with an admin's certificate.");
+        finding_advise(
+            problem, "sign_unsigned",
+            "The map has no valid signature. If a rotation has removed its signer's CA, sign it "
+            "again. Otherwise somebody may have forged it, so check the nodes first.");
         finding_command(problem, "kho cluster sign");
     } else if (cause == KHO_ENODEEXPIRED) {
         finding_advise_renewal(problem, "node", node != NULL ? node->name : "NAME");
@@ -56,6 +58,11 @@ static bool advise_on_refusal(const struct snapshot *snapshot, struct finding *p
         finding_advise(problem, "check_node_certificates",
                        "Check that each node runs with --certs, and has a valid certificate for "
                        "its own name.");
+    } else if (cause == -EMFILE || cause == -ENFILE || cause == -EADDRNOTAVAIL ||
+               cause == -EAFNOSUPPORT || cause == -ENETUNREACH) {
+        finding_advise(problem, "check_client",
+                       "The cause is on this machine, so the nodes may be working. Check its "
+                       "routes, its addresses and its limit on open files.");
     } else if (snapshot_finds_other_cluster(snapshot)) {
         finding_advise(problem, "other_cluster",
                        "The nodes at these addresses belong to another cluster. If the cluster was "
@@ -91,14 +98,16 @@ static void advise_on_down(const struct snapshot *snapshot, struct finding *prob
     bool hung = node->cause == -ETIMEDOUT || node->cause == KHO_EDEADLINE;
     bool drained = strcmp(node->role, "out") == 0 ||
                    (strcmp(node->role, "draining") == 0 && node->health.partitions == 0);
-    if (drained && node != snapshot->authority) {
-        if (hung)
-            finding_advise(problem, "restart_or_remove",
-                           "Node {node} does not respond in time. Check it and its network, or "
-                           "restart it. It holds no partitions, so you can also remove it.");
-        else
-            finding_advise(problem, "start_or_remove",
-                           "Start node {node}. It holds no partitions, so you can also remove it.");
+    bool outage = snapshot->availability.partitions_unreadable > 0;
+    if (hung && (outage || node == snapshot->authority)) {
+        finding_advise(
+            problem, "restart_node",
+            "Node {node} does not respond in time. Check it and its network, or restart "
+            "it. Only if it is permanently lost, see 'A node is unreachable' in the runbook.");
+    } else if (drained && node != snapshot->authority) {
+        finding_advise(
+            problem, "start_or_remove",
+            "Bring node {node} back. It holds no partitions, so you can also remove it.");
         finding_command(problem, "kho node remove %s", node->name);
     } else if (snapshot->local_dir != NULL && !hung) {
         finding_advise(problem, "start_local", "Start node {node} of the local cluster.");
@@ -107,27 +116,15 @@ static void advise_on_down(const struct snapshot *snapshot, struct finding *prob
         else
             finding_command(problem, "kho local start %s --dir %s", node->name,
                             snapshot->local_dir);
-    } else if (snapshot->availability.partitions_unreadable > 0) {
-        if (hung)
-            finding_advise(
-                problem, "restart_all",
-                "Check or restart node {node} and any other node that is down. If a data directory "
-                "is permanently lost, create a new one with 'kho-node init'.");
-        else
-            finding_advise(problem, "start_all",
-                           "Start node {node} and any other node that is down. If a data directory "
-                           "is permanently lost, create a new one with 'kho-node init'.");
+    } else if (outage) {
+        finding_advise(problem, "start_all",
+                       "Start node {node} and any other node that is down. If a data directory "
+                       "is permanently lost, create a new one with 'kho-node init'.");
     } else if (node == snapshot->authority) {
         /* Do not offer to force a new map authority: that is dangerous if this one can return. */
-        if (hung)
-            finding_advise(problem, "restart_authority",
-                           "Node {node} does not respond in time. Check it and its network, or "
-                           "restart it. It is the map authority. Only if it is permanently lost, "
-                           "see 'The map authority is lost' in the runbook.");
-        else
-            finding_advise(problem, "start_authority",
-                           "Start node {node}. It is the map authority. Only if it is permanently "
-                           "lost, see 'The map authority is lost' in the runbook.");
+        finding_advise(problem, "start_authority",
+                       "Start node {node}. It is the map authority. Only if it is permanently "
+                       "lost, see 'The map authority is lost' in the runbook.");
     } else {
         if (hung)
             finding_advise(problem, "restart_or_replace",
@@ -146,14 +143,16 @@ static void advise_on_moved(const struct snapshot *snapshot, struct finding *pro
     size_t moved = 0;
     LIST_EACH (node, snapshot->nodes)
         moved += node->moved_to[0] != '\0';
-    if (moved > 1) {
-        finding_advise(problem, "set_addresses", "Record the new addresses in the map.");
+    finding_advise(
+        problem, "set_address",
+        "If this machine reaches node {node} through NAT, a forwarded port or a tunnel, change "
+        "nothing, because that would cut off all other clients; run kho inside the nodes' network "
+        "instead. Only if the node has really moved, record that in the map.");
+    if (moved > 1)
         finding_command(problem, "kho node set-address --all");
-    } else {
-        finding_advise(problem, "set_address", "Record the new address of node {node} in the map.");
+    else
         finding_command(problem, "kho node set-address %s %s", problem->node->name,
                         problem->node->moved_to);
-    }
 }
 
 /* Gives advice for a node with a new data directory. A map authority cannot readmit itself. */
@@ -218,7 +217,8 @@ static char *failure_message(const struct snapshot *snapshot, const struct snaps
     int summary_len = (int)strcspn(detail, ";"); /* the rest lists possible reasons */
     struct small_text time;
     if (failure_of(node) == MOVED)
-        return ops_format("Node %s has moved to %s.", node->name, node->moved_to);
+        return ops_format("Node %s responds at %s, but not at its address in the map.", node->name,
+                          node->moved_to);
     if (failure_of(node) == WIPED)
         return ops_format("Node %s runs on a data directory that the map does not name.",
                           node->name);
@@ -266,17 +266,18 @@ static void add_condition(struct snapshot *snapshot, const struct snapshot_node 
     } else if (node->map_conflict || !condition->damage) {
         finding_advise(problem, "repair_map", "Run a repair to give node {node} the current map.");
         finding_command(problem, "kho repair");
-    } else if (snapshot->availability.partitions_unreadable > 0) {
+    } else if (snapshot->availability.partitions_unreadable > 0 &&
+               snapshot_nodes_responding(snapshot) == snapshot->nodes.count) {
+        /* As long as a node does not respond, it may have the intact copies. */
         finding_advise(problem, "accept_loss",
                        "Too many replicas are damaged, so some writes may be lost. To copy the "
                        "surviving records to all replicas, accept the loss. The command first "
                        "repairs what it can, lists the rest and asks.");
         finding_command(problem, "kho repair --accept-loss");
     } else {
-        finding_advise(
-            problem, "repair_node",
-            "Repair node {node}. If the repair exits with code 5, data may be lost: see 'kho "
-            "repair exits with code 5' in the runbook, and run 'kho repair --accept-loss'.");
+        finding_advise(problem, "repair_node",
+                       "Repair node {node}. If the repair exits with code 5, read 'kho repair "
+                       "exits with code 5' in the runbook before you use --accept-loss.");
         finding_command(problem, "kho repair");
     }
 }
@@ -348,6 +349,8 @@ static void add_problems(struct snapshot *snapshot)
 static int urgency(const struct snapshot *snapshot, const struct finding *problem)
 {
     enum failure failure = failure_of(problem->node);
+    if (problem->lapse)
+        return problem->blocks_audit ? 2 : -1;
     /* A problem without a node is a total outage, or a failed probe (usually just a symptom). */
     if (problem->node == NULL)
         return snapshot_nodes_responding(snapshot) == 0 ? 5 : 0;
@@ -381,10 +384,24 @@ static const struct finding *advise_on_rebalance(struct snapshot *snapshot)
     return finding;
 }
 
+/* Moves the warnings that are lapses to the end of the problems. */
+static void promote_lapses(struct snapshot *snapshot)
+{
+    size_t kept = 0;
+    LIST_EACH (warning, snapshot->warnings) {
+        if (warning->lapse)
+            *add(snapshot, NULL, NULL, NULL) = *warning;
+        else
+            snapshot->warnings.items[kept++] = *warning;
+    }
+    snapshot->warnings.count = kept;
+}
+
 void problems_conclude(struct snapshot *snapshot)
 {
     add_problems(snapshot);
     warnings_add(snapshot);
+    promote_lapses(snapshot);
     LIST_EACH (problem, snapshot->problems)
         if (snapshot->next == NULL ||
             urgency(snapshot, problem) > urgency(snapshot, snapshot->next))

@@ -28,6 +28,7 @@ void snapshot_destroy(struct snapshot *snapshot)
     free(snapshot->security.auditors.items);
     free(snapshot->security.lost_directories.items);
     free(snapshot->security.holds.items);
+    free(snapshot->protections.items);
     free(snapshot->backups.items);
     free(snapshot->mirrors.items);
     free(snapshot);

@@ -13,7 +13,7 @@
 #include "client/ops/cluster/node_conditions.h"
 #include "client/ops/cluster/topology.h"
 #include "client/ops/health/finding.h"
-#include "client/ops/health/job_record.h"
+#include "client/ops/health/protection.h"
 
 enum { SNAPSHOT_NAME_SIZE = 65 }; /* fits the name of a node, a zone or a collection */
 
@@ -31,6 +31,7 @@ enum { SNAPSHOT_NAME_SIZE = 65 }; /* fits the name of a node, a zone or a collec
 struct snapshot_node {
     char name[SNAPSHOT_NAME_SIZE], zone[SNAPSHOT_NAME_SIZE], address[KHO_ADDRESS_SIZE];
     uint16_t port;
+    bool on_loopback;
     const char *role; /* static; see struct kho_node_status */
     struct kho_node_health health;
     int status; /* 0 if the node responded */
@@ -51,7 +52,9 @@ struct snapshot_node {
 struct snapshot_collection {
     char name[SNAPSHOT_NAME_SIZE];
     unsigned replicas;
+    uint8_t state; /* enum kho_collection_state */
     bool unaudited;
+    bool expires;         /* it has a retention, or allows expiry times */
     uint64_t quota_bytes; /* 0 for none */
     struct collection_contents {
         uint64_t records, bytes, partitions_differing;
@@ -104,7 +107,7 @@ struct snapshot_copy {
     uint64_t age_s; /* the copy may lack the writes of the last `age_s` seconds */
     bool stale;     /* the mirror has stopped reporting */
     union {
-        struct backup_record backup;
+        struct run_record backup;
         struct mirror_record mirror;
     };
 };
@@ -138,6 +141,9 @@ struct snapshot {
     struct snapshot_rebalance rebalance;
     struct probe_result probe;
     struct snapshot_security security;
+    bool restoring;   /* a restore is running, or was interrupted */
+    bool has_reports; /* the jobs' reports have been read, or are known not to exist */
+    LIST_OF(struct protection) protections;
     bool has_repair, repair_stale; /* a repair job has written `repair`; that record is stale */
     struct repair_record repair;
     LIST_OF(struct snapshot_copy) backups, mirrors; /* the oldest first */

@@ -202,61 +202,55 @@ static bool reuse_contents(struct snapshot *snapshot, const struct snapshot *pre
 
 /* --- The reserved records --------------------------------------------------------------------- */
 
-/* The positions of the first keys in the get. A backup and a mirror key per collection follow. */
-enum { KEY_DOWN, KEY_REPAIR, KEYS_FIXED };
-
-static size_t record_len(const struct kho_result *result)
+/* Returns the value of a result, which is empty unless it can be used. */
+static struct kho_item record_of(const struct kho_result *result)
 {
-    return result->status == 0 && result->value_len <= RECORD_BYTES_MAX ? result->value_len : 0;
+    bool usable = result->status == 0 && result->value_len <= RECORD_BYTES_MAX;
+    return (struct kho_item){.value = result->value, .value_len = usable ? result->value_len : 0};
 }
 
+/* Receives the report and the waiver of each protection, and then the nodes that are down. */
 static void records_cb(struct kho *client, const struct kho_result *results, size_t count,
                        void *arg)
 {
     struct collector *collector = arg;
     struct snapshot *snapshot = collector->snapshot;
-    const struct kho_result *down = &results[KEY_DOWN], *repair = &results[KEY_REPAIR];
+    const struct kho_item down = record_of(&results[count - 1]);
     (void)client;
-    KHO_ASSERT(count == KEYS_FIXED + 2 * snapshot->collections.count);
+    KHO_ASSERT(count == 2 * snapshot->protections.count + 1);
     collector->records_done = true;
-    downtime_observe(snapshot, collector->previous, down->value, record_len(down));
-    snapshot->has_repair =
-        repair_record_decode(repair->value, record_len(repair), &snapshot->repair);
-    snapshot->repair_stale = job_is_stale(snapshot->repair.updated_at_ms, snapshot->taken_at_ms);
-    for (size_t i = 0; i < snapshot->collections.count; i++) {
-        const struct kho_result *backup = &results[KEYS_FIXED + 2 * i], *mirror = backup + 1;
-        struct snapshot_copy copy = {.collection = snapshot->collections.items[i].name};
-        if (backup_record_decode(backup->value, record_len(backup), &copy.backup))
-            snapshot_add_backup(snapshot, copy);
-        if (mirror_record_decode(mirror->value, record_len(mirror), &copy.mirror))
-            snapshot_add_mirror(snapshot, copy);
-    }
+    downtime_observe(snapshot, collector->previous, down.value, down.value_len);
+    for (size_t i = 0; i < count - 1; i++)
+        snapshot->has_reports &= results[i].status == 0 || results[i].status == KHO_ENOTFOUND;
+    for (size_t i = 0; i < snapshot->protections.count; i++)
+        protection_observe(snapshot, &snapshot->protections.items[i], record_of(&results[2 * i]),
+                           record_of(&results[2 * i + 1]));
 }
 
 static void exchange_records(struct collector *collector)
 {
     struct connection *connection = collector->connection;
     struct snapshot *snapshot = collector->snapshot;
-    size_t count = KEYS_FIXED + 2 * snapshot->collections.count;
+    size_t count = 2 * snapshot->protections.count + 1;
     struct kho_item *items = abort_if_null(calloc(count, sizeof *items));
     char(*keys)[HEALTH_KEY_SIZE] = abort_if_null(calloc(count, sizeof *keys));
-    health_key(HEALTH_KEY_DOWN, "", keys[KEY_DOWN]);
-    health_key(HEALTH_KEY_REPAIR_JOB, "", keys[KEY_REPAIR]);
-    for (size_t i = 0; i < snapshot->collections.count; i++) {
-        const char *name = snapshot->collections.items[i].name;
-        health_key(HEALTH_PREFIX_BACKUP, name, keys[KEYS_FIXED + 2 * i]);
-        health_key(HEALTH_PREFIX_MIRROR, name, keys[KEYS_FIXED + 2 * i + 1]);
+    for (size_t i = 0; i < snapshot->protections.count; i++) {
+        const char *key = snapshot->protections.items[i].key;
+        items[2 * i] = reserved_item(key, NULL);
+        items[2 * i + 1] = reserved_item(health_key(HEALTH_PREFIX_WAIVER, key, keys[i]), NULL);
     }
-    for (size_t i = 0; i < count; i++)
-        items[i] = reserved_item(keys[i], NULL);
+    items[count - 1] = reserved_item(HEALTH_KEY_DOWN, NULL);
+    snapshot->has_reports = true;
     uint32_t deadline_ms =
         (uint32_t)kho_min(deadline_of_records(collector), deadline_of_optional(collector));
     if (connection_has_collection(connection, HEALTH_COLLECTION) &&
         kho_get(connection->client, HEALTH_COLLECTION, items, count, deadline_ms, records_cb,
                 collector, NULL) == 0)
         connection_wait(connection, &collector->records_done);
-    else
+    else {
+        snapshot->has_reports = !connection_has_collection(connection, HEALTH_COLLECTION);
         downtime_observe(snapshot, collector->previous, "", 0);
+    }
     free(items);
     free(keys);
     snapshot->own_reads += (unsigned)count;

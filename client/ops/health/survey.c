@@ -5,6 +5,7 @@
 #include <errno.h>
 #include <stdlib.h>
 
+#include <internal/base/address.h>
 #include <internal/base/clock.h>
 
 #include "client/ops/base/escape.h"
@@ -24,6 +25,7 @@ static void copy_node(struct snapshot_node *node, const struct kho_node_status *
     snprintf(node->zone, sizeof node->zone, "%s", from->zone);
     snprintf(node->address, sizeof node->address, "%s", from->address);
     node->port = from->port;
+    node->on_loopback = address_scope(from->address) == ADDRESS_LOOPBACK;
     node->role = from->role;
     node->status = from->status;
     if (node->status != 0) {
@@ -87,11 +89,16 @@ static void copy_settings(struct snapshot *snapshot, const struct kho_cluster_in
     for (size_t i = 0; i < info->collection_count; i++) {
         const struct kho_collection_info *from = &info->collections[i];
         snapshot->trash.collections += from->state == KHO_COLLECTION_TRASHED;
+        snapshot->restoring |=
+            from->state == KHO_COLLECTION_FILLING &&
+            (!collection_is_reserved(from->name) || strcmp(from->name, RESTORE_JOURNAL) == 0);
         if (collection_is_reserved(from->name))
             continue;
         struct snapshot_collection *collection = LIST_PUSH(snapshot->collections);
         snprintf(collection->name, sizeof collection->name, "%s", from->name);
         collection->replicas = from->replicas;
+        collection->state = from->state;
+        collection->expires = from->retention_s > 0 || from->expiry;
         collection->unaudited = from->unaudited;
         collection->quota_bytes = from->quota_bytes;
     }
@@ -147,6 +154,7 @@ static void health_cb(struct kho *client, int status, const struct kho_health_re
     copy_rules(&snapshot->security, &map, snapshot->taken_at_ms);
     copy_report(snapshot, client, report);
     copy_settings(snapshot, &info);
+    protections_list(snapshot, &map);
     snapshot->zones = report->zones;
     snapshot->partitions_sharing_zone = report->partitions_sharing_zone;
     snapshot->partitions_rebalancing = map.partitions_rebalancing;

@@ -10,23 +10,16 @@
 enum {
     /* Twice the default of --scrub-days. Nodes do not report their setting. */
     SCRUB_OVERDUE_SECONDS = 28 * 86400,
-    /* Thresholds for warnings. A certificate gets one in the last fifth of its lifetime. */
+    /* Thresholds for warnings. A certificate gets one in the last fifth of its lifetime,
+     * which becomes a lapse in the last twentieth. */
     CERTIFICATE_LIFE_PARTS = 5,
+    CERTIFICATE_LAPSE_PARTS = 20,
+    EXPIRY_FAILURES = 3,
     GRANT_NOTICE_MS = 14 * 86400 * 1000,
     QUOTA_PERCENT = 90,
     /* Audit backlog, in percent of its limit. Low, because one shard may fill its share early. */
     AUDIT_BACKLOG_PERCENT = 25
 };
-
-/* Adds a warning, which takes ownership of `message`. The next call invalidates the result. */
-static struct finding *warn(struct snapshot *snapshot, const char *code,
-                            const struct snapshot_node *node, char *message)
-{
-    struct finding *warning = LIST_PUSH(snapshot->warnings);
-    *warning = (struct finding){.code = code, .node = node};
-    warning->message = message;
-    return warning;
-}
 
 /* Adds "N more" to a warning that applies to `count` nodes or certificates in total. */
 static void count_subjects(struct finding *warning, size_t count)
@@ -43,11 +36,15 @@ static void count_subjects(struct finding *warning, size_t count)
     free(first);
 }
 
+static bool audit_is_behind(const uint64_t *stats)
+{
+    return 100 * (double)stats[STAT_audit_backlog_bytes] >=
+           AUDIT_BACKLOG_PERCENT * (double)stats[STAT_audit_limit_bytes];
+}
+
 static bool audit_lags(const uint64_t *stats)
 {
-    return stats[STAT_audit_full] == 0 &&
-           100 * (double)stats[STAT_audit_backlog_bytes] >=
-               AUDIT_BACKLOG_PERCENT * (double)stats[STAT_audit_limit_bytes];
+    return stats[STAT_audit_full] == 0 && audit_is_behind(stats);
 }
 
 /* Adds one warning for all nodes whose `stat` is nonzero and that pass the optional `filter`. It
@@ -59,7 +56,8 @@ static struct finding *warn_nodes(struct snapshot *snapshot, const char *code, e
     size_t count = 0;
     LIST_EACH (node, snapshot->nodes)
         if (node->stats[stat] > 0 && (filter == NULL || filter(node->stats)) && count++ == 0)
-            warning = warn(snapshot, code, node, ops_format("Node %s %s.", node->name, predicate));
+            warning = finding_warn(snapshot, code, node,
+                                   ops_format("Node %s %s.", node->name, predicate));
     if (warning != NULL) {
         warning->subject = SUBJECT_NODES;
         count_subjects(warning, count);
@@ -79,10 +77,10 @@ static void warn_replicas_differ(struct snapshot *snapshot)
     struct small_text count;
     if (differing == 0 || daemon_works || snapshot_is_rebalancing(snapshot))
         return;
-    struct finding *warning =
-        warn(snapshot, "replicas_differ", NULL,
-             ops_format("Replicas differ in %s partition%s, and no repair daemon is working.",
-                        human_count(differing, &count), plural(differing)));
+    struct finding *warning = finding_warn(
+        snapshot, "replicas_differ", NULL,
+        ops_format("Replicas differ in %s partition%s, and no repair daemon is working.",
+                   human_count(differing, &count), plural(differing)));
     finding_advise(warning, "repair_differences",
                    "Unless writes in flight explain the differences, repair them.");
     finding_command(warning, "kho repair");
@@ -93,7 +91,7 @@ static void warn_zones_shared(struct snapshot *snapshot)
     unsigned zones = snapshot->zones, sharing = snapshot->partitions_sharing_zone;
     struct small_text count;
     if (zones < snapshot->replicas) {
-        struct finding *warning = warn(
+        struct finding *warning = finding_warn(
             snapshot, "zones_shared", NULL,
             ops_format("The cluster has %u zone%s for %u replicas, so some replicas share a zone.",
                        zones, plural(zones), snapshot->replicas));
@@ -101,9 +99,10 @@ static void warn_zones_shared(struct snapshot *snapshot)
                        "Add a node in another zone, or correct the zone of a node.");
         finding_command(warning, "kho node set-zone NAME ZONE");
     } else if (sharing > 0) {
-        struct finding *warning = warn(snapshot, "zones_shared", NULL,
-                                       ops_format("Two replicas share a zone in %s partition%s.",
-                                                  human_count(sharing, &count), plural(sharing)));
+        struct finding *warning =
+            finding_warn(snapshot, "zones_shared", NULL,
+                         ops_format("Two replicas share a zone in %s partition%s.",
+                                    human_count(sharing, &count), plural(sharing)));
         finding_advise(warning, "spread_replicas", "Spread the replicas over the zones.");
         finding_command(warning, "kho cluster rebalance");
     }
@@ -113,7 +112,7 @@ static void warn_one_machine(struct snapshot *snapshot)
 {
     if (snapshot->availability.one_machine && snapshot->replicas > 1 &&
         address_scope(snapshot->nodes.items[0].address) != ADDRESS_LOOPBACK)
-        warn(
+        finding_warn(
             snapshot, "one_machine", NULL,
             ops_format("All nodes report the same machine, so its loss would destroy every "
                        "replica. If they run on clones of one image, set their option 'machine'."));
@@ -126,7 +125,7 @@ static void warn_zones_unequal(struct snapshot *snapshot)
     if (topology->code == NULL || node == NULL)
         return;
     struct finding *warning =
-        warn(snapshot, topology->code, node, ops_format("%s", topology->message));
+        finding_warn(snapshot, topology->code, node, ops_format("%s", topology->message));
     finding_advise(warning, "grow_zone", "Add a node to the zone of node {node}.");
     finding_command(warning, "kho node add NAME HOST:PORT --zone %s",
                     node->zone[0] != '\0' ? node->zone : "ZONE");
@@ -141,11 +140,11 @@ static void warn_versions_mixed(struct snapshot *snapshot)
         first = first != NULL ? first : node;
         if (strcmp(snapshot_node_version(node), snapshot_node_version(first)) == 0)
             continue;
-        struct finding *warning =
-            warn(snapshot, "versions_mixed", NULL,
-                 ops_format("The nodes run different versions: %s on node %s, %s on node %s.",
-                            snapshot_node_version(first), first->name, snapshot_node_version(node),
-                            node->name));
+        struct finding *warning = finding_warn(
+            snapshot, "versions_mixed", NULL,
+            ops_format("The nodes run different versions: %s on node %s, %s on node %s.",
+                       snapshot_node_version(first), first->name, snapshot_node_version(node),
+                       node->name));
         finding_advise(warning, "finish_upgrade", "Finish the upgrade, one node at a time.");
         return;
     }
@@ -155,13 +154,17 @@ static void warn_scrub_overdue(struct snapshot *snapshot)
 {
     LIST_EACH (node, snapshot->nodes) {
         struct small_text age;
-        if (node->stats[STAT_scrub_age] <= SCRUB_OVERDUE_SECONDS)
+        if (node->stats[STAT_scrub_age] <= SCRUB_OVERDUE_SECONDS ||
+            protection_is_waived(snapshot, HEALTH_KEY_SCRUB))
             continue;
-        struct finding *warning =
-            warn(snapshot, "scrub_overdue", node,
-                 ops_format("Node %s has data that the scrub has not checked for %s.", node->name,
-                            human_seconds((double)node->stats[STAT_scrub_age], &age)));
-        finding_advise(warning, "check_scrub", "Check the option --scrub-days of node {node}.");
+        struct finding *warning = finding_warn(
+            snapshot, "scrub_overdue", node,
+            ops_format("Node %s has data that the scrub has not checked for %s.", node->name,
+                       human_seconds((double)node->stats[STAT_scrub_age], &age)));
+        warning->lapse = true;
+        finding_advise(warning, "check_scrub",
+                       "Check the option --scrub-days of node {node}, and the load of its disk. If "
+                       "such a slow scrub is intended, run 'kho waive job/scrub'.");
     }
 }
 
@@ -171,19 +174,21 @@ static void warn_version_lead(struct snapshot *snapshot)
     uint64_t lead_ms = snapshot_max(snapshot, STAT_version_lead_ms);
     struct small_text lead;
     if (lead_ms > 0)
-        warn(snapshot, "version_lead", NULL,
-             ops_format("New versions are up to %s ahead of the nodes' clocks, so new records "
-                        "expire that much later. The lead shrinks by itself.",
-                        human_seconds((double)lead_ms / 1000, &lead)));
+        finding_warn(
+            snapshot, "version_lead", NULL,
+            ops_format("New versions are up to %s ahead of the nodes' clocks, so new records "
+                       "expire that much later. The lead shrinks by itself.",
+                       human_seconds((double)lead_ms / 1000, &lead)));
 }
 
 /* --- Certificates, grants and quotas ---------------------------------------------------------- */
 
-static bool certificate_is_old(const struct snapshot_principal *principal, uint64_t now_ms)
+static bool certificate_is_old(const struct snapshot_principal *principal, uint64_t now_ms,
+                               unsigned parts)
 {
     double left_ms = (double)principal->ends_at_ms - (double)now_ms;
     double life_ms = (double)principal->ends_at_ms - (double)principal->begins_at_ms;
-    return principal->ends_at_ms != 0 && left_ms * CERTIFICATE_LIFE_PARTS <= life_ms;
+    return principal->ends_at_ms != 0 && left_ms * parts <= life_ms;
 }
 
 /* Warns about certificates that expire soon: the one that signed the map if `of_signer` is set,
@@ -195,7 +200,8 @@ static void warn_certificates(struct snapshot *snapshot, bool of_signer)
     struct small_text end;
     size_t count = 0;
     LIST_EACH (one, snapshot->security.principals)
-        if (one->who.is_signer == of_signer && certificate_is_old(one, snapshot->taken_at_ms) &&
+        if (one->who.is_signer == of_signer &&
+            certificate_is_old(one, snapshot->taken_at_ms, CERTIFICATE_LIFE_PARTS) &&
             (count++ == 0 || one->ends_at_ms < first->ends_at_ms))
             first = one;
     if (first == NULL)
@@ -203,18 +209,20 @@ static void warn_certificates(struct snapshot *snapshot, bool of_signer)
     const char *name = first->who.name, *role = kho_role_name(first->who.role);
     clock_time(first->ends_at_ms, true, &end);
     if (of_signer) {
-        warning =
-            warn(snapshot, "signer_expiring", NULL,
-                 ops_format("The certificate with which admin %s signed the map %s at %s.", name,
-                            first->ends_at_ms > snapshot->taken_at_ms ? "expires" : "expired",
-                            end.text));
+        warning = finding_warn(
+            snapshot, "signer_expiring", NULL,
+            ops_format("The certificate with which admin %s signed the map %s at %s.", name,
+                       first->ends_at_ms > snapshot->taken_at_ms ? "expires" : "expired",
+                       end.text));
         finding_advise(warning, "sign_map",
                        "Sign the map with an admin's certificate that lasts longer.");
         finding_command(warning, "kho cluster sign");
     } else {
-        warning = warn(snapshot, "certificate_expiring",
-                       first->who.role == KHO_ROLE_NODE ? snapshot_node(snapshot, name) : NULL,
-                       ops_format("The certificate of %s %s expires at %s.", role, name, end.text));
+        warning = finding_warn(
+            snapshot, "certificate_expiring",
+            first->who.role == KHO_ROLE_NODE ? snapshot_node(snapshot, name) : NULL,
+            ops_format("The certificate of %s %s expires at %s.", role, name, end.text));
+        warning->lapse = certificate_is_old(first, snapshot->taken_at_ms, CERTIFICATE_LAPSE_PARTS);
         finding_advise_renewal(warning, role, name);
     }
     warning->subject = SUBJECT_PRINCIPAL;
@@ -229,8 +237,8 @@ static void warn_grants(struct snapshot *snapshot)
     if (*end_ms == 0 || *end_ms > snapshot->taken_at_ms + GRANT_NOTICE_MS)
         return;
     struct finding *warning =
-        warn(snapshot, "grant_ending", NULL,
-             ops_format("A grant ends at %s.", clock_time(*end_ms, true, &end)));
+        finding_warn(snapshot, "grant_ending", NULL,
+                     ops_format("A grant ends at %s.", clock_time(*end_ms, true, &end)));
     finding_advise(warning, "extend_grant",
                    "If the service still needs the grant, add it again with a later end.");
     finding_command(warning, "kho grant ls");
@@ -243,9 +251,9 @@ static void warn_quota(struct snapshot *snapshot, const struct snapshot_collecti
     double percent = 100 * (double)collection->contents.bytes / (double)collection->quota_bytes;
     if (percent < QUOTA_PERCENT)
         return;
-    struct finding *warning =
-        warn(snapshot, "quota_filling", NULL,
-             ops_format("Collection %s uses %.0f %% of its quota.", collection->name, percent));
+    struct finding *warning = finding_warn(
+        snapshot, "quota_filling", NULL,
+        ops_format("Collection %s uses %.0f %% of its quota.", collection->name, percent));
     finding_advise(warning, "raise_quota", "Raise the quota, or delete records.");
     finding_command(warning, "kho collection set %s --quota SIZE", collection->name);
     warning->subject = SUBJECT_QUOTA;
@@ -258,11 +266,11 @@ static void warn_security(struct snapshot *snapshot)
     LIST_EACH (node, snapshot->nodes) {
         if (node->stats[STAT_certificate_rejected] == 0)
             continue;
-        warning =
-            warn(snapshot, "certificate_rejected", node,
-                 ops_format(
-                     "Node %s has rejected its new certificate files, and still uses the old ones.",
-                     node->name));
+        warning = finding_warn(
+            snapshot, "certificate_rejected", node,
+            ops_format(
+                "Node %s has rejected its new certificate files, and still uses the old ones.",
+                node->name));
         finding_advise(warning, "check_node_certificate",
                        "Check the certificate files and the log of node {node}.");
     }
@@ -273,11 +281,10 @@ static void warn_security(struct snapshot *snapshot)
         if (collection->quota_bytes > 0)
             warn_quota(snapshot, collection);
     if (snapshot->probe.status == KHO_EDENIED) {
-        warning =
-            warn(snapshot, "probe_denied", NULL, ops_format("The test write was not allowed."));
+        warning = finding_warn(snapshot, "probe_denied", NULL,
+                               ops_format("The test write was not allowed."));
         finding_advise(warning, "allow_probe",
-                       "Run 'kho status' once as an admin, which creates kho.health. An auditor "
-                       "may not write it, and should give --no-probe.");
+                       "Run 'kho status' once as an admin, which creates kho.health.");
     }
 }
 
@@ -289,12 +296,12 @@ static void warn_directories_lost(struct snapshot *snapshot)
     size_t count = snapshot->security.lost_directories.count;
     if (count == 0)
         return;
-    struct finding *warning =
-        warn(snapshot, "directory_lost", NULL,
-             ops_format("%zu data director%s left the cluster without being erased, so no receipt "
-                        "of an erasure can be complete. %s belonged to node %s.",
-                        count, count == 1 ? "y has" : "ies have", count == 1 ? "It" : "The first",
-                        first->node));
+    struct finding *warning = finding_warn(
+        snapshot, "directory_lost", NULL,
+        ops_format("%zu data director%s left the cluster without being erased, so no receipt "
+                   "of an erasure can be complete. %s belonged to node %s.",
+                   count, count == 1 ? "y has" : "ies have", count == 1 ? "It" : "The first",
+                   first->node));
     finding_advise(warning, "destroy_directory",
                    "Destroy or wipe the old disk, and then declare that you have.");
     finding_command(warning, "kho node destroyed %.8s", first->incarnation);
@@ -308,8 +315,9 @@ static void warn_hold_incomplete(struct snapshot *snapshot)
         if (hold->complete)
             continue;
         struct finding *warning =
-            warn(snapshot, "hold_incomplete", NULL,
-                 ops_format("A legal hold is incomplete, and does not count yet."));
+            finding_warn(snapshot, "hold_incomplete", NULL,
+                         ops_format("A legal hold is incomplete, and does not count yet."));
+        warning->lapse = true;
         finding_advise(warning, "repeat_hold",
                        "Unless the hold is still being copied, repeat the command that began it.");
         finding_command(warning, "kho hold list");
@@ -323,16 +331,19 @@ static void warn_privacy(struct snapshot *snapshot)
         snapshot, "audit_backlog", STAT_audit_limit_bytes, audit_lags,
         "has a large backlog of audit entries, and will refuse requests if its log fills up");
     if (warning != NULL) {
+        warning->lapse = true;
         finding_advise(warning, "check_collector",
                        "Check that 'kho-agent audit' runs for each listed auditor.");
         finding_command(warning, "kho auditor ls");
     }
     warning = warn_nodes(snapshot, "erasure_overdue", STAT_erasure_overdue, NULL,
                          "has not completed an erasure within 72 hours");
-    if (warning != NULL)
+    if (warning != NULL) {
+        warning->lapse = true;
         finding_advise(
             warning, "check_erasure",
             "Check the free disk space, the option --compact-rate and the log of node {node}.");
+    }
     warn_directories_lost(snapshot);
     warn_hold_incomplete(snapshot);
     warning = warn_nodes(snapshot, "key_rotating", STAT_old_key_files, NULL,
@@ -341,13 +352,70 @@ static void warn_privacy(struct snapshot *snapshot)
         finding_advise(warning, "keep_old_key",
                        "Keep the old master key on node {node} until no file needs it.");
     if (snapshot->security.enforced && snapshot->security.auditors.count == 0) {
-        warning =
-            warn(snapshot, "no_auditor", NULL,
-                 ops_format("No auditor is listed, so the nodes drop their oldest audit entries."));
+        warning = finding_warn(
+            snapshot, "no_auditor", NULL,
+            ops_format("No auditor is listed, so the nodes drop their oldest audit entries."));
         finding_advise(
             warning, "add_auditor",
             "Run 'kho-agent audit' with an auditor's certificate, and list that auditor.");
         finding_command(warning, "kho auditor add NAME");
+    }
+}
+
+/* --- Jobs ------------------------------------------------------------------------------------- */
+
+static void warn_auditors_removed(struct snapshot *snapshot)
+{
+    LIST_EACH (one, snapshot->security.principals) {
+        if (!one->who.fills_audit_log)
+            continue;
+        struct finding *warning =
+            finding_warn(snapshot, "auditor_removed", NULL,
+                         ops_format("The audit logs are filled by entries that the nodes keep for "
+                                    "the removed auditor %s, for up to 30 days.",
+                                    one->who.name));
+        warning->lapse = warning->blocks_audit = true;
+        warning->subject = SUBJECT_PRINCIPAL;
+        warning->principal = one;
+        finding_advise(warning, "collect_removed",
+                       "Raise --audit-max on the nodes. Or list that auditor again, run 'kho audit "
+                       "collect --once' with a certificate in its name, and then remove it.");
+        finding_command(warning, "kho auditor add %s", one->who.name);
+    }
+}
+
+static void warn_jobs(struct snapshot *snapshot)
+{
+    struct finding *warning;
+    bool audit_blocked = false;
+    LIST_EACH (node, snapshot->nodes)
+        audit_blocked |= node->stats[STAT_audit_limit_bytes] > 0 && audit_is_behind(node->stats);
+    warn_auditors_removed(snapshot);
+    if (snapshot->restoring) {
+        warning = finding_warn(
+            snapshot, "restore_incomplete", NULL,
+            ops_format("A restore is incomplete, so services cannot use its records yet."));
+        warning->lapse = true;
+        finding_advise(warning, "repeat_restore",
+                       "Unless the restore is still running, repeat its command. To give it up, "
+                       "drop the collections that are being filled.");
+        finding_command(warning, "kho collection ls --all");
+    }
+    if (snapshot->has_reports)
+        protections_judge(snapshot, audit_blocked);
+    else if (snapshot->verdict != KHO_UNAVAILABLE)
+        finding_warn(
+            snapshot, "reports_unread", NULL,
+            ops_format("The jobs' reports could not be read, so a backup may have lapsed unseen."));
+    if (snapshot->repair.expiry_failures >= EXPIRY_FAILURES && !snapshot->repair_stale) {
+        warning =
+            finding_warn(snapshot, "expiry_failing", NULL,
+                         ops_format("The repair daemon keeps failing to delete expired records."));
+        warning->lapse = true;
+        finding_advise(
+            warning, "run_expiry",
+            "Delete the expired records now, or see why that fails. The daemon tries every hour.");
+        finding_command(warning, "kho expire");
     }
 }
 
@@ -359,6 +427,7 @@ void warnings_add(struct snapshot *snapshot)
     warn_versions_mixed(snapshot);
     warn_scrub_overdue(snapshot);
     warn_security(snapshot);
+    warn_jobs(snapshot);
     warn_privacy(snapshot);
     warn_nodes(snapshot, "uring_refused", STAT_uring_refused, NULL,
                "uses the slower posix I/O engine, because its kernel refuses io_uring. Allow "

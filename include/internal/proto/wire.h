@@ -298,10 +298,11 @@
  * PRINCIPALS lists the shard's own certificate, and then the principals that
  * are connected or were denied something recently. All plaintext connections share one entry with
  * role 0. If a principal uses several certificates, the period is that of the one which expires
- * first. `denials` includes refused connections.
+ * first. `denials` includes refused connections. An entry with `fills_audit_log` 1 names a removed
+ * auditor whose blocks take a quarter of the shard's audit log, and has no other figures.
  *   request   empty
- *   response  { name 32, role 1, reserved 3, connections 4, not_before_s 8, not_after_s 8,
- *             denials 8, throttled_ms 8 } x count, over one or more frames
+ *   response  { name 32, role 1, fills_audit_log 1, reserved 2, connections 4, not_before_s 8,
+ *             not_after_s 8, denials 8, throttled_ms 8 } x count, over one or more frames
  *
  * AUDIT returns durable blocks of the shard's audit log (audit.h), in order
  * and from the sequence `first`, or from the oldest if that one is gone. A response has at most
@@ -639,6 +640,7 @@ struct wire_tombstones_response {
 struct wire_principal {
     char name[KHO_PRINCIPAL_NAME_MAX + 1];
     uint8_t role; /* enum kho_role */
+    bool fills_audit_log;
     uint32_t connections;
     uint64_t not_before_s, not_after_s;
     uint64_t denials, throttled_ms;

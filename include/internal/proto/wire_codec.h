@@ -660,6 +660,7 @@ static inline void wire_principal_encode(const struct wire_principal *e, uint8_t
     memset(to, 0, WIRE_PRINCIPAL_ENTRY);
     memcpy(to, e->name, strlen(e->name));
     to[32] = e->role;
+    to[33] = e->fills_audit_log;
     kho_store32(to + 36, e->connections);
     kho_store64(to + 40, e->not_before_s);
     kho_store64(to + 48, e->not_after_s);
@@ -670,6 +671,7 @@ static inline void wire_principal_encode(const struct wire_principal *e, uint8_t
 static inline bool wire_principal_decode(const uint8_t *from, struct wire_principal *ret)
 {
     struct wire_principal e = {.role = from[32],
+                               .fills_audit_log = from[33] != 0,
                                .connections = kho_load32(from + 36),
                                .not_before_s = kho_load64(from + 40),
                                .not_after_s = kho_load64(from + 48),

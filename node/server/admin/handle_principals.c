@@ -4,6 +4,9 @@
  * The response is written at once. If there is no memory for it, the connection closes. */
 #include "node/server/admin/handle_principals.h"
 
+#include "node/audit/audit_log.h"
+#include "node/audit/audit_retention.h"
+
 /* A principal without connections is listed for this long after its last denial or pause. */
 static const uint64_t LISTED_NS = 15ull * 60 * 1000 * 1000 * 1000;
 
@@ -12,6 +15,27 @@ static bool is_listed(const struct account *account, uint64_t now_ns)
     return account->connections > 0 ||
            (account->denials > 0 && now_ns <= account->denied_ns + LISTED_NS) ||
            (account->throttled_ns > 0 && now_ns <= account->throttled_until_ns + LISTED_NS);
+}
+
+static void entry_write(struct conn *conn, uint64_t request, const struct wire_principal *entry)
+{
+    uint8_t *to = conn_frame_reserve(conn, conn, WIRE_PRINCIPALS, request, 0, WIRE_PRINCIPAL_ENTRY);
+    if (to == NULL)
+        return;
+    wire_principal_encode(entry, to);
+    conn_frame_added(conn, WIRE_PRINCIPAL_ENTRY, 1);
+}
+
+static void removed_auditors_write(struct conn *conn, uint64_t request)
+{
+    const struct audit_log *log = server_of(conn)->auditing.log;
+    for (uint32_t i = 0; log != NULL && i < log->state.auditor_count; i++) {
+        const struct audit_auditor *auditor = &log->state.auditors[i];
+        struct wire_principal entry = {.role = KHO_ROLE_AUDITOR, .fills_audit_log = true};
+        memcpy(entry.name, auditor->name, sizeof entry.name);
+        if (audit_retention_removed_bytes(&log->state, auditor) > log->options->audit_bytes_max / 4)
+            entry_write(conn, request, &entry);
+    }
 }
 
 static void principal_write(struct conn *conn, uint64_t request, const struct account *account)
@@ -23,11 +47,7 @@ static void principal_write(struct conn *conn, uint64_t request, const struct ac
                                    .denials = account->denials,
                                    .throttled_ms = account->throttled_ns / 1000000u};
     memcpy(entry.name, account->principal.name, sizeof entry.name);
-    uint8_t *to = conn_frame_reserve(conn, conn, WIRE_PRINCIPALS, request, 0, WIRE_PRINCIPAL_ENTRY);
-    if (to == NULL)
-        return;
-    wire_principal_encode(&entry, to);
-    conn_frame_added(conn, WIRE_PRINCIPAL_ENTRY, 1);
+    entry_write(conn, request, &entry);
 }
 
 /* Makes each connected account show the certificate that expires first among its connections. */
@@ -60,6 +80,7 @@ enum frame_result handle_principals(struct conn *conn, const struct wire_header 
         if (is_listed(account, shared->now.mono_ns) && account->principal.role != KHO_ROLE_NODE)
             principal_write(conn, header->request, account);
     }
+    removed_auditors_write(conn, header->request);
     conn_frame_end(conn, 0, 0); /* the sender itself is always listed, so a frame is open */
     return FRAME_DONE;
 }

@@ -514,7 +514,7 @@ static void an_honest_service_is_never_denied(void **state)
     story_end(s);
 }
 
-/* A monitor may use kho.health without a grant, and an auditor may not. */
+/* A monitor and an auditor may use kho.health without a grant, and a service may not. */
 static void a_monitor_may_use_the_health_collection(void **state)
 {
     struct story *s = begin_granted(KHO_RIGHT_READ, 7);
@@ -525,7 +525,7 @@ static void a_monitor_may_use_the_health_collection(void **state)
     uint32_t health = (uint32_t)first_map(s->cluster)->epoch;
     for (enum kho_role role = KHO_ROLE_SERVICE; role <= KHO_ROLE_AUDITOR; role++) {
         struct message write = {.type = WIRE_WRITE}, list = list_of(s, health, KHO_LIST_RECORDS);
-        int expected = role == KHO_ROLE_MONITOR ? 0 : KHO_EDENIED;
+        int expected = role != KHO_ROLE_SERVICE ? 0 : KHO_EDENIED;
         struct raw raw;
         fake_crypto_init(&tax, role, "tax", 0);
         open_as(s, &raw, &tax);

@@ -127,7 +127,7 @@ def swap_and_restart(a, b):
 
 def expect_moved(nodes, moved):
     table = kho(nodes, *STATUS, "--details", expect=3).out.decode()
-    found = dict(re.findall(r"^Node ([abc]) has moved to (\S+)\.$", table, re.MULTILINE))
+    found = dict(re.findall(r"^Node ([abc]) responds at (\S+), but", table, re.MULTILINE))
     assert "kho node set-address --all" in table, table
     assert found == {node.name: node.address for node in moved} and "readmit" not in table, table
     assert re.findall(r"^([abc]) .* moved$", table, re.MULTILINE) == [node.name for node in moved], \
@@ -194,10 +194,10 @@ def test_every_node_can_restart_at_another_address(nodes):
     result = kho(nodes, "verify", expect=3)
     for node in nodes:
         expect_line(result,
-                    "node %s has moved from %s to %s; record that with 'kho node set-address %s %s'" % (
+                    "node %s is not at %s but at %s; if it has moved, run 'kho node set-address %s %s'" % (
                         node.name, old[node.name], node.address, node.name, node.address))
     result = kho(nodes, "--deadline", "5s", "collection", "create", "u", expect=3)
-    assert "--force" not in result.text and "node a has moved" in result.text, str(result)
+    assert "--force" not in result.text and "node a is not at" in result.text, str(result)
     result = kho(nodes, "cluster", "set-authority", "b", "--force", expect=6)
     assert "the map authority, node a, is not lost: it is running at " + a.address in result.text, \
         str(result)

@@ -1,5 +1,5 @@
-"""The command that an error message suggests solves the problem, and `kho node replace` may keep the
-node's name. Each step takes the suggested command from the output and runs it."""
+"""The command that an error message or `kho status` suggests solves the problem, and `kho node replace`
+may keep the node's name. Each step takes the suggested command from the output and runs it."""
 
 import re
 import shlex
@@ -7,8 +7,9 @@ import shutil
 
 import pytest
 
+from advice import findings, follow_status, snapshot
 from clusters import issue
-from harness import path, say
+from harness import path, say, wait_for
 from members import free_ports
 
 LINES = [b"line %d" % number for number in range(300)]
@@ -154,3 +155,100 @@ def test_every_node_in_turn_is_replaced_under_its_name(clusters, members, nodes)
     with open(path("out.txt"), "rb") as file:
         assert sorted(file.read().splitlines()) == sorted(LINES), \
             "the two new nodes serve all records"
+
+
+def check_healthy(cluster):
+    report = snapshot(cluster)
+    assert (report["health"], report["problems"]) == ("healthy", []), "the remedy has worked"
+    return findings(report, "warnings")
+
+
+def test_status_starts_a_local_node_and_repairs_what_it_has_missed(clusters):
+    cluster = clusters.local()
+    check_healthy(cluster)
+    cluster.kill("b")
+    cluster.kho("put", "records", "k", "missed")
+    follow_status(cluster, "start_local")
+    follow_status(cluster, "repair_differences")
+    assert check_healthy(cluster) == ["no_auditor"]
+
+
+def test_status_replaces_a_lost_node_and_forgets_its_disk(clusters, members, nodes):
+    nodes["c"].kill()
+    follow_status(members, "start_or_replace", HOST_PORT=spare(clusters, members, "c").address)
+    check_restored(members, "c")
+    follow_status(members, "destroy_directory", "--yes")
+    assert check_healthy(members) == ["no_auditor"]
+
+
+@pytest.mark.parametrize("name, first", [("b", "readmit"), ("a", "force_authority")])
+def test_status_brings_back_a_wiped_node(members, nodes, name, first):
+    wipe(nodes[name])
+    follow_status(members, first)
+    if snapshot(members)["next"]["advice"] == "readmit":
+        follow_status(members, "readmit")
+    follow_status(members, "repair_node")
+    check_restored(members, name)
+    check_healthy(members)
+
+
+def test_status_records_a_new_address_but_warns_of_forwarded_ports(members, nodes):
+    nodes["c"].stop()
+    nodes["c"].address = "127.0.0.1:%d" % free_ports(1)[0]
+    members.cluster += "," + nodes["c"].start().address
+    assert snapshot(members)["next"]["message"].startswith(
+        "If this machine reaches node c through NAT, a forwarded port or a tunnel, change nothing")
+    assert "behind NAT" in fails(members, "verify").text, "other commands give the same warning"
+    follow_status(members, "set_address")
+    check_healthy(members)
+
+
+def test_status_raises_a_quota_and_adds_an_auditor(members):
+    size = snapshot(members)["collection_stats"][0]["bytes"]
+    members.kho("collection", "set", "records", "--quota", "%dB" % size, "--yes")
+    follow_status(members, "raise_quota", SIZE="1G")
+    follow_status(members, "add_auditor", NAME="main")
+    assert check_healthy(members) == ["audit_lapsed audit/main"], "only its collector is missing"
+
+
+def test_status_gives_the_backup_its_missing_grants(clusters):
+    members = clusters.loopback("a")
+    backup = ("backup", path("backup"), "--unencrypted", "--certs", issue("service", "copier"))
+    members.kho("put", "records", "k", "v")
+    members.kho("grant", "add", "copier", "records", "list", "--purpose", "backup", "--until", "1y")
+    members.kho(*backup)
+    assert findings(snapshot(members)) == ["backup_lapsed backup/records"], "it could not report"
+    follow_status(members, "grant_report", SERVICE="copier")
+    members.kho(*backup)
+    check_healthy(members)
+    members.kho("collection", "create", "permits")
+    members.kho(*backup, expect=10)
+    assert [problem["message"] for problem in snapshot(members)["problems"]] == \
+        ["The backup of permits has failed with EDENIED."]
+    follow_status(members, "grant_list", SERVICE="copier")
+    members.kho(*backup)
+    check_healthy(members)
+
+
+def test_status_names_a_removed_auditor_and_frees_its_entries(clusters):
+    members = clusters.loopback("a", options=("--audit-max", "1M"))
+    keys = ["%012d" % number for number in range(2000)]
+
+    def collect(name):
+        members.kho("audit", "collect", path(name), "--once", "--certs", issue("auditor", name))
+    members.kho("auditor", "add", "main")
+    members.kho("auditor", "add", "mian")
+    wait_for("a full log", lambda: "audit" in members.kho("stat", "records", *keys, expect=None).err.decode(),
+             120)
+    collect("main")
+    assert "audit_lapsed audit/mian" in findings(snapshot(members)), "the mistyped name is reported"
+    members.kho("auditor", "rm", "mian")
+    collect("main")
+    assert [problem["subject"]["name"] for problem in snapshot(members)["problems"]
+            if problem["code"] == "auditor_removed"] == ["mian"]
+    follow_status(members, "collect_removed")
+    collect("mian")
+    members.kho("auditor", "rm", "mian")
+    collect("main")
+    wait_for("room in the log", lambda: not snapshot(members)["problems"])
+    members.kho("put", "records", "k", "v")

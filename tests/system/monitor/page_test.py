@@ -261,6 +261,12 @@ def strings(browser, server):
     return browser.evaluate("TEXT")
 
 
+@pytest.fixture
+def advice(browser, strings):
+    """The page's translations of the advice."""
+    return browser.evaluate("ADVICE")
+
+
 STATES = (
     ("healthy", healthy(), "?lang=en", ("HEALTHY", "any one zone", "About 212 days left")),
     ("one-down", troubled("node_down", command=REPLACE), "?lang=en",
@@ -305,26 +311,42 @@ def test_both_languages_have_every_string_with_the_same_placeholders(strings):
         assert english == vietnamese, "%s has the same placeholders in both languages" % key
 
 
-def test_every_documented_condition_and_warning_has_strings(strings):
+def test_every_documented_condition_and_warning_has_strings(strings, advice):
     conditions = re.findall(r"^\| `(\w+)` \|", source("node/doc/health.md").split("## Conditions")[1]
                             .split("\n#")[0], re.M)
     assert "disk_full" in conditions, "the documented conditions were found: %s" % conditions
-    repaired = ("next.map_conflict", "next.map_outdated", "next.suspect", "next.damaged")
-    for key in (kind + "." + code for code in conditions for kind in ("problem", "next", "state")):
-        assert key in strings or key in repaired, "the page has the string " + key
+    repaired = ("map_conflict", "map_outdated", "suspect", "damaged")
+    for code in conditions:
+        assert "problem." + code in strings and "state." + code in strings, "the page describes " + code
+        assert code in advice or code in repaired, "the page has the advice for " + code
     warnings = re.findall(r"^\| `(\w+)` \|", source("client/doc/status-json.md").split("| warning |")[1]
                           .split("\n#")[0], re.M)
     assert "no_auditor" in warnings and all("warning." + code in strings for code in warnings), \
         "the page has a string for each of %s" % warnings
 
 
-def test_page_gives_the_same_advice_as_kho_status(strings):
-    sources = "".join(source("client/ops/health/%s.c" % name) for name in ("finding", "problems", "warnings"))
+def test_page_translates_every_advice_and_finding_of_kho_status(strings, advice):
+    sources = "".join(source("client/ops/health/%s.c" % name)
+                      for name in ("finding", "problems", "protection", "warnings"))
     advices = re.findall(r'finding_advise\(\s*\w+,\s*"(\w+)",\s*((?:"[^"]*"\s*)+)\)', sources)
     assert len(advices) > 40, "the advice of kho status was found"
     for code, literals in advices:
-        assert strings["next." + code][0] == "".join(re.findall(r'"([^"]*)"', literals)), \
-            "the page gives the same advice as kho status for " + code
+        english = "".join(re.findall(r'"([^"]*)"', literals))
+        assert set(re.findall(r"{\w+}", advice[code])) == set(re.findall(r"{\w+}", english)), \
+            "the translation of %s has the same placeholders" % code
+    codes = re.findall(r'(?:finding_warn|warn_nodes)\(\s*snapshot,\s*"(\w+)"', sources)
+    assert len(codes) > 15 and [code for code in codes if "warning." + code not in strings] == []
+
+
+def test_page_shows_a_lapse_with_its_remedy(browser, server):
+    status = healthy()
+    lapse = {"code": "backup_lapsed", "key": "backup/people", "lapse": True, "advice": "check_job",
+             "message": "The backup of people has failed with ENOSPC."}
+    status["snapshot"].update(health="degraded", problems=[lapse], next=dict(lapse, message="A remedy."))
+    show(browser, server, status, "?lang=en")
+    expect(browser, "body", "DEGRADED", lapse["message"], "A remedy.")
+    show(browser, server, status, "?lang=vi")
+    expect(browser, "body", "backup/people đã thất bại", "kho waive backup/people")
 
 
 def test_browser_chooses_the_language_unless_the_address_does(browser, server):

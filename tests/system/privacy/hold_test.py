@@ -144,8 +144,8 @@ def test_an_interrupted_hold_shows_in_the_status_until_it_is_repeated(cluster):
     wait_for("the copy", lambda: holds(cluster))
     adding.end()
     assert [row[:3] for row in holds(cluster)] == [("c", "citizens", False)]
-    assert "hold_incomplete" in [warning["code"] for warning in status(cluster)["warnings"]]
+    assert [problem["code"] for problem in status(cluster)["problems"]] == ["hold_incomplete"]
     cluster.kho("erase", "citizens", "2/name", "--receipt", "receipts")  # The hold does not count yet.
     assert "2/name" not in records(cluster, add(cluster, "c", "citizens")["copy"])
     assert holds(cluster) == [("c", "citizens", True, 2003)]
-    assert "hold_incomplete" not in [warning["code"] for warning in status(cluster)["warnings"]]
+    assert status(cluster)["problems"] == []

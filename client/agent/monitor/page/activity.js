@@ -88,12 +88,12 @@ function repairElement(job) {
   );
 }
 
-/* Returns the row of the oldest backup or of the slowest mirror, if there is one. The limits are
- * those of the alert rules. */
-function ageRows(key, ageKey, seconds, limit) {
-  if (seconds == null) return [];
+/* Returns the row of the oldest backup or of the slowest mirror, if there is one. */
+function ageRow(key, ageKey, seconds, problems) {
+  if (seconds == null) return null;
   const age = text(ageKey, {duration: duration(seconds)});
-  return [jobRow(key, seconds > limit ? stateLabel("warn", age) : html("small", "", age))];
+  const lapsed = problems.some(one => one.code === key + "_lapsed");
+  return jobRow(key, lapsed ? stateLabel("warn", age) : html("small", "", age));
 }
 
 /* Returns the rows of the work for encryption and erasure that the nodes have yet to do. */
@@ -115,8 +115,8 @@ function renderJobs(snapshot) {
       ? [
           rebalanceElement(snapshot.rebalancing),
           repairElement(snapshot.jobs.repair),
-          ...ageRows("backup", "backup.age", snapshot.jobs.backups?.[0]?.age_seconds, 26 * 3600),
-          ...ageRows("mirror", "mirror.lag", snapshot.jobs.mirrors?.[0]?.lag_seconds, 300),
+          ageRow("backup", "backup.age", snapshot.jobs.backups?.[0]?.age_seconds, snapshot.problems),
+          ageRow("mirror", "mirror.lag", snapshot.jobs.mirrors?.[0]?.lag_seconds, snapshot.problems),
           ...rewriteRows(snapshot.security),
         ]
       : [html("small", "", text("unmeasured"))],

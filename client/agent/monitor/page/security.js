@@ -3,11 +3,11 @@
 
 const SECURITY_TONES = {off: "none", enforced: "good"};
 
-function securityRows({requests_denied, principals}, warnings) {
+function securityRows({requests_denied, principals}, findings) {
   const figure = value => html("small", "", value);
   const ends = (principals ?? []).map(one => one.ends_at_ms).filter(Boolean);
   const end = ends.length > 0 ? date(ends.reduce((a, b) => Math.min(a, b))) : DASH;
-  const due = warnings.some(one => one.code.endsWith("_expiring"));
+  const due = findings.some(one => one.code.endsWith("_expiring"));
   return [
     jobRow("security.denied", figure(number(requests_denied))),
     jobRow("security.certificate", due ? stateLabel("warn", end) : figure(end)),
@@ -48,7 +48,7 @@ function renderSecurity({security, problems = [], warnings = []}, stale) {
   const [fullest] = [...(security?.quotas ?? [])].sort((a, b) => quotaShare(b) - quotaShare(a));
   fill("security-level", [stateLabel(tone, text("security." + level, {}, text("state.unknown")))]);
   fill("security", [
-    ...(level && level !== "off" ? securityRows(security, warnings) : []),
+    ...(level && level !== "off" ? securityRows(security, [...problems, ...warnings]) : []),
     ...privacyRows(security, [...problems, ...warnings]),
     fullest && quotaElement(fullest),
   ]);

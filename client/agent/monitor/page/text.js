@@ -1,4 +1,4 @@
-/* text.js: every sentence of the page, in each language. */
+/* text.js: every sentence of the page but the advice, in each language. */
 "use strict";
 
 const LANGUAGES = ["en", "vi"];
@@ -77,7 +77,7 @@ const TEXT = {
   "problem.node_down": ["{node} is down", "Nút {node} mất liên lạc"],
   "problem.node_wiped": ["{node} runs on a new data directory",
     "Nút {node} đang chạy trên thư mục dữ liệu mới"],
-  "problem.node_moved": ["{node} has moved to another address", "Nút {node} đã đổi địa chỉ"],
+  "problem.node_moved": ["{node} responds at another address", "Nút {node} trả lời ở địa chỉ khác"],
   "problem.node_error": ["{node} responds with an error", "Nút {node} trả về lỗi"],
   "problem.map_conflict": ["{node} has a conflicting cluster map",
     "Nút {node} giữ sơ đồ cụm bị xung đột"],
@@ -146,201 +146,21 @@ const TEXT = {
     "Thư mục dữ liệu cũ của nút {node} chưa được xóa vĩnh viễn."],
   "warning.key_rotating": ["{node} still needs an old master key.",
     "Nút {node} vẫn cần khóa chủ cũ."],
+  "warning.protection": ["The protection {key} has failed, is overdue or was never reported.",
+    "Biện pháp bảo vệ {key} đã thất bại, quá hạn hoặc chưa từng báo cáo."],
+  "warning.auditor_removed": ["The audit logs are filled by entries for the removed {principal}.",
+    "Nhật ký kiểm toán bị chiếm bởi các mục giữ cho {principal} đã gỡ."],
+  "warning.restore_incomplete": ["A restore is incomplete.", "Việc khôi phục chưa hoàn tất."],
+  "warning.expiry_failing": ["Expired records are not being deleted.",
+    "Các bản ghi hết hạn không được xóa."],
+  "warning.reports_unread": ["The jobs' reports could not be read.",
+    "Không đọc được báo cáo của các tác vụ."],
   "warning.other_nodes": ["The same applies to {n} more node.|The same applies to {n} more nodes.",
     "Còn {n} nút khác cũng như vậy."],
   "warning.others": ["{n} more will follow soon.", "Còn {n} trường hợp khác sắp hết hạn."],
 
   "next": ["Next:", "Việc cần làm:"],
   "next.estimate": ["(about {duration})", "(khoảng {duration})"],
-  "next.start_or_replace": [
-    "Start node {node}. If it is lost, replace it with an empty node.",
-    "Khởi động nút {node}. Nếu nút đã hỏng hẳn, hãy thay bằng một nút trống."],
-  "next.start_or_remove": [
-    "Start node {node}. It holds no partitions, so you can also remove it.",
-    "Khởi động nút {node}. Nút không còn giữ phân vùng nào nên cũng có thể gỡ nút."],
-  "next.start_authority": [
-    "Start node {node}. It is the map authority. Only if it is permanently lost, see 'The map" +
-      " authority is lost' in the runbook.",
-    "Khởi động nút {node}. Đây là nút quản lý sơ đồ. Chỉ khi nút đã hỏng hẳn mới làm theo mục" +
-      " 'The map authority is lost' trong sổ tay vận hành."],
-  "next.start_all": [
-    "Start node {node} and any other node that is down. If a data directory is permanently " +
-      "lost, create a new one with 'kho-node init'.",
-    "Khởi động nút {node} và các nút mất liên lạc khác. Nếu một thư mục dữ liệu đã mất hẳn, " +
-      "hãy tạo thư mục mới bằng 'kho-node init'."],
-  "next.restart_or_replace": [
-    "Node {node} does not respond in time. Check it and its network, or restart it. If it is " +
-      "lost, replace it with an empty node.",
-    "Nút {node} không phản hồi kịp. Hãy kiểm tra nút và mạng, hoặc khởi động lại nút. Nếu nút" +
-      " đã hỏng hẳn, hãy thay bằng một nút trống."],
-  "next.restart_or_remove": [
-    "Node {node} does not respond in time. Check it and its network, or restart it. It holds " +
-      "no partitions, so you can also remove it.",
-    "Nút {node} không phản hồi kịp. Hãy kiểm tra nút và mạng, hoặc khởi động lại nút. Nút " +
-      "không còn giữ phân vùng nào nên cũng có thể gỡ nút."],
-  "next.restart_authority": [
-    "Node {node} does not respond in time. Check it and its network, or restart it. It is the" +
-      " map authority. Only if it is permanently lost, see 'The map authority is lost' in the " +
-      "runbook.",
-    "Nút {node} không phản hồi kịp. Hãy kiểm tra nút và mạng, hoặc khởi động lại nút. Đây là " +
-      "nút quản lý sơ đồ. Chỉ khi nút đã hỏng hẳn mới làm theo mục 'The map authority is lost' " +
-      "trong sổ tay vận hành."],
-  "next.restart_all": [
-    "Check or restart node {node} and any other node that is down. If a data directory is " +
-      "permanently lost, create a new one with 'kho-node init'.",
-    "Kiểm tra hoặc khởi động lại nút {node} và các nút mất liên lạc khác. Nếu một thư mục " +
-      "dữ liệu đã mất hẳn, hãy tạo thư mục mới bằng 'kho-node init'."],
-  "next.start_local": [
-    "Start node {node} of the local cluster.",
-    "Khởi động nút {node} của cụm cục bộ."],
-  "next.other_cluster": [
-    "The nodes at these addresses belong to another cluster. If the cluster was recreated, " +
-      "restart this command, or reload the monitor, to adopt it.",
-    "Các nút ở những địa chỉ này thuộc một cụm khác. Nếu cụm đã được tạo lại, hãy khởi động " +
-      "lại hoặc nạp lại trình giám sát để chuyển sang cụm mới."],
-  "next.repair_node": [
-    "Repair node {node}. If the repair exits with code 5, data may be lost: see 'kho repair " +
-      "exits with code 5' in the runbook, and run 'kho repair --accept-loss'.",
-    "Sửa chữa nút {node}. Nếu lệnh kết thúc với mã 5, dữ liệu có thể đã mất: xem mục 'kho " +
-      "repair exits with code 5' trong sổ tay vận hành rồi chạy 'kho repair --accept-loss'."],
-  "next.repair_map": [
-    "Run a repair to give node {node} the current map.",
-    "Chạy sửa chữa để gửi sơ đồ cụm hiện hành tới nút {node}."],
-  "next.set_addresses": [
-    "Record the new addresses in the map.",
-    "Cập nhật các địa chỉ mới vào sơ đồ cụm."],
-  "next.set_address": [
-    "Record the new address of node {node} in the map.",
-    "Cập nhật địa chỉ mới của nút {node}."],
-  "next.readmit": [
-    "If node {node} was reinitialised, readmit it, and then run 'kho repair'.",
-    "Nếu nút {node} đã được khởi tạo lại, hãy nhận lại nút rồi chạy 'kho repair'."],
-  "next.force_authority": [
-    "Node {node} was the map authority. Only if the old data directories are permanently " +
-      "lost, name another authority, and run 'kho status' again.",
-    "Nút {node} từng giữ quyền đổi bản đồ cụm. Chỉ khi các thư mục dữ liệu cũ đã mất hẳn, " +
-      "hãy giao quyền cho nút khác rồi chạy lại 'kho status'."],
-  "next.accept_loss": [
-    "Too many replicas are damaged, so some writes may be lost. To copy the surviving " +
-      "records to all replicas, accept the loss. The command first repairs what it can, lists " +
-      "the rest and asks.",
-    "Quá nhiều bản sao bị hỏng nên một số lần ghi có thể đã mất. Để chép các bản ghi còn " +
-      "lại sang mọi bản sao, hãy chấp nhận mất mát. Lệnh sẽ sửa những gì sửa được, liệt kê " +
-      "phần còn lại rồi hỏi xác nhận."],
-  "next.check_node": [
-    "Check the address and the log of node {node}.",
-    "Kiểm tra địa chỉ và nhật ký của nút {node}."],
-  "next.check_nodes": [
-    "Check that the nodes are running, and that this machine can reach them.",
-    "Kiểm tra các nút có đang chạy và máy này có kết nối được tới chúng không."],
-  "next.read_logs": [
-    "Read the logs of the nodes, and check their disks and network.",
-    "Xem nhật ký của các nút, kiểm tra ổ đĩa và mạng."],
-  "next.explain_rebalance": [
-    "Find out what blocks the rebalance.",
-    "Tìm nguyên nhân khiến việc tái cân bằng bị chặn."],
-  "next.finish_rebalance": [
-    "Unless another command is running the rebalance, finish it.",
-    "Nếu không có lệnh nào đang chạy tái cân bằng, hãy chạy tiếp cho xong."],
-  "next.finish_rebalance_etcd": [
-    "Unless another command is running the rebalance, finish it (this needs the etcd " +
-      "options).",
-    "Nếu không có lệnh nào đang chạy tái cân bằng, hãy chạy tiếp cho xong (cần các tùy chọn " +
-      "etcd)."],
-  "next.await_rebalance": [
-    "Wait for the rebalance to finish.",
-    "Chờ tái cân bằng hoàn tất."],
-  "next.repair_differences": [
-    "Unless writes in flight explain the differences, repair them.",
-    "Nếu chênh lệch không phải do dữ liệu đang được ghi, hãy chạy sửa chữa."],
-  "next.add_zone": [
-    "Add a node in another zone, or correct the zone of a node.",
-    "Thêm nút ở một vùng khác, hoặc sửa lại vùng của một nút."],
-  "next.spread_replicas": [
-    "Spread the replicas over the zones.",
-    "Phân bố lại bản sao ra các vùng."],
-  "next.spread_machines": [
-    "Spread the replicas over the machines.",
-    "Phân bố lại bản sao ra các máy."],
-  "next.add_machine": [
-    "Add a node on another machine. If the machines are clones of one image, set the option 'machine' of their nodes instead.",
-    "Thêm nút trên một máy khác. Nếu các máy được nhân bản từ cùng một ảnh đĩa, hãy đặt tùy chọn 'machine' cho các nút."],
-  "next.grow_zone": [
-    "Add a node to the zone of node {node}.",
-    "Thêm nút vào vùng của nút {node}."],
-  "next.finish_upgrade": [
-    "Finish the upgrade, one node at a time.",
-    "Nâng cấp nốt các nút còn lại, lần lượt từng nút."],
-  "next.check_scrub": [
-    "Check the option --scrub-days of node {node}.",
-    "Kiểm tra tùy chọn --scrub-days của nút {node}."],
-  "next.check_certificate": [
-    "The nodes refuse this client. Check its certificate, which --certs names.",
-    "Các nút từ chối máy khách này. Kiểm tra chứng thư số trong tùy chọn --certs."],
-  "next.check_node_certificate": [
-    "Check the certificate files and the log of node {node}.",
-    "Kiểm tra các tệp chứng thư số và nhật ký của nút {node}."],
-  "next.check_ca": [
-    "This client does not trust the nodes' CA. Check that --certs names a certificate of this cluster, and that its ca.pem is up to date.",
-    "Máy khách này không tin cậy CA của các nút. Kiểm tra rằng --certs trỏ tới chứng thư số của cụm này và ca.pem đã được cập nhật."],
-  "next.check_node_certificates": [
-    "Check that each node runs with --certs, and has a valid certificate for its own name.",
-    "Kiểm tra rằng mỗi nút chạy với --certs và có chứng thư số hợp lệ mang tên của nút đó."],
-  "next.sign_unsigned": [
-    "The map has no valid signature. Sign it with an admin's certificate.",
-    "Sơ đồ cụm không có chữ ký hợp lệ. Hãy ký bằng chứng thư số quản trị."],
-  "next.renew_certificate": [
-    "Renew the certificate, and install it. No restart is needed.",
-    "Gia hạn rồi cài đặt chứng thư số. Không cần khởi động lại."],
-  "next.sign_map": [
-    "Sign the map with an admin's certificate that lasts longer.",
-    "Ký lại sơ đồ cụm bằng chứng thư số quản trị có hạn dài hơn."],
-  "next.extend_grant": [
-    "If the service still needs the grant, add it again with a later end.",
-    "Nếu dịch vụ vẫn cần quyền này, hãy cấp lại với thời hạn dài hơn."],
-  "next.raise_quota": ["Raise the quota, or delete records.", "Tăng hạn mức hoặc xóa bớt bản ghi."],
-  "next.check_collector": [
-    "Check that 'kho-agent audit' runs for each listed auditor.",
-    "Kiểm tra rằng 'kho-agent audit' đang chạy cho từng kiểm toán viên đã đăng ký."],
-  "next.add_auditor": [
-    "Run 'kho-agent audit' with an auditor's certificate, and list that auditor.",
-    "Chạy 'kho-agent audit' bằng chứng thư số của kiểm toán viên, rồi đăng ký kiểm toán viên đó."],
-  "next.repeat_hold": [
-    "Unless the hold is still being copied, repeat the command that began it.",
-    "Nếu việc sao chép đã dừng, hãy chạy lại lệnh đã tạo bản lưu giữ này."],
-  "next.check_erasure": [
-    "Check the free disk space, the option --compact-rate and the log of node {node}.",
-    "Kiểm tra dung lượng đĩa trống, tùy chọn --compact-rate và nhật ký của nút {node}."],
-  "next.destroy_directory": [
-    "Destroy or wipe the old disk, and then declare that you have.",
-    "Tiêu hủy hoặc xóa sạch ổ đĩa cũ, rồi xác nhận việc đó."],
-  "next.keep_old_key": [
-    "Keep the old master key on node {node} until no file needs it.",
-    "Giữ khóa chủ cũ trên nút {node} cho đến khi không còn tệp nào cần đến."],
-  "next.allow_probe": [
-    "Run 'kho status' once as an admin, which creates kho.health. An auditor may not write it, and should give --no-probe.",
-    "Chạy 'kho status' một lần với quyền quản trị để tạo kho.health. Kiểm toán viên không được ghi vào đó nên cần dùng --no-probe."],
-  "next.disk_stalled": ["Check the disk and the kernel log of {node}.",
-    "Kiểm tra ổ đĩa và nhật ký kernel của nút {node}."],
-  "next.read_only": ["Check the disk of {node}, then restart or replace the node.",
-    "Kiểm tra ổ đĩa của nút {node}, rồi khởi động lại hoặc thay nút."],
-  "next.audit_full": [
-    "Check the disk of {node}, and run 'kho-agent audit' for each listed auditor, or raise" +
-      " --audit-max.",
-    "Kiểm tra ổ đĩa của nút {node}, chạy 'kho-agent audit' cho từng kiểm toán viên đã đăng ký," +
-      " hoặc tăng --audit-max."],
-  "next.disk_full": ["Enlarge the file system of {node}, remove other files, or empty kho's trash.",
-    "Mở rộng ổ đĩa của nút {node}, xóa các tệp không thuộc kho, hoặc dọn thùng rác của kho."],
-  "next.memory_full": ["Raise --memory on {node}, and restart it.",
-    "Tăng --memory rồi khởi động lại nút {node}."],
-  "next.disk_low": ["Enlarge the file system of {node}, remove other files, or empty kho's trash.",
-    "Mở rộng ổ đĩa của nút {node}, xóa các tệp không thuộc kho, hoặc dọn thùng rác của kho."],
-  "next.writes_stalled": ["Read the log of {node}, and check its limits on files and memory.",
-    "Xem nhật ký của nút {node}, kiểm tra giới hạn số tệp và bộ nhớ."],
-  "next.connections_full": ["Raise --connections on {node}, and restart it.",
-    "Tăng --connections rồi khởi động lại nút {node}."],
-  "next.clock_behind": ["Synchronise the clock of {node}.", "Đồng bộ đồng hồ của nút {node}."],
-  "next.clock_ahead": ["Synchronise the clock of {node}.", "Đồng bộ đồng hồ của nút {node}."],
 
   "quality.correct": ["Correct", "Đúng"],
   "quality.complete": ["Complete", "Đủ"],

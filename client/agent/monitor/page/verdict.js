@@ -83,7 +83,9 @@ function listed(sentences, classes, tone) {
 const date = atMs => new Date(atMs).toLocaleDateString(language, {dateStyle: "medium"});
 const quotaShare = quota => ratio(quota.used_bytes, quota.quota_bytes);
 
+/* Describes a warning or a lapse. The English message of a protection has more details. */
 function warningText(warning, snapshot) {
+  if (warning.key) return language === "en" ? warning.message : text("warning.protection", warning);
   const {subject = {}, others, other_nodes} = warning;
   const values = {
     ...warning,
@@ -99,7 +101,10 @@ function warningText(warning, snapshot) {
   return others ? sentence + " " + text("warning.others", {n: others}) : sentence;
 }
 
-const nextText = next => text("next." + next.advice, next, next.message);
+function nextText(next) {
+  if (language === "en" || !Object.hasOwn(ADVICE, next.advice)) return next.message;
+  return ADVICE[next.advice].replace(/\{(\w+)\}/g, (_, name) => next[name]);
+}
 
 /* Each word is an element of its own, so that a line does not break after an option's hyphens. */
 const commandElement = command =>
@@ -143,7 +148,10 @@ function renderVerdict(snapshot, stale) {
   );
   fill("problems", [
     html("ul", "", [
-      ...listed(problems.map(problemText), "problem"),
+      ...listed(
+        problems.map(one => (one.lapse ? warningText(one, snapshot) : problemText(one))),
+        "problem",
+      ),
       snapshot.rebalancing && html("li", "problem", text("rebalancing")),
       ...listed(redundancy(snapshot), ""),
       ...listed(warnings.map(warning => warningText(warning, snapshot)), "warning", "info"),

@@ -63,6 +63,7 @@ static void entry_merge(struct kho_principal *sum, const struct kho_principal *e
         sum->not_after_s = entry->not_after_s;
     }
     sum->connections += entry->connections;
+    sum->fills_audit_log |= entry->fills_audit_log;
     sum->denials += entry->denials;
     sum->throttled_ms += entry->throttled_ms;
 }
@@ -132,6 +133,7 @@ static void query_frame(struct client *client, struct request *request,
                                       .not_after_s = received.not_after_s,
                                       .connections = received.connections,
                                       .denials = received.denials,
+                                      .fills_audit_log = received.fills_audit_log,
                                       .throttled_ms = received.throttled_ms};
         memcpy(entry.name, received.name, sizeof entry.name);
         entry_add(client, request->owner, &entry);

@@ -54,7 +54,8 @@ static void chain_changed(struct replay *replay, const char *node, uint16_t shar
 
 static bool gave_up(const struct replay *replay)
 {
-    return replay->result->change_count >= FINDINGS_MAX;
+    const struct verification *result = replay->result;
+    return result->change_count >= FINDINGS_MAX || (result->stop != NULL && *result->stop);
 }
 
 /* --- Checkpoints ------------------------------------------------------------------------------ */

@@ -24,6 +24,7 @@ struct verification {
     const char *dir;
     const struct crypto *crypto;         /* supplies the trusted CAs */
     const struct ops_observer *observer; /* gets the progress after each volume */
+    const _Atomic bool *stop; /* another thread sets it to end the run early; may be NULL */
 
     struct checkpoint head;
     struct principal signer;    /* who signed the head; zero if the signature is invalid */

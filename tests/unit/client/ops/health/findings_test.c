@@ -13,6 +13,7 @@ static struct snapshot *healthy(void)
     struct snapshot *snapshot = malloc(sizeof *snapshot);
     *snapshot = (struct snapshot){.has_map = true,
                                   .taken_at_ms = NOW_MS,
+                                  .has_reports = true,
                                   .zones = 3,
                                   .replicas = 3,
                                   .partitions = 16,
@@ -163,14 +164,14 @@ static void test_version_lead(void **state)
     expect(with_stat(snapshot, "c", STAT_version_lead_ms, 9 * day_ms), "healthy", "", "");
 }
 
-/* Warnings get a next step, but leave the cluster healthy. */
+/* Warnings get a next step, but leave the cluster healthy. An overdue scrub is a lapse. */
 static void test_warnings(void **state)
 {
     (void)state;
     struct snapshot *snapshot = healthy(), *repaired = healthy();
     snapshot_node(snapshot, "c")->has_metrics = false;
     expect(snapshot, "healthy", "versions_mixed", "");
-    expect(with_stat(healthy(), "c", STAT_scrub_age, UINT64_C(29) * 86400), "healthy",
+    expect(with_stat(healthy(), "c", STAT_scrub_age, UINT64_C(29) * 86400), "degraded",
            "scrub_overdue", "");
     snapshot = healthy();
     LIST_PUSH(snapshot->collections)->contents.partitions_differing = 2;
@@ -260,6 +261,10 @@ static void test_endings(void **state)
     expect(with_certificate(KHO_ROLE_SERVICE, 1001), "healthy", "", "");
     expect(with_certificate(KHO_ROLE_SERVICE, 1000), "healthy", "certificate_expiring",
            "kho cert issue service lan --ca DIR --renew");
+    expect(with_certificate(KHO_ROLE_SERVICE, 211), "healthy", "certificate_expiring",
+           "kho cert issue service lan --ca DIR --renew");
+    expect(with_certificate(KHO_ROLE_SERVICE, 210), "degraded", "certificate_expiring",
+           "kho cert issue service lan --ca DIR --renew");
     expect(with_certificate(KHO_ROLE_ADMIN, 1001), "healthy", "", "");
     expect(with_certificate(KHO_ROLE_ADMIN, -1), "healthy", "signer_expiring", "kho cluster sign");
     expect(with_grant(notice_ms + 1), "healthy", "", "");
@@ -276,14 +281,14 @@ static struct snapshot *audited(enum wire_stat stat, uint64_t value)
     return with_stat(snapshot, "b", stat, value);
 }
 
-/* The audit log, encryption and erasure cause warnings, which leave the cluster healthy. */
+/* A backlog of the audit log and an overdue erasure are lapses, but a key rotation is not. */
 static void test_privacy(void **state)
 {
     (void)state;
     expect(audited(STAT_audit_backlog_bytes, 24), "healthy", "", "");
-    expect(audited(STAT_audit_backlog_bytes, 25), "healthy", "audit_backlog", "kho auditor ls");
+    expect(audited(STAT_audit_backlog_bytes, 25), "degraded", "audit_backlog", "kho auditor ls");
     expect(audited(STAT_erasure_pending_bytes, 1), "healthy", "", "");
-    expect(audited(STAT_erasure_overdue, 1), "healthy", "erasure_overdue", "");
+    expect(audited(STAT_erasure_overdue, 1), "degraded", "erasure_overdue", "");
     expect(audited(STAT_old_key_files, 1), "healthy", "key_rotating", "");
 }
 
@@ -299,6 +304,76 @@ static void test_expired_node(void **state)
     expect(snapshot, "degraded", "node_down", "");
 }
 
+/* Returns a cluster whose collection has one protection, with a stored report and waiver. */
+static struct snapshot *with_report(enum protection_kind kind, char *report, const char *waiver)
+{
+    struct snapshot *snapshot = healthy();
+    strcpy(LIST_PUSH(snapshot->collections)->name, "people");
+    struct protection *protection = LIST_PUSH(snapshot->protections);
+    *protection = (struct protection){.kind = kind, .subject = "people"};
+    protection_observe(snapshot, protection, reserved_item("", report), reserved_item("", waiver));
+    free(report);
+    return snapshot;
+}
+
+static struct snapshot *with_run(enum protection_kind kind, int age_ms, const char *waiver)
+{
+    const struct run_record record = {.started_at_ms = (uint64_t)(NOW_MS - age_ms),
+                                      .valid_ms = 60000};
+    return with_report(kind, run_record_encode(&record), waiver);
+}
+
+static struct snapshot *with_mirror(int lag_ms, int silent_ms, bool filling)
+{
+    const struct mirror_record record = {.filling = filling,
+                                         .updated_at_ms = (uint64_t)(NOW_MS - silent_ms),
+                                         .copied_until_ms = (uint64_t)(NOW_MS - lag_ms)};
+    return with_report(PROTECTION_MIRROR, mirror_record_encode(&record), "");
+}
+
+/* A report is valid for its stated time, in both directions. A waiver covers only one success. */
+static void test_lapses(void **state)
+{
+    const char *backup = "systemctl status 'kho-agent@backup*'",
+               *mirror = "systemctl status 'kho-agent@mirror*'";
+    (void)state;
+    expect(with_run(PROTECTION_BACKUP, 60000, ""), "healthy", "", "");
+    expect(with_run(PROTECTION_BACKUP, 60001, ""), "degraded", "backup_lapsed", backup);
+    expect(with_run(PROTECTION_BACKUP, -60001, ""), "degraded", "backup_lapsed", backup);
+    expect(with_run(PROTECTION_BACKUP, NOW_MS - 7, "7/0"), "healthy", "", "");
+    expect(with_run(PROTECTION_BACKUP, NOW_MS - 8, "7/0"), "degraded", "backup_lapsed", backup);
+    expect(with_run(PROTECTION_LEDGERS, 60001, ""), "healthy", "", ""); /* backups are not in use */
+    expect(with_mirror(300000, 0, false), "healthy", "", "");
+    expect(with_mirror(300001, 0, false), "degraded", "mirror_lapsed", mirror);
+    expect(with_mirror(300001, 0, true), "healthy", "mirror_lapsed", mirror);
+    expect(with_mirror(300001, 180001, true), "degraded", "mirror_lapsed", mirror);
+    expect(with_report(PROTECTION_BACKUP, NULL, ""), "healthy", "backup_lapsed", backup);
+    expect(with_report(PROTECTION_REPAIR, NULL, ""), "healthy", "repair_lapsed",
+           "systemctl status 'kho-agent@repair*'");
+    struct snapshot *snapshot = healthy();
+    snapshot->repair.expiry_failures = 3;
+    expect(snapshot, "degraded", "expiry_failing", "kho expire");
+    snapshot = healthy();
+    snapshot->restoring = true;
+    expect(snapshot, "degraded", "restore_incomplete", "kho collection ls --all");
+    expect(fail_node(with_run(PROTECTION_BACKUP, 60001, ""), "b", KHO_EINCARNATION), "degraded",
+           "node_wiped", "kho node readmit b");
+}
+
+/* No advice blames a node for an error of this machine, or gives up data that a node may have. */
+static void test_harmless_advice(void **state)
+{
+    (void)state;
+    expect_advice(with_down("b", -EMFILE), "check_client", "");
+    expect_advice(with_down("b", -ENETUNREACH), "check_client", "");
+    struct snapshot *snapshot =
+        with_stat(with_down("c", -ECONNREFUSED), "b", STAT_damage_markers, 1);
+    snapshot->availability.partitions_unreadable = 1;
+    problems_conclude(snapshot);
+    assert_string_equal(snapshot->problems.items[1].advice.command, "kho repair");
+    snapshot_destroy(snapshot);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -307,6 +382,7 @@ int main(void)
         cmocka_unit_test(test_downtime),        cmocka_unit_test(test_advice_for_down),
         cmocka_unit_test(test_other_cluster),   cmocka_unit_test(test_advice_details),
         cmocka_unit_test(test_endings),         cmocka_unit_test(test_expired_node),
+        cmocka_unit_test(test_lapses),          cmocka_unit_test(test_harmless_advice),
         cmocka_unit_test(test_privacy),         cmocka_unit_test(test_version_lead),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);

@@ -49,14 +49,14 @@ static void test_future(void **state)
  * dropped. */
 static void test_backups(void **state)
 {
-    static const struct backup_record records[] = {
-        {1, 999000, 0, ""}, {2, 0, 0, ""}, {3, 1005000, 1006000, "ENOSPC"}};
+    static const struct run_record records[] = {
+        {1, 999000, 0, 0, ""}, {2, 0, 0, 0, ""}, {3, 1005000, 0, 1006000, "ENOSPC"}};
     struct snapshot snapshot = {.taken_at_ms = NOW_MS};
     (void)state;
     for (size_t i = 0; i < KHO_COUNT_OF(records); i++) {
         struct snapshot_copy copy = {.collection = "a"};
-        char *text = backup_record_encode(&records[i]);
-        assert_true(backup_record_decode(text, strlen(text), &copy.backup));
+        char *text = run_record_encode(&records[i]);
+        assert_true(run_record_decode(text, strlen(text), &copy.backup));
         snapshot_add_backup(&snapshot, copy);
         free(text);
     }

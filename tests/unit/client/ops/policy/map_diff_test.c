@@ -9,7 +9,7 @@
 
 #include <internal/proto/map.h>
 
-#include "client/ops/health/map_diff.h"
+#include "client/ops/policy/map_diff.h"
 
 /* A map with one partition, which is on the first node. */
 struct fixture {

@@ -1,6 +1,6 @@
 /* map_diff.h: describes how two cluster maps differ, with the same wording as a node's log. */
-#ifndef KHO_CLIENT_OPS_HEALTH_MAP_DIFF_H
-#define KHO_CLIENT_OPS_HEALTH_MAP_DIFF_H
+#ifndef KHO_CLIENT_OPS_POLICY_MAP_DIFF_H
+#define KHO_CLIENT_OPS_POLICY_MAP_DIFF_H
 
 #include <stddef.h>
 

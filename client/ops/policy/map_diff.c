@@ -1,5 +1,5 @@
 /* map_diff.c: see map_diff.h. */
-#include "client/ops/health/map_diff.h"
+#include "client/ops/policy/map_diff.h"
 
 #include <internal/proto/map_changes.h>
 

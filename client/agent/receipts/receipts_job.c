@@ -1,0 +1,111 @@
+/* receipts_job.c: at an interval, verifies the receipts in a directory, advances the open ones, and
+ * reports the result for `kho status`. A receipt that fails does not stop the others. */
+#include "client/agent/receipts/receipts_job.h"
+
+#include <stdlib.h>
+
+#include <internal/base/base.h>
+#include <internal/base/clock.h>
+
+#include "client/ops/cluster/reserved.h"
+#include "client/ops/erasure/erase.h"
+#include "client/ops/health/job_record.h"
+
+/* The nodes have 72 hours for an erasure, so a receipt should be complete a day after that. */
+enum { EVERY_MS = 3600 * 1000, RETRY_MS = 60000, OVERDUE_MS = 96 * 3600 * 1000 };
+
+static int advance(struct connection *connection, const struct receipt_file *file,
+                   struct ops_error *error)
+{
+    struct receipt_call call = {0};
+    int rc = receipt_file_check(file, error);
+    if (rc != 0 || file->receipt->state == KHO_RECEIPT_COMPLETE)
+        return rc;
+    rc = erase_advance(connection, file, 0, &call, error);
+    if (call.updated && call.receipt->state == KHO_RECEIPT_COMPLETE)
+        logger_event(LEVEL_INFO, "receipt_completed", 0, NULL, "%s is complete", file->path);
+    else if (rc == 0 && file->receipt->time_ms + OVERDUE_MS < wall_clock_ms())
+        rc = ops_fail(error, OPS_EOPEN, "%s is still open after 4 days; see 'kho receipt check'",
+                      file->path);
+    receipt_call_fini(&call);
+    return rc;
+}
+
+/* Returns 0, or the status of the last failure. */
+static int run_round(struct job *job, struct connection *connection, const char *ca)
+{
+    struct receipt_files files = {0};
+    struct ops_error error;
+    connection_refresh(connection);
+    int status = receipt_files_load(&files, job->started.words[0], ca, &error);
+    for (size_t i = 0; i < files.count && job_supervise(job); i++)
+        if (advance(connection, &files.files[i], &error) != 0) {
+            status = error.status;
+            logger_event(LEVEL_ERROR, "receipt_failed", status, NULL, "%s", error.message);
+        }
+    if (status != 0)
+        job_report(job, LEVEL_WARNING, "receipts_behind", status, NULL, "%s", error.message);
+    else if (job->failure != 0)
+        job_report(job, LEVEL_INFO, "receipts_current", 0, NULL, "no receipt is overdue");
+    receipt_files_fini(&files);
+    return status;
+}
+
+static int run(struct job *job, struct ops_error *error)
+{
+    const uint64_t *every_ms = job->state;
+    const char *ca = args_text(&job->started, args_flag(&job->started, "ca") ? "ca" : "certs");
+    struct connection *connection = NULL;
+    job_ready(job);
+    job_report(job, LEVEL_INFO, "started", 0, json_pack("{s:s}", "version", kho_version_string()),
+               "completing the receipts in %s", job->started.words[0]);
+    int rc = job_connect(job, &connection, error);
+    while (rc == 0 && job_supervise(job)) {
+        int status = run_round(job, connection, ca);
+        const struct run_record record =
+            run_record_of(status, 2 * *every_ms + HEALTH_JOB_SILENT_MS);
+        char *text = run_record_encode(&record);
+        int reported = reserved_store(connection, HEALTH_KEY_RECEIPTS, text);
+        free(text);
+        if (reported != 0)
+            logger_event(LEVEL_WARNING, "report_failed", reported, NULL,
+                         "cannot write %s, so 'kho status' does not cover this job: %s",
+                         HEALTH_COLLECTION, kho_strerror(reported));
+        job_sleep(job,
+                  status != 0 && status != OPS_EOPEN ? kho_min(*every_ms, RETRY_MS) : *every_ms);
+    }
+    connection_close(connection);
+    return rc == KHO_ECANCELED ? 0 : rc;
+}
+
+static bool configure(struct job *job, const struct args *args)
+{
+    uint64_t *every_ms = job->state;
+    *every_ms = EVERY_MS;
+    return args_long_duration(args, "every", every_ms) &&
+           (args_flag(args, "certs") ||
+            args_fail(args, "give the certificate of a service that may erase with --certs"));
+}
+
+static const struct option_spec job_options[] = {
+    {"every", "TIME", "Ask the nodes this often (default: 1h)."},
+    {"ca", "FILE", "The trusted CA certificates (default: ca.pem in the directory of --certs)."},
+    JOB_OPTIONS,
+    {NULL, NULL, NULL},
+};
+
+const struct job_type receipts_job = {
+    .command = {.words = "receipts",
+                .arguments = "DIR",
+                .summary = "Complete the open receipts of erasures in a directory.",
+                .details = "Does what 'kho receipt check DIR --online' does. It needs the right "
+                           "'erase' on the receipts' collections, and 'write' on kho.health. 'kho "
+                           "status' shows if a receipt is invalid, or still open after 4 days.",
+                .examples = "kho-agent receipts /var/lib/kho-receipts --certs pki/service/privacy",
+                .options = job_options,
+                .words_min = 1,
+                .words_max = 1},
+    .state_size = sizeof(uint64_t),
+    .configure = configure,
+    .run = run,
+};

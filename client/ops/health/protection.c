@@ -1,0 +1,267 @@
+/* protection.c: see protection.h. */
+#include "client/ops/health/protection.h"
+
+#include <stdlib.h>
+
+#include "client/ops/cluster/rules.h"
+#include "client/ops/health/snapshot.h"
+
+enum { MIRROR_LAG_MS = 5 * 60 * 1000 };
+
+static const struct {
+    const char *key;  /* the subject follows it */
+    const char *code; /* of its finding */
+    const char *name; /* the subject follows it too */
+    const char *job;
+} kinds[] = {
+    {HEALTH_PREFIX_BACKUP, "backup_lapsed", "The backup of ", "backup"},
+    {HEALTH_PREFIX_MIRROR, "mirror_lapsed", "The mirror of ", "mirror"},
+    {HEALTH_PREFIX_AUDIT, "audit_lapsed", "The audit collector of ", "audit"},
+    {HEALTH_PREFIX_ARCHIVE, "archive_lapsed", "The check of the audit archive of ", "audit"},
+    {HEALTH_KEY_LEDGERS, "ledgers_lapsed", "The backup of the policy and the ledgers", "backup"},
+    {HEALTH_KEY_HOLDS, "holds_lapsed", "The backup of the legal holds", "backup"},
+    {HEALTH_KEY_CHECK, "check_lapsed", "The check of the backups", "backup"},
+    {HEALTH_KEY_REPAIR_JOB, "repair_lapsed", "The repair daemon's work", "repair"},
+    {HEALTH_KEY_RECEIPTS, "receipts_lapsed", "The completion of receipts", "receipts"},
+    {HEALTH_KEY_SCRUB, NULL, NULL, NULL},
+};
+_Static_assert(KHO_COUNT_OF(kinds) == PROTECTION_KINDS, "each kind has a row, in the enum's order");
+
+/* --- Listing ---------------------------------------------------------------------------------- */
+
+static void add(struct snapshot *snapshot, enum protection_kind kind, const char *subject)
+{
+    struct protection *protection = LIST_PUSH(snapshot->protections);
+    *protection = (struct protection){.kind = kind, .subject = subject};
+    health_key(kinds[kind].key, subject, protection->key);
+}
+
+/* Notes the grants that reveal a backup or a mirror, even if it cannot report. */
+static void note_grants(struct snapshot *snapshot, const struct kho_map *map)
+{
+    LIST_OF(struct kho_grant) reporters = {0};
+    struct kho_map_collection storage;
+    struct kho_grant grant;
+    for (uint32_t i = 0; i < rules_counts(map).grant_count; i++) {
+        kho_map_grant(map, i, &grant);
+        if ((grant.rights & KHO_RIGHT_WRITE) != 0 && grant.until_s > snapshot->taken_at_ms / 1000 &&
+            strcmp(rules_collection_name(map, grant.collection, &storage), HEALTH_COLLECTION) == 0)
+            *LIST_PUSH(reporters) = grant;
+    }
+    for (uint32_t i = 0; i < rules_counts(map).grant_count; i++) {
+        kho_map_grant(map, i, &grant);
+        bool mirrors = strcmp(grant.purpose, KHO_PURPOSE_MIRROR) == 0, reports = false;
+        if ((grant.rights & KHO_RIGHT_LIST) == 0 ||
+            (!mirrors && strcmp(grant.purpose, KHO_PURPOSE_BACKUP) != 0))
+            continue;
+        const char *collection = rules_collection_name(map, grant.collection, &storage);
+        LIST_EACH (reporter, reporters)
+            reports |= strcmp(reporter->service, grant.service) == 0;
+        LIST_EACH (one, snapshot->protections) {
+            if (one->kind != (mirrors ? PROTECTION_MIRROR : PROTECTION_BACKUP) ||
+                strcmp(one->subject, collection) != 0)
+                continue;
+            one->granted = true;
+            one->mute |= !reports;
+        }
+    }
+    free(reporters.items);
+}
+
+void protections_list(struct snapshot *snapshot, const struct kho_map *map)
+{
+    for (enum protection_kind kind = PROTECTION_BACKUP; kind < PROTECTION_KINDS; kind++) {
+        if (kind <= PROTECTION_MIRROR) {
+            LIST_EACH (collection, snapshot->collections)
+                if (collection->state != KHO_COLLECTION_FILLING)
+                    add(snapshot, kind, collection->name);
+        } else if (kind <= PROTECTION_ARCHIVE) {
+            LIST_EACH (auditor, snapshot->security.auditors)
+                add(snapshot, kind, auditor->name);
+        } else {
+            add(snapshot, kind, "");
+        }
+    }
+    note_grants(snapshot, map);
+}
+
+/* --- Reports and waivers ---------------------------------------------------------------------- */
+
+static void observe_repair(struct snapshot *snapshot, struct run_record *ret_report)
+{
+    const struct repair_record *repair = &snapshot->repair;
+    snapshot->has_repair = true;
+    snapshot->repair_stale = job_is_stale(repair->updated_at_ms, snapshot->taken_at_ms);
+    ret_report->started_at_ms = repair->updated_at_ms;
+    ret_report->valid_ms = HEALTH_JOB_STALE_MS;
+    ret_report->failed_at_ms = repair->state == JOB_FAILED ? repair->updated_at_ms : 0;
+    memcpy(ret_report->code, repair->code, sizeof ret_report->code);
+}
+
+void protection_observe(struct snapshot *snapshot, struct protection *protection,
+                        struct kho_item report, struct kho_item waiver)
+{
+    struct snapshot_copy copy = {.collection = protection->subject};
+    struct small_text stamp;
+    if (protection->kind == PROTECTION_REPAIR) {
+        if (repair_record_decode(report.value, report.value_len, &snapshot->repair))
+            observe_repair(snapshot, &protection->report);
+    } else if (protection->kind == PROTECTION_MIRROR) {
+        if (mirror_record_decode(report.value, report.value_len, &copy.mirror)) {
+            snapshot_add_mirror(snapshot, copy);
+            protection->report.started_at_ms = copy.mirror.copied_until_ms;
+            protection->report.valid_ms = MIRROR_LAG_MS;
+            protection->filling = copy.mirror.filling &&
+                                  !job_is_stale(copy.mirror.updated_at_ms, snapshot->taken_at_ms);
+        }
+    } else if (run_record_decode(report.value, report.value_len, &copy.backup)) {
+        protection->report = copy.backup;
+        if (protection->kind == PROTECTION_BACKUP)
+            snapshot_add_backup(snapshot, copy);
+    }
+    protection->waived = waiver.value_len == strlen(protection_stamp(protection, &stamp)) &&
+                         memcmp(waiver.value, stamp.text, waiver.value_len) == 0;
+}
+
+const char *protection_stamp(const struct protection *protection, struct small_text *text)
+{
+    snprintf(text->text, sizeof text->text, "%llu/%llu",
+             (unsigned long long)protection->report.started_at_ms,
+             (unsigned long long)protection->report.point);
+    return text->text;
+}
+
+bool protection_in_use(const struct protection *protection)
+{
+    return protection->granted || protection->report.started_at_ms != 0 ||
+           protection->report.failed_at_ms != 0;
+}
+
+bool protection_is_waived(const struct snapshot *snapshot, const char *key)
+{
+    LIST_EACH (one, snapshot->protections)
+        if (strcmp(one->key, key) == 0)
+            return one->waived;
+    return false;
+}
+
+/* --- Findings --------------------------------------------------------------------------------- */
+
+/* What the cluster shows about the protections that it relies on. */
+struct reliance {
+    bool backups;       /* some collection has a backup, or a grant for one */
+    bool production;    /* other machines can reach it, so it is not just a trial */
+    bool retention;     /* some collection relies on the repair daemon to delete its old records */
+    bool audit_blocked; /* see protections_judge() */
+};
+
+enum severity { SILENT, WARNING, LAPSE };
+
+/* Returns how serious it is that a protection has never been reported. */
+static enum severity severity_of_missing(const struct snapshot *snapshot,
+                                         const struct protection *protection,
+                                         const struct reliance *reliance)
+{
+    const struct snapshot_collection *collection =
+        snapshot_collection(snapshot, protection->subject);
+    switch (protection->kind) {
+    case PROTECTION_BACKUP:
+        if (snapshot->has_contents && collection->contents.records == 0)
+            return SILENT;
+        return reliance->backups ? LAPSE : reliance->production ? WARNING : SILENT;
+    case PROTECTION_MIRROR:
+        /* A grant alone may be left from a mirror that was ended on purpose. */
+        if (protection->mute || collection->state == KHO_COLLECTION_MIRRORED)
+            return LAPSE;
+        return protection->granted ? WARNING : SILENT;
+    case PROTECTION_AUDIT:
+        return reliance->audit_blocked ? LAPSE : WARNING;
+    case PROTECTION_REPAIR:
+        return reliance->production || reliance->retention ? WARNING : SILENT;
+    default:
+        return SILENT;
+    }
+}
+
+static void advise(struct finding *finding)
+{
+    const struct protection *protection = finding->protection;
+    const char *job = kinds[protection->kind].job;
+    bool damaged = strcmp(protection->report.code, status_code_name(KHO_ECHECKSUM)) == 0;
+    bool denied = strcmp(protection->report.code, status_code_name(KHO_EDENIED)) == 0;
+    if (protection->kind == PROTECTION_BACKUP && denied) {
+        finding_advise(finding, "grant_list",
+                       "Let the backup's service list the collection. If it needs no backup, run "
+                       "'kho waive {key}'.");
+        finding_command(finding, "kho grant add SERVICE %s list --purpose %s --until 1y",
+                        protection->subject, job);
+    } else if (protection->mute) {
+        finding_advise(finding, "grant_report",
+                       "The job's service may not report. Let it write kho.health. If the job is "
+                       "retired, run 'kho waive {key}'.");
+        finding_command(finding, "kho grant add SERVICE %s write --purpose %s --until 1y",
+                        HEALTH_COLLECTION, job);
+    } else if (protection->kind == PROTECTION_ARCHIVE && damaged) {
+        finding_advise(finding, "verify_archive",
+                       "Ask the auditor to verify the archive, and to keep it as evidence. Once "
+                       "the cause is known, run 'kho waive {key}'.");
+        finding_command(finding, "kho audit verify DIR");
+    } else if (protection->kind == PROTECTION_AUDIT) {
+        finding_advise(finding, "start_collector",
+                       "Ask the auditor to run 'kho-agent audit'. Otherwise the nodes' logs fill "
+                       "up, and removing the auditor then frees them only after 30 days.");
+    } else {
+        finding_advise(finding, "check_job",
+                       "On the job's machine, check that it runs and what it covers, and read its "
+                       "log. If you do not want this protection, run 'kho waive {key}'.");
+        finding_command(finding, "systemctl status 'kho-agent@%s*'", job);
+    }
+}
+
+static void judge(struct snapshot *snapshot, const struct protection *protection,
+                  const struct reliance *reliance)
+{
+    const struct run_record *report = &protection->report;
+    uint64_t age_s = job_age_s(report->started_at_ms, snapshot->taken_at_ms);
+    bool overdue =
+        report->started_at_ms != 0 && report->valid_ms != 0 && age_s > report->valid_ms / 1000;
+    enum severity severity = protection->filling ? WARNING : LAPSE;
+    struct small_text age;
+    char *state = NULL;
+    if (overdue && report->started_at_ms > snapshot->taken_at_ms)
+        state = ops_format("is dated in the future; check the clocks");
+    else if (report->failed_at_ms != 0)
+        state = ops_format("has failed with %.24s", report->code);
+    else if (overdue)
+        state = ops_format("was last up to date %s ago", human_seconds((double)age_s, &age));
+    else if (report->started_at_ms == 0 &&
+             (severity = severity_of_missing(snapshot, protection, reliance)) != SILENT)
+        state = ops_format("has never been reported");
+    if (state == NULL)
+        return;
+    struct finding *finding = finding_warn(
+        snapshot, kinds[protection->kind].code, NULL,
+        ops_format("%s%s %s.", kinds[protection->kind].name, protection->subject, state));
+    free(state);
+    finding->protection = protection;
+    finding->lapse = severity == LAPSE;
+    finding->blocks_audit = protection->kind == PROTECTION_AUDIT && reliance->audit_blocked;
+    advise(finding);
+}
+
+void protections_judge(struct snapshot *snapshot, bool audit_blocked)
+{
+    struct reliance reliance = {.audit_blocked = audit_blocked};
+    LIST_EACH (one, snapshot->protections)
+        reliance.backups |=
+            one->kind == PROTECTION_BACKUP && !one->waived && protection_in_use(one);
+    LIST_EACH (node, snapshot->nodes)
+        reliance.production |= !node->on_loopback;
+    LIST_EACH (collection, snapshot->collections)
+        reliance.retention |= collection->expires;
+    LIST_EACH (one, snapshot->protections) {
+        bool part_of_backup = one->kind >= PROTECTION_LEDGERS && one->kind <= PROTECTION_CHECK;
+        if (!one->waived && one->kind != PROTECTION_SCRUB && (reliance.backups || !part_of_backup))
+            judge(snapshot, one, &reliance);
+    }
+}

@@ -1,0 +1,62 @@
+/* protection.h: finds the protections that have lapsed, without I/O.
+ *
+ * A *protection* is a promise that depends on a recurring job, such as the backup of one
+ * collection. Its job reports under the protection's key in the reserved collection (reserved.h).
+ * A protection that has failed or is overdue is a problem. So is one that has never been reported,
+ * if the cluster shows that somebody relies on it.
+ *
+ * An admin can *waive* a protection. The waiver holds the protection's stamp, which changes with
+ * the job's next success. A job that works again is therefore watched again. */
+#ifndef KHO_CLIENT_OPS_HEALTH_PROTECTION_H
+#define KHO_CLIENT_OPS_HEALTH_PROTECTION_H
+
+#include "client/ops/base/text.h"
+#include "client/ops/cluster/reserved.h"
+#include "client/ops/health/job_record.h"
+
+struct snapshot;
+
+enum protection_kind {
+    /* Each collection has one of these. */
+    PROTECTION_BACKUP,
+    PROTECTION_MIRROR,
+    /* Each listed auditor has one of these. */
+    PROTECTION_AUDIT,
+    PROTECTION_ARCHIVE,
+    /* The cluster has one of these. The first three are parts of the backup. */
+    PROTECTION_LEDGERS,
+    PROTECTION_HOLDS,
+    PROTECTION_CHECK,
+    PROTECTION_REPAIR,
+    PROTECTION_RECEIPTS,
+    PROTECTION_SCRUB, /* it has no report, because the nodes' statistics show its state */
+    PROTECTION_KINDS
+};
+
+struct protection {
+    enum protection_kind kind;
+    const char *subject; /* the collection or the auditor, or ""; points into the snapshot */
+    char key[HEALTH_KEY_SIZE];
+    bool granted; /* a service may list the collection for this purpose */
+    bool mute;    /* that service may not write its reports */
+    bool waived;
+    bool filling;             /* the mirror is copying all records, so its lag is expected */
+    struct run_record report; /* zero if there is none */
+};
+
+/* Lists the protections of the snapshot's collections and auditors, and those of the cluster. */
+void protections_list(struct snapshot *snapshot, const struct kho_map *map);
+/* Takes the stored report and waiver of a protection. Both are untrusted, and may be empty. */
+void protection_observe(struct snapshot *snapshot, struct protection *protection,
+                        struct kho_item report, struct kho_item waiver);
+/* Returns the text that a waiver of the protection must hold. */
+const char *protection_stamp(const struct protection *protection, struct small_text *text);
+/* Returns true if the protection has a report, or a grant for its job. */
+bool protection_in_use(const struct protection *protection);
+/* Returns true if the protection with this key is waived. */
+bool protection_is_waived(const struct snapshot *snapshot, const char *key);
+/* Adds a finding for each protection that has lapsed or that may be missing. `audit_blocked` says
+ * that the audit logs are filling up. */
+void protections_judge(struct snapshot *snapshot, bool audit_blocked);
+
+#endif

@@ -1,0 +1,189 @@
+"""A protection that has lapsed makes the cluster degraded, and the status, the page's data and the
+alerts report the same findings."""
+
+import json
+import os
+import re
+import shlex
+import shutil
+import struct
+import urllib.request
+
+import pytest
+
+from advice import PATIENT, findings, snapshot
+from clusters import issue
+from harness import AGENT, BIN, KHO, ROOT, Program, path, run, say, wait_for
+from members import free_ports
+
+DAY_NS = 86400 * 10 ** 9
+
+
+@pytest.fixture
+def cluster(clusters):
+    cluster = clusters.loopback("a")
+    cluster.kho("put", "records", "k", "v")
+    assert snapshot(cluster)["health"] == "healthy", "a cluster that never had backups is healthy"
+    return cluster
+
+
+def days_later(days):
+    """Returns the environment of a program whose clock is ahead."""
+    with open(path("clock"), "wb") as file:
+        file.write(struct.pack("=q", days * DAY_NS))
+    asan = ":".join(filter(None, (os.environ.get("ASAN_OPTIONS"), "verify_asan_link_order=0")))
+    return {"LD_PRELOAD": os.path.join(os.path.dirname(BIN), "lib", "libclock_shift.so"),
+            "KHO_CLOCK_SHIFT": path("clock"), "ASAN_OPTIONS": asan}
+
+
+def status_later(cluster, expect):
+    return run(KHO, "--cluster", cluster.cluster, *PATIENT, "--no-probe", "--json",
+               environment=days_later(10), expect=expect).json()
+
+
+def job(cluster, *args):
+    return Program(AGENT, *args, "--cluster", cluster.cluster)
+
+
+def await_report(cluster, key):
+    wait_for("the report " + key, lambda: cluster.kho("get", "kho.health", key, expect=None).code == 0, 60)
+
+
+def await_problems(cluster, *expected):
+    wait_for("the problems %s" % (expected,), lambda: findings(snapshot(cluster)) == list(expected), 60)
+
+
+def fetch(port, target):
+    try:
+        with urllib.request.urlopen("http://127.0.0.1:%d%s" % (port, target), timeout=30) as response:
+            return response.read().decode()
+    except OSError:
+        return "{}"
+
+
+def check_alerts(metrics, report):
+    """Checks that the shipped rules fire exactly one alert for each finding."""
+    series = [{"series": name, "values": value + "+0x70"}
+              for name, value in re.findall(r"^(kho_cluster_(?:problems|warnings){.*}) (\d+)$", metrics, re.M)]
+    expected = [{"value": 1, "labels": '{alertname="%s", code="%s", protection="%s"}' % (
+                     alert, one["code"], one["key"] or "none")}
+                for kind, alert in (("problems", "KhoDegraded"), ("warnings", "KhoWarning"))
+                for one in report[kind]]
+    firing = ('count by (alertname, code, protection) '
+              '(label_replace(ALERTS{alertstate="firing"}, "protection", "none", "protection", ""))')
+    with open(path("case.yml"), "w", encoding="utf-8") as file:
+        json.dump({"rule_files": [os.path.join(ROOT, "client/dist/prometheus-alerts.yml")],
+                   "tests": [{"interval": "1m", "input_series": series, "promql_expr_test": [
+                       {"expr": firing, "eval_time": "65m", "exp_samples": expected}]}]}, file)
+    run("promtool", "test", "rules", path("case.yml"), within=120)
+
+
+@pytest.mark.guard
+def test_collection_without_a_backup_is_degraded_until_it_is_waived(cluster):
+    cluster.kho("backup", path("backup"), "--unencrypted")
+    cluster.kho("collection", "create", "cache")
+    cluster.kho(*PATIENT)  # An empty collection has nothing to lose.
+    cluster.kho("put", "cache", "k", "v")
+    text = " ".join(cluster.kho(*PATIENT, expect=8).text.split())
+    assert "The backup of cache has never been reported." in text, text
+    assert findings(snapshot(cluster, "--certs", issue("auditor", "main"))) == ["backup_lapsed backup/cache"]
+    waive = shlex.split(re.search(r"'kho (waive \S+)'", text)[1])
+    cluster.kho(*waive, "--certs", cluster.service, expect=10)
+    cluster.kho("waive", "backup/cash", expect=2)
+    assert cluster.kho(*waive, "--json").json()["protections"] == ["backup/cache"]
+    assert "Waived    backup/cache" in cluster.kho(*PATIENT).text
+    cluster.kho(*waive, "--undo")
+    cluster.kho(*PATIENT, expect=8)
+    cluster.kho(*waive)
+    cluster.kho("backup", path("backup"), "--unencrypted")
+    assert snapshot(cluster)["jobs"]["waived"] == [], "a success ends the waiver"
+
+
+def test_lapse_does_not_block_a_restart(clusters):
+    cluster = clusters.loopback()
+    cluster.kho("put", "records", "k", "v")
+    cluster.kho("grant", "add", "copier", "records", "list", "--purpose", "mirror", "--until", "1y")
+    assert findings(snapshot(cluster)) == ["mirror_lapsed mirror/records"], "the mirror may not report"
+    cluster.kho("node", "ok-to-stop", "b")
+
+
+@pytest.mark.skipif(not shutil.which("promtool"), reason="promtool is not installed")
+def test_status_page_and_alerts_show_every_dead_job(clusters, cluster):
+    spare = clusters.loopback("b")
+    spare.kho("collection", "drop", "records", "--permanent", "--yes")
+    os.mkdir(path("receipts"))
+    cluster.kho("auditor", "add", "main")
+    jobs = [job(cluster, "backup", path("backup"), "--unencrypted", "--check-every", "1d"),
+            job(cluster, "mirror", "records", "--to", spare.cluster), job(cluster, "repair"),
+            job(cluster, "audit", path("audit"), "--verify-every", "1d", "--certs", issue("auditor", "main")),
+            job(cluster, "receipts", path("receipts"))]
+    lapses = ["backup_lapsed backup/records", "mirror_lapsed mirror/records", "audit_lapsed audit/main",
+              "archive_lapsed archive/main", "ledgers_lapsed job/ledgers", "check_lapsed job/check",
+              "repair_lapsed job/repair", "receipts_lapsed job/receipts"]
+    for lapse in lapses:
+        await_report(cluster, lapse.split()[1])
+    await_problems(cluster)
+    for one in jobs:
+        one.stop(expect=None)
+
+    say("ten days later, all three name the same findings")
+    cluster.grant("police", "records", "read", until="20d")
+    report = status_later(cluster, 8)
+    assert (findings(report), findings(report, "warnings")) == (lapses, ["grant_ending"])
+    assert all(problem["lapse"] and problem["remedy"] for problem in report["problems"])
+    assert findings(status_later(spare, 8)) == ["mirror_lapsed mirror/records"], "the target shows it too"
+    port, = free_ports(1)
+    monitor = Program(KHO, "monitor", "--cluster", cluster.cluster, "--listen", "127.0.0.1:%d" % port,
+                      "--no-probe", "--certs", issue("monitor", "watcher"), environment=days_later(10))
+    wait_for("the same findings on the page", lambda: findings(
+        json.loads(fetch(port, "/status.json")).get("snapshot") or {"problems": []}) == lapses, 60)
+    check_alerts(fetch(port, "/metrics"), report)
+    monitor.stop()
+
+    say("the jobs are retired")
+    for word in "backup", "mirror", "audit", "archive", "job/repair", "job/receipts":
+        cluster.kho("waive", word)
+    status_later(cluster, 0)
+
+
+def test_backup_job_reports_a_damaged_backup(cluster):
+    cluster.kho("backup", path("backup"), "--unencrypted")
+    with open(path("backup", "records.000001.full"), "r+b") as file:
+        file.truncate(os.path.getsize(file.name) - 8)
+    backup = job(cluster, "backup", path("backup"), "--unencrypted")
+    await_problems(cluster, "check_lapsed job/check")
+    backup.stop()
+
+
+def test_audit_job_verifies_its_archive_again_and_again(cluster):
+    cluster.kho("auditor", "add", "main")
+    collector = job(cluster, "audit", path("audit"), "--verify-every", "1s", "--certs", issue("auditor", "main"))
+    await_report(cluster, "archive/main")
+    await_problems(cluster)
+    with open(path("audit", "maps"), "r+b") as file:
+        file.seek(100)
+        byte = file.read(1)[0]
+        file.seek(100)
+        file.write(bytes([byte ^ 1]))
+    await_problems(cluster, "archive_lapsed archive/main")
+    assert snapshot(cluster)["next"]["command"] == "kho audit verify DIR"
+    collector.stop()
+
+
+def test_receipts_job_completes_a_receipt_and_reports_an_invalid_one(cluster):
+    privacy = issue("service", "privacy")
+    cluster.grant("privacy", "records", "erase")
+    cluster.grant("privacy", "kho.health", "write")
+    cluster.kho("erase", "records", "k", "--receipt", path("receipts"), "--certs", privacy, expect=None)
+    check = ("receipt", "check", path("receipts"))
+    cluster.kho(*check, expect=11)
+    shutil.copytree(path("receipts"), path("copy"))
+    cluster.kho("receipt", "check", path("copy"), "--now", expect=None)  # This starts the rewrite.
+    receipts = job(cluster, "receipts", path("receipts"), "--every", "200ms", "--certs", privacy)
+    wait_for("a complete receipt", lambda: cluster.kho(*check, expect=None).code == 0, 60)
+    await_report(cluster, "job/receipts")
+    await_problems(cluster)
+    with open(path("receipts", "forged.receipt"), "wb") as file:
+        file.write(b"forged")
+    await_problems(cluster, "receipts_lapsed job/receipts")
+    receipts.stop()
