@@ -3,6 +3,8 @@
 
 #include <stdlib.h>
 
+#include <internal/base/address.h>
+
 #include "client/ops/cluster/rules.h"
 #include "client/ops/health/snapshot.h"
 
@@ -255,8 +257,7 @@ void protections_judge(struct snapshot *snapshot, bool audit_blocked)
     LIST_EACH (one, snapshot->protections)
         reliance.backups |=
             one->kind == PROTECTION_BACKUP && !one->waived && protection_in_use(one);
-    LIST_EACH (node, snapshot->nodes)
-        reliance.production |= !node->on_loopback;
+    reliance.production = address_scope(snapshot->nodes.items[0].address) != ADDRESS_LOOPBACK;
     LIST_EACH (collection, snapshot->collections)
         reliance.retention |= collection->expires;
     LIST_EACH (one, snapshot->protections) {

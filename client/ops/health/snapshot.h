@@ -31,7 +31,6 @@ enum { SNAPSHOT_NAME_SIZE = 65 }; /* fits the name of a node, a zone or a collec
 struct snapshot_node {
     char name[SNAPSHOT_NAME_SIZE], zone[SNAPSHOT_NAME_SIZE], address[KHO_ADDRESS_SIZE];
     uint16_t port;
-    bool on_loopback;
     const char *role; /* static; see struct kho_node_status */
     struct kho_node_health health;
     int status; /* 0 if the node responded */

@@ -5,7 +5,6 @@
 #include <errno.h>
 #include <stdlib.h>
 
-#include <internal/base/address.h>
 #include <internal/base/clock.h>
 
 #include "client/ops/base/escape.h"
@@ -25,7 +24,6 @@ static void copy_node(struct snapshot_node *node, const struct kho_node_status *
     snprintf(node->zone, sizeof node->zone, "%s", from->zone);
     snprintf(node->address, sizeof node->address, "%s", from->address);
     node->port = from->port;
-    node->on_loopback = address_scope(from->address) == ADDRESS_LOOPBACK;
     node->role = from->role;
     node->status = from->status;
     if (node->status != 0) {
