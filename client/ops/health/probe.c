@@ -49,6 +49,10 @@ static void results_cb(struct kho *client, const struct kho_result *results, siz
     (void)client;
     probe->waited.done = true;
     for (size_t i = 0; i < count && probe->waited.status == 0; i++) {
+        /* Other probes may overwrite a key so fast that the outcome of this write is unknown. That
+         * shows that the cluster accepts writes, so any version will do. */
+        if (!probe->reading && results[i].status == KHO_EUNDECIDABLE)
+            continue;
         probe->waited.status = results[i].status;
         if (!probe->reading)
             probe->written[i] = results[i].version;

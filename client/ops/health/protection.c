@@ -177,7 +177,7 @@ static enum severity severity_of_missing(const struct snapshot *snapshot,
             return LAPSE;
         return protection->granted ? WARNING : SILENT;
     case PROTECTION_AUDIT:
-        return reliance->audit_blocked ? LAPSE : WARNING;
+        return reliance->audit_blocked ? LAPSE : reliance->production ? WARNING : SILENT;
     case PROTECTION_REPAIR:
         return reliance->production || reliance->retention ? WARNING : SILENT;
     default:

@@ -208,7 +208,7 @@ def test_status_raises_a_quota_and_adds_an_auditor(members):
     members.kho("collection", "set", "records", "--quota", "%dB" % size, "--yes")
     follow_status(members, "raise_quota", SIZE="1G")
     follow_status(members, "add_auditor", NAME="main")
-    assert check_healthy(members) == ["audit_lapsed audit/main"], "only its collector is missing"
+    assert check_healthy(members) == []
 
 
 def test_status_gives_the_backup_its_missing_grants(clusters):
