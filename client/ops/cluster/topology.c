@@ -237,9 +237,17 @@ static uint32_t predict_change(struct kho_map_node *nodes, uint32_t count,
     while (node < nodes + count && strcmp(node->name, change->name) != 0)
         node++;
     if (node == nodes + count) {
-        if (change->verb != KHO_NODE_ADD)
+        struct address address;
+        if (change->verb != KHO_NODE_ADD ||
+            address_parse(change->address, strlen(change->address), &address) != NULL)
             return count;
-        *node = (struct kho_map_node){.weight = WEIGHT_DEFAULT};
+        /* The new node's machine is unknown, so its address decides. If all other nodes report the
+         * same machine, it is assumed to do so too. */
+        *node = (struct kho_map_node){.weight = WEIGHT_DEFAULT, .machine = nodes[0].machine};
+        for (uint32_t i = 1; i < count; i++)
+            if (nodes[i].machine != nodes[0].machine)
+                node->machine = 0;
+        memcpy(node->address, address.host, sizeof node->address);
         snprintf(node->name, sizeof node->name, "%s", change->name);
         snprintf(node->zone, sizeof node->zone, "%s", change->name);
         count++;
