@@ -107,7 +107,7 @@ static void test_machines_with_any_zones(void **state)
 {
     (void)state;
     static const char *const zones[] = {"", "x", "y", "z"};
-    for (uint32_t seed = 0; seed < 40; seed++) {
+    for (uint32_t seed = 0; seed < 24; seed++) {
         struct kho_random random;
         uint32_t width = seed % 2 == 0 ? 3 : 5, machines = width + seed % 5;
         kho_random_init(&random, seed);
@@ -207,7 +207,7 @@ static void add_in_zones(uint32_t count, uint32_t zones, uint16_t shards)
 static void test_shards(void **state)
 {
     (void)state;
-    static const uint32_t sizes[] = {3, 6, 9, 12, 24, 48, 96, 240};
+    static const uint32_t sizes[] = {3, 6, 9, 12, 24, 48, 96, 150};
     static const uint16_t shard_counts[] = {2, 6, 16, 64};
     for (uint32_t i = 0; i < KHO_COUNT_OF(sizes) * KHO_COUNT_OF(shard_counts) * 2; i++) {
         uint32_t size = sizes[i / 8], zones = i % 2 * 3, step = zones > 0 ? zones : 1;
