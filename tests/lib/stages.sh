@@ -24,7 +24,8 @@ fuzz              full   each fuzzer for three seconds
 tidy              full   clang-tidy
 portable          full   builds with Make, without the node, and for arm64
 upgrade           full   the steps of a rolling upgrade, between equal builds
-packages          full   the packages, the wheel, the jar, and the installation guide under systemd'
+packages          full   the packages, the wheel, the jar, and the installation guide under systemd
+image             full   the container image under podman, with and without its seccomp profile'
 
 release=$KHO_ROOT/build-release asan=$KHO_ROOT/build-asan tsan=$KHO_ROOT/build-tsan
 
@@ -205,3 +206,5 @@ stage_packages() {
     build_release
     KHO_BIN=$release/bin tests/system/run tests/bindings/alone_test.py --set "directory=$PWD/build-packages"
 }
+
+stage_image() { tests/image; }

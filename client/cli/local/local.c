@@ -139,6 +139,12 @@ static int status_run(const struct args *args)
 
 /* --- Up and start ----------------------------------------------------------------------------- */
 
+/* A published cluster is always secured, because other machines may reach it. */
+static bool wants_secure(const struct args *args)
+{
+    return args_flag(args, "secure") || args_flag(args, "publish");
+}
+
 /* Creates the directory of a new cluster and saves its options. Returns 0 or an exit code. */
 static int create_directory(const struct args *args, struct local *local)
 {
@@ -153,7 +159,7 @@ static int create_directory(const struct args *args, struct local *local)
     if (local_create(local_dir_option(args), nodes, local, &error) != 0)
         return report_local(&error);
     local->shards = (unsigned)shards;
-    local->secure = args_flag(args, "secure");
+    local->secure = wants_secure(args);
     if (memory != NULL)
         snprintf(local->memory, sizeof local->memory, "%s", memory);
     else
@@ -171,7 +177,7 @@ static int check_directory(const struct args *args, const struct local *local)
     if (!args_number(args, "shards", 1, LOCAL_SHARDS_MAX, &shards) ||
         !args_number(args, "nodes", 1, LOCAL_NODES_MAX, &nodes))
         return EXIT_USAGE;
-    if (args_flag(args, "secure") && !local->secure) {
+    if (wants_secure(args) && !local->secure) {
         report_message("the cluster in %s was created without --secure; remove it with 'kho local "
                        "down --destroy', or choose a new directory with --dir",
                        local_dir_option(args));
@@ -229,6 +235,10 @@ static int up_run(const struct args *args)
     int code = rc == 0         ? check_directory(args, &local)
                : rc == -ENOENT ? create_directory(args, &local)
                                : report_local(&error);
+    if (code == 0 && args_flag(args, "publish")) {
+        local.published = true;
+        code = local_save(&local, &error) == 0 ? 0 : report_local(&error);
+    }
     if (code == 0 && local_up(&local, args_flag(args, "etcd"), args_flag(args, "monitor"),
                               &terminal_observer, &error) != 0)
         code = report_local(&error);
@@ -336,6 +346,9 @@ static const struct option_spec up_options[] = {
     {"secure", NULL,
      "Create a secured cluster, with TLS, grants, audit and encryption. Its CA is in DIR/" LOCAL_CA
      ", and the master keys are in DIR/NODE/" LOCAL_KEY_FILE "."},
+    {"publish", NULL,
+     "Like --secure, but from now on the nodes start on all IPv4 addresses, as a container's "
+     "published ports require. Clients still connect to 127.0.0.1."},
     {"etcd", NULL, "Also start etcd (Debian package: etcd-server), and make it the map authority."},
     {"monitor", NULL, "Also start 'kho monitor', and print the URL of its status page."},
     {NULL, NULL, NULL},

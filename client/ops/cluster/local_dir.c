@@ -117,6 +117,10 @@ static bool parse_line(struct local *local, const char *line)
         local->secure = true;
         return true;
     }
+    if (strcmp(line, "published") == 0) {
+        local->published = true;
+        return true;
+    }
     const char *node = text_after(line, "node");
     if (node != NULL)
         return parse_node(local, node);
@@ -370,6 +374,8 @@ static void write_description(const struct local *local, FILE *out)
         fprintf(out, "monitor %u\n", local->monitor.port);
     if (local->secure)
         fputs("secure\n", out);
+    if (local->published)
+        fputs("published\n", out);
 }
 
 int local_save(const struct local *local, struct ops_error *error)

@@ -51,6 +51,7 @@ struct local {
     struct local_node monitor; /* its port is 0 if the cluster has no monitor */
     unsigned shards;           /* shards per node */
     bool secure;               /* the nodes have certificates and master keys */
+    bool published;            /* the nodes listen on all addresses; the line "published" */
     char memory[24];
     char segment_size[24];
     int lock; /* file descriptor that locks the directory, or -1 */

@@ -323,7 +323,8 @@ static int spawn_node(uv_loop_t *loop, struct start *start, const char *program,
     local_path(local, start->node, "data/node", marker); /* `kho-node init` creates it last */
     local_path(local, start->node, LOCAL_KEY_FILE, key);
     snprintf(certs, sizeof certs, "%s/" LOCAL_NODE_CERTS "/%s", local->dir, start->node->name);
-    snprintf(address, sizeof address, "127.0.0.1:%u", start->node->port);
+    snprintf(address, sizeof address, "%s:%u", local->published ? "0.0.0.0" : "127.0.0.1",
+             start->node->port);
     snprintf(shards, sizeof shards, "%u", local->shards);
     const char *init[] = {program,
                           "init",
