@@ -304,7 +304,10 @@ void admin_random_membership_change(struct workload *w)
     if (other != NULL) {
         snprintf(other_address, sizeof other_address, "%s:%u", other->name,
                  VNET_PORT + other->index);
+        struct map_node entry;
+        map_node(map, (uint32_t)workload_map_index(w, map, other), &entry);
         second.name = other->name;
+        second.weight = entry.weight; /* an add does not change the weight of a member */
         change.next = &second;
     }
     sim_trace(w->sim, "admin: client %u changes node %s%s%s: verb %d %s", sim_client->index,
