@@ -15,10 +15,9 @@
 #include "client/lib/rpc/clock_relay.h"
 #include "client/lib/rpc/clock_skew.h"
 
-#define FEED_ROUND_NS   (50 * CLIENT_MS_NS)    /* interval between the starts of two rounds */
-#define FEED_REFRESH_NS (10 * CLIENT_MS_NS)    /* how often to check for a refreshed map */
-#define FEED_RELAY_NS   (10000 * CLIENT_MS_NS) /* how often the logical clocks are relayed (R15) */
-#define FEED_MARGIN_MS  10u /* allows for the error in a client's estimate of the nodes' time */
+#define FEED_ROUND_NS  (50 * CLIENT_MS_NS)    /* interval between the starts of two rounds */
+#define FEED_RELAY_NS  (10000 * CLIENT_MS_NS) /* how often the logical clocks are relayed (R15) */
+#define FEED_MARGIN_MS 10u /* allows for the error in a client's estimate of the nodes' time */
 
 enum feed_phase { FEED_IDLE, FEED_CLOCKS, FEED_LISTING, FEED_READING };
 
@@ -94,10 +93,8 @@ static int feed_start(struct client *client, struct kho_feed *feed, struct kho_n
     struct map_collection collection;
     int error = feed_collection(client, feed, &collection);
     if (error != 0) {
-        *ret_due_ns = now.mono_ns + FEED_REFRESH_NS;
-        bool refreshing = now.mono_ns < feed->call->call.started_ns + ROUTING_REFRESH_NS &&
-                          routing_refresh(client, now);
-        return refreshing ? STEP_WAIT : error;
+        *ret_due_ns = now.mono_ns + ROUTING_POLL_NS;
+        return routing_seek_collection(client, &feed->call->call, now) ? STEP_WAIT : error;
     }
     *ret_due_ns = feed->start_ns;
     if (now.mono_ns < feed->start_ns)

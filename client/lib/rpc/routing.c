@@ -403,6 +403,12 @@ bool routing_refresh(struct client *client, struct kho_now now)
     return client->refreshes_pending > 0;
 }
 
+bool routing_seek_collection(struct client *client, const struct call *call, struct kho_now now)
+{
+    uint64_t until_ns = kho_min(call->deadline_ns, call->started_ns + ROUTING_REFRESH_NS);
+    return now.mono_ns + ROUTING_POLL_NS < until_ns && routing_refresh(client, now);
+}
+
 /* --- Close ------------------------------------------------------------------------------------ */
 
 void routing_close(struct client *client, struct kho_now now)

@@ -61,6 +61,11 @@ void routing_tick(struct client *client, struct kho_now now);
 #define ROUTING_REFRESH_NS    (1000 * CLIENT_MS_NS)
 #define ROUTING_REFRESH_NODES 3u
 bool routing_refresh(struct client *client, struct kho_now now);
+/* A call whose collection is not in the client's map sends no request, so no node tells it that the
+ * map is outdated. This function requests a newer map for such a call. If it returns true, the call
+ * must look again after ROUTING_POLL_NS. Otherwise it ends with KHO_ENOCOLLECTION. */
+#define ROUTING_POLL_NS (10 * CLIENT_MS_NS)
+bool routing_seek_collection(struct client *client, const struct call *call, struct kho_now now);
 /* Connects to an address outside the map, to learn from its HELLO which node is there. MAP requests
  * may be sent on its session for shard 0. Returns NULL if memory runs out. */
 struct endpoint *routing_adhoc_open(struct client *client, const char *address, uint16_t port,

@@ -34,6 +34,7 @@
 #include "client/lib/base/arena.h"
 #include "client/lib/base/quorum.h"
 #include "client/lib/reconcile/reconcile.h"
+#include "client/lib/rpc/routing.h"
 #include "client/lib/scan/list_group.h"
 
 #include <internal/proto/value_codec.h>
@@ -626,7 +627,10 @@ static void list_start_range(struct client *client, struct list *list, struct kh
     KHO_ASSERT(client_has_map(client));
     int index = map_collection_by_name(map, list->name);
     if (index < 0) {
-        list_give_up(client, list, KHO_ENOCOLLECTION);
+        if (list->phase == LIST_WAIT && routing_seek_collection(client, &list->call, now))
+            call_timer_set(client, &list->call, now.mono_ns + ROUTING_POLL_NS);
+        else
+            list_give_up(client, list, KHO_ENOCOLLECTION);
         return;
     }
     while (list->cursor.partition < map->partitions &&

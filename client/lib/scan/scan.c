@@ -20,6 +20,7 @@
  * no map. A failed page returns no records, and does not advance the scan. */
 #include "client/lib/scan/scan.h"
 
+#include "client/lib/rpc/routing.h"
 #include "client/lib/scan/scan_internal.h"
 #include "client/lib/scan/scan_plan.h"
 #include "client/lib/scan/scan_stream.h"
@@ -200,7 +201,10 @@ static void page_timer(struct client *client, struct call *call, struct kho_now 
     int rc = page_fill(client, page, now);
     /* If the node misses the page's deadline, the page is empty but succeeds. The request to the
      * node has its own timeout. */
-    if (rc != 0 || now.mono_ns >= call->deadline_ns)
+    if (rc == KHO_ENOCOLLECTION && !scan_in_flight(page->scan) &&
+        routing_seek_collection(client, call, now))
+        call_timer_set(client, call, now.mono_ns + ROUTING_POLL_NS);
+    else if (rc != 0 || now.mono_ns >= call->deadline_ns)
         page_end(client, page, rc < 0 ? rc : 0);
     else
         call_timer_set(client, call, call->deadline_ns);
