@@ -316,7 +316,7 @@ static uint32_t rights_of_service(const struct conn *conn, const struct map *map
     if (collection.state == KHO_COLLECTION_LIVE || KHO_MUTATION(state_ignored))
         return rights;
     if (collection.state == KHO_COLLECTION_MIRRORED)
-        return rights & ~(uint32_t)KHO_RIGHT_WRITE;
+        return rights & (KHO_RIGHT_READ | KHO_RIGHT_LIST);
     if (!map_collection_is_erasable(&collection))
         return 0;
     /* An erasure must reach every copy that is out of use. */

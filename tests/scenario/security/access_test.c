@@ -334,16 +334,14 @@ static void check_state(enum kho_collection_state state)
     story_run_ms(s, 100);
     fake_crypto_init(&service, KHO_ROLE_SERVICE, "tax", 0);
     open_as(s, &raw, &service);
-    for (size_t k = 0; k < KHO_COUNT_OF(rows); k++) {
-        bool reads = state == KHO_COLLECTION_MIRRORED && strchr(rows[k].allowed, 'l') != NULL;
-        check_row(s, &raw, &rows[k], reads ? 'l' : 'e');
-    }
+    for (size_t k = 0; k < KHO_COUNT_OF(rows); k++)
+        check_row(s, &raw, &rows[k], state == KHO_COLLECTION_MIRRORED ? 'l' : 'e');
     raw_close(&raw);
     story_end(s);
 }
 
 /* A service can only erase in a collection that is trashed or filling. In a mirrored one, it can
- * also read. */
+ * only read. */
 static void a_state_limits_the_rights(void **state)
 {
     (void)state;
