@@ -407,6 +407,38 @@ int ledger_apply(struct ledger *ledger, struct connection *connection, const cha
     return status;
 }
 
+/* Returns the data set's ordinary collection in the trash with the lowest id above `after`. */
+static const struct kho_collection_info *next_in_trash(const struct connection *connection,
+                                                       uint64_t dataset, uint32_t after)
+{
+    struct kho_cluster_info info = {0};
+    const struct kho_collection_info *next = NULL;
+    kho_cluster(connection->client, &info);
+    for (size_t i = 0; i < info.collection_count; i++) {
+        const struct kho_collection_info *one = &info.collections[i];
+        if (one->dataset == dataset && one->kind == KHO_COLLECTION_ORDINARY &&
+            one->state == KHO_COLLECTION_TRASHED && one->id > after &&
+            (next == NULL || one->id < next->id))
+            next = one;
+    }
+    return next;
+}
+
+int ledger_apply_to_trash(struct ledger *ledger, struct connection *connection, uint64_t dataset,
+                          const struct ops_observer *observer, struct ops_error *error)
+{
+    const struct kho_collection_info *old;
+    int status = 0;
+    for (uint32_t id = 0; status == 0 && (old = next_in_trash(connection, dataset, id)) != NULL;) {
+        /* The map, and so `old`, can change during the call. */
+        char name[KHO_NAME_MAX + 1];
+        snprintf(name, sizeof name, "%s", old->name);
+        id = old->id;
+        status = ledger_apply(ledger, connection, name, observer, NULL, error);
+    }
+    return status;
+}
+
 int ledger_enforce(struct connection *connection, uint64_t dataset, const char *name,
                    const struct ops_observer *observer, uint64_t *erased, struct ops_error *error)
 {

@@ -64,8 +64,8 @@ static int select_sources(struct mirror *mirror)
     for (size_t i = 0; i < source->collection_count; i++) {
         const struct kho_collection_info *one = &source->collections[i];
         const struct kho_collection_info *current = policy_current(source, one->dataset);
-        /* A hold can outlive its collection. */
-        bool is_orphan = one->kind == KHO_COLLECTION_HOLD && current == NULL &&
+        /* Holds and ledgers outlive their collection. */
+        bool is_orphan = one->kind != KHO_COLLECTION_ORDINARY && current == NULL &&
                          policy_current(&mirror->target.policy, one->dataset) == NULL;
         if ((is_orphan || (one == current && !collection_is_reserved(one->name))) &&
             (names[0] != NULL || one->state == KHO_COLLECTION_LIVE) &&

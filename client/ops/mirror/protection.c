@@ -278,16 +278,11 @@ int protection_erase(struct track *track, const char *name)
     struct mirror *mirror = track->mirror;
     const struct ops_observer observer = {.progress = heartbeat_cb, .arg = mirror};
     struct connection *connection = target_connection(mirror);
-    const struct kho_policy *target = &mirror->target.policy;
     int rc = ledger_apply_new(&track->ledger, connection, name, &observer, NULL, mirror->error);
     /* A replaced collection can have erased keys that the copy never had. */
-    for (size_t i = 0; rc == 0 && i < target->collection_count; i++) {
-        const struct kho_collection_info *old = &target->collections[i];
-        if (old->dataset == track->claim.dataset && old->kind == KHO_COLLECTION_ORDINARY &&
-            old->state == KHO_COLLECTION_TRASHED)
-            rc =
-                ledger_apply(&track->ledger, connection, old->name, &observer, NULL, mirror->error);
-    }
+    if (rc == 0)
+        rc = ledger_apply_to_trash(&track->ledger, connection, track->claim.dataset, &observer,
+                                   mirror->error);
     track->trash_unerased &= rc != 0;
     return rc;
 }

@@ -64,6 +64,7 @@ struct track {
     bool ledger_unstored; /* the target lacks some entries */
     bool trash_unerased;  /* a replaced collection may hold records that the ledger suppresses */
     double ledger_read_s, erased_s;
+    uint64_t denied_serial; /* mirror->maps_serial when the source last refused its ledger */
 };
 
 struct mirror {

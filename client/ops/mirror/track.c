@@ -360,20 +360,26 @@ static int follow(struct track *track)
     return erase(track, track->records.to);
 }
 
-/* Repeats the erasures in a collection that both clusters have in their trash. Returns like
- * track_step(). */
+/* Copies the ledgers of a collection that the source has dropped, and repeats the erasures in the
+ * target's trash. Returns like track_step(). */
 static int follow_trash(struct track *track)
 {
     struct mirror *mirror = track->mirror;
     char name[COLLECTION_NAME_SIZE];
     const struct kho_collection_info *old = trash_of(&mirror->target, track->claim.dataset);
-    if (old == NULL || trash_of(&mirror->source, track->claim.dataset) == NULL)
+    bool both_have_it = old != NULL && trash_of(&mirror->source, track->claim.dataset) != NULL;
+    if (track->denied_serial == mirror->maps_serial)
         return 1;
-    snprintf(name, sizeof name, "%s", old->name);
+    snprintf(name, sizeof name, "%s", old != NULL ? old->name : "");
     int rc = copy_ledgers(track);
+    /* The mirror may never have had a grant, or that has left the trash with the collection. */
+    if (rc == KHO_EDENIED && !both_have_it) {
+        track->denied_serial = mirror->maps_serial;
+        return 1;
+    }
     if (rc != 0)
         return rc == SESSION_AGAIN ? 0 : rc;
-    return erase(track, name);
+    return name[0] != '\0' ? erase(track, name) : 1;
 }
 
 int track_step(struct track *track)
