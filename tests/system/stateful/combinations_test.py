@@ -1,0 +1,114 @@
+"""Random sequences of writes, policy changes, holds, erasures, backups, restores, failovers and faults
+keep the promises of the guides. After each step, real secured clusters are compared with a model.
+
+Settings:
+    sequences=50   the number of sequences
+    steps=30       their length
+    seed=N         draws the same sequences again; 0 selects a new seed
+    replay=STEPS   takes only this sequence, as a failure has printed it
+"""
+
+import collections
+import random
+
+import pytest
+
+from harness import say
+from steps import KINDS, draw_sequence, parse
+from world import Authority, play
+
+# Python cannot load an instrumented libkho.
+pytestmark = pytest.mark.unsanitized
+
+# From this many steps on, a kind that has not run means that its precondition or its weight is wrong.
+LONG_RUN = 1000
+
+
+@pytest.fixture(scope="module")
+def authority():
+    pytest.importorskip("cffi", reason="the Python binding requires cffi")
+    return Authority()
+
+
+@pytest.mark.timeout(0)  # Each command and each call has a deadline of its own.
+def test_random_sequences(clusters, authority, settings):
+    chosen = settings(sequences=50, steps=30, seed=0, replay="")
+    if chosen.replay:
+        play(clusters, authority, parse(chosen.replay))
+        return
+    hypothesis = pytest.importorskip("hypothesis", reason="run tests/lib/install-deps --full")
+    strategies = hypothesis.strategies
+    seed = chosen.seed or random.randrange(1, 2**32)
+    say("seed %d" % seed)
+    beginnings, passed = {}, []
+
+    @strategies.composite
+    def sequences(draw):
+        return draw_sequence(lambda items: draw(strategies.sampled_from(items)), chosen.steps)
+
+    # Shrinking would need hundreds of clusters, so there is only the phase that generates.
+    @hypothesis.seed(seed)
+    @hypothesis.settings(max_examples=chosen.sequences, phases=[hypothesis.Phase.generate], deadline=None,
+                         database=None, report_multiple_bugs=False,
+                         suppress_health_check=list(hypothesis.HealthCheck))
+    @hypothesis.given(sequences())
+    def check_sequence(steps):
+        # Hypothesis also offers monotonous sequences, and variants of earlier ones. Those are not worth a cluster.
+        hypothesis.assume(len({step[0] for step in steps}) >= min(len(steps) / 3, len(KINDS) / 2))
+        hypothesis.assume(beginnings.setdefault(tuple(steps[:4]), steps) == steps)
+        play(clusters, authority, steps)
+        passed.append(steps)
+        say("sequence %d has passed" % len(passed))
+
+    check_sequence()
+    counts = collections.Counter(step[0] for steps in passed for step in steps)
+    say("steps by kind: " + ", ".join("%s %d" % (kind, counts[kind]) for kind in KINDS))
+    assert len(passed) == chosen.sequences
+    if sum(counts.values()) >= LONG_RUN:
+        assert [kind for kind in KINDS if not counts[kind]] == [], "every kind of step has run"
+
+
+@pytest.mark.guard
+def test_a_hold_survives_a_restore_and_the_retention(clusters, authority):
+    main = play(clusters, authority, parse(
+        "set people retention 1s; hold case people 1; back_up; lose; restore_cluster; expire")).main
+    assert (set(main.holds["case"].records), main.collections["people"].records) == ({"1/a", "1/b"}, {})
+
+
+@pytest.mark.guard
+def test_services_keep_their_access_after_a_take_over(clusters, authority):
+    main = play(clusters, authority, parse(
+        "back_up; revoke_grant tax people; take_over people latest; write registry people 1/a")).main
+    people = main.collections["people"]
+    assert (people.records["1/a"].value, main.rights("tax", people)) == ("step-4", set())
+
+
+@pytest.mark.guard
+def test_a_revoked_admin_stays_revoked_after_a_total_loss(clusters, authority):
+    main = play(clusters, authority, parse("back_up; revoke_certificate minh; back_up; lose; restore people 1")).main
+    assert main.revoked == {"minh"}
+
+
+@pytest.mark.guard
+def test_an_erased_record_neither_returns_nor_stays_in_the_old_copy(clusters, authority):
+    main = play(clusters, authority, parse(
+        "back_up; take_over people latest; erase dpo people 1; take_over people 1; undrop people; back_up; lose;"
+        "restore people 1")).main
+    assert set(main.collections["people"].records) == {"2/a", "2/b"}
+
+
+# Each of these sequences has once failed.
+REGRESSIONS = {
+    "an open client lists and scans a restored collection": "back_up; lose; restore_cluster",
+    "an eraser cannot delete from the copy of a mirror": "mirror; promote; mirror",
+    "a mirror carries the ledger of a dropped collection":
+        "back_up; erase dpo people 1; drop people; mirror; lose; promote; restore people 1",
+    "an erasure that only the backup knows reaches the trash":
+        "mirror; erase dpo people 1; back_up; promote; take_over people latest; undrop people",
+    "a wider grant is no withdrawal": "stop main b; grant tax people write",
+}
+
+
+@pytest.mark.parametrize("steps", REGRESSIONS.values(), ids=[name.replace(" ", "_") for name in REGRESSIONS])
+def test_regression(clusters, authority, steps):
+    play(clusters, authority, parse(steps))

@@ -1,0 +1,370 @@
+"""What the guides promise about two sites and one backup directory, as a small model without I/O.
+
+The model follows backup.md, mirror.md, trash.md, holds.md, erasure.md, policy.md and the runbook in
+node/doc. If it disagrees with the product, either the product or a guide is wrong.
+
+Each public method of Model is one kind of step. Its arguments are words, and it returns the expected
+outcome: an exit code, or the name of a call's error. The only windows are those that the guides
+state. A copy lacks what has happened since it was taken, and a withdrawal exits with 8 while a node
+is down. No collection is renamed, so a name also identifies its data set.
+"""
+
+import dataclasses
+from copy import deepcopy
+from dataclasses import dataclass, field
+
+NAMES = "people", "orders"
+KEYS = "1/a", "1/b", "2/a", "2/b"
+GROUPS = "1", "2"
+SERVICES = "registry", "tax", "dpo"
+JOBS = "backup", "mirror"  # Each is a service whose grants have its name as their purpose.
+ADMIN, OTHER_ADMIN = "lan", "minh"
+SETTINGS = {"retention": "off", "quota": "off", "keep-deletes": "1d", "expiry": "off", "audit": "on",
+            "compression": "lz4"}
+GRANTS = {"registry": "list,write", "tax": "read", "dpo": "erase", "backup": "list", "mirror": "list"}
+SHORT_RETENTION = "1s"  # The step `expire` waits until it has passed for all records.
+NOT_FOUND, PARTIAL = 1, 8  # exit codes
+
+
+def covers(subject, key):
+    """A subject is a key, a group, or "all"."""
+    return subject in ("all", key, key.partition("/")[0])
+
+
+@dataclass(frozen=True)
+class Record:
+    value: str
+    written: int  # the number of the step, which stands for the version
+
+
+@dataclass
+class Collection:
+    """An ordinary collection, or the copy of a hold."""
+
+    name: str  # for a hold, that of its source
+    records: dict
+    settings: dict = field(default_factory=dict)
+    grants: dict = field(default_factory=dict)  # the rights of each service
+    mirrored: bool = False
+    identity: int = 0  # the step that has created this collection
+    source: tuple = None  # for a mirror's copy, the identities of its source's site and collection
+
+
+@dataclass
+class Site:
+    """One cluster. Its deep copy also stands for a signed policy."""
+
+    identity: int = 0  # the step that has created this cluster
+    collections: dict = field(default_factory=dict)  # by name
+    trash: list = field(default_factory=list)  # with the latest entry last
+    holds: dict = field(default_factory=dict)  # by case
+    released: dict = field(default_factory=dict)  # the holds in the trash, by case
+    ledger: set = field(default_factory=set)  # of (name, subject, step)
+    revoked: set = field(default_factory=set)
+    down: str = None  # the node that is stopped
+    offered: "Site" = None  # the source's policy, which waits for the promotion
+
+    def trashed(self, name):
+        return [entry for entry in self.trash if entry.name == name]
+
+    def ruler(self, name):
+        """Returns the collection that has the name's rules, which may be in the trash, or None."""
+        return self.collections.get(name) or next(reversed(self.trashed(name)), None)
+
+    def has_had(self, name):
+        return self.ruler(name) is not None
+
+    def rights(self, party, collection):
+        """Returns what a party may do with a collection or a hold."""
+        if party in self.revoked:
+            return set()
+        is_hold = any(collection is hold for hold in self.holds.values())
+        if party in (ADMIN, OTHER_ADMIN):
+            return {"read", "list"} if is_hold else {"read", "list", "write", "erase"}
+        rights = set(collection.grants.get(party, "").split(",")) - {""}
+        if rights & {"list", "write"}:
+            rights.add("read")
+        return rights & {"read", "list"} if is_hold or collection.mirrored else rights
+
+    def serves(self, job):
+        """Tells whether a job's own certificate can read all that the job copies."""
+        names = ({*self.collections} | {hold.name for hold in self.holds.values()} |
+                 {name for name, _, _ in self.ledger})
+        return bool(names) and all(self.has_had(name) and job in self.ruler(name).grants for name in names)
+
+    def without_erased(self, name, records):
+        return {key: record for key, record in records.items()
+                if not any(erased == name and covers(subject, key) and record.written < step
+                           for erased, subject, step in self.ledger)}
+
+    def apply_ledger(self, name):
+        """Erases from every copy that is not a hold."""
+        for collection in *self.collections.values(), *self.trash, *self.released.values():
+            if collection.name == name:
+                collection.records = self.without_erased(name, collection.records)
+
+    def install(self, incoming):
+        """Gives a collection its name. A collection that has the name goes to the trash, and the name
+        keeps its grants and settings."""
+        replaced = self.collections.get(incoming.name)
+        if replaced:
+            incoming.grants, replaced.grants = replaced.grants, {}
+            incoming.settings = dict(replaced.settings)
+            self.trash.append(replaced)
+        incoming.records = self.without_erased(incoming.name, incoming.records)
+        self.collections[incoming.name] = incoming
+
+    def withdrawal(self):
+        """Returns the exit code of a command that withdraws access."""
+        return PARTIAL if self.down else 0
+
+
+@dataclass
+class Backups:
+    points: dict = field(default_factory=dict)  # a list of collections per name, with point 1 first
+    policy: Site = None  # the newest, with the records of its holds
+    ledger: set = field(default_factory=set)
+    revoked: set = field(default_factory=set)
+
+
+class Model:
+    """The services use the site `main`, and the mirror writes to `spare`. A promotion swaps them."""
+
+    def __init__(self):
+        self.now = 0
+        self.main, self.spare, self.backups = Site(), Site(identity=-1), Backups()
+        for name in NAMES:
+            records = {key: Record("first", 0) for key in KEYS}
+            self.main.collections[name] = Collection(name, records, dict(SETTINGS), dict(GRANTS))
+
+    def take(self, step):
+        self.now += 1
+        return getattr(self, step[0])(*step[1:])
+
+    def _refusal(self, party, collection, *rights):
+        if party in self.main.revoked:
+            return "ECERTREVOKED"
+        return None if self.main.rights(party, collection) & set(rights) else "EDENIED"
+
+    # --- Records ----------------------------------------------------------------------------------
+
+    def write(self, party, name, key):
+        collection = self.main.collections[name]
+        if refusal := self._refusal(party, collection, "write"):
+            return refusal
+        collection.records[key] = Record("step-%d" % self.now, self.now)
+        return "OK"
+
+    def delete(self, party, name, key):
+        collection = self.main.collections[name]
+        if refusal := self._refusal(party, collection, "write", "erase"):
+            return refusal
+        collection.records.pop(key, None)
+        return "OK"
+
+    def erase(self, party, name, subject):
+        if refusal := self._refusal(party, self.main.ruler(name), "erase"):
+            return refusal
+        if any(hold.name == name and covers(subject, key)
+               for hold in self.main.holds.values() for key in hold.records):
+            return "EHELD"
+        self.main.ledger.add((name, subject, self.now))
+        self.main.apply_ledger(name)
+        return "OK"
+
+    def expire(self):
+        """Runs in both sites. Holds, the trash and a mirror's copies are exempt."""
+        for site in self.main, self.spare:
+            for collection in site.collections.values():
+                if collection.settings["retention"] == SHORT_RETENTION and not collection.mirrored:
+                    collection.records = {}
+        return 0
+
+    # --- The policy -------------------------------------------------------------------------------
+
+    def grant(self, service, target, rights):
+        """The target is a name or a case."""
+        grants = (self.main.holds.get(target) or self.main.collections[target]).grants
+        narrows = set(grants.get(service, rights).split(",")) - set(rights.split(","))
+        if {"list", "write"} & set(rights.split(",")):
+            narrows.discard("read")
+        grants[service] = rights
+        return self.main.withdrawal() if narrows else 0
+
+    def revoke_grant(self, service, target):
+        del (self.main.holds.get(target) or self.main.ruler(target)).grants[service]
+        return self.main.withdrawal()
+
+    def revoke_certificate(self, party):
+        self.main.revoked.add(party)
+        return self.main.withdrawal()
+
+    def set(self, name, setting, value):
+        self.main.collections[name].settings[setting] = value
+        return 0
+
+    def hold(self, case, name, subject):
+        records = self.main.collections[name].records
+        self.main.holds[case] = Collection(name, {key: records[key] for key in records if covers(subject, key)})
+        return 0
+
+    def release(self, case):
+        self.main.released[case] = self.main.holds.pop(case)
+        return self.main.withdrawal()
+
+    # --- The trash --------------------------------------------------------------------------------
+
+    def drop(self, name):
+        self.main.trash.append(self.main.collections.pop(name))
+        return self.main.withdrawal()
+
+    def undrop(self, name):
+        """Takes over if a collection has the name."""
+        takes_over = name in self.main.collections
+        entry = self.main.trashed(name)[-1]
+        self.main.trash = [other for other in self.main.trash if other is not entry]
+        entry.mirrored, entry.source = False, None
+        self.main.install(entry)
+        return self.main.withdrawal() if takes_over else 0
+
+    # --- Backups ----------------------------------------------------------------------------------
+
+    def back_up(self):
+        for name, collection in self.main.collections.items():
+            self.backups.points.setdefault(name, []).append(deepcopy(collection))
+        self.backups.policy = deepcopy(self.main)
+        self.backups.ledger |= self.main.ledger
+        self.backups.revoked |= self.main.revoked
+        return 0
+
+    def _adopt_erasures(self, name):
+        """Stores the backup's ledger. The runbook says to repeat an erasure that a collection in use
+        has missed, so that collection keeps its records until it is replaced."""
+        self.main.ledger |= {entry for entry in self.backups.ledger if entry[0] == name}
+
+    def _adopt_revocations(self):
+        """Returns whether that has withdrawn access."""
+        is_new = not self.backups.revoked <= self.main.revoked
+        self.main.revoked |= self.backups.revoked
+        return is_new
+
+    def _adopt_holds(self, name):
+        for case, hold in self.backups.policy.holds.items():
+            if hold.name == name and case not in self.main.holds and case not in self.main.released:
+                self.main.holds[case] = deepcopy(hold)
+
+    def _restore(self, name, point):
+        site, policy = self.main, self.backups.policy
+        saved = self.backups.points[name][-1 if point == "latest" else int(point) - 1]
+        incoming = Collection(name, dict(saved.records), identity=self.now)
+        if not site.has_had(name):
+            incoming.settings = dict((policy.ruler(name) or saved).settings)
+            incoming.grants = dict(policy.collections[name].grants) if name in policy.collections else {}
+            self._adopt_holds(name)
+        elif name not in site.collections:
+            dropped = site.ruler(name)
+            incoming.settings, incoming.grants, dropped.grants = dict(dropped.settings), dropped.grants, {}
+        self._adopt_erasures(name)
+        site.install(incoming)
+        site.apply_ledger(name)
+
+    def restore(self, name, point):
+        """Restores a collection that the cluster lacks."""
+        self._restore(name, point)
+        return self.main.withdrawal() if self._adopt_revocations() else 0
+
+    def take_over(self, name, point):
+        """Restores a collection in place of the present one."""
+        self._restore(name, point)
+        self._adopt_revocations()
+        return self.main.withdrawal()
+
+    def restore_keys(self, name, point, subject):
+        self._adopt_erasures(name)
+        withdraws = self._adopt_revocations()
+        saved = self.backups.points[name][-1 if point == "latest" else int(point) - 1].records
+        named = {key: record for key, record in saved.items() if covers(subject, key)}
+        restored, records = self.main.without_erased(name, named), self.main.collections[name].records
+        for key, record in restored.items():
+            if key not in records or records[key].value != record.value:
+                records[key] = Record(record.value, self.now)
+        if not named or restored != named:
+            return NOT_FOUND
+        return self.main.withdrawal() if withdraws else 0
+
+    def restore_cluster(self):
+        for name in NAMES:
+            if self.main.has_had(name):
+                continue
+            if name in self.backups.policy.collections:
+                self._restore(name, "latest")
+            else:
+                self._adopt_holds(name)
+        for name in NAMES:
+            self._adopt_erasures(name)
+        return self.main.withdrawal() if self._adopt_revocations() else 0
+
+    # --- The mirror -------------------------------------------------------------------------------
+
+    def outdated(self):
+        """Returns the spare site's own collections that the main site lacks. The runbook says to drop
+        them when failing back."""
+        return [name for name, collection in self.spare.collections.items()
+                if name not in self.main.collections and not self._follows(collection)]
+
+    def _follows(self, collection):
+        return collection.mirrored and collection.source[0] == self.main.identity
+
+    def mirror_takes_over(self):
+        return not all(self._follows(collection) for collection in self.spare.collections.values())
+
+    def mirror(self):
+        main, spare = self.main, self.spare
+        spare.ledger |= main.ledger
+        for name in [name for name in spare.collections if name not in main.collections]:
+            spare.trash.append(spare.collections.pop(name))
+        for name, original in main.collections.items():
+            source = main.identity, original.identity
+            if name not in spare.collections or spare.collections[name].source != source:
+                spare.install(Collection(name, {}, mirrored=True, identity=self.now, source=source))
+            copy = spare.collections[name]
+            copy.records, copy.settings = dict(original.records), dict(original.settings)
+            if spare.offered and name in spare.offered.collections:
+                for service in spare.offered.collections[name].grants.keys() - original.grants.keys():
+                    copy.grants.pop(service, None)
+        for case, hold in main.holds.items():
+            if case not in spare.holds:
+                spare.holds[case] = dataclasses.replace(hold, grants={})
+        for case in main.released.keys() & spare.holds.keys():
+            spare.released[case] = spare.holds.pop(case)
+        for name in NAMES:
+            spare.apply_ledger(name)
+        spare.offered = deepcopy(main)
+        return 0
+
+    def promote(self):
+        spare, policy = self.spare, self.spare.offered
+        for name, copy in spare.collections.items():
+            copy.mirrored, copy.source = False, None
+            copy.grants = dict(policy.collections[name].grants)
+        for case, hold in policy.holds.items():
+            spare.holds[case].grants = dict(hold.grants)
+        spare.revoked |= policy.revoked
+        spare.offered = None
+        self.main, self.spare = spare, self.main
+        return self.main.withdrawal()
+
+    # --- Faults -----------------------------------------------------------------------------------
+
+    def stop(self, role, node):
+        getattr(self, role).down = node
+        return 0
+
+    def start(self, role):
+        getattr(self, role).down = None
+        return 0
+
+    def lose(self):
+        """An empty cluster with the same CA replaces the main site."""
+        self.main = Site(identity=self.now)
+        return 0

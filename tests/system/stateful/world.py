@@ -1,0 +1,370 @@
+"""Takes the model's steps on real secured clusters, and compares those with the model.
+
+Admins and jobs use the command line, as the runbook does. Services use the Python binding, and keep
+their connections open until their cluster is lost.
+"""
+
+import hashlib
+import os
+import shutil
+import struct
+import sys
+import time
+
+from certs import CA
+from harness import BIN, KHO, ROOT, Sandbox, add_cleanup, check, path, run, say
+from members import free_ports
+from model import (ADMIN, GRANTS, GROUPS, JOBS, KEYS, NAMES, OTHER_ADMIN, SERVICES, SHORT_RETENTION, Model,
+                   covers)
+from steps import unparse
+
+sys.path.insert(0, os.path.join(ROOT, "client", "bindings", "python", "src"))
+
+NODES = "a", "b", "c"
+NODE_OPTIONS = "--memory", "100M", "--busy-poll-us", "0"
+UNTIL = "2090-01-01"
+PROBE = "9/probe"  # a key that never has a record
+NUMBERS = {"off": None, SHORT_RETENTION: 1, "5y": 157788000, "1d": 86400, "9d": 9 * 86400, "20G": 20 << 30}
+
+
+def purpose(service):
+    return service if service in JOBS else "work"
+
+
+class Authority:
+    """The CA and the backups' key. All sequences share them, because only a cluster knows revocations."""
+
+    def __init__(self):
+        ca = CA()
+        self.certs = {name: ca.issue(role, name) for role, names in
+                      (("node", NODES), ("admin", (ADMIN, OTHER_ADMIN)), ("service", SERVICES + JOBS))
+                      for name in names}
+        self.key_file = path("backup.keys")
+        run(KHO, "key", "add", self.key_file)
+
+
+class Cluster:
+    """Three nodes, and one open client per party."""
+
+    def __init__(self, clusters, authority, label):
+        self.certs, self.clients, self.former_names = authority.certs, {}, {}
+        self.nodes = {name: clusters.member(label + name, "127.0.0.1:%d" % port, certs=self.certs[name],
+                                            options=NODE_OPTIONS).start(serving=False)
+                      for name, port in zip(NODES, free_ports(len(NODES)))}
+        for node in self.nodes.values():
+            node.wait_serving()
+        addresses = [node.address for node in self.nodes.values()]
+        self.seeds = ",".join(addresses)
+        add_cleanup(self.disconnect, before_processes=True)
+        run(KHO, "cluster", "init", *addresses, "--partitions", "64", "--map", label + "map",
+            "--certs", self.certs[ADMIN])
+
+    def kho(self, *args, party=ADMIN, **options):
+        return run(KHO, *args, "--cluster", self.seeds, "--certs", self.certs[party], **options)
+
+    def call(self, party, function):
+        """Returns "OK" or the name of the error with which `function(client)` ends."""
+        import kho
+        try:
+            function(self.client(party))
+        except kho.Error as error:
+            return error.name
+        return "OK"
+
+    def client(self, party):
+        import kho
+        if party not in self.clients:
+            self.clients[party] = kho.connect(self.seeds, certs=self.certs[party], deadline_ms=30000)
+        return self.clients[party]
+
+    def disconnect(self):
+        while self.clients:
+            self.clients.popitem()[1].close()
+
+    def destroy(self):
+        self.disconnect()
+        for node in self.nodes.values():
+            node.end()
+            shutil.rmtree(node.data)
+
+    def read_map(self):
+        """Returns the map, and finds out which collection each entry of the trash was."""
+        cluster_map = self.kho("cluster", "map", "--json").json()
+        self.read_at = time.monotonic()
+        self.names = [row["name"] for row in cluster_map["collections"]]
+        trash = [name for name in self.names if name.startswith("kho.trash.")]
+        if set(trash) - self.former_names.keys():
+            self.former_names = {row["entry"]: row["collection"]
+                                 for row in self.kho("trash", "ls", "--json").json()["trash"]}
+        self.former_names = {name: self.former_names[name] for name in trash}
+        return cluster_map
+
+    def name_of(self, target):
+        """Returns the name of a case's copy. Any other target is a name already."""
+        return next((name for name in self.names if name.startswith("kho.hold.%s." % target)), target)
+
+    def records(self, name, party=ADMIN):
+        return {record.key.decode(): record.value.decode()
+                for page in self.client(party).list(name, values=True) for record in page}
+
+    def allows(self, party, name, function):
+        outcome = self.call(party, function)
+        # An open client may not know a new collection for up to a second (kho.h).
+        if outcome == "ENOCOLLECTION" and name in self.names and not name.startswith("kho.trash."):
+            time.sleep(max(0, self.read_at + 1.05 - time.monotonic()))
+            outcome = self.call(party, function)
+            check(outcome != "ENOCOLLECTION", "the open client of %s finds '%s'" % (party, name))
+        check(outcome in ("OK", "ECHANGED", "EDENIED", "EHELD", "ENOCOLLECTION"),
+              "%s is either admitted or refused, but gets %s" % (party, outcome))
+        return outcome in ("OK", "ECHANGED")
+
+
+# --- The comparison -------------------------------------------------------------------------------
+
+def same(what, found, expected):
+    __tracebackhide__ = True
+    check(found == expected, "%s:\n  the cluster has %s\n  the model has   %s" % (what, found, expected))
+
+
+def values(collection):
+    return {key: record.value for key, record in collection.records.items()}
+
+
+def case_of(name):
+    return name.split(".")[2] if name.startswith("kho.hold.") else None
+
+
+def compare_contents(cluster, site, grants):
+    """Compares the records and the grants of all collections, holds and entries of the trash."""
+    def found(name):
+        return sorted(cluster.records(name).items()), sorted(
+            (grant["service"], sorted(grant["rights"])) for grant in grants if grant["collection"] == name)
+
+    def expected(collection):
+        return sorted(values(collection).items()), sorted(
+            (service, sorted(rights.split(","))) for service, rights in collection.grants.items())
+
+    listed = [case_of(name) or name for name in cluster.names if case_of(name) or not name.startswith("kho.")]
+    same("the collections and holds", sorted(listed), sorted([*site.collections, *site.holds]))
+    for target, collection in {**site.collections, **site.holds}.items():
+        same("the records and grants of '%s'" % target, found(cluster.name_of(target)), expected(collection))
+    trash = [(entry.name, entry) for entry in site.trash] + list(site.released.items())
+    same("the trash",
+         sorted((case_of(name) or name, *found(entry)) for entry, name in cluster.former_names.items()),
+         sorted((name, *expected(entry)) for name, entry in trash))
+
+
+def compare_settings(cluster, site):
+    found = {row.name: row for row in cluster.client(ADMIN).collections()}
+    same("the collections", found.keys() & NAMES, site.collections.keys())
+    for name, collection in site.collections.items():
+        row, settings = found[name], collection.settings
+        same("the settings of '%s'" % name,
+             (row.separator, row.replicas, row.retention, row.quota_bytes, row.keep_deletes or NUMBERS["1d"],
+              row.expiry, row.audit, row.compression),
+             (b"/", len(NODES), *(NUMBERS[settings[word]] for word in ("retention", "quota", "keep-deletes")),
+              settings["expiry"] == "on", settings["audit"] == "on", settings["compression"]))
+
+
+def compare_rights(cluster, service, name, rights, keys):
+    """Tries each kind of call. As long as the cluster is right, none of them changes a record."""
+    import kho
+    # The first call must notice by itself that the client's map is outdated, so its kind varies.
+    calls = {"list": ({"list"}, lambda client: list((client.scan if service == "tax" else client.list)(name))),
+             "delete": ({"write", "erase"}, lambda client: client.delete(name, PROBE, if_version=kho.Version(1, 1)))}
+    if keys or "erase" not in rights:  # An eraser may learn that a key has no record.
+        calls["get"] = {"read"}, lambda client: client.get(name, min(keys or KEYS))
+    if "write" not in rights:
+        calls["put"] = {"write"}, lambda client: client.put(name, PROBE, "forbidden")
+    same("the calls of %s on '%s'" % (service, name),
+         [verb for verb, (_, function) in calls.items() if cluster.allows(service, name, function)],
+         [verb for verb, (sufficient, _) in calls.items() if sufficient & rights])
+
+
+def compare_access(cluster, site):
+    for service in (service for service in SERVICES if service not in site.revoked):
+        for target in *NAMES, *site.holds:
+            collection = site.collections.get(target) or site.holds.get(target)
+            rights, keys = (site.rights(service, collection), collection.records) if collection else (set(), ())
+            compare_rights(cluster, service, cluster.name_of(target), rights, keys)
+        for entry in cluster.former_names:
+            check(not cluster.allows(service, entry, lambda client: [client.get(entry, key) for key in KEYS]),
+                  "%s cannot read %s" % (service, entry))
+    for party in *SERVICES, OTHER_ADMIN:
+        outcome = cluster.call(party, lambda client: client.collections())
+        same("the certificate of " + party, outcome, "ECERTREVOKED" if party in site.revoked else "OK")
+
+
+def compare_ledgers(cluster, site):
+    """The ledgers have every erasure, and no key that was not erased (proto/erasure.h has the hash)."""
+    subjects = {hashlib.sha256(b"kho erased" + struct.pack("<H", ord("/") if subject in GROUPS else 0xFFFF) +
+                               subject.encode()).digest(): subject for subject in KEYS + GROUPS}
+    found = {subjects[record.key[:32]] for name in cluster.names if name.startswith("kho.erased.")
+             for page in cluster.client(ADMIN).list(name) for record in page}
+    expected = {subject for _, subject, _ in site.ledger}
+    implied = {key for key in KEYS for subject in expected if covers(subject, key)}
+    same("the erasures", found - (implied - expected), expected)
+
+
+def compare(cluster, site):
+    cluster_map = cluster.read_map()
+    compare_settings(cluster, site)  # This also gives the admin's client the newest map.
+    compare_contents(cluster, site, cluster_map["security"]["grants"])
+    compare_access(cluster, site)
+    compare_ledgers(cluster, site)
+
+
+# --- The steps ------------------------------------------------------------------------------------
+
+class World:
+    """Has one method per kind of step, which returns the outcome. A method sees the model as it was
+    before the step, and uses it only to choose the options that an admin would choose."""
+
+    def __init__(self, clusters, authority):
+        self.clusters, self.authority, self.model = clusters, authority, Model()
+        self.key = "--key-file", authority.key_file
+        self.output = ""  # of the latest command
+        self.main, self.spare = Cluster(clusters, authority, "first-"), None
+        grant = "grant = %s purpose=%s rights=%s until=" + UNTIL + "\n"
+        policy = "[collection kho.health]\n" + "".join(grant % (job, job, "write") for job in JOBS)
+        for name in NAMES:
+            policy += "[collection %s]\nseparator = /\n" % name
+            policy += "".join(grant % (service, purpose(service), rights) for service, rights in GRANTS.items())
+        with open(path("policy.conf"), "w") as file:
+            file.write(policy + "[end]\n")
+        self.main.kho("policy", "apply", "policy.conf")
+        for name in NAMES:
+            self.main.client("registry").put_batch(name, values(self.model.main.collections[name]))
+        self.written_at = time.monotonic()
+        compare(self.main, self.model.main)
+
+    def take(self, step):
+        self.output = ""
+        outcome = getattr(self, step[0])(*step[1:])
+        expected = self.model.take(step)
+        say("%2d %s -> %s" % (self.model.now, " ".join(step), outcome))
+        role = "main"
+        try:
+            same("the outcome", outcome, expected)
+            compare(self.main, self.model.main)
+            if self.spare and step[0] in ("mirror", "promote", "expire", "stop", "start"):
+                role = "spare"
+                compare(self.spare, self.model.spare)
+        except AssertionError:
+            say("the %s site differs; the step has printed:\n%s" % (role, self.output))
+            raise
+
+    def command(self, *args, site=None, party=ADMIN):
+        result = (site or self.main).kho(*args, party=party, expect=None, within=120)
+        self.output += result.text
+        return result.code
+
+    def job(self, name):
+        """An admin stands in for a job that lacks a grant, as after the restore of a dropped collection."""
+        return name if self.model.main.serves(name) else ADMIN
+
+    def write(self, party, name, key):
+        outcome = self.main.call(party, lambda client: client.put(name, key, "step-%d" % (self.model.now + 1)))
+        self.written_at = time.monotonic()
+        return outcome
+
+    def delete(self, party, name, key):
+        return self.main.call(party, lambda client: client.delete(name, key))
+
+    def erase(self, party, name, subject):
+        return self.main.call(
+            party, lambda client: (client.erase_groups if subject in GROUPS else client.erase)(name, [subject]))
+
+    def expire(self):
+        time.sleep(max(0, self.written_at + NUMBERS[SHORT_RETENTION] + 1.1 - time.monotonic()))
+        return max(self.command("expire", "--max-rate", "unlimited", site=site)
+                   for site in (self.main, self.spare) if site)
+
+    def grant(self, service, target, rights):
+        return self.command("grant", "add", service, self.main.name_of(target), rights,
+                            "--purpose", purpose(service), "--until", UNTIL)
+
+    def revoke_grant(self, service, target):
+        return self.command("grant", "rm", service, self.main.name_of(target))
+
+    def revoke_certificate(self, party):
+        return self.command("cert", "revoke", self.authority.certs[party])
+
+    def set(self, name, setting, value):
+        return self.command("collection", "set", name, "--" + setting, value, "--yes")
+
+    def hold(self, case, name, subject):
+        return self.command("hold", "add", case, name, *selection(subject))
+
+    def release(self, case):
+        return self.command("hold", "release", case, "--yes")
+
+    def drop(self, name):
+        return self.command("collection", "drop", name, "--yes")
+
+    def undrop(self, name):
+        return self.command("collection", "undrop", name, "--yes",
+                            *(["--take-over"] if name in self.model.main.collections else []))
+
+    def back_up(self):
+        return self.command("backup", "backups", *self.key, party=self.job("backup"))
+
+    def restore(self, name, point, *options):
+        return self.command("restore", "backups", name, *options, *self.key, "--yes",
+                            *(() if point == "latest" else ("--point", point)))
+
+    def take_over(self, name, point):
+        return self.restore(name, point, "--take-over")
+
+    def restore_keys(self, name, point, subject):
+        outcome = self.restore(name, point, *selection(subject))
+        self.written_at = time.monotonic()
+        return outcome
+
+    def restore_cluster(self):
+        return self.command("restore", "backups", *self.key, "--yes")
+
+    def mirror(self):
+        self.spare = self.spare or Cluster(self.clusters, self.authority, "second-")
+        for name in self.model.outdated():
+            self.command("collection", "drop", name, "--yes", site=self.spare)
+        return self.command("mirror", "--to", self.spare.seeds, "--to-certs", self.authority.certs[ADMIN], "--once",
+                            *(["--take-over"] if self.model.mirror_takes_over() else []), party=self.job("mirror"))
+
+    def promote(self):
+        self.main, self.spare = self.spare, self.main
+        return self.command("mirror", "--promote", "--yes")
+
+    def stop(self, role, node):
+        getattr(self, role).nodes[node].kill()
+        return 0
+
+    def start(self, role):
+        """No repair follows, so the node keeps what it has missed."""
+        getattr(self, role).nodes[getattr(self.model, role).down].start()
+        return 0
+
+    def lose(self):
+        self.main.destroy()
+        self.main = Cluster(self.clusters, self.authority, "step-%d-" % (self.model.now + 1))
+        return 0
+
+
+def selection(subject):
+    return () if subject == "all" else ("--group", subject) if subject in GROUPS else (subject,)
+
+
+def play(clusters, authority, steps):
+    """Takes the steps on new clusters, and returns the model's last state."""
+    with Sandbox() as sandbox:
+        os.environ["KHO_LIBRARY"] = os.path.join(os.path.dirname(BIN), "lib", "libkho.so.1")
+        world = World(clusters, authority)
+        for count, step in enumerate(steps, 1):
+            try:
+                world.take(step)
+            except Exception as error:
+                for data, log in sandbox.logs().items():
+                    say("the log of %s ends with:\n%s" % (data, "\n".join(log.splitlines()[-3:])))
+                raise AssertionError("step %d, '%s', has failed: %s\nTo repeat it, add --set 'replay=%s'" % (
+                    count, " ".join(step), error, unparse(steps[:count]))) from error
+        return world.model
