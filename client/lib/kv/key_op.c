@@ -235,15 +235,17 @@ static int key_op_precise_status(const struct client *client, const struct key_o
 }
 
 /* A key op whose replicas are known to be down fails without a request, so no node can tell the
- * client that the map has moved the key. If none of the replicas has sent anything for
- * KEY_OP_SILENCE_NS, this function therefore requests a newer map. */
+ * client that the map has moved the key. If no connected replica has sent anything for
+ * KEY_OP_SILENCE_NS, this function therefore requests a newer map. A removed node that has been
+ * reinitialised responds to every HELLO, but is never connected. */
 static void key_op_suspect_map(struct client *client, const struct key_op *key_op,
                                struct kho_now now)
 {
     if (key_op->phase < KEY_OP_QUERY || key_op->replica_ops == NULL)
         return;
     for (struct replica_op *r = replica_ops_begin(key_op); r < replica_ops_end(key_op); r++)
-        if (now.mono_ns < r->session->last_received_ns + KEY_OP_SILENCE_NS)
+        if (r->session->state == SESSION_UP &&
+            now.mono_ns < r->session->last_received_ns + KEY_OP_SILENCE_NS)
             return;
     (void)routing_refresh(client, now);
 }

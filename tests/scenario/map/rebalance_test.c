@@ -128,6 +128,40 @@ static void test_idle_client_with_removed_replicas(void **state)
     story_end(s);
 }
 
+/* The only replica that an idle client knows has been removed, and an empty node responds at its
+ * address. The client's failed get makes it fetch the new map. */
+static void test_idle_client_with_reinitialised_replica(void **state)
+{
+    struct cluster_options options;
+    char key[16];
+    unsigned number = 0;
+    (void)state;
+    cluster_options_init(&options);
+    options.replicas = 1;
+    options.clients = 2;
+    options.partitions = 16;
+    struct story *s = story_begin(&options, 13);
+    struct sim_client *idle = &s->cluster->clients[1];
+    do
+        snprintf(key, sizeof key, "k%u", number++);
+    while (cluster_map_replica(&options, raw_partition(s->cluster, key), 0) != 2);
+    assert_int_equal(story_write(s, idle, CLIENT_PUT, key, "value", NULL, 0).status, 0);
+    story_fill(s, "r", 40);
+    story_expect_filled(s, idle, "r", 40); /* it is now connected to all nodes */
+    story_run_ms(s, 20000);
+    drain(s, "n2");
+    assert_int_equal(story_repair(s, NULL), 0);
+    assert_int_equal(change_node(s, KHO_NODE_REMOVE, "n2", NULL), 0);
+    node_kill(&s->nodes[2]);
+    node_wipe(&s->nodes[2]);
+    node_start(&s->nodes[2]);
+    story_run_ms(s, 1000);
+    assert_int_equal(story_read(s, idle, CLIENT_GET, key, 20000).status, KHO_EUNAVAILABLE);
+    story_run_ms(s, 1000);
+    assert_int_equal(story_read(s, idle, CLIENT_GET, key, 20000).status, 0);
+    story_end(s);
+}
+
 /* A node is removed while it is down, and then runs again with its old map. A new client gets that
  * map from it. Of the three replicas of a key in that map, one is the removed node, one is lost,
  * and only one has the current map. The client adopts that map at once, instead of waiting
@@ -360,6 +394,7 @@ int main(void)
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(test_joins),
         cmocka_unit_test(test_idle_client_with_removed_replicas),
+        cmocka_unit_test(test_idle_client_with_reinitialised_replica),
         cmocka_unit_test(test_first_map_from_removed_node),
         cmocka_unit_test(test_two_removed_seeds),
         cmocka_unit_test(test_fastest_seed_is_removed),
