@@ -502,6 +502,8 @@ static int member_raise_replicas(struct client *client, struct member *member,
     uint16_t *target = client_allocate(client, (size_t)p->partitions * p->width * sizeof *target);
     if (target == NULL)
         return -ENOMEM;
+    for (uint32_t i = 0; i < p->node_count; i++)
+        routing_update_machine(client, &parts->nodes[i]);
     int rc = member_target_table(client, member, parts, target);
     for (uint32_t partition = 0; rc == 0 && partition < p->partitions; partition++) {
         uint16_t *row = parts->table + (size_t)partition * p->width;

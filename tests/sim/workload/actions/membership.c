@@ -205,7 +205,7 @@ static struct kho_node_change pick_change(struct workload *w, const struct map *
                                      .verb = KHO_NODE_SET,
                                      .name = candidates.member->name,
                                      .weight = (unsigned)rng_between(&w->admin_rng, 1, 3)};
-    bool drainable = candidates.active_count > map->width;
+    bool drainable = candidates.active_count > kho_max(map->width, w->plan.replicas_goal);
     enum kho_node_verb verb = pick_verb(w, &candidates, drainable);
     switch (verb) {
     case KHO_NODE_DRAIN:
@@ -243,7 +243,7 @@ static bool change_replica_count(struct workload *w, struct sim_client *sim_clie
     bool cancels = map_is_widening(map);
     if (!cancels && map->replicas >= w->plan.replicas_goal)
         return false;
-    if (rng_below(&w->admin_rng, cancels ? 8 : 2) != 0)
+    if (rng_below(&w->admin_rng, cancels ? 4 : 2) != 0)
         return false;
     const struct kho_node_change change = {.struct_size = sizeof change,
                                            .verb = KHO_NODE_SET_REPLICAS,
