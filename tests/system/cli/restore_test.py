@@ -287,6 +287,8 @@ def test_killed_restore_resumes_and_nothing_expires_or_is_backed_up_meanwhile(ol
     assert target.reads("people") == 10
     refused(target.back_up(expect=6), "EFOREIGN", "not finished")
     assert points() == saved
+    assert json.loads(target.kho("status", "--json", "--deadline", "20s", expect=8).out)["next"]["code"] == \
+        "restore_incomplete"
 
     assert target.restore() == {"people": "finished", "second": "copy"}
     for name in "people", "second":
