@@ -75,10 +75,9 @@ def query(prometheus_port, expression):
 
 
 def firing(prometheus_port):
-    """Returns the alerts about failures. The others depend on the test machine's disk, and on a
-    repair daemon."""
+    """Returns the alerts about failures. The others depend on the test machine's disk."""
     return {(sample["metric"]["alertname"], sample["metric"].get("node")) for sample in
-            query(prometheus_port, 'ALERTS{alertstate="firing", alertname!~"Kho(Disk|Commits|Repair).*"}')}
+            query(prometheus_port, 'ALERTS{alertstate="firing", alertname!~"Kho(Disk|Commits).*"}')}
 
 
 def start_prometheus(prometheus_port, instances):
@@ -274,7 +273,7 @@ def test_prometheus_feeds_the_dashboard_and_fires_the_alerts(clusters):
     say("killing two nodes fires the alerts for them and for the cluster")
     cluster.kill("b", "c")
     wait_for_health(port, "unavailable", 503)
-    expected = {("KhoUnavailable", None), ("KhoNodeDown", "b"), ("KhoNodeDown", "c")}
+    expected = {("KhoUnavailable", None), ("KhoDegraded", None), ("KhoNodeDown", "b"), ("KhoNodeDown", "c")}
     wait_for("exactly the alerts %s" % expected, lambda: firing(prometheus_port) == expected, WAIT)
     check_metrics(port)
     prometheus.stop(within=WAIT)
