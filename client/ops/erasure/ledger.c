@@ -439,17 +439,6 @@ int ledger_apply_to_trash(struct ledger *ledger, struct connection *connection, 
     return status;
 }
 
-int ledger_enforce(struct connection *connection, uint64_t dataset, const char *name,
-                   const struct ops_observer *observer, uint64_t *erased, struct ops_error *error)
-{
-    struct ledger ledger = {0};
-    int status = ledger_load(&ledger, connection, dataset, error);
-    if (status == 0)
-        status = ledger_apply(&ledger, connection, name, observer, erased, error);
-    ledger_fini(&ledger);
-    return status;
-}
-
 void ledger_note_deletion(struct ledger *ledger, const void *key, size_t key_len)
 {
     if (ledger->noted == NULL)

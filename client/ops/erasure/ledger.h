@@ -61,9 +61,6 @@ int ledger_apply(struct ledger *ledger, struct connection *connection, const cha
 /* Works like ledger_apply(), for each of the data set's ordinary collections in the trash. */
 int ledger_apply_to_trash(struct ledger *ledger, struct connection *connection, uint64_t dataset,
                           const struct ops_observer *observer, struct ops_error *error);
-/* Applies the ledgers of the data set `dataset`, in the same cluster, to the collection `name`. */
-int ledger_enforce(struct connection *connection, uint64_t dataset, const char *name,
-                   const struct ops_observer *observer, uint64_t *erased, struct ops_error *error);
 
 /* --- For a copy that follows its source --------------------------------------------------------
  */

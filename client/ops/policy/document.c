@@ -115,17 +115,6 @@ void policy_remove_grants(struct kho_policy *policy, const char *name)
     policy->grant_count = kept;
 }
 
-void policy_remove(struct kho_policy *policy, const char *name)
-{
-    struct kho_collection_info *collection = policy_collection(policy, name);
-    if (collection == NULL)
-        return;
-    policy_remove_grants(policy, name);
-    free((char *)collection->name);
-    const struct kho_collection_info *last = &policy->collections[--policy->collection_count];
-    memmove(collection, collection + 1, (size_t)(last - collection) * sizeof *collection);
-}
-
 void policy_remove_security(struct kho_policy *policy)
 {
     policy->grant_count = policy->limit_count = 0;

@@ -28,8 +28,6 @@ struct kho_collection_info *policy_add_collection(struct kho_policy *policy,
                                                   const struct kho_collection_info *collection);
 /* Removes the grants on a collection. */
 void policy_remove_grants(struct kho_policy *policy, const char *name);
-/* Removes a collection, if the policy has it, and its grants. */
-void policy_remove(struct kho_policy *policy, const char *name);
 /* Removes all but the collections, which is what an insecure cluster can take. */
 void policy_remove_security(struct kho_policy *policy);
 
