@@ -27,6 +27,11 @@ static void print_totals(const struct args *args, const struct export_counts *co
     if (counts->invalid + counts->failed > 0)
         report_message("%s %s omitted", human_count(counts->invalid + counts->failed, &count),
                        counts->invalid + counts->failed == 1 ? "record was" : "records were");
+    if (counts->enveloped > 0)
+        report_message("%s value%s written as {\"kho_key\": KEY, \"kho_value\": VALUE}; if a "
+                       "member other than \"id\" has the key, name it with --key",
+                       human_count(counts->enveloped, &count),
+                       counts->enveloped == 1 ? " was" : "s were");
     if (counts->other_keys > 0)
         report_message("%s record%s will get another key when this is imported, because the key "
                        "field (--key) differs from the stored key",
@@ -87,7 +92,8 @@ static const struct option_spec export_options[] = {
     {"format", "FORMAT",
      "deb822, json, jsonl, csv, tsv, lines or records (default: guessed from the name of FILE)."},
     {"key", "FIELD",
-     "Check that this field, which an import will use, contains each record's key."},
+     "The field with each record's key, which an import will use. Without this option, a JSON "
+     "value whose \"id\" is not its key is written together with the key."},
     {"header", "ROW", "CSV: the header row (default: as imported, or else column1,column2,...)."},
     {"delimiter", "CHAR",
      "CSV: the delimiter that the stored rows use, if no import has recorded one (default: "

@@ -85,6 +85,11 @@ static inline bool format_is_csv(const struct format *format)
     return format == &format_csv || format == &format_tsv;
 }
 
+/* A JSON value that does not contain its key is exported in an *envelope*, an object with these two
+ * members. The key is a string in the form of key_escape(). An import removes the envelope. */
+#define JSON_ENVELOPE_KEY   "kho_key"
+#define JSON_ENVELOPE_VALUE "kho_value"
+
 static inline bool format_is_json(const struct format *format)
 {
     return format == &format_json || format == &format_jsonl;

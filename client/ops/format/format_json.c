@@ -2,7 +2,7 @@
  * another) or as the elements of a top-level array. An import accepts both forms, whether the
  * format is "json" or "jsonl". The value is the record's text, unaltered. The key is the string or
  * number that --key names, by default the member "id": a string is decoded, and a number is taken
- * as it is written.
+ * as it is written. An envelope (format.h) gives both the key and the value.
  *
  * The scanner only follows strings and brackets to find where a record ends, so an array of any
  * size needs the memory of one element. The syntax is checked once the record is complete.
@@ -14,9 +14,11 @@
 
 #include <ctype.h>
 #include <errno.h>
+#include <string.h>
 
 #include <kho/error.h>
 
+#include "client/ops/base/escape.h"
 #include "client/ops/format/format_json_text.h"
 
 enum json_mode {
@@ -150,6 +152,28 @@ static bool json_scan(struct splitter *s)
     return complete ? end_record(s, s->end, s->end) : end_broken_record(s, s->end);
 }
 
+/* Returns true if valid JSON is an envelope. It then sets the record's key and value. */
+static bool envelope_open(struct splitter *s, struct json_text text, struct format_record *record)
+{
+    struct json_text key, value;
+    struct key_text escaped;
+    if (memmem(record->value, record->value_len, JSON_ENVELOPE_KEY, strlen(JSON_ENVELOPE_KEY)) ==
+            NULL ||
+        json_text_find(text, JSON_ENVELOPE_KEY, &key) != 1 || *key.begin != '"' ||
+        json_text_find(text, JSON_ENVELOPE_VALUE, &value) != 1)
+        return false;
+    ssize_t len = json_text_decode(key, (uint8_t *)escaped.text, sizeof escaped.text);
+    if (len < 0 || (size_t)len >= sizeof escaped.text)
+        return false;
+    escaped.text[len] = '\0';
+    len = key_unescape(escaped.text, s->key, KHO_KEY_MAX);
+    if (len <= 0 || splitter_set_key(s, record, s->key, (size_t)len) != 1)
+        return false;
+    record->value = value.begin;
+    record->value_len = (size_t)(value.end - value.begin);
+    return true;
+}
+
 static int json_key(struct splitter *s, struct format_record *record)
 {
     struct json_text text = {record->value, record->value + record->value_len}, key;
@@ -169,6 +193,8 @@ static int json_key(struct splitter *s, struct format_record *record)
         return splitter_fail(s, record->line, KHO_EMALFORMED,
                              "invalid JSON at byte %zu of the record that begins here: %s",
                              offset + 1, error);
+    if (envelope_open(s, text, record))
+        return 1;
     ssize_t rc = json_text_find(text, path, &key);
     if (rc == 0)
         return splitter_fail(s, record->line, KHO_EMALFORMED,

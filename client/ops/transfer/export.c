@@ -38,6 +38,11 @@ static void write_out(struct exporting *ex, const void *bytes, size_t len)
         ex->write_error = errno != 0 ? -errno : -EIO;
 }
 
+static void write_text(struct exporting *ex, const char *text)
+{
+    write_out(ex, text, strlen(text));
+}
+
 /* Writes the header row of csv or tsv. If the names of the columns are not known, it writes
  * `columns` generated names: column1, column2 and so on. */
 static void write_header(struct exporting *ex, size_t columns)
@@ -76,13 +81,43 @@ static void report_record(struct exporting *ex, const struct kho_result *result,
     ex->options->failed(ex->options->arg, &failure);
 }
 
-/* Returns true if the value begins like a JSON object or array. A CSV row normally does not. */
-static bool starts_like_json(const struct format_record *record)
+static bool is_json(const struct format_record *record)
 {
-    for (size_t i = 0; i < record->value_len; i++)
-        if (!json_text_is_space(record->value[i]))
-            return record->value[i] == '{' || record->value[i] == '[';
-    return false;
+    size_t offset;
+    return record->value_len > 0 &&
+           json_text_check((struct json_text){record->value, record->value + record->value_len},
+                           &offset) == NULL;
+}
+
+/* Writes the start of a record's envelope (format.h). */
+static void write_envelope(struct exporting *ex, const struct format_record *record)
+{
+    struct key_text text;
+    write_text(ex, "{\"" JSON_ENVELOPE_KEY "\": \"");
+    /* The escaped key has no control characters, so only these two need a backslash. */
+    for (const char *at = key_escape(record->key, record->key_len, &text); *at != '\0'; at++) {
+        write_out(ex, "\\", *at == '"' || *at == '\\');
+        write_out(ex, at, 1);
+    }
+    write_text(ex, "\", \"" JSON_ENVELOPE_VALUE "\": ");
+    ex->counts.enveloped++;
+}
+
+/* Reports a record that the format cannot hold. `json` tells whether its value is valid JSON. */
+static void omit_record(struct exporting *ex, const struct kho_result *result, bool json)
+{
+    char cause[FORMAT_MESSAGE_MAX + 80];
+    ex->counts.invalid++;
+    if (json == format_is_json(ex->format))
+        snprintf(cause, sizeof cause,
+                 "omitted, because it is not a valid %s record: %s; try another --format",
+                 ex->format->name, ex->validator.message);
+    else
+        snprintf(cause, sizeof cause,
+                 "omitted, because its value is %sJSON, and an export does not convert values; use "
+                 "--format %s, or --format records for any values",
+                 json ? "" : "not ", json ? "jsonl" : "csv for CSV rows");
+    report_record(ex, result, cause);
 }
 
 static void export_record(struct exporting *ex, const struct kho_result *result)
@@ -103,21 +138,18 @@ static void export_record(struct exporting *ex, const struct kho_result *result)
         record.value_len--;
     enum format_fit fit = ex->format == &format_records ? FORMAT_FITS /* it can hold any bytes */
                                                         : format_fit(&ex->validator, &record);
-    if (fit == FORMAT_INVALID) {
-        char cause[FORMAT_MESSAGE_MAX + 80];
-        ex->counts.invalid++;
-        snprintf(cause, sizeof cause,
-                 "omitted, because it is not a valid %s record: %s; try another --format",
-                 ex->format->name, ex->validator.message);
-        if (format_is_json(ex->format) && !starts_like_json(&record))
-            snprintf(
-                cause, sizeof cause,
-                "omitted, because its value is not a JSON object, and an export does not convert "
-                "values; use --format csv for CSV rows, or --format records for any values");
-        report_record(ex, result, cause);
+    bool json = fit != FORMAT_FITS && is_json(&record);
+    /* With its envelope, the record must still be small enough for an import. */
+    bool enveloped = json && format_is_json(ex->format) && ex->options->key_field == NULL &&
+                     record.value_len <= KHO_VALUE_MAX - 2 * KEY_TEXT_MAX;
+    /* A JSON object may happen to parse as a CSV row, but its key column is then wrong. */
+    if (json && format_is_csv(ex->format) && (*record.value == '{' || *record.value == '['))
+        fit = FORMAT_INVALID;
+    if (fit == FORMAT_INVALID && !enveloped) {
+        omit_record(ex, result, json);
         return;
     }
-    ex->counts.other_keys += fit == FORMAT_OTHER_KEY;
+    ex->counts.other_keys += fit == FORMAT_OTHER_KEY && !enveloped;
     if (ex->header_due)
         write_header(ex, ex->validator.csv.columns);
     if (ex->format == &format_json)
@@ -125,11 +157,14 @@ static void export_record(struct exporting *ex, const struct kho_result *result)
     uint8_t prefix[FORMAT_PREFIX_MAX];
     if (ex->format->write_prefix != NULL)
         write_out(ex, prefix, ex->format->write_prefix(&record, prefix));
+    if (enveloped)
+        write_envelope(ex, &record);
     if (ex->format == &format_jsonl)
         write_json_line(ex, record.value, record.value + record.value_len);
     else
         write_out(ex, record.value, record.value_len);
-    write_out(ex, ex->format->separator, strlen(ex->format->separator));
+    write_out(ex, "}", enveloped);
+    write_text(ex, ex->format->separator);
     ex->counts.records++;
     ex->counts.bytes += result->value_len;
 }

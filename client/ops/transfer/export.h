@@ -29,6 +29,7 @@ struct export_counts {
     uint64_t records, bytes; /* how much was written */
     uint64_t invalid;        /* records omitted because the format cannot hold their values */
     uint64_t failed;         /* records omitted because they could not be read */
+    uint64_t enveloped;      /* JSON values that were written in an envelope with their key */
     uint64_t other_keys;     /* records that an import would store under a different key */
 };
 

@@ -248,7 +248,7 @@ def test_value_that_the_format_cannot_represent_is_skipped_and_reported(cluster)
         "the skipped record is reported: %s" % result
     assert Path(path("odd.jsonl.part")).read_bytes().count(b"\n") == 2, "the other records are exported"
     cluster.kho("put", "unfit", "renamed", '{"id":"other"}')
-    assert "another key" in cluster.kho("export", "unfit", path("odd.jsonl"), expect=6).text, \
+    assert "another key" in cluster.kho("export", "unfit", path("odd.jsonl"), "--key", "id", expect=6).text, \
         "a value that contains a different key is reported"
 
 

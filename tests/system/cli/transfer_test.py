@@ -201,3 +201,24 @@ def test_first_csv_import_succeeds_while_the_map_authority_is_down(clusters):
     result = cluster.kho("import", "rows", write("rows.csv", b"id,name\n1,a\n"), "--deadline", "3s")
     assert "warning: the records were imported" in result.text, "the lost header is reported: %s" % result
     assert records(cluster, "rows") == {"1": "1,a"}
+
+
+@pytest.mark.quick
+def test_json_values_without_their_keys_survive_an_export_and_an_import(cluster):
+    values = {"001": '{"name": "Lan", "province": "HN"}', 'Hà"\\%': '[{"id": 1}]', "plain": '{"id": "plain"}',
+              "other": '{"id": 7}', "number": "1e999", "nested": '{"kho_key": "x", "kho_value": 1}'}
+    cluster.kho("collection", "create", "documents")
+    cluster.admit("documents")
+    for key, value in values.items():
+        cluster.kho("put", "documents", key, value)
+    cluster.kho("put", "documents", "%00%FF", "null", "--escaped")
+    for name in "jsonl", "json":
+        assert "6 values were written as" in cluster.kho("export", "documents", "documents." + name).text
+        cluster.kho("import", name + "-copy", "documents." + name, "--create")
+        assert all(cluster.kho("get", name + "-copy", key).out.decode() == values[key] for key in values)
+        assert cluster.kho("get", name + "-copy", "%00%FF", "--escaped").out == b"null"
+    lines = read("documents.jsonl").decode().splitlines()
+    assert '{"kho_key": "001", "kho_value": %s}' % values["001"] in lines and values["plain"] in lines
+    assert len(json.loads(read("documents.json"))) == len(lines) == 7
+    assert "--format jsonl" in cluster.kho("export", "documents", "documents.csv", expect=6).text
+    assert not os.path.exists(path("documents.csv")), "JSON text is not passed off as CSV"
