@@ -81,6 +81,11 @@ void shard_start(struct shard *shard, const struct file_found *files, size_t cou
         audit_log_start(shard->audit, files, count);
 }
 
+uint64_t shard_key_room(const struct shard *shard)
+{
+    return store_key_room(shard->store);
+}
+
 bool shard_secured(const struct shard *shard)
 {
     return shard->options.crypto != NULL;
@@ -161,6 +166,8 @@ void shard_disconnected(struct shard *shard, int32_t conn, struct kho_now now)
 void shard_completed(struct shard *shard, struct op *op, struct kho_now now)
 {
     shard->server.shared.now = now;
+    if (op->kind == OP_SPACE && op->result >= 0 && shard->audit != NULL)
+        audit_log_set_disk_free(shard->audit, op->offset);
     if (op->owner == OP_OWNER_STORE) {
         health_op_completed(op);
         store_completed(shard->store, op, now);
@@ -252,6 +259,7 @@ void shard_report_tls(struct shard *shard, uint64_t handshakes_failed, bool cert
 void shard_tune(struct shard *shard, const struct shard_tuning *tuning)
 {
     shard->options.audit_bytes_max = tuning->audit_bytes_max;
+    shard->options.reserve_bytes = tuning->reserve_bytes;
     store_tune(shard->store, tuning);
 }
 

@@ -42,6 +42,8 @@ int shard_create(const struct shard_options *options, struct shard **ret_shard);
  * phase acts like a crash, and the caller must ensure that no op's buffer is accessed
  * afterwards. */
 void shard_destroy(struct shard *shard);
+/* Returns how many more keys fit into the shard's memory. The shard need not have started. */
+uint64_t shard_key_room(const struct shard *shard);
 
 /* Reads the master key's id from the contents of the file "audit-state". Returns 1 and sets *ret_id
  * on success. The errors are KHO_EMALFORMED, KHO_ECHECKSUM and KHO_EVERSION. */

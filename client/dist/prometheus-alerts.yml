@@ -66,9 +66,8 @@ groups:
 
       - alert: KhoDiskFilling
         expr: >-
-          kho_node_disk_free_bytes / kho_node_disk_size_bytes < 0.1
-          or kho_node_disk_free_bytes / kho_node_disk_size_bytes < 0.4
-          and predict_linear(kho_node_disk_free_bytes[6h], 4 * 86400) < 0
+          kho_node_disk_percent >= 90 or kho_node_disk_percent > 60
+          and predict_linear(kho_node_disk_free_bytes[6h], 4 * 86400) < kho_node_disk_reserve_bytes
         for: 30m
         labels: {severity: warning}
         annotations:
@@ -76,11 +75,11 @@ groups:
           runbook_url: file:///usr/share/doc/kho-tools/node/doc/runbook.md#khodiskfilling
 
       - alert: KhoMemoryFilling
-        expr: kho_node_index_bytes / kho_node_memory_limit_bytes > 0.7
-        for: 30m
+        expr: kho_node_memory_percent >= 80
+        for: 5m
         labels: {severity: warning}
         annotations:
-          summary: The index of node {{ $labels.node }} takes over 70 % of its memory.
+          summary: A shard of node {{ $labels.node }} has used 80 % of its memory for keys.
           runbook_url: file:///usr/share/doc/kho-tools/node/doc/runbook.md#khomemoryfilling
 
       - alert: KhoCommitsSlow
@@ -101,7 +100,7 @@ groups:
           runbook_url: file:///usr/share/doc/kho-tools/node/doc/runbook.md#khorequestsdenied
 
       - alert: KhoAuditBacklog
-        expr: kho_node_audit_backlog_bytes / kho_node_audit_limit_bytes >= 0.25
+        expr: kho_node_audit_percent >= 25
         for: 5m
         labels: {severity: critical}
         annotations:

@@ -145,7 +145,7 @@ bool audit_log_publish(struct audit_log *log, uint64_t next)
 /* Returns the size at which a file is closed. Recovery reads at most about that much. */
 static uint64_t file_bytes_max(const struct audit_log *log)
 {
-    uint64_t limit = log->options->audit_bytes_max;
+    uint64_t limit = audit_log_limit(log);
     return kho_max(kho_min(limit / 32, 32u << 20), limit / (AUDIT_FILES_MAX / 2));
 }
 
@@ -319,9 +319,23 @@ bool audit_log_ready(const struct audit_log *log, uint32_t keys, struct kho_now 
            audit_buffer_has_room(&log->buffer, keys * AUDIT_KEY_BYTES_MAX + EVENT_RESERVE_BYTES);
 }
 
-uint64_t audit_log_space(const struct audit_log *log)
+void audit_log_set_disk_free(struct audit_log *log, uint64_t free_bytes)
 {
-    uint64_t limit = log->options->audit_bytes_max;
+    uint64_t reserve = log->options->reserve_bytes;
+    uint64_t least = kho_max(reserve / 8 / log->options->shard_count, 1u << 20);
+    if (free_bytes >= reserve / 4 * 3 || !is_active(log))
+        log->disk_limit = UINT64_MAX;
+    else if (log->disk_limit == UINT64_MAX)
+        log->disk_limit = kho_max(log->bytes, least);
+}
+
+uint64_t audit_log_limit(const struct audit_log *log)
+{
+    return kho_min(log->options->audit_bytes_max, log->disk_limit);
+}
+
+uint64_t audit_log_space(const struct audit_log *log, uint64_t limit)
+{
     uint64_t used = log->bytes + log->writing.len + log->buffer.batch.len;
     return log->state.auditor_count > 0 ? limit - kho_min(limit, used) : UINT64_MAX;
 }
@@ -496,7 +510,7 @@ static bool file_is_unnecessary(const struct audit_log *log, const struct audit_
         return true;
     if (log->state.auditor_count > 0)
         return audit_retention_held(&log->state, file) == 0;
-    return log->bytes > log->options->audit_bytes_max / 4 * 3 ||
+    return log->bytes > kho_min(log->options->audit_bytes_max / 4 * 3, log->disk_limit) ||
            log->state.file_count > AUDIT_FILES_MAX / 4 * 3;
 }
 
@@ -550,6 +564,7 @@ int audit_log_create(const struct shard_options *options, struct shard_env *env,
     log->options = options;
     log->env = env;
     log->state.next = log->state.next_file = 1;
+    log->disk_limit = UINT64_MAX;
     const struct atomic_file_owner owner = {
         .env = env, .alignment = options->alignment, .submit = submit, .argument = log};
     atomic_file_init(&log->state_file, owner, FILE_AUDIT_STATE, AUDIT_HANDLE_STATE);
@@ -673,7 +688,7 @@ void audit_log_stats(const struct audit_log *log, uint64_t *stats)
         return;
     stats[STAT_audit_entries] = log->entries;
     stats[STAT_audit_bytes] = log->bytes;
-    stats[STAT_audit_limit_bytes] = log->options->audit_bytes_max;
+    stats[STAT_audit_limit_bytes] = audit_log_limit(log);
     stats[STAT_audit_dropped_blocks] = log->dropped_blocks;
     for (const struct audit_file *f = state->files; f < state->files + state->file_count; f++) {
         /* The sizes of a file's blocks are not known, so this uses their average. */
@@ -682,4 +697,5 @@ void audit_log_stats(const struct audit_log *log, uint64_t *stats)
             stats[STAT_audit_backlog_bytes] +=
                 f->bytes - f->bytes / (f->next - f->first) * (f->next - f->first - held);
     }
+    stats[STAT_audit_percent] = stat_percent(stats[STAT_audit_backlog_bytes], audit_log_limit(log));
 }

@@ -88,6 +88,7 @@ struct audit_log {
     struct audit_position *search_position;
 
     uint64_t bytes;       /* the total size of the audit files */
+    uint64_t disk_limit;  /* the size limit while the disk is short of space, else UINT64_MAX */
     uint64_t freed_bytes; /* the bytes freed since auditing.c last reset this counter */
     uint64_t entries, dropped_blocks;
     /* The list of audit files, and the sequence and hash of the last durable block. */
@@ -106,6 +107,10 @@ void audit_log_start(struct audit_log *log, const struct file_found *files, size
 void audit_log_completed(struct audit_log *log, struct op *op, struct kho_now now);
 /* Starts the writes that are due, and frees files. */
 void audit_log_step(struct audit_log *log, struct kho_now now);
+/* Keeps the log out of the disk's reserve. While less than 3/4 of the reserve is free, the log
+ * stays at the size that it had, or grows to an eighth of the reserve. That leaves space for
+ * deletes, which stop at half of it. */
+void audit_log_set_disk_free(struct audit_log *log, uint64_t free_bytes);
 uint64_t audit_log_deadline(const struct audit_log *log);
 /* Writes a last block that has AUDIT_BLOCK_STOP, and then reaches AUDIT_STOPPED. It has no
  * effect during recovery. */
@@ -133,8 +138,10 @@ bool audit_log_failing(const struct audit_log *log);
  * no entry has waited for the disk for AUDIT_WINDOW_MS. If it is false and the log is not failing,
  * it becomes true after one of the log's ops has completed. */
 bool audit_log_ready(const struct audit_log *log, uint32_t keys, struct kho_now now);
-/* Returns the bytes left below the size limit, or UINT64_MAX if old blocks may be dropped. */
-uint64_t audit_log_space(const struct audit_log *log);
+/* Returns the size limit: options.audit_bytes_max, or less while the disk is short of space. */
+uint64_t audit_log_limit(const struct audit_log *log);
+/* Returns the bytes left below `limit`, or UINT64_MAX if old blocks may be dropped. */
+uint64_t audit_log_space(const struct audit_log *log, uint64_t limit);
 
 /* --- Reading ---------------------------------------------------------------------------------- */
 

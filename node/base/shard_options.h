@@ -28,6 +28,7 @@ struct shard_options {
     /* The limit on connections of ordinary clients; the rest of the table is reserved for admins. 0
      * means 7/8 of connections_max, rounded up. */
     uint32_t clients_max;
+    uint32_t files_max;   /* the shard's part of the limit on open files; 0 if it is unknown */
     uint32_t commits_max; /* the limit on commits in flight, 1 to 16 */
     /* A footer is written after this many records, at most 16,384 (footer.h). */
     uint32_t footer_entries;

@@ -10,13 +10,15 @@
 #include <sys/statvfs.h>
 #include <unistd.h>
 
-#include "node/base/shard_options.h"
+#include "node/shard.h"
 
 static const uint64_t MIB = 1u << 20;
 
 /* A shard needs the segment that it writes to, the preallocated next one, and a full one that
  * compaction has yet to reclaim. */
 enum { SEGMENTS_PER_SHARD = 3 };
+/* A shard that holds fewer keys may refuse the largest values before it is 80 % full. */
+enum { KEYS_PER_SHARD_ADVISED = 2000000 };
 
 /* --- Memory ----------------------------------------------------------------------------------- */
 
@@ -135,8 +137,32 @@ static void limit_lower(struct capacity_limit *limit, uint64_t bytes, const char
     snprintf(limit->source, sizeof limit->source, "%s", source);
 }
 
-bool capacity_memory_fits(uint64_t memory_bytes, char *ret_text)
+/* Asks an idle shard how many keys it can take. Writes the result to `ret_text`. */
+static bool keys_suffice(const struct options *options, struct shard_options idle, char *ret_text)
 {
+    struct shard *shard;
+    uint64_t keys = 0;
+    /* A shard gets its audit log with its certificate, and some tables with its first records. */
+    uint64_t later = (options->certs[0] != '\0' ? SHARD_AUDIT_MEMORY : 0) +
+                     kho_min(idle.memory_max / 32, 8 * MIB);
+    idle.memory_max -= kho_min(later, idle.memory_max);
+    if (shard_create(&idle, &shard) == 0) {
+        keys = shard_key_room(shard);
+        shard_destroy(shard);
+    }
+    snprintf(ret_text, CAPACITY_TEXT_MAX,
+             "--memory of %llu MiB holds about %.1f million keys per shard%s",
+             (unsigned long long)(options->memory_bytes / MIB), (double)keys / 1e6,
+             keys < KEYS_PER_SHARD_ADVISED
+                 ? ", which suits only a trial; give each shard at least 256 MiB"
+                 : "");
+    return keys >= KEYS_PER_SHARD_ADVISED;
+}
+
+bool capacity_memory_fits(const struct options *options, const struct shard_options *shard,
+                          char *ret_text)
+{
+    uint64_t memory_bytes = options->memory_bytes;
     struct capacity_limit limit = capacity_cgroup_memory("/proc/self");
     bool cgroup = limit.bytes != UINT64_MAX;
     uint64_t cgroup_bytes = limit.bytes;
@@ -149,7 +175,7 @@ bool capacity_memory_fits(uint64_t memory_bytes, char *ret_text)
     if (getrlimit(RLIMIT_DATA, &process) == 0)
         limit_lower(&limit, process.rlim_cur, "the data segment limit (ulimit -d)");
     if (memory_bytes <= limit.bytes)
-        return true;
+        return keys_suffice(options, *shard, ret_text);
     snprintf(ret_text, CAPACITY_TEXT_MAX,
              "--memory is %llu MiB, but %s%s allows only %llu MiB: the node may be killed "
              "or stall before it reports that it is full; lower --memory",

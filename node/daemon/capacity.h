@@ -5,6 +5,7 @@
 #ifndef KHO_NODE_DAEMON_CAPACITY_H
 #define KHO_NODE_DAEMON_CAPACITY_H
 
+#include "node/daemon/options.h"
 #include "node/io/datadir.h"
 
 enum {
@@ -21,9 +22,11 @@ struct capacity_limit {
 /* Returns the lowest memory limit of this process's cgroup and its ancestors, for cgroup v1 and v2.
  * `proc` is the directory with the files `cgroup` and `mountinfo`, normally "/proc/self". */
 struct capacity_limit capacity_cgroup_memory(const char *proc);
-/* Returns true if `memory_bytes` is within the machine's memory and the limits on this process.
- * Otherwise it writes the cause and the remedy to `ret_text`, which has CAPACITY_TEXT_MAX bytes. */
-bool capacity_memory_fits(uint64_t memory_bytes, char *ret_text);
+/* Returns true if --memory is within the machine's memory and the limits on this process, and holds
+ * a useful number of keys. `shard` comes from options_shard(). `ret_text` (CAPACITY_TEXT_MAX bytes)
+ * gets that number, or else the cause and the remedy. */
+bool capacity_memory_fits(const struct options *options, const struct shard_options *shard,
+                          char *ret_text);
 
 /* Raises the limit of open files to the hard limit, and returns how many of the `wanted` clients it
  * allows. If the limit is too low, it writes a warning to `ret_text` (CAPACITY_TEXT_MAX bytes). */

@@ -268,11 +268,8 @@ static void engine_check(struct check *check)
 static void memory_check(struct check *check)
 {
     char text[CAPACITY_TEXT_MAX];
-    if (capacity_memory_fits(check->options->memory_bytes, text))
-        report(check, "memory", RESULT_OK, "--memory %s is within the machine's limits",
-               units_format_size(check->options->memory_bytes, text));
-    else
-        report(check, "memory", RESULT_WARNING, "%s", text);
+    bool fits = capacity_memory_fits(check->options, &check->shard, text);
+    report(check, "memory", fits ? RESULT_OK : RESULT_WARNING, "%s", text);
 }
 
 static bool may_lock_any_amount(void)

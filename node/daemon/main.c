@@ -178,10 +178,11 @@ static bool settings_reload_keys(void *argument, struct keyring *keyring)
     return master_keys_reload(&settings->options, &settings->datadir, &settings->node_key, keyring);
 }
 
-static void capacity_warn(const struct options *options, const struct datadir *datadir)
+static void capacity_warn(const struct options *options, const struct shard_options *shard,
+                          const struct datadir *datadir)
 {
     char text[CAPACITY_TEXT_MAX];
-    if (!capacity_memory_fits(options->memory_bytes, text))
+    if (!capacity_memory_fits(options, shard, text))
         logger_write(LEVEL_WARNING, "%s", text);
     for (uint32_t i = 0; i < datadir->identity.shard_count; i++)
         if (capacity_first_on_volume(datadir, i) &&
@@ -220,7 +221,7 @@ static int serve_datadir(struct settings *settings, int listen_fd, const char *a
     }
     datadir_id_text(&datadir->identity.incarnation, incarnation);
     units_format_size(options->memory_bytes, memory);
-    capacity_warn(options, datadir);
+    capacity_warn(options, shard, datadir);
     snprintf(serving, sizeof serving, "directory %s, incarnation %s, memory %s", options->data,
              incarnation, memory);
     switch (threads_run(&shards)) {

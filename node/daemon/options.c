@@ -5,6 +5,7 @@
 #include "node/daemon/options.h"
 
 #include <assert.h>
+#include <unistd.h>
 
 #include <internal/base/address.h>
 #include <internal/base/hash.h>
@@ -131,8 +132,8 @@ static const struct spec run_specs[] = {
     {{"shards", "N", "Refuse to start unless DIR has N shards."},
      KIND_NUMBER, FILE_AT_START, FIELD(shards), 1, DATADIR_SHARDS_MAX},
     {{"memory", "SIZE",
-      "Memory limit for index, cache and buffers, divided among the shards; at least 72M per "
-      "shard, or 100M with --certs. At the limit, new keys are refused. Default: 1G."},
+      "Memory limit for index, cache and buffers, divided among the shards; at least 80M per "
+      "shard, or 108M with --certs. At the limit, new keys are refused. Default: 1G."},
      KIND_SIZE, FILE_AT_START, FIELD(memory_bytes), 64 * MIB, 16384 * GIB},
     {{"connections", "N",
       "Clients served at once, 1 to 16384, plus 64 more for admins. At the limit, idle clients "
@@ -435,6 +436,7 @@ void options_shard(const struct options *options, uint32_t shards, struct shard_
     uint64_t memory = shard_memory(options, shards);
     ret_shard->memory_max =
         memory - kho_min(memory, tls_memory(options, ret_shard->connections_max));
+    ret_shard->files_max = (uint32_t)kho_min((uint64_t)sysconf(_SC_OPEN_MAX) / shards, UINT32_MAX);
     ret_shard->commits_max = (uint32_t)options->commits;
     ret_shard->empty_commit_ms = (uint32_t)options->empty_commit_ms;
     ret_shard->reserve_bytes = tuning.reserve_bytes;
@@ -453,13 +455,13 @@ struct io_engine_options options_engine(const struct options *options,
                                       .busy_poll_ns = options->busy_poll_us * 1000};
 }
 
-/* Returns the least --memory per shard, in MiB, with which the node can store records. */
+/* Returns the least --memory per shard, in MiB, with which a shard holds 100,000 keys. */
 static uint64_t shard_mib_min(const struct options *options)
 {
     uint64_t clients = options->connections != 0 ? options->connections : 256;
     uint64_t secured = SECURED_BYTES + tls_memory(options, clients + CAPACITY_ADMIN_CONNECTIONS);
     secured += secured / 15; /* shard_memory() subtracts 1/16 for overhead */
-    return 72 + (options->certs[0] != '\0' ? (secured + MIB - 1) / MIB : 0);
+    return 80 + (options->certs[0] != '\0' ? (secured + MIB - 1) / MIB : 0);
 }
 
 int options_shards_check(const struct options *options, uint32_t shards, char *error)

@@ -530,7 +530,8 @@ static int datadir_lock(const char *path, struct datadir *datadir, char *error)
         return -code;
     }
     int len = snprintf(text, sizeof text, "%d\n", (int)getpid());
-    if (ftruncate(fd, 0) != 0 || pwrite(fd, text, (size_t)len, 0) != len) {
+    /* Write first. On a full disk, the file could not get back a block that it has given up. */
+    if (pwrite(fd, text, (size_t)len, 0) != len || ftruncate(fd, len) != 0) {
         snprintf(error, DATADIR_ERROR_MAX, "%s/%s: cannot write the pid to the file: %s", path,
                  LOCK_NAME, strerror(errno));
         return -EIO;
@@ -544,7 +545,8 @@ static int file_add(const char *path, struct shard_dir *shard, const char *text,
     struct file_name name;
     struct stat st;
     if (!datadir_file_parse(text, &name)) {
-        if (inspecting) /* Warn only once: a node inspects its directory, then opens it. */
+        /* Warn only once: a node inspects its directory, then opens it. */
+        if (inspecting && strcmp(text, DATADIR_BALLAST) != 0)
             logger_write(LEVEL_WARNING, "%s/%s/%s is not a kho file and is ignored", path,
                          shard->name, text);
         return 0;

@@ -14,6 +14,7 @@
 enum { DATADIR_FORMAT = 2 };
 
 enum { DATADIR_ERROR_MAX = 1024, DATADIR_NAME_MAX = 40, DATADIR_SHARDS_MAX = 256 };
+#define DATADIR_BALLAST "ballast" /* a file in each shard's directory; see disk.c */
 
 struct identity {
     struct kho_id incarnation;

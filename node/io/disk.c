@@ -12,11 +12,13 @@
  *
  * Other programs can take all the space of the disk. The node must still be able to store the map
  * that deletes a collection, and the manifest that frees its segments. Each shard therefore holds
- * some *ballast* in a file without a name, and frees it in steps if one of these gets ENOSPC. */
+ * some *ballast* in a file, and frees it in steps if one of these gets ENOSPC. The file outlasts
+ * the process, so that nobody takes its space during a restart. */
 #include "node/io/disk.h"
 
 #include <errno.h>
 #include <fcntl.h>
+#include <sys/stat.h>
 #include <sys/statvfs.h>
 #include <sys/uio.h>
 #include <unistd.h>
@@ -55,9 +57,13 @@ struct disk {
     struct kho_now now;
     int ballast_fd; /* -1 until the file exists */
     uint64_t ballast_bytes;
+    /* The steps that manifests may still use: half of all, and one per map. They are written
+     * routinely, and would otherwise use up the ballast before an admin needs it. */
+    uint32_t manifest_steps;
 };
 
 static void job_ended(struct task *task, int result);
+static void ballast_refill(struct disk *disk, uint64_t free_bytes);
 
 struct disk *disk_create(struct io_engine *engine, const struct shard_dir *dir, struct queue *done)
 {
@@ -68,6 +74,7 @@ struct disk *disk_create(struct io_engine *engine, const struct shard_dir *dir, 
     disk->dir = dir;
     disk->done = done;
     disk->ballast_fd = -1;
+    ballast_refill(disk, 0); /* recovery may already need it */
     queue_init(&disk->pool);
     queue_init(&disk->waiting);
     return disk;
@@ -148,21 +155,33 @@ static void file_close(struct disk *disk, struct file *file)
 /* Takes as much of the missing ballast as `free_bytes` allows. The next call repeats a failure. */
 static void ballast_refill(struct disk *disk, uint64_t free_bytes)
 {
+    if (disk->ballast_fd < 0) {
+        struct stat file;
+        disk->ballast_fd = openat(disk->dir->fd, DATADIR_BALLAST,
+                                  O_WRONLY | O_CREAT | O_CLOEXEC | O_NOFOLLOW, 0600);
+        if (disk->ballast_fd < 0 || fstat(disk->ballast_fd, &file) != 0)
+            return;
+        free_bytes += (uint64_t)file.st_blocks * 512;
+    }
     uint64_t bytes = kho_min(BALLAST_BYTES, disk->ballast_bytes + free_bytes);
     bytes -= bytes % BALLAST_STEP;
-    if (bytes == disk->ballast_bytes)
+    if (bytes == disk->ballast_bytes || fallocate(disk->ballast_fd, 0, 0, (off_t)bytes) != 0)
         return;
-    if (disk->ballast_fd < 0)
-        disk->ballast_fd = openat(disk->dir->fd, ".", O_TMPFILE | O_WRONLY | O_CLOEXEC, 0600);
-    if (disk->ballast_fd >= 0 && fallocate(disk->ballast_fd, 0, 0, (off_t)bytes) == 0)
-        disk->ballast_bytes = bytes;
+    if (bytes == BALLAST_BYTES || disk->ballast_bytes == 0)
+        disk->manifest_steps = BALLAST_BYTES / BALLAST_STEP / 2;
+    disk->ballast_bytes = bytes;
 }
 
 /* Frees one step of the ballast if the op has lacked space and may use it. Returns true if so. */
 static bool ballast_release(struct disk *disk, const struct op *op, int result)
 {
-    if ((result != -ENOSPC && result != -EDQUOT) || disk->ballast_bytes == 0 ||
-        (op->name.kind != FILE_MAP && op->name.kind != FILE_MANIFEST))
+    if ((result != -ENOSPC && result != -EDQUOT) || disk->ballast_bytes == 0)
+        return false;
+    if (op->name.kind == FILE_MAP)
+        disk->manifest_steps++;
+    else if (op->name.kind == FILE_MANIFEST && disk->manifest_steps > 0)
+        disk->manifest_steps--;
+    else
         return false;
     disk->ballast_bytes -= BALLAST_STEP;
     return ftruncate(disk->ballast_fd, (off_t)disk->ballast_bytes) == 0;

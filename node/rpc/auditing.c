@@ -83,16 +83,17 @@ static void credit_freed(struct accounts *accounts, struct audit_log *log)
 
 static bool is_refused(const struct audit_log *log, const struct account *account)
 {
-    uint64_t space = audit_log_space(log), reserve = log->options->audit_bytes_max / 8;
+    uint64_t space = audit_log_space(log, audit_log_limit(log)), reserve = audit_log_limit(log) / 8;
     uint8_t role = account->principal.role;
     if (audit_log_failing(log))
         return true;
     if (KHO_MUTATION(audit_fails_open))
         return false;
-    /* An admin may use the reserved space. So may an auditor that has no entries charged to it. */
+    /* An admin may use the reserved space, of the disk too. So may an auditor that has no entries
+     * charged to it. */
     if (role == KHO_ROLE_ADMIN || (role == KHO_ROLE_AUDITOR && account->audit_bytes == 0) ||
         KHO_MUTATION(audit_no_reserve))
-        return space == 0;
+        return audit_log_space(log, log->options->audit_bytes_max) == 0;
     return space <= reserve ||
            (account->audit_bytes / SHARE_FACTOR > space - reserve && !KHO_MUTATION(audit_unfair));
 }

@@ -36,12 +36,6 @@ enum { RECLAIM_MIN_BYTES = 1 << 20 };
 /* One search for a connection to evict examines at most this many connections. */
 enum { EVICT_SEARCH_MAX = 64 };
 
-static uint32_t clients_max(const struct server *server)
-{
-    uint32_t table = server->options->connections_max;
-    return server->options->clients_max != 0 ? server->options->clients_max : table - table / 8;
-}
-
 static void log_limit(struct server *server)
 {
     if (server->shared.now.mono_ns < server->limit_log_ns)
@@ -49,7 +43,7 @@ static void log_limit(struct server *server)
     env_log(server->env, EVENT_WARNING,
             "all %u connections are in use (%llu evicted and %llu refused since the last warning "
             "of this kind); raise --connections",
-            clients_max(server), (unsigned long long)server->evictions,
+            server_clients_max(server), (unsigned long long)server->evictions,
             (unsigned long long)server->refusals);
     server->evictions = server->refusals = 0;
     server->limit_log_ns = server->shared.now.mono_ns + LOG_INTERVAL_NS;
@@ -65,7 +59,7 @@ static bool may_notify(const struct server *server)
         const struct conn *conn = KHO_CONTAINER_OF(link, struct conn, lru_link);
         draining += !conn->admitted && conn->phase == CONN_DRAINING;
     }
-    return 2 * draining < server->options->connections_max - clients_max(server);
+    return 2 * draining < server->options->connections_max - server_clients_max(server);
 }
 
 static void evict(struct server *server, struct conn *conn)
@@ -136,7 +130,7 @@ int admission_check(struct server *server, const struct account *account, bool a
     if (!buffers_available(&shared->budget, RESPONSE_BUFFER_SMALL, admin) &&
         !admission_reclaim_memory(server, account))
         return KHO_ENODEBUSY;
-    if (shared->admitted_count < clients_max(server) || admin || evict_one(server, account))
+    if (shared->admitted_count < server_clients_max(server) || admin || evict_one(server, account))
         return 0;
     server->refusals++;
     log_limit(server);
@@ -145,7 +139,7 @@ int admission_check(struct server *server, const struct account *account, bool a
 
 bool admission_restore_reserve(struct server *server)
 {
-    while (server->shared.admitted_count > clients_max(server))
+    while (server->shared.admitted_count > server_clients_max(server))
         if (!evict_one(server, NULL))
             return true;
     return false;

@@ -174,4 +174,10 @@ static inline uint64_t server_epoch(const struct server *server)
     return map != NULL ? map->epoch : 0;
 }
 
+static inline uint32_t server_clients_max(const struct server *server)
+{
+    uint32_t table = server->options->connections_max;
+    return server->options->clients_max != 0 ? server->options->clients_max : table - table / 8;
+}
+
 #endif

@@ -153,8 +153,6 @@ void store_evict(struct store *store, uint32_t collection, const struct wire_lis
  * bytes cannot be kept, because they are in the reserved buffer that other reads depend on. */
 void *store_read_retain(struct store *store, const struct store_read *read);
 void store_release_retained(struct store *store, void *kept);
-/* Returns the number of reads that wait for a buffer or the disk. Used by tests. */
-uint32_t store_reads_pending(const struct store *store);
 
 /* Finds the first entry of (collection, partition) at or after `from`, in fingerprint order.
  * Returns false if there is none. record_len excludes the key and the lineage, because the index
@@ -172,6 +170,8 @@ static inline uint32_t store_record_size_max(uint32_t record_len)
  * partition). If the table has no records, the digest is zero and the function returns false. */
 bool store_digest(const struct store *store, uint32_t collection, uint32_t partition,
                   struct wire_digest_entry *ret_digest);
+/* Returns how many more keys fit into the memory. A shard that serves no reads takes a few more. */
+uint64_t store_key_room(const struct store *store);
 /* Returns the size of a collection's records; see index_collection_bytes(). */
 uint64_t store_collection_bytes(const struct store *store, uint32_t collection);
 uint64_t store_collection_tombstones(const struct store *store, uint32_t collection);

@@ -119,11 +119,6 @@ void store_release_retained(struct store *store, void *kept)
     page_release(&store->reader, kept);
 }
 
-uint32_t store_reads_pending(const struct store *store)
-{
-    return store->reader.pending;
-}
-
 struct wire_list_entry store_list_entry(uint32_t partition, const struct index_entry *entry)
 {
     return (struct wire_list_entry){.partition = partition,
@@ -245,6 +240,21 @@ uint32_t store_markers(const struct store *store, struct wire_marker *ret, uint3
 
 /* --- Statistics ------------------------------------------------------------------------------- */
 
+/* Sets the statistics on the room that is left. It needs those on the index and the disk. */
+static void room_stats(const struct store_state *shared, uint64_t key_room, uint64_t *stats)
+{
+    const struct shard_options *options = &shared->options;
+    uint64_t index_bytes = stats[STAT_index_bytes], total = shared->disk_total;
+    stats[STAT_key_room] = key_room;
+    stats[STAT_memory_percent] =
+        stat_percent(index_bytes, index_bytes + key_room * INDEX_KEY_BYTES);
+    /* The disk fills in steps: all shards may create their next segments at the same time. */
+    uint64_t used = total - stats[STAT_disk_free] + options->shard_count * options->segment_bytes;
+    if (total > 0)
+        stats[STAT_disk_percent] =
+            stat_percent(used, total - kho_min(options->reserve_bytes, total));
+}
+
 void store_stats(const struct store *store, uint64_t *stats)
 {
     const struct store_state *shared = &store->shared;
@@ -298,6 +308,7 @@ void store_stats(const struct store *store, uint64_t *stats)
     stats[STAT_scrubbed_bytes] += store->scrub.bytes;
     stats[STAT_scrub_age] = kho_max(stats[STAT_scrub_age], scrub_age(&store->scrub));
     stats[STAT_erasure_pending_bytes] += rewrite_bytes_below(shared, manifest->erasure.boundary);
+    room_stats(shared, store_key_room(store), stats);
     store_health_stats(store, stats);
 }
 

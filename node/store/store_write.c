@@ -13,6 +13,7 @@
  * version, so a record that passes would also pass the exact check. The index is consulted only if
  * it fails. An update accepted without a lookup reserves index memory like a new key until it is
  * applied. */
+#include "node/store/index/slab.h"
 #include "node/store/log/log_inflight.h"
 #include "node/store/log/log_space.h"
 #include "node/store/state/damage.h"
@@ -124,6 +125,24 @@ static bool already_purged(const struct store_state *shared, uint32_t partition,
 static uint64_t memory_for_keys(const struct shard_env *env)
 {
     return env->memory_max - env->memory_max / 16;
+}
+
+/* Returns the memory that large values in flight and compaction's sorting will soon give back. */
+static uint64_t borrowed_bytes(const struct store *store)
+{
+    return store->shared.env->transient_bytes + store->compaction.recluster.bytes;
+}
+
+uint64_t store_key_room(const struct store *store)
+{
+    const struct store_state *shared = &store->shared;
+    const struct shard_env *env = shared->env;
+    uint64_t index_bytes = shared->index != NULL ? index_memory(shared->index) : 0;
+    /* The cache gives up its memory for keys, down to 1/32 of the limit. */
+    uint64_t kept = env->memory_bytes - borrowed_bytes(store) - cache_bytes(store->reader.cache) +
+                    env->memory_max / 32;
+    uint64_t limit = kho_min(memory_for_keys(env), kept - index_bytes + SLAB_TOTAL_BYTES_MAX);
+    return (limit - kho_min(kept, limit)) / INDEX_KEY_BYTES;
 }
 
 static bool has_memory_for_keys(const struct store *store)
@@ -264,12 +283,13 @@ static bool keys_reserve(const struct store *store, uint32_t count)
            (has_memory_for_keys(store) && index_reserve(store->shared.index, count) == 0);
 }
 
-/* Returns the status for a record that does not fit in memory: KHO_EBUSY if large values in flight
- * are the cause, so that the client tries again, else KHO_EFULL. */
+/* Returns the status for a record that does not fit in memory: KHO_EBUSY if borrowed memory
+ * is the cause, so that the client tries again, else KHO_EFULL. */
 static int out_of_memory_error(struct store *store, struct kho_now now)
 {
     const struct shard_env *env = store->shared.env;
-    if (env->transient_bytes > 0 && env->memory_bytes - env->transient_bytes < memory_for_keys(env))
+    if (borrowed_bytes(store) > 0 &&
+        env->memory_bytes - borrowed_bytes(store) < memory_for_keys(env))
         return KHO_EBUSY;
     store->shared.memory_full_ns = now.mono_ns;
     return KHO_EFULL;

@@ -1,7 +1,6 @@
 /* forecast.c: see forecast.h. Growth is the slope of a least-squares line through a node's samples,
  * because disk usage moves in steps of a segment. For the disk, all use of the file system counts,
- * since other files fill it too. For memory only the index counts, since the rest does not grow
- * with the records. */
+ * since other files fill it too. For memory, the room for keys in the fullest shard counts. */
 #include "client/agent/monitor/forecast.h"
 
 #include <stdlib.h>
@@ -13,7 +12,7 @@ enum { DAY_MS = 24 * 3600 * 1000 };
 
 struct forecast_sample {
     uint64_t at_ms;
-    double used[RESOURCES];
+    double room[RESOURCES];
 };
 
 struct forecast_node {
@@ -45,6 +44,13 @@ static struct forecast_node *find_node(const struct forecast *forecast, const ch
     return node;
 }
 
+/* Returns what is left of a resource: bytes of the disk, or keys. */
+static double room(const uint64_t *stats, enum resource resource)
+{
+    return resource == MEMORY ? (double)stats[STAT_key_room]
+                              : (double)stats[STAT_disk_free] - (double)stats[STAT_disk_reserve];
+}
+
 static void sample_node(struct forecast *forecast, const struct snapshot_node *status,
                         uint64_t now_ms)
 {
@@ -60,8 +66,8 @@ static void sample_node(struct forecast *forecast, const struct snapshot_node *s
         return;
     struct forecast_sample *sample = &node->samples[node->count++ % FORECAST_SAMPLES_MAX];
     sample->at_ms = now_ms;
-    sample->used[DISK] = (double)(status->stats[STAT_disk_total] - status->stats[STAT_disk_free]);
-    sample->used[MEMORY] = (double)status->stats[STAT_index_bytes];
+    for (enum resource resource = DISK; resource < RESOURCES; resource++)
+        sample->room[resource] = room(status->stats, resource);
 }
 
 void forecast_add(struct forecast *forecast, const struct snapshot *snapshot, uint64_t now_ms)
@@ -77,7 +83,7 @@ void forecast_add(struct forecast *forecast, const struct snapshot *snapshot, ui
             sample_node(forecast, node, now_ms);
 }
 
-/* Returns the growth in bytes per day, or 0 if it is not known yet. */
+/* Returns how much room is lost per day, or 0 if it is not known yet. */
 static double growth(const struct forecast_node *node, enum resource resource)
 {
     if (node == NULL || node->count < FORECAST_SAMPLES_MIN)
@@ -90,7 +96,7 @@ static double growth(const struct forecast_node *node, enum resource resource)
     for (size_t i = 0; i < count; i++) {
         double days = ((double)samples[i].at_ms - mean_ms) / DAY_MS;
         /* Subtract the first sample, so that constant use gives a slope of exactly 0. */
-        covariance += days * (samples[i].used[resource] - samples[0].used[resource]);
+        covariance += days * (samples[0].room[resource] - samples[i].room[resource]);
         variance += days * days;
     }
     return covariance / variance;
@@ -99,26 +105,16 @@ static double growth(const struct forecast_node *node, enum resource resource)
 json_t *forecast_json(const struct forecast *forecast, const struct snapshot *snapshot)
 {
     static const char *const resource_names[] = {[DISK] = "disk", [MEMORY] = "memory"};
-    json_int_t used[RESOURCES] = {0}, total[RESOURCES] = {0};
+    uint64_t total = snapshot_sum(snapshot, STAT_disk_total);
+    uint64_t used = total - kho_min(snapshot_sum(snapshot, STAT_disk_free), total);
     const char *first_node = NULL, *limit = NULL;
     double days_left = 0;
     LIST_EACH (node, snapshot->nodes) {
-        const uint64_t *stats = node->stats;
-        const uint64_t size[] = {
-            [DISK] = stats[STAT_disk_total], [MEMORY] = stats[STAT_memory_max]};
-        const uint64_t in_use[] = {[DISK] = size[DISK] - kho_min(stats[STAT_disk_free], size[DISK]),
-                                   [MEMORY] = stats[STAT_memory_bytes]};
-        const uint64_t reserve[RESOURCES] = {[DISK] = stats[STAT_disk_reserve]};
         for (enum resource resource = DISK; resource < RESOURCES; resource++) {
-            if (size[resource] == 0)
-                continue;
-            used[resource] += (json_int_t)in_use[resource];
-            total[resource] += (json_int_t)size[resource];
             double per_day = growth(find_node(forecast, node->name), resource);
-            if (per_day < 1)
+            if (node->stats[STAT_disk_total] == 0 || per_day < 1)
                 continue;
-            double usable = (double)size[resource] - (double)(in_use[resource] + reserve[resource]);
-            double days = usable > 0 ? usable / per_day : 0;
+            double left = room(node->stats, resource), days = left > 0 ? left / per_day : 0;
             if (limit == NULL || days < days_left) {
                 days_left = days;
                 limit = resource_names[resource];
@@ -127,7 +123,8 @@ json_t *forecast_json(const struct forecast *forecast, const struct snapshot *sn
         }
     }
     return abort_if_null(json_pack(
-        "{s:I, s:I, s:I, s:I, s:o, s:s?, s:s?}", "disk_used", used[DISK], "disk_total", total[DISK],
-        "memory_used", used[MEMORY], "memory_total", total[MEMORY], "days_left",
-        limit != NULL ? json_real(days_left) : json_null(), "limit", limit, "node", first_node));
+        "{s:I, s:I, s:i, s:o, s:s?, s:s?}", "disk_used", (json_int_t)used, "disk_total",
+        (json_int_t)total, "memory_percent", (int)snapshot_max(snapshot, STAT_memory_percent),
+        "days_left", limit != NULL ? json_real(days_left) : json_null(), "limit", limit, "node",
+        first_node));
 }

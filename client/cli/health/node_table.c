@@ -53,7 +53,7 @@ static void usage_row(struct table *table, const struct snapshot_node *node)
     uint64_t sealed = stats[STAT_sealed_bytes], hits = stats[STAT_cache_hits];
 
     table_add(table, node->name);
-    add_bytes(table, stats[STAT_memory_bytes]);
+    table_add(table, human_count(stats[STAT_key_room], &text));
     add_bytes(table, stats[STAT_segment_bytes]);
     table_add_percent(table, stats[STAT_dead_bytes], sealed);
     add_bytes(table, stats[STAT_compaction_read_bytes]);
@@ -66,7 +66,7 @@ static void usage_row(struct table *table, const struct snapshot_node *node)
 void node_table_usage(const struct snapshot *snapshot, struct table *ret_table)
 {
     static const char *const titles[] = {
-        "NODE", ">MEMORY", ">LOG", ">DEAD", ">COMPACTED", ">SCRUBBED", ">SCRUB AGE", ">CACHE",
+        "NODE", ">KEY ROOM", ">LOG", ">DEAD", ">COMPACTED", ">SCRUBBED", ">SCRUB AGE", ">CACHE",
     };
     table_init(ret_table, titles, sizeof titles / sizeof titles[0]);
     LIST_EACH (node, snapshot->nodes)

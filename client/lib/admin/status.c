@@ -1,9 +1,9 @@
 /* status.c: implements CLIENT_STATUS, which collects the statistics of every node.
  *
  * The call queries every shard of every node, and sums the values per node. For statistics that
- * describe the whole node, it takes the maximum instead. A node that cannot be queried gets an
- * error status. The reported incarnation comes from the node's latest HELLO, so that an admin can
- * recognise a reinitialised node.
+ * describe the whole node or its fullest shard, it takes the worst value instead. A node that
+ * cannot be queried gets an error status. The reported incarnation comes from the node's latest
+ * HELLO, so that an admin can recognise a reinitialised node.
  *
  * The call fails only if there is no map, if memory runs out, or if it is cancelled. At the
  * deadline it reports the responses received so far. */
@@ -134,7 +134,7 @@ void status_finish(struct client *client, struct admin_call *base, int code, str
     status->base.call.done.node_status.count = status->node_count;
 }
 
-/* Returns true if the statistic describes the whole node rather than one shard. */
+/* Returns true if the statistic describes the whole node or its fullest shard. */
 static bool status_is_node_wide(uint32_t stat)
 {
     return stat == STAT_disk_free || stat == STAT_epoch || stat == STAT_recovery_ms ||
@@ -144,7 +144,8 @@ static bool status_is_node_wide(uint32_t stat)
            stat == STAT_clients_refused_ms || stat == STAT_uptime_ms || stat == STAT_disk_total ||
            stat == STAT_commit_p99_us || stat == STAT_disk_reserve || stat == STAT_cpu_us ||
            stat == STAT_resident_bytes || stat == STAT_uring_refused ||
-           stat == STAT_version_lead_ms;
+           stat == STAT_version_lead_ms ||
+           (stat >= STAT_memory_percent && stat <= STAT_quota_percent);
 }
 
 static void status_frame(struct client *client, struct request *request,
@@ -159,8 +160,11 @@ static void status_frame(struct client *client, struct request *request,
     status_metrics_add(&node->metrics, header->count, body, len);
     for (uint32_t i = 0; i < header->count && i < STAT_COUNT && len >= WIRE_STAT_VALUE; i++) {
         uint64_t value = query->stats[i] = kho_load64(body);
-        if (i == STAT_epoch && node->responded)
-            stats[i] = kho_min(stats[i], value); /* a node's epoch is the lowest of its shards */
+        if ((i == STAT_epoch || i == STAT_key_room) && node->responded)
+            stats[i] = kho_min(stats[i], value);
+        else if (i == STAT_quota_collection)
+            stats[i] =
+                query->stats[STAT_quota_percent] == stats[STAT_quota_percent] ? value : stats[i];
         else
             stats[i] = status_is_node_wide(i) ? kho_max(stats[i], value) : stats[i] + value;
         body += WIRE_STAT_VALUE;

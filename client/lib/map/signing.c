@@ -280,7 +280,7 @@ static bool signing_fits(const struct map *current, const struct map_parts *part
     /* Readmitting a node lists its old data directory as lost. That must work even if the map is
      * full, so the entry may use half of SIGNING_RESERVE_BYTES. */
     size_t extra = s->lost_count > current->security.lost_count ? SIGNING_RESERVE_BYTES / 2 : 0;
-    return !grows || (rules <= SIGNING_RULES_BYTES_MAX && size <= signing_size_max(parts) + extra);
+    return !grows || (rules <= MAP_RULES_BYTES_MAX && size <= signing_size_max(parts) + extra);
 }
 
 int signing_complete(const struct client *client, struct map_parts *parts,

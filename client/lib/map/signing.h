@@ -6,8 +6,7 @@
 
 #include "client/lib/base/context.h"
 
-#define SIGNING_RULES_BYTES_MAX (64u << 10) /* the most bytes for a map's grants and limits */
-#define SIGNING_RESERVE_BYTES   (4u << 10)  /* space in a map that is kept free for revocations */
+#define SIGNING_RESERVE_BYTES (4u << 10) /* space in a map that is kept free for revocations */
 
 /* Editable copies of a map's security entries, encoded as in map_security.h. Each array has room
  * for the entries that the edit adds, and `lost` for one more per node. `grants` is the start of

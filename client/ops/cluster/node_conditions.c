@@ -36,7 +36,7 @@ const struct node_condition node_conditions[] = {
     {"disk_full", STAT_disk_full, false, "disk full", "no space is left on its disk",
      "enlarge the file system, remove files that are not kho's, or run 'kho trash empty'"},
     {"memory_full", STAT_memory_full, false, "memory full", "it rejects new keys",
-     "raise --memory and restart the node"},
+     "raise --memory and restart the node, or drop a collection and run 'kho trash empty'"},
     {"disk_low", STAT_disk_low, false, "disk low",
      "only the reserved space is left, so it rejects writes from applications",
      "enlarge the file system, remove files that are not kho's, or run 'kho trash empty'"},

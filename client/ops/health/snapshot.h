@@ -53,8 +53,9 @@ struct snapshot_collection {
     unsigned replicas;
     uint8_t state; /* enum kho_collection_state */
     bool unaudited;
-    bool expires;         /* it has a retention, or allows expiry times */
-    uint64_t quota_bytes; /* 0 for none */
+    bool expires;                 /* it has a retention, or allows expiry times */
+    uint64_t quota_bytes;         /* 0 for none */
+    uint64_t shard_quota_percent; /* 0 unless a node reports this collection as its fullest */
     struct collection_contents {
         uint64_t records, bytes, partitions_differing;
     } contents; /* zero unless snapshot.has_contents is set */
@@ -165,6 +166,12 @@ void snapshot_add_mirror(struct snapshot *snapshot, struct snapshot_copy copy);
 struct snapshot_node *snapshot_node(const struct snapshot *snapshot, const char *name);
 struct snapshot_collection *snapshot_collection(const struct snapshot *snapshot, const char *name);
 
+/* Returns how much of its quota a collection uses. Each shard enforces its own share of it. */
+static inline unsigned snapshot_quota_percent(const struct snapshot_collection *collection)
+{
+    return (unsigned)kho_max(collection->shard_quota_percent,
+                             stat_percent(collection->contents.bytes, collection->quota_bytes));
+}
 /* Returns the name of the map authority, or "etcd". */
 const char *snapshot_authority_name(const struct snapshot *snapshot);
 size_t snapshot_nodes_responding(const struct snapshot *snapshot);

@@ -99,6 +99,10 @@ static void copy_settings(struct snapshot *snapshot, const struct kho_cluster_in
         collection->expires = from->retention_s > 0 || from->expiry;
         collection->unaudited = from->unaudited;
         collection->quota_bytes = from->quota_bytes;
+        LIST_EACH (node, snapshot->nodes)
+            if (node->stats[STAT_quota_collection] == from->id)
+                collection->shard_quota_percent =
+                    kho_max(collection->shard_quota_percent, node->stats[STAT_quota_percent]);
     }
 }
 

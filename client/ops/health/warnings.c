@@ -17,7 +17,6 @@ enum {
     EXPIRY_FAILURES = 3,
     GRANT_NOTICE_MS = 14 * 86400 * 1000,
     QUOTA_PERCENT = 90,
-    /* Audit backlog, in percent of its limit. Low, because one shard may fill its share early. */
     AUDIT_BACKLOG_PERCENT = 25
 };
 
@@ -36,33 +35,72 @@ static void count_subjects(struct finding *warning, size_t count)
     free(first);
 }
 
-static bool audit_is_behind(const uint64_t *stats)
-{
-    return 100 * (double)stats[STAT_audit_backlog_bytes] >=
-           AUDIT_BACKLOG_PERCENT * (double)stats[STAT_audit_limit_bytes];
-}
+/* A node gets each of these warnings once a statistic reaches a threshold. */
+static const struct node_warning {
+    const char *code;
+    enum wire_stat stat;
+    uint64_t threshold;      /* 1, or a percentage of a limit */
+    enum wire_stat at_limit; /* the condition that replaces the warning, or STAT_COUNT */
+    bool lapse;
+    const char *predicate, *advice_code, *advice, *command;
+} node_warnings[] = {
+    {"memory_filling", STAT_memory_percent, 80, STAT_memory_full, false,
+     "is running out of memory for keys", "memory_full",
+     "Raise --memory on node {node} and restart it, or add a node.", NULL},
+    {"disk_filling", STAT_disk_percent, 90, STAT_disk_low, false,
+     "is close to the reserve of its disk", "disk_low",
+     "Enlarge the file system of node {node}, empty the trash, or add a node.", NULL},
+    {"connections_filling", STAT_connections_percent, 90, STAT_clients_refused_ms, false,
+     "is running out of connections", "connections_full",
+     "Raise --connections on node {node}, and restart it.", NULL},
+    {"files_filling", STAT_files_percent, 80, STAT_COUNT, false, "is running out of open files",
+     "raise_files", "Raise LimitNOFILE on node {node}, and restart it.", NULL},
+    {"map_filling", STAT_map_percent, 90, STAT_COUNT, false, "has a nearly full cluster map",
+     "shrink_map", "Remove unused grants and collections, and empty the trash.", NULL},
+    {"certificate_rejected", STAT_certificate_rejected, 1, STAT_COUNT, false,
+     "has rejected its new certificate files, and still uses the old ones",
+     "check_node_certificate", "Check the certificate files and the log of node {node}.", NULL},
+    {"audit_backlog", STAT_audit_percent, AUDIT_BACKLOG_PERCENT, STAT_audit_full, true,
+     "has a large backlog of audit entries, and will refuse requests if its log fills up",
+     "check_collector", "Check that 'kho-agent audit' runs for each listed auditor.",
+     "kho auditor ls"},
+    {"erasure_overdue", STAT_erasure_overdue, 1, STAT_COUNT, true,
+     "has not completed an erasure within 72 hours", "check_erasure",
+     "Check the free disk space, the option --compact-rate and the log of node {node}.", NULL},
+    {"key_rotating", STAT_old_key_files, 1, STAT_COUNT, false, "still needs an old master key",
+     "keep_old_key", "Keep the old master key on node {node} until no file needs it.", NULL},
+    {"uring_refused", STAT_uring_refused, 1, STAT_COUNT, false,
+     "uses the slower posix I/O engine, because its kernel refuses io_uring. Allow "
+     "io_uring in the container's seccomp profile, or with the sysctl "
+     "kernel.io_uring_disabled=0, and restart the node",
+     NULL, NULL, NULL},
+};
 
-static bool audit_lags(const uint64_t *stats)
+/* Adds one warning for all nodes that it applies to. It names the worst and counts the others. */
+static void warn_nodes(struct snapshot *snapshot, const struct node_warning *kind)
 {
-    return stats[STAT_audit_full] == 0 && audit_is_behind(stats);
-}
-
-/* Adds one warning for all nodes whose `stat` is nonzero and that pass the optional `filter`. It
- * names the first such node and counts the others. Returns NULL if there is no such node. */
-static struct finding *warn_nodes(struct snapshot *snapshot, const char *code, enum wire_stat stat,
-                                  bool (*filter)(const uint64_t *stats), const char *predicate)
-{
-    struct finding *warning = NULL;
+    const struct snapshot_node *worst = NULL;
+    char used[32] = "";
     size_t count = 0;
     LIST_EACH (node, snapshot->nodes)
-        if (node->stats[stat] > 0 && (filter == NULL || filter(node->stats)) && count++ == 0)
-            warning = finding_warn(snapshot, code, node,
-                                   ops_format("Node %s %s.", node->name, predicate));
-    if (warning != NULL) {
-        warning->subject = SUBJECT_NODES;
-        count_subjects(warning, count);
-    }
-    return warning;
+        if (node->stats[kind->stat] >= kind->threshold &&
+            (kind->at_limit == STAT_COUNT || node->stats[kind->at_limit] == 0) &&
+            (count++ == 0 || node->stats[kind->stat] > worst->stats[kind->stat]))
+            worst = node;
+    if (worst == NULL)
+        return;
+    if (kind->threshold > 1)
+        snprintf(used, sizeof used, " (%u %% used)", (unsigned)worst->stats[kind->stat]);
+    struct finding *warning =
+        finding_warn(snapshot, kind->code, worst,
+                     ops_format("Node %s %s%s.", worst->name, kind->predicate, used));
+    warning->lapse = kind->lapse;
+    warning->subject = SUBJECT_NODES;
+    count_subjects(warning, count);
+    if (kind->advice != NULL)
+        finding_advise(warning, kind->advice_code, kind->advice);
+    if (kind->command != NULL)
+        finding_command(warning, "%s", kind->command);
 }
 
 /* --- Replicas and nodes ----------------------------------------------------------------------- */
@@ -248,12 +286,12 @@ static void warn_grants(struct snapshot *snapshot)
 
 static void warn_quota(struct snapshot *snapshot, const struct snapshot_collection *collection)
 {
-    double percent = 100 * (double)collection->contents.bytes / (double)collection->quota_bytes;
+    unsigned percent = snapshot_quota_percent(collection);
     if (percent < QUOTA_PERCENT)
         return;
     struct finding *warning = finding_warn(
         snapshot, "quota_filling", NULL,
-        ops_format("Collection %s uses %.0f %% of its quota.", collection->name, percent));
+        ops_format("Collection %s uses %u %% of its quota on a shard.", collection->name, percent));
     finding_advise(warning, "raise_quota", "Raise the quota, or delete records.");
     finding_command(warning, "kho collection set %s --quota SIZE", collection->name);
     warning->subject = SUBJECT_QUOTA;
@@ -262,18 +300,6 @@ static void warn_quota(struct snapshot *snapshot, const struct snapshot_collecti
 
 static void warn_security(struct snapshot *snapshot)
 {
-    struct finding *warning;
-    LIST_EACH (node, snapshot->nodes) {
-        if (node->stats[STAT_certificate_rejected] == 0)
-            continue;
-        warning = finding_warn(
-            snapshot, "certificate_rejected", node,
-            ops_format(
-                "Node %s has rejected its new certificate files, and still uses the old ones.",
-                node->name));
-        finding_advise(warning, "check_node_certificate",
-                       "Check the certificate files and the log of node {node}.");
-    }
     warn_certificates(snapshot, false);
     warn_certificates(snapshot, true);
     warn_grants(snapshot);
@@ -281,8 +307,8 @@ static void warn_security(struct snapshot *snapshot)
         if (collection->quota_bytes > 0)
             warn_quota(snapshot, collection);
     if (snapshot->probe.status == KHO_EDENIED) {
-        warning = finding_warn(snapshot, "probe_denied", NULL,
-                               ops_format("The test write was not allowed."));
+        struct finding *warning = finding_warn(snapshot, "probe_denied", NULL,
+                                               ops_format("The test write was not allowed."));
         finding_advise(warning, "allow_probe",
                        "Run 'kho status' once as an admin, which creates kho.health.");
     }
@@ -327,32 +353,10 @@ static void warn_hold_incomplete(struct snapshot *snapshot)
 
 static void warn_privacy(struct snapshot *snapshot)
 {
-    struct finding *warning = warn_nodes(
-        snapshot, "audit_backlog", STAT_audit_limit_bytes, audit_lags,
-        "has a large backlog of audit entries, and will refuse requests if its log fills up");
-    if (warning != NULL) {
-        warning->lapse = true;
-        finding_advise(warning, "check_collector",
-                       "Check that 'kho-agent audit' runs for each listed auditor.");
-        finding_command(warning, "kho auditor ls");
-    }
-    warning = warn_nodes(snapshot, "erasure_overdue", STAT_erasure_overdue, NULL,
-                         "has not completed an erasure within 72 hours");
-    if (warning != NULL) {
-        warning->lapse = true;
-        finding_advise(
-            warning, "check_erasure",
-            "Check the free disk space, the option --compact-rate and the log of node {node}.");
-    }
     warn_directories_lost(snapshot);
     warn_hold_incomplete(snapshot);
-    warning = warn_nodes(snapshot, "key_rotating", STAT_old_key_files, NULL,
-                         "still needs an old master key");
-    if (warning != NULL)
-        finding_advise(warning, "keep_old_key",
-                       "Keep the old master key on node {node} until no file needs it.");
     if (snapshot->security.enforced && snapshot->security.auditors.count == 0) {
-        warning = finding_warn(
+        struct finding *warning = finding_warn(
             snapshot, "no_auditor", NULL,
             ops_format("No auditor is listed, so the nodes drop their oldest audit entries."));
         finding_advise(
@@ -387,9 +391,7 @@ static void warn_auditors_removed(struct snapshot *snapshot)
 static void warn_jobs(struct snapshot *snapshot)
 {
     struct finding *warning;
-    bool audit_blocked = false;
-    LIST_EACH (node, snapshot->nodes)
-        audit_blocked |= node->stats[STAT_audit_limit_bytes] > 0 && audit_is_behind(node->stats);
+    bool audit_blocked = snapshot_max(snapshot, STAT_audit_percent) >= AUDIT_BACKLOG_PERCENT;
     warn_auditors_removed(snapshot);
     if (snapshot->restoring) {
         warning = finding_warn(
@@ -428,11 +430,9 @@ void warnings_add(struct snapshot *snapshot)
     warn_scrub_overdue(snapshot);
     warn_security(snapshot);
     warn_jobs(snapshot);
+    for (size_t i = 0; i < KHO_COUNT_OF(node_warnings); i++)
+        warn_nodes(snapshot, &node_warnings[i]);
     warn_privacy(snapshot);
-    warn_nodes(snapshot, "uring_refused", STAT_uring_refused, NULL,
-               "uses the slower posix I/O engine, because its kernel refuses io_uring. Allow "
-               "io_uring in the container's seccomp profile, or with the sysctl "
-               "kernel.io_uring_disabled=0, and restart the node");
     warn_zones_unequal(snapshot);
     warn_version_lead(snapshot);
 }

@@ -2,6 +2,8 @@
 #ifndef KHO_INTERNAL_BASE_STATS_H
 #define KHO_INTERNAL_BASE_STATS_H
 
+#include <stdint.h>
+
 /* The statistics in a STATUS response: X(name, description). Add new ones only at the end. */
 #define KHO_STATS(X)                                                                               \
     X(records, "index entries, including tombstones")                                              \
@@ -82,7 +84,18 @@
     X(resident_bytes, "resident memory of the node's process")                                     \
     X(uring_refused, "1 if the kernel refuses io_uring, so that the node uses the posix engine")   \
     X(version_lead_ms, "how far new versions are ahead of the clock, if more than 60 s")           \
-    X(loose_bytes, "bytes of small records that compaction has yet to pack or to recompress")
+    X(loose_bytes, "bytes of small records that compaction has yet to pack or to recompress")      \
+    X(key_room, "how many more keys the fullest shard can take")                                   \
+    X(memory_percent, "how much of its memory for keys the fullest shard uses")                    \
+    X(disk_percent,                                                                                \
+      "how much of the disk above the reserve is used, or due for the next segments")              \
+    X(audit_percent, "how much of its audit log the fullest shard must keep for the auditors")     \
+    X(connections_percent, "how much of its limit on clients the busiest shard uses")              \
+    X(files_percent, "how much of its part of the limit on open files the fullest shard uses")     \
+    X(map_percent, "how much of its limit on collections, grants or size the cluster map uses")    \
+    X(quota_percent, "the most that a shard uses of its share of a collection's quota")            \
+    X(quota_collection,                                                                            \
+      "the id of the collection that uses the most of a shard's share of its quota")
 
 enum wire_stat {
 #define KHO_STAT_ENUM(name, sentence) STAT_##name,
@@ -90,5 +103,11 @@ enum wire_stat {
 #undef KHO_STAT_ENUM
         STAT_COUNT
 };
+
+/* Returns how much of a limit is used, from 0 to 100. It rounds down. */
+static inline uint64_t stat_percent(uint64_t used, uint64_t limit)
+{
+    return used == 0 ? 0 : used >= limit ? 100 : 100 * used / limit;
+}
 
 #endif

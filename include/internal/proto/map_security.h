@@ -49,6 +49,7 @@
 #define MAP_SECURITY_HEADER 16u
 #define MAP_GRANT           96u
 #define MAP_LIMIT           48u
+#define MAP_RULES_BYTES_MAX (64u << 10) /* the most bytes to which grants and limits may grow */
 #define MAP_REVOCATION      40u
 #define MAP_AUDITOR         32u
 #define MAP_LOST            56u

@@ -15,9 +15,23 @@
 #include "node/rpc/request.h"
 #include "node/server/admin/health.h"
 #include "node/server/admin/map_limits.h"
+#include "node/server/data/quota.h"
 
 #include <errno.h>
 #include <internal/proto/map_signature.h>
+
+enum { OTHER_FILES = 16 }; /* what a shard keeps open, apart from segments and connections */
+
+/* Returns how close the map is to the nearest of its limits. The previous placement does not count,
+ * because a rebalance uses whatever space is free. */
+static uint64_t map_percent(const struct map *map)
+{
+    uint64_t rules = map->security.grant_count * MAP_GRANT + map->security.limit_count * MAP_LIMIT;
+    uint64_t bytes = map->length - map->previous_count * map_row_size(map->width);
+    return kho_max(
+        stat_percent(map->collection_count, KHO_MAP_COLLECTIONS_MAX),
+        kho_max(stat_percent(rules, MAP_RULES_BYTES_MAX), stat_percent(bytes, KHO_MAP_SIZE_MAX)));
+}
 
 void handle_status_stats(const struct server *server, uint64_t *stats)
 {
@@ -26,9 +40,7 @@ void handle_status_stats(const struct server *server, uint64_t *stats)
     store_stats(server->store, stats);
     /* env->memory_bytes includes the whole buffer budget, so subtract the unused part. */
     stats[STAT_memory_bytes] = server->env->memory_bytes - budget->max + budget->used;
-    stats[STAT_memory_max] = server->env->memory_max;
     stats[STAT_connections] = server->shared.open_count;
-    stats[STAT_durable_sequence] = store_durable(server->store);
     stats[STAT_epoch] = map != NULL ? map->epoch : 0;
     stats[STAT_requests_refused] = server->refused_count;
     stats[STAT_handshakes_failed] = server->handshakes_failed;
@@ -44,6 +56,13 @@ void handle_status_stats(const struct server *server, uint64_t *stats)
     uint64_t lead_ms =
         store_time(server->store, LOGICAL_VERSION, server->shared.now) - server->shared.now.wall_ms;
     stats[STAT_version_lead_ms] = lead_ms > KHO_CLOCK_SKEW_MAX_MS ? lead_ms : 0;
+    stats[STAT_connections_percent] =
+        stat_percent(server->shared.admitted_count, server_clients_max(server));
+    stats[STAT_map_percent] = map != NULL ? map_percent(map) : 0;
+    if (server->options->files_max > 0)
+        stats[STAT_files_percent] =
+            stat_percent(stats[STAT_segments] + stats[STAT_connections] + OTHER_FILES,
+                         server->options->files_max);
     auditing_stats(server, stats);
     health_stats(server, stats);
 }
@@ -72,6 +91,7 @@ enum frame_result handle_status(struct conn *conn, const struct wire_header *hea
         health_reported(server, &report);
     }
     handle_status_stats(server, stats);
+    quota_stats(server, stats);
     if (server->env->process_stats != NULL)
         server->env->process_stats(stats);
     health_check(server); /* so that the logged conditions match the response */

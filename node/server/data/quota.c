@@ -78,12 +78,39 @@ static bool tombstones_allow(const struct server *server, const struct store_ent
            KHO_MUTATION(tombstones_unbounded);
 }
 
+static uint64_t share_of(struct server *server, const struct access_policy *policy)
+{
+    return (uint64_t)((unsigned __int128)policy->quota_bytes *
+                      partitions_held(server, policy->replicas) /
+                      store_map(server->store)->partitions);
+}
+
+void quota_stats(struct server *server, uint64_t *stats)
+{
+    const struct map *map = store_map(server->store);
+    for (uint32_t i = 0; map != NULL && i < map->collection_count; i++) {
+        struct map_collection collection;
+        struct access_policy policy = {0};
+        map_collection(map, i, &collection);
+        if (access_policy_load(server, &policy, collection.id) != 0 || policy.quota_bytes == 0)
+            continue;
+        uint64_t share = share_of(server, &policy);
+        uint64_t tombstones = store_collection_tombstones(server->store, collection.id);
+        uint64_t percent =
+            kho_max(stat_percent(store_collection_bytes(server->store, collection.id), share),
+                    stat_percent(tombstones * KHO_RECORD_HEADER,
+                                 kho_max(share, QUOTA_TOMBSTONES_MIN_BYTES)));
+        if (percent > stats[STAT_quota_percent]) {
+            stats[STAT_quota_percent] = percent;
+            stats[STAT_quota_collection] = collection.id;
+        }
+    }
+}
+
 int quota_check(struct server *server, const struct access_policy *policy,
                 const struct store_entry *entry)
 {
-    uint64_t share = (uint64_t)((unsigned __int128)policy->quota_bytes *
-                                partitions_held(server, policy->replicas) /
-                                store_map(server->store)->partitions);
+    uint64_t share = share_of(server, policy);
     if ((values_allow(server, entry, share) && tombstones_allow(server, entry, share)) ||
         KHO_MUTATION(quota_ignored))
         return 0;

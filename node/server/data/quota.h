@@ -9,5 +9,7 @@
  * hash. */
 int quota_check(struct server *server, const struct access_policy *policy,
                 const struct store_entry *entry);
+/* Sets the statistics quota_percent and quota_collection, which must be 0. */
+void quota_stats(struct server *server, uint64_t *stats);
 
 #endif

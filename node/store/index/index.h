@@ -28,6 +28,7 @@ struct index;
 
 enum {
     INDEX_ENTRY_BYTES = 29,
+    INDEX_KEY_BYTES = 32,           /* what a key takes in total */
     INDEX_GROUP = 32,               /* keys per batched lookup; one bit each in the result mask */
     INDEX_VALUE_MAX = (1 << 24) - 1 /* longer values are recorded with this length */
 };

@@ -41,8 +41,10 @@ void recluster_init(struct recluster *recluster, struct shard_env *env, uint32_t
         if (env->memory_bytes + recluster->bytes <= env->memory_max / 8 * 7)
             recluster->memory = env_allocate(env, recluster->bytes, 64);
     }
-    if (recluster->memory == NULL)
+    if (recluster->memory == NULL) {
+        recluster->bytes = 0;
         return;
+    }
     recluster->items = (struct recluster_item *)(void *)recluster->memory;
     recluster->heads = (uint32_t *)(void *)(recluster->items + recluster->items_max);
     recluster->raw = (uint8_t *)(recluster->heads + partitions);

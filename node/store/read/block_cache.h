@@ -56,7 +56,7 @@ void cache_invalidate(struct cache *cache, uint64_t location);
 void cache_invalidate_loaded_by(struct cache *cache, uint64_t location, uint64_t mono_ns);
 /* Removes all blocks of the segment in `slot`. This visits every cached block. */
 void cache_invalidate_segment(struct cache *cache, uint32_t slot);
-/* Returns the bytes used by all blocks, including their structs. For tests. */
+/* Returns the bytes used by all blocks, including their structs. */
 uint64_t cache_bytes(const struct cache *cache);
 /* Evicts a bounded number of blocks if the shard's free memory is below the headroom that the cache
  * must leave. Other modules allocate without consulting the cache, so this is called at the end of

@@ -492,10 +492,6 @@ uint32_t store_read_cached(struct store *store, struct store_read *reads, uint32
     store->reads_begun += (uint32_t)__builtin_popcount(done);
     return done;
 }
-uint32_t store_reads_pending(const struct store *store)
-{
-    return store->read_count;
-}
 void store_lookup(struct store *store, struct store_read *reads, uint32_t count)
 {
     KHO_ASSERT(count <= STORE_LOOKUP_BATCH);

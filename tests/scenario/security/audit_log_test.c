@@ -355,7 +355,7 @@ static void without_an_auditor_the_oldest_blocks_are_dropped(void **state)
     struct audit_rig *rig = begin("");
     (void)state;
     audit_rig_write(rig, "entry", 300);
-    assert_int_equal(audit_log_space(rig->log), UINT64_MAX);
+    assert_int_equal(audit_log_space(rig->log, audit_log_limit(rig->log)), UINT64_MAX);
     assert_in_range(audit_rig_stat(rig, STAT_audit_bytes), 700 << 10, 768 << 10);
     assert_int_equal(audit_rig_stat(rig, STAT_audit_dropped_blocks), oldest(rig) - 1);
     assert_int_equal(chain_count(rig, oldest(rig), "blocks 1 to 8 were dropped"), 1);
@@ -373,10 +373,10 @@ static void a_removed_auditor_holds_its_blocks(void **state)
     assert_true(audit_rig_start(rig));
     audit_rig_sleep(rig, AUDIT_REMOVAL_MS - 60000);
     assert_int_equal(oldest(rig), 1);
-    assert_int_equal(audit_log_space(rig->log), 0);
+    assert_int_equal(audit_log_space(rig->log, audit_log_limit(rig->log)), 0);
     audit_rig_sleep(rig, 60000);
     assert_true(oldest(rig) > 1);
-    assert_int_equal(audit_log_space(rig->log), UINT64_MAX);
+    assert_int_equal(audit_log_space(rig->log, audit_log_limit(rig->log)), UINT64_MAX);
     audit_rig_destroy(rig);
 }
 

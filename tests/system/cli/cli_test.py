@@ -346,7 +346,7 @@ def test_results_are_printed_as_json_and_as_plain_tables(clusters):
     assert lines[second_table] == "" and lines[second_table - 4].split()[:2] == ["NODE", "ADDRESS"], \
         "status --details has the tables of nodes: %s" % lines
     ends = [lines[second_table + 1].index(title) + len(title) for title in
-            ("MEMORY", "LOG", "DEAD", "COMPACTED", "SCRUBBED", "SCRUB AGE", "CACHE")]
+            ("KEY ROOM", "LOG", "DEAD", "COMPACTED", "SCRUBBED", "SCRUB AGE", "CACHE")]
     for line in lines[second_table + 2:second_table + 5]:
         assert line[0] in "abc" and len(line) == ends[-1] and all(line[at - 1] != " " for at in ends), \
             "each value is aligned with its column title: %s" % lines

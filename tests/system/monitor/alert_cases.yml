@@ -113,10 +113,12 @@ tests:
   - name: KhoDiskFilling fires for a disk that fills, not for one that is as full but steady
     interval: 1m
     input_series:
-      - {series: 'kho_node_disk_free_bytes{node="a"}', values: 3000-1x60}
-      - {series: 'kho_node_disk_size_bytes{node="a"}', values: 10000+0x60}
-      - {series: 'kho_node_disk_free_bytes{node="b"}', values: 3000+0x60}
-      - {series: 'kho_node_disk_size_bytes{node="b"}', values: 10000+0x60}
+      - {series: 'kho_node_disk_percent{node="a"}', values: 70+0x60}
+      - {series: 'kho_node_disk_free_bytes{node="a"}', values: 7000-1x60}
+      - {series: 'kho_node_disk_reserve_bytes{node="a"}', values: 4000+0x60}
+      - {series: 'kho_node_disk_percent{node="b"}', values: 70+0x60}
+      - {series: 'kho_node_disk_free_bytes{node="b"}', values: 7000+0x60}
+      - {series: 'kho_node_disk_reserve_bytes{node="b"}', values: 4000+0x60}
     alert_rule_test:
       - {alertname: KhoDiskFilling, eval_time: 20m}
       - alertname: KhoDiskFilling
@@ -130,8 +132,7 @@ tests:
   - name: KhoDiskFilling fires for a steady disk that is nearly full
     interval: 1m
     input_series:
-      - {series: 'kho_node_disk_free_bytes{node="a"}', values: 900+0x60}
-      - {series: 'kho_node_disk_size_bytes{node="a"}', values: 10000+0x60}
+      - {series: 'kho_node_disk_percent{node="a"}', values: 90+0x60}
     alert_rule_test:
       - {alertname: KhoDiskFilling, eval_time: 20m}
       - alertname: KhoDiskFilling
@@ -142,19 +143,18 @@ tests:
               summary: The disk of node a is over 90 % full, or fills within 4 days.
               runbook_url: file:///usr/share/doc/kho-tools/node/doc/runbook.md#khodiskfilling
 
-  - name: KhoMemoryFilling fires above 70 %
+  - name: KhoMemoryFilling fires from 80 %
     interval: 1m
     input_series:
-      - {series: 'kho_node_index_bytes{node="a"}', values: 69+0x39 71+0x40}
-      - {series: 'kho_node_memory_limit_bytes{node="a"}', values: 100+0x80}
+      - {series: 'kho_node_memory_percent{node="a"}', values: 79+0x39 80+0x40}
     alert_rule_test:
       - {alertname: KhoMemoryFilling, eval_time: 39m}
       - alertname: KhoMemoryFilling
-        eval_time: 70m
+        eval_time: 46m
         exp_alerts:
           - exp_labels: {severity: warning, node: a}
             exp_annotations:
-              summary: The index of node a takes over 70 % of its memory.
+              summary: A shard of node a has used 80 % of its memory for keys.
               runbook_url: file:///usr/share/doc/kho-tools/node/doc/runbook.md#khomemoryfilling
 
   - name: KhoCommitsSlow fires once a tenth of the commits are slow
@@ -190,10 +190,8 @@ tests:
   - name: KhoAuditBacklog
     interval: 1m
     input_series:
-      - {series: 'kho_node_audit_backlog_bytes{node="a", instance="m"}', values: 24+0x9 25+0x10}
-      - {series: 'kho_node_audit_limit_bytes{node="a", instance="m"}', values: 100+0x20}
-      - {series: 'kho_node_audit_backlog_bytes{node="a", instance="insecure"}', values: 0+0x20}
-      - {series: 'kho_node_audit_limit_bytes{node="a", instance="insecure"}', values: 0+0x20}
+      - {series: 'kho_node_audit_percent{node="a", instance="m"}', values: 24+0x9 25+0x10}
+      - {series: 'kho_node_audit_percent{node="a", instance="insecure"}', values: 0+0x20}
     alert_rule_test:
       - {alertname: KhoAuditBacklog, eval_time: 14m}
       - alertname: KhoAuditBacklog

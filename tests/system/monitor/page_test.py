@@ -71,7 +71,7 @@ def healthy(zones=None):
     nodes = [{"name": name, "zone": zone, "address": "10.0.0.%d" % i, "port": 7701, "state": "up",
               "reachable": True, "conditions": [], "version": "0.2.0", "safe_to_stop": True,
               "stats": {"disk_total": 900 * GIB, "disk_free": (540 - i * 37 % 90) * GIB,
-                        "memory_bytes": (11 + i % 3) * GIB, "memory_max": 32 * GIB,
+                        "memory_percent": 34 + i % 3 * 3,
                         "commit_p99_us": 900 + 130 * i}}
              for i, (name, zone) in enumerate((zones or FIVE).items())]
     history = [{"at_ms": NOW - (359 - i) * 10000, "health": "healthy",
@@ -81,8 +81,8 @@ def healthy(zones=None):
                 "commit_p99_ms": 1.1 + i * 11 % 5 / 20} for i in range(360)]
     return {
         "now_at_ms": NOW, "interval_ms": 5000, "age_ms": 0, "stale": False, "history": history,
-        "capacity": {"disk_used": 2020 * GIB, "disk_total": 4500 * GIB, "memory_used": 59 * GIB,
-                     "memory_total": 160 * GIB, "days_left": 212, "limit": "disk",
+        "capacity": {"disk_used": 2020 * GIB, "disk_total": 4500 * GIB, "memory_percent": 40,
+                     "days_left": 212, "limit": "disk",
                      "node": nodes[-1]["name"]},
         "events": [{"at_ms": NOW - 3600000, "level": "info", "code": "monitor_started"}],
         "snapshot": {
@@ -147,11 +147,11 @@ def secured():
     status, day = healthy(), 86400000
     node = {"role": "node", "name": "hn2", "ends_at_ms": NOW + 40 * day}
     grant = {"ends_at_ms": NOW + 9 * day}
-    quota = {"collection": "people", "used_bytes": 93 * GIB, "quota_bytes": 100 * GIB}
+    quota = {"collection": "people", "used_bytes": 93 * GIB, "quota_bytes": 100 * GIB, "percent": 93}
     status["snapshot"].update(
         security={"level": "enforced", "requests_denied": 1520,
                   "principals": [{"role": "none"}, node],
-                  "quotas": [dict(quota, collection="small", used_bytes=None), quota]},
+                  "quotas": [dict(quota, collection="small", used_bytes=None, percent=0), quota]},
         warnings=[{"code": "certificate_expiring", "subject": node, "others": 2},
                   {"code": "grant_ending", "subject": grant},
                   {"code": "quota_filling", "subject": quota}],
@@ -334,7 +334,10 @@ def test_page_translates_every_advice_and_finding_of_kho_status(strings, advice)
         english = "".join(re.findall(r'"([^"]*)"', literals))
         assert set(re.findall(r"{\w+}", advice[code])) == set(re.findall(r"{\w+}", english)), \
             "the translation of %s has the same placeholders" % code
-    codes = re.findall(r'(?:finding_warn|warn_nodes)\(\s*snapshot,\s*"(\w+)"', sources)
+    codes = re.findall(r'finding_warn\(\s*snapshot,\s*"(\w+)"', sources)
+    for code, rest in re.findall(r'^    {"(\w+)", STAT_(.*?)},$', sources, re.M | re.S):
+        codes.append(code)
+        assert set(re.findall(r'"([a-z_]+)",', rest)) <= set(advice), "the advice for %s is translated" % code
     assert len(codes) > 15 and [code for code in codes if "warning." + code not in strings] == []
 
 

@@ -102,7 +102,7 @@ def test_configuration_is_checked(node):
     bad = write("bad.conf", "memroy = 1G\n")
     assert list(finds("configuration", "failure", "line 1", node.data, "--config", bad)) == NAMES, \
         "the other checks run although the file is invalid"
-    finds("configuration", "failure", "144 MiB", node.data, "--memory", "100M")
+    finds("configuration", "failure", "160 MiB", node.data, "--memory", "100M")
     assert list(results("--config-only", "--config", good)) == ["configuration"], "--config-only"
     results("--config-only", "--config", bad, expect=1)
 

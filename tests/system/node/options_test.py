@@ -31,7 +31,7 @@ def refused(code, *args, expected_texts):
     ("run", ["no data directory given"]),
     ("run x --memory 1", ["--memory", "'1'", "64.0 MiB"]),
     ("run x --memory 12Q", ["--memory", "12Q"]),
-    ("run x --memory 64M", ["--memory 64.0 MiB", "1 shard", "72 MiB"]),
+    ("run x --memory 64M", ["--memory 64.0 MiB", "1 shard", "80 MiB"]),
     ("run x --connections 0", ["--connections", "1 to 16384"]),
     ("run x --commits 17", ["--commits", "1 to 16"]),
     ("run x --empty-commit-ms -1", ["--empty-commit-ms", "60000"]),

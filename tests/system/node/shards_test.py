@@ -116,7 +116,7 @@ def test_options_must_fit_the_shard_count(alone):
     refused(alone.data, "--shards", "1", code=2,
             expected_texts=["--shards 1", "created with a shard count of 2", "init --shards 1"])
     refused(alone.data, "--memory", "130M", code=2,
-            expected_texts=["--memory 130 MiB", "2 shards", "144 MiB"])
+            expected_texts=["--memory 130 MiB", "2 shards", "160 MiB"])
 
 
 @pytest.mark.guard

@@ -15,17 +15,14 @@ function forecast({days_left: days, limit, node}, problems) {
 }
 
 function renderCapacity(capacity, snapshot) {
-  const usage = (key, used, total) =>
-    html("div", "", [
-      row(
-        html("span", "", `${text(key)} ${percent(ratio(used, total))}`),
-        total && html("small", "", text("capacity.used", {used: bytes(used), total: bytes(total)})),
-      ),
-      usageMeter(ratio(used, total)),
-    ]);
+  const title = (key, share) => html("span", "", `${text(key)} ${percent(share)}`);
+  const usage = (key, share, note) =>
+    html("div", "", [row(title(key, share), note), usageMeter(share)]);
+  const {disk_used: used, disk_total: total} = capacity;
+  const figures = text("capacity.used", {used: bytes(used), total: bytes(total)});
   fill("capacity", [
-    usage("node.disk", capacity.disk_used, capacity.disk_total),
-    usage("node.memory", capacity.memory_used, capacity.memory_total),
+    usage("node.disk", ratio(used, total), total && html("small", "", figures)),
+    usage("node.memory", total ? capacity.memory_percent / 100 : null),
     row(...forecast(capacity, snapshot.problems)),
   ]);
 }

@@ -59,6 +59,8 @@ const ADVICE = {
   sign_map: "Ký lại sơ đồ cụm bằng chứng thư số quản trị có hạn dài hơn.",
   extend_grant: "Nếu dịch vụ vẫn cần quyền này, hãy cấp lại với thời hạn dài hơn.",
   raise_quota: "Tăng hạn mức hoặc xóa bớt bản ghi.",
+  raise_files: "Tăng LimitNOFILE rồi khởi động lại nút {node}.",
+  shrink_map: "Gỡ các quyền và bộ dữ liệu không còn dùng, rồi dọn thùng rác.",
   check_collector: "Kiểm tra rằng 'kho-agent audit' đang chạy cho từng kiểm toán viên đã đăng ký.",
   add_auditor: "Chạy 'kho-agent audit' bằng chứng thư số của kiểm toán viên, rồi đăng ký kiểm " +
     "toán viên đó.",

@@ -31,7 +31,7 @@ function nodeElement(node, snapshot, stale, compact) {
   const [tone, label] = stale ? ["none", text("state.unknown")] : nodeState(node, snapshot);
   const stats = (node.reachable && node.stats) || {};
   const disk = ratio(stats.disk_total - stats.disk_free, stats.disk_total);
-  const memory = ratio(stats.memory_bytes, stats.memory_max);
+  const memory = ratio(stats.memory_percent, 100);
   const figures = [
     ["node.disk", percent(disk), usageMeter(disk)],
     ["node.memory", percent(memory), usageMeter(memory)],

@@ -129,6 +129,11 @@ const TEXT = {
   "warning.quota_filling": ["Collection {collection} uses {share} of its quota.",
     "Bộ dữ liệu {collection} đã dùng {share} hạn mức."],
   "warning.probe_denied": ["The test write was not allowed.", "Phép ghi thử bị từ chối quyền."],
+  "warning.memory_filling": ["{node} is running out of memory.", "Nút {node} sắp hết bộ nhớ."],
+  "warning.disk_filling": ["{node} is running out of disk space.", "Nút {node} sắp hết chỗ trống."],
+  "warning.connections_filling": ["{node} has few connections left.", "Nút {node} sắp hết kết nối."],
+  "warning.files_filling": ["{node} can open few more files.", "Nút {node} sắp hết số tệp được mở."],
+  "warning.map_filling": ["{node} has a nearly full map.", "Sơ đồ cụm ở nút {node} sắp đầy."],
   "warning.audit_backlog": ["{node} has a large backlog of audit entries.",
     "Nút {node} tồn đọng nhiều nhật ký kiểm toán chưa thu thập."],
   "warning.version_lead": [

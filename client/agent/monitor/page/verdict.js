@@ -81,7 +81,7 @@ function listed(sentences, classes, tone) {
 }
 
 const date = atMs => new Date(atMs).toLocaleDateString(language, {dateStyle: "medium"});
-const quotaShare = quota => ratio(quota.used_bytes, quota.quota_bytes);
+const quotaShare = quota => ratio(quota.percent, 100);
 
 /* Describes a warning or a lapse. The English message of a protection has more details. */
 function warningText(warning, snapshot) {

@@ -1,6 +1,7 @@
 /* store_write_test.c: tests that written records can be read, listed and counted, and become
  * visible in commit order. */
 #include "tests/lib/node/store_records.h"
+#include "node/store/store_internal.h"
 
 #include <errno.h>
 
@@ -224,7 +225,7 @@ static void many_reads(void **state)
         reads[i].key_len = i % 3 == 0 ? 0 : keys[i].key_len;
         assert_false(store_read(rig->store, &reads[i], rig->now));
     }
-    assert_int_equal(store_reads_pending(rig->store), READS);
+    assert_int_equal(rig->store->reader.pending, READS);
     rig_run(rig);
     while (store_next_done(rig->store, &done)) {
         assert_int_equal(done.read->status, 0);

@@ -141,10 +141,9 @@ static void test_forecast(void **state)
     snapshot_node(snapshot, "a")->stats[STAT_disk_total] = GIB;
     snapshot_node(snapshot, "b")->stats[STAT_disk_total] = GIB;
     snapshot_node(snapshot, "b")->stats[STAT_disk_free] = 1;
-    snapshot_node(snapshot, "b")->stats[STAT_memory_max] = GIB;
     for (json_int_t minute = 0; minute <= 60; minute++) {
         snapshot_node(snapshot, "a")->stats[STAT_disk_free] = (3 * 1440 + 60 - minute) * 1000;
-        snapshot_node(snapshot, "b")->stats[STAT_index_bytes] = minute * 10;
+        snapshot_node(snapshot, "b")->stats[STAT_key_room] = GIB - minute * 10;
         forecast_add(&forecast, snapshot, (uint64_t)minute * 60000);
         json_decref(capacity);
         capacity = forecast_json(&forecast, snapshot);
@@ -161,7 +160,7 @@ static void test_forecast(void **state)
     assert_number(capacity, "days_left", 2);
     json_decref(capacity);
 
-    snapshot_node(snapshot, "b")->stats[STAT_memory_bytes] = GIB - 14400;
+    snapshot_node(snapshot, "b")->stats[STAT_key_room] = 14400;
     capacity = forecast_json(&forecast, snapshot);
     assert_number(capacity, "days_left", 1);
     assert_string_equal(text_of(capacity, "limit"), "memory");

@@ -281,12 +281,33 @@ static struct snapshot *audited(enum wire_stat stat, uint64_t value)
     return with_stat(snapshot, "b", stat, value);
 }
 
+/* Each limit has a warning, which the node's condition replaces once the limit is reached. */
+static void test_limits(void **state)
+{
+    static const struct {
+        enum wire_stat stat;
+        uint64_t percent;
+        const char *code;
+    } cases[] = {{STAT_memory_percent, 80, "memory_filling"},
+                 {STAT_disk_percent, 90, "disk_filling"},
+                 {STAT_connections_percent, 90, "connections_filling"},
+                 {STAT_files_percent, 80, "files_filling"},
+                 {STAT_map_percent, 90, "map_filling"}};
+    (void)state;
+    for (size_t i = 0; i < sizeof cases / sizeof cases[0]; i++) {
+        expect(audited(cases[i].stat, cases[i].percent - 1), "healthy", "", "");
+        expect(audited(cases[i].stat, cases[i].percent), "healthy", cases[i].code, "");
+    }
+    expect(with_stat(audited(STAT_memory_percent, 100), "b", STAT_memory_full, 1), "degraded",
+           "memory_full", "");
+}
+
 /* A backlog of the audit log and an overdue erasure are lapses, but a key rotation is not. */
 static void test_privacy(void **state)
 {
     (void)state;
-    expect(audited(STAT_audit_backlog_bytes, 24), "healthy", "", "");
-    expect(audited(STAT_audit_backlog_bytes, 25), "degraded", "audit_backlog", "kho auditor ls");
+    expect(audited(STAT_audit_percent, 24), "healthy", "", "");
+    expect(audited(STAT_audit_percent, 25), "degraded", "audit_backlog", "kho auditor ls");
     expect(audited(STAT_erasure_pending_bytes, 1), "healthy", "", "");
     expect(audited(STAT_erasure_overdue, 1), "degraded", "erasure_overdue", "");
     expect(audited(STAT_old_key_files, 1), "healthy", "key_rotating", "");
@@ -383,7 +404,8 @@ int main(void)
         cmocka_unit_test(test_other_cluster),   cmocka_unit_test(test_advice_details),
         cmocka_unit_test(test_endings),         cmocka_unit_test(test_expired_node),
         cmocka_unit_test(test_lapses),          cmocka_unit_test(test_harmless_advice),
-        cmocka_unit_test(test_privacy),         cmocka_unit_test(test_version_lead),
+        cmocka_unit_test(test_privacy),         cmocka_unit_test(test_limits),
+        cmocka_unit_test(test_version_lead),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

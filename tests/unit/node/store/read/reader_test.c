@@ -105,7 +105,7 @@ static void read_all(struct fixture *s)
     while (store_next_done(s->rig.store, &done))
         ended++;
     assert_int_equal(ended, READS);
-    assert_int_equal(store_reads_pending(s->rig.store), 0);
+    assert_int_equal(s->rig.store->reader.pending, 0);
 }
 
 static void end_all(struct fixture *s)
@@ -246,7 +246,7 @@ static void cached_only(void **state)
     assert_int_equal(s->reads[0].state, WIRE_PRESENT);
     assert_int_equal(s->reads[1].state, WIRE_ABSENT);
     assert_int_equal(s->reads[1].status, 0);
-    assert_int_equal(store_reads_pending(s->rig.store), 0);
+    assert_int_equal(s->rig.store->reader.pending, 0);
     store_read_end(s->rig.store, &s->reads[0]);
     store_read_end(s->rig.store, &s->reads[1]);
 }
@@ -305,7 +305,7 @@ static void sweeps_end(struct fixture *s, bool others)
     rig_pass(&s->rig, 2000);
     while (store_next_done(s->rig.store, &done))
         store_read_end(s->rig.store, done.read);
-    assert_int_equal(store_reads_pending(s->rig.store), 0);
+    assert_int_equal(s->rig.store->reader.pending, 0);
 }
 
 /* Without free memory, all reads share one reserved page, which a read holds until its caller
