@@ -25,7 +25,8 @@ tidy              full   clang-tidy
 portable          full   builds with Make, without the node, and for arm64
 upgrade           full   the steps of a rolling upgrade, between equal builds
 packages          full   the packages, the wheel, the jar, and the installation guide under systemd
-image             full   the container image under podman, with and without its seccomp profile'
+image             full   the container image under podman, with and without its seccomp profile
+deployment        full   the Ansible playbooks, on servers with systemd and under load'
 
 release=$KHO_ROOT/build-release asan=$KHO_ROOT/build-asan tsan=$KHO_ROOT/build-tsan
 
@@ -208,3 +209,4 @@ stage_packages() {
 }
 
 stage_image() { tests/image; }
+stage_deployment() { tests/deployment; }

@@ -23,5 +23,5 @@ _/var/lib/kho/NAME/data/node-key_
 *kho*(1), *kho-node.conf*(5)
 
 The Debian package installs the guides for admins in
-_/usr/share/doc/kho-node/node/doc_. Start with _install.md_.
+_/usr/share/doc/kho-node/node/doc_. Start with _deploy.md_.
 _security.md_ explains certificates and grants, and _encryption.md_ master keys.

@@ -1,6 +1,6 @@
-"""Debian 12 machines for tests/packages: containers that boot systemd from a common, cached root.
+"""Debian 12 machines for tests/packages and tests/deployment: containers that boot systemd from a cached root.
 
-Each machine sees the root through an overlay of its own, has a data disk, and has the address 10.0.0.N
+Each machine sees the root through an overlay of its own, has its own disks, and has the address 10.0.0.N
 on a bridge. The calling process moves to its own mount and network namespaces, so the mounts and the
 bridge end with it, and the machines reach nothing but each other. All this needs root.
 """
@@ -8,17 +8,36 @@ bridge end with it, and the machines reach nothing but each other. All this need
 import atexit
 import ctypes
 import os
+import re
 import shutil
 import signal
 import stat
 import subprocess
 import sys
+import textwrap
 import time
 
+ROOT = os.path.abspath(os.path.join(os.path.dirname(__file__), "../../.."))
 ENVIRONMENT = {"PATH": "/usr/sbin:/usr/bin", "HOME": "/root", "LANG": "C.UTF-8",
                "DEBIAN_FRONTEND": "noninteractive"}
-DISK = "/srv/disk"  # the block device of a machine's data disk
 machines = []
+
+
+def say(text):
+    print(text, flush=True)
+
+
+def read(name):
+    with open(os.path.join(ROOT, name), encoding="utf-8") as file:
+        return file.read()
+
+
+def commands_of(page):
+    """Returns the indented blocks of a page, joined per heading."""
+    parts = re.split(r"^#+ (.*)\n", read(page), flags=re.M)
+    blocks = {heading: "".join(map(textwrap.dedent, re.findall(r"(?<=\n\n)(?: {4,}.*\n)+", "\n" + text)))
+              for heading, text in zip(parts[1::2], parts[2::2])}
+    return {heading: commands for heading, commands in blocks.items() if commands}
 
 
 def fail(text):
@@ -52,16 +71,17 @@ def host(*args, expect=0, **options):
     return result
 
 
-def prepare_root(cache, packages):
-    """Creates the root in `cache` unless it exists, and returns its path. The machines have no
-    network, so apt downloads `packages` (names or files) and their dependencies here."""
+def prepare_root(cache, packages, installed=()):
+    """Creates the root in `cache` with the packages `installed` unless it exists, and returns its path. The
+    machines have no network, so apt downloads `packages` (names or files) and their dependencies here."""
     root = os.path.join(cache, "root")
     if not os.path.isdir(root):
         print("creating a Debian 12 root in " + root, flush=True)
         mirrors = host("apt-get", "indextargets", "--format", "$(REPO_URI)", "Label: Debian").stdout
         os.makedirs(cache, exist_ok=True)
-        host("debootstrap", "--variant=minbase", "--include=systemd,systemd-sysv,dbus", "bookworm",
-             root + ".part", *mirrors.split()[:1])
+        include = ",".join(["systemd", "systemd-sysv", "dbus", *installed])
+        host("debootstrap", "--variant=minbase", "--include=" + include, "bookworm", root + ".part",
+             *mirrors.split()[:1])
         os.rename(root + ".part", root)
     shutil.copy("/etc/resolv.conf", root + "/etc")
     shutil.rmtree(root + "/srv/packages", ignore_errors=True)
@@ -96,11 +116,14 @@ def _own_cgroups():
 
 
 class Machine:
-    def __init__(self, number, root, directory):
+    """The blank disks are the block devices /srv/disk1, /srv/disk2 and so on."""
+
+    def __init__(self, number, root, directory, disks=1):
         self.address, self.number = "10.0.0.%d" % number, number
         self.directory = os.path.join(directory, str(number))
         self.root = self.directory + "/root"
-        self.process = self.init = self.loop = None
+        self.process = self.init = None
+        self.loops = []
         self.cgroups = [os.path.join(parent, "kho-test-%d-%d" % (os.getpid(), number))
                         for parent in _own_cgroups()]
         for name in "root", "upper", "work":
@@ -109,10 +132,12 @@ class Machine:
         atexit.register(self.end)
         host("mount", "-t", "overlay", "overlay", "-o", "lowerdir=%s,upperdir=%s/upper,workdir=%s/work"
              % (root, self.directory, self.directory), self.root)
-        # The disk is small, so that the node chooses small segments.
-        host("mkfs.ext4", "-q", "-m", "0", self.directory + "/disk", "2G")
-        self.loop = host("losetup", "--find", "--show", self.directory + "/disk").stdout.strip()
-        os.mknod(self.root + DISK, stat.S_IFBLK | 0o600, os.stat(self.loop).st_rdev)
+        for disk in range(1, disks + 1):
+            image = "%s/disk%d" % (self.directory, disk)
+            host("truncate", "--size", "2G", image)  # It is small, so that the node chooses small segments.
+            self.loops.append(host("losetup", "--find", "--show", image).stdout.strip())
+            os.mknod("%s/srv/disk%d" % (self.root, disk), stat.S_IFBLK | 0o600,
+                     os.stat(self.loops[-1]).st_rdev)
         with open(self.root + "/etc/machine-id", "w", encoding="ascii") as file:
             file.write(os.urandom(16).hex() + "\n")
 
@@ -158,6 +183,12 @@ class Machine:
     def property(self, unit, name):
         return self.run("systemctl show --value -p %s %s" % (name, unit)).stdout.strip()
 
+    def lose(self):
+        """Cuts the network and the power, so that no peer is told."""
+        host("ip", "link", "set", "veth" + self.init, "down")
+        os.kill(int(self.init), signal.SIGKILL)
+        self.halt()
+
     def halt(self):
         init, self.init = self.init, None
         if self.process is not None:
@@ -174,5 +205,5 @@ class Machine:
     def end(self):
         self.halt()
         host("umount", self.root, expect=None)
-        if self.loop:
-            host("losetup", "--detach", self.loop)
+        for loop in self.loops:
+            host("losetup", "--detach", loop)

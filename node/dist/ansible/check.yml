@@ -1,0 +1,23 @@
+# Checks the inventory and the policy file, and contacts no machine. The other playbooks start with it.
+- name: Check the inventory
+  hosts: localhost
+  gather_facts: false
+  environment: {KHO_CONFIG: /dev/null}
+  check_mode: false
+  tasks:
+    - name: Check the settings
+      fail: {msg: "{{ problems }}"}
+      when: problems | length > 0
+      vars:
+        problems: "{{ lookup('template', 'inventory-problems.j2').splitlines() | map('trim') | select | list }}"
+
+    - name: Check the placement
+      command: kho cluster init --plan {{ init_arguments }}
+      changed_when: false
+
+    # The command reads the whole file, and exits with 2 if it is invalid, before it finds no node.
+    - name: Check the policy file
+      command: kho policy apply {{ cluster_dir | quote }}/policy.conf --plan --cluster 127.0.0.1:1 --deadline 1ms
+      register: parsed
+      changed_when: false
+      failed_when: parsed.rc == 2

@@ -1,0 +1,20 @@
+# The machines of one cluster. The guide deploy.md describes all settings.
+all:
+  vars:
+    ansible_user: root           # or a user who may use sudo
+    kho_admin: lan               # the name in your own certificate
+    kho_packages: /srv/packages  # the directory with the packages, on this machine
+    kho_memory: 4G               # per node
+    kho_shards: 4                # per node: the cores that it may use; permanent
+
+# Each disk becomes one node. Disk 2 of srv1 is the node srv1-2, on port 7702.
+servers:
+  hosts:
+    srv1: {ansible_host: 10.0.0.1, kho_zone: hanoi, kho_disks: {1: /dev/sdb, 2: /dev/sdc}}
+    srv2: {ansible_host: 10.0.0.2, kho_zone: danang, kho_disks: {1: /dev/sdb, 2: /dev/sdc}}
+    srv3: {ansible_host: 10.0.0.3, kho_zone: hcm, kho_disks: {1: /dev/sdb, 2: /dev/sdc}}
+
+# The jobs run on other machines than the nodes. Here they all run on the admin's.
+agents:
+  hosts:
+    ops: {ansible_connection: local, kho_jobs: [repair, monitor, backup, audit, receipts]}

@@ -1,0 +1,74 @@
+# What the playbooks derive from the inventory. The admin's settings start with kho_, and these do not.
+ansible_pipelining: true
+ansible_python_interpreter: /usr/bin/python3
+
+# --- The admin's machine ---
+
+cluster_dir: "{{ ansible_inventory_sources[0] | dirname }}"
+pki: "{{ [cluster_dir, kho_pki | default('pki')] | path_join }}"
+package_dir: "{{ [cluster_dir, kho_packages] | path_join }}"
+kho: "kho --cluster {{ seeds | quote }} --certs {{ pki | quote }}/admin/{{ kho_admin }}"
+
+# --- The cluster ---
+
+server_names: "{{ groups.servers | default([]) }}"
+agent_names: "{{ groups.agents | default([]) }}"
+all_nodes: "{{ server_names | map('extract', hostvars, 'nodes') | flatten }}"
+all_jobs: "{{ agent_names | map('extract', hostvars, 'jobs') | flatten }}"
+seeds: "{{ server_names | map('extract', hostvars, ['nodes', 0, 'address']) | join(',') }}"
+init_arguments: >-
+  {{ all_nodes | map(attribute='address') | map('quote') | join(' ') }}
+  --names {{ all_nodes | map(attribute='name') | join(',') }}
+  --zones {{ all_nodes | map(attribute='zone') | join(',') }}
+  {{ kho_init_options | default('') }}
+
+# --- One machine ---
+
+ip: "{{ kho_address | default(ansible_host) }}"
+packages: "{{ ['kho-tools', 'kho-node'] if nodes else ['kho-tools'] }}"
+nodes: >-
+  {%- set result = [] -%}
+  {%- for number, device in (kho_disks | default({})).items() -%}
+    {%- set name = inventory_hostname ~ '-' ~ number -%}
+    {%- set host = '[' ~ ip ~ ']' if ':' in ip else ip -%}
+    {%- set _ = result.append({
+          'name': name, 'server': inventory_hostname, 'zone': kho_zone | string, 'device': device,
+          'ip': ip, 'port': 7700 + number | int, 'address': host ~ ':' ~ (7700 + number | int),
+          'role': 'node', 'certs': '/etc/kho/certs/node-' ~ name, 'group': 'kho'}) -%}
+  {%- endfor -%}
+  {{ result }}
+jobs: "{{ kho_jobs | default([]) }}"
+node_options: "{{ kho_node_options | default({}) }}"
+uses_key_file: "{{ node_options | select('match', 'key-') | list | length == 0 }}"
+
+# The certificates of this machine.
+parties: "{{ nodes + job_parties | selectattr('job', 'in', jobs) | list }}"
+job_parties:
+  - {job: repair, role: admin, name: "repair-{{ inventory_hostname }}",
+     certs: /etc/kho/certs/repair, group: kho-repair-certs}
+  - {job: monitor, role: monitor, name: "{{ inventory_hostname }}",
+     certs: /etc/kho/certs/monitor, group: kho-monitor-certs}
+  - {job: backup, role: service, name: kho-backup,
+     certs: /etc/kho/certs/backup, group: kho-backup-certs}
+  - {job: audit, role: auditor, name: "{{ inventory_hostname }}",
+     certs: /etc/kho/certs/audit, group: kho-audit-certs}
+  - {job: receipts, role: service, name: kho-receipts,
+     certs: /etc/kho/certs/receipts, group: kho-receipts-certs}
+  - {job: mirror, role: service, name: kho-mirror,
+     certs: /etc/kho/certs/mirror, group: kho-mirror-certs}
+  - {job: mirror, role: admin, name: "mirror-{{ inventory_hostname }}",
+     certs: /etc/kho/certs/mirror-target, group: kho-mirror-certs}
+
+# --- The jobs ---
+
+job_defaults:
+  repair: {}
+  monitor: {}
+  backup: {arguments: /var/lib/kho-backup, key-credential: backup-keys,
+           every: 6h, full-every: 7d, check-every: 7d, keep: 30d}
+  audit: {arguments: /var/lib/kho-audit}
+  receipts: {arguments: /srv/receipts}
+  mirror: {to-certs: /etc/kho/certs/mirror-target}
+
+# The right that a job needs on every collection.
+job_rights: {backup: list, receipts: erase, mirror: list}

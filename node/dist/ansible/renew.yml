@@ -1,0 +1,26 @@
+# Gives the admin, all nodes and all jobs new keys and certificates. It restarts nothing, and also works
+# after the certificates have expired.
+- import_playbook: check.yml
+
+- name: Renew the certificates
+  hosts: all
+  gather_facts: false
+  environment: {KHO_CONFIG: /dev/null}
+  become: true
+  any_errors_fatal: true
+  vars: {renewing: true}
+  tasks:
+    - import_tasks: tasks/inspect.yml
+    - name: Refuse a machine that is not deployed
+      fail: {msg: "{{ inventory_hostname }} has no certificates yet. Run site.yml or add-server.yml."}
+      when: found.roots | length == 0
+    - import_tasks: tasks/certificates.yml
+
+    - name: Sign the cluster map with the new certificate
+      command: "{{ kho }} cluster sign"
+      register: signed
+      until: signed.rc == 0
+      retries: 5
+      delegate_to: localhost
+      become: false
+      run_once: true

@@ -1,0 +1,38 @@
+# Creates the cluster, or makes it match the inventory and the policy file. It never upgrades a package,
+# restarts a node or moves data. If it is interrupted, run it again.
+- import_playbook: check.yml
+
+- name: Deploy the cluster
+  hosts: all
+  gather_facts: false
+  environment: {KHO_CONFIG: /dev/null}
+  become: true
+  any_errors_fatal: true
+  tasks:
+    - name: Refuse to look at only a part of the cluster
+      fail: {msg: "This playbook must see all machines, so run it without --limit."}
+      when: ansible_limit is defined
+      run_once: true
+    - import_tasks: tasks/inspect.yml
+    - import_tasks: tasks/compare.yml
+    - name: End a run with --check
+      meta: end_play
+      when: ansible_check_mode
+
+    - import_tasks: tasks/packages.yml
+      when: packages | difference(found.packages) | length > 0
+    - import_tasks: tasks/certificates.yml
+    - import_tasks: tasks/nodes.yml
+      when: inventory_hostname in server_names
+    - import_tasks: tasks/cluster.yml
+    - name: End here if a lost server has yet to be removed
+      meta: end_play
+      when: unlisted | length > 0
+
+    - import_tasks: tasks/policy.yml
+      tags: jobs
+    - import_tasks: tasks/jobs.yml
+      when: inventory_hostname in agent_names
+      tags: jobs
+    - import_tasks: tasks/healthy.yml
+      tags: jobs

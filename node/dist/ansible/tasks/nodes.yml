@@ -1,0 +1,57 @@
+# Starts one node per disk. compare.yml has refused a member of the cluster that lacks its data directory
+# or its master key, so only new nodes get new ones.
+- name: Create the master key
+  shell: |
+    set -e
+    kho key add /etc/kho/master-key.new
+    chgrp kho /etc/kho/master-key.new
+    chmod 640 /etc/kho/master-key.new
+    mv --no-clobber /etc/kho/master-key.new /etc/kho/master-key
+    sync /etc/kho
+  when: uses_key_file and 'master-key' not in found['keys']
+
+- name: Configure the nodes
+  template:
+    src: kho-node.conf.j2
+    dest: /etc/kho/kho-node-{{ item.name }}.conf
+    mode: "644"
+    validate: kho-node check --config-only --config %s
+  loop: "{{ nodes }}"
+  loop_control: {label: "{{ item.name }}"}
+  register: configuration
+
+# The names of devices can change at a reboot, so /etc/fstab has the UUID.
+- name: Format and mount the blank disks
+  shell: |
+    set -e
+    uuid=$(cat /proc/sys/kernel/random/uuid) home=/var/lib/kho/{{ item.name }}
+    mkfs.ext4 -q -m 0 -U "$uuid" {{ item.device | quote }}
+    mkdir -p -m 755 /var/lib/kho "$home"
+    printf '\nUUID=%s %s ext4 noatime,nofail 0 2\n' "$uuid" "$home" >>/etc/fstab
+    mount {{ item.device | quote }} "$home" -o noatime
+    systemctl daemon-reload
+  when: found.nodes[item.name].disk == 'blank'
+  loop: "{{ nodes }}"
+  loop_control: {label: "{{ item.name }}"}
+
+- name: Check the machine, and initialise the new data directories
+  shell: |
+    set -e
+    home=/var/lib/kho/{{ item.name }}
+    install -d -o kho -g kho -m 700 "$home"
+    runuser -u kho -- kho-node check --config /etc/kho/kho-node-{{ item.name }}.conf --shards {{ kho_shards }}
+    runuser -u kho -- kho-node init "$home/data" --shards {{ kho_shards }}
+  when: not found.nodes[item.name].has_data
+  loop: "{{ nodes }}"
+  loop_control: {label: "{{ item.name }}"}
+
+- name: Start the nodes
+  systemd: {name: "kho-node@{{ item.name }}", enabled: true, state: started}
+  loop: "{{ nodes }}"
+  loop_control: {label: "{{ item.name }}"}
+
+- name: Reload the nodes whose settings have changed
+  command: systemctl reload kho-node@{{ item.item.name }}
+  when: item is changed and found.nodes[item.item.name].has_data
+  loop: "{{ configuration.results }}"
+  loop_control: {label: "{{ item.item.name }}"}

@@ -1,0 +1,16 @@
+# Applies the policy. The command refuses a change that would delete records.
+- delegate_to: localhost
+  become: false
+  run_once: true
+  block:
+    - name: Add the jobs' grants to the policy
+      template: {src: policy.conf.j2, dest: "{{ cluster_dir }}/policy-applied.conf", mode: "644"}
+
+    - name: Apply the policy
+      command: "{{ kho }} policy apply {{ cluster_dir | quote }}/policy-applied.conf"
+      register: policy
+      changed_when: "'nothing to change' not in policy.stdout_lines"
+
+    - name: Show what has changed
+      debug: {var: policy.stdout_lines}
+      when: policy is changed
