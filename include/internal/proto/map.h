@@ -5,7 +5,7 @@
  * Header (128 bytes)
  *   off len field
  *     0   4 magic "khoM"
- *     4   2 format       10
+ *     4   2 format       11
  *     6   2 reserved
  *     8  16 cluster      a random id, chosen at creation; never zero
  *    24   8 epoch        1 at creation, incremented by each change; below 2^32
@@ -112,7 +112,7 @@
 #include <stdio.h>
 
 #define KHO_MAP_MAGIC           0x4D6F686Bu /* "khoM" */
-#define KHO_MAP_FORMAT          10u
+#define KHO_MAP_FORMAT          11u
 #define KHO_MAP_FLAG_SIGNED     32u
 #define KHO_MAP_HOST_INLINE     64u /* characters of a host name that fit in a node's entry */
 #define KHO_MAP_HEADER          128u
