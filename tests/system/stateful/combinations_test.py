@@ -105,6 +105,8 @@ REGRESSIONS = {
         "back_up; erase dpo people 1; drop people; mirror; lose; promote; restore people 1",
     "an erasure that only the backup knows reaches the trash":
         "mirror; erase dpo people 1; back_up; promote; take_over people latest; undrop people",
+    "a partial restore does not hide the other collections from later ones":
+        "hold case orders 1; back_up; lose; restore people latest; back_up; lose; restore_cluster",
     "a wider grant is no withdrawal": "stop main b; grant tax people write",
 }
 

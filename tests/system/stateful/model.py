@@ -123,6 +123,7 @@ class Site:
 class Backups:
     points: dict = field(default_factory=dict)  # a list of collections per name, with point 1 first
     policy: Site = None  # the newest, with the records of its holds
+    policies: dict = field(default_factory=dict)  # per name, the newest whose cluster has had it or its holds
     ledger: set = field(default_factory=set)
     revoked: set = field(default_factory=set)
 
@@ -233,6 +234,10 @@ class Model:
         for name, collection in self.main.collections.items():
             self.backups.points.setdefault(name, []).append(deepcopy(collection))
         self.backups.policy = deepcopy(self.main)
+        for name in NAMES:
+            holds = *self.main.holds.values(), *self.main.released.values()
+            if self.main.has_had(name) or any(hold.name == name for hold in holds):
+                self.backups.policies[name] = self.backups.policy
         self.backups.ledger |= self.main.ledger
         self.backups.revoked |= self.main.revoked
         return 0
@@ -249,12 +254,12 @@ class Model:
         return is_new
 
     def _adopt_holds(self, name):
-        for case, hold in self.backups.policy.holds.items():
+        for case, hold in self.backups.policies[name].holds.items():
             if hold.name == name and case not in self.main.holds and case not in self.main.released:
                 self.main.holds[case] = deepcopy(hold)
 
     def _restore(self, name, point):
-        site, policy = self.main, self.backups.policy
+        site, policy = self.main, self.backups.policies[name]
         saved = self.backups.points[name][-1 if point == "latest" else int(point) - 1]
         incoming = Collection(name, dict(saved.records), identity=self.now)
         if not site.has_had(name):
@@ -293,10 +298,10 @@ class Model:
         return self.main.withdrawal() if withdraws else 0
 
     def restore_cluster(self):
-        for name in NAMES:
+        for name, policy in self.backups.policies.items():
             if self.main.has_had(name):
                 continue
-            if name in self.backups.policy.collections:
+            if name in policy.collections:
                 self._restore(name, "latest")
             else:
                 self._adopt_holds(name)
