@@ -9,6 +9,7 @@
 
 #include "client/cli/output/print.h"
 #include "client/cli/security/policy_print.h"
+#include "client/ops/policy/document.h"
 
 /* --- Arguments -------------------------------------------------------------------------------- */
 
@@ -114,14 +115,12 @@ static bool grant_narrows(struct connection *connection, const char *collection,
 {
     uint32_t id = connection_collection_id(connection, collection);
     struct kho_map map = policy_map(connection);
-    bool reads = (wanted->rights & (KHO_RIGHT_LIST | KHO_RIGHT_WRITE)) != 0;
-    uint32_t kept = wanted->rights | (reads ? KHO_RIGHT_READ : 0u);
     for (uint32_t i = 0; i < rules_counts(&map).grant_count; i++) {
         struct kho_grant old;
         kho_map_grant(&map, i, &old);
         if (old.collection == id && strcmp(old.service, wanted->service) == 0 &&
             strcmp(old.purpose, wanted->purpose) == 0)
-            return (old.rights & ~kept) != 0 || old.until_s > wanted->until_s;
+            return policy_grant_narrows(&old, wanted);
     }
     return false;
 }

@@ -49,8 +49,7 @@ static bool is_withdrawn(const struct track *track, const struct kho_policy *pre
     uint64_t dataset = track->claim.dataset;
     const struct kho_grant *before = find_grant(previous, dataset, grant);
     const struct kho_grant *now = find_grant(&track->mirror->source.policy, dataset, grant);
-    return before != NULL &&
-           (now == NULL || (before->rights & ~now->rights) != 0 || now->until_s < before->until_s);
+    return before != NULL && (now == NULL || policy_grant_narrows(before, now));
 }
 
 static int match_rules(struct track *track, const struct kho_policy *previous)

@@ -97,6 +97,13 @@ const struct kho_grant *policy_grant(const struct kho_policy *policy, const char
     return NULL;
 }
 
+bool policy_grant_narrows(const struct kho_grant *before, const struct kho_grant *after)
+{
+    bool reads = (after->rights & (KHO_RIGHT_LIST | KHO_RIGHT_WRITE)) != 0;
+    uint32_t kept = after->rights | (reads ? KHO_RIGHT_READ : 0u);
+    return (before->rights & ~kept) != 0 || after->until_s < before->until_s;
+}
+
 struct kho_collection_info *policy_add_collection(struct kho_policy *policy,
                                                   const struct kho_collection_info *collection)
 {

@@ -108,6 +108,8 @@ REGRESSIONS = {
     "a partial restore does not hide the other collections from later ones":
         "hold case orders 1; back_up; lose; restore people latest; back_up; lose; restore_cluster",
     "a wider grant is no withdrawal": "stop main b; grant tax people write",
+    "a mirror withdraws a narrowed grant and keeps a widened one":
+        "mirror; promote; mirror; grant tax people list; grant registry people list; mirror",
 }
 
 

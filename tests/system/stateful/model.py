@@ -31,6 +31,12 @@ def covers(subject, key):
     return subject in ("all", key, key.partition("/")[0])
 
 
+def implied(rights):
+    """Returns the set of rights that a grant such as "list,write" gives."""
+    given = set(rights.split(",")) - {""}
+    return given | {"read"} if given & {"list", "write"} else given
+
+
 @dataclass(frozen=True)
 class Record:
     value: str
@@ -81,9 +87,7 @@ class Site:
         is_hold = any(collection is hold for hold in self.holds.values())
         if party in (ADMIN, OTHER_ADMIN):
             return {"read", "list"} if is_hold else {"read", "list", "write", "erase"}
-        rights = set(collection.grants.get(party, "").split(",")) - {""}
-        if rights & {"list", "write"}:
-            rights.add("read")
+        rights = implied(collection.grants.get(party, ""))
         return rights & {"read", "list"} if is_hold or collection.mirrored else rights
 
     def serves(self, job):
@@ -186,9 +190,7 @@ class Model:
     def grant(self, service, target, rights):
         """The target is a name or a case."""
         grants = (self.main.holds.get(target) or self.main.collections[target]).grants
-        narrows = set(grants.get(service, rights).split(",")) - set(rights.split(","))
-        if {"list", "write"} & set(rights.split(",")):
-            narrows.discard("read")
+        narrows = implied(grants.get(service, "")) - implied(rights)
         grants[service] = rights
         return self.main.withdrawal() if narrows else 0
 
@@ -335,8 +337,9 @@ class Model:
             copy = spare.collections[name]
             copy.records, copy.settings = dict(original.records), dict(original.settings)
             if spare.offered and name in spare.offered.collections:
-                for service in spare.offered.collections[name].grants.keys() - original.grants.keys():
-                    copy.grants.pop(service, None)
+                for service, rights in spare.offered.collections[name].grants.items():
+                    if implied(rights) - implied(original.grants.get(service, "")):
+                        copy.grants.pop(service, None)
         for case, hold in main.holds.items():
             if case not in spare.holds:
                 spare.holds[case] = dataclasses.replace(hold, grants={})

@@ -21,7 +21,7 @@ from steps import unparse
 sys.path.insert(0, os.path.join(ROOT, "client", "bindings", "python", "src"))
 
 NODES = "a", "b", "c"
-NODE_OPTIONS = "--memory", "100M", "--busy-poll-us", "0"
+NODE_OPTIONS = "--memory", "128M", "--busy-poll-us", "0"
 UNTIL = "2090-01-01"
 PROBE = "9/probe"  # a key that never has a record
 NUMBERS = {"off": None, SHORT_RETENTION: 1, "5y": 157788000, "1d": 86400, "9d": 9 * 86400, "20G": 20 << 30}
@@ -250,8 +250,8 @@ class World:
             if self.spare and step[0] in ("mirror", "promote", "expire", "stop", "start"):
                 role = "spare"
                 compare(self.spare, self.model.spare)
-        except AssertionError:
-            say("the %s site differs; the step has printed:\n%s" % (role, self.output))
+        except AssertionError as error:
+            say("the %s site differs in %s\nThe step has printed:\n%s" % (role, error, self.output))
             raise
 
     def command(self, *args, site=None, party=ADMIN):
