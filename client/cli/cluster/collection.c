@@ -225,7 +225,7 @@ static int collection_ls_run(const struct args *args)
 {
     struct kho_cluster_info info;
     int code;
-    struct connection *connection = connection_open(args, &code);
+    struct connection *connection = connection_open_admin(args, &code);
     if (connection == NULL)
         return code;
     int rc = kho_cluster(connection->client, &info);

@@ -258,7 +258,7 @@ static int map_run(const struct args *args)
     }
     if (args->word_count > 0)
         return show_file(args, args->words[0]);
-    struct connection *connection = connection_open(args, &code);
+    struct connection *connection = connection_open_admin(args, &code);
     if (connection == NULL)
         return code;
     int rc = kho_map_export(connection->client, &bytes, &len);

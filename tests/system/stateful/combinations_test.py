@@ -107,6 +107,7 @@ REGRESSIONS = {
         "mirror; erase dpo people 1; back_up; promote; take_over people latest; undrop people",
     "a partial restore does not hide the other collections from later ones":
         "hold case orders 1; back_up; lose; restore people latest; back_up; lose; restore_cluster",
+    "a returning node does not make the map look outdated": "stop main c; revoke_grant tax people; start main",
     "a wider grant is no withdrawal": "stop main b; grant tax people write",
     "a mirror withdraws a narrowed grant and keeps a widened one":
         "mirror; promote; mirror; grant tax people list; grant registry people list; mirror",

@@ -55,12 +55,13 @@ class Cluster:
             node.wait_serving()
         addresses = [node.address for node in self.nodes.values()]
         self.seeds = ",".join(addresses)
+        self.returned = None  # the address of a node that has just returned, and may have an old map
         add_cleanup(self.disconnect, before_processes=True)
         run(KHO, "cluster", "init", *addresses, "--partitions", "64", "--map", label + "map",
             "--certs", self.certs[ADMIN])
 
-    def kho(self, *args, party=ADMIN, **options):
-        return run(KHO, *args, "--cluster", self.seeds, "--certs", self.certs[party], **options)
+    def kho(self, *args, party=ADMIN, seeds=None, **options):
+        return run(KHO, *args, "--cluster", seeds or self.seeds, "--certs", self.certs[party], **options)
 
     def call(self, party, function):
         """Returns "OK" or the name of the error with which `function(client)` ends."""
@@ -89,8 +90,8 @@ class Cluster:
 
     def read_map(self):
         """Returns the map, and finds out which collection each entry of the trash was."""
-        cluster_map = self.kho("cluster", "map", "--json").json()
-        self.read_at = time.monotonic()
+        cluster_map = self.kho("cluster", "map", "--json", seeds=self.returned).json()
+        self.read_at, self.returned = time.monotonic(), None
         self.names = [row["name"] for row in cluster_map["collections"]]
         trash = [name for name in self.names if name.startswith("kho.trash.")]
         if set(trash) - self.former_names.keys():
@@ -341,7 +342,8 @@ class World:
 
     def start(self, role):
         """No repair follows, so the node keeps what it has missed."""
-        getattr(self, role).nodes[getattr(self.model, role).down].start()
+        cluster = getattr(self, role)
+        cluster.returned = cluster.nodes[getattr(self.model, role).down].start().address
         return 0
 
     def lose(self):
