@@ -522,7 +522,8 @@ KHO_API int kho_collection_delete(struct kho *client, const char *name, uint32_t
                                   kho_done_cb cb, void *arg);
 
 /* Renames the collection `name` to `to` atomically. It keeps its grants. If it is in the trash, it
- * becomes LIVE, and the caller must have applied the erasure ledgers to it.
+ * becomes LIVE, or MIRRORED if it was that under the same name. The caller must then have applied
+ * the erasure ledgers to it.
  *
  * If a collection named `to` exists, the call ends with KHO_ECOLLECTIONEXISTS, unless take_over is
  * set. With take_over, the existing collection is dropped in the same change, so readers of `to`
@@ -533,7 +534,7 @@ KHO_API int kho_collection_delete(struct kho *client, const char *name, uint32_t
  * If it was created with the id of a data set, the joined data set has that id. That also holds
  * for a MIRRORED collection that gets a free name.
  *
- * If the name `to` was dropped and is still in the trash, the collection continues that data set.
+ * If the name `to` is in the trash or has left a ledger, the collection continues that data set.
  * If it was FILLING or in the trash and has no grants, it also gets the dropped name's grants. A
  * collection that comes into use beside the current one of its data set begins a new data set.
  *

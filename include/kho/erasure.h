@@ -25,8 +25,11 @@ extern "C" {
 
 enum {
     KHO_ERASE_NOW = 1, /* the nodes start their rewrites at once; only an admin may ask for that */
-    KHO_ERASE_GROUPS = 2, /* each item selects its whole group, as in kho_list_group */
-    KHO_ERASE_NO_KEYS = 4 /* there are no items; the nodes only rewrite their files */
+    KHO_ERASE_GROUPS = 2,  /* each item selects its whole group, as in kho_list_group */
+    KHO_ERASE_NO_KEYS = 4, /* there are no items; the nodes only rewrite their files */
+    /* With KHO_ERASE_GROUPS: the call ends with -EINVAL and deletes nothing if the collection has
+     * no separator, or if an item's group is empty, or if the item continues after it. */
+    KHO_ERASE_EXACT = 8
 };
 
 /* What to erase: either records of a collection, or all that is left on a drained node. */
@@ -148,7 +151,8 @@ typedef void (*kho_receipt_cb)(struct kho *client, int status, const struct kho_
  *   KHO_ENOCOLLECTION, -E2BIG (the keys need more parts), -EXDEV (a copy has another separator, so
  *   it does not have the same groups), -ENOENT (the node to erase does not exist) or -EBUSY (it
  *   still has partitions);
- * - the status of a failed delete, or of a failed write to the ledger;
+ * - the status of a failed delete, or of a failed write to the ledger, which is KHO_EQUOTA if
+ *   erasures have used up the share of the nodes' memory that services may take;
  * - if too few nodes sign: KHO_EHELD, KHO_EAUDIT, KHO_ENOTDELETED or KHO_EUNAVAILABLE. */
 KHO_API int kho_erase(struct kho *client, const struct kho_erasure *erasure, uint32_t deadline_ms,
                       kho_receipt_cb cb, void *arg, kho_call_id *ret_call);

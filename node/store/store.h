@@ -174,7 +174,10 @@ bool store_digest(const struct store *store, uint32_t collection, uint32_t parti
 uint64_t store_key_room(const struct store *store);
 /* Returns the size of a collection's records; see index_collection_bytes(). */
 uint64_t store_collection_bytes(const struct store *store, uint32_t collection);
+/* Returns the number of a collection's tombstones. `collection` may be KHO_ALL. */
 uint64_t store_collection_tombstones(const struct store *store, uint32_t collection);
+/* Estimates how many keys the index can have in total. */
+uint64_t store_key_capacity(const struct store *store);
 /* Lists the collections that have records; see index_collections(). */
 uint32_t store_collections(const struct store *store, uint32_t partition, uint32_t *ret_ids,
                            uint32_t max);

@@ -32,6 +32,16 @@ static bool disk_too_full_for(const struct store_state *shared, enum store_class
     return shared->disk_free < (class == STORE_USER ? reserve : reserve / 2);
 }
 
+/* Returns true for the records that an erasure writes, which are tombstones and ledger entries.
+ * They may use a part of the reserves of disk and memory. */
+static bool may_use_reserve(const struct store_state *shared, const struct record *record)
+{
+    struct map_collection collection;
+    return record_is_tombstone(record) ||
+           (map_find_collection(&shared->map, record->collection, &collection) &&
+            collection.kind == KHO_COLLECTION_LEDGER);
+}
+
 /* --- Writing ---------------------------------------------------------------------------------- */
 
 bool store_has_capacity(const struct store *store, uint64_t bytes, uint32_t records)
@@ -145,6 +155,14 @@ uint64_t store_key_room(const struct store *store)
     return (limit - kho_min(kept, limit)) / INDEX_KEY_BYTES;
 }
 
+uint64_t store_key_capacity(const struct store *store)
+{
+    struct index_digest totals = {0};
+    if (store->shared.index != NULL)
+        index_totals(store->shared.index, &totals);
+    return totals.count + store_key_room(store);
+}
+
 static bool has_memory_for_keys(const struct store *store)
 {
     const struct shard_env *env = store->shared.env;
@@ -251,8 +269,9 @@ static int check_write(struct store *store, uint32_t partition, struct key_finge
         error = check_below_damaged(shared, durable, record);
     if (error != 0)
         return error;
-    bool privileged = copy || record_is_tombstone(record);
-    if (disk_too_full_for(shared, privileged ? STORE_DELETE_OR_REPAIR : STORE_USER))
+    if (disk_too_full_for(shared, STORE_USER) &&
+        (disk_too_full_for(shared, STORE_DELETE_OR_REPAIR) ||
+         !(copy || may_use_reserve(shared, record))))
         return KHO_ENOSPACE;
     return VERDICT_APPEND;
 }
@@ -281,6 +300,14 @@ static bool keys_reserve(const struct store *store, uint32_t count)
 {
     return count == 0 ||
            (has_memory_for_keys(store) && index_reserve(store->shared.index, count) == 0);
+}
+
+/* Reserves index memory for one key from the first quarter of what memory_for_keys() leaves. */
+static bool key_reserve_beyond_limit(const struct store *store)
+{
+    const struct shard_env *env = store->shared.env;
+    return env->memory_bytes < memory_for_keys(env) + env->memory_max / 64 &&
+           index_reserve(store->shared.index, 1) == 0;
 }
 
 /* Returns the status for a record that does not fit in memory: KHO_EBUSY if borrowed memory
@@ -320,7 +347,8 @@ int store_write(struct store *store, uint32_t partition, struct key_hash hash,
                                   copy, purge_generation, now, &new_key, ret_sequence);
         if (verdict != VERDICT_APPEND)
             return verdict;
-        if (!keys_reserve(store, new_key))
+        if (!keys_reserve(store, new_key) &&
+            !(may_use_reserve(shared, record) && key_reserve_beyond_limit(store)))
             return out_of_memory_error(store, now);
     }
     error = log_append(&store->log, partition, fingerprint, record, new_key, now, ret_sequence);

@@ -5,6 +5,8 @@
  * it back cannot revive a grant that was withdrawn meanwhile. */
 #include "client/lib/admin/dataset.h"
 
+#include <internal/proto/erasure.h>
+
 #include "client/lib/map/map_draft.h"
 #include "client/lib/rpc/clock_skew.h"
 
@@ -20,19 +22,35 @@ bool dataset_has_other_current(const struct map_update_parts *parts,
     return false;
 }
 
-/* Returns the collection that was last dropped under this name, or NULL. It does not count if its
- * data set continues under another name. */
+/* Returns true if the data set has no complete ordinary collection, not even in the trash. */
+static bool dataset_is_orphaned(const struct map_update_parts *parts, uint64_t dataset)
+{
+    for (uint32_t i = 0; i < parts->parts.collection_count; i++) {
+        const struct map_collection *other = &parts->collections[i];
+        if (other->dataset == dataset && other->kind == KHO_COLLECTION_ORDINARY &&
+            other->state != KHO_COLLECTION_FILLING)
+            return false;
+    }
+    return true;
+}
+
+/* Returns the collection that was last dropped under this name, or else a ledger that has outlived
+ * it, or NULL. It does not count if its data set continues under another name. */
 static const struct map_collection *predecessor_find(const struct map_update_parts *parts,
                                                      const char *name)
 {
-    const struct map_collection *newest = NULL;
+    const struct map_collection *newest = NULL, *ledger = NULL;
+    char orphan[KHO_NAME_MAX + 1];
     for (uint32_t i = 0; i < parts->parts.collection_count; i++) {
         const struct map_collection *other = &parts->collections[i];
         if (strcmp(other->former_name, name) == 0 &&
             (newest == NULL || other->trashed_s >= newest->trashed_s))
             newest = other;
+        if (strcmp(other->name, ledger_orphan_name(other->id, name, orphan)) == 0 &&
+            dataset_is_orphaned(parts, other->dataset))
+            ledger = other;
     }
-    return newest != NULL && !dataset_has_other_current(parts, newest) ? newest : NULL;
+    return newest != NULL && !dataset_has_other_current(parts, newest) ? newest : ledger;
 }
 
 static void dataset_relabel(struct map_update_parts *parts, uint64_t from, uint64_t to)
@@ -140,8 +158,11 @@ void dataset_rename(struct map_update_parts *parts, struct map_collection *colle
         else if (is_copy && comes_into_use)
             collection->dataset = dataset_new_id(parts, collection->dataset);
     }
+    /* Only a promotion opens a mirror's copy to writers, unless it returns under another name. */
+    bool is_mirrored =
+        collection->was_mirrored && holder == NULL && strcmp(collection->former_name, name) == 0;
     if (comes_into_use)
-        collection->state = KHO_COLLECTION_LIVE;
+        collection->state = is_mirrored ? KHO_COLLECTION_MIRRORED : KHO_COLLECTION_LIVE;
     if (holder != NULL)
         rules_inherit(parts, collection, holder);
     else if (previous != NULL && comes_into_use &&
@@ -150,6 +171,21 @@ void dataset_rename(struct map_update_parts *parts, struct map_collection *colle
     snprintf(collection->name, sizeof collection->name, "%s", name);
     collection->former_name[0] = '\0';
     collection->trashed_s = 0;
+    collection->was_mirrored = false;
+}
+
+/* If the collection `deleted` was the last of its data set, this names the ledgers after it. */
+static void ledgers_mark(struct map_update_parts *parts, const struct map_collection *deleted)
+{
+    if (deleted->kind != KHO_COLLECTION_ORDINARY || deleted->state == KHO_COLLECTION_FILLING ||
+        !dataset_is_orphaned(parts, deleted->dataset))
+        return;
+    const char *name = deleted->former_name[0] != '\0' ? deleted->former_name : deleted->name;
+    for (uint32_t i = 0; i < parts->parts.collection_count; i++) {
+        struct map_collection *ledger = &parts->collections[i];
+        if (ledger->kind == KHO_COLLECTION_LEDGER && ledger->dataset == deleted->dataset)
+            ledger_orphan_name(ledger->id, name, ledger->name);
+    }
 }
 
 void dataset_drop(struct client *client, struct map_update *change, struct map_update_parts *parts,
@@ -157,8 +193,10 @@ void dataset_drop(struct client *client, struct map_update *change, struct map_u
 {
     if (permanently || collection->state == KHO_COLLECTION_FILLING ||
         collection->state == KHO_COLLECTION_TRASHED) {
+        const struct map_collection deleted = *collection;
         const struct map_collection *last = &parts->collections[--parts->parts.collection_count];
         memmove(collection, collection + 1, (size_t)(last - collection) * sizeof *collection);
+        ledgers_mark(parts, &deleted);
         change->discards_records = true;
         return;
     }
@@ -169,6 +207,7 @@ void dataset_drop(struct client *client, struct map_update *change, struct map_u
         if (strcmp(parts->collections[i].former_name, collection->name) == 0)
             time_s = kho_max(time_s, parts->collections[i].trashed_s + 1);
     memcpy(collection->former_name, collection->name, sizeof collection->name);
+    collection->was_mirrored = collection->state == KHO_COLLECTION_MIRRORED;
     collection->state = KHO_COLLECTION_TRASHED;
     collection->trashed_s = time_s;
 }

@@ -252,25 +252,16 @@ static const char *settings_problem(const struct kho_request *request)
     return NULL;
 }
 
-static const char *erasure_problem(const struct kho_request *request, int separator)
+static const char *erasure_problem(const struct kho_request *request)
 {
     bool groups = request->operation == KHO_OP_ERASE_GROUPS;
     if (request->count == 0 ||
         request->count > (groups ? KHO_RECEIPT_GROUPS_MAX : KHO_RECEIPT_KEYS_MAX))
         return "give 1 to 4,096 keys or 1 to 256 groups per erasure";
-    if (groups && separator == -1)
-        return "the collection has no separator, and therefore no groups; erase keys instead";
-    for (size_t i = 0; groups && separator >= 0 && i < request->count; i++) {
-        const struct kho_item *item = &request->items[i];
-        size_t len = key_placement_len((uint16_t)separator, item->key, item->key_len);
-        if (len == 0 || len + 1 < item->key_len)
-            return "a group is empty or continues after the separator; give only the part of the "
-                   "keys before their first separator, or erase keys instead";
-    }
     return NULL;
 }
 
-const char *job_problem(const struct job *job, int separator, uint64_t wall_ms)
+const char *job_problem(const struct job *job, uint64_t wall_ms)
 {
     const struct kho_request *request = &job->request;
     if (job->actor_invalid)
@@ -279,7 +270,7 @@ const char *job_problem(const struct job *job, int separator, uint64_t wall_ms)
         return expiry_problem(request, wall_ms);
     if (request->operation == KHO_OP_COLLECTION_CREATE)
         return settings_problem(request);
-    return is_erasure(request) ? erasure_problem(request, separator) : NULL;
+    return is_erasure(request) ? erasure_problem(request) : NULL;
 }
 
 /* --- Results ---------------------------------------------------------------------------------- */

@@ -63,12 +63,8 @@ static inline bool job_has_scan(enum kho_operation operation)
 /* Checks a request, and computes its cost. Returns 0 or an error of kho_queue_submit. */
 int job_check(const struct kho_request *request, uint64_t *ret_cost);
 
-/* The separator of a collection that does not exist, or is in the trash. */
-enum { JOB_SEPARATOR_UNKNOWN = -2 };
-
-/* Returns a static sentence if the job's request is implausible (queue.h), and otherwise NULL.
- * `separator` is that of the collection, and matters only for KHO_OP_ERASE_GROUPS. */
-const char *job_problem(const struct job *job, int separator, uint64_t wall_ms);
+/* Returns a static sentence if the job's request is implausible (queue.h), and otherwise NULL. */
+const char *job_problem(const struct job *job, uint64_t wall_ms);
 
 /* Copies a request that has been checked. For a write, it also allocates the results, so that a
  * stored record is never reported as -ENOMEM. Returns 0 or -ENOMEM. */

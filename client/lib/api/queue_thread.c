@@ -259,6 +259,10 @@ static void on_receipt(struct kho *client, int status, const struct kho_receipt 
         job_end(job, status);
         if (status == -E2BIG)
             job->completion.detail = "too many keys for one receipt; erase fewer, or use parts";
+        if (status == -EINVAL)
+            job->completion.detail =
+                "the collection has no separator, or a group is empty or continues after the "
+                "separator; give only the part before the first separator, or erase keys instead";
         return;
     }
     void *copy = completion_allocate(&job->completion, &job->queue->heap, receipt->len);
@@ -277,21 +281,10 @@ static int erasure_start(struct kho *client, struct job *job, uint32_t deadline_
         .collection = request->collection,
         .items = request->items,
         .count = request->count,
-        .flags = request->operation == KHO_OP_ERASE_GROUPS ? KHO_ERASE_GROUPS : 0,
+        .flags = request->operation == KHO_OP_ERASE_GROUPS ? KHO_ERASE_GROUPS | KHO_ERASE_EXACT : 0,
         .part = request->part,
         .parts = request->parts};
     return kho_erase(client, &erasure, deadline_ms, on_receipt, job, &job->call);
-}
-
-/* Sets *ret_separator if the collection exists. Returns 0 or an error of kho_cluster(). */
-static int separator_find(struct kho *client, const char *collection, int *ret_separator)
-{
-    struct kho_cluster_info info;
-    int error = kho_cluster(client, &info);
-    for (size_t i = 0; error == 0 && i < info.collection_count; i++)
-        if (strcmp(info.collections[i].name, collection) == 0)
-            *ret_separator = info.collections[i].separator;
-    return error;
 }
 
 /* --- Starting a job --------------------------------------------------------------------------- */
@@ -369,12 +362,8 @@ static int job_submit(struct kho_queue *q, struct job *job, struct kho_now now)
 /* Starts the job's call, or ends the job if it is implausible or the call cannot start. */
 static void job_start_call(struct kho_queue *q, struct job *job, struct kho_now now)
 {
-    int error = 0, separator = JOB_SEPARATOR_UNKNOWN;
-    if (job->request.operation == KHO_OP_ERASE_GROUPS)
-        error = separator_find(q->thread.client, job->request.collection, &separator);
-    const char *problem = error == 0 ? job_problem(job, separator, now.wall_ms) : NULL;
-    if (error == 0)
-        error = problem != NULL ? -EINVAL : job_submit(q, job, now);
+    const char *problem = job_problem(job, now.wall_ms);
+    int error = problem != NULL ? -EINVAL : job_submit(q, job, now);
     KHO_ASSERT(error != KHO_EBUSY);
     job_release_request(job, &q->heap);
     if (error != 0)

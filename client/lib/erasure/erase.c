@@ -690,7 +690,8 @@ static int erasure_check(const struct kho_erasure *erasure)
     bool groups = (erasure->flags & KHO_ERASE_GROUPS) != 0;
     unsigned parts = erasure->parts != 0 ? erasure->parts : 1;
     uint64_t bytes;
-    if ((erasure->flags & ~(unsigned)(KHO_ERASE_NOW | KHO_ERASE_GROUPS | KHO_ERASE_NO_KEYS)) != 0 ||
+    if ((erasure->flags & ~(unsigned)(KHO_ERASE_NOW | KHO_ERASE_GROUPS | KHO_ERASE_NO_KEYS |
+                                      KHO_ERASE_EXACT)) != 0 ||
         !reserved_is_zero(erasure->reserved, KHO_COUNT_OF(erasure->reserved)) ||
         erasure->part >= parts || (parts & (parts - 1)) != 0 ||
         erasure->count > (groups ? KHO_RECEIPT_GROUPS_MAX : KHO_RECEIPT_KEYS_MAX))

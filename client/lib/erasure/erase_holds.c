@@ -65,24 +65,6 @@ static size_t item_next(const struct client *client, const struct search *search
 
 /* --- Requests --------------------------------------------------------------------------------- */
 
-static void request_group(const struct search *search, struct erasure_shard *shard)
-{
-    const struct kho_receipt_key *group = &search->items[shard->holds.item];
-    uint32_t partition = item_locate(search, shard->holds.item).partition;
-    const struct wire_list_request list = {.collection = search->hold.id,
-                                           .partition_from = partition,
-                                           .partition_to = partition + 1,
-                                           .fingerprint = shard->holds.from,
-                                           .mode = KHO_LIST_GROUP,
-                                           .limit = 1};
-    wire_list_request_encode(&list, shard->body);
-    memcpy(shard->body + WIRE_LIST_REQUEST, group->key, group->key_len);
-    shard->request = (struct request){.type = WIRE_LIST,
-                                      .count = 1,
-                                      .body = shard->body,
-                                      .body_len = WIRE_LIST_REQUEST + (uint32_t)group->key_len};
-}
-
 static void request_keys(const struct client *client, const struct search *search,
                          struct erasure_shard *shard)
 {
@@ -108,7 +90,9 @@ bool erasure_holds_request(const struct client *client, const struct erasure_cal
         if (shard->holds.item == search.count)
             continue;
         if (search.by_group)
-            request_group(&search, shard);
+            erasure_group_request(shard, &search.items[shard->holds.item], search.hold.id,
+                                  item_locate(&search, shard->holds.item).partition,
+                                  shard->holds.from, 1);
         else
             request_keys(client, &search, shard);
         return true;

@@ -57,25 +57,32 @@ static bool shard_serves(const struct receipt *receipt, const struct erasure_sha
                                            shard->node);
 }
 
+void erasure_group_request(struct erasure_shard *shard, const struct kho_receipt_key *group,
+                           uint32_t collection, uint32_t partition, struct key_fingerprint from,
+                           uint32_t limit)
+{
+    const struct wire_list_request list = {.collection = collection,
+                                           .partition_from = partition,
+                                           .partition_to = partition + 1,
+                                           .fingerprint = from,
+                                           .mode = KHO_LIST_GROUP,
+                                           .limit = limit};
+    wire_list_request_encode(&list, shard->body);
+    memcpy(shard->body + WIRE_LIST_REQUEST, group->key, group->key_len);
+    shard->request = (struct request){.type = WIRE_LIST,
+                                      .count = 1,
+                                      .body = shard->body,
+                                      .body_len = WIRE_LIST_REQUEST + (uint32_t)group->key_len};
+}
+
 bool erasure_list_request(const struct erasure_call *call, struct erasure_shard *shard)
 {
     for (; shard->listing < listing_count(&call->receipt->claim); shard->listing++) {
         const struct listing listing = listing_at(call->receipt, shard->listing);
-        const struct kho_receipt_key *group = listing.group;
         if (!shard_serves(call->receipt, shard, &listing))
             continue;
-        struct wire_list_request list = {.collection = listing.collection,
-                                         .partition_from = listing.partition,
-                                         .partition_to = listing.partition + 1,
-                                         .fingerprint = shard->from,
-                                         .mode = KHO_LIST_GROUP,
-                                         .limit = LIST_PAGE};
-        wire_list_request_encode(&list, shard->body);
-        memcpy(shard->body + WIRE_LIST_REQUEST, group->key, group->key_len);
-        shard->request = (struct request){.type = WIRE_LIST,
-                                          .count = 1,
-                                          .body = shard->body,
-                                          .body_len = WIRE_LIST_REQUEST + (uint32_t)group->key_len};
+        erasure_group_request(shard, listing.group, listing.collection, listing.partition,
+                              shard->from, LIST_PAGE);
         return true;
     }
     return false;

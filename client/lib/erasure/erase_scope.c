@@ -61,6 +61,18 @@ static int dataset_resolve(const struct map *map, struct erasure_call *call,
     return 0;
 }
 
+/* Returns true if each item is the name of a group, with or without the separator after it. */
+static bool groups_are_exact(const struct key_list *items, uint16_t separator)
+{
+    for (uint32_t i = 0; i < items->count; i++) {
+        const struct kho_receipt_key *item = &items->entries[i];
+        size_t len = key_placement_len(separator, item->key, item->key_len);
+        if (len == 0 || len + 1 < item->key_len)
+            return false;
+    }
+    return separator != KHO_NO_SEPARATOR;
+}
+
 int erasure_resolve(const struct map *map, struct erasure_call *call)
 {
     struct receipt_claim *claim = &call->request;
@@ -80,6 +92,9 @@ int erasure_resolve(const struct map *map, struct erasure_call *call)
         return KHO_ENOCOLLECTION;
     if (collection.kind != KHO_COLLECTION_ORDINARY)
         return collection.kind == KHO_COLLECTION_HOLD ? KHO_EHELD : KHO_EDENIED;
+    if ((call->flags & KHO_ERASE_EXACT) != 0 &&
+        !groups_are_exact(&call->items, collection.separator))
+        return -EINVAL;
     claim->scheme = map_key_scheme(map, collection.id);
     return dataset_resolve(map, call, &collection);
 }

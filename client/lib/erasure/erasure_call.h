@@ -101,7 +101,7 @@ void erasure_records_ended(struct client *client, struct erasure_call *call, int
 /* --- erase_scope.c ---------------------------------------------------------------------------- */
 
 /* Looks up what to erase in the current map, and fills in call->request. Returns 0, -ENOENT,
- * KHO_ENOCOLLECTION, KHO_EHELD, KHO_EDENIED or -EXDEV. */
+ * KHO_ENOCOLLECTION, KHO_EHELD, KHO_EDENIED, -EINVAL or -EXDEV. */
 int erasure_resolve(const struct map *map, struct erasure_call *call);
 /* Returns true if the receipt covers every collection that a new erasure would cover in `map`, and
  * none of them has come into use since erasure_resolve(). */
@@ -111,6 +111,10 @@ bool erasure_ledger_governs(const struct map *map, const struct receipt_claim *c
 
 /* --- erase_keys.c ----------------------------------------------------------------------------- */
 
+/* Fills in the shard's request for one page of a group's keys. */
+void erasure_group_request(struct erasure_shard *shard, const struct kho_receipt_key *group,
+                           uint32_t collection, uint32_t partition, struct key_fingerprint from,
+                           uint32_t limit);
 /* Fills in the shard's next LIST request. Returns false if it has listed all of its groups. */
 bool erasure_list_request(const struct erasure_call *call, struct erasure_shard *shard);
 /* Adds the keys in one frame of the response to call->keys. */

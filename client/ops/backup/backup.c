@@ -20,6 +20,7 @@
 #include "client/ops/base/atomic_file.h"
 #include "client/ops/base/memory.h"
 #include "client/ops/cluster/reserved.h"
+#include "client/ops/cluster/trash.h"
 #include "client/ops/copy/copy.h"
 #include "client/ops/copy/pages.h"
 #include "client/ops/health/job_record.h"
@@ -53,19 +54,6 @@ static uint64_t dataset_of(const struct backup *backup, const char *name)
             return collection.dataset;
     }
     return 0;
-}
-
-/* Returns true if the data set has an ordinary collection, which with `in_use` must be in use. */
-static bool has_collection(const struct backup *backup, uint64_t dataset, bool in_use)
-{
-    for (uint32_t i = 0; i < backup->map.collection_count; i++) {
-        struct kho_map_collection collection;
-        kho_map_collection(&backup->map, i, &collection);
-        if (collection.dataset == dataset && collection.kind == KHO_COLLECTION_ORDINARY &&
-            (!in_use || is_in_use(&collection)))
-            return true;
-    }
-    return false;
 }
 
 static bool is_selected(const struct backup *backup, const struct kho_map_collection *collection)
@@ -371,10 +359,13 @@ static int back_up_kind(struct backup *backup, enum kho_collection_kind kind,
             continue;
         /* A ledger outlives its collection, and no service can be granted access to it then. A job
          * stops trying once the collection has also left the trash. */
+        struct kho_cluster_info info = {0};
+        kho_cluster(backup->remote.connection->client, &info);
         bool orphaned =
-            kind == KHO_COLLECTION_LEDGER && !has_collection(backup, collection.dataset, true);
+            kind == KHO_COLLECTION_LEDGER && dataset_find(info.collections, info.collection_count,
+                                                          collection.dataset, false) == NULL;
         if (orphaned && backup->options->every_ms != 0 &&
-            !has_collection(backup, collection.dataset, false))
+            dataset_find(info.collections, info.collection_count, collection.dataset, true) == NULL)
             continue;
         int rc = back_up(backup, &collection, error);
         if (rc == KHO_EDENIED && orphaned) {

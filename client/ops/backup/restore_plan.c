@@ -12,7 +12,6 @@
 
 #include "client/ops/base/memory.h"
 #include "client/ops/cluster/reserved.h"
-#include "client/ops/cluster/trash.h"
 #include "client/ops/policy/policy.h"
 
 static const struct inventory_head *target_head(const struct restore_plan *plan)
@@ -192,12 +191,8 @@ static void plan_unlisted(struct restore_plan *plan)
             continue;
         struct restore_item *item = item_add(plan, point->collection);
         item->settings.dataset = point->dataset;
-        item->action = RESTORE_DROPPED;
-        for (size_t k = 0; k < target->collection_count; k++)
-            if (target->collections[k].dataset == point->dataset &&
-                target->collections[k].kind == KHO_COLLECTION_ORDINARY &&
-                collection_in_use(&target->collections[k]))
-                item->action = RESTORE_EXISTS;
+        item->action =
+            policy_current(target, point->dataset) != NULL ? RESTORE_EXISTS : RESTORE_DROPPED;
     }
 }
 
@@ -368,15 +363,11 @@ static int load_ledgers(struct restore_plan *plan, struct restore_item *item,
                         struct ops_error *error)
 {
     const struct inventory *inventory = &plan->inventory;
-    const struct kho_collection_info *existing = in_target(plan, item->name);
-    struct kho_map_collection trashed;
     uint64_t *datasets = NULL;
     size_t count = 0;
     *ARRAY_PUSH(datasets, count) = item->settings.dataset;
-    if (existing != NULL && item->chain.last != NULL)
-        *ARRAY_PUSH(datasets, count) = existing->dataset;
-    else if (item->chain.last != NULL && trash_find(plan->remote.connection, item->name, &trashed))
-        *ARRAY_PUSH(datasets, count) = trashed.dataset;
+    if (item->chain.last != NULL)
+        *ARRAY_PUSH(datasets, count) = ledger_dataset_of(plan->remote.connection, item->name);
     for (size_t i = 0; item->chain.last != NULL && i < inventory->catalog.count; i++) {
         const struct point *point = &inventory->points[i].header;
         if (strcmp(point->collection, item->chain.point.collection) == 0 &&

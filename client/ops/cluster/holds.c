@@ -5,17 +5,7 @@
 #include <string.h>
 
 #include "client/ops/base/memory.h"
-
-static const char *source_name(const struct kho_cluster_info *info, uint64_t dataset)
-{
-    for (size_t i = 0; i < info->collection_count; i++) {
-        const struct kho_collection_info *one = &info->collections[i];
-        if (one->dataset == dataset && one->kind == KHO_COLLECTION_ORDINARY &&
-            (one->state == KHO_COLLECTION_LIVE || one->state == KHO_COLLECTION_MIRRORED))
-            return one->name;
-    }
-    return "";
-}
+#include "client/ops/cluster/trash.h"
 
 struct hold *holds_list(const struct kho_cluster_info *info, const char *case_id, size_t *ret_count)
 {
@@ -28,10 +18,12 @@ struct hold *holds_list(const struct kho_cluster_info *info, const char *case_id
         if (one->kind != KHO_COLLECTION_HOLD || one->state == KHO_COLLECTION_TRASHED ||
             (case_id != NULL && strcmp(id, case_id) != 0))
             continue;
+        const struct kho_collection_info *source =
+            dataset_find(info->collections, info->collection_count, one->dataset, false);
         struct hold *hold = ARRAY_PUSH(holds, count);
         snprintf(hold->case_id, sizeof hold->case_id, "%s", id);
         snprintf(hold->copy, sizeof hold->copy, "%s", one->name);
-        snprintf(hold->source, sizeof hold->source, "%s", source_name(info, one->dataset));
+        snprintf(hold->source, sizeof hold->source, "%s", source != NULL ? source->name : "");
         hold->dataset = one->dataset;
         hold->complete = one->state == KHO_COLLECTION_LIVE;
     }

@@ -3,6 +3,7 @@
  *
  *   probe/N      a record that probes overwrite and read back; see health/probe.h
  *   nodes/down   since when each node is down; see health/downtime.h
+ *   rewrite      present while a node has missed the rewrite for a ledger; see erasure/ledger.h
  *   job/NAME     the report of a job for the whole cluster; see health/job_record.h
  *   backup/NAME  the same for the backup of the collection NAME; also mirror/NAME
  *   audit/NAME   the same for the collector of the auditor NAME; also archive/NAME
@@ -17,6 +18,7 @@
 #define LAYOUT_COLLECTION     "kho.imports" /* also reserved; see transfer/csv_layout.h */
 #define RESTORE_JOURNAL       "kho.restore" /* also reserved; see backup/restore.c */
 #define HEALTH_KEY_DOWN       "nodes/down"
+#define HEALTH_KEY_REWRITE    "rewrite"
 #define HEALTH_KEY_REPAIR_JOB "job/repair"
 #define HEALTH_KEY_LEDGERS    "job/ledgers"
 #define HEALTH_KEY_HOLDS      "job/holds"

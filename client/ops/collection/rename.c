@@ -10,6 +10,8 @@
 #include "client/ops/cluster/trash.h"
 #include "client/ops/erasure/ledger.h"
 
+enum { COLLECTIONS_MAX = 1024 };
+
 static int check_movable(const struct kho_collection_info *collection, struct ops_error *error)
 {
     if (collection->kind != KHO_COLLECTION_ORDINARY)
@@ -52,32 +54,6 @@ int rename_check(struct connection *connection, const struct rename *rename,
                         "--take-over to move that one to the trash",
                         rename->to);
     return check_movable(holder, error);
-}
-
-/* Returns true if some collection of the data set is in use. */
-static bool dataset_in_use(const struct connection *connection, uint64_t dataset)
-{
-    struct kho_cluster_info info;
-    bool in_use = false;
-    for (size_t i = 0; kho_cluster(connection->client, &info) == 0 && i < info.collection_count;
-         i++) {
-        const struct kho_collection_info *one = &info.collections[i];
-        in_use |= one->dataset == dataset && one->kind == KHO_COLLECTION_ORDINARY &&
-                  (one->state == KHO_COLLECTION_LIVE || one->state == KHO_COLLECTION_MIRRORED);
-    }
-    return in_use;
-}
-
-/* Returns the data set that a collection joins if it gets this name, or 0 if there is none. */
-static uint64_t dataset_of_name(const struct connection *connection, const char *name)
-{
-    const struct kho_collection_info *holder = connection_collection(connection, name);
-    struct kho_map_collection dropped;
-    if (holder != NULL)
-        return holder->dataset;
-    return trash_find(connection, name, &dropped) && !dataset_in_use(connection, dropped.dataset)
-               ? dropped.dataset
-               : 0;
 }
 
 /* Adds the entries of both data sets to the ledger, and applies it to the collection `name`. */
@@ -132,9 +108,18 @@ int rename_run(struct connection *connection, const struct rename *rename, struc
     const struct kho_collection_info *from = connection_collection(connection, rename->from);
     if (from == NULL)
         return ops_no_collection(error, rename->from);
-    const uint64_t datasets[2] = {from->dataset, dataset_of_name(connection, rename->to)};
+    const uint64_t datasets[2] = {from->dataset, ledger_dataset_of(connection, rename->to)};
     if (from->state != KHO_COLLECTION_TRASHED && datasets[1] == 0)
         return switch_name(connection, rename, error);
+    struct kho_cluster_info info;
+    if (kho_cluster(connection->client, &info) == 0 && info.collection_count == COLLECTIONS_MAX &&
+        from->state == KHO_COLLECTION_TRASHED &&
+        dataset_find(info.collections, info.collection_count, datasets[0], false) != NULL &&
+        ledger_find(connection, datasets[0], 0) != NULL &&
+        ledger_find(connection, datasets[1], 0) == NULL)
+        return ops_fail(error, KHO_ETOOLARGE,
+                        "the copy needs its own ledger of erasures, but the cluster already has "
+                        "1,024 collections; first delete one with 'kho trash empty ENTRY'");
     struct ledger ledger = {.count = 0};
     int rc = apply_ledgers(&ledger, connection, datasets, rename->from, rename->observer, error);
     if (rc == 0)

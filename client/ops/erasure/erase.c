@@ -14,6 +14,7 @@
 #include "client/ops/base/escape.h"
 #include "client/ops/base/memory.h"
 #include "client/ops/cluster/reserved.h"
+#include "client/ops/cluster/trash.h"
 
 /* --- The keys --------------------------------------------------------------------------------- */
 
@@ -74,6 +75,12 @@ static int explain_failure(const struct erase *erase, int status, bool has_recei
     case KHO_EHELD:
         return ops_fail(erase->error, status, "cannot erase in '%s': %s", name,
                         kho_denial(erase->connection->client));
+    case KHO_EQUOTA:
+        return ops_fail(erase->error, status,
+                        "%s: records may have been deleted without a receipt, because erasures "
+                        "have used up their share of the nodes' memory; ask an admin to run this "
+                        "command, or to raise the nodes' --memory",
+                        name);
     case KHO_ENOCOLLECTION:
     case KHO_EDENIED:
         return ops_fail(erase->error, status, "%s: %s", name, ops_strerror(status));
@@ -119,6 +126,9 @@ static int erase_items(struct erase *erase, bool groups)
         erasure.items = erase->items + at;
         erasure.count = erase->count - at < limit ? erase->count - at : limit;
         rc = receipt_call_erase_parts(erase->connection, erasure, part_cb, erase);
+        if (rc != 0 && at > 0)
+            ops_detail(erase->error, "the first %zu %s are already erased, and have their receipts",
+                       at, groups ? "groups" : "keys");
     }
     return rc;
 }
@@ -131,6 +141,9 @@ static int prepare(struct erase *erase, struct kho_collection_info *ret_collecti
     connection_refresh_if_missing(erase->connection, erase->collection);
     const struct kho_collection_info *found =
         connection_collection(erase->connection, erase->collection);
+    struct kho_map_collection dropped;
+    if (found == NULL && trash_find(erase->connection, erase->collection, &dropped))
+        found = connection_collection(erase->connection, dropped.name);
     *ret_collection = found != NULL ? *found : (struct kho_collection_info){0};
     int status = directory_create(erase->directory);
     if (status == 0 && access(erase->directory, R_OK | W_OK | X_OK) != 0)

@@ -10,11 +10,12 @@
 #include <errno.h>
 #include <stdio.h>
 #include <stdlib.h>
-#include <time.h>
 
+#include <internal/base/clock.h>
 #include <internal/proto/erasure.h>
 
 #include "client/ops/base/memory.h"
+#include "client/ops/cluster/reserved.h"
 #include "client/ops/cluster/trash.h"
 #include "client/ops/erasure/receipt_call.h"
 
@@ -91,7 +92,9 @@ static bool add_up_to(struct ledger *ledger, const void *key, size_t key_len, ui
 
 bool ledger_add(struct ledger *ledger, const void *key, size_t key_len)
 {
-    uint64_t limit_ms = (uint64_t)time(NULL) * 1000 + LEDGER_AHEAD_MS;
+    /* The limit is well above that of the nodes. Otherwise, an eraser could stop a mirror whose
+     * clock is slightly behind. */
+    uint64_t limit_ms = wall_clock_ms() + 2 * LEDGER_AHEAD_MS;
     return add_up_to(ledger, key, key_len, version_counter_at(limit_ms));
 }
 
@@ -233,10 +236,22 @@ const struct kho_collection_info *ledger_find(const struct connection *connectio
 uint64_t ledger_dataset_of(const struct connection *connection, const char *name)
 {
     const struct kho_collection_info *found = connection_collection(connection, name);
+    struct kho_cluster_info info = {0};
     struct kho_map_collection dropped;
+    char orphan[KHO_NAME_MAX + 1];
     if (found != NULL)
         return found->dataset;
-    return trash_find(connection, name, &dropped) ? dropped.dataset : 0;
+    kho_cluster(connection->client, &info);
+    if (trash_find(connection, name, &dropped) &&
+        dataset_find(info.collections, info.collection_count, dropped.dataset, false) == NULL)
+        return dropped.dataset;
+    for (size_t i = info.collection_count; i-- > 0;) {
+        found = &info.collections[i];
+        if (strcmp(found->name, ledger_orphan_name(found->id, name, orphan)) == 0 &&
+            dataset_find(info.collections, info.collection_count, found->dataset, true) == NULL)
+            return found->dataset;
+    }
+    return 0;
 }
 
 /* Adds an entry from a cluster. Its nodes have already bounded the version by their own clocks. */
@@ -383,6 +398,12 @@ static int applying_run(struct applying *applying, struct connection *connection
     int status = list ? list_all(connection, name, listing, observer) : 0;
     if (status == 0 && (rewrite || applying->keys.count > 0))
         status = applying_erase(applying, connection, name);
+    /* No receipt will remind anybody of a missed rewrite, so leave it to ledger_catch_up(). */
+    if (applying->node_missing || (status != 0 && applying->keys.count > 0)) {
+        (void)connection_create_collection(connection, HEALTH_COLLECTION);
+        int stored = reserved_store(connection, HEALTH_KEY_REWRITE, "");
+        status = status != 0 ? status : stored;
+    }
     if (status == 0 && erased != NULL)
         *erased += applying->keys.count;
     items_fini(&applying->keys);
@@ -402,41 +423,53 @@ int ledger_apply(struct ledger *ledger, struct connection *connection, const cha
     if (status == 0 && applying.node_missing)
         ops_warn(observer,
                  "warning: erased records of '%s' are deleted, but a node that is away or behind "
-                 "keeps their values on its disk until the rewrite of a later erasure",
+                 "keeps their values on its disk until the repair daemon has reached it",
                  name);
     return status;
-}
-
-/* Returns the data set's ordinary collection in the trash with the lowest id above `after`. */
-static const struct kho_collection_info *next_in_trash(const struct connection *connection,
-                                                       uint64_t dataset, uint32_t after)
-{
-    struct kho_cluster_info info = {0};
-    const struct kho_collection_info *next = NULL;
-    kho_cluster(connection->client, &info);
-    for (size_t i = 0; i < info.collection_count; i++) {
-        const struct kho_collection_info *one = &info.collections[i];
-        if (one->dataset == dataset && one->kind == KHO_COLLECTION_ORDINARY &&
-            one->state == KHO_COLLECTION_TRASHED && one->id > after &&
-            (next == NULL || one->id < next->id))
-            next = one;
-    }
-    return next;
 }
 
 int ledger_apply_to_trash(struct ledger *ledger, struct connection *connection, uint64_t dataset,
                           const struct ops_observer *observer, struct ops_error *error)
 {
-    const struct kho_collection_info *old;
+    struct trash trash = trash_list(connection, NULL);
     int status = 0;
-    for (uint32_t id = 0; status == 0 && (old = next_in_trash(connection, dataset, id)) != NULL;) {
-        /* The map, and so `old`, can change during the call. */
-        char name[KHO_NAME_MAX + 1];
-        snprintf(name, sizeof name, "%s", old->name);
-        id = old->id;
-        status = ledger_apply(ledger, connection, name, observer, NULL, error);
+    for (size_t i = 0; status == 0 && i < trash.count; i++) {
+        const struct kho_map_collection *old = &trash.entries[i];
+        /* An entry may have left the trash while an earlier one was erased. */
+        if (old->dataset == dataset && old->kind == KHO_COLLECTION_ORDINARY &&
+            connection_has_collection(connection, old->name))
+            status = ledger_apply(ledger, connection, old->name, observer, NULL, error);
     }
+    free(trash.entries);
     return status;
+}
+
+static void request_found_cb(struct kho *client, const struct kho_result *results, size_t count,
+                             void *arg)
+{
+    struct listing *lookup = arg;
+    ((struct kho_item *)lookup->arg)->version = results->version;
+    written_cb(client, results, count, &lookup->waited);
+}
+
+void ledger_catch_up(struct connection *connection, struct kho_version *seen)
+{
+    struct kho_item request = reserved_item(HEALTH_KEY_REWRITE, NULL);
+    struct listing lookup = {.arg = &request};
+    struct applying applying = {.ledger = NULL};
+    if (!connection_has_collection(connection, HEALTH_COLLECTION))
+        return;
+    int status = kho_stat(connection->client, HEALTH_COLLECTION, &request, 1, 0, request_found_cb,
+                          &lookup, NULL);
+    if (connection_await(connection, status, &lookup.waited) != 0)
+        return;
+    /* Only a repair that began after the request has certainly delivered its tombstones. */
+    bool repaired = seen->counter == request.version.counter;
+    *seen = request.version;
+    request.condition = KHO_IF_VERSION;
+    if (repaired && applying_erase(&applying, connection, HEALTH_COLLECTION) == 0 &&
+        !applying.node_missing)
+        (void)items_write(&(struct items){&request, 1}, connection, HEALTH_COLLECTION, true);
 }
 
 void ledger_note_deletion(struct ledger *ledger, const void *key, size_t key_len)

@@ -40,7 +40,7 @@ bool ledger_suppresses(const struct ledger *ledger, const void *key, size_t key_
  * It is valid as long as a result of kho_cluster(). */
 const struct kho_collection_info *ledger_find(const struct connection *connection, uint64_t dataset,
                                               size_t index);
-/* Returns the data set of the collection `name`, or of the one last dropped under it, or else 0. */
+/* Returns the data set that has the name, or that a collection would continue under it, or 0. */
 uint64_t ledger_dataset_of(const struct connection *connection, const char *name);
 /* Adds the entries of all ledgers of the data set in the newest map. There may be none. It needs
  * the right `list` on the data set's collection. */
@@ -61,6 +61,10 @@ int ledger_apply(struct ledger *ledger, struct connection *connection, const cha
 /* Works like ledger_apply(), for each of the data set's ordinary collections in the trash. */
 int ledger_apply_to_trash(struct ledger *ledger, struct connection *connection, uint64_t dataset,
                           const struct ops_observer *observer, struct ops_error *error);
+/* Makes all nodes rewrite their files, if one has missed the rewrite of a ledger_apply(). Call it
+ * after each repair that has reached all nodes and collections. *seen starts zeroed, and is kept
+ * between the calls. After a failure, the next call tries again. It needs an admin. */
+void ledger_catch_up(struct connection *connection, struct kho_version *seen);
 
 /* --- For a copy that follows its source --------------------------------------------------------
  */

@@ -6,6 +6,7 @@
 #include <internal/proto/map.h>
 
 #include "client/ops/base/memory.h"
+#include "client/ops/cluster/trash.h"
 
 int policy_from_map(const void *bytes, size_t len, struct kho_policy *ret_policy)
 {
@@ -75,13 +76,7 @@ struct kho_collection_info *policy_collection(const struct kho_policy *policy, c
 
 const struct kho_collection_info *policy_current(const struct kho_policy *policy, uint64_t dataset)
 {
-    for (size_t i = 0; i < policy->collection_count; i++) {
-        const struct kho_collection_info *one = &policy->collections[i];
-        if (one->dataset == dataset && one->kind == KHO_COLLECTION_ORDINARY &&
-            (one->state == KHO_COLLECTION_LIVE || one->state == KHO_COLLECTION_MIRRORED))
-            return one;
-    }
-    return NULL;
+    return dataset_find(policy->collections, policy->collection_count, dataset, false);
 }
 
 const struct kho_grant *policy_grant(const struct kho_policy *policy, const char *name,

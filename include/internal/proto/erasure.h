@@ -58,6 +58,7 @@
 #include <internal/proto/key.h>
 #include <internal/proto/version.h>
 #include <kho/error.h>
+#include <stdio.h>
 
 /* A shard should rewrite its old segments within this time after it signs a BOUNDARY statement. */
 #define ERASURE_DEADLINE_MS (UINT64_C(72) * 3600 * 1000)
@@ -207,6 +208,16 @@ static inline int erasure_statement_verify(const struct crypto *crypto,
 /* How far an entry's version may be ahead of the clocks. A tombstone's ballot can lead them by 30 s
  * (R11.7), and by 10 s more after a restart (R8.3). */
 #define LEDGER_AHEAD_MS 45000u
+
+/* Writes the name that the ledger `id` gets once its last collection is deleted. It has a hash of
+ * that collection's name, so that the next collection of that name finds the ledger. */
+static inline const char *ledger_orphan_name(uint32_t id, const char *collection,
+                                             char ret_name[KHO_NAME_MAX + 1])
+{
+    snprintf(ret_name, KHO_NAME_MAX + 1, LEDGER_NAME_FORMAT ".%u",
+             (unsigned long long)XXH3_64bits(collection, strlen(collection)), id);
+    return ret_name;
+}
 
 struct ledger_entry {
     uint8_t subject[SHA256_DIGEST_LENGTH];

@@ -78,7 +78,8 @@
  *   120   1 kind         enum kho_collection_kind
  *   121   1 state        enum kho_collection_state
  *   122   1 inherited    1 if its records began as a copy, or it has taken over a name; else 0
- *   123   5 reserved     0
+ *   123   1 was_mirrored 1 if it is in the trash, and was MIRRORED before; else 0
+ *   124   4 reserved     0
  *
  * The placement table follows: for each partition `width` x { node 2 }. The nodes of a partition
  * are distinct, and the first R are its replicas. The epochs come next:
@@ -158,7 +159,7 @@ struct map_collection {
     uint64_t dataset; /* decoding replaces a stored 0 with map_default_dataset() */
     uint64_t trashed_s;
     uint8_t kind, state;
-    bool inherited;
+    bool inherited, was_mirrored;
     uint64_t quota_bytes;
     bool unaudited, zstd;
     uint32_t retention_s, keep_deletes_s, loss_epoch;
@@ -390,6 +391,7 @@ static inline void map_collection(const struct map *m, uint32_t index, struct ma
     ret->kind = p[120];
     ret->state = p[121];
     ret->inherited = p[122] != 0;
+    ret->was_mirrored = p[123] != 0;
     ret->quota_bytes = kho_load64(p + 96);
     ret->unaudited = p[93] != 0 && ret->kind != KHO_COLLECTION_HOLD;
     ret->zstd = p[95] != 0;
@@ -850,6 +852,7 @@ static inline void map_encode(const struct map_parts *parts, uint8_t *to)
         p[120] = c->kind;
         p[121] = c->state;
         p[122] = c->inherited;
+        p[123] = c->was_mirrored;
         kho_store32(p + 80, c->retention_s);
         kho_store32(p + 84, c->keep_deletes_s);
         kho_store32(p + 88, c->loss_epoch);

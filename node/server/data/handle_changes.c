@@ -32,18 +32,6 @@ static uint64_t changes_fence_limit(const struct store *store, struct kho_now no
     return kho_max(version_counter_at(time_ms - KHO_FEED_LAG_MS), store_map(store)->watermark);
 }
 
-static int changes_check(struct conn *conn, const struct wire_list_request *range,
-                         struct access_policy *policy)
-{
-    int status = access_policy_load(server_of(conn), policy, range->collection);
-    if (status != 0)
-        return status;
-    if (range->partition_from > range->partition_to ||
-        range->partition_to > store_map(conn->shared->store)->partitions)
-        return KHO_EMALFORMED;
-    return 0;
-}
-
 enum frame_result handle_changes(struct conn *conn, const struct wire_header *header,
                                  const uint8_t *body, uint32_t len)
 {
@@ -55,7 +43,10 @@ enum frame_result handle_changes(struct conn *conn, const struct wire_header *he
         !wire_changes_request_decode(body, &query))
         return FRAME_MALFORMED;
     uint64_t fence = kho_min(query.fence, changes_fence_limit(server->store, now));
-    int status = changes_check(conn, &query.range, &policy);
+    int status = access_policy_load(server, &policy, query.range.collection);
+    if (status == 0 && (query.range.partition_from > query.range.partition_to ||
+                        query.range.partition_to > store_map(server->store)->partitions))
+        status = KHO_EMALFORMED;
     if (status == 0 && !KHO_MUTATION(feed_fences))
         status = store_fence_collection(server->store, query.range.collection, fence + 1, now);
     if (status != 0) {

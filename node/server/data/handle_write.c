@@ -68,8 +68,10 @@ static int write_decode(struct server *server, const struct wire_header *header,
 
 /* Checks a put or delete in a ledger, even an admin's. It must store an entry, and nothing else, so
  * it cannot remove or weaken one. The entry's version must be one that a write could have now. */
-static int check_ledger_entry(struct server *server, const struct store_entry *write)
+static int check_ledger_entry(struct conn *conn, struct ledger_survey *survey,
+                              const struct store_entry *write)
 {
+    struct server *server = server_of(conn);
     const struct record *record = &write->record;
     struct kho_now now = server->shared.now;
     struct ledger_entry entry;
@@ -79,11 +81,13 @@ static int check_ledger_entry(struct server *server, const struct store_entry *w
         return KHO_EDENIED;
     struct store_entry erased = *write;
     erased.record.version = entry.version;
-    return entry.version.counter <= version_counter_at(now.wall_ms + LEDGER_AHEAD_MS) ||
-                   store_counter_allowed(server->store, &erased, now) ||
-                   KHO_MUTATION(ledger_version_unbounded)
-               ? 0
-               : KHO_ETOOFAR;
+    if (entry.version.counter > version_counter_at(now.wall_ms + LEDGER_AHEAD_MS) &&
+        !store_counter_allowed(server->store, &erased, now) &&
+        !KHO_MUTATION(ledger_version_unbounded))
+        return KHO_ETOOFAR;
+    return access_restricted(conn)
+               ? quota_check_ledger(server, survey, record->collection, entry.separator)
+               : 0;
 }
 
 /* Returns true for a delete that may be part of an erasure, which no quota must prevent. */
@@ -110,6 +114,7 @@ static uint32_t write_admit(struct conn *conn, struct access_policy *policy, enu
 {
     struct server *server = server_of(conn);
     bool restricted = kind == ACCESS_WRITE && access_restricted(conn);
+    struct ledger_survey survey = {.done = false};
     uint32_t refused = 0;
     for (struct store_entry *e = entries; e < entries + count; e++) {
         e->status = access_policy_write(conn, policy, &e->record, kind);
@@ -117,12 +122,15 @@ static uint32_t write_admit(struct conn *conn, struct access_policy *policy, enu
             continue;
         e->partition = key_locate(&policy->keys, e->record.key, e->record.key_len, &e->hash);
         e->replicas = (uint8_t)policy->replicas;
-        if ((policy->ledger || policy->quota_bytes != 0) && kind == ACCESS_WRITE &&
+        bool erases = may_be_erasure(conn, &e->record);
+        if ((policy->ledger || policy->quota_bytes != 0 || erases) && kind == ACCESS_WRITE &&
             access_is_replica(server, e->partition, e->replicas)) {
             if (policy->ledger)
-                e->status = check_ledger_entry(server, e);
-            else if (!may_be_erasure(conn, &e->record))
+                e->status = check_ledger_entry(conn, &survey, e);
+            else if (!erases)
                 e->status = quota_check(server, policy, e);
+            else if (restricted)
+                e->status = quota_check_erasure(server, e);
         }
         if (policy->sealed && kind == ACCESS_WRITE && !sealed_accepts(&e->record))
             e->status = KHO_EHELD;

@@ -9,13 +9,20 @@
  *
  * Tombstones take index memory too, and a client can delete any number of keys that it invents.
  * They therefore have a separate allowance of the same size. While that is used up, no write may
- * add a key to the index. The caller exempts the deletes of a client that may erase. */
+ * add a key to the index.
+ *
+ * No quota must prevent an erasure, but an eraser must not fill the index either. Its deletes add
+ * keys only until tombstones take half of the index's capacity. The entries of ledgers are
+ * permanent, so they have a smaller part. A ledger can grow to the size that is still free in that
+ * part, which leaves room for those of other data sets. */
 #include "node/server/data/quota.h"
 
 /* Rewrites may continue up to twice the shard's quota. A smaller quota counts as this size. */
 enum { QUOTA_REWRITE_MIN_BYTES = KHO_VALUE_MAX };
 /* However small its quota is, a collection may have this many bytes of tombstones per shard. */
 enum { QUOTA_TOMBSTONES_MIN_BYTES = 1 << 20 };
+/* All ledgers together may have this fraction of the keys that the index can have. */
+enum { QUOTA_LEDGERS_DIVISOR = 8 };
 
 /* Returns how many partitions this shard holds of a collection that has `replicas` replicas. */
 static uint32_t partitions_held(struct server *server, uint32_t replicas)
@@ -113,6 +120,44 @@ int quota_check(struct server *server, const struct access_policy *policy,
     uint64_t share = share_of(server, policy);
     if ((values_allow(server, entry, share) && tombstones_allow(server, entry, share)) ||
         KHO_MUTATION(quota_ignored))
+        return 0;
+    server->writes_over_quota++;
+    return KHO_EQUOTA;
+}
+
+int quota_check_erasure(struct server *server, const struct store_entry *entry)
+{
+    if (store_collection_tombstones(server->store, KHO_ALL) <
+            store_key_capacity(server->store) / 2 ||
+        !version_is_zero(stored_state(server, entry).version))
+        return 0;
+    server->writes_over_quota++;
+    return KHO_EQUOTA;
+}
+
+static void ledgers_survey(const struct server *server, struct ledger_survey *survey)
+{
+    const struct map *map = store_map(server->store);
+    for (uint32_t i = 0; i < map->collection_count; i++) {
+        struct map_collection one;
+        map_collection(map, i, &one);
+        if (one.kind == KHO_COLLECTION_LEDGER)
+            survey->bytes += store_collection_bytes(server->store, one.id);
+        if (one.separator <= UINT8_MAX)
+            survey->separators[one.separator / 64] |= UINT64_C(1) << one.separator % 64;
+    }
+    survey->done = true;
+}
+
+int quota_check_ledger(struct server *server, struct ledger_survey *survey, uint32_t collection,
+                       uint16_t separator)
+{
+    if (!survey->done)
+        ledgers_survey(server, survey);
+    if (separator <= UINT8_MAX && (survey->separators[separator / 64] >> separator % 64 & 1) == 0)
+        return KHO_EDENIED;
+    uint64_t bytes = store_collection_bytes(server->store, collection) + survey->bytes;
+    if (bytes / KHO_RECORD_HEADER < store_key_capacity(server->store) / QUOTA_LEDGERS_DIVISOR)
         return 0;
     server->writes_over_quota++;
     return KHO_EQUOTA;

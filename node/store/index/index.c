@@ -872,7 +872,7 @@ uint64_t index_collection_bytes(const struct index *index, uint32_t collection)
 uint64_t index_collection_tombstones(const struct index *index, uint32_t collection)
 {
     const struct collection *c = collection_find(index, collection);
-    return c != NULL ? c->tombstones : 0;
+    return c != NULL ? c->tombstones : collection == KHO_ALL ? index->totals.tombstones : 0;
 }
 
 void index_totals(const struct index *index, struct index_digest *ret_totals)

@@ -575,6 +575,11 @@ uint64_t store_collection_bytes(const struct store *store, uint32_t collection)
             bytes += KHO_RECORD_HEADER + store->records[i].record.raw_len;
     return bytes;
 }
+uint64_t store_key_capacity(const struct store *store)
+{
+    (void)store;
+    return UINT64_MAX;
+}
 uint64_t store_collection_tombstones(const struct store *store, uint32_t collection)
 {
     uint64_t count = 0;

@@ -236,6 +236,40 @@ static void an_entry_from_the_future_is_refused(void **state)
     end();
 }
 
+/* Each separator in a ledger makes a restore hash every record once more. */
+static void a_service_cannot_invent_a_separator(void **state)
+{
+    const struct kho_version old = {1, 0};
+    (void)state;
+    begin();
+    assert_int_equal(call_on(service, CLIENT_PUT, ledger_name(), entry_item('/', "4", old)), 0);
+    assert_int_equal(call_on(service, CLIENT_PUT, ledger_name(), entry_item(':', "4", old)),
+                     KHO_EDENIED);
+    assert_int_equal(call_on(s->client, CLIENT_PUT, ledger_name(), entry_item(':', "4", old)), 0);
+    end();
+}
+
+static void an_erasure_works_when_the_disks_are_at_their_reserve(void **state)
+{
+    (void)state;
+    begin();
+    story_run_ms(s, 3000);
+    for (unsigned i = 0; i < 3; i++) {
+        struct file_found files[64];
+        uint64_t bytes = s->cluster->options.reserve_bytes * 3 / 4;
+        for (size_t k = vdisk_list(s->nodes[i].disk, files, KHO_COUNT_OF(files)); k-- > 0;)
+            bytes += kho_round_up(files[k].size, 4096);
+        vdisk_faults(s->nodes[i].disk)->space_max = bytes;
+    }
+    story_run_ms(s, 30000);
+    assert_int_equal(story_write(s, s->client, CLIENT_PUT, "b", "1", NULL, 6000).status,
+                     KHO_ENOSPACE);
+    assert_int_equal(erase(service, "42", KHO_ERASE_GROUPS), 0);
+    struct kho_item key = entry_item(KHO_NO_SEPARATOR, "42/name", receipt->keys[0].version);
+    assert_int_equal(call_on(s->client, CLIENT_STAT, ledger_name(), key), 0);
+    end();
+}
+
 /* Whoever has stolen the keys of two nodes can sign a receipt for any group. */
 static void a_receipt_without_its_entry_deletes_nothing(void **state)
 {
@@ -331,6 +365,19 @@ static void a_copy_with_another_separator_allows_only_keys(void **state)
     end();
 }
 
+static void exact_groups_are_checked_under_a_former_name(void **state)
+{
+    (void)state;
+    begin();
+    drop();
+    assert_int_equal(erase(service, "/", KHO_ERASE_GROUPS | KHO_ERASE_EXACT), -EINVAL);
+    assert_int_equal(erase(service, "42/photo", KHO_ERASE_GROUPS | KHO_ERASE_EXACT), -EINVAL);
+    assert_int_equal(stat_in("kho.trash.1", "42/name"), 0);
+    assert_int_equal(erase(service, "42/", KHO_ERASE_GROUPS | KHO_ERASE_EXACT), 0);
+    assert_int_equal(stat_in("kho.trash.1", "42/name"), KHO_ENOTFOUND);
+    end();
+}
+
 /* --- The feed --------------------------------------------------------------------------------- */
 
 /* Reads up to the end of a round, or `pages` pages, with a new feed. Moves the cursor, and returns
@@ -403,11 +450,14 @@ int main(void)
         cmocka_unit_test(adding_needs_erase_and_reading_needs_list),
         cmocka_unit_test(nobody_removes_or_weakens_an_entry),
         cmocka_unit_test(an_entry_from_the_future_is_refused),
+        cmocka_unit_test(a_service_cannot_invent_a_separator),
+        cmocka_unit_test(an_erasure_works_when_the_disks_are_at_their_reserve),
         cmocka_unit_test(a_receipt_without_its_entry_deletes_nothing),
         cmocka_unit_test(one_receipt_covers_the_trash),
         cmocka_unit_test(a_replica_that_lacks_a_delete_in_the_trash_keeps_the_receipt_open),
         cmocka_unit_test(a_name_that_is_only_in_the_trash_can_be_erased),
         cmocka_unit_test(a_copy_with_another_separator_allows_only_keys),
+        cmocka_unit_test(exact_groups_are_checked_under_a_former_name),
         cmocka_unit_test(only_a_cursor_from_before_an_erasure_gets_its_deletion),
         cmocka_unit_test(a_resumed_first_round_omits_only_the_earlier_deletions),
     };

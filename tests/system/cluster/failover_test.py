@@ -284,6 +284,19 @@ def test_a_hold_is_mirrored_after_its_collection_was_dropped(main, spare, certs)
     assert holds(spare) == []
 
 
+def test_a_dropped_copy_returns_as_a_copy(main, spare, certs):
+    mirror_once(main, spare, certs)
+    spare.kho("collection", "drop", "people", "--yes")
+    spare.kho("collection", "undrop", "people")
+    assert collections(spare)["people"]["state"] == "mirrored"
+    main.kho("put", "people", "7/name", "marker-7")
+    mirror_once(main, spare, certs)
+    assert records(spare, "people") == records(main, "people")
+    spare.kho("collection", "drop", "people", "--yes")
+    spare.kho("collection", "undrop", "people", "--as", "beside")
+    assert collections(spare)["beside"]["state"] == "live"
+
+
 def test_a_hold_that_the_mirror_cannot_read_is_reported(main, spare, certs):
     main.kho("grant", "rm", "mirror", "people")
     main.grant("mirror", "people", "list")
