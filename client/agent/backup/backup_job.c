@@ -131,8 +131,7 @@ static void removed_cb(void *job, const char *path)
 static void broken_cb(void *job, const char *collection)
 {
     struct backup_options options = ((struct schedule *)((struct job *)job)->state)->options;
-    options.names = &collection;
-    options.name_count = 1;
+    options.names = (const char *const[]){collection, NULL};
     options.full = true;
     options.every_ms = 0;
     /* Every round replaces a policy that cannot be read. */
@@ -149,7 +148,7 @@ static void check_if_due(struct job *job)
     char *path = ops_format("%s/" CHECKED_FILE, all.dir);
     struct ops_error error;
     struct stat status;
-    all.name_count = 0;
+    all.names = (const char *const[]){NULL};
     all.done = NULL;
     if (stat(path, &status) != 0 ||
         job_age_s((uint64_t)status.st_mtime * 1000, wall_clock_ms()) * 1000 >
@@ -177,7 +176,6 @@ static int prepare_round(struct job *job, struct ops_error *error)
     struct schedule *schedule = job->state;
     struct backup_options options = {.dir = args->words[0],
                                      .names = args->words + 1,
-                                     .name_count = args->word_count - 1,
                                      .unencrypted = args_flag(args, "unencrypted"),
                                      .full_every_ms = schedule->full_every_ms,
                                      .every_ms = schedule->every_ms,

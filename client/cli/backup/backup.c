@@ -67,7 +67,6 @@ static int backup_command(const struct args *args)
     struct output output = {.exit_code = EXIT_OK};
     struct backup_options options = {.dir = args->words[0],
                                      .names = args->words + 1,
-                                     .name_count = args->word_count - 1,
                                      .full = args_flag(args, "full"),
                                      .unencrypted = args_flag(args, "unencrypted"),
                                      .accept_new = args_flag(args, "accept-new"),

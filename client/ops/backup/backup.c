@@ -61,8 +61,8 @@ static bool is_selected(const struct backup *backup, const struct kho_map_collec
     const struct backup_options *options = backup->options;
     bool ordinary = collection->kind == KHO_COLLECTION_ORDINARY;
     bool selected =
-        options->name_count == 0 && !(ordinary && collection_is_reserved(collection->name));
-    for (size_t i = 0; !selected && i < options->name_count; i++)
+        options->names[0] == NULL && !(ordinary && collection_is_reserved(collection->name));
+    for (size_t i = 0; !selected && options->names[i] != NULL; i++)
         selected = ordinary ? strcmp(options->names[i], collection->name) == 0
                             : dataset_of(backup, options->names[i]) == collection->dataset;
     return selected && is_in_use(collection);
@@ -457,7 +457,7 @@ static int back_up_all(struct backup *backup, struct ops_error *error)
     int rc = catalog_init_locked(&catalog, options->dir, &options->keyring, CATALOG_RECORDS, error);
     if (rc == 0)
         rc = back_up_rules(backup, error);
-    for (size_t i = 0; rc == 0 && i < options->name_count; i++) {
+    for (size_t i = 0; rc == 0 && options->names[i] != NULL; i++) {
         if (dataset_of(backup, options->names[i]) != 0)
             continue;
         ops_no_collection(error, options->names[i]);

@@ -9,10 +9,9 @@
 /* All pointers are borrowed during the call. */
 struct backup_options {
     const char *dir;
-    /* The collections, which include their holds and ledgers. Without any names, all are backed up
-     * except the other reserved ones. The trash and unfinished copies are never backed up. */
+    /* The collections, ended by NULL. They include their holds and ledgers. An empty list selects
+     * all but the other reserved ones. The trash and unfinished copies are never backed up. */
     const char *const *names;
-    size_t name_count;
     struct keyring keyring; /* if it is not empty, new points are encrypted */
     bool unencrypted;       /* allow an empty keyring for a secured cluster */
     bool accept_new;        /* skip the checks of succession.h */

@@ -366,3 +366,14 @@ int catalog_chain(const struct catalog *catalog, const struct catalog_entry *las
     *ret_chain = chain;
     return 0;
 }
+
+int catalog_read_chain(const struct point_chain *chain, catalog_visit_fn visit, void *arg,
+                       const struct ops_observer *observer, struct ops_error *error)
+{
+    struct point point;
+    int rc = 0;
+    for (const struct catalog_entry *entry = chain->first; rc == 0 && entry <= chain->last; entry++)
+        if ((rc = catalog_read(entry, visit, arg, observer, &point, error)) == 0)
+            rc = catalog_check_encrypted(entry, point.encrypted, error);
+    return rc;
+}

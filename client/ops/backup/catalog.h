@@ -102,5 +102,8 @@ struct point_chain {
  * not read their blocks. */
 int catalog_chain(const struct catalog *catalog, const struct catalog_entry *last,
                   struct point_chain *ret_chain, struct ops_error *error);
+/* Works like catalog_read() and catalog_check_encrypted() for each point, the oldest first. */
+int catalog_read_chain(const struct point_chain *chain, catalog_visit_fn visit, void *arg,
+                       const struct ops_observer *observer, struct ops_error *error);
 
 #endif

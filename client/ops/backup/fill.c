@@ -89,10 +89,13 @@ static int copy_point(struct filling *filling, const struct catalog_entry *entry
 
 /* Copies the points, oldest first. In another order, a restore that takes over a day could purge a
  * tombstone before the key's older record arrives, and the deleted record would reappear. */
-static int copy_chain(struct filling *filling)
+int fill_run(struct fill *fill, struct ops_error *error)
 {
-    const struct point_chain *chain = filling->fill->chain;
+    const struct point_chain *chain = fill->chain;
+    struct filling *filling = abort_if_null(calloc(1, sizeof *filling));
     int rc = 0;
+    filling->fill = fill;
+    filling->error = error;
     filling->progress =
         (struct ops_progress){.what = chain->point.collection, .total = chain->records};
     for (const struct catalog_entry *entry = chain->first; rc == 0 && entry <= chain->last; entry++)
@@ -103,16 +106,7 @@ static int copy_chain(struct filling *filling)
         (void)copy_wait(&filling->slots[i].copy);
         point_block_fini(&filling->slots[i].block);
     }
-    ops_progress(filling->fill->observer, NULL);
-    return rc;
-}
-
-int fill_run(struct fill *fill, struct ops_error *error)
-{
-    struct filling *filling = abort_if_null(calloc(1, sizeof *filling));
-    filling->fill = fill;
-    filling->error = error;
-    int rc = copy_chain(filling);
+    ops_progress(fill->observer, NULL);
     free(filling);
     return rc;
 }

@@ -37,12 +37,9 @@ static bool proceed_cb(void *arg, const struct point_block *block)
 
 static int verify(struct restore_plan *plan, struct restore_item *item, struct ops_error *error)
 {
-    struct point point;
-    int rc = 0;
-    for (const struct catalog_entry *entry = item->chain.first;
-         item->action == RESTORE_COPY && rc == 0 && entry <= item->chain.last; entry++)
-        rc = catalog_read(entry, proceed_cb, plan, plan->options->observer, &point, error);
-    return rc;
+    if (item->action != RESTORE_COPY)
+        return 0;
+    return catalog_read_chain(&item->chain, proceed_cb, plan, plan->options->observer, error);
 }
 
 /* Returns true if `name` is an unfinished copy that the item replaces. */

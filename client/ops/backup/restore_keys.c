@@ -140,14 +140,7 @@ static int compare(const struct restore_keys *keys, struct restored_key *key,
 int restore_keys_plan(struct restore_keys *keys, struct ops_error *error)
 {
     const struct restore_item *item = item_of(keys);
-    struct point point;
-    int rc = 0;
-    for (const struct catalog_entry *entry = item->chain.first;
-         rc == 0 && entry <= item->chain.last; entry++) {
-        rc = catalog_read(entry, block_cb, keys, keys->plan->options->observer, &point, error);
-        if (rc == 0)
-            rc = catalog_check_encrypted(entry, point.encrypted, error);
-    }
+    int rc = catalog_read_chain(&item->chain, block_cb, keys, keys->plan->options->observer, error);
     list_absent(keys);
     for (size_t i = 0; rc == 0 && i < keys->count && keys->keys[i].action != KEY_ABSENT; i++) {
         struct restored_key *key = &keys->keys[i];

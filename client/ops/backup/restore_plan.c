@@ -50,18 +50,6 @@ static int item_set_chain(const struct restore_plan *plan, struct restore_item *
     return rc == 0 ? catalog_check_encrypted(last, item->chain.encrypted, error) : rc;
 }
 
-static void want_grants(struct restore_plan *plan, const struct kho_policy *from, const char *name,
-                        const char *new_name)
-{
-    for (size_t i = 0; i < from->grant_count; i++) {
-        struct kho_policy_grant grant = from->grants[i];
-        if (strcmp(grant.collection, name) != 0)
-            continue;
-        snprintf(grant.collection, sizeof grant.collection, "%s", new_name);
-        *ARRAY_PUSH(plan->wanted.grants, plan->wanted.grant_count) = grant;
-    }
-}
-
 /* Adds the item's collection to the wanted policy. Settings that no trusted admin has signed must
  * not turn the audit log off. */
 static void item_want(struct restore_plan *plan, struct restore_item *item, bool trusted)
@@ -135,7 +123,7 @@ static int plan_listed(struct restore_plan *plan, const struct inventory_head *h
         rc = item_consult_journal(plan, item, error);
     if (rc == 0 && restore_creates(item)) {
         item_want(plan, item, plan->inventory.signed_by != NULL);
-        want_grants(plan, &head->policy, listed->name, item->filled);
+        policy_copy_grants(&plan->wanted, item->filled, &head->policy, listed->name);
     }
     return rc;
 }
@@ -168,7 +156,7 @@ static void want_cluster_wide(struct restore_plan *plan)
             continue;
         reserved.dataset = 0;
         policy_add_collection(&plan->wanted, &reserved);
-        want_grants(plan, newest, reserved.name, reserved.name);
+        policy_copy_grants(&plan->wanted, reserved.name, newest, reserved.name);
     }
 }
 
@@ -345,7 +333,7 @@ static int plan_collection(struct restore_plan *plan, struct ops_error *error)
                  "backup, drop it before the restore",
                  options->name);
     if (adopts && existing == NULL && listed != NULL && collection_in_use(listed))
-        want_grants(plan, &head->policy, listed->name, item->filled);
+        policy_copy_grants(&plan->wanted, item->filled, &head->policy, listed->name);
     for (size_t i = 0; adopts && rc == 0 && i < head->policy.collection_count; i++) {
         const struct kho_collection_info *one = &head->policy.collections[i];
         if (one->dataset == dataset && one->kind == KHO_COLLECTION_HOLD && collection_in_use(one))

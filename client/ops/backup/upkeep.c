@@ -129,14 +129,6 @@ static void check_collection(struct upkeep *upkeep, const struct catalog_entry *
         upkeep->options->broken(backup->arg, first->collection);
 }
 
-static bool is_named(const struct backup_options *backup, const char *collection)
-{
-    for (size_t i = 0; i < backup->name_count; i++)
-        if (strcmp(backup->names[i], collection) == 0)
-            return true;
-    return backup->name_count == 0;
-}
-
 /* If this fails, the policy stays empty, and the check of its point reports the cause. */
 static void read_latest_policy(struct upkeep *upkeep)
 {
@@ -156,7 +148,7 @@ int upkeep_run(const struct upkeep_options *options, struct ops_error *error)
     int rc = catalog_init(&upkeep.catalog, backup->dir, &backup->keyring, error);
     if (rc == 0 && catalog->count == 0)
         rc = ops_fail(error, KHO_ENOCOLLECTION, "%s holds no backup", backup->dir);
-    for (size_t i = 0; rc == 0 && i < backup->name_count; i++)
+    for (size_t i = 0; rc == 0 && backup->names[i] != NULL; i++)
         if (catalog_find(catalog, backup->names[i], 0) == NULL)
             rc = ops_fail(error, KHO_ENOCOLLECTION, "%s holds no backup of %s", backup->dir,
                           backup->names[i]);
@@ -164,7 +156,7 @@ int upkeep_run(const struct upkeep_options *options, struct ops_error *error)
     for (size_t at = 0, count; rc == 0 && at < catalog->count; at += count) {
         const struct catalog_entry *first = &catalog->entries[at];
         count = (size_t)(catalog_find(catalog, first->collection, 0) - first) + 1;
-        if (is_named(backup, first->collection))
+        if (collection_names_select(backup->names, first->collection))
             check_collection(&upkeep, first, count);
         rc = upkeep.canceled ? ops_fail(error, KHO_ECANCELED, "the check was cancelled") : 0;
     }

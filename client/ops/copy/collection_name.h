@@ -14,4 +14,13 @@ static inline bool collection_name_valid(const char *name, size_t len)
            strspn(name, "abcdefghijklmnopqrstuvwxyz0123456789._-") >= len;
 }
 
+/* Returns true if the list `names`, which ends with NULL, is empty or contains `name`. */
+static inline bool collection_names_select(const char *const *names, const char *name)
+{
+    bool selected = names[0] == NULL;
+    for (; *names != NULL; names++)
+        selected |= strcmp(*names, name) == 0;
+    return selected;
+}
+
 #endif

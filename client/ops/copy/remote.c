@@ -191,8 +191,6 @@ int remote_rename(struct remote *remote, const char *name, const char *to, bool 
 int remote_drop(struct remote *remote, const char *name)
 {
     struct waited_status waited = {.done = false};
-    if (name[0] == '\0')
-        return 0;
     int rc = kho_collection_delete(remote_refresh(remote), name, 0, waited_status_cb, &waited);
     rc = connection_await(remote->connection, rc, &waited);
     return rc == KHO_ENOCOLLECTION ? 0 : rc;

@@ -52,7 +52,7 @@ void remote_staging_name(const char *name, char ret[COLLECTION_NAME_SIZE]);
 bool remote_is_staging_name(const char *text, const char *name);
 /* Works like kho_collection_rename(). */
 int remote_rename(struct remote *remote, const char *name, const char *to, bool take_over);
-/* Drops a staging collection. It is no error if the name is empty or does not exist. */
+/* Deletes an incomplete copy. It is no error if that does not exist. */
 int remote_drop(struct remote *remote, const char *name);
 
 /* Creates a reserved collection, such as kho.health, unless it exists. */

@@ -213,10 +213,7 @@ static int state_set(struct connection *connection, const char *name,
                      enum kho_collection_state state)
 {
     const struct kho_collection_info settings = {.name = name, .state = (uint8_t)state};
-    struct waited_status waited = {.done = false};
-    int rc = kho_collection_set(connection->client, &settings, KHO_SET_STATE, 0, waited_status_cb,
-                                &waited);
-    return connection_await(connection, rc, &waited);
+    return collection_set(connection, &settings, KHO_SET_STATE, NULL);
 }
 
 /* Creates the copy. Its tag is the start of the cluster's id and a random number. The name thus

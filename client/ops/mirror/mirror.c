@@ -50,7 +50,7 @@ static int select_copies(struct mirror *mirror)
         if (rc != 0)
             return mirror_claim_fail(&claim, rc, mirror->error);
         if (memcmp(claim.state.source, mirror->source.remote.cluster, 16) == 0 &&
-            mirror_selects(mirror->options->names, claim.state.name))
+            collection_names_select(mirror->options->names, claim.state.name))
             track_add(mirror, claim, claim.state.name);
     }
     return 0;
@@ -69,7 +69,7 @@ static int select_sources(struct mirror *mirror)
                          policy_current(&mirror->target.policy, one->dataset) == NULL;
         if ((is_orphan || (one == current && !collection_is_reserved(one->name))) &&
             (names[0] != NULL || one->state == KHO_COLLECTION_LIVE) &&
-            mirror_selects(mirror->options->names, one->name) &&
+            collection_names_select(mirror->options->names, one->name) &&
             track_find(mirror, one->dataset) == NULL)
             track_add(mirror, (struct mirror_claim){&mirror->holder, .dataset = one->dataset},
                       one->name);

@@ -234,14 +234,6 @@ int mirror_claim_fail(const struct mirror_claim *claim, int status, struct ops_e
 
 /* --- The copies ------------------------------------------------------------------------------- */
 
-bool mirror_selects(const char *const *names, const char *name)
-{
-    bool selected = names[0] == NULL;
-    for (; *names != NULL; names++)
-        selected |= strcmp(*names, name) == 0;
-    return selected;
-}
-
 struct kho_collection_info mirror_settings(const struct kho_collection_info *source,
                                            const struct kho_collection_info *copy)
 {

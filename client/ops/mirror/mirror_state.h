@@ -69,8 +69,6 @@ int mirror_map_store(const struct mirror_claim *claim, const void *map, size_t l
 /* Reads that map, for the caller to free. Its length is 0 if none is stored. */
 int mirror_map_load(const struct mirror_claim *claim, void **ret_map, size_t *ret_len);
 
-/* Returns true if the list `names`, which ends with NULL, is empty or contains `name`. */
-bool mirror_selects(const char *const *names, const char *name);
 /* Returns `copy` with all settings of `source` that can change. */
 struct kho_collection_info mirror_settings(const struct kho_collection_info *source,
                                            const struct kho_collection_info *copy);

@@ -21,7 +21,7 @@ int mirror_forget(struct remote *remote, const char *const *names, struct ops_er
     int rc = 0;
     for (size_t i = 0; rc == 0 && i < policy.collection_count; i++) {
         const struct kho_collection_info *one = &policy.collections[i];
-        if (mirror_selects(names, one->name) &&
+        if (collection_names_select(names, one->name) &&
             (names[0] != NULL || one->state == KHO_COLLECTION_LIVE))
             rc = remote_report(remote, HEALTH_PREFIX_MIRROR, one->name, NULL, true);
     }
@@ -58,7 +58,7 @@ static int select_copies(struct promotion *promotion, const struct kho_policy *t
     }
     for (size_t i = 0; rc == 0 && missing == NULL && i < target->collection_count; i++)
         if (target->collections[i].state == KHO_COLLECTION_MIRRORED &&
-            mirror_selects(names, target->collections[i].name))
+            collection_names_select(names, target->collections[i].name))
             rc = add_copy(promotion, &target->collections[i], error);
     if (rc != 0 || promotion->copy_count > 0)
         return rc;
@@ -108,18 +108,6 @@ static int choose_policy(struct promotion *promotion, struct kho_policy *ret_pol
 
 /* --- The plan --------------------------------------------------------------------------------- */
 
-static void copy_grants(struct kho_policy *to, const char *name, const struct kho_policy *from,
-                        const char *from_name)
-{
-    for (size_t i = 0; i < from->grant_count; i++) {
-        if (strcmp(from->grants[i].collection, from_name) != 0)
-            continue;
-        struct kho_policy_grant *grant = ARRAY_PUSH(to->grants, to->grant_count);
-        grant->grant = from->grants[i].grant;
-        snprintf(grant->collection, sizeof grant->collection, "%s", name);
-    }
-}
-
 /* Adds a copy as a LIVE collection. If the source has dropped it, its grants went with it. */
 static void want_copy(struct promotion *promotion, const struct kho_policy *target,
                       const struct kho_policy *source, const char *name)
@@ -132,9 +120,9 @@ static void want_copy(struct promotion *promotion, const struct kho_policy *targ
         *copy = mirror_settings(model, copy);
     copy->state = KHO_COLLECTION_LIVE;
     if (promotion->options->without_rules)
-        copy_grants(wanted, name, target, name);
+        policy_copy_grants(wanted, name, target, name);
     else if (model != NULL)
-        copy_grants(wanted, name, source, model->name);
+        policy_copy_grants(wanted, name, source, model->name);
 }
 
 /* Gives the holds of the promoted data sets their grants. If all copies are promoted, that includes
@@ -158,7 +146,7 @@ static void want_holds(struct promotion *promotion, const struct kho_policy *tar
             continue;
         }
         policy_add_collection(&promotion->wanted, copy);
-        copy_grants(&promotion->wanted, hold->name, source, hold->name);
+        policy_copy_grants(&promotion->wanted, hold->name, source, hold->name);
     }
 }
 
@@ -208,7 +196,7 @@ static void want_reports(struct kho_policy *wanted, const struct kho_policy *tar
     if (health == NULL)
         return;
     policy_add_collection(wanted, health);
-    copy_grants(wanted, HEALTH_COLLECTION, target, HEALTH_COLLECTION);
+    policy_copy_grants(wanted, HEALTH_COLLECTION, target, HEALTH_COLLECTION);
     for (size_t i = 0; i < source->grant_count; i++)
         if (strcmp(source->grants[i].collection, HEALTH_COLLECTION) == 0 &&
             policy_grant(target, HEALTH_COLLECTION, &source->grants[i].grant) == NULL)

@@ -75,8 +75,8 @@ static int match_rules(struct track *track, const struct kho_policy *previous)
     if (rc == 0 && plan.change_count > 0) {
         /* The plan must come from the map from which `wanted` has its grants. */
         bool current = policy_equal(&plan.current, target);
-        session_admin(mirror);
-        rc = current ? policy_plan_apply(&plan, connection, mirror->error) : 0;
+        mirror->target.epoch = 0;
+        rc = current ? policy_plan_apply(&plan, session_target(mirror), mirror->error) : 0;
         rc = rc == 0 || rc == KHO_ECHANGED ? SESSION_AGAIN : rc;
     }
     policy_plan_fini(&plan);
@@ -156,9 +156,7 @@ int protection_match_holds(struct track *track)
             policy_collection(&mirror->target.policy, hold->name);
         /* A take-over in the source moves the incoming collection's holds to this data set. */
         if (copy != NULL && copy->dataset != hold->dataset)
-            return session_change(mirror,
-                                  kho_collection_set(session_admin(mirror), hold, KHO_SET_DATASET,
-                                                     0, waited_status_cb, &mirror->waited));
+            return session_set_dataset(mirror, hold->name, hold->dataset);
         if (is_sealed(copy))
             continue;
         if (track->hold_since_ms == 0)
@@ -200,15 +198,9 @@ int protection_copy_hold(struct track *track)
 
 /* --- Erasures --------------------------------------------------------------------------------- */
 
-static struct connection *target_connection(struct mirror *mirror)
-{
-    remote_refresh(&mirror->target.remote);
-    return mirror->target.remote.connection;
-}
-
 int protection_load_ledgers(struct track *track, uint64_t dataset)
 {
-    return ledger_load(&track->ledger, target_connection(track->mirror), dataset,
+    return ledger_load(&track->ledger, session_target(track->mirror), dataset,
                        track->mirror->error);
 }
 
@@ -260,7 +252,7 @@ int protection_copy_ledgers(struct track *track)
     track->claim.state.erasing = 1;
     rc = session_save(track);
     if (rc == 0)
-        rc = ledger_store(&track->ledger, target_connection(mirror), track->claim.dataset,
+        rc = ledger_store(&track->ledger, session_target(mirror), track->claim.dataset,
                           mirror->error);
     track->ledger_unstored = rc != 0;
     return rc;
@@ -276,7 +268,7 @@ int protection_erase(struct track *track, const char *name)
 {
     struct mirror *mirror = track->mirror;
     const struct ops_observer observer = {.progress = heartbeat_cb, .arg = mirror};
-    struct connection *connection = target_connection(mirror);
+    struct connection *connection = session_target(mirror);
     int rc = ledger_apply_new(&track->ledger, connection, name, &observer, NULL, mirror->error);
     /* A replaced collection can have erased keys that the copy never had. */
     if (rc == 0)

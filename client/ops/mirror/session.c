@@ -11,10 +11,12 @@
 #include <internal/base/clock.h>
 
 #include "client/ops/base/memory.h"
+#include "client/ops/cluster/collection.h"
 #include "client/ops/cluster/reserved.h"
 #include "client/ops/copy/copy.h"
 #include "client/ops/health/job_record.h"
 #include "client/ops/policy/entries.h"
+#include "client/ops/policy/policy.h"
 
 enum {
     FETCH_S = 10,
@@ -113,42 +115,45 @@ void session_close(struct mirror *mirror)
     side_close(&mirror->target);
 }
 
-struct kho *session_admin(struct mirror *mirror)
+struct connection *session_target(struct mirror *mirror)
 {
-    mirror->target.epoch = 0;
-    return remote_refresh(&mirror->target.remote);
+    remote_refresh(&mirror->target.remote);
+    return mirror->target.remote.connection;
 }
 
-int session_change(struct mirror *mirror, int started)
+int session_changed(struct mirror *mirror, int status)
 {
-    int rc = connection_await(mirror->target.remote.connection, started, &mirror->waited);
-    return rc == 0 ? SESSION_AGAIN : session_fail(mirror, &mirror->target, rc);
+    mirror->target.epoch = 0;
+    return status == 0 ? SESSION_AGAIN : session_fail(mirror, &mirror->target, status);
 }
 
 int session_create(struct mirror *mirror, const char *name, struct kho_collection_info model)
 {
-    struct kho_cluster_info info;
-    struct kho *client = session_admin(mirror);
+    struct connection *connection = session_target(mirror);
     model.name = name;
     model.state = KHO_COLLECTION_FILLING;
-    if (kho_cluster(client, &info) == 0 && model.replicas > info.replicas)
+    if (model.replicas > policy_map(connection).replicas)
         model.replicas = 0;
-    return session_change(
-        mirror, kho_collection_create_with(client, &model, 0, waited_status_cb, &mirror->waited));
+    return session_changed(mirror, collection_create(connection, &model, false, NULL));
 }
 
 int session_set_state(struct mirror *mirror, const char *name, enum kho_collection_state state)
 {
     const struct kho_collection_info settings = {.name = name, .state = (uint8_t)state};
-    return session_change(mirror,
-                          kho_collection_set(session_admin(mirror), &settings, KHO_SET_STATE, 0,
-                                             waited_status_cb, &mirror->waited));
+    return session_changed(mirror,
+                           collection_set(session_target(mirror), &settings, KHO_SET_STATE, NULL));
+}
+
+int session_set_dataset(struct mirror *mirror, const char *name, uint64_t dataset)
+{
+    const struct kho_collection_info settings = {.name = name, .dataset = dataset};
+    return session_changed(
+        mirror, collection_set(session_target(mirror), &settings, KHO_SET_DATASET, NULL));
 }
 
 int session_delete(struct mirror *mirror, const char *name)
 {
-    return session_change(mirror, kho_collection_delete(session_admin(mirror), name, 0,
-                                                        waited_status_cb, &mirror->waited));
+    return session_changed(mirror, remote_drop(&mirror->target.remote, name));
 }
 
 /* --- The heartbeat ---------------------------------------------------------------------------- */

@@ -78,7 +78,6 @@ struct mirror {
     double saved_s, reported_s; /* when the heartbeat last stored the states, and the lag */
     int stopped;                /* KHO_ECANCELED or -EBUSY once the mirror must end */
     struct ops_progress progress;
-    struct waited_status waited; /* for a change of the target's map */
 };
 
 void session_announce(const struct track *track, enum mirror_event_kind kind);
@@ -88,19 +87,17 @@ int session_fail(struct mirror *mirror, const struct side *side, int status);
 /* Connects to both clusters, and fetches their maps if those may have changed. */
 int session_refresh(struct mirror *mirror);
 void session_close(struct mirror *mirror);
-/* Returns the client with which to change the target's map. */
-struct kho *session_admin(struct mirror *mirror);
-/* Waits for a change of the target's map that reports to waited_status_cb() and mirror->waited.
- * `started` is the return value of its function. Returns SESSION_AGAIN after a success, because the
- * caller's view of the maps is then outdated. */
-int session_change(struct mirror *mirror, int started);
+/* Fetches the target's newest map for its connection, and returns that. */
+struct connection *session_target(struct mirror *mirror);
+/* Takes the result of a change of the target's map. Returns the error, or SESSION_AGAIN after a
+ * success, because the caller's view of the maps is then outdated. */
+int session_changed(struct mirror *mirror, int status);
 enum { SESSION_AGAIN = 1 };
-/* Creates a FILLING collection in the target, with the data set and the settings of `model`.
- * Returns like session_change(). */
+/* These change a collection in the target, and return like session_changed(). A new collection is
+ * FILLING, and has the data set and the settings of `model`. */
 int session_create(struct mirror *mirror, const char *name, struct kho_collection_info model);
-/* Changes the state of a collection in the target. Returns like session_change(). */
 int session_set_state(struct mirror *mirror, const char *name, enum kho_collection_state state);
-/* Deletes a collection in the target. Returns like session_change(). */
+int session_set_dataset(struct mirror *mirror, const char *name, uint64_t dataset);
 int session_delete(struct mirror *mirror, const char *name);
 
 /* Stores a track's state, with this process as its holder. */

@@ -17,6 +17,7 @@
 #include <internal/base/base.h>
 #include <internal/base/clock.h>
 
+#include "client/ops/cluster/collection.h"
 #include "client/ops/copy/copy.h"
 #include "client/ops/mirror/protection.h"
 
@@ -114,7 +115,7 @@ static int claim(struct track *track)
     if (!follows_source(track))
         *state = (struct mirror_state){.copy_id = 0};
     memcpy(state->source, mirror->source.remote.cluster, sizeof state->source);
-    if (state->name[0] == '\0' || mirror_selects(mirror->options->names, track->name))
+    if (state->name[0] == '\0' || collection_names_select(mirror->options->names, track->name))
         memcpy(state->name, track->name, sizeof state->name);
     track->trash_unerased = state->erasing;
     if ((view.owned || view.source == NULL) && state->staging_id == 0 && !state->erasing)
@@ -130,8 +131,7 @@ static int claim(struct track *track)
 
 static int rename_to(struct mirror *mirror, const char *name, const char *to, bool take_over)
 {
-    return session_change(mirror, kho_collection_rename(session_admin(mirror), name, to, take_over,
-                                                        0, waited_status_cb, &mirror->waited));
+    return session_changed(mirror, remote_rename(&mirror->target.remote, name, to, take_over));
 }
 
 /* If the source's collection has taken over another name, its old copies must join that name's data
@@ -142,11 +142,8 @@ static int match_trash(struct track *track)
     const struct kho_collection_info *old = trash_of(&mirror->target, track->claim.dataset);
     for (size_t i = 0; old != NULL && i < mirror->source.policy.collection_count; i++) {
         const struct kho_collection_info *heir = &mirror->source.policy.collections[i];
-        const struct kho_collection_info joined = {.name = old->name, .dataset = heir->dataset};
         if (heir->id == track->claim.state.source_id && heir->dataset != old->dataset)
-            return session_change(mirror, kho_collection_set(session_admin(mirror), &joined,
-                                                             KHO_SET_DATASET, 0, waited_status_cb,
-                                                             &mirror->waited));
+            return session_set_dataset(mirror, old->name, heir->dataset);
     }
     return 0;
 }
@@ -161,8 +158,8 @@ static int match_drop(struct track *track, const struct view *view)
         return session_delete(mirror, view->staging_name);
     if (view->current == NULL)
         return match_trash(track);
-    int rc = session_change(mirror, kho_collection_drop(session_admin(mirror), view->current->name,
-                                                        0, waited_status_cb, &mirror->waited));
+    int rc = session_changed(
+        mirror, collection_drop(session_target(mirror), view->current->name, false, NULL));
     if (rc == SESSION_AGAIN)
         session_announce(track, MIRROR_TRASHED);
     return rc;

@@ -1,6 +1,7 @@
 /* document.c: see document.h. */
 #include "client/ops/policy/document.h"
 
+#include <stdio.h>
 #include <stdlib.h>
 
 #include <internal/proto/map.h>
@@ -106,6 +107,18 @@ struct kho_collection_info *policy_add_collection(struct kho_policy *policy,
     copy.name = ops_format("%s", collection->name);
     *ARRAY_PUSH(policy->collections, policy->collection_count) = copy;
     return &policy->collections[policy->collection_count - 1];
+}
+
+void policy_copy_grants(struct kho_policy *policy, const char *name, const struct kho_policy *from,
+                        const char *from_name)
+{
+    for (size_t i = 0; i < from->grant_count; i++) {
+        if (strcmp(from->grants[i].collection, from_name) != 0)
+            continue;
+        struct kho_policy_grant *grant = ARRAY_PUSH(policy->grants, policy->grant_count);
+        grant->grant = from->grants[i].grant;
+        snprintf(grant->collection, sizeof grant->collection, "%s", name);
+    }
 }
 
 void policy_remove_grants(struct kho_policy *policy, const char *name)

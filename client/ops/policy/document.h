@@ -28,6 +28,9 @@ bool policy_grant_narrows(const struct kho_grant *before, const struct kho_grant
 /* Appends a copy of a collection, and returns the copy. */
 struct kho_collection_info *policy_add_collection(struct kho_policy *policy,
                                                   const struct kho_collection_info *collection);
+/* Appends the grants on the collection `from_name` of another policy, as grants on `name`. */
+void policy_copy_grants(struct kho_policy *policy, const char *name, const struct kho_policy *from,
+                        const char *from_name);
 /* Removes the grants on a collection. */
 void policy_remove_grants(struct kho_policy *policy, const char *name);
 /* Removes all but the collections, which is what an insecure cluster can take. */

@@ -58,14 +58,9 @@ static int merge_collection(struct policy_plan *plan, struct kho_collection_info
 
 static bool has_grant(const struct kho_policy *policy, const struct kho_policy_grant *wanted)
 {
-    for (size_t i = 0; i < policy->grant_count; i++) {
-        const struct kho_grant *a = &policy->grants[i].grant, *b = &wanted->grant;
-        if (strcmp(policy->grants[i].collection, wanted->collection) == 0 &&
-            strcmp(a->service, b->service) == 0 && strcmp(a->purpose, b->purpose) == 0 &&
-            a->rights == b->rights && a->until_s == b->until_s)
-            return true;
-    }
-    return false;
+    const struct kho_grant *grant = policy_grant(policy, wanted->collection, &wanted->grant);
+    return grant != NULL && grant->rights == wanted->grant.rights &&
+           grant->until_s == wanted->grant.until_s;
 }
 
 static void merge_grants(struct policy_plan *plan)
