@@ -203,6 +203,18 @@ static void want_reports(struct kho_policy *wanted, const struct kho_policy *tar
             *ARRAY_PUSH(wanted->grants, wanted->grant_count) = source->grants[i];
 }
 
+static void warn_of_uncopied(const struct promotion *promotion, const struct kho_policy *target,
+                             const struct kho_policy *source)
+{
+    for (size_t i = 0; promotion->options->names[0] == NULL && i < source->collection_count; i++) {
+        const struct kho_collection_info *one = &source->collections[i];
+        if (one->state == KHO_COLLECTION_LIVE && !collection_is_reserved(one->name) &&
+            policy_current(target, one->dataset) == NULL)
+            ops_warn(promotion->options->observer,
+                     "warning: %s has no complete copy here; restore it from a backup", one->name);
+    }
+}
+
 int promotion_init(struct promotion *promotion, struct remote *remote,
                    const struct promotion_options *options, struct ops_error *error)
 {
@@ -217,6 +229,7 @@ int promotion_init(struct promotion *promotion, struct remote *remote,
     for (size_t i = 0; rc == 0 && i < promotion->copy_count; i++)
         want_copy(promotion, &target, &source, promotion->copies[i].name);
     if (rc == 0) {
+        warn_of_uncopied(promotion, &target, &source);
         want_holds(promotion, &target, &source);
         want_cluster_wide(promotion, &target, &source);
         want_reports(&promotion->wanted, &target, &source);

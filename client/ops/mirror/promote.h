@@ -35,8 +35,8 @@ struct promotion {
     struct kho_policy wanted;
 };
 
-/* Plans a promotion, and changes nothing. It warns of each hold whose copy is incomplete. `target`
- * and `options` are borrowed until promotion_fini(), which the caller calls in any case.
+/* Plans a promotion, and changes nothing. It warns of what the mirror has not copied. `target` and
+ * `options` are borrowed until promotion_fini(), which the caller calls in any case.
  *
  * Returns 0, -EBUSY if a mirror is running, KHO_ENOCOLLECTION if there is no complete copy,
  * OPS_EUSAGE if the copies have several sources, or an error of policy_choose(), policy_plan_init()

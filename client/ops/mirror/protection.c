@@ -16,8 +16,8 @@
 /* --- The policy ------------------------------------------------------------------------------- */
 
 /* Reads the policy of the stored map. It stays empty unless that is an earlier map of the source.
- */
-static int load_previous(struct track *track, struct kho_policy *ret_policy)
+ * Sets *ret_trusted if a valid admin has signed it. */
+static int load_previous(struct track *track, struct kho_policy *ret_policy, bool *ret_trusted)
 {
     struct mirror *mirror = track->mirror;
     struct side *source = &mirror->source;
@@ -26,58 +26,57 @@ static int load_previous(struct track *track, struct kho_policy *ret_policy)
     size_t chosen;
     int rc = mirror_map_load(&track->claim, &map, &stored.len);
     stored.bytes = map;
-    if (policy_choose(source->remote.connection, &stored, 1, &chosen, ret_policy, NULL) == 0 &&
-        (memcmp(stored.cluster, source->remote.cluster, sizeof stored.cluster) != 0 ||
-         stored.epoch > source->epoch))
+    *ret_trusted =
+        policy_choose(source->remote.connection, &stored, 1, &chosen, ret_policy, NULL) == 0;
+    if (!*ret_trusted)
+        (void)policy_from_map(map, stored.len, ret_policy);
+    if (memcmp(stored.cluster, source->remote.cluster, sizeof stored.cluster) != 0 ||
+        stored.epoch > source->epoch)
         policy_fini(ret_policy);
     free(map);
     return session_fail(mirror, &mirror->target, rc);
 }
 
-/* Returns the grant with the service and purpose of `model` on a data set's collection, or NULL. */
-static const struct kho_grant *find_grant(const struct kho_policy *policy, uint64_t dataset,
-                                          const struct kho_grant *model)
+/* Returns the collection of a source's policy that `copy` mirrors, or NULL. */
+static const struct kho_collection_info *find_model(const struct kho_policy *policy,
+                                                    const struct kho_collection_info *copy)
 {
-    const struct kho_collection_info *current = policy_current(policy, dataset);
-    return current != NULL ? policy_grant(policy, current->name, model) : NULL;
+    return copy->kind == KHO_COLLECTION_HOLD ? policy_collection(policy, copy->name)
+                                             : policy_current(policy, copy->dataset);
 }
 
-/* Returns true if the source has removed, narrowed or shortened its counterpart of a grant. */
-static bool is_withdrawn(const struct track *track, const struct kho_policy *previous,
-                         const struct kho_grant *grant)
+/* Returns true if a grant is removed, narrowed or shortened. NULL stands for no grant. */
+static bool is_withdrawn(const struct kho_grant *before, const struct kho_grant *now)
 {
-    uint64_t dataset = track->claim.dataset;
-    const struct kho_grant *before = find_grant(previous, dataset, grant);
-    const struct kho_grant *now = find_grant(&track->mirror->source.policy, dataset, grant);
     return before != NULL && (now == NULL || policy_grant_narrows(before, now));
 }
 
-static int match_rules(struct track *track, const struct kho_policy *previous)
+/* Matches the settings and the withdrawals of the complete copy, or of a hold. */
+static int match_rules(struct mirror *mirror, const struct kho_policy *previous,
+                       const struct kho_collection_info *copy)
 {
-    struct mirror *mirror = track->mirror;
-    const struct kho_policy *target = &mirror->target.policy;
-    const struct kho_collection_info *copy = policy_current(target, track->claim.dataset);
-    const struct kho_collection_info *model =
-        policy_current(&mirror->source.policy, track->claim.dataset);
+    const struct kho_policy *source = &mirror->source.policy, *target = &mirror->target.policy;
+    const struct kho_collection_info *model = find_model(source, copy);
+    const struct kho_collection_info *earlier = find_model(previous, copy);
     struct kho_policy wanted = {0};
     struct policy_plan plan;
-    if (copy == NULL || model == NULL || copy->id != track->claim.state.copy_id)
+    if (model == NULL)
         return 0;
-    policy_add_collection(&wanted, copy);
-    struct kho_collection_info *settings = &wanted.collections[0];
-    *settings = mirror_settings(model, settings);
-    for (size_t i = 0; i < target->grant_count; i++)
-        if (target->grants[i].grant.collection == copy->id &&
-            !is_withdrawn(track, previous, &target->grants[i].grant))
+    const struct kho_collection_info settings = mirror_settings(model, copy);
+    policy_add_collection(&wanted, &settings);
+    for (size_t i = 0; i < target->grant_count; i++) {
+        const struct kho_grant *grant = &target->grants[i].grant;
+        if (grant->collection == copy->id &&
+            (earlier == NULL || !is_withdrawn(policy_grant(previous, earlier->name, grant),
+                                              policy_grant(source, model->name, grant))))
             *ARRAY_PUSH(wanted.grants, wanted.grant_count) = target->grants[i];
-    struct connection *connection = mirror->target.remote.connection;
-    int rc = policy_plan_init(&plan, connection, &wanted, 0, mirror->error);
+    }
+    int rc = policy_plan_init(&plan, mirror->target.remote.connection, &wanted, 0, mirror->error);
     if (rc == 0 && plan.change_count > 0) {
         /* The plan must come from the map from which `wanted` has its grants. */
-        bool current = policy_equal(&plan.current, target);
-        mirror->target.epoch = 0;
-        rc = current ? policy_plan_apply(&plan, session_target(mirror), mirror->error) : 0;
-        rc = rc == 0 || rc == KHO_ECHANGED ? SESSION_AGAIN : rc;
+        if (policy_equal(&plan.current, target))
+            rc = policy_plan_apply(&plan, session_target(mirror), mirror->error);
+        rc = session_changed(mirror, rc == KHO_ECHANGED ? 0 : rc);
     }
     policy_plan_fini(&plan);
     policy_fini(&wanted);
@@ -128,12 +127,19 @@ int protection_match_policy(struct track *track)
     struct mirror *mirror = track->mirror;
     const struct side *source = &mirror->source;
     struct kho_policy previous = {0};
-    bool changed = track->policy_serial != source->policy_serial;
-    int rc = changed ? load_previous(track, &previous) : 0;
+    bool changed = track->policy_serial != source->policy_serial, trusted = false;
+    int rc = changed ? load_previous(track, &previous, &trusted) : 0;
+    /* The previous signer may be revoked by now. That must not hide a withdrawal, but a map that
+     * could be forged must not release a hold. */
+    for (size_t i = 0; rc == 0 && i < mirror->target.policy.collection_count; i++) {
+        const struct kho_collection_info *one = &mirror->target.policy.collections[i];
+        if (one->dataset == track->claim.dataset &&
+            (is_sealed(one) ||
+             (one->id == track->claim.state.copy_id && one->state == KHO_COLLECTION_MIRRORED)))
+            rc = match_rules(mirror, &previous, one);
+    }
     if (rc == 0)
-        rc = match_rules(track, &previous);
-    if (rc == 0)
-        rc = match_releases(track, &previous);
+        rc = match_releases(track, trusted ? &previous : &(struct kho_policy){0});
     policy_fini(&previous);
     if (rc == 0 && changed)
         rc = session_fail(mirror, &mirror->target,

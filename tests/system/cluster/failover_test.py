@@ -244,6 +244,49 @@ def test_the_copy_keeps_its_grants_until_the_source_withdraws_them(main, spare, 
     assert code_of(spare, certs["customs"], "get", "people", "1/name") == "EDENIED"
 
 
+def test_a_withdrawal_arrives_although_the_previous_signer_is_revoked(main, spare, certs):
+    minh = issue("admin", "minh")
+    main.kho("limit", "tax", "--ops", "500", "--certs", minh)
+    mirror_once(main, spare, certs)
+    spare.grant("tax", "people", "read")
+    main.kho("cert", "revoke", minh)
+    main.kho("grant", "rm", "tax", "people")
+    mirror_once(main, spare, certs)
+    assert code_of(spare, certs["tax"], "get", "people", "1/name") == "EDENIED"
+
+
+def test_a_withdrawal_reaches_the_copy_of_a_hold(main, spare, certs):
+    copy = main.kho("hold", "add", "case", "people", "--json").json()["copy"]
+    for service in "police", "tax":
+        main.grant(service, copy, "read")
+    mirror_once(main, spare, certs)
+    for service in "police", "tax":
+        spare.grant(service, copy, "read")
+    main.kho("grant", "rm", "police", copy)
+    mirror_once(main, spare, certs)
+    assert [code_of(spare, certs[service], "get", copy, "1/name") for service in ("police", "tax")] == ["EDENIED", "OK"]
+
+
+def test_a_promotion_names_the_collections_that_have_no_copy(main, spare, certs):
+    mirror_once(main, spare, certs, "people")
+    assert "orders has no complete copy" in spare.kho("mirror", "--promote", "--plan").text
+    assert "no complete copy" not in spare.kho("mirror", "people", "--promote", "--plan").text
+
+
+def test_the_mirror_follows_a_restore_in_its_source(main, spare, certs):
+    main.kho("backup", "backup", "--unencrypted")
+    main.kho("hold", "add", "case", "people", "1/name")
+    erase(main, certs, "2")
+    main.kho("put", "people", "3/name", "wrong")
+    mirror_once(main, spare, certs)
+    main.kho("restore", "backup", "people", "--take-over")
+    mirror_once(main, spare, certs)
+    assert records(spare, "people") == records(main, "people") and "2/name" not in records(spare, "people")
+    spare.kho("mirror", "--promote", "--yes")
+    assert spare.kho("get", "people", "3/name", "--certs", certs["tax"]).out == b"marker-3"
+    assert sorted(policy(spare)) == sorted(policy(main)) and holds(spare) == ["case"]
+
+
 def test_nothing_expires_before_the_promotion(main, spare, certs):
     main.kho("collection", "set", "people", "--expiry", "on")
     main.kho("put", "people", "permit", "brief", "--expires", "1s")
