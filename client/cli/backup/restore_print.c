@@ -77,10 +77,17 @@ void restore_print_plan(FILE *out, const struct restore_plan *plan, const struct
 {
     const struct policy_source *source = plan->inventory.signed_by;
     struct small_text date;
-    if (source != NULL && (plan->adopts_rules || plan->options->collection == NULL))
+    bool shows_policy = plan->adopts_rules || plan->options->collection == NULL;
+    if (shows_policy && source != NULL)
         fprintf(out, "The admin %s signed the backup's newest policy on %s.\n", source->signer.name,
                 clock_time(source->signed_ms, true, &date));
-    if (plan->adopts_rules || plan->options->collection == NULL)
+    for (size_t h = 1; shows_policy && source != NULL && h < plan->inventory.head_count; h++) {
+        const struct policy_source *earlier = plan->inventory.heads[h].source;
+        if (earlier != source)
+            fprintf(out, "The admin %s signed the last policy of an earlier cluster on %s.\n",
+                    earlier->signer.name, clock_time(earlier->signed_ms, true, &date));
+    }
+    if (shows_policy)
         plan_print(out, &plan->policy);
     for (size_t i = 0; keys->count == 0 && i < plan->item_count; i++)
         print_item(out, plan, &plan->items[i]);

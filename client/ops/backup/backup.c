@@ -250,12 +250,6 @@ static struct point point_begin(const struct backup *backup, const char *name)
 
 /* --- Backing up a collection ------------------------------------------------------------------ */
 
-static bool same_collection(const struct point *a, const struct point *b)
-{
-    return a->collection_id == b->collection_id &&
-           memcmp(a->cluster, b->cluster, sizeof a->cluster) == 0;
-}
-
 /* Returns false if the feed has nothing after `last`. After an error, the backup itself finds out.
  */
 static bool has_changed(struct backup *backup, const struct point *last)
@@ -279,7 +273,8 @@ static bool has_changed(struct backup *backup, const struct point *last)
 /* Returns false if the latest point is recent enough. One from the future never is. */
 static bool is_due(struct backup *backup, const struct point *latest, const struct point *point)
 {
-    return !same_collection(latest, point) || latest->started_ms > point->started_ms ||
+    return !point_same_collection(latest, point) || latest->dataset != point->dataset ||
+           latest->started_ms > point->started_ms ||
            point->started_ms - latest->started_ms >= backup->options->every_ms ||
            (point->kind == KHO_COLLECTION_LEDGER && has_changed(backup, latest));
 }
@@ -302,7 +297,7 @@ static int continue_chain(const struct backup *backup, const struct catalog_entr
                 point->started_ms >= chain.full_started_ms + backup->options->full_every_ms);
     /* A chain has one master key, so that an old key can be removed together with its chains. */
     bool same_key = chain.encrypted == point->encrypted && chain.point.key_id == point->key_id;
-    if (same_collection(&chain.point, point) && same_key && !due) {
+    if (point_same_collection(&chain.point, point) && same_key && !due) {
         point->parent = chain.point.id;
         point->from = chain.point.to;
     }
@@ -417,8 +412,8 @@ static int back_up_policy(struct backup *backup, struct ops_error *error)
     struct catalog_file file = {.entry = NULL};
     const struct point *previous = &file.reader.point;
     bool unchanged = last != NULL && catalog_file_open(&file, last, error) == 0 &&
-                     same_collection(previous, &point) && previous->encrypted == point.encrypted &&
-                     previous->key_id == point.key_id &&
+                     point_same_collection(previous, &point) &&
+                     previous->encrypted == point.encrypted && previous->key_id == point.key_id &&
                      same_policy(&file.reader.map, &backup->encoded_map);
     catalog_file_close(&file);
     int rc = unchanged ? 0 : write_point(backup, &point, error);

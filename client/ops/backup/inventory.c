@@ -121,19 +121,18 @@ static const struct policy_source *next_head(const struct inventory *inventory, 
         bool usable = unverified ? source->epoch != 0 : source->refusal == NULL;
         for (size_t h = 0; usable && h < inventory->head_count; h++)
             usable = memcmp(inventory->heads[h].cluster, source->cluster, 16) != 0;
-        if (usable && (newest == NULL || (memcmp(newest->cluster, source->cluster, 16) == 0
-                                              ? source->epoch > newest->epoch
-                                              : source->signed_ms > newest->signed_ms)))
+        if (usable && policy_is_newer(source, newest))
             newest = source;
     }
     return newest;
 }
 
-static void add_head(struct inventory *inventory, const uint8_t *cluster, struct kho_policy policy)
+static void add_head(struct inventory *inventory, const uint8_t *cluster, struct kho_policy policy,
+                     const struct policy_source *source)
 {
     struct inventory_head *head = ARRAY_PUSH(inventory->heads, inventory->head_count);
+    *head = (struct inventory_head){.policy = policy, .source = source};
     memcpy(head->cluster, cluster, sizeof head->cluster);
-    head->policy = policy;
 }
 
 static void warn_of_refused(const struct inventory *inventory, const struct policy_source *chosen)
@@ -173,7 +172,7 @@ int inventory_judge(struct inventory *inventory, struct connection *connection, 
                     struct ops_error *error)
 {
     const struct kho_map map = policy_map(connection);
-    add_head(inventory, map.cluster, policy_of_cluster(connection));
+    add_head(inventory, map.cluster, policy_of_cluster(connection), NULL);
     int rc = choose(inventory, connection, rules_counts(&map).level != KHO_SECURITY_OFF, error);
     /* A cluster that has written the backup has a newer policy of its own. */
     if (rc == KHO_EUNSIGNED && !without_rules && !has_written(inventory, map.cluster, 0)) {
@@ -191,7 +190,7 @@ int inventory_judge(struct inventory *inventory, struct connection *connection, 
         KHO_ASSERT(decoded == 0);
         if (without_rules || inventory->signed_by == NULL)
             policy_remove_security(&policy);
-        add_head(inventory, source->cluster, policy);
+        add_head(inventory, source->cluster, policy, source);
     }
     return 0;
 }
@@ -256,12 +255,25 @@ int inventory_load_ledger(const struct inventory *inventory, uint64_t dataset,
                           struct ledger *ledger, struct ops_error *error)
 {
     const struct catalog *catalog = &inventory->catalog;
+    const struct inventory_head *head = inventory_decider(inventory, dataset);
+    bool found = false;
     int rc = 0;
     for (const struct catalog_entry *first = catalog->entries, *last;
          rc == 0 && first < catalog->entries + catalog->count; first = last + 1) {
         last = catalog_find(catalog, first->collection, 0);
-        if (is_ledger_of(inventory, first, last, dataset))
-            rc = load_points(inventory, first, last, ledger, error);
+        if (!is_ledger_of(inventory, first, last, dataset))
+            continue;
+        found = true;
+        rc = load_points(inventory, first, last, ledger, error);
+    }
+    /* The signed policy shows which ledgers there should be. The target has its own at hand. */
+    bool lacking = !found && head != NULL && head->source != NULL;
+    for (size_t i = 0; lacking && i < head->policy.collection_count; i++) {
+        const struct kho_collection_info *one = &head->policy.collections[i];
+        if (one->kind == KHO_COLLECTION_LEDGER && one->dataset == dataset)
+            ops_warn(inventory->observer,
+                     "warning: erased records may return: %s has no backup of %s", catalog->dir,
+                     one->name);
     }
     return rc;
 }

@@ -18,6 +18,7 @@ struct inventory_point {
 struct inventory_head {
     uint8_t cluster[16];
     struct kho_policy policy;
+    const struct policy_source *source; /* NULL for the target */
 };
 
 struct inventory {

@@ -48,6 +48,12 @@ static uint64_t block_checksum(const struct point *point, uint64_t offset, const
     return XXH3_64bits_withSeed(block + 8, len - 8, point->id + offset);
 }
 
+bool point_same_collection(const struct point *a, const struct point *b)
+{
+    return a->collection_id == b->collection_id &&
+           memcmp(a->cluster, b->cluster, sizeof a->cluster) == 0;
+}
+
 bool point_follows(const struct point *point, const struct point *previous)
 {
     return point->parent == previous->id && point->number == previous->number + 1 &&

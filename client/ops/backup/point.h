@@ -71,6 +71,8 @@ struct point {
     uint32_t key_id;
 };
 
+/* Returns true if both points are from one collection of one cluster, under whichever names. */
+bool point_same_collection(const struct point *a, const struct point *b);
 /* Returns true if `point` holds the changes since `previous`. */
 bool point_follows(const struct point *point, const struct point *previous);
 

@@ -346,6 +346,35 @@ static int plan_collection(struct restore_plan *plan, struct ops_error *error)
 
 /* --- Ledgers ---------------------------------------------------------------------------------- */
 
+static void note_dataset(uint64_t **datasets, size_t *count, uint64_t dataset)
+{
+    bool known = dataset == 0;
+    for (size_t i = 0; i < *count; i++)
+        known |= (*datasets)[i] == dataset;
+    if (!known)
+        *ARRAY_PUSH(*datasets, *count) = dataset;
+}
+
+/* Notes the data sets of the name and of the collection that `point` is from. A collection that
+ * takes over another name joins that name's data set, and its later erasures are recorded there. */
+static void note_related(const struct inventory *inventory, const struct point *point,
+                         uint64_t **datasets, size_t *count)
+{
+    for (size_t i = 0; i < inventory->catalog.count; i++) {
+        const struct point *other = &inventory->points[i].header;
+        if (strcmp(other->collection, point->collection) == 0 ||
+            point_same_collection(other, point))
+            note_dataset(datasets, count, other->dataset);
+    }
+    for (size_t h = 0; h < inventory->head_count; h++) {
+        const struct inventory_head *head = &inventory->heads[h];
+        for (size_t i = 0; i < head->policy.collection_count; i++)
+            if (head->policy.collections[i].id == point->collection_id &&
+                memcmp(head->cluster, point->cluster, sizeof head->cluster) == 0)
+                note_dataset(datasets, count, head->policy.collections[i].dataset);
+    }
+}
+
 /* Loads the ledgers of each data set that the item's records or its name have belonged to. */
 static int load_ledgers(struct restore_plan *plan, struct restore_item *item,
                         struct ops_error *error)
@@ -353,19 +382,13 @@ static int load_ledgers(struct restore_plan *plan, struct restore_item *item,
     const struct inventory *inventory = &plan->inventory;
     uint64_t *datasets = NULL;
     size_t count = 0;
-    *ARRAY_PUSH(datasets, count) = item->settings.dataset;
-    if (item->chain.last != NULL)
-        *ARRAY_PUSH(datasets, count) = ledger_dataset_of(plan->remote.connection, item->name);
-    for (size_t i = 0; item->chain.last != NULL && i < inventory->catalog.count; i++) {
-        const struct point *point = &inventory->points[i].header;
-        if (strcmp(point->collection, item->chain.point.collection) == 0 &&
-            point->dataset != datasets[count - 1])
-            *ARRAY_PUSH(datasets, count) = point->dataset;
+    note_dataset(&datasets, &count, item->settings.dataset);
+    if (item->chain.last != NULL) {
+        note_dataset(&datasets, &count, ledger_dataset_of(plan->remote.connection, item->name));
+        note_related(inventory, &item->chain.point, &datasets, &count);
     }
     int rc = 0;
     for (size_t i = 0; rc == 0 && i < count; i++) {
-        if (datasets[i] == 0 || (i > 0 && datasets[i] == datasets[0]))
-            continue;
         rc = ledger_load(&item->ledger, plan->remote.connection, datasets[i], error);
         if (rc == 0)
             rc = inventory_load_ledger(inventory, datasets[i], &item->ledger, error);

@@ -14,9 +14,8 @@ static bool has_written(const struct catalog *catalog, const uint8_t *cluster, c
 {
     for (size_t i = catalog->count; i-- > 0;) {
         struct point point;
-        struct ops_error ignored;
         if ((name == NULL || strcmp(catalog->entries[i].collection, name) == 0) &&
-            catalog_header(&catalog->entries[i], &point, &ignored) == 0 &&
+            catalog_header(&catalog->entries[i], &point, NULL) == 0 &&
             (cluster == NULL || memcmp(point.cluster, cluster, sizeof point.cluster) == 0) &&
             (id == 0 || point.collection_id == id))
             return true;
@@ -37,6 +36,20 @@ static int advise(const struct catalog_entry *last, struct ops_error *error)
     return error->status;
 }
 
+/* Returns true if another cluster has written the latest point of the collection's name, and has
+ * either succeeded the collection or is being mirrored by it. */
+static bool is_superseded(const struct catalog *catalog, const struct kho_map *map,
+                          const struct kho_map_collection *collection)
+{
+    const struct catalog_entry *last = catalog_find(catalog, collection->name, 0);
+    struct point point;
+    return last != NULL && !collection_is_reserved(collection->name) &&
+           catalog_header(last, &point, NULL) == 0 &&
+           memcmp(point.cluster, map->cluster, sizeof point.cluster) != 0 &&
+           (collection->state == KHO_COLLECTION_MIRRORED ||
+            has_written(catalog, map->cluster, collection->name, collection->id));
+}
+
 int succession_check_cluster(const struct catalog *catalog, const struct kho_map *map,
                              struct ops_error *error)
 {
@@ -48,6 +61,13 @@ int succession_check_cluster(const struct catalog *catalog, const struct kho_map
             return ops_fail(error, OPS_EFOREIGN,
                             "nothing was backed up, because the restore of this cluster is not "
                             "finished; wait for it, or run 'kho restore DIR' again");
+        if (is_superseded(catalog, map, &collection)) {
+            ops_fail(error, OPS_EFOREIGN,
+                     "nothing was backed up, because another cluster now writes the backups of %s "
+                     "in %s, and this one may be outdated",
+                     collection.name, catalog->dir);
+            return advise(catalog_find(catalog, collection.name, 0), error);
+        }
         inherited |= collection.inherited && collection.state == KHO_COLLECTION_LIVE &&
                      collection.kind == KHO_COLLECTION_ORDINARY &&
                      catalog_find(catalog, collection.name, 0) != NULL;

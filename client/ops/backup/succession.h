@@ -13,7 +13,8 @@
 #include "client/ops/backup/catalog.h"
 
 /* Accepts a cluster that has written to the directory before, and one that has inherited a
- * collection of the directory. It refuses a cluster whose restore is unfinished. */
+ * collection of the directory. It refuses a cluster whose restore is unfinished, and one whose
+ * collection is now backed up by another cluster, as after a failover. */
 int succession_check_cluster(const struct catalog *catalog, const struct kho_map *map,
                              struct ops_error *error);
 /* Accepts a collection of the map that has written to the directory before, one whose name has no

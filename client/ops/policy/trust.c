@@ -87,6 +87,12 @@ static void explain(const struct policy_source *source, struct ops_error *error)
                source->refusal);
 }
 
+bool policy_is_newer(const struct policy_source *a, const struct policy_source *b)
+{
+    return b == NULL ||
+           (a->signed_ms != b->signed_ms ? a->signed_ms > b->signed_ms : a->epoch > b->epoch);
+}
+
 static int choose_newest(const struct candidate *candidates, size_t count, size_t *ret_chosen,
                          struct ops_error *error)
 {
@@ -99,10 +105,7 @@ static int choose_newest(const struct candidate *candidates, size_t count, size_
             source->refusal = "another policy revokes its signer";
         else if (source->refusal == NULL && source->signed_ms > wall_clock_ms() + CLOCK_SKEW_MS)
             source->refusal = "its date is in the future; check this machine's clock";
-        if (source->refusal != NULL ||
-            (newest != NULL &&
-             (source->signed_ms != newest->signed_ms ? source->signed_ms < newest->signed_ms
-                                                     : source->epoch < newest->epoch)))
+        if (source->refusal != NULL || !policy_is_newer(source, newest))
             continue;
         newest = source;
         *ret_chosen = i;

@@ -24,6 +24,10 @@ struct policy_source {
     const char *refusal; /* NULL, or a static text that says why the map cannot be chosen */
 };
 
+/* Returns true if `a` is newer than `b`, or if that is NULL. The date counts before the epoch,
+ * because a key that has expired can sign any epoch, but no later date. */
+bool policy_is_newer(const struct policy_source *a, const struct policy_source *b);
+
 /* Verifies `count` maps against the CAs of the connection's admin. Of the trustworthy ones whose
  * date is not in the future, it chooses the newest, and stores its index in *ret_chosen. The policy
  * is that of this map, with the revocations of all trustworthy maps. The caller should warn of each

@@ -337,6 +337,98 @@ def test_backups_continue_after_a_failover_and_keep_what_was_not_mirrored(old, n
     assert (target.reads("people"), target.reads("logs")) == (10, 0)
 
 
+def test_site_that_returns_after_a_failover_does_not_become_the_latest_backup(old, new):
+    def mirror(source, target):
+        source.kho("mirror", "--to", target.node.address, "--to-certs", path("pki/admin/lan"), "--once", "--take-over")
+
+    old.back_up()
+    spare = new()
+    mirror(old, spare)
+    spare.kho("mirror", "--promote", "--yes")
+    spare.back_up()
+    saved = points()
+    old.grant("police", "people", "read")
+    refused(old.back_up(expect=6), "EFOREIGN", "people", "another cluster", "--accept-new")
+    mirror(spare, old)
+    refused(old.back_up(expect=6), "EFOREIGN", "people", "another cluster")
+    assert points() == saved
+
+    say("after failing back, the roles are exchanged")
+    old.kho("mirror", "--promote", "--yes")
+    assert [point["point"] for point in old.back_up().json()["points"]] == [3]
+    refused(spare.back_up(expect=6), "EFOREIGN", "people", "another cluster")
+
+
+def test_erasure_reaches_the_points_from_before_a_collection_took_over_a_name(old, new):
+    def check_left_out(cluster, name):
+        cluster.restore("next", "--as", name)
+        assert records(cluster, name).keys() == {"k/0", "k/1"}
+
+    old.create("next", count=3)
+    old.back_up()
+    old.kho("collection", "rename", "next", "people", "--take-over")
+    erase(old, "k/2")
+    check_left_out(old, "here")
+    old.back_up("people")
+    check_left_out(new(), "elsewhere")
+
+
+def test_restore_warns_if_the_files_of_a_ledger_are_missing(old, new):
+    erase(old, "k/2")
+    old.back_up()
+    plan = new().words("restore", DIR, *KEY, "--plan")
+    assert "may return" not in run(KHO, *plan).text
+    for file in glob.glob(path(DIR, "kho.erased.*")):
+        os.remove(file)
+    assert "erased records may return" in run(KHO, *plan).text
+
+
+def test_policy_that_was_forged_with_a_revoked_key_is_ignored(old, new):
+    revoke_minh(old)
+    old.back_up()
+    forger = new()
+    for command in (("collection", "create", "people"), ("auditor", "add", "thief"),
+                    ("grant", "add", "thief", "people", "list", "--purpose", "theft", "--until", "1y"),
+                    ("backup", DIR, *KEY, "--accept-new")):
+        forger.kho(*command, who="admin/minh")
+
+    target = new()
+    text = target.kho("restore", DIR, *KEY, "--yes").text
+    assert "is ignored: its signer is revoked" in text and "The admin lan signed" in text
+    assert target.policy() == old.policy()
+    check_equal(records(target, "people"), records(old, "people"), "the genuine point is restored")
+
+
+def test_older_policy_with_a_higher_epoch_does_not_prevail(old, new):
+    """A key that has expired can still sign a policy with an old date, and with any epoch."""
+    old.node.stop()
+    shutil.copytree(old.node.data, path("genuine"))
+    old.node.start()
+    for right in "read", "write", "list":
+        old.kho("grant", "add", "thief", "people", right, "--purpose", right, "--until", "1y", who="admin/minh")
+    old.back_up()
+    old.node.stop()
+    shutil.rmtree(old.node.data)
+    os.rename(path("genuine"), old.node.data)
+    old.node.start()
+    old.grant("police", "people", "read")
+    old.back_up("--full")
+
+    target = new()
+    assert "The admin lan signed" in target.kho("restore", DIR, *KEY, "--yes").text
+    assert target.policy() == old.policy()
+
+
+def test_plan_names_the_signer_of_an_earlier_clusters_policy(old, new):
+    old.kho("grant", "add", "thief", "people", "list", "--purpose", "theft", "--until", "1y", who="admin/minh")
+    old.back_up()
+    later = new()
+    later.create("orders")
+    later.back_up("--accept-new")
+    text = new().kho("restore", DIR, *KEY, "--plan").text
+    assert "thief" in text and "The admin minh signed" in text and "The admin lan signed" in text
+
+
 def test_rules_are_not_dropped_silently(old, new):
     old.kho("collection", "set", "people", "--audit", "off", "--retention", "5y")
     old.back_up()

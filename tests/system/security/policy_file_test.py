@@ -263,6 +263,10 @@ def test_withdrawals_name_the_node_that_is_away_and_the_daemon_delivers_them(clu
         assert (result["code"], result["unreached"]) == ("EUNHEALTHY", ["c"]), command
     assert "have not received it: c;" in cluster.kho("cert", "revoke", cluster.service, expect=8).text
 
+    away.start()
+    time.sleep(1)
+    away.stop()
+    assert "revoked" not in away.log(), "without the daemon, the node does not get the map"
     daemon = Program(AGENT, "repair", "--cluster", cluster.cluster, "--interval", "1h")
     time.sleep(1)
     away.start()
