@@ -330,8 +330,13 @@ int client_feed_next(struct client *client, struct kho_feed *feed, uint32_t dead
 {
     if (feed->call != NULL || call_undelivered(client, feed->last_call) != NULL)
         return -EALREADY;
-    /* A fence lags the clocks. The first one must be above the deletes from before this call. */
-    if (feed->last_call == 0 && feed->cursor.collection == 0 && !feed->cursor.from_now)
+    /* A fence lags the clocks. The first one must be above the deletes from before this call.
+     * Ledgers and holds have none. */
+    struct map_collection collection = {.kind = KHO_COLLECTION_ORDINARY};
+    if (client_has_map(client))
+        (void)feed_collection(client, feed, &collection);
+    if (feed->last_call == 0 && feed->cursor.collection == 0 && !feed->cursor.from_now &&
+        collection.kind == KHO_COLLECTION_ORDINARY)
         feed->start_ns = now.mono_ns + (KHO_FEED_LAG_MS + FEED_MARGIN_MS) * CLIENT_MS_NS;
     struct feed_call *call = client_allocate_zeroed(client, sizeof *call);
     if (call == NULL)

@@ -85,8 +85,10 @@ static bool add_up_to(struct ledger *ledger, const void *key, size_t key_len, ui
     struct ledger_slot *slot = slot_find(ledger, &entry);
     ledger->count += !slot_is_used(slot);
     *slot = (struct ledger_slot){.entry = entry};
-    if (entry.separator != KHO_NO_SEPARATOR)
-        ledger->separators[entry.separator] = true;
+    ledger->newest = kho_max(ledger->newest, entry.version.counter);
+    if (entry.separator != KHO_NO_SEPARATOR &&
+        memchr(ledger->separators, entry.separator, ledger->separator_count) == NULL)
+        ledger->separators[ledger->separator_count++] = (uint8_t)entry.separator;
     return true;
 }
 
@@ -111,16 +113,17 @@ static struct version erased_below(const struct ledger *ledger, const void *key,
     if (ledger->count == 0 || key_len > KHO_KEY_MAX)
         return (struct version){0};
     struct version below = slot_of_key(ledger, KHO_NO_SEPARATOR, key, key_len)->entry.version;
-    for (uint16_t separator = 0; separator <= UINT8_MAX; separator++)
-        if (ledger->separators[separator])
-            below = version_max(below, slot_of_key(ledger, separator, key, key_len)->entry.version);
+    for (size_t i = 0; i < ledger->separator_count; i++)
+        below = version_max(
+            below, slot_of_key(ledger, ledger->separators[i], key, key_len)->entry.version);
     return below;
 }
 
 bool ledger_suppresses(const struct ledger *ledger, const void *key, size_t key_len,
                        struct kho_version version)
 {
-    return version_compare((struct version){version.counter, version.writer},
+    return version.counter <= ledger->newest &&
+           version_compare((struct version){version.counter, version.writer},
                            erased_below(ledger, key, key_len)) < 0;
 }
 

@@ -19,7 +19,9 @@ struct ledger {
     /* Private state. */
     struct ledger_slot *slots; /* a hash table with `capacity` slots */
     size_t capacity;
-    bool separators[256];   /* true for each byte that is the separator of some group's entry */
+    uint64_t newest;         /* the highest counter; later records need no lookup */
+    uint8_t separators[256]; /* the distinct separators in the entries of groups */
+    size_t separator_count;
     struct kho_item *noted; /* a ring of the latest keys from ledger_note_deletion(), or NULL */
     size_t noted_count;
 };

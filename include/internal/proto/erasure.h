@@ -230,9 +230,10 @@ static inline struct ledger_entry ledger_entry_of(uint16_t separator, const void
                                                   size_t key_len, struct version version)
 {
     struct ledger_entry entry = {.separator = separator, .version = version};
-    uint8_t bytes[12 + KHO_KEY_MAX] = "kho erased";
+    uint8_t bytes[12 + KHO_KEY_MAX];
     size_t len = key_placement_len(separator, key, key_len);
     KHO_ASSERT(len <= KHO_KEY_MAX);
+    memcpy(bytes, "kho erased", 10);
     kho_store16(bytes + 10, separator);
     memcpy(bytes + 12, key, len);
     kho_sha256(bytes, 12 + len, entry.subject);
