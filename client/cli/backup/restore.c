@@ -12,10 +12,9 @@
 
 /* Returns false once SIGINT or SIGTERM has arrived. The first call installs the signal handlers,
  * because nothing needs cleaning up before then. Repeating a signal ends the process at once. */
-static bool proceed_cb(void *arg)
+static bool proceed_cb(void)
 {
     static bool catching;
-    (void)arg;
     if (!catching) {
         signals_catch(SIGINT, (int)SA_RESETHAND | SA_RESTART);
         signals_catch(SIGTERM, (int)SA_RESETHAND | SA_RESTART);

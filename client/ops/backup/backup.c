@@ -20,7 +20,6 @@
 #include "client/ops/base/atomic_file.h"
 #include "client/ops/base/memory.h"
 #include "client/ops/cluster/reserved.h"
-#include "client/ops/cluster/trash.h"
 #include "client/ops/copy/copy.h"
 #include "client/ops/copy/pages.h"
 #include "client/ops/health/job_record.h"
@@ -33,30 +32,21 @@ struct backup {
     const struct backup_options *options;
     struct remote remote;
     struct point_buffer encoded_map;
+    struct kho_policy policy;      /* the policy of `encoded_map`, in the same order */
     struct kho_map map;            /* a view of `encoded_map` */
     const struct catalog *catalog; /* the catalog whose lock covers the points being written */
 };
 
 /* --- Selecting the collections ---------------------------------------------------------------- */
 
-static bool is_in_use(const struct kho_map_collection *collection)
-{
-    return collection->state == KHO_COLLECTION_LIVE || collection->state == KHO_COLLECTION_MIRRORED;
-}
-
 /* Returns the data set of the collection in use that has this name, or 0. */
 static uint64_t dataset_of(const struct backup *backup, const char *name)
 {
-    for (uint32_t i = 0; i < backup->map.collection_count; i++) {
-        struct kho_map_collection collection;
-        kho_map_collection(&backup->map, i, &collection);
-        if (is_in_use(&collection) && strcmp(collection.name, name) == 0)
-            return collection.dataset;
-    }
-    return 0;
+    const struct kho_collection_info *found = policy_collection(&backup->policy, name);
+    return found != NULL && collection_in_use(found) ? found->dataset : 0;
 }
 
-static bool is_selected(const struct backup *backup, const struct kho_map_collection *collection)
+static bool is_selected(const struct backup *backup, const struct kho_collection_info *collection)
 {
     const struct backup_options *options = backup->options;
     bool ordinary = collection->kind == KHO_COLLECTION_ORDINARY;
@@ -65,7 +55,7 @@ static bool is_selected(const struct backup *backup, const struct kho_map_collec
     for (size_t i = 0; !selected && options->names[i] != NULL; i++)
         selected = ordinary ? strcmp(options->names[i], collection->name) == 0
                             : dataset_of(backup, options->names[i]) == collection->dataset;
-    return selected && is_in_use(collection);
+    return selected && collection_in_use(collection);
 }
 
 /* --- Reports ---------------------------------------------------------------------------------- */
@@ -256,16 +246,11 @@ static bool has_changed(struct backup *backup, const struct point *last)
 {
     struct pages pages;
     struct page page;
-    bool changed = false;
     pages_init(&pages, &backup->remote, last->collection, &last->to);
-    for (bool done = false; !changed && !done;) {
-        changed = pages_next(&pages, -1, &page) <= 0;
-        if (changed)
-            break;
-        changed = page.completion.count > 0;
-        done = page.completion.done != 0;
+    int rc = pages_next(&pages, -1, &page);
+    bool changed = rc <= 0 || page.completion.count > 0 || !page.completion.done;
+    if (rc > 0)
         kho_completions_release(&page.completion, 1);
-    }
     pages_fini(&pages);
     return changed;
 }
@@ -304,7 +289,7 @@ static int continue_chain(const struct backup *backup, const struct catalog_entr
     return 0;
 }
 
-static int back_up(struct backup *backup, const struct kho_map_collection *collection,
+static int back_up(struct backup *backup, const struct kho_collection_info *collection,
                    struct ops_error *error)
 {
     const struct backup_options *options = backup->options;
@@ -319,9 +304,10 @@ static int back_up(struct backup *backup, const struct kho_map_collection *colle
             report_point(backup, &latest);
         return 0;
     }
+    uint32_t index = (uint32_t)(collection - backup->policy.collections);
     int rc = options->accept_new
                  ? 0
-                 : succession_check_collection(backup->catalog, &backup->map, collection, error);
+                 : succession_check_collection(backup->catalog, &backup->map, index, error);
     if (rc == 0 && last != NULL && !options->full)
         rc = continue_chain(backup, last, &point, error);
     if (rc == 0)
@@ -347,26 +333,22 @@ static int back_up_kind(struct backup *backup, enum kho_collection_kind kind,
                         struct ops_error *error)
 {
     int failure = 0;
-    for (uint32_t i = 0; i < backup->map.collection_count; i++) {
-        struct kho_map_collection collection;
-        kho_map_collection(&backup->map, i, &collection);
-        if (collection.kind != kind || !is_selected(backup, &collection))
+    for (size_t i = 0; i < backup->policy.collection_count; i++) {
+        const struct kho_collection_info *collection = &backup->policy.collections[i];
+        if (collection->kind != kind || !is_selected(backup, collection))
             continue;
         /* A ledger outlives its collection, and no service can be granted access to it then. A job
          * stops trying once the collection has also left the trash. */
-        struct kho_cluster_info info = {0};
-        kho_cluster(backup->remote.connection->client, &info);
-        bool orphaned =
-            kind == KHO_COLLECTION_LEDGER && dataset_find(info.collections, info.collection_count,
-                                                          collection.dataset, false) == NULL;
+        bool orphaned = kind == KHO_COLLECTION_LEDGER &&
+                        policy_current(&backup->policy, collection->dataset) == NULL;
         if (orphaned && backup->options->every_ms != 0 &&
-            dataset_find(info.collections, info.collection_count, collection.dataset, true) == NULL)
+            policy_trashed(&backup->policy, collection->dataset) == NULL)
             continue;
-        int rc = back_up(backup, &collection, error);
+        int rc = back_up(backup, collection, error);
         if (rc == KHO_EDENIED && orphaned) {
             ops_warn(backup->options->observer,
                      "warning: only an admin can back up %s, the ledger of a dropped collection",
-                     collection.name);
+                     collection->name);
             continue;
         }
         if (rc == KHO_ECANCELED)
@@ -376,7 +358,7 @@ static int back_up_kind(struct backup *backup, enum kho_collection_kind kind,
         failure = rc;
         backup->options->failed(backup->options->arg, error);
         if (kind == KHO_COLLECTION_ORDINARY)
-            report_failure(backup, collection.name, rc);
+            report_failure(backup, collection->name, rc);
     }
     /* Only the job promises to copy the ledgers every minute. */
     bool ledgers = kind == KHO_COLLECTION_LEDGER,
@@ -389,18 +371,16 @@ static int back_up_kind(struct backup *backup, enum kho_collection_kind kind,
 
 /* --- Backing up the cluster ------------------------------------------------------------------- */
 
-/* Returns true if two encoded maps have the same policy, and the same collections behind it. */
-static bool same_policy(const struct point_buffer *left, const struct point_buffer *right)
+/* Returns true if an encoded map has this policy, and the same collections behind it. */
+static bool has_policy(const struct point_buffer *map, const struct kho_policy *policy)
 {
-    struct kho_policy a = {0}, b = {0};
-    bool same = policy_from_map(left->bytes, left->len, &a) == 0 &&
-                policy_from_map(right->bytes, right->len, &b) == 0 && policy_equal(&a, &b) &&
-                a.collection_count == b.collection_count;
-    for (size_t i = 0; same && i < a.collection_count; i++)
-        same = a.collections[i].id == b.collections[i].id &&
-               a.collections[i].dataset == b.collections[i].dataset;
-    policy_fini(&a);
-    policy_fini(&b);
+    struct kho_policy own = {0};
+    bool same = policy_from_map(map->bytes, map->len, &own) == 0 && policy_equal(&own, policy) &&
+                own.collection_count == policy->collection_count;
+    for (size_t i = 0; same && i < own.collection_count; i++)
+        same = own.collections[i].id == policy->collections[i].id &&
+               own.collections[i].dataset == policy->collections[i].dataset;
+    policy_fini(&own);
     return same;
 }
 
@@ -414,7 +394,7 @@ static int back_up_policy(struct backup *backup, struct ops_error *error)
     bool unchanged = last != NULL && catalog_file_open(&file, last, error) == 0 &&
                      point_same_collection(previous, &point) &&
                      previous->encrypted == point.encrypted && previous->key_id == point.key_id &&
-                     same_policy(&file.reader.map, &backup->encoded_map);
+                     has_policy(&file.reader.map, &backup->policy);
     catalog_file_close(&file);
     int rc = unchanged ? 0 : write_point(backup, &point, error);
     if (rc == 0 && !unchanged)
@@ -480,6 +460,8 @@ static int fetch_map(struct backup *backup, struct ops_error *error)
         rc = kho_map_decode(backup->encoded_map.bytes, len, &backup->map);
     }
     if (rc == 0)
+        rc = policy_from_map(bytes, len, &backup->policy);
+    if (rc == 0)
         rc = remote_collections(&backup->remote, &listed);
     kho_completions_release(&listed, 1);
     return rc == 0 ? 0
@@ -510,12 +492,12 @@ int backup_run(const struct target *target, const struct backup_options *options
         rc = options->rules_only ? back_up_rules(&backup, error) : back_up_all(&backup, error);
     /* A failure of the whole backup is one of each collection. */
     bool failed = rc != 0 && rc != -EBUSY && rc != KHO_ECANCELED;
-    for (uint32_t i = 0; failed && i < backup.map.collection_count; i++) {
-        struct kho_map_collection collection;
-        kho_map_collection(&backup.map, i, &collection);
-        if (collection.kind == KHO_COLLECTION_ORDINARY && is_selected(&backup, &collection))
-            report_failure(&backup, collection.name, rc);
+    for (size_t i = 0; failed && i < backup.policy.collection_count; i++) {
+        const struct kho_collection_info *collection = &backup.policy.collections[i];
+        if (collection->kind == KHO_COLLECTION_ORDINARY && is_selected(&backup, collection))
+            report_failure(&backup, collection->name, rc);
     }
+    policy_fini(&backup.policy);
     remote_fini(&backup.remote);
     free(backup.encoded_map.bytes);
     return rc;

@@ -4,7 +4,6 @@
 
 #include "client/ops/base/memory.h"
 #include "client/ops/copy/copy.h"
-#include "client/ops/erasure/ledger.h"
 
 enum { BLOCKS_IN_FLIGHT = 8 };
 
@@ -14,7 +13,8 @@ struct slot {
 };
 
 struct filling {
-    struct fill *fill;
+    struct restore_plan *plan;
+    struct restore_item *item;
     struct ops_error *error;
     struct slot slots[BLOCKS_IN_FLIGHT]; /* a ring buffer of the blocks in flight */
     uint64_t blocks;                     /* the number of blocks sent so far */
@@ -23,7 +23,7 @@ struct filling {
 
 static bool canceled(const struct filling *filling)
 {
-    return !filling->fill->proceed(filling->fill->arg);
+    return !filling->plan->options->proceed();
 }
 
 /* Waits until the slot's block has been written, and repeats the write if necessary. */
@@ -36,22 +36,22 @@ static int slot_finish(struct filling *filling, struct slot *slot)
     rc = canceled(filling) ? KHO_ECANCELED : rc;
     return rc == 0 ? 0
                    : ops_fail(filling->error, rc, "%s was not restored: %s",
-                              filling->fill->chain->point.collection, ops_strerror(rc));
+                              filling->item->chain.point.collection, ops_strerror(rc));
 }
 
 static void slot_start(struct filling *filling, struct slot *slot)
 {
-    slot->copy = (struct copy){.remote = filling->fill->remote,
-                               .collection = filling->fill->collection,
+    slot->copy = (struct copy){.remote = &filling->plan->remote,
+                               .collection = filling->item->filled,
                                .records = slot->block.records,
                                .count = slot->block.count,
                                .read_s = copy_now_s()};
     copy_start(&slot->copy);
     filling->blocks++;
-    filling->fill->records += slot->block.count;
-    filling->progress.records = filling->progress.done = filling->fill->records;
+    filling->item->records += slot->block.count;
+    filling->progress.records = filling->progress.done = filling->item->records;
     filling->progress.bytes += slot->block.raw.len;
-    ops_progress(filling->fill->observer, &filling->progress);
+    ops_progress(filling->plan->options->observer, &filling->progress);
 }
 
 static void leave_out_erased(struct filling *filling, struct point_block *block)
@@ -59,11 +59,11 @@ static void leave_out_erased(struct filling *filling, struct point_block *block)
     size_t kept = 0;
     for (size_t i = 0; i < block->count; i++) {
         const struct kho_result *record = &block->records[i];
-        if (!ledger_suppresses(filling->fill->ledger, record->key, record->key_len,
+        if (!ledger_suppresses(&filling->item->ledger, record->key, record->key_len,
                                record->version))
             block->records[kept++] = *record;
     }
-    filling->fill->erased += block->count - kept;
+    filling->item->erased += block->count - kept;
     block->count = kept;
 }
 
@@ -89,12 +89,13 @@ static int copy_point(struct filling *filling, const struct catalog_entry *entry
 
 /* Copies the points, oldest first. In another order, a restore that takes over a day could purge a
  * tombstone before the key's older record arrives, and the deleted record would reappear. */
-int fill_run(struct fill *fill, struct ops_error *error)
+int fill_run(struct restore_plan *plan, struct restore_item *item, struct ops_error *error)
 {
-    const struct point_chain *chain = fill->chain;
+    const struct point_chain *chain = &item->chain;
     struct filling *filling = abort_if_null(calloc(1, sizeof *filling));
     int rc = 0;
-    filling->fill = fill;
+    filling->plan = plan;
+    filling->item = item;
     filling->error = error;
     filling->progress =
         (struct ops_progress){.what = chain->point.collection, .total = chain->records};
@@ -106,7 +107,7 @@ int fill_run(struct fill *fill, struct ops_error *error)
         (void)copy_wait(&filling->slots[i].copy);
         point_block_fini(&filling->slots[i].block);
     }
-    ops_progress(fill->observer, NULL);
+    ops_progress(plan->options->observer, NULL);
     free(filling);
     return rc;
 }

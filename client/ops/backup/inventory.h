@@ -63,9 +63,4 @@ static inline const struct inventory_point *inventory_point(const struct invento
     return &inventory->points[entry - inventory->catalog.entries];
 }
 
-static inline bool collection_in_use(const struct kho_collection_info *collection)
-{
-    return collection->state == KHO_COLLECTION_LIVE || collection->state == KHO_COLLECTION_MIRRORED;
-}
-
 #endif

@@ -32,7 +32,7 @@ static bool proceed_cb(void *arg, const struct point_block *block)
 {
     const struct restore_plan *plan = arg;
     (void)block;
-    return plan->options->proceed(plan->options->arg);
+    return plan->options->proceed();
 }
 
 static int verify(struct restore_plan *plan, struct restore_item *item, struct ops_error *error)
@@ -107,18 +107,9 @@ static int journal_write(struct restore_plan *plan, const struct restore_item *i
 
 static int copy(struct restore_plan *plan, struct restore_item *item, struct ops_error *error)
 {
-    struct fill fill = {.remote = &plan->remote,
-                        .chain = &item->chain,
-                        .collection = item->filled,
-                        .ledger = &item->ledger,
-                        .proceed = plan->options->proceed,
-                        .arg = plan->options->arg,
-                        .observer = plan->options->observer};
     if (item->action != RESTORE_COPY)
         return 0;
-    int rc = fill_run(&fill, error);
-    item->records = fill.records;
-    item->erased = fill.erased;
+    int rc = fill_run(plan, item, error);
     ledger_mark_applied(&item->ledger);
     return rc == 0 && is_whole(plan) ? fail(item, journal_write(plan, item), error) : rc;
 }

@@ -250,20 +250,6 @@ static int check_name(const struct restore_plan *plan, struct ops_error *error)
     return 0;
 }
 
-/* Returns the data set's collection that is in use, or else its latest in the trash, or NULL. */
-static const struct kho_collection_info *collection_of(const struct inventory_head *head,
-                                                       uint64_t dataset)
-{
-    const struct kho_collection_info *found = NULL;
-    for (size_t i = 0; head != NULL && i < head->policy.collection_count; i++) {
-        const struct kho_collection_info *one = &head->policy.collections[i];
-        if (one->dataset == dataset && one->kind == KHO_COLLECTION_ORDINARY &&
-            one->state != KHO_COLLECTION_FILLING && (found == NULL || !collection_in_use(found)))
-            found = one;
-    }
-    return found;
-}
-
 /* Takes the settings of a collection that no policy has any more from the map of its own point. */
 static int plan_dropped(struct restore_plan *plan, struct restore_item *item,
                         struct ops_error *error)
@@ -305,7 +291,9 @@ static int plan_collection(struct restore_plan *plan, struct ops_error *error)
     uint64_t dataset = inventory_point(inventory, last)->header.dataset;
     dataset = dataset != 0 ? dataset : item->chain.point.dataset;
     const struct inventory_head *head = inventory_decider(inventory, dataset);
-    const struct kho_collection_info *listed = collection_of(head, dataset);
+    const struct kho_collection_info *listed = NULL;
+    if (head != NULL && (listed = policy_current(&head->policy, dataset)) == NULL)
+        listed = policy_trashed(&head->policy, dataset);
     bool is_copy = strcmp(options->name, options->collection) != 0;
     bool adopts = !is_copy && head != NULL && head != target_head(plan);
     int rc = 0;

@@ -22,10 +22,8 @@ struct restore_options {
     const char *name; /* the name that it gets; see remote_check_name() */
     bool take_over;   /* move a collection that has the name to the trash, instead of failing */
     bool keys_only;   /* the collection exists, and gets single records (restore_keys.h) */
-    /* Returns false to cancel. Only restore_run() calls it, before any change and between blocks.
-     */
-    bool (*proceed)(void *arg);
-    void *arg;
+    /* Returns false to cancel. Only restore_run() calls it, between blocks. */
+    bool (*proceed)(void);
     const struct ops_observer *observer;
 };
 
@@ -49,7 +47,7 @@ struct restore_item {
     struct kho_collection_info settings;
     struct point_chain chain; /* `last` is NULL if it has no backup */
     struct ledger ledger;     /* the union of its ledgers; empty for a hold */
-    uint64_t records, erased; /* the results, as in struct fill */
+    uint64_t records, erased; /* the results: the changes written, and those left out */
 };
 
 struct restore_plan {

@@ -82,17 +82,18 @@ int succession_check_cluster(const struct catalog *catalog, const struct kho_map
 }
 
 int succession_check_collection(const struct catalog *catalog, const struct kho_map *map,
-                                const struct kho_map_collection *collection,
-                                struct ops_error *error)
+                                uint32_t index, struct ops_error *error)
 {
-    if (collection->inherited || collection->kind != KHO_COLLECTION_ORDINARY ||
-        !has_written(catalog, NULL, collection->name, 0) ||
-        has_written(catalog, map->cluster, collection->name, collection->id) ||
-        has_written(catalog, map->cluster, NULL, collection->id))
+    struct kho_map_collection collection;
+    kho_map_collection(map, index, &collection);
+    if (collection.inherited || collection.kind != KHO_COLLECTION_ORDINARY ||
+        !has_written(catalog, NULL, collection.name, 0) ||
+        has_written(catalog, map->cluster, collection.name, collection.id) ||
+        has_written(catalog, map->cluster, NULL, collection.id))
         return 0;
     ops_fail(error, OPS_EFOREIGN,
              "%s was not backed up, because it was created anew, and %s holds the backups of an "
              "earlier collection with this name",
-             collection->name, catalog->dir);
-    return advise(catalog_find(catalog, collection->name, 0), error);
+             collection.name, catalog->dir);
+    return advise(catalog_find(catalog, collection.name, 0), error);
 }

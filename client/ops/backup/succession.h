@@ -17,10 +17,9 @@
  * collection is now backed up by another cluster, as after a failover. */
 int succession_check_cluster(const struct catalog *catalog, const struct kho_map *map,
                              struct ops_error *error);
-/* Accepts a collection of the map that has written to the directory before, one whose name has no
- * readable points, and one that has inherited its records. */
+/* Accepts the map's collection `index` if it has written to the directory before, if its name has
+ * no readable points, or if it has inherited its records. */
 int succession_check_collection(const struct catalog *catalog, const struct kho_map *map,
-                                const struct kho_map_collection *collection,
-                                struct ops_error *error);
+                                uint32_t index, struct ops_error *error);
 
 #endif

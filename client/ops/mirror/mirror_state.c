@@ -127,12 +127,12 @@ int mirror_map_store(const struct mirror_claim *claim, const void *map, size_t l
     return rc;
 }
 
-int mirror_map_load(const struct mirror_claim *claim, void **ret_map, size_t *ret_len)
+int mirror_map_load(const struct mirror_claim *claim, struct policy_source *ret_source)
 {
     struct kho_completion read;
     int rc = call_on_record(claim, "map", KHO_OP_GET, (struct kho_item){0}, &read);
-    *ret_len = rc == 0 ? read.records[0].value_len : 0;
-    *ret_map = ops_copy(rc == 0 ? read.records[0].value : NULL, *ret_len);
+    *ret_source = (struct policy_source){.len = rc == 0 ? read.records[0].value_len : 0};
+    ret_source->bytes = ops_copy(rc == 0 ? read.records[0].value : NULL, ret_source->len);
     kho_completions_release(&read, 1);
     return is_absent(rc) ? 0 : rc;
 }

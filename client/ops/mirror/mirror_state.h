@@ -11,6 +11,7 @@
 #define KHO_CLIENT_OPS_MIRROR_MIRROR_STATE_H
 
 #include "client/ops/copy/remote.h"
+#include "client/ops/policy/trust.h"
 
 enum { MIRROR_HEARTBEAT_MS = 1000, MIRROR_HOLDER_SIZE = 96 };
 
@@ -66,8 +67,8 @@ int mirror_claim_fail(const struct mirror_claim *claim, int status, struct ops_e
 
 /* Stores the source's encoded map. */
 int mirror_map_store(const struct mirror_claim *claim, const void *map, size_t len);
-/* Reads that map, for the caller to free. Its length is 0 if none is stored. */
-int mirror_map_load(const struct mirror_claim *claim, void **ret_map, size_t *ret_len);
+/* Reads that map, whose bytes the caller frees. Its length is 0 if none is stored. */
+int mirror_map_load(const struct mirror_claim *claim, struct policy_source *ret_source);
 
 /* Returns `copy` with all settings of `source` that can change. */
 struct kho_collection_info mirror_settings(const struct kho_collection_info *source,

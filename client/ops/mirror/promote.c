@@ -77,8 +77,7 @@ static int choose_policy(struct promotion *promotion, struct kho_policy *ret_pol
     int rc = 0;
     for (size_t i = 0; rc == 0 && i < promotion->copy_count; i++) {
         struct promotion_copy *copy = &promotion->copies[i];
-        rc = mirror_map_load(&copy->claim, &copy->map, &maps[i].len);
-        maps[i].bytes = copy->map;
+        rc = mirror_map_load(&copy->claim, &maps[i]);
         if (rc != 0)
             mirror_claim_fail(&copy->claim, rc, error);
     }
@@ -102,6 +101,9 @@ static int choose_policy(struct promotion *promotion, struct kho_policy *ret_pol
                    "--without-rules promotes without the source's grants, limits, auditors and "
                    "revocations, for example if the source has another CA");
     promotion->origin = maps[chosen];
+    promotion->origin.bytes = NULL;
+    for (size_t i = 0; i < promotion->copy_count; i++)
+        free((void *)maps[i].bytes);
     free(maps);
     return rc;
 }
@@ -298,8 +300,6 @@ int promotion_commit(struct promotion *promotion, struct ops_error *error)
 
 void promotion_fini(struct promotion *promotion)
 {
-    for (size_t i = 0; i < promotion->copy_count; i++)
-        free(promotion->copies[i].map);
     free(promotion->copies);
     policy_plan_fini(&promotion->plan);
     policy_fini(&promotion->wanted);

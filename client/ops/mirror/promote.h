@@ -9,7 +9,6 @@
 
 #include "client/ops/mirror/mirror_state.h"
 #include "client/ops/policy/plan.h"
-#include "client/ops/policy/trust.h"
 
 struct promotion_options {
     const char *const *names; /* ended by NULL; an empty list selects every MIRRORED collection */
@@ -21,7 +20,6 @@ struct promotion_options {
 struct promotion_copy {
     char name[COLLECTION_NAME_SIZE];
     struct mirror_claim claim; /* its state says up to when the copy has the source's writes */
-    void *map;                 /* the stored map of the source */
 };
 
 struct promotion {

@@ -11,7 +11,6 @@
 #include "client/ops/base/memory.h"
 #include "client/ops/copy/copy.h"
 #include "client/ops/policy/plan.h"
-#include "client/ops/policy/trust.h"
 
 /* --- The policy ------------------------------------------------------------------------------- */
 
@@ -21,19 +20,17 @@ static int load_previous(struct track *track, struct kho_policy *ret_policy, boo
 {
     struct mirror *mirror = track->mirror;
     struct side *source = &mirror->source;
-    struct policy_source stored = {.len = 0};
-    void *map;
+    struct policy_source stored;
     size_t chosen;
-    int rc = mirror_map_load(&track->claim, &map, &stored.len);
-    stored.bytes = map;
+    int rc = mirror_map_load(&track->claim, &stored);
     *ret_trusted =
         policy_choose(source->remote.connection, &stored, 1, &chosen, ret_policy, NULL) == 0;
     if (!*ret_trusted)
-        (void)policy_from_map(map, stored.len, ret_policy);
+        (void)policy_from_map(stored.bytes, stored.len, ret_policy);
     if (memcmp(stored.cluster, source->remote.cluster, sizeof stored.cluster) != 0 ||
         stored.epoch > source->epoch)
         policy_fini(ret_policy);
-    free(map);
+    free((void *)stored.bytes);
     return session_fail(mirror, &mirror->target, rc);
 }
 

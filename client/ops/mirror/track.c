@@ -57,18 +57,6 @@ static struct view view_take(struct track *track)
     return view;
 }
 
-/* Returns one of the data set's ordinary collections in the trash, or NULL. */
-static const struct kho_collection_info *trash_of(const struct side *side, uint64_t dataset)
-{
-    for (size_t i = 0; i < side->policy.collection_count; i++) {
-        const struct kho_collection_info *one = &side->policy.collections[i];
-        if (one->dataset == dataset && one->kind == KHO_COLLECTION_ORDINARY &&
-            one->state == KHO_COLLECTION_TRASHED)
-            return one;
-    }
-    return NULL;
-}
-
 /* --- Whose collection it is ------------------------------------------------------------------- */
 
 /* Fails unless the mirror may write to or replace the target's collections in `view`. */
@@ -139,7 +127,8 @@ static int rename_to(struct mirror *mirror, const char *name, const char *to, bo
 static int match_trash(struct track *track)
 {
     struct mirror *mirror = track->mirror;
-    const struct kho_collection_info *old = trash_of(&mirror->target, track->claim.dataset);
+    const struct kho_collection_info *old =
+        policy_trashed(&mirror->target.policy, track->claim.dataset);
     for (size_t i = 0; old != NULL && i < mirror->source.policy.collection_count; i++) {
         const struct kho_collection_info *heir = &mirror->source.policy.collections[i];
         if (heir->id == track->claim.state.source_id && heir->dataset != old->dataset)
@@ -363,8 +352,10 @@ static int follow_trash(struct track *track)
 {
     struct mirror *mirror = track->mirror;
     char name[COLLECTION_NAME_SIZE];
-    const struct kho_collection_info *old = trash_of(&mirror->target, track->claim.dataset);
-    bool both_have_it = old != NULL && trash_of(&mirror->source, track->claim.dataset) != NULL;
+    const struct kho_collection_info *old =
+        policy_trashed(&mirror->target.policy, track->claim.dataset);
+    bool both_have_it =
+        old != NULL && policy_trashed(&mirror->source.policy, track->claim.dataset) != NULL;
     if (track->denied_serial == mirror->maps_serial)
         return 1;
     snprintf(name, sizeof name, "%s", old != NULL ? old->name : "");

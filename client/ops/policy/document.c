@@ -80,6 +80,17 @@ const struct kho_collection_info *policy_current(const struct kho_policy *policy
     return dataset_find(policy->collections, policy->collection_count, dataset, false);
 }
 
+const struct kho_collection_info *policy_trashed(const struct kho_policy *policy, uint64_t dataset)
+{
+    for (size_t i = policy->collection_count; i-- > 0;) {
+        const struct kho_collection_info *one = &policy->collections[i];
+        if (one->dataset == dataset && one->kind == KHO_COLLECTION_ORDINARY &&
+            one->state == KHO_COLLECTION_TRASHED)
+            return one;
+    }
+    return NULL;
+}
+
 const struct kho_grant *policy_grant(const struct kho_policy *policy, const char *name,
                                      const struct kho_grant *model)
 {
@@ -119,15 +130,6 @@ void policy_copy_grants(struct kho_policy *policy, const char *name, const struc
         grant->grant = from->grants[i].grant;
         snprintf(grant->collection, sizeof grant->collection, "%s", name);
     }
-}
-
-void policy_remove_grants(struct kho_policy *policy, const char *name)
-{
-    size_t kept = 0;
-    for (size_t i = 0; i < policy->grant_count; i++)
-        if (strcmp(policy->grants[i].collection, name) != 0)
-            policy->grants[kept++] = policy->grants[i];
-    policy->grant_count = kept;
 }
 
 void policy_remove_security(struct kho_policy *policy)

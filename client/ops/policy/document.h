@@ -16,10 +16,17 @@ int policy_from_map(const void *bytes, size_t len, struct kho_policy *ret_policy
 struct kho_policy policy_of_cluster(const struct connection *connection);
 void policy_fini(struct kho_policy *policy);
 
+static inline bool collection_in_use(const struct kho_collection_info *collection)
+{
+    return collection->state == KHO_COLLECTION_LIVE || collection->state == KHO_COLLECTION_MIRRORED;
+}
+
 /* Returns the collection with this name, or NULL. */
 struct kho_collection_info *policy_collection(const struct kho_policy *policy, const char *name);
 /* Returns the ordinary collection of a data set that is LIVE or MIRRORED, or NULL. */
 const struct kho_collection_info *policy_current(const struct kho_policy *policy, uint64_t dataset);
+/* Returns the data set's newest ordinary collection in the trash, or NULL. */
+const struct kho_collection_info *policy_trashed(const struct kho_policy *policy, uint64_t dataset);
 /* Returns the grant on a collection that has the service and the purpose of `model`, or NULL. */
 const struct kho_grant *policy_grant(const struct kho_policy *policy, const char *name,
                                      const struct kho_grant *model);
@@ -31,8 +38,6 @@ struct kho_collection_info *policy_add_collection(struct kho_policy *policy,
 /* Appends the grants on the collection `from_name` of another policy, as grants on `name`. */
 void policy_copy_grants(struct kho_policy *policy, const char *name, const struct kho_policy *from,
                         const char *from_name);
-/* Removes the grants on a collection. */
-void policy_remove_grants(struct kho_policy *policy, const char *name);
 /* Removes all but the collections, which is what an insecure cluster can take. */
 void policy_remove_security(struct kho_policy *policy);
 

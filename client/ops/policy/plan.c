@@ -63,6 +63,15 @@ static bool has_grant(const struct kho_policy *policy, const struct kho_policy_g
            grant->until_s == wanted->grant.until_s;
 }
 
+static void remove_grants(struct kho_policy *policy, const char *name)
+{
+    size_t kept = 0;
+    for (size_t i = 0; i < policy->grant_count; i++)
+        if (strcmp(policy->grants[i].collection, name) != 0)
+            policy->grants[kept++] = policy->grants[i];
+    policy->grant_count = kept;
+}
+
 static void merge_grants(struct policy_plan *plan)
 {
     const struct kho_policy *wanted = plan->wanted;
@@ -73,7 +82,7 @@ static void merge_grants(struct policy_plan *plan)
         bool listed = policy_collection(wanted, one->name) != NULL;
         if (replaces ? listed || one->state != KHO_COLLECTION_FILLING
                      : listed && one->state != KHO_COLLECTION_TRASHED)
-            policy_remove_grants(result, one->name);
+            remove_grants(result, one->name);
     }
     for (size_t i = 0; i < wanted->grant_count; i++) {
         const struct kho_policy_grant *grant = &wanted->grants[i];
