@@ -192,7 +192,7 @@ static struct audit_client client_of(const struct principal *peer)
 }
 
 /* Adds the connection's CLIENT entry. A client states only the hash of its purpose, so the text
- * comes from one of its grants. */
+ * comes from one of its grants in the current map. */
 static uint16_t client_add(struct conn *conn)
 {
     struct server *server = server_of(conn);
@@ -214,9 +214,10 @@ uint8_t *auditing_entry_add(struct conn *conn, struct audit_entry entry, struct 
 {
     struct auditing *auditing = &server_of(conn)->auditing;
     struct audit_buffer *buffer = &auditing->log->buffer;
+    uint64_t epoch = server_epoch(server_of(conn));
     audit_buffer_prepare(buffer, (uint32_t)label.actor_len + entry.body_len, conn->shared->now);
-    if (conn->audit.block != buffer->block.sequence)
-        conn->audit = (struct conn_audit){buffer->block.sequence, client_add(conn)};
+    if (conn->audit.block != buffer->block.sequence || conn->audit.epoch != epoch)
+        conn->audit = (struct conn_audit){buffer->block.sequence, epoch, client_add(conn)};
     entry.client = conn->audit.client;
     entry.actor = wire_label_actor(&auditing->labels, label);
     entry.actor_len = label.actor_len;

@@ -68,9 +68,9 @@ struct conn_rights {
     uint8_t rights[CONN_RIGHTS_CACHED];
 };
 
-/* Caches the index of the connection's CLIENT entry in one block of the audit log. */
+/* Caches the index of the connection's CLIENT entry, for one audit block and one map. */
 struct conn_audit {
-    uint64_t block;
+    uint64_t block, epoch;
     uint16_t client;
 };
 

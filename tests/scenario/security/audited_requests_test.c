@@ -357,6 +357,29 @@ static void only_a_stated_purpose_is_logged(void **state)
     scene_end(t);
 }
 
+/* A service retries until its grant arrives, so one block has its denied and its allowed reads. */
+static void a_purpose_is_logged_as_soon_as_its_grant_arrives(void **state)
+{
+    struct scene *t = scene_begin();
+    const struct wire_hello_client hello = {.purpose = purpose_id("appeal", strlen("appeal"))};
+    const struct kho_security_change grant = {
+        .action = KHO_SECURITY_GRANT,
+        .grant = {"tax", "appeal", RECORDS, KHO_RIGHT_READ, FAKE_FOREVER_S / 256}};
+    struct call_result result = {0};
+    struct raw stated;
+    (void)state;
+    assert_int_equal(greet(t->s, &stated, &t->tax_certificate, hello), 0);
+    assert_int_equal(read_ann(t, &stated), KHO_EDENIED);
+    assert_int_equal(submit_security_change(&result, t->s->client, &grant, 0), 0);
+    for (unsigned tries = 0; read_ann(t, &stated) != 0; tries++)
+        assert_true(tries < 10000);
+    assert_int_equal(wait_status(t->s->client, &result, 0), 0);
+    assert_int_equal(
+        LOGGED(t, READ, .key = "ann/address", .purpose = "appeal", .outcome = AUDIT_OK), 1);
+    raw_close(&stated);
+    scene_end(t);
+}
+
 /* Calls that are submitted in one step share frames and write blocks, and keep their actors. */
 static void batched_calls_keep_their_actors(void **state)
 {
@@ -732,6 +755,7 @@ int main(void)
         cmocka_unit_test(a_read_that_outlives_its_grant_is_logged_as_denied),
         cmocka_unit_test(writes_are_logged),
         cmocka_unit_test(only_a_stated_purpose_is_logged),
+        cmocka_unit_test(a_purpose_is_logged_as_soon_as_its_grant_arrives),
         cmocka_unit_test(batched_calls_keep_their_actors),
         cmocka_unit_test(listings_are_logged),
         cmocka_unit_test(a_cursor_does_not_reveal_the_next_key),
