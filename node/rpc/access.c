@@ -17,6 +17,23 @@
 
 /* The collection in which a monitor or an auditor has every right but `erase`, without a grant. */
 #define HEALTH_COLLECTION "kho.health"
+#define MIRROR_COLLECTION "kho.mirror"
+
+/* The key prefixes that clients other than admins may write in these two collections, which are not
+ * audited. A prefix of auditors alone must be followed by exactly the auditor's name. */
+static const struct report {
+    const char *prefix;
+    uint32_t roles;
+} REPORTS[] = {{"probe/", ROLE(MONITOR) | ROLE(AUDITOR)},
+               {"nodes/down", ROLE(MONITOR) | ROLE(AUDITOR)},
+               {"audit/", ROLE(AUDITOR)},
+               {"archive/", ROLE(AUDITOR)},
+               {"backup/", ROLE(SERVICE)},
+               {"mirror/", ROLE(SERVICE)},
+               {"job/ledgers", ROLE(SERVICE)},
+               {"job/holds", ROLE(SERVICE)},
+               {"job/check", ROLE(SERVICE)},
+               {"job/receipts", ROLE(SERVICE)}};
 
 /* A right that no grant can name. It lets a service that may erase in a data set find out which
  * keys its legal holds have. */
@@ -431,6 +448,8 @@ int access_policy_load(const struct server *server, struct access_policy *policy
                                .audited = audited,
                                .sealed = map_collection_is_sealed(&settings),
                                .ledger = settings.kind == KHO_COLLECTION_LEDGER,
+                               .reports = strcmp(settings.name, HEALTH_COLLECTION) == 0 ||
+                                          strcmp(settings.name, MIRROR_COLLECTION) == 0,
                                .quota_bytes = quota_bytes,
                                .keys = map_key_scheme(map, collection)};
     return 0;
@@ -455,6 +474,20 @@ int access_policy_check(struct conn *conn, struct access_policy *policy, uint32_
         return KHO_EDENIED;
     policy->allowed |= 1u << kind;
     return 0;
+}
+
+int access_check_report(struct conn *conn, const struct record *record)
+{
+    for (const struct report *r = REPORTS; r < REPORTS + KHO_COUNT_OF(REPORTS); r++) {
+        char key[16 + KHO_PRINCIPAL_NAME_MAX];
+        bool named = r->roles == ROLE(AUDITOR);
+        int len = snprintf(key, sizeof key, "%s%s", r->prefix, named ? conn->peer.name : "");
+        if ((r->roles >> conn->peer.role & 1) != 0 &&
+            (named ? record->key_len == len : record->key_len >= len) &&
+            memcmp(record->key, key, (size_t)len) == 0)
+            return 0;
+    }
+    return access_allowed(conn, record->collection, ACCESS_ADMIN) ? 0 : KHO_EDENIED;
 }
 
 bool access_is_replica(const struct server *server, uint32_t partition, uint32_t replicas)

@@ -81,6 +81,7 @@ struct access_policy {
     bool audited; /* its keys must be passed to auditing_key() */
     bool sealed;  /* the collection is a sealed legal hold (R14.7) */
     bool ledger;  /* the collection is a ledger of erasures (R14.11) */
+    bool reports; /* a write must pass access_check_report() */
     uint64_t quota_bytes;
     struct key_scheme keys;
 };
@@ -100,13 +101,17 @@ static inline int access_policy(struct conn *conn, struct access_policy *policy,
         return 0;
     return access_policy_check(conn, policy, collection, kind);
 }
-/* Like access_policy(), for writing a record. */
+/* Returns KHO_EDENIED unless the client may change this key of kho.health or kho.mirror. */
+int access_check_report(struct conn *conn, const struct record *record);
+/* Like access_policy(), for writing a record. An attested write changes nothing (R11). */
 static inline int access_policy_write(struct conn *conn, struct access_policy *policy,
                                       const struct record *record, enum access_kind kind)
 {
     if (kind == ACCESS_WRITE && (record_is_tombstone(record) || KHO_MUTATION(erase_puts)))
         kind = ACCESS_DELETE;
-    return access_policy(conn, policy, record->collection, kind);
+    int status = access_policy(conn, policy, record->collection, kind);
+    return status == 0 && policy->reports && kind != ACCESS_READ ? access_check_report(conn, record)
+                                                                 : status;
 }
 bool access_is_replica(const struct server *server, uint32_t partition, uint32_t replicas);
 

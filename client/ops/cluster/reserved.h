@@ -9,7 +9,7 @@
  *   audit/NAME   the same for the collector of the auditor NAME; also archive/NAME
  *   waived/KEY   the waiver of one of these reports; see health/protection.h
  *
- * All records are advisory. A reader must tolerate a record that is missing or malformed. */
+ * node/rpc/access.c says who may write each. A reader must tolerate a missing or malformed one. */
 #ifndef KHO_CLIENT_OPS_CLUSTER_RESERVED_H
 #define KHO_CLIENT_OPS_CLUSTER_RESERVED_H
 

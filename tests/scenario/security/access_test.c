@@ -527,10 +527,68 @@ static void a_monitor_may_use_the_health_collection(void **state)
         struct raw raw;
         fake_crypto_init(&tax, role, "tax", 0);
         open_as(s, &raw, &tax);
-        add_record(&write, make_record(s, health, "k", "probe"));
+        add_record(&write, make_record(s, health, "probe/0", "probe"));
         assert_int_equal(status_of(ask(&raw, &write), 0), expected);
         assert_int_equal(read_status(&raw, s, health), expected);
         assert_int_equal(status_of(ask(&raw, &list), 0), expected);
+        raw_close(&raw);
+    }
+    story_end(s);
+}
+
+/* Each role can put and delete only its own records in the collections that kho does not audit,
+ * even with a grant. Only an admin can waive a protection or change a mirror's state. */
+static void a_role_writes_only_its_own_reports(void **state)
+{
+    enum {
+        SERVICE = 1 << KHO_ROLE_SERVICE,
+        MONITOR = 1 << KHO_ROLE_MONITOR,
+        AUDITOR = 1 << KHO_ROLE_AUDITOR
+    };
+    static const char *const names[] = {"kho.health", "kho.mirror"};
+    static const struct {
+        unsigned collection;
+        const char *key;
+        unsigned roles;
+    } cases[] = {{0, "probe/7", MONITOR | AUDITOR},
+                 {0, "nodes/down", MONITOR | AUDITOR},
+                 {0, "audit/tax", AUDITOR},
+                 {0, "archive/tax", AUDITOR},
+                 {0, "audit/tax2", 0},
+                 {0, "archive/ta", 0},
+                 {0, "backup/people", SERVICE},
+                 {0, "mirror/people", SERVICE},
+                 {0, "job/ledgers", SERVICE},
+                 {0, "job/holds", SERVICE},
+                 {0, "job/check", SERVICE},
+                 {0, "job/receipts", SERVICE},
+                 {0, "job/repair", 0},
+                 {0, "waived/backup/people", 0},
+                 {1, "state/1", 0},
+                 {1, "map/1", 0}};
+    struct story *s = begin_granted(KHO_RIGHT_READ, 7);
+    uint32_t ids[KHO_COUNT_OF(names)];
+    (void)state;
+    for (size_t i = 0; i < KHO_COUNT_OF(names); i++) {
+        struct call_result r = {0};
+        assert_int_equal(
+            wait_status(s->client, &r, submit_collection_create(&r, s->client, names[i], 0)), 0);
+        ids[i] = (uint32_t)first_map(s->cluster)->epoch;
+        story_grant(s, "tax", ids[i], KHO_RIGHTS_ALL);
+    }
+    for (enum kho_role role = KHO_ROLE_SERVICE; role <= KHO_ROLE_ADMIN; role++) {
+        struct raw raw;
+        fake_crypto_init(&tax, role, "tax", 0);
+        open_as(s, &raw, &tax);
+        for (size_t i = 0; i < KHO_COUNT_OF(cases); i++) {
+            struct message write = {.type = WIRE_WRITE};
+            bool allowed = role == KHO_ROLE_ADMIN || (cases[i].roles >> role & 1) != 0;
+            add_record(&write, make_record(s, ids[cases[i].collection], cases[i].key, "report"));
+            add_record(&write, make_record(s, ids[cases[i].collection], cases[i].key, NULL));
+            struct reply reply = ask(&raw, &write);
+            assert_int_equal(status_of(reply, 0), allowed ? 0 : KHO_EDENIED);
+            assert_int_equal(status_of(reply, 1), allowed ? 0 : KHO_EDENIED);
+        }
         raw_close(&raw);
     }
     story_end(s);
@@ -814,6 +872,7 @@ int main(void)
         cmocka_unit_test(a_client_reports_a_denial),
         cmocka_unit_test(an_honest_service_is_never_denied),
         cmocka_unit_test(a_monitor_may_use_the_health_collection),
+        cmocka_unit_test(a_role_writes_only_its_own_reports),
         cmocka_unit_test(a_monitor_sees_damage),
         cmocka_unit_test(a_purpose_selects_grants),
         cmocka_unit_test(a_grant_ends_on_an_open_connection),

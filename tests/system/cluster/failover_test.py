@@ -384,8 +384,7 @@ def test_erasures_reach_the_copies_in_the_targets_trash(main, spare, certs):
 
 def test_a_forged_policy_is_refused(main, spare, certs):
     mirror_once(main, spare, certs)
-    spare.grant("tax", "kho.mirror", "list,write")
-    commands = "open %s certs=%s\n" % (spare.cluster, certs["tax"])
+    commands = "open %s certs=%s\n" % (spare.cluster, os.environ["KHO_CERTS"])
     for key in records(spare, "kho.mirror"):
         if key.startswith("map/"):
             forged = spare.kho("get", "kho.mirror", key).out.replace(b"customs", b"thieves")
