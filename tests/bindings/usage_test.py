@@ -84,5 +84,4 @@ def test_each_call_names_its_own_actor_in_the_audit_log(script, language, cluste
     cluster.kho("auditor", "add", "main")
     cluster.kho("audit", "collect", "audit", "--once", *auditor)
     accesses = cluster.kho("audit", "who", "audit", "notes", "k", "--json", *auditor).json()["accesses"]
-    # Calls that follow each other closely can be listed in either order.
-    assert sorted((access.get("actor") or "", access["action"]) for access in accesses) == sorted(expected)
+    assert [(access["actor"], access["action"]) for access in accesses] == expected

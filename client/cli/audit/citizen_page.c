@@ -72,26 +72,20 @@ static void cell_print(const struct page *page, const char *text, bool secret)
 
 static void row_print(const struct page *page, const struct access *access)
 {
-    const struct known_collection *known = search_collection(page->search, access->collection);
-    bool held = known != NULL && known->kind == KHO_COLLECTION_HOLD;
     struct sender sender = access_sender(access);
     struct utc_text time, until;
     char *deeds =
-        access_describe(access, page->language,
-                        access_is_long(access) ? time_text(page, access->until_ms, &until) : NULL);
+        access_describe(access, page->language, time_text(page, access->until_ms, &until));
     printf("<tr><td>%s", time_text(page, access->time_ms, &time));
-    cell_print(page, sender.name, false);
+    cell_print(page, sender.name.text, false);
     if (strcmp(sender.role, kho_role_name(KHO_ROLE_ADMIN)) == 0)
         printf(" (%s)", SAY(page, "administrator", "quản trị viên"));
-    /* A purpose that no grant has is known only by its hash, which would tell the reader nothing.
-     */
-    cell_print(page, sender.purpose, held || sender.purpose[0] == '#');
+    /* A purpose that no grant has is known only by its hash, which tells the reader nothing. */
+    cell_print(page, sender.purpose.text, sender.purpose.text[0] == '#');
     /* The actor of an uncertain access may name another citizen's case. */
-    cell_print(page, sender.actor, held || access->uncertain);
-    printf("<td>%s%s\n", deeds,
-           held ? SAY(page, " – in a preserved copy", " – trên bản sao được bảo lưu") : "");
+    cell_print(page, sender.actor.text, access->uncertain);
+    printf("<td>%s\n", deeds);
     free(deeds);
-    sender_fini(&sender);
 }
 
 static void section_print(const struct page *page, enum access_section section)
@@ -114,13 +108,15 @@ static void section_print(const struct page *page, enum access_section section)
     printf("<section><h2>%s</h2>\n<p>%s\n", section_title(section, page->language),
            explanations[section][page->language]);
     for (size_t i = 0; i < page->search->access_count; i++) {
-        if (page->search->accesses[i].section != section)
+        const struct access *access = &page->search->accesses[i];
+        const struct known_collection *known = search_collection(page->search, access->collection);
+        if (access->section != section || (known != NULL && known->kind == KHO_COLLECTION_HOLD))
             continue;
         if (rows++ == 0)
             printf("<table><thead><tr>%s<tbody>\n",
                    SAY(page, "<th>Time<th>Service<th>Purpose<th>Official and case<th>What it did",
                        "<th>Thời điểm<th>Bên truy cập<th>Mục đích<th>Cán bộ, hồ sơ<th>Thao tác"));
-        row_print(page, &page->search->accesses[i]);
+        row_print(page, access);
     }
     printf("%s</section>\n", rows > 0 ? "</table>"
                                       : SAY(page, "<p><b>None is recorded.</b>",
@@ -193,13 +189,15 @@ static void limits_print(const struct page *page, uint64_t complete_ms)
             "<li>Each line is one operation. It can be served several times, for example after a "
             "network fault. An “uncertain” line may concern another person.\n"
             "<li>The log does not show what was later done with data that had been read, exported "
-            "or backed up.",
+            "or backed up. This page never shows whether a copy is kept for legal proceedings, or "
+            "who has used it.",
             "<li>Mục đích, tên cán bộ và hồ sơ do bên truy cập tự khai báo. Hệ thống không xác "
             "minh tên cán bộ và hồ sơ.\n"
             "<li>Mỗi dòng là một thao tác. Một thao tác có thể được thực hiện nhiều lần, chẳng hạn "
             "khi mạng gặp sự cố. Dòng ghi “chưa chắc chắn” có thể liên quan đến người khác.\n"
             "<li>Nhật ký không cho biết dữ liệu được sử dụng ra sao sau khi đã được xem, trích "
-            "xuất hoặc sao lưu."));
+            "xuất hoặc sao lưu. Trang này không cho biết có bản sao được bảo lưu phục vụ tố tụng "
+            "hay không, và ai đã sử dụng bản sao đó."));
     puts("</ul></section>");
 }
 

@@ -6,7 +6,7 @@
 #include "client/ops/audit/archive/search.h"
 
 /* Prints an HTML page that needs no other file and runs no script. `key` is what was searched for.
- * The page names no collection and no node, and withholds every text that has a hold's case id. */
+ * The page names no collection and no node, and shows neither a hold's accesses nor its case id. */
 void citizen_page_print(const struct search *search, const char *key, enum language language);
 
 #endif

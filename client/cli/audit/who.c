@@ -30,19 +30,19 @@ static const char *collection_name(const struct search *search, const struct acc
 static json_t *details_json(const struct search *search, const struct access *access)
 {
     if (access->kind == AUDIT_EVENT) {
-        char *text = node_text_escape(access->text->data, access->text->len);
-        json_t *json = json_pack("{s:s, s:s}", "action", access_action_name(access), "text", text);
-        free(text);
-        return json;
+        struct key_text text;
+        return json_pack("{s:s, s:s}", "action", access_action_name(access), "text",
+                         bytes_escape(access->text->data, access->text->len, &text));
     }
     json_t *actions = abort_if_null(json_array());
     for (enum verb verb = 0; verb < VERBS; verb++)
         if ((access->verbs >> verb & 1) != 0)
             json_array_append_new(actions, json_string(verb_code(verb)));
-    return json_pack("{s:O, s:o, s:s, s:I, s:I, s:b}", "action", json_array_get(actions, 0),
+    return json_pack("{s:O, s:o, s:s, s:I, s:I, s:b, s:b}", "action", json_array_get(actions, 0),
                      "actions", actions, "collection", collection_name(search, access),
                      "collection_id", (json_int_t)access->collection, "records",
-                     (json_int_t)access->records, "uncertain", access->uncertain);
+                     (json_int_t)access->records, "uncertain", access->uncertain, "claims_rewrite",
+                     access->claims_rewrite);
 }
 
 static json_t *access_json(const struct search *search, const struct access *access)
@@ -56,20 +56,19 @@ static json_t *access_json(const struct search *search, const struct access *acc
     json_t *json = abort_if_null(
         json_pack("{s:s, s:I, s:I, s:s, s:s, s:s, s:s, s:s, s:o, s:I, s:I, s:b}", "time",
                   utc_text(access->time_ms, &time), "time_ms", (json_int_t)access->time_ms,
-                  "until_ms", (json_int_t)access->until_ms, "service", sender.name, "role",
-                  sender.role, "certificate", sender.certificate, "purpose", sender.purpose,
-                  "actor", sender.actor, "nodes", nodes, "times", (json_int_t)access->times,
+                  "until_ms", (json_int_t)access->until_ms, "service", sender.name.text, "role",
+                  sender.role, "certificate", sender.certificate, "purpose", sender.purpose.text,
+                  "actor", sender.actor.text, "nodes", nodes, "times", (json_int_t)access->times,
                   "entries", (json_int_t)access->entries, "unverified", access->unverified));
     json_object_update_new(json, abort_if_null(details_json(search, access)));
-    sender_fini(&sender);
     return json;
 }
 
-static json_t *accesses_json(const struct search *search, const struct access *all, size_t count,
-                             enum access_section section)
+static json_t *accesses_json(const struct search *search, bool notes, enum access_section section)
 {
+    const struct access *all = notes ? search->notes : search->accesses;
     json_t *list = abort_if_null(json_array());
-    for (size_t i = 0; i < count; i++)
+    for (size_t i = 0; i < (notes ? search->note_count : search->access_count); i++)
         if (all[i].section == section)
             json_array_append_new(list, access_json(search, &all[i]));
     return list;
@@ -92,18 +91,12 @@ static json_t *unaudited_json(const struct search *search)
 
 static void result_print_json(const struct search *search)
 {
-    json_t *list = accesses_json(search, search->accesses, search->access_count, SECTION_DIRECT);
+    json_t *list = accesses_json(search, false, SECTION_DIRECT);
     json_t *json = abort_if_null(json_pack("{s:o}", search->events ? "events" : "accesses", list));
     if (!search->events) {
-        json_object_set_new(
-            json, "bulk",
-            accesses_json(search, search->accesses, search->access_count, SECTION_BULK));
-        json_object_set_new(
-            json, "maintenance",
-            accesses_json(search, search->accesses, search->access_count, SECTION_MAINTENANCE));
-        json_object_set_new(
-            json, "notes",
-            accesses_json(search, search->notes, search->note_count, SECTION_DIRECT));
+        json_object_set_new(json, "bulk", accesses_json(search, false, SECTION_BULK));
+        json_object_set_new(json, "maintenance", accesses_json(search, false, SECTION_MAINTENANCE));
+        json_object_set_new(json, "notes", accesses_json(search, true, SECTION_DIRECT));
         json_object_set_new(json, "unaudited", unaudited_json(search));
     }
     coverage_json(json, &search->head, search->gaps, search->gap_count);
@@ -136,15 +129,12 @@ static void access_print(const struct search *search, const struct access *acces
 {
     struct sender sender = access_sender(access);
     struct utc_text time, until;
-    char *deeds =
-        access_describe(access, LANGUAGE_ENGLISH,
-                        access_is_long(access) ? utc_text(access->until_ms, &until) : NULL);
-    const char *const cells[] = {collection_name(search, access), or_dash(sender.name),
-                                 or_dash(sender.purpose), deeds};
-    line_print(utc_text(access->time_ms, &time), sender.role, cells, or_dash(sender.actor), widths,
-               measure);
+    char *deeds = access_describe(access, LANGUAGE_ENGLISH, utc_text(access->until_ms, &until));
+    const char *const cells[] = {collection_name(search, access), or_dash(sender.name.text),
+                                 or_dash(sender.purpose.text), deeds};
+    line_print(utc_text(access->time_ms, &time), sender.role, cells, or_dash(sender.actor.text),
+               widths, measure);
     free(deeds);
-    sender_fini(&sender);
 }
 
 static void section_print(const struct search *search, enum access_section section)
@@ -172,20 +162,19 @@ static void event_print(const struct search *search, const struct access *event)
 {
     struct sender sender = access_sender(event);
     struct utc_text time;
-    char *text = node_text_escape(event->text->data, event->text->len);
+    struct key_text text;
     struct access_nodes nodes = access_nodes(event, &search->head);
     printf("%s  %-7s  ", utc_text(event->time_ms, &time), access_action_name(event));
-    if (sender.name[0] != '\0')
-        printf("%s %s, ", sender.role, sender.name);
+    if (sender.name.text[0] != '\0')
+        printf("%s %s, ", sender.role, sender.name.text);
     printf("on node%s", plural(nodes.count));
     for (size_t i = 0; i < nodes.count; i++)
         printf(" %s", nodes.names[i]);
     if (event->times > 1)
         printf(" (%" PRIu32 " times)", event->times);
     puts(event->unverified ? " (unverified)" : "");
-    print_wrapped(stdout, (size_t)printf("    "), 4, "%s", text);
-    free(text);
-    sender_fini(&sender);
+    print_wrapped(stdout, (size_t)printf("    "), 4, "%s",
+                  bytes_escape(event->text->data, event->text->len, &text));
 }
 
 static void unaudited_print(const struct unaudited_period *off)

@@ -14,7 +14,6 @@ static const struct {
     [VERB_ERASED] = {"erased", {"erased", "đã xóa vĩnh viễn"}},
     [VERB_DELETED] = {"deleted", {"deleted", "đã xóa"}},
     [VERB_WROTE] = {"wrote", {"wrote", "đã ghi hoặc cập nhật"}},
-    [VERB_REWROTE] = {"rewrote", {"stored again", "đã lưu lại"}},
     [VERB_COPIED] = {"copied", {"copied to a replica", "đã đồng bộ giữa các máy chủ"}},
     [VERB_REFUSED_CHANGE] = {"refused_change",
                              {"was refused a write or delete", "bị từ chối sửa hoặc xóa"}},
@@ -54,6 +53,7 @@ static const char *remark(unsigned *count)
 char *access_describe(const struct access *access, enum language language, const char *until)
 {
     bool english = language == LANGUAGE_ENGLISH;
+    bool lasted = access->until_ms - access->time_ms >= 5000;
     unsigned verbs = 0, remarks = 0;
     char *text;
     size_t len;
@@ -64,13 +64,16 @@ char *access_describe(const struct access *access, enum language language, const
     if (access->records > 1)
         fprintf(out, "%s%" PRIu32 " %s", remark(&remarks), access->records,
                 english ? "records" : "bản ghi");
-    if (access->times > 1 && access->hedged && until == NULL)
+    if (access->times > 1 && access->hedged && !lasted)
         fprintf(out, english ? "%sfrom %" PRIu32 " servers" : "%stừ %" PRIu32 " máy chủ",
                 remark(&remarks), access->times);
     else if (access->times > 1)
         fprintf(out, "%s%" PRIu32 " %s", remark(&remarks), access->times,
                 english ? "times" : "lần");
-    if (until != NULL)
+    if (access->claims_rewrite)
+        fprintf(out, "%s%s", remark(&remarks),
+                english ? "claimed to change nothing" : "tự khai là không thay đổi dữ liệu");
+    if (lasted)
         fprintf(out, "%s%s %s", remark(&remarks), english ? "until" : "đến", until);
     if (access->uncertain)
         fprintf(out, "%s%s", remark(&remarks), english ? "uncertain" : "chưa chắc chắn");

@@ -10,13 +10,8 @@ enum language { LANGUAGE_ENGLISH, LANGUAGE_VIETNAMESE, LANGUAGES };
 const char *verb_code(enum verb verb);
 const char *section_title(enum access_section section, enum language language);
 
-/* Returns true if an access has lasted long enough for its end to be worth stating. */
-static inline bool access_is_long(const struct access *access)
-{
-    return access->until_ms - access->time_ms >= 5000;
-}
 /* Returns what an access has done, such as "read (2 records; 3 times)", for the caller to free.
- * `until` is the time of its end, or NULL to leave that out. */
+ * `until` is the time of its end, which is stated only if the access has lasted 5 seconds. */
 char *access_describe(const struct access *access, enum language language, const char *until);
 
 #endif

@@ -86,7 +86,7 @@ enum {
 #define AUDIT_BLOCK_GAP  1u
 #define AUDIT_BLOCK_STOP 2u /* the last block before a clean stop */
 
-/* The flags of an entry say what the node itself has seen in the request. */
+/* The flags of an entry describe the request, whose contents the client has chosen. */
 #define AUDIT_ENTRY_NO_KEY 1u /* STAT, READ: it had only the fingerprint, as after a listing */
 /* PUT, DELETE: the record's origin is not its ballot, as in a rewrite or a retry (R8). */
 #define AUDIT_ENTRY_AGAIN 2u

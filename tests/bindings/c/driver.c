@@ -236,6 +236,12 @@ static void run_deadline(void)
     print_final(0, NULL);
 }
 
+static void run_actor(void)
+{
+    size_t len;
+    print_final(kho_blocking_set_actor(read_bytes(&len)), NULL);
+}
+
 static void run_flush(void)
 {
     int status = kho_blocking_flush(client, deadline_ms);
@@ -493,7 +499,7 @@ static const struct {
     {"scan", run_scan},         {"collections", run_collections},
     {"counters", run_counters}, {"feed", run_feed},
     {"erase", run_erase},       {"erase_groups", run_erase_groups},
-    {"advance", run_advance},
+    {"advance", run_advance},   {"actor", run_actor},
 };
 
 static void run_command(const char *name)

@@ -9,11 +9,12 @@ import pytest
 from audit_test import KEY, VALUE, Replica, collect, site, who  # noqa: F401 (site is a fixture)
 from browser import Browser
 from guide import blocks
-from harness import KHO, path, run
+from harness import BIN, KHO, path, run
 
 LIST = 7
 CITIZEN = KEY.split("/")[0]
 LAN = "Trần Thị Lan, hồ sơ 2026/417"
+SECTIONS = "accesses", "bulk", "maintenance"
 MARKUP = "<script>alert(1)</script> & \"x\""
 
 
@@ -81,18 +82,32 @@ def test_hostile_client_hides_nothing(site):
     for replica in replicas + replicas[:2]:
         assert VALUE.encode() in replica.read(call=1, actor=b"once")
     for replica in replicas:
-        assert VALUE.encode() in replica.read(call=4, actor=b"hedged")
+        assert VALUE.encode() in replica.read(call=2, actor=b"hedged")
     first = replicas[0]
-    assert VALUE.encode() in first.read(key=b"", call=2, actor=b"kho expiry")
+    assert VALUE.encode() in first.read(key=b"", call=3, actor=b"kho expiry")
     one_partition = struct.pack("<IIIBB2xQI4x", first.collection, first.partition, first.partition + 1, 0, 1, 0, 1)
-    assert VALUE.encode() in first.send(LIST, 1, one_partition, call=3, actor=b"backup\x1b[2J\xff")[1]
+    assert VALUE.encode() in first.send(LIST, 1, one_partition, call=4, actor=b"backup\x1b[2J\xff")[1]
     collect(site)
     answer = who()
     assert [(row["actor"], row["action"], row["times"]) for row in answer["accesses"][1:]] == [
-        ("once", "read", 5), ("hedged", "read", 3), ("kho expiry", "read", 1), ("backup%1B[2J%FF", "scanned", 1)]
+        ("once", "read", 5), ("hedged", "read", 3), ("kho expiry", "read", 1), ("backup%1B%5B2J%FF", "scanned", 1)]
     assert answer["bulk"] == answer["maintenance"] == []
     text = run(KHO, "audit", "who", "audit", "people", KEY).text
     assert "read (5 times)" in text and "read (from 3 servers)" in text
+
+
+def test_blocking_calls_keep_their_actors_and_their_order(site):
+    """The calls follow each other within a millisecond, and reach different replicas."""
+    record = "%s %s" % (b"people".hex(), KEY.encode().hex())
+    commands = ["open %s certs=%s actor=desk" % (site.seeds, path("pki/service/civil")), "put %s 00" % record]
+    expected = [("desk", "wrote")]
+    for actor in ["%s/%d" % (LAN, number) for number in range(300)] + ["", LAN, "two\nlines"]:
+        commands += ["actor " + (actor.encode().hex() or "-"), "get " + record]
+        expected.append((actor if actor.isprintable() else "", "read"))
+    output = run(os.path.join(BIN, "conformance_driver"), stdin="\n".join(commands + [""]).encode()).out
+    assert [line.split()[1] for line in output.splitlines() if line.startswith(b"error")] == [b"EINVAL"]
+    collect(site)
+    assert [(row["actor"], row["action"]) for row in who()["accesses"]] == expected
 
 
 @pytest.mark.parametrize("actor", ["x" * 129, "two\nlines", "\u202egnirts"], ids=["long", "control", "bidi"])
@@ -110,6 +125,7 @@ def test_page_for_the_citizen(site, settings):
     site.kho("hold", "add", "case-9917", "people", "--group", CITIZEN, "--actor", "for CASE-9917")
     collect(site)
     hold, = {row["collection"] for row in who()["accesses"]} - {"people"}
+    site.kho("hold", "add", "a", "people", KEY)  # Many unrelated texts contain this case id.
     site.kho("get", hold, KEY, "--actor", "Judge Binh")
     collect(site)
     site.nodes[0].kill()
@@ -120,14 +136,16 @@ def test_page_for_the_citizen(site, settings):
     assert (hold, "Judge Binh") in [(row["collection"], row["actor"]) for row in who()["accesses"]]
     command, = blocks("audit.md", "Answer a citizen")
     for language, phrases in (
-            ("vi", ("đã ghi hoặc cập nhật", "bị từ chối sửa hoặc xóa", "bản sao được bảo lưu", "có thể bị thiếu từ")),
-            ("en", ("wrote", "was refused a write or delete", "in a preserved copy", "may be incomplete from"))):
+            ("vi", ("đã ghi hoặc cập nhật", "bị từ chối sửa hoặc xóa", "có thể bị thiếu từ")),
+            ("en", ("wrote", "was refused a write or delete", "may be incomplete from"))):
         site.follow(command.replace("--lang vi", "--lang " + language))
         os.rename(path("answer.html"), path(language + ".html"))
         browser.open("file://" + path(language + ".html"))
         text = browser.text("body")
-        for phrase in (*phrases, CITIZEN, LAN, MARKUP, "civil-work", "UTC+07:00"):
+        for phrase in (*phrases, CITIZEN, LAN, MARKUP, "civil-work", "reader", "UTC+07:00"):
             assert phrase in text
+        assert browser.evaluate("document.querySelectorAll('tbody tr').length") == sum(
+            row["collection"] == "people" for section in SECTIONS for row in who("--group", CITIZEN)[section])
         for secret in "9917", "Binh", "kho.hold":
             assert secret not in browser.evaluate("document.documentElement.outerHTML")
         assert browser.evaluate("[document.documentElement.lang, document.scripts.length]") == [language, 0]

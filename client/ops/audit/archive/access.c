@@ -11,10 +11,9 @@
 #include "client/ops/audit/archive/access.h"
 
 #include <inttypes.h>
+#include <stdio.h>
 
 #include "client/ops/audit/archive/sort.h"
-#include "client/ops/base/escape.h"
-#include "client/ops/base/memory.h"
 
 enum {
     EVENT_SPAN_MS = 2000, /* the longest time between the shards' entries of one event */
@@ -119,11 +118,13 @@ static int call_compare(const struct access *a, const struct access *b)
     return pairs_compare(pairs, KHO_COUNT_OF(pairs));
 }
 
+/* Calls in one millisecond may be in different nodes' logs, but a client numbers them in order. */
 static int by_time(const void *left, const void *right)
 {
     const struct access *a = left, *b = right;
-    return a->time_ms != b->time_ms ? compare_numbers(a->time_ms, b->time_ms)
-                                    : compare_numbers(a->place, b->place);
+    const uint64_t pairs[][2] = {
+        {a->time_ms, b->time_ms}, {a->call, b->call}, {a->place, b->place}};
+    return pairs_compare(pairs, KHO_COUNT_OF(pairs));
 }
 
 static int by_call(const void *left, const void *right)
@@ -263,11 +264,7 @@ static struct access call_merge(struct access *entries, size_t length)
         changed |= action_stores(entry->action) && entry->action != AUDIT_ACTION_COPY &&
                    (entry->flags & AUDIT_ENTRY_AGAIN) == 0;
     }
-    const uint32_t stores = VERB(WROTE) | VERB(DELETED);
-    if (fetched && !changed && (verbs & stores) != 0) {
-        verbs = (verbs & ~stores) | VERB(REWROTE);
-        counts[VERB_REWROTE] = counts[VERB_WROTE] + counts[VERB_DELETED];
-    }
+    access.claims_rewrite = fetched && !changed && (verbs & (VERB(WROTE) | VERB(DELETED))) != 0;
     access.times = access.kind == AUDIT_EVENT ? counts[verb_of(&access)] : 1;
     if (access.kind == AUDIT_EVENT)
         return access;
@@ -292,46 +289,25 @@ size_t accesses_merge(struct access *accesses, size_t count)
 
 /* --- The fields of an access ------------------------------------------------------------------ */
 
-char *node_text_escape(const void *bytes, size_t len)
-{
-    const uint8_t *from = bytes;
-    char *text = abort_if_null(malloc(3 * len + 1)), *to = text;
-    for (size_t i = 0; i < len; i++) {
-        if (from[i] < ' ' || from[i] > '~' || from[i] == '%')
-            to += snprintf(to, sizeof "%XX", "%%%02X", from[i]);
-        else
-            *to++ = (char)from[i];
-    }
-    *to = '\0';
-    return text;
-}
-
 struct sender access_sender(const struct access *access)
 {
+    const struct crypto_bytes *actor = access->actor;
     struct audit_client client = {0};
     struct sender sender = {0};
     if (access->client != NULL)
         audit_client_decode(access->client->data, &client);
     if (client.purpose[0] == '\0' && client.purpose_id != 0)
         snprintf(client.purpose, sizeof client.purpose, "#%016" PRIx64, client.purpose_id);
-    sender.name = node_text_escape(client.name, strlen(client.name));
-    sender.purpose = node_text_escape(client.purpose, strlen(client.purpose));
-    const struct crypto_bytes actor =
-        access->actor != NULL ? *access->actor : (struct crypto_bytes){(const uint8_t *)"", 0};
-    sender.actor = utf8_is_text(actor.data, actor.data + actor.len)
-                       ? ops_format("%.*s", (int)actor.len, (const char *)actor.data)
-                       : node_text_escape(actor.data, actor.len);
+    bytes_escape(client.name, strlen(client.name), &sender.name);
+    bytes_escape(client.purpose, strlen(client.purpose), &sender.purpose);
+    if (actor != NULL && utf8_is_text(actor->data, actor->data + actor->len))
+        memcpy(sender.actor.text, actor->data, actor->len);
+    else if (actor != NULL)
+        bytes_escape(actor->data, actor->len, &sender.actor);
     sender.role = kho_role_name(client.role);
     if (client.role != KHO_ROLE_NONE)
         hex_encode(client.fingerprint, sizeof client.fingerprint, sender.certificate);
     return sender;
-}
-
-void sender_fini(struct sender *sender)
-{
-    free(sender->name);
-    free(sender->purpose);
-    free(sender->actor);
 }
 
 const char *access_action_name(const struct access *access)

@@ -6,6 +6,7 @@
 #include <kho/audit.h>
 
 #include "client/ops/audit/archive/format.h"
+#include "client/ops/base/escape.h"
 
 enum {
     ACCESS_SOURCES_MAX = 16,
@@ -21,7 +22,6 @@ enum verb {
     VERB_ERASED,
     VERB_DELETED,
     VERB_WROTE,
-    VERB_REWROTE, /* it has read the record, and has stored it again under a new ballot (R8.7) */
     VERB_COPIED,
     VERB_REFUSED_CHANGE,
     VERB_REFUSED_READ,
@@ -60,10 +60,11 @@ struct access {
 
     /* accesses_merge() sets these. */
     uint64_t entries;
-    uint32_t verbs;   /* a bit for each enum verb; 0 for an event */
-    uint32_t times;   /* how often one record was sent or stored, or a shard repeated a step */
-    bool hedged;      /* it has only read, and `times` replicas have each sent the value once */
-    uint32_t records; /* the number of different keys; 0 if it has only ranges */
+    uint32_t verbs;      /* a bit for each enum verb; 0 for an event */
+    uint32_t times;      /* how often one record was sent or stored, or a shard repeated a step */
+    bool hedged;         /* it has only read, and `times` replicas have each sent the value once */
+    bool claims_rewrite; /* its writes look like a read's rewrite (R8.7), which nothing proves */
+    uint32_t records;    /* the number of different keys; 0 if it has only ranges */
     enum access_section section;
 };
 
@@ -75,18 +76,14 @@ static inline bool action_stores(uint8_t action)
 /* Merges single entries in place, and sorts the result by time. Returns the new count. */
 size_t accesses_merge(struct access *accesses, size_t count);
 
-/* Escapes '%' and all bytes outside printable ASCII as %XX. The caller frees the result. */
-char *node_text_escape(const void *bytes, size_t len);
-
 struct sender {
-    char *name, *purpose, *actor; /* printable UTF-8; empty if there is none */
+    struct key_text name, purpose, actor; /* printable UTF-8; empty if there is none */
     const char *role;
     char certificate[2 * KHO_FINGERPRINT_SIZE + 1];
 };
 
-/* Returns who has made the access. The caller calls sender_fini(). */
+/* Returns who has made the access. */
 struct sender access_sender(const struct access *access);
-void sender_fini(struct sender *sender);
 /* Returns the name of a single entry's action, or of an event's. */
 const char *access_action_name(const struct access *access);
 

@@ -16,6 +16,7 @@
  */
 #include "client/ops/audit/archive/search.h"
 
+#include <ctype.h>
 #include <errno.h>
 #include <search.h>
 
@@ -136,14 +137,23 @@ const struct known_collection *search_collection(const struct search *search, ui
     return NULL;
 }
 
+/* Returns true if both bytes are digits, or both are parts of letters. */
+static bool same_word(char a, char b)
+{
+    uint8_t x = (uint8_t)a, y = (uint8_t)b;
+    return isdigit(x) ? isdigit(y) : (isalpha(x) || x >= 0x80) && (isalpha(y) || y >= 0x80);
+}
+
 bool search_reveals_case(const struct search *search, const char *text)
 {
     for (size_t i = 0; i < search->maps.collection_count; i++) {
         const struct known_collection *known = &search->maps.collections[i];
         char id[KHO_NAME_MAX + 1];
         kho_hold_case(known->name, id);
-        if (known->kind == KHO_COLLECTION_HOLD && strcasestr(text, id) != NULL)
-            return true;
+        size_t len = known->kind == KHO_COLLECTION_HOLD ? strlen(id) : 0;
+        for (const char *at = text; len > 0 && (at = strcasestr(at, id)) != NULL; at++)
+            if ((at == text || !same_word(at[-1], *at)) && !same_word(at[len - 1], at[len]))
+                return true;
     }
     return false;
 }
@@ -310,11 +320,6 @@ static bool entry_at(const struct item *item, uint32_t offset, struct audit_entr
            audit_entry_next(item->block, &item->header, &offset, ret_entry) > 0;
 }
 
-static void access_add(struct search *search, const struct access *access)
-{
-    *ARRAY_PUSH(search->accesses, search->access_count) = *access;
-}
-
 static void keys_read(struct search *search, const struct candidate *candidate,
                       const struct audit_entry *entry, struct access access)
 {
@@ -336,7 +341,7 @@ static void keys_read(struct search *search, const struct candidate *candidate,
         if (action_stores(entry->action))
             access.version = (struct kho_version){.counter = kho_load64(from + AUDIT_KEY_SIZE),
                                                   .writer = kho_load32(from + AUDIT_KEY_SIZE + 8)};
-        access_add(search, &access);
+        *ARRAY_PUSH(search->accesses, search->access_count) = access;
     }
 }
 
@@ -372,7 +377,7 @@ static void range_read(struct search *search, const struct search_target *target
     access.uncertain =
         first.group == 0 && (position_compare(first, target->partition, target->first) > 0 ||
                              position_compare(last, target->partition, target->last) < 0);
-    access_add(search, &access);
+    *ARRAY_PUSH(search->accesses, search->access_count) = access;
 }
 
 static bool entry_read(struct search *search, const struct candidate *candidate,
@@ -408,16 +413,15 @@ static bool entry_read(struct search *search, const struct candidate *candidate,
         range_read(search, &search->targets[candidate->target], &entry, access);
     } else {
         access.text = body_intern(search, entry.body, entry.body_len);
-        access_add(search, &access);
+        *ARRAY_PUSH(search->accesses, search->access_count) = access;
     }
     return true;
 }
 
 static void gap_add(struct search *search, struct gap gap)
 {
-    if (!periods_overlap((struct period){gap.from_ms, gap.until_ms}, search->period))
-        return;
-    *ARRAY_PUSH(search->gaps, search->gap_count) = gap;
+    if (periods_overlap((struct period){gap.from_ms, gap.until_ms}, search->period))
+        *ARRAY_PUSH(search->gaps, search->gap_count) = gap;
 }
 
 /* Reads the entry or gap that a candidate points to. Returns false if the volume lacks it. */
@@ -503,11 +507,10 @@ static void notes_separate(struct search *search)
     size_t kept = 0;
     for (size_t i = 0; i < search->access_count; i++) {
         const struct access access = search->accesses[i];
-        if (access.kind != AUDIT_EVENT) {
+        if (access.kind != AUDIT_EVENT)
             search->accesses[kept++] = access;
-            continue;
-        }
-        *ARRAY_PUSH(search->notes, search->note_count) = access;
+        else
+            *ARRAY_PUSH(search->notes, search->note_count) = access;
     }
     search->access_count = kept;
 }

@@ -52,7 +52,7 @@ void search_run(struct search *search);
 /* Returns what the archive knows of a searched collection, under the name that was given to
  * search_add() if it has had that. Returns NULL for KHO_ALL. */
 const struct known_collection *search_collection(const struct search *search, uint32_t id);
-/* Returns true if the text contains the case id of any hold that the archive knows. */
+/* Returns true if a whole word or number of the text is the case id of a hold in the archive. */
 bool search_reveals_case(const struct search *search, const char *text);
 void search_fini(struct search *search);
 

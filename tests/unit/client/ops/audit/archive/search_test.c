@@ -63,14 +63,15 @@ static void volume_end(void)
 }
 
 /* Returns the accesses as "SERVICE VERB ENTRIES; ". The entries are followed by "xTIMES" for a
- * repetition, by a '?' if the access is uncertain, and by any section other than the first. */
+ * repetition, by a '?' if the access is uncertain, by "again" if it claims to be a rewrite, and by
+ * any section other than the first. */
 static const char *who(const char *collection, const char *key, bool group)
 {
     static const char *const sections[] = {"", " bulk", " maintenance"};
     static const char *const verbs[VERBS] = {
-        "read",          "scanned",        "erased",       "deleted",        "wrote",  "rewrote",
-        "copied",        "refused_change", "refused_read", "refused_lookup", "listed", "followed",
-        "found_nothing", "failed_change",  "looked_up",    "failed"};
+        "read",     "scanned",        "erased",        "deleted",        "wrote",
+        "copied",   "refused_change", "refused_read",  "refused_lookup", "listed",
+        "followed", "found_nothing",  "failed_change", "looked_up",      "failed"};
     static char text[1024];
     size_t len = 0;
     site_commit(&site);
@@ -91,8 +92,8 @@ static const char *who(const char *collection, const char *key, bool group)
         len += (size_t)sprintf(text + len, "%u", (unsigned)access->entries);
         if (access->times > 1)
             len += (size_t)sprintf(text + len, "x%u", access->times);
-        len += (size_t)sprintf(text + len, "%s%s; ", access->uncertain ? "?" : "",
-                               sections[access->section]);
+        len += (size_t)sprintf(text + len, "%s%s%s; ", access->uncertain ? "?" : "",
+                               access->claims_rewrite ? " again" : "", sections[access->section]);
     }
     return text;
 }
@@ -153,7 +154,7 @@ static void one_call_is_one_access(void **state)
     log_key(0, "civil", AUDIT_ACTION_READ, SITE_CARS, "x");
     assert_who("notes", "x", false,
                "civil wrote 12; tax read 2; tax read 5; tax refused_change 6; "
-               "civil read rewrote 4; civil erased 6; ");
+               "civil read wrote 4 again; civil erased 6; ");
 }
 
 static void a_reused_call_id_hides_nothing(void **state)
@@ -179,6 +180,32 @@ static void a_reused_call_id_hides_nothing(void **state)
     assert_who("notes", "x", false,
                "thief read 4x4; thief read 1; thief read 1; forger read wrote refused_change 10x2; "
                "poller read looked_up 21x20; raw read 1; raw read 1; ");
+}
+
+/* A client chooses the origin of its record, so any write or delete can claim to be a rewrite. */
+static void a_claimed_rewrite_hides_no_change(void **state)
+{
+    (void)state;
+    site.call = 1;
+    log_read("forger", 0);
+    log_step("eraser", AUDIT_ACTION_READ, AUDIT_DENIED);
+    site.flags = AUDIT_ENTRY_AGAIN;
+    log_step("forger", AUDIT_ACTION_PUT, AUDIT_OK);
+    log_step("eraser", AUDIT_ACTION_DELETE, AUDIT_OK);
+    assert_who("notes", "x", false,
+               "forger read wrote 4 again; eraser deleted refused_read 6 again; ");
+}
+
+/* The archive has the later of two calls first, because another node has logged it. */
+static void calls_in_one_millisecond_keep_their_order(void **state)
+{
+    (void)state;
+    site.call = 2;
+    log_key(0, "civil", AUDIT_ACTION_DELETE, SITE_NOTES, "x");
+    site.writer.now_ms--;
+    site.call = 1;
+    log_read("civil", 1);
+    assert_who("notes", "x", false, "civil read 1; civil deleted 1; ");
 }
 
 static void log_partitions(const char *service, uint8_t action, uint16_t first, uint16_t last)
@@ -241,6 +268,8 @@ static void a_search_covers_the_data_set(void **state)
     assert_string_equal(search_collection(&search, SITE_CARS)->name, "kho.hold.case-17.1");
     assert_true(search_reveals_case(&search, "Lan, CASE-17"));
     assert_false(search_reveals_case(&search, "Lan, case-18"));
+    assert_false(search_reveals_case(&search, "showcase-17, case-170"));
+    assert_true(search_reveals_case(&search, "case-170, case-17b"));
 }
 
 /* Finds the key of another group in the partition of "an". */
@@ -486,9 +515,9 @@ static void an_event_is_listed_once_and_can_be_escaped(void **state)
     assert_int_equal(search.access_count, 1);
     assert_int_equal(search.accesses[0].source_count, SITE_NODES);
     assert_null(search.accesses[0].client);
-    char *escaped = node_text_escape(search.accesses[0].text->data, search.accesses[0].text->len);
-    assert_string_equal(escaped, "%1B[2J 100%25%0A%FF%00");
-    free(escaped);
+    struct key_text escaped;
+    bytes_escape(search.accesses[0].text->data, search.accesses[0].text->len, &escaped);
+    assert_string_equal(escaped.text, "%1B%5B2J%20100%25%0A%FF%00");
 }
 
 #define TEST(name) cmocka_unit_test_setup_teardown(name, setup, teardown)
@@ -498,6 +527,8 @@ int main(void)
     const struct CMUnitTest tests[] = {
         TEST(one_call_is_one_access),
         TEST(a_reused_call_id_hides_nothing),
+        TEST(a_claimed_rewrite_hides_no_change),
+        TEST(calls_in_one_millisecond_keep_their_order),
         TEST(only_what_the_nodes_saw_makes_a_call_bulk_or_maintenance),
         TEST(a_search_covers_the_data_set),
         TEST(a_probe_belongs_to_the_group_of_its_fingerprint),
