@@ -238,6 +238,10 @@ bool store_has_capacity(const struct store *store, uint64_t bytes, uint32_t reco
     (void)bytes;
     return !store->no_capacity && store->count + records <= FAKE_RECORDS_MAX;
 }
+uint64_t store_key_room(const struct store *store)
+{
+    return FAKE_RECORDS_MAX - store->count;
+}
 void store_tune(struct store *store, const struct shard_tuning *tuning)
 {
     (void)store, (void)tuning;

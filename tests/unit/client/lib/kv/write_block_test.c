@@ -8,14 +8,14 @@
 enum { COUNT = 120, VALUE = 300 };
 
 /* One call of COUNT puts, with compressible or incompressible values. */
-struct bulk {
+struct bulk_put {
     char keys[COUNT][8];
     uint8_t values[COUNT][VALUE];
     struct kho_item items[COUNT];
     struct fake_done done;
 };
 
-static void bulk_make(struct bulk *bulk, bool noise)
+static void bulk_make(struct bulk_put *bulk, bool noise)
 {
     struct kho_random random;
     kho_random_init(&random, 3);
@@ -30,7 +30,7 @@ static void bulk_make(struct bulk *bulk, bool noise)
     }
 }
 
-static void bulk_put(struct fake_cluster *cluster, struct bulk *bulk)
+static void bulk_put(struct fake_cluster *cluster, struct bulk_put *bulk)
 {
     kho_call_id call;
     assert_int_equal(client_records(cluster->client, CLIENT_PUT, "people", bulk->items, COUNT, 0,
@@ -38,7 +38,7 @@ static void bulk_put(struct fake_cluster *cluster, struct bulk *bulk)
                      0);
 }
 
-static uint32_t bulk_stored(struct fake_cluster *cluster, const struct bulk *bulk, int node)
+static uint32_t bulk_stored(struct fake_cluster *cluster, const struct bulk_put *bulk, int node)
 {
     uint32_t stored = 0;
     for (int i = 0; i < COUNT; i++) {
@@ -49,7 +49,7 @@ static uint32_t bulk_stored(struct fake_cluster *cluster, const struct bulk *bul
     return stored;
 }
 
-static void applied(const struct bulk *bulk)
+static void applied(const struct bulk_put *bulk)
 {
     assert_true(bulk->done.completed);
     assert_int_equal(bulk->done.done.status, 0);
@@ -61,7 +61,7 @@ static void test_same_bytes_to_all(void **state)
 {
     (void)state;
     struct fake_cluster *cluster = fake_open();
-    static struct bulk bulk;
+    static struct bulk_put bulk;
     bulk_make(&bulk, false);
     fake_call(cluster, CLIENT_PUT, "warm", "up");
     bulk_put(cluster, &bulk);
@@ -80,7 +80,7 @@ static void test_not_worth_it(void **state)
 {
     (void)state;
     struct fake_cluster *cluster = fake_open();
-    static struct bulk bulk;
+    static struct bulk_put bulk;
     bulk_make(&bulk, true);
     bulk_put(cluster, &bulk);
     fake_run(cluster, 5000, NULL);
@@ -100,7 +100,7 @@ static void test_behind_a_large_one(void **state)
 {
     (void)state;
     struct fake_cluster *cluster = fake_open();
-    static struct bulk bulk;
+    static struct bulk_put bulk;
     static uint8_t large[CLIENT_COMPRESS_MIN];
     bulk_make(&bulk, false);
     bulk.items[0].value = large;
@@ -121,7 +121,7 @@ static void test_again_after_a_break(void **state)
     (void)state;
     for (int steps = 0; steps < 12; steps++) {
         struct fake_cluster *cluster = fake_open();
-        static struct bulk bulk;
+        static struct bulk_put bulk;
         bulk_make(&bulk, false);
         fake_call(cluster, CLIENT_PUT, "warm", "up");
         fake_node_down(cluster, 2);
@@ -145,7 +145,7 @@ static void test_new_version(void **state)
 {
     (void)state;
     struct fake_cluster *cluster = fake_open();
-    static struct bulk bulk;
+    static struct bulk_put bulk;
     bulk_make(&bulk, false);
     for (int n = 0; n < FAKE_NODES; n++)
         cluster->nodes[n].write_status = KHO_ESTALE;
@@ -170,7 +170,7 @@ static void test_destroyed_in_the_middle(void **state)
     (void)state;
     for (int steps = 0; steps < 25; steps++) {
         struct fake_cluster *cluster = fake_open();
-        static struct bulk bulk;
+        static struct bulk_put bulk;
         bulk_make(&bulk, false);
         bulk_put(cluster, &bulk);
         for (int i = 0; i < steps; i++)
@@ -187,7 +187,7 @@ static void test_failing_allocations(void **state)
         bool over = false;
         for (uint64_t n = 1; !over; n++) {
             struct fake_cluster *cluster = fake_open();
-            static struct bulk bulk;
+            static struct bulk_put bulk;
             kho_call_id call;
             bulk_make(&bulk, false);
             fake_call(cluster, CLIENT_PUT, "warm", "up");
@@ -248,7 +248,7 @@ static void test_more_than_a_frame(void **state)
 static void expect_batches(int calls, uint32_t batch_bytes)
 {
     enum { CALLS_MAX = 20 };
-    static struct bulk bulks[CALLS_MAX];
+    static struct bulk_put bulks[CALLS_MAX];
     uint32_t records = batch_bytes / (KHO_RECORD_HEADER + KHO_LINEAGE_SIZE + 4 + VALUE);
     struct fake_cluster *cluster = fake_open();
     uint64_t most = 0;
@@ -306,7 +306,7 @@ static void test_writes_wait_for_their_call(void **state)
     (void)state;
     for (int cause = 0; cause < CAUSES; cause++) {
         struct fake_cluster *cluster = open_with_two_replicas();
-        static struct bulk bulk;
+        static struct bulk_put bulk;
         kho_call_id call;
         bulk_make(&bulk, false);
         fake_run(cluster, 100, NULL);
@@ -335,7 +335,7 @@ static void test_other_replicas(void **state)
 {
     (void)state;
     struct fake_cluster *cluster = open_with_two_replicas();
-    static struct bulk people, events;
+    static struct bulk_put people, events;
     kho_call_id call;
     bulk_make(&people, false);
     bulk_make(&events, false);
