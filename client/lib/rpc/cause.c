@@ -219,6 +219,19 @@ static bool has_role(const struct client *client, enum kho_role role)
     return client->crypto != NULL && client->crypto->self.role == role;
 }
 
+/* The right to list a ledger comes from its collection. Replaces *ledger with that, if it exists.
+ */
+static void ledger_to_collection(const struct map *map, struct map_collection *ledger)
+{
+    for (uint32_t i = 0; i < map->collection_count; i++) {
+        struct map_collection one;
+        map_collection(map, i, &one);
+        if (one.dataset == ledger->dataset && one.kind == KHO_COLLECTION_ORDINARY &&
+            (one.state == KHO_COLLECTION_LIVE || one.state == KHO_COLLECTION_MIRRORED))
+            *ledger = one;
+    }
+}
+
 static void denial_add_right(const struct client *client, enum client_verb verb,
                              uint32_t collection_id, char text[CLIENT_DENIAL_SIZE])
 {
@@ -235,6 +248,8 @@ static void denial_add_right(const struct client *client, enum client_verb verb,
     };
     struct map_collection collection = {.name = "?"};
     map_find_collection(&client->map, collection_id, &collection);
+    if (collection.kind == KHO_COLLECTION_LEDGER && needs[verb].right == KHO_RIGHT_LIST)
+        ledger_to_collection(&client->map, &collection);
     denial_add(text, " lacks the right '");
     denial_add_rights(text, needs[verb].right);
     denial_add(text, "' on the collection '%s'", collection.name);

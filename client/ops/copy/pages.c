@@ -35,6 +35,7 @@ int pages_next(struct pages *pages, int timeout_ms, struct page *ret_page)
     pages->tag = 0;
     if (page.status != 0) {
         rc = page.status < 0 ? page.status : KHO_EDAMAGED;
+        remote_note_denial(pages->remote, rc, page.detail);
         kho_completions_release(&page, 1);
         return rc;
     }

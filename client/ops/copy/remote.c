@@ -62,6 +62,12 @@ void remote_fini(struct remote *remote)
 
 /* --- Requests --------------------------------------------------------------------------------- */
 
+void remote_note_denial(struct remote *remote, int status, const char *detail)
+{
+    snprintf(remote->denial, sizeof remote->denial, "%s",
+             status == KHO_EDENIED && detail != NULL ? detail : "");
+}
+
 const char *remote_strerror(const struct remote *remote, int status)
 {
     return status == KHO_EDENIED && remote->denial[0] != '\0' ? remote->denial
@@ -99,8 +105,7 @@ int remote_call(struct remote *remote, struct kho_request request,
             rc = ret_completion->records[i].status;
             detail = ret_completion->records[i].detail;
         }
-    snprintf(remote->denial, sizeof remote->denial, "%s",
-             rc == KHO_EDENIED && detail != NULL ? detail : "");
+    remote_note_denial(remote, rc, detail);
     return rc;
 }
 

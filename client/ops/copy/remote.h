@@ -16,7 +16,7 @@ struct remote {
     struct kho_queue *queue;
     uint8_t cluster[16];
     uint64_t last_tag;
-    char denial[512]; /* the access right that the latest remote_call() lacked, or "" */
+    char denial[512]; /* the access right that the latest request lacked, or "" */
 };
 
 /* Connects like connection_create(). After an error, the remote is closed. */
@@ -24,6 +24,8 @@ int remote_init(struct remote *remote, const struct target *target, struct ops_e
 /* Closes the remote's queue and connection. A closed or zeroed remote is allowed. */
 void remote_fini(struct remote *remote);
 
+/* Keeps the `detail` of a request that was denied, for remote_strerror(). `detail` may be NULL. */
+void remote_note_denial(struct remote *remote, int status, const char *detail);
 /* Like ops_strerror(), but names the missing right if a request was denied. */
 const char *remote_strerror(const struct remote *remote, int status);
 

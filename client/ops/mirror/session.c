@@ -258,12 +258,13 @@ int stream_read(struct track *track, struct stream *stream,
         if (rc != 0)
             return rc;
         rc = pages_next(&stream->pages, POLL_MS, &page);
+        rc = session_fail(mirror, &mirror->source, rc);
         if (copy_is_transient(rc))
-            return session_fail(mirror, &mirror->source, rc);
+            return rc;
         if (rc < 0) {
             /* A rename can be the cause, and then the cursor is still valid. */
             int changed = stream_check(mirror, stream);
-            rc = changed != 0 ? changed : session_fail(mirror, &mirror->source, rc);
+            rc = changed != 0 ? changed : rc;
         } else if (rc > 0) {
             rc = handle(track, &page);
             rc = rc == 0 ? page.completion.done != 0 : rc;

@@ -340,6 +340,12 @@ def test_a_dropped_copy_returns_as_a_copy(main, spare, certs):
     assert collections(spare)["beside"]["state"] == "live"
 
 
+def test_a_missing_grant_of_the_mirror_is_named(main, spare, certs):
+    main.kho("grant", "rm", "mirror", "people")
+    refused(main.kho(*as_mirror(main, spare, certs), "--once", "--json", expect=10), "EDENIED",
+            "lacks the right 'list' on the collection 'people'")
+
+
 def test_a_hold_that_the_mirror_cannot_read_is_reported(main, spare, certs):
     main.kho("grant", "rm", "mirror", "people")
     main.grant("mirror", "people", "list")
