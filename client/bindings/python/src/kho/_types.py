@@ -93,8 +93,8 @@ class Receipt:
     """The proof of an erasure.
 
     Attributes:
-        data: The bytes to store, which contain the erased keys. In a file,
-            'kho receipt check' accepts them.
+        data: The bytes to store, which contain the erased keys. In a file
+            NAME.receipt, 'kho receipt check' accepts them.
         complete: Whether no file of any node holds an erased value any more.
     """
 
