@@ -80,7 +80,10 @@ static void failed_cb(void *arg, const struct ops_error *failure)
 
 static void warning_cb(void *arg, const char *message)
 {
+    static const char LEVEL[] = "warning: "; /* the log states the level itself */
     (void)arg;
+    if (strncmp(message, LEVEL, strlen(LEVEL)) == 0)
+        message += strlen(LEVEL);
     logger_event(LEVEL_WARNING, "backup_warning", 0, NULL, "%s", message);
 }
 

@@ -70,7 +70,9 @@ static int run(struct job *job, struct ops_error *error)
         if (reported != 0)
             logger_event(LEVEL_WARNING, "report_failed", reported, NULL,
                          "cannot write %s, so 'kho status' does not cover this job: %s",
-                         HEALTH_COLLECTION, kho_strerror(reported));
+                         HEALTH_COLLECTION,
+                         reported == KHO_EDENIED ? "ask an admin for the right 'write' on it"
+                                                 : kho_strerror(reported));
         job_sleep(job,
                   status != 0 && status != OPS_EOPEN ? kho_min(*every_ms, RETRY_MS) : *every_ms);
     }

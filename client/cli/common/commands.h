@@ -70,7 +70,7 @@
     X(command_audit_verify, NULL)                                                                  \
     X(command_audit_who, NULL)                                                                     \
     X(command_audit_events, NULL)                                                                  \
-    X(command_erase, "Erasure and legal holds")                                                    \
+    X(command_erase, "Erasure and holds")                                                          \
     X(command_receipt_check, NULL)                                                                 \
     X(command_hold_add, NULL)                                                                      \
     X(command_hold_list, NULL)                                                                     \

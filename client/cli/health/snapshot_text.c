@@ -364,7 +364,7 @@ static void print_mirrors(const struct snapshot *snapshot, bool all)
         const struct snapshot_copy *copy = &snapshot->mirrors.items[i];
         struct small_text lag, others = {""};
         if (!all && count > 1)
-            snprintf(others.text, sizeof others.text, "; %zu more with no longer lag", count - 1);
+            snprintf(others.text, sizeof others.text, " (the slowest of %zu)", count);
         PRINT_ROW(i == 0 ? "Mirror" : "", "the %s copy of %s is %s behind%s%s",
                   copy->mirror.is_target ? "local" : "remote", copy->collection,
                   human_seconds((double)copy->age_s, &lag),

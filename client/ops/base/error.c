@@ -11,7 +11,7 @@ const char *ops_strerror(int status)
 {
     if (status == KHO_ENOCOLLECTION)
         return "the cluster has no such collection; 'kho ls' lists the collections, and 'kho "
-               "collection create' creates one";
+               "trash ls' the dropped ones";
     return kho_strerror(status);
 }
 

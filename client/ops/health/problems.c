@@ -63,6 +63,10 @@ static bool advise_on_refusal(const struct snapshot *snapshot, struct finding *p
         finding_advise(problem, "check_client",
                        "The cause is on this machine, so the nodes may be working. Check its "
                        "routes, its addresses and its limit on open files.");
+    } else if (cause == KHO_ENOMAP && node == NULL) {
+        finding_advise(problem, "create_cluster",
+                       "The nodes run, but belong to no cluster. Check the addresses. If the "
+                       "cluster is new or lost, run 'kho cluster init', and restore any backup.");
     } else if (snapshot_finds_other_cluster(snapshot)) {
         finding_advise(problem, "other_cluster",
                        "The nodes at these addresses belong to another cluster. If the cluster was "

@@ -191,7 +191,9 @@ static void grant_describe(struct changes *changes, const struct map *map, uint3
     struct kho_grant grant;
     struct map_collection collection = {.name = "?"};
     map_grant(&map->security, index, &grant);
-    map_find_collection(map, grant.collection, &collection);
+    /* In a take-over, the old name belongs to another collection, so prefer the new one. */
+    if (!map_find_collection(changes->after, grant.collection, &collection))
+        map_find_collection(map, grant.collection, &collection);
     add(changes, "grant of %s on '%s' for '%s' %s", grant.service, collection.name, grant.purpose,
         verb);
 }

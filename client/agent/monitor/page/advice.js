@@ -14,6 +14,8 @@ const ADVICE = {
   restart_node: "Nút {node} không phản hồi kịp. Hãy kiểm tra nút và mạng, hoặc khởi động lại " +
     "nút. Chỉ khi nút đã hỏng hẳn mới làm theo mục 'A node is unreachable' trong sổ tay vận hành.",
   start_local: "Khởi động nút {node} của cụm cục bộ.",
+  create_cluster: "Các nút đang chạy nhưng chưa thuộc cụm nào. Kiểm tra địa chỉ. Nếu cụm còn mới " +
+    "hoặc đã mất, hãy chạy 'kho cluster init' rồi khôi phục bản sao lưu, nếu có.",
   other_cluster: "Các nút ở những địa chỉ này thuộc một cụm khác. Nếu cụm đã được tạo lại, hãy " +
     "khởi động lại hoặc nạp lại trình giám sát để chuyển sang cụm mới.",
   repair_node: "Sửa chữa nút {node}. Nếu lệnh kết thúc với mã 5, hãy đọc mục 'kho repair exits " +
