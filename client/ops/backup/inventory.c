@@ -195,20 +195,42 @@ int inventory_judge(struct inventory *inventory, struct connection *connection, 
     return 0;
 }
 
+static bool has_dataset(const struct kho_policy *policy, uint64_t dataset)
+{
+    /* During a restore, the trash may hold what the admin has dropped to make room for it. */
+    bool restoring = policy_collection(policy, RESTORE_JOURNAL) != NULL;
+    for (size_t i = 0; i < policy->collection_count; i++) {
+        const struct kho_collection_info *one = &policy->collections[i];
+        if (one->dataset == dataset &&
+            (collection_in_use(one) ? one->kind == KHO_COLLECTION_ORDINARY
+                                    : one->state == KHO_COLLECTION_TRASHED && !restoring))
+            return true;
+    }
+    return false;
+}
+
+/* Returns true if any of the cluster's maps in the directory has the data set. That is the only
+ * trace of a collection that was dropped before its first backup, and has left the trash. */
+static bool has_listed(const struct inventory *inventory, const uint8_t *cluster, uint64_t dataset)
+{
+    bool found = false;
+    for (size_t i = 0; !found && i < inventory->source_count; i++) {
+        const struct policy_source *source = &inventory->sources[i];
+        struct kho_policy policy = {0};
+        found = memcmp(source->cluster, cluster, sizeof source->cluster) == 0 &&
+                policy_from_map(source->bytes, source->len, &policy) == 0 &&
+                has_dataset(&policy, dataset);
+        policy_fini(&policy);
+    }
+    return found;
+}
+
 const struct inventory_head *inventory_decider(const struct inventory *inventory, uint64_t dataset)
 {
     for (size_t h = 0; h < inventory->head_count; h++) {
         const struct inventory_head *head = &inventory->heads[h];
-        /* During a restore, the trash may hold what the admin has dropped to make room for it. */
-        bool restoring = policy_collection(&head->policy, RESTORE_JOURNAL) != NULL;
-        for (size_t i = 0; i < head->policy.collection_count; i++) {
-            const struct kho_collection_info *one = &head->policy.collections[i];
-            if (one->dataset == dataset &&
-                (collection_in_use(one) ? one->kind == KHO_COLLECTION_ORDINARY
-                                        : one->state == KHO_COLLECTION_TRASHED && !restoring))
-                return head;
-        }
-        if (has_written(inventory, head->cluster, dataset))
+        if (has_dataset(&head->policy, dataset) || has_written(inventory, head->cluster, dataset) ||
+            has_listed(inventory, head->cluster, dataset))
             return head;
     }
     return NULL;

@@ -271,6 +271,22 @@ def test_dropped_renamed_and_unsaved_collections(old, new):
     assert len(records(target, "drafts")) == 10 and target.reads("drafts") == 10, "its grants were dropped"
 
 
+def test_collection_that_a_later_cluster_dropped_before_its_first_backup_stays_dropped(old, new):
+    old.create("drafts")
+    old.back_up()
+    second = new()
+    second.restore()
+    second.kho("collection", "drop", "drafts", "--yes")
+    second.back_up()
+    second.kho("trash", "empty", "drafts", "--yes")
+    second.back_up()
+
+    third = new()
+    assert third.restore() == {"people": "copy", "drafts": "dropped"}
+    third.restore("drafts")
+    assert len(records(third, "drafts")) == 10 and third.reads("drafts") == 10, "its grants were dropped"
+
+
 def test_killed_restore_resumes_and_nothing_expires_or_is_backed_up_meanwhile(old, new):
     old.kho("collection", "set", "people", "--retention", "1s", "--yes")
     old.create("second", count=1)
