@@ -133,6 +133,8 @@ static int settings_apply(struct map_update_parts *parts, struct map_collection 
         collection->state = settings->state;
         if (map_collection_is_current(collection) && dataset_has_other_current(parts, collection))
             return KHO_ECOLLECTIONEXISTS;
+        if (before.state == KHO_COLLECTION_MIRRORED && settings->state == KHO_COLLECTION_LIVE)
+            dataset_end_mirroring(parts);
     }
     if ((which & KHO_SET_QUOTA) != 0)
         collection->quota_bytes = settings->quota_bytes;

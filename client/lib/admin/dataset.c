@@ -174,6 +174,15 @@ void dataset_rename(struct map_update_parts *parts, struct map_collection *colle
     collection->was_mirrored = false;
 }
 
+void dataset_end_mirroring(struct map_update_parts *parts)
+{
+    for (uint32_t i = 0; i < parts->parts.collection_count; i++)
+        if (parts->collections[i].state == KHO_COLLECTION_MIRRORED)
+            return;
+    for (uint32_t i = 0; i < parts->parts.collection_count; i++)
+        parts->collections[i].was_mirrored = false;
+}
+
 /* If the collection `deleted` was the last of its data set, this names the ledgers after it. */
 static void ledgers_mark(struct map_update_parts *parts, const struct map_collection *deleted)
 {

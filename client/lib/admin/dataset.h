@@ -19,6 +19,9 @@ int dataset_add(struct map_update_parts *parts, const struct map_collection *set
  * that has the name now, or NULL. The caller drops it afterwards. */
 void dataset_rename(struct map_update_parts *parts, struct map_collection *collection,
                     const char *name, const struct map_collection *holder, bool take_over);
+/* Call this when a mirror's copy has become LIVE. If it was the last, the copies in the trash count
+ * as promoted too. Otherwise their later promotion would apply the source's outdated policy. */
+void dataset_end_mirroring(struct map_update_parts *parts);
 /* Moves a collection to the trash. Removes it from the map instead if `permanently` is set, or if
  * it is FILLING or already in the trash. That invalidates all pointers to collections. */
 void dataset_drop(struct client *client, struct map_update *change, struct map_update_parts *parts,
