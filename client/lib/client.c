@@ -384,7 +384,9 @@ static void client_release_delivered(struct client *client)
 static int client_precise_status(const struct client *client, int status)
 {
     int refusal = 0;
-    if (status == KHO_EUNAVAILABLE || status == KHO_EAUTHORITYUNREACHABLE)
+    /* A client that the nodes refuse gets no new map, so it may not know the collection either. */
+    if (status == KHO_EUNAVAILABLE || status == KHO_EAUTHORITYUNREACHABLE ||
+        status == KHO_ENOCOLLECTION)
         refusal = client_has_map(client) ? nodes_refusal(client) : seeds_refusal(client);
     else if (status == KHO_EDEADLINE && !client_has_map(client))
         refusal = seeds_refusal(client);

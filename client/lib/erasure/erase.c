@@ -368,13 +368,11 @@ static int survey_ended(const struct client *client, struct erasure_call *call)
 {
     if (some_shard_has(call, KHO_EDENIED))
         return KHO_EDENIED;
-    if (!call->started && call->items.count > 0 && call->request.ledger == 0)
-        return ERASE_LEDGER;
-    if (boundaries_plan(client, call))
-        return ERASE_LIST;
-    if (call->started)
-        return ERASE_DONE;
-    return KHO_EUNAVAILABLE;
+    if (!boundaries_plan(client, call))
+        return call->started ? ERASE_DONE : KHO_EUNAVAILABLE;
+    /* A ledger counts as missing only now, because a client without responses has an old map. */
+    bool lacks_ledger = !call->started && call->items.count > 0 && call->request.ledger == 0;
+    return lacks_ledger ? ERASE_LEDGER : ERASE_LIST;
 }
 
 static int recording_ended(struct client *client, struct erasure_call *call)

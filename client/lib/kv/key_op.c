@@ -216,6 +216,8 @@ static int key_op_precise_status(const struct client *client, const struct key_o
 {
     if (!client_has_map(client) && (status == KHO_EUNAVAILABLE || status == KHO_EDEADLINE))
         return seeds_refusal(client) != 0 ? seeds_refusal(client) : status;
+    if (status == KHO_ENOCOLLECTION && client_has_map(client) && nodes_refusal(client) != 0)
+        return nodes_refusal(client); /* the client gets no new map, which may have the name */
     if ((status != KHO_EUNAVAILABLE && status != KHO_EDAMAGED) || key_op->phase < KEY_OP_QUERY ||
         key_op->replica_ops == NULL)
         return status;
