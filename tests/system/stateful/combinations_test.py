@@ -108,6 +108,16 @@ REGRESSIONS = {
     "a partial restore does not hide the other collections from later ones":
         "hold case orders 1; back_up; lose; restore people latest; back_up; lose; restore_cluster",
     "a returning node does not make the map look outdated": "stop main c; revoke_grant tax people; start main",
+    "a revoked eraser is told so even if its map has no ledger":
+        "grant dpo orders read; revoke_certificate tax; mirror; promote; erase tax orders 1",
+    "a revoked service is told so even if its map lacks the collection":
+        "revoke_certificate tax; back_up; lose; restore people 1; erase tax people 2; write tax people 1/a",
+    "a copy that was dropped before the promotion comes back writable":
+        "mirror; drop people; mirror; promote; undrop people; grant tax people write",
+    "a mirror withdraws a grant on a hold":
+        "hold case people 1; grant tax case read; mirror; promote; mirror; revoke_grant tax case; mirror",
+    "a collection from before a failover becomes the latest backup only on request":
+        "back_up; mirror; promote; back_up; mirror; promote; undrop people; back_up; back_up",
     "a wider grant is no withdrawal": "stop main b; grant tax people write",
     "a mirror withdraws a narrowed grant and keeps a widened one":
         "mirror; promote; mirror; grant tax people list; grant registry people list; mirror",

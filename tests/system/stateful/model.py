@@ -55,6 +55,12 @@ class Collection:
     identity: int = 0  # the step that has created this collection
     source: tuple = None  # for a mirror's copy, the identities of its source's site and collection
 
+    def repeat_withdrawals(self, before, now):
+        """Removes each grant that the source of this copy has removed or narrowed."""
+        for service, rights in before.grants.items():
+            if implied(rights) - implied(now.grants.get(service, "")):
+                self.grants.pop(service, None)
+
 
 @dataclass
 class Site:
@@ -126,6 +132,7 @@ class Site:
 @dataclass
 class Backups:
     points: dict = field(default_factory=dict)  # a list of collections per name, with point 1 first
+    writers: dict = field(default_factory=dict)  # per name, the identity of the site that wrote the latest point
     policy: Site = None  # the newest, with the records of its holds
     policies: dict = field(default_factory=dict)  # per name, the newest whose cluster has had it or its holds
     ledger: set = field(default_factory=set)
@@ -232,8 +239,15 @@ class Model:
 
     # --- Backups ----------------------------------------------------------------------------------
 
+    def backup_is_refused(self):
+        """Tells whether an undrop has brought back a collection that the other site's backups have replaced."""
+        return any(point.identity == collection.identity and self.backups.writers[name] != self.main.identity
+                   for name, collection in self.main.collections.items()
+                   for point in self.backups.points.get(name, ()))
+
     def back_up(self):
         for name, collection in self.main.collections.items():
+            self.backups.writers[name] = self.main.identity
             self.backups.points.setdefault(name, []).append(deepcopy(collection))
         self.backups.policy = deepcopy(self.main)
         for name in NAMES:
@@ -337,12 +351,12 @@ class Model:
             copy = spare.collections[name]
             copy.records, copy.settings = dict(original.records), dict(original.settings)
             if spare.offered and name in spare.offered.collections:
-                for service, rights in spare.offered.collections[name].grants.items():
-                    if implied(rights) - implied(original.grants.get(service, "")):
-                        copy.grants.pop(service, None)
+                copy.repeat_withdrawals(spare.offered.collections[name], original)
         for case, hold in main.holds.items():
             if case not in spare.holds:
                 spare.holds[case] = dataclasses.replace(hold, grants={})
+            elif spare.offered and case in spare.offered.holds:
+                spare.holds[case].repeat_withdrawals(spare.offered.holds[case], hold)
         for case in main.released.keys() & spare.holds.keys():
             spare.released[case] = spare.holds.pop(case)
         for name in NAMES:

@@ -24,6 +24,7 @@ NODES = "a", "b", "c"
 NODE_OPTIONS = "--memory", "128M", "--busy-poll-us", "0"
 UNTIL = "2090-01-01"
 PROBE = "9/probe"  # a key that never has a record
+REFUSED = 6  # the exit code of EFOREIGN
 NUMBERS = {"off": None, SHORT_RETENTION: 1, "5y": 157788000, "1d": 86400, "9d": 9 * 86400, "20G": 20 << 30}
 
 
@@ -273,10 +274,8 @@ class World:
         return self.main.call(party, lambda client: client.delete(name, key))
 
     def erase(self, party, name, subject):
-        outcome = self.main.call(
+        return self.main.call(
             party, lambda client: (client.erase_groups if subject in GROUPS else client.erase)(name, [subject]))
-        # A revoked service may lack the right too, and no guide says which of the two refusals it gets.
-        return "ECERTREVOKED" if outcome == "EDENIED" and party in self.model.main.revoked else outcome
 
     def expire(self):
         time.sleep(max(0, self.written_at + NUMBERS[SHORT_RETENTION] + 1.1 - time.monotonic()))
@@ -310,7 +309,11 @@ class World:
                             *(["--take-over"] if name in self.model.main.collections else []))
 
     def back_up(self):
-        return self.command("backup", "backups", *self.key, party=self.job("backup"))
+        words, party = ("backup", "backups", *self.key), self.job("backup")
+        if self.model.backup_is_refused():
+            same("the backup of an outdated collection", self.command(*words, party=party), REFUSED)
+            words += ("--accept-new",)
+        return self.command(*words, party=party)
 
     def restore(self, name, point, *options):
         return self.command("restore", "backups", name, *options, *self.key, "--yes",
