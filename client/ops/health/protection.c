@@ -8,7 +8,7 @@
 #include "client/ops/cluster/rules.h"
 #include "client/ops/health/snapshot.h"
 
-enum { MIRROR_LAG_MS = 5 * 60 * 1000 };
+enum { MIRROR_LAG_MS = 5 * 60 * 1000, SETUP_MS = 60 * 60 * 1000 };
 
 static const struct {
     const char *key;  /* the subject follows it */
@@ -85,6 +85,7 @@ void protections_list(struct snapshot *snapshot, const struct kho_map *map)
         }
     }
     note_grants(snapshot, map);
+    snapshot->map_changed_at_ms = map->changed_ms;
 }
 
 /* --- Reports and waivers ---------------------------------------------------------------------- */
@@ -152,6 +153,8 @@ bool protection_is_waived(const struct snapshot *snapshot, const char *key)
 /* What the cluster shows about the protections that it relies on. */
 struct reliance {
     bool backups;       /* some collection has a backup, or a grant for one */
+    bool mirrors;       /* some collection is mirrored to another cluster */
+    bool settled;       /* it is not a local cluster, and its map is older than SETUP_MS */
     bool production;    /* other machines can reach it, so it is not just a trial */
     bool retention;     /* some collection relies on the repair daemon to delete its old records */
     bool audit_blocked; /* see protections_judge() */
@@ -166,20 +169,25 @@ static enum severity severity_of_missing(const struct snapshot *snapshot,
 {
     const struct snapshot_collection *collection =
         snapshot_collection(snapshot, protection->subject);
+    bool empty = collection != NULL && snapshot->has_contents && collection->contents.records == 0;
     switch (protection->kind) {
     case PROTECTION_BACKUP:
-        if (snapshot->has_contents && collection->contents.records == 0)
+        if (empty)
             return SILENT;
         return reliance->backups ? LAPSE : reliance->production ? WARNING : SILENT;
     case PROTECTION_MIRROR:
         /* A grant alone may be left from a mirror that was ended on purpose. */
         if (protection->mute || collection->state == KHO_COLLECTION_MIRRORED)
             return LAPSE;
-        return protection->granted ? WARNING : SILENT;
+        return protection->granted || (reliance->mirrors && !empty) ? WARNING : SILENT;
     case PROTECTION_AUDIT:
-        return reliance->audit_blocked ? LAPSE : reliance->production ? WARNING : SILENT;
+        if (reliance->audit_blocked || reliance->settled)
+            return LAPSE;
+        return reliance->production ? WARNING : SILENT;
     case PROTECTION_REPAIR:
-        return reliance->production || reliance->retention ? WARNING : SILENT;
+        if (!reliance->production && !reliance->retention)
+            return SILENT;
+        return reliance->settled && (reliance->backups || reliance->retention) ? LAPSE : WARNING;
     default:
         return SILENT;
     }
@@ -254,9 +262,15 @@ static void judge(struct snapshot *snapshot, const struct protection *protection
 void protections_judge(struct snapshot *snapshot, bool audit_blocked)
 {
     struct reliance reliance = {.audit_blocked = audit_blocked};
-    LIST_EACH (one, snapshot->protections)
+    LIST_EACH (one, snapshot->protections) {
         reliance.backups |=
             one->kind == PROTECTION_BACKUP && !one->waived && protection_in_use(one);
+        reliance.mirrors |=
+            one->kind == PROTECTION_MIRROR && !one->waived && one->report.started_at_ms != 0 &&
+            snapshot_collection(snapshot, one->subject)->state == KHO_COLLECTION_LIVE;
+    }
+    reliance.settled = snapshot->local_dir == NULL &&
+                       snapshot->taken_at_ms > snapshot->map_changed_at_ms + SETUP_MS;
     reliance.production = address_scope(snapshot->nodes.items[0].address) != ADDRESS_LOOPBACK;
     LIST_EACH (collection, snapshot->collections)
         reliance.retention |= collection->expires;

@@ -146,6 +146,27 @@ def test_status_page_and_alerts_show_every_dead_job(clusters, cluster):
     status_later(cluster, 0)
 
 
+def test_jobs_that_never_ran_lapse_after_the_setup(cluster):
+    status_later(cluster, 0)
+    cluster.kho("auditor", "add", "main")
+    cluster.kho("collection", "create", "sessions", "--retention", "30d")
+    assert findings(snapshot(cluster)) == [], "the admin is still setting the cluster up"
+    assert findings(status_later(cluster, 8)) == ["audit_lapsed audit/main", "repair_lapsed job/repair"]
+
+
+def test_collection_that_the_mirror_leaves_out_gets_a_warning(clusters, cluster):
+    spare = clusters.loopback("b")
+    spare.kho("collection", "drop", "records", "--permanent", "--yes")
+    for one in cluster, spare:
+        one.kho("collection", "create", "permits")
+        one.kho("put", "permits", "k", "v")
+    cluster.kho("mirror", "records", "--to", spare.cluster, "--once")
+    assert findings(snapshot(cluster), "warnings") == ["mirror_lapsed mirror/permits", "no_auditor"]
+    assert findings(snapshot(spare), "warnings") == ["no_auditor"]
+    cluster.kho("waive", "mirror/permits")
+    assert findings(snapshot(cluster), "warnings") == ["no_auditor"]
+
+
 def test_backup_job_reports_a_damaged_backup(cluster):
     cluster.kho("backup", path("backup"), "--unencrypted")
     with open(path("backup", "records.000001.full"), "r+b") as file:
