@@ -63,6 +63,17 @@ def test_repair_finishes(remote):
     remote.kho("verify")
 
 
+def test_rebalance_finishes(clusters, remote):
+    port, = free_ports(1)
+    new = clusters.member("d", "10.77.0.254:%d" % port).start()
+    remote.afar("node", "replace", "c", "d", new.address)
+    remote.kho("verify")
+
+
+def test_hold_finishes(remote):
+    remote.afar("hold", "add", "case-1", "records")
+
+
 def test_mirror_finishes(clusters, remote):
     spare = clusters.of([clusters.member(name, "10.77.0.254:%d" % port)
                          for name, port in zip("def", free_ports(3))], "other")
