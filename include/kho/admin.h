@@ -642,7 +642,9 @@ struct kho_node_change {
     unsigned weight; /* if 0, ADD uses 100, and REPLACE and SET keep the weight */
     /* For SET_AUTHORITY: declares that the current authority is permanently lost. The new map is
      * sent directly to the other nodes, without being committed by that authority. If the old
-     * authority is in fact still running, the two may commit conflicting maps. */
+     * authority is in fact still running, the two may commit conflicting maps.
+     * For DRAIN and REMOVE: until this client is closed, a draining node that is unreachable does
+     * not count towards the majority that must accept a map. The authority must still commit. */
     int force;
     int plan; /* if set, only report what the change would do */
     /* The most partitions to move in one round; 0 selects as many as fit in a map. */

@@ -118,7 +118,7 @@ static int undrain_run(const struct args *args)
 
 static int remove_run(const struct args *args)
 {
-    struct kho_node_change wanted = {.verb = KHO_NODE_REMOVE};
+    struct kho_node_change wanted = {.verb = KHO_NODE_REMOVE, .force = args_flag(args, "force")};
     return run(args, &wanted, "removed");
 }
 
@@ -261,9 +261,10 @@ static const struct option_spec join_options[] = {
 static const struct option_spec plan_options[] = {PLAN, MAX_RATE_OPTION, {NULL, NULL, NULL}};
 static const struct option_spec select_options[] = {
     MACHINE_OPTION, PLAN, MAX_RATE_OPTION, {NULL, NULL, NULL}};
-static const struct option_spec drain_options[] = {
+static const struct option_spec leave_options[] = {
     MACHINE_OPTION,
-    {"force", NULL, "Proceed if one of the nodes is the map authority, and is permanently lost."},
+    {"force", NULL,
+     "Proceed without permanently lost nodes that are the majority or the map authority."},
     PLAN,
     MAX_RATE_OPTION,
     {NULL, NULL, NULL},
@@ -314,7 +315,7 @@ const struct command command_node_drain = {
     .examples = "kho node drain d --plan\n"
                 "kho node drain d1 d2 --max-rate 200M\n"
                 "kho node drain --machine 10.0.0.4 --force",
-    .options = drain_options,
+    .options = leave_options,
     .words_min = 1,
     .words_max = -1,
     .run = drain_run,
@@ -340,7 +341,7 @@ const struct command command_node_remove = {
         "A node that is unreachable is removed too, but its data directory then keeps every new "
         "receipt open; see 'kho help node destroyed'.",
     .examples = "kho node remove d",
-    .options = select_options,
+    .options = leave_options,
     .words_min = 1,
     .words_max = -1,
     .run = remove_run,

@@ -119,6 +119,7 @@ struct client {
         bool answered;    /* a node has reported a clock in the current relay */
     } clocks;
     bool has_written;           /* this client has proposed a write at least once */
+    bool draining_lost;         /* an admin has declared unreachable, draining nodes lost */
     uint64_t change_serial;     /* identifies the maps that this client proposes */
     struct kho_id lease_holder; /* our identity as a lease holder; zero until first needed */
     uint32_t default_deadline_ms;

@@ -194,7 +194,8 @@ bool map_update_node_lost(struct client *client, const struct map_update *update
         return false;
     map_node(&client->map, index, &node);
     return (int)index == update->lost_authority ||
-           name_list_contains(update->lost_names, node.name);
+           name_list_contains(update->lost_names, node.name) ||
+           (client->draining_lost && node.state == MAP_NODE_DRAINING);
 }
 
 /* Returns true if the current map is certainly a successor of the pushed map, and so contains the
@@ -240,7 +241,8 @@ static void map_update_distribute_responded(struct client *client, struct map_pu
     for (uint32_t i = 0; has_successor && i < push->node_count; i++)
         holders += push->nodes[i].ended && push->nodes[i].status == KHO_EEPOCHOLD;
     uint32_t voters = push->target_count;
-    bool has_lost_nodes = update->lost_authority >= 0 || update->lost_names != NULL;
+    bool has_lost_nodes =
+        update->lost_authority >= 0 || update->lost_names != NULL || client->draining_lost;
     for (uint32_t i = 0; has_lost_nodes && i < push->node_count; i++)
         voters -= push->nodes[i].ended &&
                   map_update_node_lost(client, update, i, push->nodes[i].status, now);

@@ -181,9 +181,13 @@ static int machine_match(const struct kho_map_node *node, const char *word)
 static void add_machine(const struct kho_map *map, const char *word, struct node_names *names)
 {
     struct kho_map_node node, found = {.machine = 0};
+    uint64_t first_id = 0;
+    bool ids_differ = false; /* clones of one image share an id, so their addresses decide */
     int best = 0;
     for (uint32_t i = 0; i < map->node_count; i++) {
         kho_map_node(map, i, &node);
+        first_id = i == 0 ? node.machine : first_id;
+        ids_differ |= node.machine != first_id;
         if (machine_match(&node, word) > best) {
             best = machine_match(&node, word);
             found = node;
@@ -193,8 +197,9 @@ static void add_machine(const struct kho_map *map, const char *word, struct node
         *ARRAY_PUSH(names->items, names->count) = abort_if_null(strdup(word));
     for (uint32_t i = 0; best > 0 && i < map->node_count; i++) {
         kho_map_node(map, i, &node);
-        if (node.machine != 0 && found.machine != 0 ? node.machine == found.machine
-                                                    : strcmp(node.address, found.address) == 0)
+        if ((ids_differ || best == 2) && node.machine != 0 && found.machine != 0
+                ? node.machine == found.machine
+                : strcmp(node.address, found.address) == 0)
             *ARRAY_PUSH(names->items, names->count) = abort_if_null(strdup(node.name));
     }
 }

@@ -127,9 +127,14 @@ static int describe_status(struct rebalance *rebalance, const struct kho_node_ch
                 "node %s or a majority of the nodes is unreachable; if nodes are permanently "
                 "lost, see 'kho help cluster set-authority'",
                 name);
-        return ops_fail(error, rc,
-                        "a required node is unreachable; see 'kho status --why', and run the same "
-                        "command to resume when it is back");
+        ops_fail(error, rc,
+                 "a required node is unreachable; see 'kho status --why', and run the same "
+                 "command to resume when it is back");
+        if ((wanted->verb == KHO_NODE_DRAIN || wanted->verb == KHO_NODE_REMOVE) && !wanted->force &&
+            rebalance->rounds == 0)
+            ops_detail(error, "a change of the map needs a majority of the nodes; if those that "
+                              "you named are permanently lost, run the same command with --force");
+        return rc;
     default:
         /* Errors of the kernel and of the resolver come from the connection to the new address. */
         if (wanted->address != NULL && (kho_error_name(rc) == NULL || rc == KHO_ERESOLVE ||

@@ -117,9 +117,14 @@ static int replace_lost_authority(const struct rebalance *rebalance,
     if (!authority_is_drained(connection->client, drain) ||
         !authority_successor(connection->client, drain, &node))
         return 0;
+    /* The other nodes are lost with the authority, and may be the majority. */
+    char *lost = NULL;
+    for (; drain != NULL && connection->refresh_error != 0; drain = drain->next)
+        name_list_add(&lost, drain->name);
     const struct kho_node_change change = {
-        .verb = KHO_NODE_SET_AUTHORITY, .name = node.name, .force = 1};
+        .verb = KHO_NODE_SET_AUTHORITY, .name = node.name, .force = 1, .lost = lost};
     int rc = node_change_run(&handover, change, error);
+    free(lost);
     if (rc == 0)
         connection_refresh(connection);
     return rc;
@@ -132,8 +137,10 @@ static int remove_each(struct rebalance *rebalance, const struct kho_node_change
     bool unchanged = true;
     int rc = 0;
     for (const struct kho_node_change *one = wanted; rc == 0 && one != NULL; one = one->next) {
-        const struct kho_node_change removal = {
-            .verb = KHO_NODE_REMOVE, .name = one->name, .plan = wanted->plan};
+        const struct kho_node_change removal = {.verb = KHO_NODE_REMOVE,
+                                                .name = one->name,
+                                                .force = wanted->force,
+                                                .plan = wanted->plan};
         rc = node_change_run(rebalance, removal, error);
         unchanged &= rebalance->unchanged;
     }
@@ -155,20 +162,18 @@ int node_change_run(struct rebalance *rebalance, struct kho_node_change wanted,
     if (wanted.verb == KHO_NODE_REBALANCE)
         connection_node_stat(connection, "", STAT_epoch, MACHINES_QUERY_MS);
     int rc = check_nodes(rebalance, &wanted, error);
-    if (rc == 0 && wanted.force && wanted.verb == KHO_NODE_SET_AUTHORITY) {
+    if (rc == 0 && wanted.force && wanted.verb == KHO_NODE_SET_AUTHORITY)
         rc = authority_check_force(connection, &wanted, rebalance->observer, error);
-    } else if (rc == 0 && wanted.force && !wanted.plan) {
+    else if (rc == 0 && wanted.force && !wanted.plan)
         rc = replace_lost_authority(rebalance, &wanted, error);
-        wanted.force = 0;
-    }
     if (rc != 0)
         return rc;
     bool replacement_in_map = wanted.replacement != NULL && !keeps_name &&
                               topology_has_node(connection->client, wanted.replacement);
     rc = rebalance_run(rebalance, &wanted);
-    /* With `force` the admin has declared the authority lost, so nobody can confirm the map, and
-     * errors that depend on the map are reported as they are. */
-    if (!wanted.force)
+    /* If the admin has declared the authority lost, nobody can confirm the map, and errors that
+     * depend on the map are reported as they are. */
+    if (!wanted.force || (wanted.verb != KHO_NODE_SET_AUTHORITY && !wanted.plan))
         rc = connection_final_status(connection, rc);
     if (rc == 0 && wanted.plan && !wanted.force)
         rc = connection_plan_status(connection, rebalance->observer);

@@ -127,3 +127,30 @@ def test_drain_of_one_dead_disk_names_the_other(clusters):
     cluster.kho("node", "remove", "d1", "d2", within=60)
     assert held(cluster) == {"a1": 64, "b1": 64, "c1": 64}
     assert cluster.kho("get", "records", "key").out == b"value"
+
+
+@pytest.mark.parametrize("names", ["a1 a2 a3 a4 b1 c1 d1", "b1 c1 d1 a1 a2 a3 a4"])
+def test_dead_server_with_most_nodes_is_drained(clusters, names):
+    """The first node is the map authority."""
+    cluster = servers(clusters, names)
+    cluster.kho("put", "records", "key", "value")
+    for member in cluster.members:
+        if member.name.startswith("a"):
+            member.kill()
+    cluster.kho("put", "records", "later", "value")
+    drain = ("node", "drain", "--machine", "srv-a", *UNLIMITED)
+    assert "same command with --force" in cluster.kho(*drain, "--deadline", "3s", expect=None, within=60).text
+    cluster.kho(*drain, "--force", within=120)
+    cluster.kho("node", "remove", "--machine", "srv-a", "--force", within=60)
+    assert held(cluster) == {"b1": 64, "c1": 64, "d1": 64}
+    assert [cluster.kho("get", "records", key).out for key in ("key", "later")] == [b"value"] * 2
+    cluster.kho("verify")
+
+
+def test_clones_of_one_image_are_selected_by_their_addresses(clusters):
+    hosts = {"a1": 1, "a2": 1, "b1": 2, "c1": 3}
+    cluster = clusters.of([clusters.member(name, "127.0.0.%d:%d" % (host, port), options=("--machine", "clone"))
+                           for (name, host), port in zip(hosts.items(), free_ports(4))], partitions=64)
+    for word in "127.0.0.1", "a2":
+        answer = cluster.kho("node", "ok-to-stop", "--machine", word, "--json", expect=None).json()
+        assert answer["nodes"] == ["a1", "a2"]

@@ -318,6 +318,8 @@ int client_change_membership(struct client *client, const struct kho_node_change
         client_release(client, member);
         return rc;
     }
+    client->draining_lost |= member->force && !member->dry_run &&
+                             (member->verb == KHO_NODE_DRAIN || member->verb == KHO_NODE_REMOVE);
     return admin_call_submit(client, &member->base, &member_kind, CLIENT_MEMBER, deadline_ms,
                              context, now, ret_call);
 }

@@ -41,7 +41,7 @@ struct member {
     bool has_digests;
     struct kho_id
         lost_authority_id; /* incarnation of the map authority that `force` declares lost */
-    char lost_nodes[512];  /* comma-separated names of other nodes that are also lost */
+    char lost_nodes[2048]; /* comma-separated names of other nodes that are also lost */
     struct map_update change;
     struct kho_node_change_result result;
     /* The subject that is being contacted or edited. If the call fails, the error is about it. */
