@@ -138,12 +138,6 @@ static int apply_later_erasures(struct restore_plan *plan, struct restore_item *
     return rc;
 }
 
-static int before_switch(struct restore_plan *plan, struct restore_item *item,
-                         struct ops_error *error)
-{
-    return apply_later_erasures(plan, item, item->filled, error);
-}
-
 /* The switch stands even if this fails, so a failure is only a warning. */
 static int after_switch(struct restore_plan *plan, struct restore_item *item,
                         struct ops_error *error)
@@ -233,8 +227,8 @@ int restore_run(struct restore_plan *plan, struct ops_error *error)
         rc = for_each_item(plan, adopt, error);
     if (rc == 0)
         rc = for_each_item(plan, copy, error);
-    if (rc == 0)
-        rc = for_each_item(plan, before_switch, error);
+    for (size_t i = 0; rc == 0 && i < plan->item_count; i++)
+        rc = apply_later_erasures(plan, &plan->items[i], plan->items[i].filled, error);
     if (rc == 0)
         rc = make_live(plan, error);
     if (rc == 0 && staged)

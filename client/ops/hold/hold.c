@@ -295,14 +295,6 @@ static int source_find(struct adding *adding)
     return 0;
 }
 
-/* Deletes an incomplete copy. libkho refuses that if the copy has been sealed meanwhile. */
-static int discard(struct connection *connection, const char *name)
-{
-    struct waited_status waited = {.done = false};
-    int rc = kho_collection_delete(connection->client, name, 0, waited_status_cb, &waited);
-    return connection_await(connection, rc, &waited);
-}
-
 int hold_add(struct remote *remote, const struct hold_options *options,
              struct hold_result *ret_result, struct ops_error *error)
 {
@@ -325,7 +317,7 @@ int hold_add(struct remote *remote, const struct hold_options *options,
          hold++)
         if (!hold->complete && hold->dataset == adding.source.dataset &&
             strncmp(hold->copy, prefix, strlen(prefix)) == 0 &&
-            discard(connection, hold->copy) == 0)
+            collection_drop(connection, hold->copy, true, NULL) == 0)
             ops_warn(options->observer,
                      "this hold replaces the incomplete copy %s; if that was for other keys, add "
                      "them again",
@@ -342,8 +334,9 @@ int hold_add(struct remote *remote, const struct hold_options *options,
 
 int hold_release(struct connection *connection, const struct hold *hold, struct ops_error *error)
 {
+    /* libkho refuses to delete a copy that has been sealed meanwhile. */
     int rc = hold->complete ? state_set(connection, hold->copy, KHO_COLLECTION_TRASHED)
-                            : discard(connection, hold->copy);
+                            : collection_drop(connection, hold->copy, true, NULL);
     if (rc == 0 || connection_final_status(connection, rc) == KHO_ENOCOLLECTION)
         return 0;
     return ops_fail(error, rc, "cannot release %s: %s; run the same command again", hold->copy,
