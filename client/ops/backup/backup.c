@@ -35,6 +35,7 @@ struct backup {
     struct kho_policy policy;      /* the policy of `encoded_map`, in the same order */
     struct kho_map map;            /* a view of `encoded_map` */
     const struct catalog *catalog; /* the catalog whose lock covers the points being written */
+    int failures[KHO_COLLECTION_LEDGER + 1]; /* the latest failure of each kind, or 0 */
 };
 
 /* --- Selecting the collections ---------------------------------------------------------------- */
@@ -332,7 +333,6 @@ static int back_up(struct backup *backup, const struct kho_collection_info *coll
 static int back_up_kind(struct backup *backup, enum kho_collection_kind kind,
                         struct ops_error *error)
 {
-    int failure = 0;
     for (size_t i = 0; i < backup->policy.collection_count; i++) {
         const struct kho_collection_info *collection = &backup->policy.collections[i];
         if (collection->kind != kind || !is_selected(backup, collection))
@@ -355,17 +355,11 @@ static int back_up_kind(struct backup *backup, enum kho_collection_kind kind,
             return rc;
         if (rc == 0)
             continue;
-        failure = rc;
+        backup->failures[kind] = rc;
         backup->options->failed(backup->options->arg, error);
         if (kind == KHO_COLLECTION_ORDINARY)
             report_failure(backup, collection->name, rc);
     }
-    /* Only the job promises to copy the ledgers every minute. */
-    bool ledgers = kind == KHO_COLLECTION_LEDGER,
-         continuous = ledgers && backup->options->every_ms != 0;
-    if (kind != KHO_COLLECTION_ORDINARY)
-        (void)report(&backup->remote, ledgers ? HEALTH_KEY_LEDGERS : HEALTH_KEY_HOLDS, "",
-                     run_record_of(failure, continuous ? HEALTH_JOB_SILENT_MS : 0));
     return 0;
 }
 
@@ -490,6 +484,15 @@ int backup_run(const struct target *target, const struct backup_options *options
         rc = fetch_map(&backup, error);
     if (rc == 0)
         rc = options->rules_only ? back_up_rules(&backup, error) : back_up_all(&backup, error);
+    /* These reports come last, because they may wait long for a node. Only the job promises to copy
+     * the ledgers every minute. */
+    if (rc == 0)
+        (void)report(&backup.remote, HEALTH_KEY_LEDGERS, "",
+                     run_record_of(backup.failures[KHO_COLLECTION_LEDGER],
+                                   options->every_ms != 0 ? HEALTH_JOB_SILENT_MS : 0));
+    if (rc == 0 && !options->rules_only)
+        (void)report(&backup.remote, HEALTH_KEY_HOLDS, "",
+                     run_record_of(backup.failures[KHO_COLLECTION_HOLD], 0));
     /* A failure of the whole backup is one of each collection. */
     bool failed = rc != 0 && rc != -EBUSY && rc != KHO_ECANCELED;
     for (size_t i = 0; failed && i < backup.policy.collection_count; i++) {
