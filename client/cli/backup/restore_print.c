@@ -16,6 +16,7 @@ static const struct wording item_wordings[] = {
     [RESTORE_EMPTY] = {"empty", "it was never backed up, and is created without records", 0},
     [RESTORE_EXISTS] = {"exists", "the cluster has it, and keeps it as it is", 0},
     [RESTORE_DROPPED] = {"dropped", "the newest policy no longer has it; name it to restore it", 0},
+    [RESTORE_LEDGER] = {"ledger", "the erasures of a collection that has no backup are kept", 0},
     [RESTORE_MISSING] =
         {"missing", "it was never backed up; --allow-empty creates a collection without records",
          OPS_EUNHEALTHY},

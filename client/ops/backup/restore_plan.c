@@ -184,6 +184,26 @@ static void plan_unlisted(struct restore_plan *plan)
     }
 }
 
+/* Adds an item for each ledger that no other item brings, because its collection has no backup. */
+static void plan_ledgers(struct restore_plan *plan)
+{
+    const struct inventory *inventory = &plan->inventory;
+    for (size_t i = 0; i < inventory->catalog.count; i++) {
+        const struct point *point = &inventory->points[i].header;
+        bool covered = point->kind != KHO_COLLECTION_LEDGER ||
+                       &inventory->catalog.entries[i] !=
+                           catalog_find(&inventory->catalog, point->collection, 0);
+        for (size_t k = 0; !covered && k < plan->item_count; k++)
+            covered = plan->items[k].settings.kind == KHO_COLLECTION_ORDINARY &&
+                      plan->items[k].settings.dataset == point->dataset;
+        if (covered || inventory_latest(inventory, point->dataset) != NULL)
+            continue;
+        struct restore_item *item = item_add(plan, point->collection);
+        item->settings.dataset = point->dataset;
+        item->action = RESTORE_LEDGER;
+    }
+}
+
 static int plan_cluster(struct restore_plan *plan, struct ops_error *error)
 {
     const struct inventory *inventory = &plan->inventory;
@@ -204,6 +224,7 @@ static int plan_cluster(struct restore_plan *plan, struct ops_error *error)
                                                             .separator = -1,
                                                             .state = KHO_COLLECTION_FILLING});
     plan_unlisted(plan);
+    plan_ledgers(plan);
     want_cluster_wide(plan);
     return rc;
 }

@@ -34,6 +34,7 @@ enum restore_action {
     /* The actions below create no collection. */
     RESTORE_EXISTS,  /* the target has it, and keeps it */
     RESTORE_DROPPED, /* it has points, but the newest policy no longer has it */
+    RESTORE_LEDGER,  /* it is the ledger of a collection without points, and is only stored */
     RESTORE_MISSING, /* the newest policy has it, but it has no backup */
     RESTORE_TAKEN    /* another collection of the target has its name */
 };

@@ -118,6 +118,8 @@ REGRESSIONS = {
         "hold case people 1; grant tax case read; mirror; promote; mirror; revoke_grant tax case; mirror",
     "a collection from before a failover becomes the latest backup only on request":
         "back_up; mirror; promote; back_up; mirror; promote; undrop people; back_up; back_up",
+    "a restore keeps the ledger of a collection that was never backed up":
+        "drop orders; erase dpo orders 1/b; back_up; lose; restore_cluster; back_up; mirror; restore_cluster",
     "a wider grant is no withdrawal": "stop main b; grant tax people write",
     "a mirror withdraws a narrowed grant and keeps a widened one":
         "mirror; promote; mirror; grant tax people list; grant registry people list; mirror",
