@@ -165,7 +165,7 @@ int protection_match_holds(struct track *track)
         if (track->hold_since_ms == 0)
             track->hold_since_ms = wall_clock_ms();
         if (copy == NULL)
-            return session_create(mirror, hold->name, *hold);
+            return session_create_collection(mirror, hold->name, *hold);
         /* A hold never changes, so an interrupted copy simply gets all records again. */
         stream_open(mirror, &track->hold, hold, copy, &(struct kho_feed_cursor){{0}});
         return 0;

@@ -127,7 +127,8 @@ int session_changed(struct mirror *mirror, int status)
     return status == 0 ? SESSION_AGAIN : session_fail(mirror, &mirror->target, status);
 }
 
-int session_create(struct mirror *mirror, const char *name, struct kho_collection_info model)
+int session_create_collection(struct mirror *mirror, const char *name,
+                              struct kho_collection_info model)
 {
     struct connection *connection = session_target(mirror);
     model.name = name;

@@ -95,7 +95,8 @@ int session_changed(struct mirror *mirror, int status);
 enum { SESSION_AGAIN = 1 };
 /* These change a collection in the target, and return like session_changed(). A new collection is
  * FILLING, and has the data set and the settings of `model`. */
-int session_create(struct mirror *mirror, const char *name, struct kho_collection_info model);
+int session_create_collection(struct mirror *mirror, const char *name,
+                              struct kho_collection_info model);
 int session_set_state(struct mirror *mirror, const char *name, enum kho_collection_state state);
 int session_set_dataset(struct mirror *mirror, const char *name, uint64_t dataset);
 int session_delete(struct mirror *mirror, const char *name);

@@ -204,7 +204,7 @@ static int restart(struct track *track, const struct view *view)
     struct mirror_state *state = &track->claim.state;
     if (view->staging != NULL)
         return session_delete(mirror, view->staging_name);
-    int rc = session_create(mirror, view->staging_name, *view->source);
+    int rc = session_create_collection(mirror, view->staging_name, *view->source);
     if (rc != SESSION_AGAIN)
         return rc;
     if (view->owned && track->failure.status == 0)
