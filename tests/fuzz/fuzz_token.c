@@ -12,6 +12,8 @@
 #include "client/lib/kv/state/token.h"
 #include "client/lib/kv/state/types.h"
 
+enum { CURSOR_FORMAT = 3 };
+
 static struct client *g_client;
 static const struct kho_now g_now = {.mono_ns = 1000000000, .wall_ms = 1700000000000};
 
@@ -34,7 +36,7 @@ static void check_cursor(const uint8_t *bytes)
     int status = client_list(g_client, "people", &cursor, 10, 0, 100, NULL, g_now, &call);
     KHO_ASSERT(status == 0 || status == -EINVAL);
     bool start = memcmp(bytes, zero, sizeof zero) == 0;
-    if (!start && (bytes[13] != 2 || kho_load32(bytes) > KHO_PARTITIONS_MAX))
+    if (!start && (bytes[13] != CURSOR_FORMAT || kho_load16(bytes) > KHO_PARTITIONS_MAX))
         KHO_ASSERT(status == -EINVAL);
     if (status == 0)
         client_cancel(g_client, call, g_now);
@@ -119,7 +121,7 @@ size_t fuzz_seed(unsigned n, uint8_t *to, size_t max)
     memset(to, 0, 100);
     kho_store32(to, 3);
     to[12] = 7;
-    to[13] = 2;
+    to[13] = CURSOR_FORMAT;
     to[16 + 4] = 3;
     to[16 + 5] = (uint8_t)((n > 1) | (n > 3 ? 2 : 0) | (n > 4 ? 4 : 0));
     kho_store64(to + 16 + 8, 1700000000000ull << 20);

@@ -504,7 +504,8 @@ static size_t seed_repair(unsigned n, uint8_t *to)
     case 6:
         return seed_stream_response(to);
     default:
-        wire_principal_encode(&(struct wire_principal){"tax", KHO_ROLE_SERVICE, 2, 1, 9, 3, 4}, to);
+        wire_principal_encode(
+            &(struct wire_principal){"tax", KHO_ROLE_SERVICE, true, 2, 1, 9, 3, 4}, to);
         return WIRE_PRINCIPAL_ENTRY;
     }
 }

@@ -220,6 +220,8 @@ void store_stats(const struct store *store, uint64_t *stats)
 {
     stats[STAT_records] += store->count;
     stats[STAT_reads] += store->reads_begun;
+    stats[STAT_memory_max] += store->env->memory_max;
+    stats[STAT_durable_sequence] += store->durable;
     store_health_stats(store, stats);
 }
 const struct kho_latency *store_commit_latency(const struct store *store)

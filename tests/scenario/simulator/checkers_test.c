@@ -705,13 +705,15 @@ static void feed_step(struct listed_story *s, struct feed_check *check, char ste
     static const struct {
         uint32_t key;
         uint64_t value, counter;
-    } changes[] = {{0, 1, 10}, {1, 0, 20}, {2, 3, 10}, {0, 4, 30}, {2, 0, 20}};
+    } changes[] = {{0, 1, 10}, {1, 0, 20}, {2, 3, 10}, {0, 4, 30}, {2, 0, 20}, {1, 0, 40}};
     s->sim.now_ns += 10;
-    if (step >= 'a' && step <= 'e')
+    if (step >= 'a' && step <= 'f')
         feed_check_change(check, *part, changes[step - 'a'].key, changes[step - 'a'].value,
                           version_at(changes[step - 'a'].counter));
     else if (step == 'D' || step == 'N') /* the write of 'd' is applied, or not */
         story_op(s, 0, 4, 30, step == 'D' ? HISTORY_OK : HISTORY_NO_EFFECT);
+    else if (step == 'F') /* the delete of 'f' is applied */
+        story_op(s, 1, 0, 40, HISTORY_OK);
     else if (step == 'C' || step == 'E') /* a get returns 'c' or 'e' */
         story_get(s, 2, step == 'C' ? 3 : 0, step == 'C' ? 10 : 0);
     else if (step == '(')
@@ -739,7 +741,9 @@ static void test_feeds(void **state)
         const char *steps, *failure;
     } rows[] = {{1, "(ab,(c)C=", NULL},
                 {1, "(bc)", "misses key 0"},
-                {1, "(ac)", "misses key 1"},
+                {1, "(ac)", NULL}, /* the first round omits earlier deletes (R9.6) */
+                {1, "(ac)F(f)", NULL},
+                {1, "(ac)F()", "misses key 1"},
                 {1, "(abcD)(d)", NULL},
                 {1, "(abc)D()", "misses key 0"},
                 {1, "(abc)+D(d)<(d)", NULL},
@@ -751,7 +755,8 @@ static void test_feeds(void **state)
                 {1, "@()D(d)", NULL},
                 {1, "@()D()", "misses key 0"},
                 {2, "(a)1(bc)", NULL},
-                {2, "(a)1(b)", "misses key 2"},
+                {2, "(c)1(b)", "misses key 0"},
+                {2, "(a)1(c)F0()1()", "misses key 1"},
                 {2, "(a)1(abc)", "in the parts 0 and 1"}};
     static struct cluster without_nodes;
     (void)state;

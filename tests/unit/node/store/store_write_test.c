@@ -1,7 +1,7 @@
 /* store_write_test.c: tests that written records can be read, listed and counted, and become
  * visible in commit order. */
-#include "tests/lib/node/store_records.h"
 #include "node/store/store_internal.h"
+#include "tests/lib/node/store_records.h"
 
 #include <errno.h>
 

@@ -114,11 +114,11 @@ static void test_numbers_shown(void **state)
     shown->stats[STAT_cache_hits] = 98;
     shown->stats[STAT_disk_reads] = 2;
     shown->stats[STAT_disk_free] = 9ull << 40;
-    shown->stats[STAT_memory_bytes] = 1ull << 30;
+    shown->stats[STAT_key_room] = 1500000;
     build(node_table_usage, shown, &table);
     assert_int_equal(table.count, table.columns);
     assert_string_equal(cell(&table, "NODE"), "a");
-    assert_string_equal(cell(&table, "MEMORY"), "1.0 GiB");
+    assert_string_equal(cell(&table, "KEY ROOM"), "1,500,000");
     assert_string_equal(cell(&table, "LOG"), "3.0 GiB");
     assert_string_equal(cell(&table, "DEAD"), "25 %");
     assert_string_equal(cell(&table, "COMPACTED"), "5.0 MiB");

@@ -110,8 +110,8 @@ static void majorities(void **state)
             assert_int_equal(placements_have_quorum(placements, (replica_mask_t)set), both);
             /* Without suspects the result is the same. If all are suspect, a quorum needs every
              * replica of both placements. */
-            assert_int_equal(
-                placements_voted(placements, (replica_mask_t)set, (replica_mask_t)set), both);
+            assert_int_equal(placements_voted(placements, (replica_mask_t)set, (replica_mask_t)set),
+                             both);
             assert_int_equal(placements_voted(placements, 0, (replica_mask_t)set),
                              now == R && before == R);
         }

@@ -60,29 +60,33 @@ static void craft_twins(uint8_t twins[2][32])
     assert_true(XXH128_isEqual(XXH3_128bits(twins[0], 32), XXH3_128bits(twins[1], 32)));
 }
 
-/* A record is skipped only if its bytes are equal, and not just its content hash. */
+/* A record is skipped only if its bytes are equal, and not just its content hash. A different
+ * record is written only if it may replace the stored one. */
 static void test_crafted_value(void **state)
 {
     (void)state;
     uint8_t twins[2][32];
-    struct kho_result stored[2];
-    struct batch *batch = batch_create(NULL, 2, 0);
+    struct kho_result stored[3];
+    struct batch *batch = batch_create(NULL, 3, 0);
     craft_twins(twins);
-    for (uint8_t i = 0; i < 2; i++) {
+    for (uint8_t i = 0; i < 3; i++) {
         const struct format_record record = {
-            .key = &i, .key_len = 1, .value = twins[i], .value_len = 32};
+            .key = &i, .key_len = 1, .value = twins[i > 0], .value_len = 32};
         const struct kho_id hash = content_hash(twins[0], 32);
         batch_add(batch, &record, i);
+        batch->slots[i].may_replace = i == 1;
         stored[i] = (struct kho_result){.value = twins[0], .value_len = 32};
         memcpy(stored[i].hash, hash.bytes, sizeof hash.bytes);
     }
     for (enum batch_step step = BATCH_STAT; step <= BATCH_GET; step++) {
         assert_int_equal(batch->step, step);
-        assert_int_equal(batch_collect_waiting(batch), 2);
-        batch_apply_read_results(batch, stored, 2);
+        assert_int_equal(batch_collect_waiting(batch), 3);
+        batch_apply_read_results(batch, stored, 3);
     }
     assert_int_equal(batch->step, BATCH_PUT);
     assert_int_equal(batch->slots[0].state, SLOT_SKIPPED);
+    assert_int_equal(batch->slots[2].state, SLOT_FAILED);
+    assert_int_equal(batch->slots[2].status, KHO_ECHANGED);
     assert_int_equal(batch_collect_waiting(batch), 1);
     assert_memory_equal(batch->items[0].value, twins[1], 32);
     batch_destroy(batch);
