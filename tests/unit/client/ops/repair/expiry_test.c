@@ -7,6 +7,8 @@
 
 #include <internal/base/base.h>
 
+#include <kho/audit.h>
+
 enum { NOW_S = 1000, RETENTION_S = 100, PAGES = 2 };
 
 #define RECORD(name, written_s, expiry_s)                                                          \
@@ -30,6 +32,7 @@ static struct library {
     kho_records_cb del_cb; /* set while a delete is in flight */
     size_t del_count;
     bool first_collection;
+    const char *actor;
     char deleted[16]; /* the keys of all deletes */
 } library;
 static struct expiry expiry;
@@ -49,10 +52,18 @@ int kho_cluster_time(struct kho *client, uint64_t *ret_ms)
     return 0;
 }
 
+int kho_set_actor(struct kho *client, const char *actor)
+{
+    (void)client;
+    library.actor = actor;
+    return 0;
+}
+
 int kho_scan_open(struct kho *client, const char *collection, size_t memory_max,
                   struct kho_scan **ret_scan)
 {
     (void)client, (void)memory_max, (void)ret_scan;
+    assert_string_equal(library.actor, KHO_ACTOR_EXPIRY);
     library.first_collection = strcmp(collection, "first") == 0;
     library.pages = 0;
     return 0;
@@ -77,6 +88,7 @@ int kho_del(struct kho *client, const char *collection, const struct kho_item *i
             uint32_t deadline_ms, kho_records_cb cb, void *arg, kho_call_id *ret_call)
 {
     (void)client, (void)collection, (void)deadline_ms, (void)arg;
+    assert_string_equal(library.actor, KHO_ACTOR_EXPIRY);
     for (size_t i = 0; i < count; i++) {
         const char *key = items[i].key;
         assert_int_equal(items[i].condition, KHO_IF_VERSION);
@@ -117,6 +129,12 @@ void connection_wait(struct connection *connection, const bool *done)
     }
 }
 
+void connection_sleep(struct connection *connection, uint32_t ms)
+{
+    assert_int_equal(ms, 0);
+    uv_run(&connection->loop, UV_RUN_NOWAIT);
+}
+
 static void ignore_report(struct expiry *reporting)
 {
     (void)reporting;
@@ -140,8 +158,8 @@ static void run_pass(void)
     expiry_init(&expiry, &connection);
     assert_int_equal(expiry_start(&expiry), 0);
     connection_wait(&connection, &expiry.idle);
+    assert_null(library.actor);
     expiry_fini(&expiry);
-    uv_run(&connection.loop, UV_RUN_NOWAIT);
     assert_int_equal(uv_loop_close(&connection.loop), 0);
 }
 
