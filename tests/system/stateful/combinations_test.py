@@ -5,6 +5,7 @@ Settings:
     sequences=50   the number of sequences
     steps=30       their length
     seed=N         draws the same sequences again; 0 selects a new seed
+    part=K/N       takes only the K-th of every N sequences, so that N processes with one seed share a run
     replay=STEPS   takes only this sequence, as a failure has printed it
 """
 
@@ -32,7 +33,7 @@ def authority():
 
 @pytest.mark.timeout(0)  # Each command and each call has a deadline of its own.
 def test_random_sequences(clusters, authority, settings):
-    chosen = settings(sequences=50, steps=30, seed=0, replay="")
+    chosen = settings(sequences=50, steps=30, seed=0, part="1/1", replay="")
     if chosen.replay:
         play(clusters, authority, parse(chosen.replay))
         return
@@ -40,7 +41,9 @@ def test_random_sequences(clusters, authority, settings):
     strategies = hypothesis.strategies
     seed = chosen.seed or random.randrange(1, 2**32)
     say("seed %d" % seed)
-    beginnings, passed = {}, []
+    part, parts = map(int, chosen.part.split("/"))
+    assert 1 <= part <= parts and (parts == 1 or chosen.seed), "part=K/N needs a K from 1 to N, and a seed"
+    beginnings, drawn = {}, []
 
     @strategies.composite
     def sequences(draw):
@@ -55,15 +58,16 @@ def test_random_sequences(clusters, authority, settings):
     def check_sequence(steps):
         # Hypothesis also offers monotonous sequences, and variants of earlier ones. Those are not worth a cluster.
         hypothesis.assume(len({step[0] for step in steps}) >= min(len(steps) / 3, len(KINDS) / 2))
-        hypothesis.assume(beginnings.setdefault(tuple(steps[:4]), steps) == steps)
-        play(clusters, authority, steps)
-        passed.append(steps)
-        say("sequence %d has passed" % len(passed))
+        hypothesis.assume(beginnings.setdefault(tuple(steps[:4]), steps) == steps and steps not in drawn)
+        if len(drawn) % parts == part - 1:
+            play(clusters, authority, steps)
+            say("sequence %d has passed" % (len(drawn) + 1))
+        drawn.append(steps)
 
     check_sequence()
-    counts = collections.Counter(step[0] for steps in passed for step in steps)
+    counts = collections.Counter(step[0] for steps in drawn for step in steps)
     say("steps by kind: " + ", ".join("%s %d" % (kind, counts[kind]) for kind in KINDS))
-    assert len(passed) == chosen.sequences
+    assert len(drawn) == chosen.sequences
     if sum(counts.values()) >= LONG_RUN:
         assert [kind for kind in KINDS if not counts[kind]] == [], "every kind of step has run"
 
@@ -120,6 +124,8 @@ REGRESSIONS = {
         "back_up; mirror; promote; back_up; mirror; promote; undrop people; back_up; back_up",
     "a restore keeps the ledger of a collection that was never backed up":
         "drop orders; erase dpo orders 1/b; back_up; lose; restore_cluster; back_up; mirror; restore_cluster",
+    "a collection from before a failover is mirrored once its promoted copy is dropped":
+        "mirror; promote; mirror; promote; undrop people; mirror",
     "a wider grant is no withdrawal": "stop main b; grant tax people write",
     "a mirror withdraws a narrowed grant and keeps a widened one":
         "mirror; promote; mirror; grant tax people list; grant registry people list; mirror",

@@ -74,6 +74,7 @@ class Site:
     ledger: set = field(default_factory=set)  # of (name, subject, step)
     revoked: set = field(default_factory=set)
     down: str = None  # the node that is stopped
+    followed: dict = field(default_factory=dict)  # per name, the source of its latest copy
     offered: "Site" = None  # the source's policy, which waits for the promotion
 
     def trashed(self, name):
@@ -328,10 +329,11 @@ class Model:
     # --- The mirror -------------------------------------------------------------------------------
 
     def outdated(self):
-        """Returns the spare site's own collections that the main site lacks. The runbook says to drop
-        them when failing back."""
-        return [name for name, collection in self.spare.collections.items()
-                if name not in self.main.collections and not self._follows(collection)]
+        """Returns the spare site's own collections that an admin must drop before it becomes a mirror.
+        The main site either lacks them, or has undropped the collection that their promotion replaced."""
+        sources = {name: (self.main.identity, original.identity) for name, original in self.main.collections.items()}
+        return [name for name, collection in self.spare.collections.items() if not self._follows(collection) and
+                (name not in sources or sources[name] == self.spare.followed.get(name))]
 
     def _follows(self, collection):
         return collection.mirrored and collection.source[0] == self.main.identity
@@ -342,10 +344,10 @@ class Model:
     def mirror(self):
         main, spare = self.main, self.spare
         spare.ledger |= main.ledger
-        for name in [name for name in spare.collections if name not in main.collections]:
+        for name in [name for name in spare.collections if name not in main.collections or name in self.outdated()]:
             spare.trash.append(spare.collections.pop(name))
         for name, original in main.collections.items():
-            source = main.identity, original.identity
+            source = spare.followed[name] = main.identity, original.identity
             if name not in spare.collections or spare.collections[name].source != source:
                 spare.install(Collection(name, {}, mirrored=True, identity=self.now, source=source))
             copy = spare.collections[name]
