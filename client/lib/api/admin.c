@@ -1,5 +1,5 @@
-/* admin.c: the asynchronous calls of admin.h. Each checks its arguments and submits a call to the
- * core. async.c delivers the result. */
+/* admin.c: the asynchronous calls of admin.h and repair.h. Each checks its arguments and submits a
+ * call to the core. async.c delivers the result. */
 #include <errno.h>
 
 #include <kho/admin.h>

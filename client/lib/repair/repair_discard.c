@@ -14,8 +14,8 @@
  * needed a majority there. If the replica refuses the discard (store_discard.c), the record counts
  * as lost until a later pass.
  *
- * If an admin accepts data loss (accept_loss in admin.h), versions that may have been acknowledged
- * are discarded too, provided that all replicas were listed and none has the value.
+ * If an admin accepts data loss (accept_loss in kho/repair.h), versions that may have been
+ * acknowledged are discarded too, provided that all replicas were listed and none has the value.
  *
  * After a discard, the replica has no version of the key, and answers "unknown" for it. The
  * reconciliation that follows copies any version that the other replicas have. The next pass raises
