@@ -24,11 +24,15 @@ static bool proceed_cb(void)
 }
 
 /* Asks for confirmation, unless the restore only adds a collection or replaces one. The trash can
- * undo that. */
+ * undo that, but it cannot undo an erasure. */
 static bool is_confirmed(const struct args *args, const struct restore_plan *plan,
                          const struct restore_keys *keys)
 {
     size_t overwritten = 0;
+    for (size_t i = 0; i < plan->item_count; i++)
+        if (plan->items[i].at_stake > 0 &&
+            !confirm(args, "the restore adopts the backup's erasures of %s", plan->items[i].name))
+            return false;
     for (size_t i = 0; i < keys->count; i++)
         overwritten += keys->keys[i].action == KEY_OVERWRITE;
     if (plan->adopts_rules || (plan->options->collection == NULL && plan->policy.change_count > 0))
@@ -183,7 +187,8 @@ const struct command command_restore = {
         "the exit code is 1.\n\n"
         "Whichever point is restored, the newest policy counts, all revocations are kept, and "
         "erased records are left out. A cluster that has had the collection keeps its own policy. "
-        "The command shows its plan, and asks before it adopts a policy or overwrites a record.",
+        "The command shows its plan, and asks before it adopts a policy, overwrites a record, or "
+        "adopts erasures of records that the cluster still has.",
     .examples = "kho restore /srv/backup --key-file backup.keys\n"
                 "kho restore /srv/backup people --point 12 --take-over\n"
                 "kho restore /srv/backup people --point 12 --as people-monday\n"

@@ -77,7 +77,7 @@ static void print_key(FILE *out, const struct restored_key *key)
 void restore_print_plan(FILE *out, const struct restore_plan *plan, const struct restore_keys *keys)
 {
     const struct policy_source *source = plan->inventory.signed_by;
-    struct small_text date;
+    struct small_text date, count;
     bool shows_policy = plan->adopts_rules || plan->options->collection == NULL;
     if (shows_policy && source != NULL)
         fprintf(out, "The admin %s signed the backup's newest policy on %s.\n", source->signer.name,
@@ -94,6 +94,17 @@ void restore_print_plan(FILE *out, const struct restore_plan *plan, const struct
         print_item(out, plan, &plan->items[i]);
     for (size_t i = 0; i < keys->count; i++)
         print_key(out, &keys->keys[i]);
+    for (size_t i = 0; i < plan->item_count; i++)
+        if (plan->items[i].at_stake > 0)
+            fprintf(out,
+                    "The backup has erasures that this cluster lacks. They cover %s record%s in %s "
+                    "or its trash.\n"
+                    "This or a later restore or undrop would erase those records permanently.\n"
+                    "Either the erasures ran on another cluster, or somebody has tampered with the "
+                    "backup.\n"
+                    "To keep the records, restore the collection under an unused name with --as.\n",
+                    human_count(plan->items[i].at_stake, &count), plural(plan->items[i].at_stake),
+                    plan->items[i].name);
 }
 
 void restore_print_result(const struct restore_plan *plan, const struct restore_keys *keys)
@@ -122,12 +133,13 @@ json_t *restore_json(const struct restore_plan *plan, const struct restore_keys 
     for (size_t i = 0; i < plan->item_count; i++) {
         const struct restore_item *item = &plan->items[i];
         json_array_append_new(
-            items, json_pack("{s:s, s:s, s:s?, s:I, s:I, s:I, s:I}", "collection", item->name,
+            items, json_pack("{s:s, s:s, s:s?, s:I, s:I, s:I, s:I, s:I}", "collection", item->name,
                              "action", item_wordings[item->action].name, "replaced",
                              item->replaced[0] != '\0' ? item->replaced : NULL, "point",
                              (json_int_t)item->chain.point.number, "started_at_ms",
                              (json_int_t)item->chain.point.started_ms, "records",
-                             (json_int_t)item->records, "erased", (json_int_t)item->erased));
+                             (json_int_t)item->records, "erased", (json_int_t)item->erased,
+                             "records_at_stake", (json_int_t)item->at_stake));
     }
     for (size_t i = 0; i < keys->count; i++) {
         const struct restored_key *key = &keys->keys[i];

@@ -389,16 +389,17 @@ static int load_ledgers(struct restore_plan *plan, struct restore_item *item,
                         struct ops_error *error)
 {
     const struct inventory *inventory = &plan->inventory;
+    struct connection *connection = plan->remote.connection;
     uint64_t *datasets = NULL;
     size_t count = 0;
     note_dataset(&datasets, &count, item->settings.dataset);
     if (item->chain.last != NULL) {
-        note_dataset(&datasets, &count, ledger_dataset_of(plan->remote.connection, item->name));
+        note_dataset(&datasets, &count, ledger_dataset_of(connection, item->name));
         note_related(inventory, &item->chain.point, &datasets, &count);
     }
     int rc = 0;
     for (size_t i = 0; rc == 0 && i < count; i++) {
-        rc = ledger_load(&item->ledger, plan->remote.connection, datasets[i], error);
+        rc = ledger_load(&item->ledger, connection, datasets[i], error);
         if (rc == 0)
             rc = inventory_load_ledger(inventory, datasets[i], &item->ledger, error);
     }
@@ -407,6 +408,13 @@ static int load_ledgers(struct restore_plan *plan, struct restore_item *item,
                  "warning: %zu entries in the ledger of %s are invalid or dated in the future, and "
                  "are ignored; check this machine's clock",
                  item->ledger.refused, item->name);
+    /* Entries are unsigned, so the admin must know what they would do to the target's records. */
+    uint64_t own = item->settings.dataset;
+    uint64_t named = restore_creates(item) ? ledger_dataset_of(connection, item->name) : 0;
+    if (rc == 0 && own != 0)
+        rc = ledger_count_at_stake(&item->ledger, connection, own, &item->at_stake, error);
+    if (rc == 0 && named != 0 && named != own)
+        rc = ledger_count_at_stake(&item->ledger, connection, named, &item->at_stake, error);
     free(datasets);
     return rc;
 }

@@ -48,6 +48,7 @@ struct restore_item {
     struct kho_collection_info settings;
     struct point_chain chain; /* `last` is NULL if it has no backup */
     struct ledger ledger;     /* the union of its ledgers; empty for a hold */
+    uint64_t at_stake;        /* the target's records that adopting `ledger` would suppress */
     uint64_t records, erased; /* the results: the changes written, and those left out */
 };
 

@@ -18,6 +18,7 @@
 #include "client/ops/cluster/reserved.h"
 #include "client/ops/cluster/trash.h"
 #include "client/ops/erasure/receipt_call.h"
+#include "client/ops/policy/document.h"
 
 enum { PAGE_RECORDS = 4096, BATCH_RECORDS = 1024, NOTED_MAX = 16384 };
 
@@ -349,6 +350,32 @@ static void applying_visit(void *arg, const struct kho_result *record)
         applying_add(applying, record->key, record->key_len);
 }
 
+int ledger_count_at_stake(struct ledger *ledger, struct connection *connection, uint64_t dataset,
+                          uint64_t *count, struct ops_error *error)
+{
+    struct ledger stored = {0};
+    struct applying found = {.ledger = ledger};
+    const struct listing listing = {.visit = applying_visit, .arg = &found};
+    bool adds = false;
+    int status = ledger->count > 0 ? ledger_load(&stored, connection, dataset, error) : 0;
+    for (size_t i = 0; i < ledger->capacity; i++)
+        adds |=
+            slot_is_used(&ledger->slots[i]) && !ledger_implies(&stored, &ledger->slots[i].entry);
+    struct kho_policy policy = policy_of_cluster(connection);
+    for (size_t i = 0; status == 0 && adds && i < policy.collection_count; i++) {
+        const struct kho_collection_info *one = &policy.collections[i];
+        if (one->dataset == dataset && one->kind == KHO_COLLECTION_ORDINARY &&
+            one->state != KHO_COLLECTION_FILLING &&
+            (status = list_all(connection, one->name, listing, NULL)) != 0)
+            ops_fail(error, status, "cannot list '%s': %s", one->name, ops_strerror(status));
+    }
+    *count += found.keys.count;
+    policy_fini(&policy);
+    items_fini(&found.keys);
+    ledger_fini(&stored);
+    return status;
+}
+
 static int applying_receipt(int status, const struct kho_receipt *receipt, void *arg)
 {
     struct applying *applying = arg;
@@ -399,6 +426,9 @@ static int applying_run(struct applying *applying, struct connection *connection
 {
     struct listing listing = {.visit = applying_visit, .arg = applying, .progress.what = "ledger"};
     int status = list ? list_all(connection, name, listing, observer) : 0;
+    /* A kill could come between the deletes and the rewrite, so first tell ledger_catch_up(). */
+    if (status == 0 && !rewrite && applying->keys.count > 0)
+        (void)reserved_store(connection, HEALTH_KEY_REWRITE, "");
     if (status == 0 && (rewrite || applying->keys.count > 0))
         status = applying_erase(applying, connection, name);
     /* No receipt will remind anybody of a missed rewrite, so leave it to ledger_catch_up(). */

@@ -52,6 +52,10 @@ int ledger_load(struct ledger *ledger, struct connection *connection, uint64_t d
  * erases nothing. It needs an admin. */
 int ledger_store(const struct ledger *ledger, struct connection *connection, uint64_t dataset,
                  struct ops_error *error);
+/* If ledger_store() would add an entry to the data set, adds to *count its records, in use or in
+ * the trash, that the ledger suppresses. Otherwise it lists no records. It needs an admin. */
+int ledger_count_at_stake(struct ledger *ledger, struct connection *connection, uint64_t dataset,
+                          uint64_t *count, struct ops_error *error);
 
 /* Erases the records of the ordinary collection `name` that the ledger suppresses: it deletes them
  * with KHO_IF_NEWER, and makes the nodes rewrite their files. The same records are erased in the
@@ -63,7 +67,7 @@ int ledger_apply(struct ledger *ledger, struct connection *connection, const cha
 /* Works like ledger_apply(), for each of the data set's ordinary collections in the trash. */
 int ledger_apply_to_trash(struct ledger *ledger, struct connection *connection, uint64_t dataset,
                           const struct ops_observer *observer, struct ops_error *error);
-/* Makes all nodes rewrite their files, if one has missed the rewrite of a ledger_apply(). Call it
+/* Makes all nodes rewrite their files, if one may have missed that in a ledger_apply(). Call it
  * after each repair that has reached all nodes and collections. *seen starts zeroed, and is kept
  * between the calls. After a failure, the next call tries again. It needs an admin. */
 void ledger_catch_up(struct connection *connection, struct kho_version *seen);

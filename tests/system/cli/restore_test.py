@@ -389,6 +389,54 @@ def test_erasure_reaches_the_points_from_before_a_collection_took_over_a_name(ol
     check_left_out(new(), "elsewhere")
 
 
+def test_planted_erasures_need_confirmation(old, new):
+    def at_stake(cluster, *words):
+        plan = cluster.kho("restore", DIR, *KEY, *words, "--plan", "--json").json()
+        return [row["records_at_stake"] for row in plan["collections"]]
+
+    def check_refused(*words):
+        before = old.kho("cluster", "map", "--json").json()["epoch"]
+        text = old.kho("restore", DIR, *KEY, *words, expect=2).text
+        for part in "2 records in people", "another cluster", "tampered", "--as", "--yes":
+            assert part in text
+        assert old.kho("cluster", "map", "--json").json()["epoch"] == before
+        assert at_stake(old, *words) == [2], "the entries were not stored"
+
+    erase(old, "k/1")
+    old.back_up()
+    assert "tampered" not in old.kho("restore", DIR, "people", "--take-over", *KEY).text
+    old.kho("trash", "empty", "people", "--yes")
+    expected = records(old, "people")
+
+    say("the backup service plants the entries that a cluster of its own has made")
+    forger = new()
+    forger.restore()
+    erase(forger, "k/2", "k/3", "k/unused")
+    forger.kho("backup", "forged", *KEY)
+    for file in glob.glob(path(DIR, "kho.erased.*")):
+        os.remove(file)
+    for file in glob.glob(path("forged", "kho.erased.*")):
+        shutil.copy(file, path(DIR))
+    for words in ("people", "--take-over"), ("people", "k/4"), ():
+        check_refused(*words)
+    assert at_stake(new()) == [0], "an empty cluster has nothing to lose"
+
+    say("a copy beside the original leaves the original and its ledger alone")
+    old.kho("restore", DIR, "people", "--as", "copy", *KEY)
+    assert records(old, "copy").keys() == expected.keys() - {"k/2", "k/3"}
+    old.kho("collection", "drop", "people", "--yes")
+    check_refused("people")
+    old.kho("collection", "undrop", "people")
+    check_equal(records(old, "people"), expected, "nothing was erased")
+
+    say("once confirmed, the erasures reach the trash, and the repair daemon is told of the rewrite")
+    old.kho("stat", "kho.health", "rewrite", expect=1)
+    result, = old.kho("restore", DIR, "people", "--take-over", *KEY, "--yes", "--json").json()["collections"]
+    assert records(old, result["replaced"]).keys() == expected.keys() - {"k/2", "k/3"}
+    old.kho("stat", "kho.health", "rewrite")
+    assert at_stake(old, "people", "--take-over") == [0]
+
+
 def test_restore_warns_if_the_files_of_a_ledger_are_missing(old, new):
     erase(old, "k/2")
     old.back_up()
