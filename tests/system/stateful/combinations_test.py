@@ -126,6 +126,8 @@ REGRESSIONS = {
         "drop orders; erase dpo orders 1/b; back_up; lose; restore_cluster; back_up; mirror; restore_cluster",
     "a collection from before a failover is mirrored once its promoted copy is dropped":
         "mirror; promote; mirror; promote; undrop people; mirror",
+    "only an eraser learns that the trash has no record":
+        "erase dpo people 1; erase dpo people 2; drop people",
     "a wider grant is no withdrawal": "stop main b; grant tax people write",
     "a mirror withdraws a narrowed grant and keeps a widened one":
         "mirror; promote; mirror; grant tax people list; grant registry people list; mirror",

@@ -15,7 +15,7 @@ from certs import CA
 from harness import BIN, KHO, ROOT, Sandbox, add_cleanup, check, path, run, say
 from members import free_ports
 from model import (ADMIN, GRANTS, GROUPS, JOBS, KEYS, NAMES, OTHER_ADMIN, SERVICES, SHORT_RETENTION, Model,
-                   covers)
+                   covers, implied)
 from steps import unparse
 
 sys.path.insert(0, os.path.join(ROOT, "client", "bindings", "python", "src"))
@@ -189,7 +189,10 @@ def compare_access(cluster, site):
             collection = site.collections.get(target) or site.holds.get(target)
             rights, keys = (site.rights(service, collection), collection.records) if collection else (set(), ())
             compare_rights(cluster, service, cluster.name_of(target), rights, keys)
-        for entry in cluster.former_names:
+        for entry, former in cluster.former_names.items():
+            ruler = site.ruler(site.released[case_of(former)].name if case_of(former) else former)
+            if ruler and "erase" in implied(ruler.grants.get(service, "")) and not cluster.records(entry):
+                continue  # An erasure reaches the trash, so an eraser may learn that a key has no record there.
             check(not cluster.allows(service, entry, lambda client: [client.get(entry, key) for key in KEYS]),
                   "%s cannot read %s" % (service, entry))
     for party in *SERVICES, OTHER_ADMIN:
@@ -204,8 +207,8 @@ def compare_ledgers(cluster, site):
     found = {subjects[record.key[:32]] for name in cluster.names if name.startswith("kho.erased.")
              for page in cluster.client(ADMIN).list(name) for record in page}
     expected = {subject for _, subject, _ in site.ledger}
-    implied = {key for key in KEYS for subject in expected if covers(subject, key)}
-    same("the erasures", found - (implied - expected), expected)
+    covered = {key for key in KEYS for subject in expected if covers(subject, key)}
+    same("the erasures", found - (covered - expected), expected)
 
 
 def compare(cluster, site):
