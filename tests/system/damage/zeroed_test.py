@@ -17,7 +17,7 @@ KEYS = ["key-%d" % number for number in range(40)]
 def write_all(cluster, value):
     with open(path("in.jsonl"), "w") as file:
         file.writelines('{"id":"%s","value":"%s"}\n' % (key, value) for key in KEYS)
-    cluster.kho("import", "records", "in.jsonl")
+    cluster.kho("import", "records", "in.jsonl", "--yes")
 
 
 def zero(name, offset):
