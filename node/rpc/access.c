@@ -10,6 +10,7 @@
 
 #include "node/rpc/auditing.h"
 
+#include <internal/base/lineage.h>
 #include <internal/proto/erasure.h>
 #include <stdio.h>
 
@@ -280,6 +281,21 @@ static uint32_t rights_on_dataset(const struct conn *conn, const struct map *map
     return rights;
 }
 
+/* Returns the union of a service's rights on the copies of a data set, or else on its originals. */
+static uint32_t rights_on_relatives(const struct conn *conn, const struct map *map,
+                                    uint64_t dataset, bool copies, uint64_t now_s)
+{
+    uint32_t rights = 0;
+    for (uint32_t i = 0; (copies || !lineage_is_root(dataset)) && i < map->collection_count; i++) {
+        struct map_collection other;
+        map_collection(map, i, &other);
+        if (copies ? lineage_is_copy(other.dataset, dataset)
+                   : lineage_is_copy(dataset, other.dataset))
+            rights |= rights_on_dataset(conn, map, other.dataset, conn->purpose, now_s);
+    }
+    return rights;
+}
+
 /* A ledger has no grants of its own. An eraser adds entries, but cannot read them (R14.11). */
 static uint32_t rights_on_ledger(uint32_t on_dataset)
 {
@@ -324,20 +340,25 @@ static uint32_t rights_of_service(const struct conn *conn, const struct map *map
     struct map_collection collection;
     if (!map_find_collection(map, id, &collection))
         return 0;
+    /* A ledger applies to the copies too, so their backups and mirrors must read it (R14.13). */
     if (collection.kind == KHO_COLLECTION_LEDGER)
         return rights_on_ledger(
-            rights_on_dataset(conn, map, collection.dataset, conn->purpose, now_s));
+            rights_on_dataset(conn, map, collection.dataset, conn->purpose, now_s) |
+            (rights_on_relatives(conn, map, collection.dataset, true, now_s) & KHO_RIGHT_LIST));
     if (collection.kind == KHO_COLLECTION_HOLD && collection.state != KHO_COLLECTION_TRASHED)
         return rights_on_hold(conn, map, &collection, now_s);
     uint32_t rights = rights_granted(conn, map, id, conn->purpose, now_s);
+    uint32_t from_originals =
+        rights_on_relatives(conn, map, collection.dataset, false, now_s) & KHO_RIGHT_ERASE;
     if (collection.state == KHO_COLLECTION_LIVE || KHO_MUTATION(state_ignored))
-        return rights;
+        return rights | from_originals;
     if (collection.state == KHO_COLLECTION_MIRRORED)
         return rights & (KHO_RIGHT_READ | KHO_RIGHT_LIST);
     if (!map_collection_is_erasable(&collection))
         return 0;
     /* An erasure must reach every copy that is out of use. */
-    return rights_on_dataset(conn, map, collection.dataset, conn->purpose, now_s) & KHO_RIGHT_ERASE;
+    rights = rights_on_dataset(conn, map, collection.dataset, conn->purpose, now_s);
+    return (rights & KHO_RIGHT_ERASE) | from_originals;
 }
 
 static uint32_t rights_look_up(const struct conn *conn, const struct map *map, uint32_t collection,

@@ -28,6 +28,7 @@ static const struct wording key_wordings[] = {
     [KEY_ADD] = {"add", "the collection has no such record", 0},
     [KEY_OVERWRITE] = {"overwrite", "", 0},
     [KEY_SAME] = {"same", "the collection has the value of the backup", 0},
+    [KEY_KEPT] = {"kept", "the backup lacks this record of the group, and it stays", 0},
     [KEY_ABSENT] = {"absent", "the backup has no such record", KHO_ENOTFOUND},
     [KEY_ERASED] = {"erased", "its record was erased", KHO_ENOTFOUND},
     [KEY_EXPIRED] = {"expired", "its expiry time has passed", KHO_ENOTFOUND},
@@ -110,11 +111,15 @@ void restore_print_plan(FILE *out, const struct restore_plan *plan, const struct
 void restore_print_result(const struct restore_plan *plan, const struct restore_keys *keys)
 {
     struct small_text records, erased;
-    size_t written = 0;
-    for (size_t i = 0; i < keys->count; i++)
+    size_t written = 0, kept = 0;
+    for (size_t i = 0; i < keys->count; i++) {
         written += keys->keys[i].action <= KEY_OVERWRITE;
+        kept += keys->keys[i].action == KEY_KEPT;
+    }
     if (keys->count > 0)
         printf("restored %zu record%s\n", written, plural(written));
+    if (kept > 0)
+        printf("kept %zu record%s that the backup lacks\n", kept, plural(kept));
     for (size_t i = 0; i < plan->item_count; i++) {
         const struct restore_item *item = &plan->items[i];
         if (item->action == RESTORE_COPY)

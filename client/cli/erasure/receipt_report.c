@@ -127,10 +127,9 @@ static void print_subject(const struct kho_receipt *receipt)
                receipt->collection);
     printf("\n  covers:   what was written before %s\n", receipt_time(receipt->before_ms, &time));
     if (receipt->copy_count > 0)
-        printf(
-            "  also:     %zu older or unfinished cop%s of the collection, such as in the trash\n",
-            receipt->copy_count, receipt->copy_count == 1 ? "y" : "ies");
-    puts("  excludes: legal holds, copies restored under another name, and backup files");
+        printf("  also:     %zu cop%s of the collection, in the trash or under another name\n",
+               receipt->copy_count, receipt->copy_count == 1 ? "y" : "ies");
+    puts("  excludes: legal holds, other clusters, and backup files");
     if (superseded > 0)
         printf("  kept:     a newer record of %zu key%s\n", superseded, plural(superseded));
 }

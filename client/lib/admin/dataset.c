@@ -5,6 +5,7 @@
  * it back cannot revive a grant that was withdrawn meanwhile. */
 #include "client/lib/admin/dataset.h"
 
+#include <internal/base/lineage.h>
 #include <internal/proto/erasure.h>
 
 #include "client/lib/map/map_draft.h"
@@ -35,7 +36,8 @@ static bool dataset_is_orphaned(const struct map_update_parts *parts, uint64_t d
 }
 
 /* Returns the collection that was last dropped under this name, or else a ledger that has outlived
- * it, or NULL. It does not count if its data set continues under another name. */
+ * it, or NULL. It does not count if its data set continues under another name. Nor does a copy,
+ * because the erasures of its original must not reach unrelated records that get its name. */
 static const struct map_collection *predecessor_find(const struct map_update_parts *parts,
                                                      const char *name)
 {
@@ -50,14 +52,24 @@ static const struct map_collection *predecessor_find(const struct map_update_par
             dataset_is_orphaned(parts, other->dataset))
             ledger = other;
     }
-    return newest != NULL && !dataset_has_other_current(parts, newest) ? newest : ledger;
+    if (newest == NULL || dataset_has_other_current(parts, newest))
+        newest = ledger;
+    for (uint32_t i = 0; newest != NULL && i < parts->parts.collection_count; i++)
+        if (lineage_is_copy(newest->dataset, parts->collections[i].dataset))
+            return NULL;
+    return newest;
 }
 
+/* Merges the data set `from` into `to`. The copies of `from` become copies of `to`. */
 static void dataset_relabel(struct map_update_parts *parts, uint64_t from, uint64_t to)
 {
-    for (uint32_t i = 0; i < parts->parts.collection_count; i++)
-        if (parts->collections[i].dataset == from)
-            parts->collections[i].dataset = to;
+    for (uint32_t i = 0; from != to && i < parts->parts.collection_count; i++) {
+        uint64_t *dataset = &parts->collections[i].dataset;
+        if (*dataset == from)
+            *dataset = to;
+        else if (*dataset != to && lineage_is_copy(*dataset, from))
+            *dataset = lineage_copy_id(to, *dataset);
+    }
 }
 
 /* Returns the number of holds that have not been released. */
@@ -126,13 +138,17 @@ static void rules_inherit(struct map_update_parts *parts, struct map_collection 
     grants_move(parts, holder->id, own.id);
 }
 
-/* Returns the id for a data set that begins with this change of the map. The id that the collection
- * began with may still be in use. */
-static uint64_t dataset_new_id(const struct map_update_parts *parts, uint64_t old)
+/* Returns an unused id for a copy of `original` that begins with this change of the map. */
+static uint64_t dataset_copy_id(const struct map_update_parts *parts, uint64_t original)
 {
-    uint8_t epoch[8];
-    kho_store64(epoch, parts->parts.epoch);
-    return XXH3_64bits_withSeed(epoch, sizeof epoch, old) | 1;
+    for (uint32_t seed = (uint32_t)parts->parts.epoch;; seed++) {
+        uint64_t id = lineage_copy_id(original, map_default_dataset(&parts->parts.cluster, seed));
+        bool used = false;
+        for (uint32_t i = 0; i < parts->parts.collection_count; i++)
+            used |= parts->collections[i].dataset == id;
+        if (!used)
+            return id;
+    }
 }
 
 void dataset_rename(struct map_update_parts *parts, struct map_collection *collection,
@@ -156,7 +172,7 @@ void dataset_rename(struct map_update_parts *parts, struct map_collection *colle
         else if (previous != NULL)
             dataset_relabel(parts, collection->dataset, previous->dataset);
         else if (is_copy && comes_into_use)
-            collection->dataset = dataset_new_id(parts, collection->dataset);
+            collection->dataset = dataset_copy_id(parts, collection->dataset);
     }
     /* Only a promotion opens a mirror's copy to writers, unless it returns under another name. */
     bool is_mirrored =

@@ -1,11 +1,14 @@
 /* erase_scope.c: decides which collections an erasure covers, and which ledger records it (R14.12).
  *
- * An erasure names one collection, and covers the *copies* in its data set too. The receipt lists
- * them by id, so a later rename, drop or take-over does not change what it covers.
+ * An erasure names one collection, and covers its *copies* too: the other collections of its data
+ * set, and those of the data sets that were copied from it. The receipt lists them by id, so a
+ * later rename, drop or take-over does not change what it covers.
  *
  * A copy with another separator spreads a group's keys over all partitions, where an eraser may not
  * search. The erasure of a group is then refused, because its receipt would promise too much. */
 #include "client/lib/erasure/erasure_call.h"
+
+#include <internal/base/lineage.h>
 
 /* Finds the collection with this name, or else the one that was last dropped under it. */
 static bool collection_find(const struct map *map, const char *name, struct map_collection *ret)
@@ -27,12 +30,14 @@ static bool collection_find(const struct map *map, const char *name, struct map_
 }
 
 /* Returns true if the erasure in `named` must reach `other` too. A conditional erasure applies a
- * ledger that may come from a backup, so it must not delete from another collection in use. */
+ * ledger that may come from a backup, so it must not delete from another collection in use. A
+ * mirrored copy follows its own source. */
 static bool is_copy(const struct erasure_call *call, const struct map_collection *named,
                     const struct map_collection *other)
 {
-    return other->dataset == named->dataset && other->id != named->id &&
+    return lineage_reaches(named->dataset, other->dataset) && other->id != named->id &&
            map_collection_is_erasable(other) &&
+           !(other->dataset != named->dataset && other->state == KHO_COLLECTION_MIRRORED) &&
            !(call->conditional && map_collection_is_current(other));
 }
 
@@ -124,5 +129,6 @@ bool erasure_ledger_governs(const struct map *map, const struct receipt_claim *c
     struct map_collection ledger, collection;
     return map_find_collection(map, claim->ledger, &ledger) &&
            map_find_collection(map, id, &collection) && ledger.kind == KHO_COLLECTION_LEDGER &&
-           ledger.dataset == collection.dataset && map_collection_is_erasable(&collection);
+           lineage_reaches(ledger.dataset, collection.dataset) &&
+           map_collection_is_erasable(&collection);
 }

@@ -106,7 +106,7 @@ int erasure_resolve(const struct map *map, struct erasure_call *call);
 /* Returns true if the receipt covers every collection that a new erasure would cover in `map`, and
  * none of them has come into use since erasure_resolve(). */
 bool erasure_covers_dataset(const struct map *map, const struct erasure_call *call);
-/* Returns true if the claim's ledger belongs to the data set of the collection `id` in `map`. */
+/* Returns true if the claim's ledger applies to the collection `id` in `map`. */
 bool erasure_ledger_governs(const struct map *map, const struct receipt_claim *claim, uint32_t id);
 
 /* --- erase_keys.c ----------------------------------------------------------------------------- */

@@ -15,6 +15,7 @@
 #include <errno.h>
 
 #include <internal/base/clock.h>
+#include <internal/base/lineage.h>
 
 #include "client/ops/backup/succession.h"
 #include "client/ops/base/atomic_file.h"
@@ -53,9 +54,12 @@ static bool is_selected(const struct backup *backup, const struct kho_collection
     bool ordinary = collection->kind == KHO_COLLECTION_ORDINARY;
     bool selected =
         options->names[0] == NULL && !(ordinary && collection_is_reserved(collection->name));
-    for (size_t i = 0; !selected && options->names[i] != NULL; i++)
-        selected = ordinary ? strcmp(options->names[i], collection->name) == 0
-                            : dataset_of(backup, options->names[i]) == collection->dataset;
+    for (size_t i = 0; !selected && options->names[i] != NULL; i++) {
+        uint64_t dataset = dataset_of(backup, options->names[i]);
+        selected = collection->kind == KHO_COLLECTION_LEDGER
+                       ? lineage_reaches(collection->dataset, dataset)
+                       : collection->dataset == dataset;
+    }
     return selected && collection_in_use(collection);
 }
 
@@ -190,7 +194,8 @@ static int write_contents(struct backup *backup, FILE *out, struct point *point,
 }
 
 static const char *const DENIED[] = {
-    [KHO_COLLECTION_ORDINARY] = "access denied; ask an admin to grant list on it",
+    [KHO_COLLECTION_ORDINARY] = "access denied; ask an admin to grant list on it, or to drop it if "
+                                "it is a temporary copy, or name only the other collections",
     [KHO_COLLECTION_HOLD] = "access to this legal hold is denied; ask an admin to grant list with "
                             "the purpose 'backup' on its collection, or on the hold itself",
     [KHO_COLLECTION_LEDGER] = "access to this erasure ledger is denied; ask an admin to grant list "

@@ -8,6 +8,7 @@
 #include "client/ops/backup/inventory.h"
 
 #include <internal/base/base.h>
+#include <internal/base/lineage.h>
 
 #include "client/ops/base/memory.h"
 #include "client/ops/base/text.h"
@@ -247,7 +248,7 @@ static bool is_ledger_of(const struct inventory *inventory, const struct catalog
     for (const struct catalog_entry *entry = first; entry <= last; entry++) {
         const struct point *point = &inventory_point(inventory, entry)->header;
         readable |= point->id != 0;
-        matches |= point->kind == KHO_COLLECTION_LEDGER && point->dataset == dataset;
+        matches |= point->kind == KHO_COLLECTION_LEDGER && lineage_reaches(point->dataset, dataset);
     }
     return readable ? matches
                     : strncmp(first->collection, LEDGER_PREFIX, strlen(LEDGER_PREFIX)) == 0;

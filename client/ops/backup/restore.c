@@ -146,9 +146,9 @@ static int after_switch(struct restore_plan *plan, struct restore_item *item,
     int rc = apply_later_erasures(plan, item, item->name, error);
     /* The backup may know erasures that never ran in this cluster, as after a failover. */
     if (rc == 0 && restore_creates(item) && item->ledger.count > 0)
-        rc = ledger_apply_to_trash(&item->ledger, connection,
-                                   ledger_dataset_of(connection, item->name),
-                                   plan->options->observer, error);
+        rc = ledger_apply_to_copies(&item->ledger, connection,
+                                    ledger_dataset_of(connection, item->name),
+                                    plan->options->observer, error);
     if (rc != 0)
         ops_warn(plan->options->observer,
                  "warning: %s is restored, but repeat any erasure that ran during this command: %s",

@@ -36,14 +36,21 @@ static bool selects(const struct restore_keys *keys, const struct kho_item *want
            memcmp(wanted->key, record->key, len) == 0;
 }
 
-/* Keeps a copy of the record, unless its key has one with a higher version. */
-static void remember(struct restore_keys *keys, const struct kho_result *record)
+/* Returns the index of the record's key, or keys->count. */
+static size_t index_of(const struct restore_keys *keys, const struct kho_result *record)
 {
     size_t at = 0;
     while (at < keys->count &&
            (keys->keys[at].saved.key_len != record->key_len ||
             memcmp(keys->keys[at].saved.key, record->key, record->key_len) != 0))
         at++;
+    return at;
+}
+
+/* Keeps a copy of the record, unless its key has one with a higher version. */
+static void remember(struct restore_keys *keys, const struct kho_result *record)
+{
+    size_t at = index_of(keys, record);
     if (at == keys->count)
         (void)ARRAY_PUSH(keys->keys, keys->count);
     struct kho_result *saved = &keys->keys[at].saved;
@@ -137,6 +144,32 @@ static int compare(const struct restore_keys *keys, struct restored_key *key,
     return rc == KHO_ENOTFOUND ? 0 : rc;
 }
 
+/* Lists the live records of the group that the backup lacks. */
+static int list_kept(struct restore_keys *keys, const struct kho_item *group,
+                     struct ops_error *error)
+{
+    struct kho_request request = {.operation = KHO_OP_LIST_GROUP,
+                                  .collection = item_of(keys)->name,
+                                  .items = group,
+                                  .count = 1024};
+    int rc = 0;
+    for (bool done = false; rc == 0 && !done;) {
+        struct kho_completion page;
+        rc = remote_call(&keys->plan->remote, request, &page);
+        for (size_t i = 0; rc == 0 && i < page.count; i++) {
+            const struct kho_result *live = &page.records[i];
+            if (live->status == 0 && index_of(keys, live) == keys->count)
+                *ARRAY_PUSH(keys->keys, keys->count) = (struct restored_key){
+                    .action = KEY_KEPT,
+                    .saved = {.key = ops_copy(live->key, live->key_len), .key_len = live->key_len}};
+        }
+        done = page.done != 0;
+        request.cursor = page.next;
+        kho_completions_release(&page, 1);
+    }
+    return rc == 0 ? 0 : ops_fail(error, rc, "cannot list a group: %s", ops_strerror(rc));
+}
+
 int restore_keys_plan(struct restore_keys *keys, struct ops_error *error)
 {
     const struct restore_item *item = item_of(keys);
@@ -153,6 +186,8 @@ int restore_keys_plan(struct restore_keys *keys, struct ops_error *error)
         else
             rc = compare(keys, key, error);
     }
+    for (size_t i = 0; rc == 0 && keys->groups && i < keys->wanted_count; i++)
+        rc = list_kept(keys, &keys->wanted[i], error);
     return rc;
 }
 

@@ -10,6 +10,7 @@ enum key_action {
     KEY_OVERWRITE, /* it has another value */
     /* The actions below write nothing. */
     KEY_SAME,    /* it has the value of the backup */
+    KEY_KEPT,    /* it has a record in a wanted group that the backup lacks */
     KEY_ABSENT,  /* the backup has no record of this key or group */
     KEY_ERASED,  /* the record in the backup was erased */
     KEY_EXPIRED, /* its expiry time has passed, so writing it would delete the key's record */

@@ -9,6 +9,7 @@
 #include "client/ops/backup/restore_plan.h"
 
 #include <internal/base/base.h>
+#include <internal/base/lineage.h>
 
 #include "client/ops/base/memory.h"
 #include "client/ops/cluster/reserved.h"
@@ -324,6 +325,9 @@ static int plan_collection(struct restore_plan *plan, struct ops_error *error)
     if (listed != NULL)
         item->settings = *listed;
     item->settings.dataset = is_copy ? 0 : dataset;
+    /* A copy stays within reach of its original's erasures, unless its name has a data set. */
+    if (is_copy && ledger_dataset_of(plan->remote.connection, options->name) == 0)
+        item->settings.dataset = lineage_copy_id(dataset, remote_random_id());
     if (listed != NULL)
         item_want(plan, item, head == target_head(plan) || inventory->signed_by != NULL);
     else

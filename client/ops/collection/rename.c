@@ -87,7 +87,7 @@ static int switch_name(struct connection *connection, const struct rename *renam
                           ops_strerror(rc));
 }
 
-/* Applies the ledgers again. If the collection has left its data set, it gets a copy of the ledger.
+/* Applies the ledgers again. If the collection has joined another data set, that gets the entries.
  * The switch stands even if that fails, so a failure is only a warning. */
 static void finish_switch(struct ledger *ledger, struct connection *connection,
                           const uint64_t datasets[2], const struct rename *rename)

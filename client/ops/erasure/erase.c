@@ -70,7 +70,7 @@ static int explain_failure(const struct erase *erase, int status, bool has_recei
         return ops_fail(erase->error, OPS_EFAILED,
                         "nothing was deleted, because '%s' has a copy with another separator, in "
                         "which its groups cannot be found; name each key without --group, or ask "
-                        "an admin to remove that copy from the trash",
+                        "an admin to drop that copy and remove it from the trash",
                         name);
     case KHO_EHELD:
         return ops_fail(erase->error, status, "cannot erase in '%s': %s", name,

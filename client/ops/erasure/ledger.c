@@ -12,6 +12,7 @@
 #include <stdlib.h>
 
 #include <internal/base/clock.h>
+#include <internal/base/lineage.h>
 #include <internal/proto/erasure.h>
 
 #include "client/ops/base/memory.h"
@@ -225,16 +226,33 @@ static int items_write(const struct items *list, struct connection *connection, 
 
 /* --- Loading and storing ---------------------------------------------------------------------- */
 
-const struct kho_collection_info *ledger_find(const struct connection *connection, uint64_t dataset,
-                                              size_t index)
+static const struct kho_collection_info *find(const struct connection *connection, uint64_t dataset,
+                                              bool of_originals, size_t index)
 {
     struct kho_cluster_info info = {0};
     kho_cluster(connection->client, &info);
     for (size_t i = 0; i < info.collection_count; i++)
         if (info.collections[i].kind == KHO_COLLECTION_LEDGER &&
-            info.collections[i].dataset == dataset && index-- == 0)
+            (of_originals ? lineage_reaches(info.collections[i].dataset, dataset)
+                          : info.collections[i].dataset == dataset) &&
+            index-- == 0)
             return &info.collections[i];
     return NULL;
+}
+
+const struct kho_collection_info *ledger_find(const struct connection *connection, uint64_t dataset,
+                                              size_t index)
+{
+    return find(connection, dataset, true, index);
+}
+
+/* Returns the data set of a dropped collection, or 0 if it is a copy, whose name starts afresh. */
+static uint64_t unless_copy(const struct kho_cluster_info *info, uint64_t dataset)
+{
+    for (size_t i = 0; i < info->collection_count; i++)
+        if (lineage_is_copy(dataset, info->collections[i].dataset))
+            return 0;
+    return dataset;
 }
 
 uint64_t ledger_dataset_of(const struct connection *connection, const char *name)
@@ -248,12 +266,12 @@ uint64_t ledger_dataset_of(const struct connection *connection, const char *name
     kho_cluster(connection->client, &info);
     if (trash_find(connection, name, &dropped) &&
         dataset_find(info.collections, info.collection_count, dropped.dataset, false) == NULL)
-        return dropped.dataset;
+        return unless_copy(&info, dropped.dataset);
     for (size_t i = info.collection_count; i-- > 0;) {
         found = &info.collections[i];
         if (strcmp(found->name, ledger_orphan_name(found->id, name, orphan)) == 0 &&
             dataset_find(info.collections, info.collection_count, found->dataset, true) == NULL)
-            return found->dataset;
+            return unless_copy(&info, found->dataset);
     }
     return 0;
 }
@@ -289,7 +307,7 @@ static int ledger_prepare(struct connection *connection, uint64_t dataset,
         .name = ret_name, .separator = -1, .kind = KHO_COLLECTION_LEDGER, .dataset = dataset};
     const struct kho_collection_info *found;
     struct waited_status waited = {0};
-    for (uint64_t tag = dataset; (found = ledger_find(connection, dataset, 0)) == NULL; tag++) {
+    for (uint64_t tag = dataset; (found = find(connection, dataset, false, 0)) == NULL; tag++) {
         snprintf(ret_name, KHO_NAME_MAX + 1, LEDGER_NAME_FORMAT, (unsigned long long)tag);
         int status =
             kho_collection_create_with(connection->client, &settings, 0, waited_status_cb, &waited);
@@ -364,7 +382,7 @@ int ledger_count_at_stake(struct ledger *ledger, struct connection *connection, 
     struct kho_policy policy = policy_of_cluster(connection);
     for (size_t i = 0; status == 0 && adds && i < policy.collection_count; i++) {
         const struct kho_collection_info *one = &policy.collections[i];
-        if (one->dataset == dataset && one->kind == KHO_COLLECTION_ORDINARY &&
+        if (lineage_reaches(dataset, one->dataset) && one->kind == KHO_COLLECTION_ORDINARY &&
             one->state != KHO_COLLECTION_FILLING &&
             (status = list_all(connection, one->name, listing, NULL)) != 0)
             ops_fail(error, status, "cannot list '%s': %s", one->name, ops_strerror(status));
@@ -461,19 +479,21 @@ int ledger_apply(struct ledger *ledger, struct connection *connection, const cha
     return status;
 }
 
-int ledger_apply_to_trash(struct ledger *ledger, struct connection *connection, uint64_t dataset,
-                          const struct ops_observer *observer, struct ops_error *error)
+int ledger_apply_to_copies(struct ledger *ledger, struct connection *connection, uint64_t dataset,
+                           const struct ops_observer *observer, struct ops_error *error)
 {
-    struct trash trash = trash_list(connection, NULL);
+    struct kho_policy policy = policy_of_cluster(connection);
     int status = 0;
-    for (size_t i = 0; status == 0 && i < trash.count; i++) {
-        const struct kho_map_collection *old = &trash.entries[i];
-        /* An entry may have left the trash while an earlier one was erased. */
-        if (old->dataset == dataset && old->kind == KHO_COLLECTION_ORDINARY &&
-            connection_has_collection(connection, old->name))
-            status = ledger_apply(ledger, connection, old->name, observer, NULL, error);
+    for (size_t i = 0; status == 0 && i < policy.collection_count; i++) {
+        const struct kho_collection_info *one = &policy.collections[i];
+        bool is_live_copy = one->state == KHO_COLLECTION_LIVE && one->dataset != dataset;
+        /* A copy may have been dropped while an earlier one was erased. */
+        if (one->kind == KHO_COLLECTION_ORDINARY && lineage_reaches(dataset, one->dataset) &&
+            (one->state == KHO_COLLECTION_TRASHED || is_live_copy) &&
+            connection_has_collection(connection, one->name))
+            status = ledger_apply(ledger, connection, one->name, observer, NULL, error);
     }
-    free(trash.entries);
+    policy_fini(&policy);
     return status;
 }
 

@@ -39,7 +39,8 @@ bool ledger_suppresses(const struct ledger *ledger, const void *key, size_t key_
                        struct kho_version version);
 
 /* Returns the data set's ledger collection with this index (from 0) in the client's map, or NULL.
- * It is valid as long as a result of kho_cluster(). */
+ * The ledgers of a copy include those of its originals. The result is valid as long as one of
+ * kho_cluster(). */
 const struct kho_collection_info *ledger_find(const struct connection *connection, uint64_t dataset,
                                               size_t index);
 /* Returns the data set that has the name, or that a collection would continue under it, or 0. */
@@ -64,9 +65,10 @@ int ledger_count_at_stake(struct ledger *ledger, struct connection *connection, 
  * to the observer; both may be NULL. It needs an admin. */
 int ledger_apply(struct ledger *ledger, struct connection *connection, const char *name,
                  const struct ops_observer *observer, uint64_t *erased, struct ops_error *error);
-/* Works like ledger_apply(), for each of the data set's ordinary collections in the trash. */
-int ledger_apply_to_trash(struct ledger *ledger, struct connection *connection, uint64_t dataset,
-                          const struct ops_observer *observer, struct ops_error *error);
+/* Works like ledger_apply(), for each of the data set's ordinary collections in the trash, and for
+ * the copies that were made of it (lineage.h). */
+int ledger_apply_to_copies(struct ledger *ledger, struct connection *connection, uint64_t dataset,
+                           const struct ops_observer *observer, struct ops_error *error);
 /* Makes all nodes rewrite their files, if one may have missed that in a ledger_apply(). Call it
  * after each repair that has reached all nodes and collections. *seen starts zeroed, and is kept
  * between the calls. After a failure, the next call tries again. It needs an admin. */

@@ -275,8 +275,8 @@ int protection_erase(struct track *track, const char *name)
     int rc = ledger_apply_new(&track->ledger, connection, name, &observer, NULL, mirror->error);
     /* A replaced collection can have erased keys that the copy never had. */
     if (rc == 0)
-        rc = ledger_apply_to_trash(&track->ledger, connection, track->claim.dataset, &observer,
-                                   mirror->error);
+        rc = ledger_apply_to_copies(&track->ledger, connection, track->claim.dataset, &observer,
+                                    mirror->error);
     track->trash_unerased &= rc != 0;
     return rc;
 }

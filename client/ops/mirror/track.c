@@ -16,6 +16,7 @@
 
 #include <internal/base/base.h>
 #include <internal/base/clock.h>
+#include <internal/base/lineage.h>
 
 #include "client/ops/cluster/collection.h"
 #include "client/ops/copy/copy.h"
@@ -105,6 +106,9 @@ static int claim(struct track *track)
     memcpy(state->source, mirror->source.remote.cluster, sizeof state->source);
     if (state->name[0] == '\0' || collection_names_select(mirror->options->names, track->name))
         memcpy(state->name, track->name, sizeof state->name);
+    /* The original's track may have stored entries that this copy has yet to apply. */
+    if (view.owned && !lineage_is_root(track->claim.dataset) && track->ledger.count > 0)
+        state->erasing = 1;
     track->trash_unerased = state->erasing;
     if ((view.owned || view.source == NULL) && state->staging_id == 0 && !state->erasing)
         ledger_mark_applied(&track->ledger);
@@ -354,14 +358,12 @@ static int follow_trash(struct track *track)
     char name[COLLECTION_NAME_SIZE];
     const struct kho_collection_info *old =
         policy_trashed(&mirror->target.policy, track->claim.dataset);
-    bool both_have_it =
-        old != NULL && policy_trashed(&mirror->source.policy, track->claim.dataset) != NULL;
     if (track->denied_serial == mirror->maps_serial)
         return 1;
     snprintf(name, sizeof name, "%s", old != NULL ? old->name : "");
     int rc = copy_ledgers(track);
     /* The mirror may never have had a grant, or that has left the trash with the collection. */
-    if (rc == KHO_EDENIED && !both_have_it) {
+    if (rc == KHO_EDENIED) {
         track->denied_serial = mirror->maps_serial;
         return 1;
     }
@@ -380,6 +382,11 @@ int track_step(struct track *track)
     /* After an error, streams may be closed, and the next comparison of the maps reopens them. */
     if (rc < 0)
         track->maps_serial = 0;
+    if (rc == KHO_EDENIED &&
+        policy_current(&track->mirror->source.policy, track->claim.dataset) != NULL)
+        ops_fail(track->mirror->error, rc,
+                 "%s; or drop %s if it is a temporary copy, or name only the other collections",
+                 track->mirror->error->message, track->name);
     return rc == KHO_ECURSOR || rc == KHO_ECOLLECTIONGONE || rc == -ETIME ? 0 : rc;
 }
 

@@ -437,6 +437,42 @@ def test_planted_erasures_need_confirmation(old, new):
     assert at_stake(old, "people", "--take-over") == [0]
 
 
+def test_erasure_reaches_a_restored_copy_and_its_backups(old, new):
+    def keys(cluster, name):
+        return {int(key[2:]) for key in records(cluster, name)}
+
+    old.ca.issue("service", "dpo")
+    old.grant("dpo", "people", "erase")
+    old.back_up()
+    old.restore("people", "--as", "monday")
+    assert "drop it if it is a temporary copy" in old.back_up(expect=10).text
+    old.grant("backup", "monday", "list", "backup")
+    old.back_up()
+    old.restore("monday", "--as", "second")
+    old.kho("erase", "monday", "k/0", "--receipt", "receipts")
+    old.kho("erase", "people", "k/1", "--receipt", "receipts", who="service/dpo")
+    assert [keys(old, name) for name in ("people", "monday", "second")] == [
+        {0, *range(2, 10)}, set(range(2, 10)), set(range(2, 10))]
+    assert old.reads("monday", "k/2", who="service/dpo") == 10
+    old.kho("ls", "monday", who="service/dpo", expect=10)
+    old.restore("monday", "--point", "1", "--take-over")
+    assert keys(old, "monday") == set(range(2, 10)) and keys(old, "people") == {0, *range(2, 10)}
+
+    say("the copy's own backup carries the original's ledger")
+    old.back_up("monday")
+    alone = new()
+    alone.restore("monday", "--point", "1")
+    assert keys(alone, "monday") == set(range(2, 10))
+
+    say("a copy in the trash fails no backup, and the relation survives the loss of the cluster")
+    old.kho("collection", "drop", "second", "--yes")
+    old.back_up()
+    restored = new()
+    restored.restore()
+    restored.kho("erase", "people", "k/2", "--receipt", "receipts-restored", who="service/dpo")
+    assert keys(restored, "monday") == set(range(3, 10))
+
+
 def test_restore_warns_if_the_files_of_a_ledger_are_missing(old, new):
     erase(old, "k/2")
     old.back_up()
@@ -526,7 +562,9 @@ def test_single_records_are_restored_and_nothing_else_changes(old):
     result = old.kho("restore", DIR, "people", "--group", "1", *KEY, expect=2)
     assert "overwrites 1 record;" in result.text and records(old, "people") == before
     assert old.restore("people", "--group", "1", expect=1) == {
-        "1/name": "overwrite", "1/home": "add", "1/job": "same", "1/secret": "erased"}
+        "1/name": "overwrite", "1/home": "add", "1/job": "same", "1/secret": "erased", "1/born": "kept"}
+    assert "kept 1 record that the backup lacks" in old.kho("restore", DIR, "people", "--group", "1", *KEY,
+                                                            expect=1).text
     assert old.restore("people", "2/name", "3/name", expect=1) == {"2/name": "same", "3/name": "absent"}
     assert {key: old.kho("get", "people", key).out for key in records(old, "people")} == {
         "1/name": b"saved", "1/home": b"saved", "1/job": b"saved", "1/born": b"later", "12/name": b"later",

@@ -340,6 +340,31 @@ def test_a_dropped_copy_returns_as_a_copy(main, spare, certs):
     assert collections(spare)["beside"]["state"] == "live"
 
 
+def test_erasures_reach_a_copy_in_both_sites_and_a_dropped_one_fails_no_mirror(main, spare, certs):
+    erase(main, certs, "1")
+    main.kho("collection", "create", "next", "--separator", "/")
+    main.kho("put", "next", "7/name", "marker-7")
+    main.kho("collection", "rename", "next", "people", "--take-over")
+    main.kho("collection", "undrop", "people", "--as", "people-old")
+    main.kho(*as_mirror(main, spare, certs), "--once", expect=10)
+    main.kho("collection", "drop", "people-old", "--yes")
+    mirror_once(main, spare, certs)
+    main.kho("collection", "undrop", "people-old")
+    main.kho("grant", "add", "mirror", "people-old", "list", "--purpose", "mirror", "--until", "1y")
+    mirror_once(main, spare, certs)
+    erase(main, certs, "2")
+    mirror_once(main, spare, certs)
+    for cluster in main, spare:
+        assert set(records(cluster, "people-old")) == {"%d/name" % number for number in range(3, 7)}
+    main.kho("erase", "people-old", "3/name", "--receipt", "receipts-old")
+    main.kho("grant", "rm", "mirror", "people-old")
+    refused(main.kho(*as_mirror(main, spare, certs), "--once", "--json", expect=10), "EDENIED",
+            "drop people-old if it is a temporary copy")
+    main.kho("collection", "drop", "people-old", "--yes")
+    for _ in range(2):
+        mirror_once(main, spare, certs)
+
+
 def test_a_missing_grant_of_the_mirror_is_named(main, spare, certs):
     main.kho("grant", "rm", "mirror", "people")
     refused(main.kho(*as_mirror(main, spare, certs), "--once", "--json", expect=10), "EDENIED",

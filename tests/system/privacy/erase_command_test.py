@@ -67,8 +67,8 @@ def test_one_receipt_covers_the_collection_and_its_predecessor(main):
 
     say("the officer follows the guide")
     text = follow("Erase a person's records", main, "pki/service/dpo").text
-    assert "also:     1 older or unfinished copy" in text, "the trash is covered: " + text
-    assert "excludes: legal holds, copies restored under another name" in text, "the limits are stated: " + text
+    assert "also:     1 copy of the collection" in text, "the trash is covered: " + text
+    assert "excludes: legal holds, other clusters, and backup files" in text, "the limits are stated: " + text
     main.kho("put", "citizens", "001099012345/tax", "marker-new")
     text = main.kho("erase", "citizens", "2/name", "--receipt", "receipts", *OFFICER).text
     assert re.search(r"--online .*--certs pki/service/dpo", text), "the next command is complete: " + text

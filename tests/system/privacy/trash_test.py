@@ -105,6 +105,36 @@ def test_an_erased_record_does_not_return(cluster):
         cluster.kho("get", "beside", key, expect=1)
 
 
+def test_an_erasure_reaches_a_copy_but_neither_its_original_nor_the_next_owner_of_its_name(cluster):
+    def erase(name, key, *options):
+        cluster.kho("erase", name, key, "--receipt", "receipts", *options)
+
+    def found(name):
+        return [key for key in ("an", "lan", "minh") if cluster.kho("get", name, key, expect=None).code == 0]
+
+    def fill(name):
+        for key in "an", "lan", "minh":
+            cluster.kho("put", name, key, "value")
+
+    fill("records")
+    drop(cluster)
+    cluster.kho("collection", "create", "records")
+    cluster.grant("application", "records", "list,write,erase")
+    fill("records")
+    cluster.kho("collection", "undrop", "records", "--as", "old")
+    erase("records", "lan", "--certs", cluster.service)
+    erase("old", "minh")
+    assert (found("records"), found("old")) == (["an", "minh"], ["an"])
+    cluster.kho("get", "old", "an", "--certs", cluster.service, expect=DENIED)
+
+    drop(cluster, "old")
+    cluster.kho("collection", "create", "old")
+    fill("old")
+    erase("records", "an", "--certs", cluster.service)
+    cluster.kho("collection", "undrop", "old", "--as", "older")
+    assert (found("old"), found("older")) == (["an", "lan", "minh"], [])
+
+
 def test_the_trash_can_be_bypassed_and_emptied(cluster):
     for name in "one", "two":
         cluster.kho("collection", "create", name)

@@ -1,0 +1,44 @@
+/* lineage.h: the ids of data sets that began as a *copy* of another, their *original* (R14.13).
+ *
+ * The id itself names the original, so the relation survives every backup, restore and mirror.
+ *
+ *   bits 63-32  family  the same bits of the original's id
+ *   bits 31-16  parent  bits 15-0 of the original's id
+ *   bits 15-0   tag     an even number that distinguishes the copies of one family
+ *
+ * Every other data set has a random odd id (map_default_dataset()), and is the root of a family.
+ * Two roots share a family with a probability of 2^-32. */
+#ifndef KHO_INTERNAL_BASE_LINEAGE_H
+#define KHO_INTERNAL_BASE_LINEAGE_H
+
+#include <internal/base/base.h>
+
+/* Returns an id for a copy of `original`. Bits 15-1 of `random` choose the tag. */
+static inline uint64_t lineage_copy_id(uint64_t original, uint64_t random)
+{
+    uint16_t own = (uint16_t)original, parent = (uint16_t)(original >> 16);
+    uint16_t tag = (uint16_t)(random & 0xFFFE);
+    while (tag == own || tag == parent) /* the original must not look like a copy of its copy */
+        tag = (uint16_t)(tag + 2);
+    return (original >> 32 << 32) | (uint64_t)own << 16 | tag;
+}
+
+static inline bool lineage_is_root(uint64_t dataset)
+{
+    return dataset % 2 == 1;
+}
+
+/* Returns true if `dataset` is a copy of `original`. All copies in a family count for its root. */
+static inline bool lineage_is_copy(uint64_t dataset, uint64_t original)
+{
+    return dataset != original && !lineage_is_root(dataset) && dataset >> 32 == original >> 32 &&
+           (lineage_is_root(original) || (uint16_t)(dataset >> 16) == (uint16_t)original);
+}
+
+/* Returns true if the erasures of the data set `erased` apply to `dataset`. */
+static inline bool lineage_reaches(uint64_t erased, uint64_t dataset)
+{
+    return dataset == erased || lineage_is_copy(dataset, erased);
+}
+
+#endif
