@@ -8,8 +8,9 @@
  *
  * The feed works in rounds. A round delivers everything that was acknowledged before it began. The
  * first round omits the keys that were deleted before it began, because they may have been erased.
- * A consumer that starts with a first cursor must therefore start with an empty copy. The rules of
- * kho.h for asynchronous calls apply. */
+ * A consumer that starts with a first cursor must therefore start with an empty copy. The first
+ * page is empty, so a consumer that stores every cursor has one before it has any record. The rules
+ * of kho.h for asynchronous calls apply. */
 #ifndef KHO_FEED_H
 #define KHO_FEED_H
 

@@ -49,8 +49,7 @@ void cursor_encode(const struct cursor *cursor, struct kho_feed_cursor *ret_byte
 static bool cursor_valid(const struct cursor *c)
 {
     if (c->part >= c->parts || c->parts > CURSOR_PARTS_MAX || c->after > KHO_COUNTER_MAX ||
-        c->fence > KHO_COUNTER_MAX || c->position.partition >= KHO_PARTITIONS_MAX ||
-        (c->fence != 0 && !cursor_in_round(c)))
+        c->fence > KHO_COUNTER_MAX || c->position.partition >= KHO_PARTITIONS_MAX)
         return false;
     if (c->collection != 0)
         return !c->from_now;

@@ -17,7 +17,7 @@ struct cursor {
     uint64_t fence;
     bool from_now; /* the first round delivers nothing, so that only later changes follow */
     uint16_t part, parts;
-    /* The next three members are zero until the first page of changes has been delivered. */
+    /* The next three members are zero until the first page has been delivered. */
     uint32_t collection;
     uint32_t cluster_tag;
     uint32_t epoch; /* the map's epoch when the latest page was delivered */
@@ -25,7 +25,7 @@ struct cursor {
 
 static inline bool cursor_in_round(const struct cursor *cursor)
 {
-    return position_compare(cursor->position, (struct position){0}) > 0;
+    return cursor->fence != 0 || position_compare(cursor->position, (struct position){0}) > 0;
 }
 
 void cursor_encode(const struct cursor *cursor, struct kho_feed_cursor *ret_bytes);

@@ -122,7 +122,11 @@ static int feed_start(struct client *client, struct kho_feed *feed, struct kho_n
         return -ENOMEM;
     feed->phase = learn_clocks ? FEED_CLOCKS : FEED_LISTING;
     feed->start_ns = now.mono_ns + FEED_ROUND_NS;
-    return STEP_CONTINUE;
+    /* The first page is empty, so that the consumer stores the fence before it has any record. If
+     * it crashed and began again with a later fence, it would miss the deletes in between (R9.6).
+     */
+    bool first = feed->cursor.collection == 0 && !feed->cursor.from_now;
+    return first && !learn_clocks ? STEP_PAGE : STEP_CONTINUE;
 }
 
 /* --- Listing and reading ---------------------------------------------------------------------- */

@@ -93,7 +93,7 @@ static void apply(struct consumer *c, const struct kho_result *result)
 }
 
 /* Fetches and applies one page. Returns its status. */
-static int page(struct consumer *c)
+static int any_page(struct consumer *c)
 {
     struct call_result call = {0};
     assert_int_equal(submit_feed(&call, c->client, c->feed, DEADLINE_MS), 0);
@@ -106,6 +106,18 @@ static int page(struct consumer *c)
     if (call.status == 0)
         c->cursor = call.feed_cursor;
     return finish(c->client, &call);
+}
+
+/* Like any_page(), but goes past the empty page with which a feed from the start begins. */
+static int page(struct consumer *c)
+{
+    struct cursor cursor;
+    assert_int_equal(cursor_decode(&c->cursor, &cursor), 0);
+    int status = any_page(c);
+    if (status != 0 || cursor.collection != 0 || cursor.from_now || c->caught_up)
+        return status;
+    assert_int_equal(c->page_count, 0);
+    return any_page(c);
 }
 
 /* Fetches pages until the feed has caught up or fails. Returns the last status. */
@@ -617,6 +629,30 @@ static void test_expired_first_round(void **state)
     end(c);
 }
 
+/* A consumer applies its first records, and crashes before it stores their cursor. It must still
+ * learn that one of them is deleted before its restart. */
+static void test_crash_after_first_records(void **state)
+{
+    (void)state;
+    struct story *s = begin(22);
+    put_many(s, 0, 2, "one", 3);
+    struct consumer *c = consumer(s);
+    struct kho_feed_cursor stored;
+    do {
+        stored = c->cursor;
+        assert_int_equal(any_page(c), 0);
+    } while (c->changes == 0);
+    expect_all(c, 0, 2, "one");
+    put_many(s, 0, 1, NULL, 0);
+    story_run_ms(s, 2000);
+    c->cursor = stored;
+    resume(c, "records");
+    assert_int_equal(catch_up(c), 0);
+    expect_all(c, 0, 1, "");
+    expect_all(c, 1, 1, "one");
+    end(c);
+}
+
 /* A delete in doubt is on one replica only, where it hides a chosen value. The purge watermark then
  * passes it. A first round that cannot reach the value's other replica must decide the delete.
  * Otherwise a get could later return a value that the round has left out. */
@@ -747,6 +783,7 @@ int main(void)
         cmocka_unit_test(test_damaged_value),
         cmocka_unit_test(test_expired_cursor),
         cmocka_unit_test(test_expired_first_round),
+        cmocka_unit_test(test_crash_after_first_records),
         cmocka_unit_test(test_old_unchosen_delete),
         cmocka_unit_test(test_accepted_loss),
         cmocka_unit_test(test_foreign_cursor),
