@@ -643,7 +643,7 @@ static void test_crash_after_first_records(void **state)
         assert_int_equal(any_page(c), 0);
     } while (c->changes == 0);
     expect_all(c, 0, 2, "one");
-    put_many(s, 0, 1, NULL, 0);
+    assert_int_equal(story_write(s, s->client, CLIENT_DEL, "k0", NULL, NULL, 0).status, 0);
     story_run_ms(s, 2000);
     c->cursor = stored;
     resume(c, "records");
