@@ -430,7 +430,7 @@ static void a_resumed_first_round_omits_only_the_earlier_deletions(void **state)
     story_fill(s, "k", COUNT);
     for (int i = 0; i < 2 * DELETED; i++) {
         if (i == DELETED) {
-            assert_int_equal(feed_read(&cursor, 1, &live), 0);
+            assert_int_equal(feed_read(&cursor, 2, &live), 0); /* the first page is empty */
             assert_in_range(live, 1, COUNT - 1000);
         }
         snprintf(key, sizeof key, "k%d", i);

@@ -341,6 +341,7 @@ static void test_cancel(void **state)
     struct consumer *c = consumer(s);
     struct call_result call = {0};
     unsigned cancelled = 0;
+    assert_int_equal(any_page(c), 0); /* the empty first page */
     for (uint64_t us = 50;; us += 50, cancelled++) {
         story_run_ms(s, 60);
         assert_int_equal(submit_feed(&call, c->client, c->feed, DEADLINE_MS), 0);
@@ -752,6 +753,9 @@ static void test_slow_link(void **state)
         vnet_options(s->cluster->net)->chunk_bytes_max = 16;
         vnet_options(s->cluster->net)->delay_ns = 32 * SIM_MS;
         struct consumer *c = consumer(s);
+        assert_int_equal(submit_feed(&call, c->client, c->feed, 60000), 0);
+        assert_int_equal(finish(c->client, &call), 0); /* the empty first page */
+        call = (struct call_result){0};
         assert_int_equal(submit_feed(&call, c->client, c->feed, 60000), 0);
         assert_true(call_result_wait(&call, c->client, 120 * SIM_S));
         assert_int_equal(call.status, 0);
