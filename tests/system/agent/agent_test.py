@@ -228,7 +228,7 @@ def test_denied_mirror_keeps_the_error_as_its_status(clusters, cluster):
     spare = clusters.local(collection=None, directory="spare", service=False)
     job = Instance("mirror", "cluster = %s\ncerts = %s\narguments = records\nto = %s\nto-certs = %s\n"
                    % (cluster.seeds(), cluster.issue("service", "mirror"), spare.seeds(), spare.admin))
-    job.wait_for("the denial", lambda: "denied" in str(job.messages("mirror_waiting")))
+    job.wait_for("the denial", lambda: "lacks the right 'list'" in " ".join(job.messages("mirror_waiting")))
     epoch = spare.kho("cluster", "map", "--json").json()["epoch"]
     time.sleep(3)  # the mirror tries again several times
     assert spare.kho("cluster", "map", "--json").json()["epoch"] == epoch, "its attempts change no map"

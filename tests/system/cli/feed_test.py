@@ -160,11 +160,15 @@ def test_appended_changes_start_on_a_new_line(cluster, earlier):
 
 
 @pytest.mark.parametrize("redirection", [">/dev/full", ">&-"])
-def test_feed_that_cannot_print_stores_no_cursor(cluster, redirection):
+def test_feed_that_cannot_print_skips_nothing(cluster, redirection):
     result = run("sh", "-c", '"$@" ' + redirection, "sh", KHO, "--cluster", cluster.cluster, "feed", "people",
                  "--cursor", path("unwritten"), expect=None)
-    assert result.code != 0 and "standard output" in result.text and not os.path.exists(path("unwritten")), \
-        "with %s, the feed fails and stores no cursor: %s" % (redirection, result)
+    assert result.code != 0 and "standard output" in result.text, \
+        "with %s, the feed fails: %s" % (redirection, result)
+    resumed = changes(cluster.kho("feed", "people", "--cursor", path("unwritten")).out)
+    listed = changes(cluster.kho("ls", "people", "--json").out)
+    assert listed and {change["key"] for change in resumed if not change["deleted"]} == \
+        {record["key"] for record in listed}, "the next run prints every record"
 
 
 def test_wrong_part_or_cursor_is_refused(cluster):

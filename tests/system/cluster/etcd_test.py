@@ -39,13 +39,23 @@ xxhash.XXH3_128bits_withSeed.restype = Hash128
 xxhash.XXH3_128bits_withSeed.argtypes = [ctypes.c_char_p, ctypes.c_size_t, ctypes.c_uint64]
 
 
+def signed_bytes(value):
+    """Returns the bytes whose hash an admin signs (include/internal/proto/map_signature.h)."""
+    partitions, width, nodes, collections = struct.unpack_from("<I3xBHH", value, 56)
+    at = 128 + nodes * 192 + collections * 128 + partitions * width * 6  # the security section
+    grants, limits = struct.unpack_from("<HH", value, at + 2)
+    end = at + 16 + grants * 96 + limits * 48
+    summary = value[at + 2:at + 6] + hashlib.sha256(value[at + 16:end]).digest()
+    return value[:32] + value[48:76] + value[80:at + 2] + value[at + 6:at + 16] + summary + value[end:-64]
+
+
 def with_next_epoch(value):
     """Returns the map with its epoch incremented, as an admin would commit it, and the new epoch
     (include/internal/proto/map.h)."""
     epoch = struct.unpack_from("<Q", value, 24)[0] + 1
     header = value[:24] + struct.pack("<Q", epoch)
     with open(path("message"), "wb") as file:
-        file.write(b"kho map\0" + hashlib.sha256(header + value[48:-64]).digest())
+        file.write(b"kho map\0" + hashlib.sha256(signed_bytes(header + value[32:])).digest())
     value = value[:-64] + run("openssl", "pkeyutl", "-sign", "-rawin", "-in", path("message"),
                               "-inkey", os.environ["KHO_CERTS"] + "/key.pem").out
     digest = xxhash.XXH3_128bits_withSeed(value[48:], len(value) - 48,
