@@ -437,7 +437,8 @@ def test_collection_takes_over_the_name_of_another(cluster):
     cluster.kho("collection", "rename", "city-2026", "city", "--take-over")
     assert cluster.kho("get", "city", "k").out == b"new", "the name refers to the new collection"
     names = [row["name"] for row in cluster.kho("ls", "--json").json()["collections"]]
-    old = cluster.kho("trash", "ls", "--json").json()["trash"][0]["entry"]
+    old, = [row["entry"] for row in cluster.kho("trash", "ls", "--json").json()["trash"]
+            if row["collection"] == "city"]
     assert "city-2026" not in names and cluster.kho("get", old, "k").out == b"old", \
         "the old collection is kept in the trash"
     cluster.kho("trash", "empty", old, "--yes")
