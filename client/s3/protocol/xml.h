@@ -1,0 +1,49 @@
+/* xml.h: writes the XML document of a response into memory.
+ *
+ * No function fails, because the program aborts if memory runs out. The caller bounds the size of
+ * a document. Names of elements are static strings, and are not escaped. */
+#ifndef KHO_CLIENT_S3_PROTOCOL_XML_H
+#define KHO_CLIENT_S3_PROTOCOL_XML_H
+
+#include <stdbool.h>
+#include <stddef.h>
+#include <stdint.h>
+
+enum { XML_DEPTH_MAX = 6 };
+
+struct xml {
+    char *text; /* not terminated; whoever sends the document frees it with free() */
+    size_t len, capacity;
+    const char *open[XML_DEPTH_MAX]; /* the names of the open elements */
+    unsigned depth;
+};
+
+/* Begins a document, and opens its root element. The root has S3's namespace, unless it is "Error",
+ * for which clients expect none. */
+void xml_begin(struct xml *xml, const char *root);
+/* Closes all open elements. The document is then complete. */
+void xml_end(struct xml *xml);
+
+/* Opens an element that contains other elements. xml_close() closes the innermost one. */
+void xml_open(struct xml *xml, const char *name);
+void xml_close(struct xml *xml);
+
+/* Each of the functions below appends one element with a value. */
+
+/* `bytes` is UTF-8. Markup and control characters are escaped. */
+void xml_bytes(struct xml *xml, const char *name, const void *bytes, size_t len);
+/* Like xml_bytes(), but appends nothing if `text` is NULL. */
+void xml_text(struct xml *xml, const char *name, const char *text);
+/* Like xml_bytes(). If `url_encoded` is set, as by the parameter encoding-type=url, it writes all
+ * bytes as %XX, except '/' and the unreserved characters of RFC 3986. */
+void xml_key(struct xml *xml, const char *name, const void *key, size_t len, bool url_encoded);
+void xml_number(struct xml *xml, const char *name, uint64_t number);
+void xml_bool(struct xml *xml, const char *name, bool value);
+/* Writes milliseconds since 1970 as "2026-01-31T12:00:00.000Z". The fraction is always 0, so that
+ * the time equals that in the header Last-Modified. */
+void xml_time(struct xml *xml, const char *name, uint64_t at_ms);
+/* Appends an element such as "Owner" with the ID and the DisplayName "kho". A gateway is one
+ * service, so all buckets and objects have the same owner. */
+void xml_owner(struct xml *xml, const char *name);
+
+#endif
