@@ -11,6 +11,7 @@
 #include "client/lib/kv/hedge.h"
 #include "client/lib/kv/key_op.h"
 #include "client/lib/kv/kv_call.h"
+#include "client/lib/kv/proof.h"
 #include "client/lib/kv/read.h"
 #include "client/lib/kv/state/types.h"
 #include "client/lib/map/etcd_watch.h"
@@ -365,6 +366,11 @@ int client_cluster_time(const struct client *client, struct kho_now now, uint64_
 const struct map *client_map(const struct client *client)
 {
     return client_has_map(client) ? &client->map : NULL;
+}
+
+bool client_is_granted(const struct client *client, uint32_t collection, struct kho_now now)
+{
+    return client_has_right(client, collection, KHO_RIGHTS_ALL, now);
 }
 
 /* --- Results ---------------------------------------------------------------------------------- */

@@ -107,6 +107,8 @@ void client_denial(const struct client *client, const struct client_done *done,
 uint64_t client_inflight_bytes(const struct client *client);
 /* Returns the current map, or NULL if there is none yet. */
 const struct map *client_map(const struct client *client);
+/* Returns true if the current map gives the client any right on the collection with this id. */
+bool client_is_granted(const struct client *client, uint32_t collection, struct kho_now now);
 /* Implements kho_cluster_time(), which documents the result. */
 int client_cluster_time(const struct client *client, struct kho_now now, uint64_t *ret_ms);
 

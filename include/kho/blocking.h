@@ -125,6 +125,9 @@ KHO_API int kho_blocking_collection_create_with(struct kho_blocking *client,
 /* Lists the collections in ret->collections, as KHO_OP_COLLECTIONS does. */
 KHO_API int kho_blocking_collections(struct kho_blocking *client, uint32_t deadline_ms,
                                      struct kho_completion *ret);
+/* Works like KHO_OP_COLLECTIONS_GRANTED, and sets ret->collections. `name` may be NULL. */
+KHO_API int kho_blocking_collections_granted(struct kho_blocking *client, const char *name,
+                                             struct kho_completion *ret);
 
 /* Reads the client's counters (observe.h) into ret->counters. */
 KHO_API int kho_blocking_counters(struct kho_blocking *client, struct kho_completion *ret);

@@ -93,7 +93,11 @@ enum kho_operation {
     KHO_OP_ERASE_GROUPS = 17,
     /* kho_receipt_advance: the value of items[0] is the receipt. It completes like KHO_OP_ERASE.
      * After an error, keep the receipt that was passed. */
-    KHO_OP_RECEIPT_ADVANCE = 18
+    KHO_OP_RECEIPT_ADVANCE = 18,
+    /* Lists the collections on which the client has any right: all of them for an admin or in an
+     * insecure cluster. If `collection` is set, only that one is listed. It does no I/O, and uses
+     * the client's current map, which KHO_OP_COLLECTIONS brings up to date. */
+    KHO_OP_COLLECTIONS_GRANTED = 19
 };
 
 enum kho_request_flag {
@@ -146,7 +150,7 @@ struct kho_completion {
     size_t count; /* the length of the array below */
     union {
         const struct kho_result *records;              /* every operation on records or pages */
-        const struct kho_collection_info *collections; /* KHO_OP_COLLECTIONS */
+        const struct kho_collection_info *collections; /* the listings of collections */
         const struct kho_counter *counters;            /* KHO_OP_COUNTERS */
         const struct kho_event *event;                 /* KHO_OP_EVENT */
         const uint8_t *receipt; /* an erasure's receipt, in the format of a receipt file */

@@ -364,6 +364,13 @@ int kho_blocking_collections(struct kho_blocking *client, uint32_t deadline_ms,
     return call(client, request, ret);
 }
 
+int kho_blocking_collections_granted(struct kho_blocking *client, const char *name,
+                                     struct kho_completion *ret)
+{
+    struct kho_request request = {.operation = KHO_OP_COLLECTIONS_GRANTED, .collection = name};
+    return call(client, request, ret);
+}
+
 int kho_blocking_counters(struct kho_blocking *client, struct kho_completion *ret)
 {
     return call(client, (struct kho_request){.operation = KHO_OP_COUNTERS}, ret);

@@ -98,6 +98,7 @@ static bool has_collection(const struct kho_request *request)
 {
     return request->operation <= KHO_OP_LIST || job_has_scan(request->operation) ||
            request->operation == KHO_OP_COLLECTION_CREATE ||
+           (request->operation == KHO_OP_COLLECTIONS_GRANTED && request->collection != NULL) ||
            request->operation == KHO_OP_LIST_GROUP || is_erasure(request);
 }
 
@@ -121,7 +122,7 @@ static int receipt_check(const struct kho_item *item, uint64_t *ret_cost)
 int job_check(const struct kho_request *request, uint64_t *ret_cost)
 {
     if (request == NULL || request->tag == 0 || request->operation < KHO_OP_PUT ||
-        request->operation == KHO_OP_EVENT || request->operation > KHO_OP_RECEIPT_ADVANCE ||
+        request->operation == KHO_OP_EVENT || request->operation > KHO_OP_COLLECTIONS_GRANTED ||
         (request->flags & ~(unsigned)FLAGS_KNOWN) != 0)
         return -EINVAL;
     if (request->operation == KHO_OP_RECEIPT_ADVANCE)

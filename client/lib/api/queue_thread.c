@@ -206,6 +206,15 @@ static void scan_close(struct kho_queue *q, struct open_scan *open)
 
 /* --- Collections and counters ----------------------------------------------------------------- */
 
+static bool collection_is_wanted(const struct job *job, const struct kho *client,
+                                 const struct kho_collection_info *collection)
+{
+    const char *name = job->request.collection;
+    return job->request.operation == KHO_OP_COLLECTIONS ||
+           ((name == NULL || strcmp(name, collection->name) == 0) &&
+            client_is_granted(client->core, collection->id, os_now()));
+}
+
 static int collections_store(struct job *job, struct kho *client)
 {
     struct kho_cluster_info info;
@@ -219,12 +228,13 @@ static int collections_store(struct job *job, struct kho *client)
         return -ENOMEM;
     char *name = (char *)(collections + count);
     for (size_t i = 0; i < count; i++, name += KHO_NAME_MAX + 1) {
+        if (!collection_is_wanted(job, client, &info.collections[i]))
+            continue;
         snprintf(name, KHO_NAME_MAX + 1, "%s", info.collections[i].name);
-        collections[i] = info.collections[i];
-        collections[i].name = name;
+        collections[job->completion.count] = info.collections[i];
+        collections[job->completion.count++].name = name;
     }
     job->completion.collections = collections;
-    job->completion.count = count;
     return 0;
 }
 
@@ -379,6 +389,10 @@ static void job_start(struct kho_queue *q, struct job *job, struct kho_now now)
         job_end(job, 0);
     } else if (job->request.operation == KHO_OP_COUNTERS) {
         job_end(job, counters_store(job, q->thread.client));
+    } else if (job->request.operation == KHO_OP_COLLECTIONS_GRANTED) {
+        int status = collections_store(job, q->thread.client);
+        job_release_request(job, &q->heap);
+        job_end(job, status);
     } else {
         job_start_call(q, job, now);
     }
