@@ -187,7 +187,7 @@ struct segment {
     bool purge_unchecked;
     /* The segment holds an older version of a key whose tombstone is old enough to purge. */
     bool has_shadowed;
-    /* Compaction wants to repack this segment, so the log must seal it before it is full. */
+    /* This segment is loosely packed or corrupt, so the log must seal it before it is full. */
     bool seal_early;
     uint8_t state;         /* enum segment_state */
     uint32_t older, newer; /* slots of its listed neighbours by id, or MANIFEST_NO_SLOT */

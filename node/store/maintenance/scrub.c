@@ -181,6 +181,7 @@ static void finish_segment(struct scrub *scrub, struct segment *s, struct kho_no
     if (!scrub->found_corruption || s->needs_rewrite)
         return;
     s->needs_rewrite = true;
+    s->seal_early |= !s->sealed && scrub->shared->options.compact_rate > 0;
     env_log(scrub->shared->env, EVENT_WARNING, "segment-%016llx contains corrupt bytes: %s",
             (unsigned long long)s->id,
             scrub->shared->options.compact_rate > 0

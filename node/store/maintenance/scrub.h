@@ -7,9 +7,9 @@
  * segment is not checked again within half of that time. A check time in the future comes from a
  * wrong clock, and counts as never checked.
  *
- * A block with a corrupt body is recorded as damage immediately (damage.h). Corrupt headers,
- * footers or padding affect no record now, but would at the next start. In both cases the segment
- * is marked so that compaction rewrites it without the corrupt bytes.
+ * A block with a corrupt body is recorded as damage immediately (damage.h). After a corrupt header,
+ * the scrub cannot tell which records are lost. In both cases the segment is sealed and marked, so
+ * that compaction rewrites it. Compaction records as damage what it cannot read in two attempts.
  *
  * The scrub also drives the purge check (purge_check.h). */
 #ifndef KHO_NODE_STORE_MAINTENANCE_SCRUB_H

@@ -527,7 +527,9 @@ void verdict(struct workload *w)
         repair(w, sim_client);
     if (!w->sim->failed)
         repair(w, sim_client);
-    /* Compaction may find corruption that the caches hid from all reads. */
+    /* Compaction may find corruption that the caches hid from all reads. It records that only after
+     * a second attempt, a minute later, so wait until it has reclaimed the segments. */
+    check_space(w);
     for (int round = 0; round < 2 && !w->sim->failed && verdict_needs_repair(w, sim_client);
          round++)
         repair(w, sim_client);

@@ -162,6 +162,24 @@ static void unsealed(void **state)
     assert_int_equal(rig_check(rig, &key, T0 + 2, KEYS - 1, LEN), 0);
 }
 
+/* A block whose header is corrupt gets a damage marker, also in the active segment of a shard that
+ * receives no more writes. */
+static void unsealed_header(void **state)
+{
+    struct rig *rig = *state;
+    struct rig_key key = rig_key(1, KEYS - 1);
+    uint32_t slot;
+    uint64_t offset = offset_of(rig, KEYS - 1, &slot);
+    assert_false(manifest_segment(&rig->store->shared.manifest, slot)->sealed);
+    rig->store->shared.options.compact_rate = 1u << 30;
+    rig->store->shared.options.recluster_rate = 0;
+    memory_disk_flip(file_in(rig, slot), offset + 8, 16);
+    pass(rig);
+    pass(rig);
+    assert_int_equal(store_markers(rig->store, NULL, 0), 1);
+    assert_int_equal(rig_probe(rig, &key, NULL), WIRE_VALUE_UNKNOWN);
+}
+
 /* A scrub timestamp from a clock that was years ahead does not postpone the next scrub for
  * years. */
 static void clock_goes_back(void **state)
@@ -244,10 +262,15 @@ int main(void)
 {
 #define SCRUB_TEST(name) cmocka_unit_test_setup_teardown(name, setup, teardown)
     const struct CMUnitTest tests[] = {
-        SCRUB_TEST(reads_all),    SCRUB_TEST(period_changes),
-        SCRUB_TEST(body),         SCRUB_TEST(corrupt_commit_header),
-        SCRUB_TEST(unsealed),     SCRUB_TEST(clock_goes_back),
-        SCRUB_TEST(failed_write), SCRUB_TEST(transient_failure),
+        SCRUB_TEST(reads_all),
+        SCRUB_TEST(period_changes),
+        SCRUB_TEST(body),
+        SCRUB_TEST(corrupt_commit_header),
+        SCRUB_TEST(unsealed),
+        SCRUB_TEST(clock_goes_back),
+        SCRUB_TEST(failed_write),
+        SCRUB_TEST(transient_failure),
+        SCRUB_TEST(unsealed_header),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }
