@@ -49,7 +49,7 @@ target_include_directories(kho_static PUBLIC ${KHO_INCLUDES})
 
 # The layers between libkho and the programs. Each is a static library that links the one below.
 set(below kho_program kho_static kho_security PkgConfig::UV PkgConfig::JANSSON PkgConfig::XXHASH PkgConfig::LZ4
-  PkgConfig::ZLIB PkgConfig::MICROHTTPD Threads::Threads m)
+  PkgConfig::ZLIB PkgConfig::MICROHTTPD PkgConfig::GNUTLS Threads::Threads m)
 foreach(layer ops http agent)
   kho_sources(sources ${layer})
   list(FILTER sources EXCLUDE REGEX "/main\\.c$")
@@ -102,6 +102,16 @@ foreach(job audit backup mirror monitor receipts repair)
 endforeach()
 install(FILES dist/prometheus-alerts.yml dist/grafana-dashboard.json
   DESTINATION ${CMAKE_INSTALL_DATADIR}/kho)
+
+# kho-s3, the S3 gateway.
+kho_sources(KHO_S3 s3)
+list(FILTER KHO_S3 EXCLUDE REGEX "/main\\.c$")
+add_library(kho_s3 STATIC ${KHO_S3})
+target_link_libraries(kho_s3 PRIVATE kho_flags
+  PUBLIC kho_agent PkgConfig::EXPAT PkgConfig::SQLITE PkgConfig::ISAL)
+add_executable(kho-s3 s3/main.c)
+target_link_libraries(kho-s3 PRIVATE kho_flags kho_s3)
+install(TARGETS kho-s3 RUNTIME DESTINATION ${CMAKE_INSTALL_BINDIR})
 
 # Example services, which the tests run.
 file(GLOB KHO_EXAMPLES RELATIVE ${CMAKE_CURRENT_SOURCE_DIR}/examples CONFIGURE_DEPENDS examples/*.c)

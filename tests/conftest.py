@@ -97,6 +97,13 @@ def cluster(clusters):
     return clusters.local()
 
 
+@pytest.fixture
+def gateway(cluster):
+    """An S3 gateway of `cluster` with the service's certificate. `gateway.s3` is a boto3 client."""
+    from gateway import Gateway  # Only the tests of S3 need boto3.
+    return Gateway(cluster)
+
+
 @pytest.fixture(params=["uring", "posix"])
 def io_engine(request, sandbox):
     """Runs a test once per I/O engine. Name it before any fixture that starts a node."""

@@ -32,6 +32,6 @@ target_link_libraries(kho-history-check PRIVATE kho_flags system_history kho_sim
 # Tests load these into a node with LD_PRELOAD. They are built without sanitizers, whose runtime
 # must be loaded first.
 foreach(name clock_shift shard_hang volatile_disk)
-  add_library(${name} SHARED lib/${name}.c)
+  add_library(${name} SHARED lib/preload/${name}.c)
   target_link_libraries(${name} PRIVATE kho_flags_plain)
 endforeach()

@@ -9,7 +9,8 @@ import pytest
 pytestmark = [pytest.mark.quick, pytest.mark.unsanitized]
 
 SCRIPT = pathlib.Path(__file__).resolve().parents[2] / "lib" / "install-deps"
-LIBRARIES = "libuv liblz4 libxxhash jansson inih libcurl zlib libmicrohttpd libssl liburing libzstd"
+LIBRARIES = "libuv liblz4 libxxhash jansson inih libcurl zlib libmicrohttpd libssl liburing libzstd " \
+            "gnutls expat sqlite3 libisal"
 
 
 class Machine:
