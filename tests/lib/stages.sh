@@ -47,8 +47,11 @@ build_release() {
         -DKHO_MUTATIONS=$full -DKHO_LTO=$full
 }
 
+# Only the full tier runs the programs and the simulator with sanitizers.
 build_asan() {
-    build_verbosely "$asan" '' -DKHO_TESTS=ON -DCMAKE_C_COMPILER=clang -DCMAKE_BUILD_TYPE=Debug \
+    local targets='tests/unit/all tests/fuzz/all'
+    [ "$tier" != full ] || targets=''
+    build_verbosely "$asan" "$targets" -DKHO_TESTS=ON -DCMAKE_C_COMPILER=clang -DCMAKE_BUILD_TYPE=Debug \
         -DCMAKE_C_FLAGS_DEBUG='-O1 -gline-tables-only' -DKHO_SANITIZE=address,undefined
 }
 
