@@ -74,9 +74,9 @@ KHO_API int kho_blocking_list(struct kho_blocking *client, const char *collectio
 
 /* Works like kho_list_group, and returns what kho_blocking_list returns. */
 KHO_API int kho_blocking_list_group(struct kho_blocking *client, const char *collection,
-                                    const void *key, size_t key_len, const struct kho_cursor *from,
-                                    size_t limit, unsigned flags, uint32_t deadline_ms,
-                                    struct kho_completion *ret);
+                                    const void *key, size_t key_len, const struct kho_range *range,
+                                    const struct kho_cursor *from, size_t limit, unsigned flags,
+                                    uint32_t deadline_ms, struct kho_completion *ret);
 
 /* Erases keys or groups as KHO_OP_ERASE and KHO_OP_ERASE_GROUPS do. `erasure` has no `node`, and no
  * flag but KHO_ERASE_GROUPS. Store the ret->count bytes of ret->receipt. ret->done is set if the

@@ -295,20 +295,41 @@ KHO_API int kho_list(struct kho *client, const char *collection, const struct kh
                      size_t limit, unsigned flags, uint32_t deadline_ms, kho_list_cb cb, void *arg,
                      kho_call_id *ret_call);
 
+/* The keys that a listing in key order returns. Keys are compared as by memcmp, and a key precedes
+ * the longer ones that begin with it. Each bound is a whole key, which need not exist. It does not
+ * apply if its length is 0, so a zeroed range selects all keys in ascending order. */
+struct kho_range {
+    const void *start; /* the lowest key, which is included */
+    size_t start_len;
+    const void *end; /* the key above the range, which is excluded */
+    size_t end_len;
+    const void *after; /* the last key of the previous page; the listing continues behind it */
+    size_t after_len;
+    int reverse; /* list in descending order; `start` remains the lower bound */
+};
+
 /* Works like kho_list, but returns only the group of `key` (which is copied). A group is the
  * records whose keys equal `key` up to the collection's separator. With the separator '/', the key
  * "42" or "42/name" selects "42", "42/name" and "42/address", but not "421/name". Without a
- * separator, every key is a group by itself. Pass the same key for every page.
+ * separator, every key is a group by itself. Pass the same key for every page. Keep groups below
+ * about 10,000 records, because larger ones need more index memory.
  *
- * The call reads little more than the group. Keep groups below about 10,000 records, because larger
- * ones need more index memory. A damaged record that may belong to the group is returned as by
- * kho_list.
+ * With a `range` (which is copied), the page has the first records of that range in key order: at
+ * most `limit`, and at most 4,096. It may have fewer, but is empty only if `done` is set. To
+ * continue, set range->after to the page's last key. `from` has no effect on the position. It may
+ * be NULL, but passing `next` detects a replaced collection, and makes the pages one call in the
+ * audit log. The client receives the keys of the whole group, but the values of only this page, and
+ * the audit log says so. The nodes read the whole group for every page, which must fit into the
+ * deadline. The page fails with KHO_EDAMAGED if a record that may belong to it is lost.
+ *
+ * If `range` is NULL, the order is that of kho_list. All pages together then read little more than
+ * the group, and a damaged record that may belong to it is returned as by kho_list.
  *
  * The call can also return KHO_EKEYSIZE. */
 KHO_API int kho_list_group(struct kho *client, const char *collection, const void *key,
-                           size_t key_len, const struct kho_cursor *from, size_t limit,
-                           unsigned flags, uint32_t deadline_ms, kho_list_cb cb, void *arg,
-                           kho_call_id *ret_call);
+                           size_t key_len, const struct kho_range *range,
+                           const struct kho_cursor *from, size_t limit, unsigned flags,
+                           uint32_t deadline_ms, kho_list_cb cb, void *arg, kho_call_id *ret_call);
 
 /* --- Scanning --------------------------------------------------------------------------------- */
 

@@ -82,7 +82,9 @@ enum kho_operation {
      * and freed like a scan, and only its first request uses `feed_cursor`. The completion has
      * `records` and `feed_cursor`, and `done` is set if the feed has caught up. */
     KHO_OP_FEED = 14,
-    /* kho_list_group: like KHO_OP_LIST, and the key of items[0] names the group. */
+    /* kho_list_group: like KHO_OP_LIST, and the key of items[0] names the group. With the flag
+     * KHO_REQUEST_ORDERED, the keys of items[1], items[2] and items[3] are the `start`, `end` and
+     * `after` of a struct kho_range, and the flag KHO_REQUEST_REVERSE applies. */
     KHO_OP_LIST_GROUP = 15,
     /* kho_erase of keys: `collection`, `items` and `count`. The completion has `receipt`, and
      * `done` is set if that is complete. After an error, records may have been deleted without a
@@ -108,7 +110,9 @@ enum kho_request_flag {
     /* The completion goes to kho_queue_wait, and not to kho_queue_take. */
     KHO_REQUEST_PRIVATE = 4,
     /* The items' expiry times were read from existing records, so they may have passed. */
-    KHO_REQUEST_KEPT_EXPIRY = 8
+    KHO_REQUEST_KEPT_EXPIRY = 8,
+    KHO_REQUEST_ORDERED = 64, /* see KHO_OP_LIST_GROUP */
+    KHO_REQUEST_REVERSE = 128
 };
 
 /* A request. Zero it, then set what applies. The queue copies everything that it points to. */

@@ -67,7 +67,7 @@ static int request_page(struct listing *listing, const struct connection *connec
         listing->records_left < PAGE_RECORDS ? (size_t)listing->records_left : PAGE_RECORDS;
     if (listing->group.bytes != NULL)
         return kho_list_group(connection->client, collection, listing->group.bytes,
-                              listing->group.len, &listing->cursor, limit, 0,
+                              listing->group.len, NULL, &listing->cursor, limit, 0,
                               connection->deadline_ms, page_cb, listing, NULL);
     return kho_list(connection->client, collection, &listing->cursor, limit, 0,
                     connection->deadline_ms, page_cb, listing, NULL);

@@ -516,14 +516,15 @@ int kho_list(struct kho *client, const char *collection, const struct kho_cursor
 }
 
 int kho_list_group(struct kho *client, const char *collection, const void *key, size_t key_len,
-                   const struct kho_cursor *from, size_t limit, unsigned flags,
-                   uint32_t deadline_ms, kho_list_cb cb, void *arg, kho_call_id *ret_call)
+                   const struct kho_range *range, const struct kho_cursor *from, size_t limit,
+                   unsigned flags, uint32_t deadline_ms, kho_list_cb cb, void *arg,
+                   kho_call_id *ret_call)
 {
     struct submission s =
         submission_begin(client, collection != NULL, (struct callback){.list = cb, .arg = arg});
     if (s.error == 0)
-        s.error = client_list_group(client->core, collection, key, key_len, from, limit, flags,
-                                    deadline_ms, s.callback, os_now(), &s.call);
+        s.error = client_list_group(client->core, collection, key, key_len, range, from, limit,
+                                    flags, deadline_ms, s.callback, os_now(), &s.call);
     return submission_end(client, &s, ret_call);
 }
 

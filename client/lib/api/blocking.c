@@ -189,7 +189,7 @@ static int list_call(struct kho_blocking *client, struct kho_request request,
 {
     if (flags > KHO_LIST_WITH_VALUES)
         return call_reject(-EINVAL, ret);
-    request.flags = flags == KHO_LIST_WITH_VALUES ? KHO_REQUEST_WITH_VALUES : 0;
+    request.flags |= flags == KHO_LIST_WITH_VALUES ? KHO_REQUEST_WITH_VALUES : 0;
     if (from != NULL)
         request.cursor = *from;
     return call(client, request, ret);
@@ -204,13 +204,20 @@ int kho_blocking_list(struct kho_blocking *client, const char *collection,
 }
 
 int kho_blocking_list_group(struct kho_blocking *client, const char *collection, const void *key,
-                            size_t key_len, const struct kho_cursor *from, size_t limit,
-                            unsigned flags, uint32_t deadline_ms, struct kho_completion *ret)
+                            size_t key_len, const struct kho_range *range,
+                            const struct kho_cursor *from, size_t limit, unsigned flags,
+                            uint32_t deadline_ms, struct kho_completion *ret)
 {
-    const struct kho_item group = {.key = key, .key_len = key_len};
-    return list_call(client,
-                     records_request(KHO_OP_LIST_GROUP, collection, &group, limit, deadline_ms),
-                     from, flags, ret);
+    struct kho_item keys[4] = {{.key = key, .key_len = key_len}};
+    struct kho_request request =
+        records_request(KHO_OP_LIST_GROUP, collection, keys, limit, deadline_ms);
+    if (range != NULL) {
+        keys[1] = (struct kho_item){.key = range->start, .key_len = range->start_len};
+        keys[2] = (struct kho_item){.key = range->end, .key_len = range->end_len};
+        keys[3] = (struct kho_item){.key = range->after, .key_len = range->after_len};
+        request.flags = KHO_REQUEST_ORDERED | (range->reverse ? KHO_REQUEST_REVERSE : 0);
+    }
+    return list_call(client, request, from, flags, ret);
 }
 
 /* --- Erasures --------------------------------------------------------------------------------- */

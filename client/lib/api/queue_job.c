@@ -17,8 +17,8 @@ enum {
     PAGE_MAX = 65536,
     GENERATED_KEY_SIZE = 16,
     RECORD_COST = 400, /* the bytes counted per record in flight, besides its key and value */
-    FLAGS_KNOWN =
-        KHO_REQUEST_WITH_VALUES | KHO_REQUEST_BLOCK | KHO_REQUEST_PRIVATE | KHO_REQUEST_KEPT_EXPIRY,
+    FLAGS_KNOWN = KHO_REQUEST_WITH_VALUES | KHO_REQUEST_BLOCK | KHO_REQUEST_PRIVATE |
+                  KHO_REQUEST_KEPT_EXPIRY | KHO_REQUEST_ORDERED | KHO_REQUEST_REVERSE,
     EXPIRY_LATE_MAX_S = 60,
     /* A period in a larger unit than seconds, or a small number of nanoseconds, is below this. */
     PERIOD_MIN_S = 86400
@@ -91,7 +91,9 @@ static size_t item_count(const struct kho_request *request)
 {
     if (has_items(request))
         return request->count;
-    return request->operation == KHO_OP_LIST_GROUP || request->operation == KHO_OP_RECEIPT_ADVANCE;
+    if (request->operation == KHO_OP_LIST_GROUP)
+        return (request->flags & KHO_REQUEST_ORDERED) != 0 ? 4 : 1;
+    return request->operation == KHO_OP_RECEIPT_ADVANCE;
 }
 
 static bool has_collection(const struct kho_request *request)
@@ -119,11 +121,27 @@ static int receipt_check(const struct kho_item *item, uint64_t *ret_cost)
     return 0;
 }
 
+/* Checks the items of KHO_OP_LIST_GROUP. Those after the first are bounds, and may be empty. */
+static int group_check(const struct kho_request *request)
+{
+    int error = 0;
+    uint64_t bytes;
+    for (size_t i = 0; error == 0 && i < item_count(request); i++)
+        if (i == 0 || request->items[i].key_len > 0)
+            error = client_records_check(CLIENT_STAT, request->collection, &request->items[i], 1,
+                                         &bytes);
+    return error;
+}
+
 int job_check(const struct kho_request *request, uint64_t *ret_cost)
 {
     if (request == NULL || request->tag == 0 || request->operation < KHO_OP_PUT ||
         request->operation == KHO_OP_EVENT || request->operation > KHO_OP_COLLECTIONS_GRANTED ||
         (request->flags & ~(unsigned)FLAGS_KNOWN) != 0)
+        return -EINVAL;
+    bool group = request->operation == KHO_OP_LIST_GROUP;
+    bool ordered = (request->flags & KHO_REQUEST_ORDERED) != 0;
+    if (ordered ? !group : (request->flags & KHO_REQUEST_REVERSE) != 0)
         return -EINVAL;
     if (request->operation == KHO_OP_RECEIPT_ADVANCE)
         return receipt_check(request->items, ret_cost);
@@ -137,8 +155,8 @@ int job_check(const struct kho_request *request, uint64_t *ret_cost)
             *ret_cost = bytes + request->count * RECORD_COST;
         return error;
     }
-    bool group = request->operation == KHO_OP_LIST_GROUP;
     if ((has_collection(request) && request->collection == NULL) ||
+        (group && request->items == NULL) ||
         ((request->operation == KHO_OP_LIST || group) &&
          (request->count < 1 || request->count > PAGE_MAX)) ||
         (job_has_scan(request->operation) && request->scan == 0))
@@ -146,10 +164,7 @@ int job_check(const struct kho_request *request, uint64_t *ret_cost)
     if (has_collection(request) &&
         !key_name_valid(request->collection, strlen(request->collection)))
         return KHO_ECOLLECTIONNAME;
-    uint64_t key_bytes;
-    int error = group ? client_records_check(CLIENT_STAT, request->collection, request->items, 1,
-                                             &key_bytes)
-                      : 0;
+    int error = group ? group_check(request) : 0;
     if (error == 0)
         *ret_cost = request->operation == KHO_OP_COUNTERS ? 0 : RECORD_COST;
     return error;

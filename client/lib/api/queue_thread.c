@@ -344,10 +344,22 @@ static int job_submit(struct kho_queue *q, struct job *job, struct kho_now now)
     case KHO_OP_LIST:
         return kho_list(client, request->collection, &request->cursor, request->count, list_flags,
                         left_ms, on_list, job, &job->call);
-    case KHO_OP_LIST_GROUP:
-        return kho_list_group(client, request->collection, request->items[0].key,
-                              request->items[0].key_len, &request->cursor, request->count,
-                              list_flags, left_ms, on_list, job, &job->call);
+    case KHO_OP_LIST_GROUP: {
+        const struct kho_item *keys = request->items;
+        bool ordered = (request->flags & KHO_REQUEST_ORDERED) != 0;
+        struct kho_range range = {0};
+        if (ordered)
+            range = (struct kho_range){keys[1].key,
+                                       keys[1].key_len,
+                                       keys[2].key,
+                                       keys[2].key_len,
+                                       keys[3].key,
+                                       keys[3].key_len,
+                                       (request->flags & KHO_REQUEST_REVERSE) != 0};
+        return kho_list_group(client, request->collection, keys[0].key, keys[0].key_len,
+                              ordered ? &range : NULL, &request->cursor, request->count, list_flags,
+                              left_ms, on_list, job, &job->call);
+    }
     case KHO_OP_SCAN:
     case KHO_OP_FEED:
         return scan_next(q, job, left_ms);

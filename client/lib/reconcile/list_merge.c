@@ -23,6 +23,7 @@ void merge_stop(struct client *client, struct merge *merge)
         struct merge_replica *replica = &merge->per_replica[k];
         if (replica->requested && !replica->ended)
             request_drop(client, &replica->request);
+        client_release(client, replica->body);
         client_release(client, replica->items);
         client_release(client, replica->records);
         memset(replica, 0, sizeof *replica);
@@ -31,7 +32,7 @@ void merge_stop(struct client *client, struct merge *merge)
     merge->entries = NULL;
     merge->count = merge->capacity = 0;
     merge->responded = merge->suspects = merge->damaged = 0;
-    merge->active = false;
+    merge->active = merge->key_unreadable = false;
 }
 
 static void merge_cancel_requests(struct client *client, struct merge *merge)
@@ -78,6 +79,11 @@ static bool record_too_large_to_list(const uint8_t *bytes, uint32_t len)
            record.raw_len > KHO_LIST_RECORD_MAX;
 }
 
+static bool merge_replica_sends_records(const struct merge *merge, uint32_t k)
+{
+    return merge->group != NULL || (merge->with_records && k == merge->records_replica);
+}
+
 /* Merges the item that replica `k` listed for a key into that key's entry. */
 static void merge_add(const struct merge *merge, struct merge_entry *entry, uint32_t k,
                       const struct merge_item *item)
@@ -101,7 +107,7 @@ static void merge_add(const struct merge *merge, struct merge_entry *entry, uint
         return;
     entry->have_value |= replica_bit(k);
     entry->state = item->entry.state;
-    if (merge->with_records && k == merge->records_replica) {
+    if (merge_replica_sends_records(merge, k)) {
         entry->record_len = item->entry.record_len;
         entry->record = entry->record_len > 0 ? replica->records + item->record_offset : NULL;
         entry->large = entry->state == WIRE_PRESENT &&
@@ -207,6 +213,8 @@ static int merge_quorum_error(const struct merge *merge)
             return replica->status;
         status = status == KHO_EDENIED ? status : replica->status;
     }
+    if (merge->key_unreadable && status != KHO_EDENIED)
+        return KHO_EDAMAGED;
     return damaged && status != KHO_EDENIED ? KHO_EUNKNOWN : status;
 }
 
@@ -340,8 +348,8 @@ static bool merge_item_valid(const struct merge *merge, const struct merge_repli
 static int merge_decode_entries(struct client *client, struct merge_replica *replica,
                                 uint32_t count, const uint8_t *body, size_t len)
 {
-    const struct merge *merge = replica->merge;
-    bool records = merge->with_records && replica == &merge->per_replica[merge->records_replica];
+    struct merge *merge = replica->merge;
+    bool records = merge_replica_sends_records(merge, (uint32_t)(replica - merge->per_replica));
     /* Limit the memory used by a node that sends more entries than requested. */
     if (replica->count + count > merge->limit + KHO_FRAME_ENTRIES_MAX)
         return KHO_EMALFORMED;
@@ -355,6 +363,10 @@ static int merge_decode_entries(struct client *client, struct merge_replica *rep
         body += WIRE_LIST_ENTRY;
         len -= WIRE_LIST_ENTRY;
         size_t record_len = item.entry.record_len;
+        if (merge->group != NULL && record_len == 0) {
+            merge->key_unreadable = true;
+            return KHO_EDAMAGED;
+        }
         if (record_len > len || (record_len > 0 && !records) ||
             !merge_item_valid(merge, replica, &item))
             return KHO_EMALFORMED;
@@ -436,22 +448,29 @@ static int merge_send(struct client *client, struct merge *merge, uint32_t k, st
     bool is_record_source =
         merge->by_quorum ? merge_count_requests(merge, false) == 0 : k == merge->source;
     bool records = merge->with_records && is_record_source;
+    uint32_t body_len = WIRE_LIST_REQUEST + (merge->group != NULL ? merge->group_len : 0);
+    if (replica->body == NULL && (replica->body = client_allocate(client, body_len)) == NULL)
+        return -ENOMEM;
     struct wire_list_request query = {
         .collection = merge->collection,
         .partition_from = merge->from.partition,
         .partition_to = merge->partition_to,
         .fingerprint = merge->from.fingerprint,
-        .mode = records ? KHO_LIST_RECORDS : 0,
+        .mode = merge->group != NULL ? KHO_LIST_GROUP
+                : records            ? KHO_LIST_RECORDS
+                                     : 0,
         .limit = merge->limit,
     };
     wire_list_request_encode(&query, replica->body);
+    if (merge->group != NULL)
+        memcpy(replica->body + WIRE_LIST_REQUEST, merge->group, merge->group_len);
     replica->merge = merge;
     replica->request = (struct request){
         .type = WIRE_LIST,
         .label = merge->label,
         .count = 1,
         .body = replica->body,
-        .body_len = WIRE_LIST_REQUEST,
+        .body_len = body_len,
         .deadline_ns = merge->deadline_ns,
         .stall_ns = merge->stall_ns,
         .frame = merge_frame,

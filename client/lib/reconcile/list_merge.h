@@ -34,8 +34,9 @@ struct merge_entry {
     replica_mask_t have_value; /* replicas that have this version and its value */
     /* Replicas that listed a version without its value. That version may be below `version`. */
     replica_mask_t lost_value;
-    bool large;            /* the replica that sends records omitted this one because of its size */
-    const uint8_t *record; /* the encoded record, or NULL if it was not included */
+    bool large; /* the replica that sends records omitted this one because of its size */
+    /* The encoded record, or NULL if it was not included. With `group`, it lacks the value. */
+    const uint8_t *record;
     uint32_t record_len;
 };
 
@@ -46,7 +47,7 @@ struct merge_item {
 
 struct merge_replica {
     struct request request;
-    uint8_t body[WIRE_LIST_REQUEST];
+    uint8_t *body;
     struct merge *merge;
     bool requested, ended; /* `status` is valid once `ended` is set */
     int status;
@@ -85,6 +86,10 @@ struct merge {
      * queried, or replica `source` without `by_quorum`. */
     bool with_records;
     uint8_t source; /* the replica index for `with_records`; unused with `by_quorum` */
+    /* NULL, or a borrowed placement key. The replicas then list only that group, and each sends the
+     * headers and keys of the records (KHO_LIST_GROUP). `with_records` must not be set. */
+    const uint8_t *group;
+    uint16_t group_len;
     uint64_t deadline_ns;
     /* How long a response may make no progress (struct request). If it is not 0, a response that
      * keeps arriving can outlast deadline_ns, so the owner must enforce its own deadline. */
@@ -103,6 +108,7 @@ struct merge {
     /* The merged replicas that may have lost the end of their log (R3). */
     replica_mask_t suspects;
     replica_mask_t damaged; /* merged replicas that have a damage marker in the range */
+    bool key_unreadable;    /* with `group`: a replica has failed because it cannot read a key */
 
     /* Private state. */
     bool active;

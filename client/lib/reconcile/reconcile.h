@@ -52,7 +52,7 @@ typedef void (*reconcile_record_fn)(struct client *client, struct reconcile *rec
                                     uint32_t index, const struct record *record,
                                     struct kho_now now);
 /* Called once when the reconciliation ends, unless it was stopped. `status` is 0 (each entry then
- * has its result), KHO_EEPOCHOLD or -ENOMEM. */
+ * has its result), KHO_EEPOCHOLD, -ENOMEM or, for a listing, KHO_EDENIED. */
 typedef void (*reconcile_end_fn)(struct client *client, struct reconcile *reconcile, int status,
                                  struct kho_now now);
 

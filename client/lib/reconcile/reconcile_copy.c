@@ -94,6 +94,10 @@ static void reconcile_fetched(struct client *client, struct fetch *fetch, uint32
     uint32_t k = (uint32_t)(replica - reconcile->per_replica);
     struct reconcile_slot *slot = &reconcile->slots[tag];
     struct reconcile_entry *entry = reconcile_entry_of(reconcile, slot);
+    if (status == KHO_EDENIED && reconcile->by_quorum) {
+        reconcile_end(client, reconcile, status, now);
+        return;
+    }
     if (status != 0 || record == NULL || version_compare(record->version, entry->version) < 0) {
         /* This replica returned an error, no record or an older version, so try the next one. */
         slot->sources &= (replica_mask_t)~replica_bit(k);

@@ -10,16 +10,13 @@
  *
  * A listing of one group covers only that group's range, and omits other keys (list_group.c).
  *
+ * A page in key order has two stages. It first lists the keys of the whole group, without values,
+ * and selects the first ones (list_order.c). It then reconciles those in order. A replica cannot
+ * list a group's keys past a record that it cannot read. If that leaves too few votes, the first
+ * stage lists the index instead, and reads each key by its fingerprint.
+ *
  * A result shows the record's origin. A version that too few replicas have is not written back, but
  * rewritten (R8).
- *
- * The cursor has this format:
- *   2 bytes  partition
- *   2 bytes  id of the listing, which makes its pages one call in the audit log
- *   8 bytes  high part of the fingerprint
- *   1 byte   low part of the fingerprint
- *   1 byte   the format, 3. A zeroed cursor means the start
- *   2 bytes  tag of the collection, to detect that another one has taken its name
  *
  * If damage markers leave a range with too few votes, the listing retries with one partition, and
  * then doubles the range after each success. It also retries if the map changes or a node
@@ -35,7 +32,9 @@
 #include "client/lib/base/quorum.h"
 #include "client/lib/reconcile/reconcile.h"
 #include "client/lib/rpc/routing.h"
+#include "client/lib/scan/list_cursor.h"
 #include "client/lib/scan/list_group.h"
+#include "client/lib/scan/list_order.h"
 
 #include <internal/proto/value_codec.h>
 
@@ -76,6 +75,11 @@ struct list {
     uint32_t timeouts;
     struct list_part *part; /* the partitions that a scan wants, or NULL for all */
     struct list_group group;
+    /* NULL unless the page is in key order. In the second stage, results[i] belongs to its keys[i].
+     */
+    struct list_order *order;
+    bool selecting;    /* the page is in its first stage, which has no results */
+    bool keys_by_read; /* the first stage lists the index, and reads the keys */
 
     struct position from; /* where the page began */
     /* All entries before this position are complete: each has its final result or was skipped. A
@@ -123,45 +127,6 @@ static void list_set_phase(struct list *list, enum list_phase to)
 {
     KHO_ASSERT((list_transitions[list->phase] & (1u << to)) != 0);
     list->phase = to;
-}
-
-/* --- Cursor ----------------------------------------------------------------------------------- */
-
-/* Returns a 16-bit tag for cursors, which distinguishes the collection from almost all others. It
- * is never 0. */
-static uint16_t list_collection_tag(uint32_t collection)
-{
-    return (uint16_t)(1 + collection % UINT16_MAX);
-}
-
-enum { LIST_CURSOR_FORMAT = 3 };
-
-static void list_cursor_encode(const struct list *list, struct kho_cursor *ret)
-{
-    _Static_assert(KHO_PARTITIONS_MAX <= UINT16_MAX, "a partition fits into two bytes");
-    kho_store16(ret->bytes, (uint16_t)list->cursor.partition);
-    kho_store16(ret->bytes + 2, list->label.sent ? (uint16_t)list->label.call : 0);
-    kho_store64(ret->bytes + 4, list->cursor.fingerprint.high);
-    ret->bytes[12] = list->cursor.fingerprint.low;
-    ret->bytes[13] = LIST_CURSOR_FORMAT;
-    kho_store16(ret->bytes + 14, list->collection_tag);
-}
-
-static int list_cursor_decode(const struct kho_cursor *cursor, struct position *ret,
-                              uint16_t *ret_tag)
-{
-    static const struct kho_cursor zero;
-    struct position position = {0};
-    if (cursor != NULL && memcmp(cursor, &zero, sizeof zero) != 0) {
-        position.partition = kho_load16(cursor->bytes);
-        position.fingerprint.high = kho_load64(cursor->bytes + 4);
-        position.fingerprint.low = cursor->bytes[12];
-        if (cursor->bytes[13] != LIST_CURSOR_FORMAT || position.partition > KHO_PARTITIONS_MAX)
-            return -EINVAL;
-    }
-    *ret = position;
-    *ret_tag = cursor != NULL ? kho_load16(cursor->bytes + 14) : 0;
-    return 0;
 }
 
 /* --- Results ---------------------------------------------------------------------------------- */
@@ -238,6 +203,23 @@ static bool list_fill_result(struct client *client, struct list *list, uint32_t 
     return true;
 }
 
+/* Offers a record to the selection of a page in key order. Returns false if memory runs out. */
+static bool list_select(struct client *client, struct list *list, const struct record *record,
+                        struct position position)
+{
+    return record_is_tombstone(record) || list_group_excludes(&list->group, record) ||
+           list_order_offer(client, list->order, record, position);
+}
+
+/* Returns true if some complete result is for a record that exists. */
+static bool list_has_records(const struct list *list)
+{
+    for (uint32_t i = 0; i < list->complete_count; i++)
+        if (list->results[i].status != KHO_ENOTFOUND)
+            return true;
+    return false;
+}
+
 /* --- Ending a page ---------------------------------------------------------------------------- */
 
 static void list_stop(struct client *client, struct list *list)
@@ -267,8 +249,13 @@ static void list_end(struct client *client, struct list *list, int status)
     list->call.done.collection = list->collection;
     list->call.done.records.results = list->results;
     list->call.done.records.count = kept;
-    list_cursor_encode(list, &list->call.done.records.next);
-    if (list->part == NULL)
+    uint16_t id = list->label.sent ? (uint16_t)list->label.call : 0;
+    list_cursor_encode((struct list_cursor){list->cursor, id, list->collection_tag},
+                       &list->call.done.records.next);
+    if (list->order != NULL)
+        list->call.done.records.done =
+            status == 0 && list->complete_count == list->order->count && !list->order->truncated;
+    else if (list->part == NULL)
         list->call.done.records.done =
             client_has_map(client) && list->cursor.partition >= client->map.partitions;
     else
@@ -282,7 +269,10 @@ static void list_give_up(struct client *client, struct list *list, int status)
 {
     bool cursor_advanced = status == KHO_EDEADLINE && list->skipped > 0 &&
                            position_compare(list->cursor, list->from) > 0;
-    list_end(client, list, list->complete_count > 0 || cursor_advanced ? 0 : status);
+    /* A page in key order continues behind its last record, so it needs one. */
+    bool advanced =
+        list->order != NULL ? list_has_records(list) : list->complete_count > 0 || cursor_advanced;
+    list_end(client, list, advanced ? 0 : status);
 }
 
 /* Returns true if a quorum of the current partition's replicas may still respond
@@ -330,6 +320,7 @@ static void list_retry(struct client *client, struct list *list, int status, str
     bool late = merge_failed_temporarily(&list->merge);
     list->timeouts +=
         (late || status == KHO_EDEADLINE) && list->timeouts < LIST_TIMEOUT_DOUBLINGS_MAX;
+    list->keys_by_read |= list->merge.key_unreadable;
     list_stop(client, list);
     list_rewind(client, list);
     bool refused = status == KHO_EFULL || status == KHO_ENOSPACE || status == KHO_EREADONLY;
@@ -359,7 +350,9 @@ static void list_reconciled_record(struct client *client, struct reconcile *reco
                                    uint32_t index, const struct record *record, struct kho_now now)
 {
     struct list *list = reconcile->owner;
-    if (list->batch_count > 1 && list->bytes >= LIST_BUFFERED_BYTES_MAX) {
+    if (list->selecting) {
+        list->out_of_memory |= !list_select(client, list, record, list->batch[index].position);
+    } else if (list->batch_count > 1 && list->bytes >= LIST_BUFFERED_BYTES_MAX) {
         list->batch_too_large = true;
         if (list->part != NULL)
             list->part->modes[list->batch[index].position.partition] = LIST_MODE_RECORDS;
@@ -384,6 +377,8 @@ static void list_retry_one_by_one(struct client *client, struct list *list, stru
     list_start_range(client, list, now);
 }
 
+static void list_read_selected(struct client *client, struct list *list, struct kho_now now);
+
 static void list_reconciled(struct client *client, struct reconcile *reconcile, int status,
                             struct kho_now now)
 {
@@ -394,6 +389,10 @@ static void list_reconciled(struct client *client, struct reconcile *reconcile, 
         status = -ENOMEM;
     for (uint32_t i = 0; i < list->batch_count && status == 0; i++) {
         const struct reconcile_entry *entry = &list->batch[i];
+        if (list->order != NULL && (list->selecting || entry->status != 0)) {
+            status = entry->status;
+            continue;
+        }
         struct kho_result *result = &list->results[list->batch_results[i]];
         if (entry->status == KHO_EDAMAGED)
             *result = (struct kho_result){
@@ -405,8 +404,12 @@ static void list_reconciled(struct client *client, struct reconcile *reconcile, 
         else
             KHO_ASSERT(result->key != NULL || result->status == KHO_ENOTFOUND);
     }
-    if (status != 0)
+    if (status == KHO_EDAMAGED)
+        list_give_up(client, list, status); /* a record without a key has no place in the order */
+    else if (status != 0)
         list_retry(client, list, status, now);
+    else if (list->order != NULL && !list->selecting)
+        list_read_selected(client, list, now);
     else
         list_process_entries(client, list, now);
 }
@@ -420,7 +423,7 @@ static void list_reconcile(struct client *client, struct list *list, struct kho_
     reconcile->placements = list->merge.placements;
     memcpy(reconcile->nodes, list->merge.nodes, sizeof reconcile->nodes);
     reconcile->by_quorum = true;
-    reconcile->headers_only = !list->with_values;
+    reconcile->headers_only = !list->with_values || list->selecting;
     reconcile->entries = list->batch;
     reconcile->count = list->batch_count;
     reconcile->timeout_ns = reconcile->stall_ns = REQUEST_TIMEOUT_NS << list->timeouts;
@@ -437,7 +440,9 @@ static bool list_decode_record(const struct client *client, const struct list *l
                                const struct merge_entry *entry, struct record *ret)
 {
     return entry->record != NULL &&
-           record_decode(entry->record, entry->record_len, ret) == (int)entry->record_len &&
+           (list->selecting
+                ? record_decode_header(entry->record, entry->record_len, ret)
+                : record_decode(entry->record, entry->record_len, ret)) == (int)entry->record_len &&
            version_compare(ret->version, entry->version) == 0 &&
            fetch_check(client, list->collection, entry->position.partition,
                        entry->position.fingerprint, ret) == 0;
@@ -449,7 +454,7 @@ static enum list_verdict list_process_entry(struct client *client, struct list *
                                             const struct merge_entry *entry)
 {
     struct record record = {0};
-    uint32_t index;
+    uint32_t index = 0;
     bool enough = placements_have_quorum(list->merge.placements, entry->have) ||
                   KHO_MUTATION(list_returns_unchosen);
     bool settled = enough && entry->state == WIRE_PRESENT;
@@ -458,12 +463,16 @@ static enum list_verdict list_process_entry(struct client *client, struct list *
         list->skipped++;
         return LIST_SKIPPED;
     }
-    bool decoded = settled && list_decode_record(client, list, entry, &record);
+    /* The first stage needs only the key, because the second one settles the version. */
+    bool known = settled || (list->selecting && entry->state == WIRE_PRESENT);
+    bool decoded = known && list_decode_record(client, list, entry, &record);
+    if (decoded && list->selecting)
+        return list_select(client, list, &record, entry->position) ? LIST_SKIPPED : LIST_NO_MEMORY;
     if (decoded && list_group_excludes(&list->group, &record)) {
         list->skipped++;
         return LIST_SKIPPED;
     }
-    if (!list_append_result(client, list, &index))
+    if (!list->selecting && !list_append_result(client, list, &index))
         return LIST_NO_MEMORY;
     if (decoded)
         return list_fill_result(client, list, index, &record) ? LIST_RETURNED : LIST_NO_MEMORY;
@@ -518,10 +527,43 @@ static void list_process_entries(struct client *client, struct list *list, struc
     if (list->next_entry == merge->count)
         list->range_partitions =
             (uint32_t)kho_min((uint64_t)list->range_partitions * 2, KHO_PARTITIONS_MAX);
-    if (list_full(list) || list->skipped >= LIST_SKIPPED_MAX)
+    if (!list->selecting && (list_full(list) || list->skipped >= LIST_SKIPPED_MAX))
         list_end(client, list, 0);
     else
         list_start_range(client, list, now);
+}
+
+/* Continues the second stage of a page in key order: reconciles the next selected keys, or ends the
+ * page. If all of them have been deleted, it selects the keys that follow. */
+static void list_read_selected(struct client *client, struct list *list, struct kho_now now)
+{
+    struct list_order *order = list->order;
+    list->complete_count = list->count;
+    list->complete_bytes = list->bytes;
+    list->batch_count = 0;
+    for (uint64_t bytes = list->bytes; list->count < order->count && bytes < LIST_PAGE_BYTES &&
+                                       list->batch_count < list->batch_max;
+         list->batch_count++) {
+        const struct order_key *key = order->keys[list->count];
+        bytes += key->len + (list->with_values ? key->value_len : 0);
+        list->batch[list->batch_count] = (struct reconcile_entry){.position = key->position};
+        if (!list_append_result(client, list, &list->batch_results[list->batch_count])) {
+            list_end(client, list, -ENOMEM);
+            return;
+        }
+    }
+    if (list->batch_count > 0) {
+        list_reconcile(client, list, now);
+    } else if (list_has_records(list) || (list->count == order->count && !order->truncated)) {
+        list_end(client, list, 0);
+    } else {
+        list_order_advance(client, order, list->count);
+        list->complete_count = 0;
+        list->complete_bytes = 0;
+        list_rewind(client, list);
+        list->selecting = true;
+        list_start_range(client, list, now);
+    }
 }
 
 static void list_merged(struct client *client, struct merge *merge, int status, struct kho_now now)
@@ -636,7 +678,10 @@ static void list_start_range(struct client *client, struct list *list, struct kh
     while (list->cursor.partition < map->partitions &&
            list_mode(list, list->cursor.partition) == LIST_MODE_SKIP)
         list->cursor = (struct position){list->cursor.partition + 1, {0}};
-    if (list->cursor.partition >= map->partitions) {
+    if (list->cursor.partition >= map->partitions && list->selecting) {
+        list->selecting = false;
+        list->cursor = list->group.first;
+    } else if (list->cursor.partition >= map->partitions) {
         list->cursor = (struct position){map->partitions, {0}};
         list_end(client, list, 0);
         return;
@@ -655,13 +700,21 @@ static void list_start_range(struct client *client, struct list *list, struct kh
     struct merge *merge = &list->merge;
     merge_stop(client, merge);
     list_choose_range(list, map);
+    if (list->order != NULL && !list->selecting) {
+        call_timer_set(client, &list->call, list->call.deadline_ns);
+        list_read_selected(client, list, now);
+        return;
+    }
     merge->collection = collection.id;
+    merge->group = list->selecting && !list->keys_by_read ? list->group.key : NULL;
+    merge->group_len = list->group.placement_len;
     merge->from = list->cursor;
     merge->limit = list->group.key_len > 0
                        ? list->range_entries
                        : (uint32_t)kho_min(list->range_entries, list->limit - list->count);
     merge->by_quorum = true;
-    merge->with_records = list_mode(list, list->cursor.partition) == LIST_MODE_RECORDS;
+    merge->with_records =
+        !list->selecting && list_mode(list, list->cursor.partition) == LIST_MODE_RECORDS;
     merge->stall_ns = REQUEST_TIMEOUT_NS << list->timeouts;
     merge->deadline_ns = now.mono_ns + merge->stall_ns;
     merge->end = list_merged;
@@ -727,6 +780,7 @@ static void list_release(struct client *client, struct call *call)
 {
     struct list *list = list_of(call);
     list_stop(client, list);
+    list_order_destroy(client, list->order);
     arena_release(client, &list->chunks);
     client_release(client, list->results);
     client_release(client, list);
@@ -767,28 +821,37 @@ static int list_begin(struct client *client, enum client_verb verb, const char *
 
 /* Submits a listing of the group of `key`, or of the whole collection if `key_len` is 0. */
 static int list_submit(struct client *client, const char *collection, const void *key,
-                       size_t key_len, const struct kho_cursor *from, size_t limit, unsigned flags,
-                       uint32_t deadline_ms, void *context, struct kho_now now,
-                       kho_call_id *ret_call)
+                       size_t key_len, const struct kho_range *range, const struct kho_cursor *from,
+                       size_t limit, unsigned flags, uint32_t deadline_ms, void *context,
+                       struct kho_now now, kho_call_id *ret_call)
 {
-    struct position at;
-    uint16_t tag;
-    int rc = list_cursor_decode(from, &at, &tag);
+    struct list_cursor at;
+    int rc = list_cursor_decode(from, &at);
     if (rc != 0 || limit < 1 || limit > LIST_LIMIT_MAX ||
         (flags & ~(unsigned)KHO_LIST_WITH_VALUES) != 0)
         return -EINVAL;
     if (collection == NULL || !key_name_valid(collection, strlen(collection)))
         return KHO_ECOLLECTIONNAME;
     struct list *list;
-    rc = list_begin(client, CLIENT_LIST, collection, at, deadline_ms, context, now, &list);
-    if (rc != 0)
+    struct list_order *order = NULL;
+    if (range != NULL) {
+        at.position = (struct position){0};
+        rc = list_order_create(client, range, limit, &order);
+    }
+    if (rc == 0)
+        rc = list_begin(client, CLIENT_LIST, collection, at.position, deadline_ms, context, now,
+                        &list);
+    if (rc != 0) {
+        list_order_destroy(client, order);
         return rc;
+    }
+    list->order = order;
+    list->selecting = order != NULL;
     list->with_values = (flags & KHO_LIST_WITH_VALUES) != 0;
     list->limit = (uint32_t)limit;
-    list->collection_tag = tag;
-    uint16_t id = from != NULL ? kho_load16(from->bytes + 2) : 0;
+    list->collection_tag = at.collection_tag;
     client_label(client, &list->label);
-    list->label.call = id != 0 ? id : 1 + list->label.call % UINT16_MAX;
+    list->label.call = at.id != 0 ? at.id : 1 + list->label.call % UINT16_MAX;
     if (key_len > 0) {
         memcpy(list->group.key, key, key_len);
         list->group.key_len = (uint16_t)key_len;
@@ -803,19 +866,19 @@ int client_list(struct client *client, const char *collection, const struct kho_
                 size_t limit, unsigned flags, uint32_t deadline_ms, void *context,
                 struct kho_now now, kho_call_id *ret_call)
 {
-    return list_submit(client, collection, NULL, 0, from, limit, flags, deadline_ms, context, now,
-                       ret_call);
+    return list_submit(client, collection, NULL, 0, NULL, from, limit, flags, deadline_ms, context,
+                       now, ret_call);
 }
 
 int client_list_group(struct client *client, const char *collection, const void *key,
-                      size_t key_len, const struct kho_cursor *from, size_t limit, unsigned flags,
-                      uint32_t deadline_ms, void *context, struct kho_now now,
-                      kho_call_id *ret_call)
+                      size_t key_len, const struct kho_range *range, const struct kho_cursor *from,
+                      size_t limit, unsigned flags, uint32_t deadline_ms, void *context,
+                      struct kho_now now, kho_call_id *ret_call)
 {
     if (key == NULL || key_len < 1 || key_len > KHO_KEY_MAX)
         return KHO_EKEYSIZE;
-    return list_submit(client, collection, key, key_len, from, limit, flags, deadline_ms, context,
-                       now, ret_call);
+    return list_submit(client, collection, key, key_len, range, from, limit, flags, deadline_ms,
+                       context, now, ret_call);
 }
 
 int list_part_page(struct client *client, struct list_part *part, uint32_t deadline_ms,

@@ -8,8 +8,8 @@ int client_list(struct client *client, const char *collection, const struct kho_
                 size_t limit, unsigned flags, uint32_t deadline_ms, void *context,
                 struct kho_now now, kho_call_id *ret_call);
 int client_list_group(struct client *client, const char *collection, const void *key,
-                      size_t key_len, const struct kho_cursor *from, size_t limit, unsigned flags,
-                      uint32_t deadline_ms, void *context, struct kho_now now,
-                      kho_call_id *ret_call);
+                      size_t key_len, const struct kho_range *range, const struct kho_cursor *from,
+                      size_t limit, unsigned flags, uint32_t deadline_ms, void *context,
+                      struct kho_now now, kho_call_id *ret_call);
 
 #endif

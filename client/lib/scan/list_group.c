@@ -9,6 +9,8 @@ void list_group_locate(struct list_group *group, const struct key_scheme *scheme
     /* The fingerprint bits that a group's keys share. Without a separator, a group is one key. */
     uint64_t shared = scheme->separator == KHO_NO_SEPARATOR ? UINT64_MAX : KHO_GROUP_MASK;
     group->separator = scheme->separator;
+    group->placement_len =
+        (uint16_t)key_placement_len(group->separator, group->key, group->key_len);
     group->first = (struct position){partition, {.high = hash.high & shared, .low = 0}};
     group->last = (struct position){partition, {.high = hash.high | ~shared, .low = UINT8_MAX}};
 }
@@ -26,7 +28,7 @@ bool list_group_excludes(const struct list_group *group, const struct record *re
 {
     if (group->key_len == 0)
         return false;
-    size_t len = key_placement_len(group->separator, group->key, group->key_len);
+    size_t len = group->placement_len;
     return key_placement_len(group->separator, record->key, record->key_len) != len ||
            memcmp(group->key, record->key, len) != 0;
 }

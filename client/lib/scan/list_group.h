@@ -14,6 +14,7 @@ struct list_group {
 
     /* Set by list_group_locate(). */
     uint16_t separator;
+    uint16_t placement_len;      /* the length of `key` up to the separator */
     struct position first, last; /* the range, including both ends */
 };
 

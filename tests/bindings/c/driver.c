@@ -355,8 +355,8 @@ static void run_list(void)
             status =
                 kho_blocking_list(client, collection, &cursor, limit, flags, deadline_ms, &page);
         else
-            status = kho_blocking_list_group(client, collection, group, group_len, &cursor, limit,
-                                             flags, deadline_ms, &page);
+            status = kho_blocking_list_group(client, collection, group, group_len, NULL, &cursor,
+                                             limit, flags, deadline_ms, &page);
         cursor = page.next;
         done = page.done;
         print_records(&page, false);

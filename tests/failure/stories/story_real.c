@@ -292,8 +292,8 @@ static void list_group(struct kho_blocking *client, const struct kho_result *rec
                        uint32_t deadline_ms, bool must)
 {
     struct kho_completion group;
-    int rc = kho_blocking_list_group(client, "real", record->key, record->key_len, NULL, 100, 0,
-                                     deadline_ms, &group);
+    int rc = kho_blocking_list_group(client, "real", record->key, record->key_len,
+                                     &(struct kho_range){0}, NULL, 100, 0, deadline_ms, &group);
     failure_check_status(rc < 0 ? rc : 0, "a list of a group");
     if (must && (rc != 0 || group.count != 1 || !group.done))
         failure_violation("a group of one record is listed with %zu records: %d", group.count, rc);

@@ -44,7 +44,7 @@ static unsigned list_group(struct story *s, const char *key, const char *prefix,
     unsigned count = 0;
     for (bool done = false; !done;) {
         struct call_result r = {0};
-        assert_int_equal(submit_list_group(&r, s->client, "records", key, &cursor, limit,
+        assert_int_equal(submit_list_group(&r, s->client, "records", key, NULL, &cursor, limit,
                                            KHO_LIST_WITH_VALUES, 0),
                          0);
         assert_true(call_result_wait(&r, s->client, 60 * SIM_S));

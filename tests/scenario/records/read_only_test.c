@@ -234,8 +234,8 @@ static void read_listing(const char *group, unsigned flags)
     for (bool last = false; !last;) {
         struct call_result call = {0};
         assert_int_equal(
-            group != NULL ? submit_list_group(&call, reader, "records", group, &cursor, 100, flags,
-                                              DEADLINE_MS)
+            group != NULL ? submit_list_group(&call, reader, "records", group, NULL, &cursor, 100,
+                                              flags, DEADLINE_MS)
                           : submit_list(&call, reader, "records", &cursor, 100, flags, DEADLINE_MS),
             0);
         assert_true(call_result_wait(&call, reader, 60 * SIM_S));

@@ -403,13 +403,14 @@ int submit_list(struct call_result *result, struct sim_client *sim_client, const
 }
 
 int submit_list_group(struct call_result *result, struct sim_client *sim_client,
-                      const char *collection, const char *key, const struct kho_cursor *from,
-                      size_t limit, unsigned flags, uint32_t deadline_ms)
+                      const char *collection, const char *key, const struct kho_range *range,
+                      const struct kho_cursor *from, size_t limit, unsigned flags,
+                      uint32_t deadline_ms)
 {
     struct borrowed group;
     call_result_reset(result, sim_client, CLIENT_LIST);
     int rc = client_list_group(sim_client->client, collection, borrow(&group, key, strlen(key)),
-                               strlen(key), from, limit, flags, deadline_ms, result,
+                               strlen(key), range, from, limit, flags, deadline_ms, result,
                                sim_client_now(sim_client), &result->call);
     release(&group);
     return finish_submit(result, sim_client, rc);

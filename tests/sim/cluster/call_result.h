@@ -57,8 +57,9 @@ int submit_records(struct call_result *result, struct sim_client *sim_client, en
 int submit_list(struct call_result *result, struct sim_client *sim_client, const char *collection,
                 const struct kho_cursor *from, size_t limit, unsigned flags, uint32_t deadline_ms);
 int submit_list_group(struct call_result *result, struct sim_client *sim_client,
-                      const char *collection, const char *key, const struct kho_cursor *from,
-                      size_t limit, unsigned flags, uint32_t deadline_ms);
+                      const char *collection, const char *key, const struct kho_range *range,
+                      const struct kho_cursor *from, size_t limit, unsigned flags,
+                      uint32_t deadline_ms);
 int submit_scan(struct call_result *result, struct sim_client *sim_client, struct kho_scan *scan,
                 uint32_t deadline_ms);
 int submit_feed(struct call_result *result, struct sim_client *sim_client, struct kho_feed *feed,

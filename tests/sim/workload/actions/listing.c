@@ -236,6 +236,23 @@ static void page_next(void *owner, uint64_t arg)
     page_request(owner);
 }
 
+/* Checks that a page continues in key order, and moves the range behind it. */
+static void order_check(struct listing *listing, const struct call_result *page)
+{
+    struct kho_range *range = &listing->range;
+    if (page->count > listing->limit || (page->count == 0 && page->list_done == 0))
+        sim_fail(listing->w->sim, "a page in key order has %zu records", page->count);
+    for (size_t i = 0; i < page->count; i++) {
+        const struct kho_result *r = &page->results[i];
+        int order = memcmp(r->key, listing->after, kho_min(r->key_len, range->after_len));
+        order = order != 0 ? order : (int)r->key_len - (int)range->after_len;
+        if (range->after_len > 0 && (range->reverse ? order >= 0 : order <= 0))
+            sim_fail(listing->w->sim, "list returns a key out of order");
+        range->after = memcpy(listing->after, r->key, r->key_len);
+        range->after_len = r->key_len;
+    }
+}
+
 static void page_done(struct call_result *result, void *arg)
 {
     struct listing *listing = arg;
@@ -252,8 +269,10 @@ static void page_done(struct call_result *result, void *arg)
     }
     for (size_t i = 0; i < result->count && !w->sim->failed; i++)
         listing_add(listing, &result->results[i]);
-    if (listing->scan == NULL && result->list_done == 0 &&
-        memcmp(&listing->cursor, &result->next_cursor, sizeof result->next_cursor) == 0)
+    if (listing->ordered)
+        order_check(listing, result);
+    else if (listing->scan == NULL && result->list_done == 0 &&
+             memcmp(&listing->cursor, &result->next_cursor, sizeof result->next_cursor) == 0)
         sim_fail(w->sim, "a page of a listing succeeded without advancing the cursor");
     listing->cursor = result->next_cursor;
     bool last = result->list_done != 0;
@@ -274,8 +293,8 @@ static int page_submit(struct listing *listing, struct sim_client *sim_client)
         return submit_scan(&listing->result, sim_client, listing->scan, deadline_ms);
     if (listing->group[0] != '\0')
         return submit_list_group(&listing->result, sim_client, listing_collection(listing),
-                                 listing->group, &listing->cursor, listing->limit, listing->flags,
-                                 deadline_ms);
+                                 listing->group, listing->ordered ? &listing->range : NULL,
+                                 &listing->cursor, listing->limit, listing->flags, deadline_ms);
     return submit_list(&listing->result, sim_client, listing_collection(listing), &listing->cursor,
                        listing->limit, listing->flags, deadline_ms);
 }
@@ -309,6 +328,8 @@ void listing_start(struct workload *w, uint32_t client)
         rng_below(&w->list_rng, 2) == 0) {
         const struct tracked_key *key = &w->tracked_keys[rng_below(&w->list_rng, w->plan.keys)];
         memcpy(listing->group, key->bytes, key->len);
+        listing->ordered = rng_below(&w->list_rng, 3) != 0;
+        listing->range.reverse = rng_below(&w->list_rng, 2) == 0;
     } else if (rng_below(&w->list_rng, 2) == 0) {
         (void)client_scan_open(sim_client->client, listing_collection(listing), memory,
                                &listing->scan);

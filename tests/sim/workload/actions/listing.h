@@ -7,7 +7,8 @@
  * Some listings use a scan (kho_scan) instead of a cursor. A scan's versions need only be as new as
  * those acknowledged before the scan began. A scan also continues after a failed page.
  *
- * If "records" has a separator, some listings cover one group, and must return no other key. */
+ * If "records" has a separator, some listings cover one group, and must return no other key.
+ * Most of those are in key order. */
 #ifndef KHO_TESTS_SIM_WORKLOAD_ACTIONS_LISTING_H
 #define KHO_TESTS_SIM_WORKLOAD_ACTIONS_LISTING_H
 
@@ -38,6 +39,9 @@ struct listing {
     uint32_t client;
     bool in_events; /* lists the collection "events" */
     char group[33]; /* a key whose group is listed, or "" for the whole collection */
+    bool ordered;
+    struct kho_range range;
+    uint8_t after[KHO_KEY_MAX]; /* what range.after points to */
     uint64_t begun_ns, page_ns;
     size_t limit;
     unsigned flags;
