@@ -81,6 +81,7 @@ struct kho_map_collection {
     /* 1 if a restore or a mirror has filled it, or if it has taken over a name. 0 if it began empty
      * under its name, so that it does not continue the backups of a predecessor. */
     uint8_t inherited;
+    uint8_t objects; /* as in struct kho_collection_info */
 };
 
 /* The nodes that hold one partition, as indexes for kho_map_node. A collection with R replicas uses
@@ -309,7 +310,8 @@ KHO_API int kho_collection_delete(struct kho *client, const char *name, uint32_t
  * incoming collection loses its own grants, and its holds, ledgers and predecessors join the name's
  * data set. With take_over, a FILLING collection also becomes LIVE, whether or not `to` exists.
  * If it was created with the id of a data set, the joined data set has that id. That also holds
- * for a MIRRORED collection that gets a free name.
+ * for a MIRRORED collection that gets a free name. A take-over ends with -EMEDIUMTYPE if only one
+ * of the two collections holds objects.
  *
  * If the name `to` is in the trash or has left a ledger, the collection continues that data set.
  * If it was FILLING or in the trash and has no grants, it also gets the dropped name's grants. A

@@ -16,6 +16,8 @@ extern "C" {
 /* The actor (kho_set_actor) of an expiry pass. An admin's scan with this actor counts as
  * maintenance, and not as a bulk read. */
 #define KHO_ACTOR_EXPIRY "kho expiry"
+/* The same for the sweep, which deletes the unused records of objects. */
+#define KHO_ACTOR_SWEEP "kho sweep"
 
 struct kho_audit_request {
     size_t struct_size;      /* sizeof this struct, which the caller sets */

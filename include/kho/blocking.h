@@ -27,6 +27,9 @@ KHO_API int kho_blocking_open(const struct kho_options *options, struct kho_bloc
 /* Waits for outstanding writes as kho_close does, then frees the client. No other call on the
  * client may be in flight or follow. NULL is allowed. */
 KHO_API void kho_blocking_close(struct kho_blocking *client);
+/* Returns the client's queue, with which a thread can have several requests in flight. They must
+ * have KHO_REQUEST_PRIVATE, and the address of an object of the caller as their tag. */
+KHO_API struct kho_queue *kho_blocking_queue(struct kho_blocking *client);
 
 /* Returns why the calling thread's latest blocking call, which may be kho_blocking_open, failed.
  * The text names the nodes or the option that caused the failure, and is empty if there is nothing

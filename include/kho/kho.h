@@ -414,6 +414,10 @@ struct kho_collection_info {
     int unaudited;
     uint8_t kind;  /* enum kho_collection_kind */
     uint8_t state; /* enum kho_collection_state */
+    /* 1 if it holds objects, which are several records each, and 0 if it holds plain records. Use
+     * objects only through kho-s3 or the command line. Such a collection always has a separator,
+     * and creating it with -1 selects the byte 0. This setting never changes. */
+    uint8_t objects;
     /* The id of the collection's *data set*, which unlike `id` survives a restore, a mirror and a
      * take-over of the name. A collection shares it with its predecessors in the trash, its holds
      * and its ledgers. To begin a new data set, create a collection with 0. */

@@ -99,7 +99,10 @@ enum kho_operation {
     /* Lists the collections on which the client has any right: all of them for an admin or in an
      * insecure cluster. If `collection` is set, only that one is listed. It does no I/O, and uses
      * the client's current map, which KHO_OP_COLLECTIONS brings up to date. */
-    KHO_OP_COLLECTIONS_GRANTED = 19
+    KHO_OP_COLLECTIONS_GRANTED = 19,
+    /* Measures `collection` as kho_verify does. The completion has one counter, with the size that
+     * counts towards the quota. Replicas that do not respond are left out. */
+    KHO_OP_USAGE = 20
 };
 
 enum kho_request_flag {
@@ -112,7 +115,8 @@ enum kho_request_flag {
     /* The items' expiry times were read from existing records, so they may have passed. */
     KHO_REQUEST_KEPT_EXPIRY = 8,
     KHO_REQUEST_ORDERED = 64, /* see KHO_OP_LIST_GROUP */
-    KHO_REQUEST_REVERSE = 128
+    KHO_REQUEST_REVERSE = 128,
+    KHO_REQUEST_OBJECTS = 256 /* the new collection holds objects */
 };
 
 /* A request. Zero it, then set what applies. The queue copies everything that it points to. */
@@ -155,7 +159,7 @@ struct kho_completion {
     union {
         const struct kho_result *records;              /* every operation on records or pages */
         const struct kho_collection_info *collections; /* the listings of collections */
-        const struct kho_counter *counters;            /* KHO_OP_COUNTERS */
+        const struct kho_counter *counters;            /* KHO_OP_COUNTERS and KHO_OP_USAGE */
         const struct kho_event *event;                 /* KHO_OP_EVENT */
         const uint8_t *receipt; /* an erasure's receipt, in the format of a receipt file */
     };

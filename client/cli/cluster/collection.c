@@ -60,6 +60,7 @@ static int create_run(const struct args *args)
     struct kho_collection_info settings = {.name = args->words[0], .separator = -1};
     unsigned which;
     int code;
+    settings.objects = args_flag(args, "objects");
     if (refuse_reserved_collection(settings.name) || !parse_settings(args, &settings, &which))
         return EXIT_USAGE;
     struct connection *connection = connection_open_admin(args, &code);
@@ -127,6 +128,7 @@ static json_t *collection_json(const struct kho_collection_info *info)
     json_t *json = abort_if_null(json_object());
     json_object_set_new(json, "name", json_string(info->name));
     json_object_set_new(json, "id", json_integer(info->id));
+    json_object_set_new(json, "objects", json_boolean(info->objects));
     json_object_set_new(json, "replicas", json_integer(info->replicas));
     json_object_set_new(json, "separator",
                         info->separator < 0 ? json_null() : text_json(separator, 1));
@@ -146,7 +148,7 @@ static json_t *collection_json(const struct kho_collection_info *info)
 /* The table of collections shows each of these columns only if some collection has a value other
  * than the default in it. Without them, the table fits into 80 characters. */
 struct optional_columns {
-    bool quota, audit, compression, state;
+    bool objects, quota, audit, compression, state;
 };
 
 static struct optional_columns collection_table_init(struct table *table,
@@ -161,10 +163,13 @@ static struct optional_columns collection_table_init(struct table *table,
         if (!is_listed(one, all))
             continue;
         shown.state |= one->state != KHO_COLLECTION_LIVE;
+        shown.objects |= one->objects != 0;
         shown.quota |= one->quota_bytes != 0;
         shown.audit |= one->unaudited != 0;
         shown.compression |= one->compression != KHO_COMPRESSION_LZ4;
     }
+    if (shown.objects)
+        titles[count++] = "CONTENT";
     if (shown.quota)
         titles[count++] = ">QUOTA";
     if (shown.audit)
@@ -190,6 +195,8 @@ static void table_add_collection(struct table *table, const struct kho_collectio
     table_add(table, info->retention_s == 0 ? "off" : period_text(info->retention_s, &text));
     table_add(table, info->expiry ? "on" : "off");
     table_add(table, period_text(keep_deletes_s(info), &text));
+    if (shown.objects)
+        table_add(table, info->objects ? "objects" : "records");
     if (shown.quota)
         table_add(table, info->quota_bytes == 0 ? "off" : human_bytes(info->quota_bytes, &text));
     if (shown.audit)
@@ -238,9 +245,11 @@ static int collection_ls_run(const struct args *args)
 }
 
 /* The number of entries at the start of create_options that `collection set` does not accept. */
-enum { CREATE_ONLY_OPTIONS = 3 };
+enum { CREATE_ONLY_OPTIONS = 4 };
 static const struct option_spec create_options[] = {
     {"if-missing", NULL, "Succeed if the collection already exists."},
+    {"objects", NULL,
+     "Store objects of up to 64 GiB instead of records. The default separator is then the byte 0."},
     {"replicas", "R", "Nodes that hold each record (default: the cluster's replica count)."},
     {"separator", "BYTE",
      "Keys with the same prefix before this character, such as '/', share a partition."},
@@ -269,6 +278,7 @@ const struct command command_collection_create = {
                "start with 'kho.' are reserved for kho itself.",
     .examples = "kho collection create notes\n"
                 "kho collection create permits --retention 5y\n"
+                "kho collection create scans --objects\n"
                 "kho collection create orders --separator / --if-missing",
     .options = create_options,
     .words_min = 1,

@@ -175,7 +175,8 @@ const struct command command_policy_apply = {
         "'revoke = FINGERPRINT until=DATE'. A section [collection NAME] has the lines "
         "'grant = SERVICE purpose=TEXT rights=RIGHTS until=DATE', and the settings audit, "
         "compression, "
-        "expiry, keep-deletes, quota, replicas, retention and separator, as in 'kho collection "
+        "expiry, keep-deletes, objects, quota, replicas, retention and separator, as in 'kho "
+        "collection "
         "create'. "
         "An omitted setting gets its default. Dates are in UTC. The last line is [end].",
     .examples = "kho policy apply policy.conf --plan\n"

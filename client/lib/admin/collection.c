@@ -58,12 +58,13 @@ static int collection_edit_create(struct client *client, struct map_update *chan
         const struct map_collection *existing = &parts->collections[index];
         /* The collection exists, but this call may have created it, if the response to its earlier
          * proposal of a map was lost. That is assumed if the collection dates from the proposed
-         * epoch and has our separator. Only a map newer than the proposal needs this check: if the
+         * epoch and has our layout. Only a map newer than the proposal needs this check: if the
          * proposal itself were the current map, the update would have succeeded without calling
          * this function again. */
         bool created_by_us = change->in_doubt && client->map.epoch > change->proposed_epoch &&
                              existing->since == change->proposed_epoch &&
-                             existing->separator == wanted->settings.separator;
+                             existing->separator == wanted->settings.separator &&
+                             existing->objects == wanted->settings.objects;
         return created_by_us ? -EALREADY : KHO_ECOLLECTIONEXISTS;
     }
     return dataset_add(parts, &wanted->settings);
@@ -107,6 +108,8 @@ static int collection_edit_rename(struct client *client, struct map_update *chan
     if (collection_is_protected(collection) ||
         (holder != NULL && (collection_is_protected(holder) || holder->kind != collection->kind)))
         return -EPERM;
+    if (holder != NULL && holder->objects != collection->objects)
+        return -EMEDIUMTYPE;
     dataset_rename(parts, collection, wanted->new_name, holder, wanted->take_over);
     if (holder != NULL)
         dataset_drop(client, change, parts, holder, false);
@@ -267,7 +270,7 @@ int client_collection_check(const struct kho_collection_info *settings)
         return KHO_ECOLLECTIONNAME;
     if (settings->separator < -1 || settings->separator > 255 ||
         settings->replicas > KHO_MAP_REPLICAS_MAX || (unsigned)settings->expiry > 1 ||
-        (unsigned)settings->unaudited > 1 ||
+        (unsigned)settings->unaudited > 1 || settings->objects > 1 ||
         (unsigned)settings->compression > KHO_COMPRESSION_ZSTD ||
         settings->kind > KHO_COLLECTION_LEDGER || settings->state > KHO_COLLECTION_MIRRORED ||
         settings->state == KHO_COLLECTION_TRASHED)
@@ -278,9 +281,11 @@ int client_collection_check(const struct kho_collection_info *settings)
 /* Converts settings that have passed client_collection_check() to their form in the map. */
 static struct map_collection settings_convert(const struct kho_collection_info *settings)
 {
+    uint16_t default_separator = settings->objects ? 0 : KHO_NO_SEPARATOR;
     struct map_collection collection = {
         .replicas = (uint8_t)settings->replicas,
-        .separator = settings->separator >= 0 ? (uint16_t)settings->separator : KHO_NO_SEPARATOR,
+        .objects = settings->objects != 0,
+        .separator = settings->separator >= 0 ? (uint16_t)settings->separator : default_separator,
         .quota_bytes = settings->quota_bytes,
         .unaudited = settings->unaudited != 0,
         .kind = settings->kind,

@@ -131,6 +131,11 @@ void kho_blocking_close(struct kho_blocking *client)
     kho_queue_destroy(queue_of(client));
 }
 
+struct kho_queue *kho_blocking_queue(struct kho_blocking *client)
+{
+    return queue_of(client);
+}
+
 /* --- Records ---------------------------------------------------------------------------------- */
 
 static struct kho_request records_request(enum kho_operation operation, const char *collection,
@@ -351,6 +356,7 @@ int kho_blocking_collection_create_with(struct kho_blocking *client,
         return call_reject(error, NULL);
     const char byte = (char)settings->separator;
     struct kho_request request = {.operation = KHO_OP_COLLECTION_CREATE,
+                                  .flags = settings->objects ? KHO_REQUEST_OBJECTS : 0,
                                   .collection = settings->name,
                                   .separator = settings->separator >= 0 ? &byte : NULL,
                                   .replicas = settings->replicas,

@@ -77,6 +77,7 @@ void kho_map_collection(const struct kho_map *map, uint32_t index,
         .state = collection.state,
         .dataset = collection.dataset,
         .inherited = collection.inherited,
+        .objects = collection.objects,
         .trashed_s = collection.trashed_s};
     memcpy(ret_collection->name, collection.name, sizeof ret_collection->name);
     snprintf(ret_collection->former_name, sizeof ret_collection->former_name, "%s",

@@ -18,7 +18,8 @@ enum {
     GENERATED_KEY_SIZE = 16,
     RECORD_COST = 400, /* the bytes counted per record in flight, besides its key and value */
     FLAGS_KNOWN = KHO_REQUEST_WITH_VALUES | KHO_REQUEST_BLOCK | KHO_REQUEST_PRIVATE |
-                  KHO_REQUEST_KEPT_EXPIRY | KHO_REQUEST_ORDERED | KHO_REQUEST_REVERSE,
+                  KHO_REQUEST_KEPT_EXPIRY | KHO_REQUEST_ORDERED | KHO_REQUEST_REVERSE |
+                  KHO_REQUEST_OBJECTS,
     EXPIRY_LATE_MAX_S = 60,
     /* A period in a larger unit than seconds, or a small number of nanoseconds, is below this. */
     PERIOD_MIN_S = 86400
@@ -99,7 +100,7 @@ static size_t item_count(const struct kho_request *request)
 static bool has_collection(const struct kho_request *request)
 {
     return request->operation <= KHO_OP_LIST || job_has_scan(request->operation) ||
-           request->operation == KHO_OP_COLLECTION_CREATE ||
+           request->operation == KHO_OP_COLLECTION_CREATE || request->operation == KHO_OP_USAGE ||
            (request->operation == KHO_OP_COLLECTIONS_GRANTED && request->collection != NULL) ||
            request->operation == KHO_OP_LIST_GROUP || is_erasure(request);
 }
@@ -136,7 +137,7 @@ static int group_check(const struct kho_request *request)
 int job_check(const struct kho_request *request, uint64_t *ret_cost)
 {
     if (request == NULL || request->tag == 0 || request->operation < KHO_OP_PUT ||
-        request->operation == KHO_OP_EVENT || request->operation > KHO_OP_COLLECTIONS_GRANTED ||
+        request->operation == KHO_OP_EVENT || request->operation > KHO_OP_USAGE ||
         (request->flags & ~(unsigned)FLAGS_KNOWN) != 0)
         return -EINVAL;
     bool group = request->operation == KHO_OP_LIST_GROUP;

@@ -12,6 +12,7 @@
 #include <signal.h>
 #include <unistd.h>
 
+#include "client/lib/admin/verify/verify.h"
 #include "client/lib/api/async.h"
 #include "client/lib/api/queue_internal.h"
 #include "client/lib/rpc/cause.h"
@@ -259,6 +260,25 @@ static int counters_store(struct job *job, struct kho *client)
     return 0;
 }
 
+static void on_usage(struct kho *client, int status, const struct kho_verify_result *results,
+                     size_t count, void *arg)
+{
+    struct job *job = arg;
+    (void)client;
+    if (status != 0) {
+        job_end(job, status);
+        return;
+    }
+    struct kho_counter *size =
+        completion_allocate(&job->completion, &job->queue->heap, sizeof *size);
+    if (size != NULL) {
+        *size = (struct kho_counter){.name = "bytes", .value = count > 0 ? results[0].bytes : 0};
+        job->completion.counters = size;
+        job->completion.count = 1;
+    }
+    job_end(job, size != NULL ? 0 : -ENOMEM);
+}
+
 /* --- Erasures --------------------------------------------------------------------------------- */
 
 static void on_receipt(struct kho *client, int status, const struct kho_receipt *receipt, void *arg)
@@ -306,13 +326,19 @@ static int job_submit_to_core(struct job *job, struct kho *client, uint32_t dead
 {
     const struct kho_request *request = &job->request;
     kho_done_cb cb = request->operation == KHO_OP_COLLECTIONS ? on_refreshed : on_done;
-    struct submission s = submission_begin(client, true, (struct callback){.done = cb, .arg = job});
+    struct callback callback = {.done = cb, .arg = job};
+    if (request->operation == KHO_OP_USAGE)
+        callback = (struct callback){.verify = on_usage, .arg = job};
+    struct submission s = submission_begin(client, true, callback);
     if (s.error != 0)
         return submission_end(client, &s, NULL);
     if (request->operation == KHO_OP_FLUSH) {
         s.error = client_flush(client->core, deadline_ms, s.callback, now, &s.call);
     } else if (request->operation == KHO_OP_COLLECTIONS) {
         s.error = client_map_refresh(client->core, deadline_ms, s.callback, now, &s.call);
+    } else if (request->operation == KHO_OP_USAGE) {
+        s.error = client_verify(client->core, CLIENT_VERIFY, request->collection, deadline_ms,
+                                s.callback, now, &s.call);
     } else {
         struct kho_collection_info settings = {
             .name = request->collection,
@@ -323,6 +349,7 @@ static int job_submit_to_core(struct job *job, struct kho *client, uint32_t dead
             .expiry = request->expiry,
             .quota_bytes = request->quota_bytes,
             .unaudited = request->unaudited,
+            .objects = (request->flags & KHO_REQUEST_OBJECTS) != 0,
             .compression = (enum kho_compression)request->compression};
         s.error = client_collection_create_with(client->core, &settings, deadline_ms, s.callback,
                                                 now, &s.call);

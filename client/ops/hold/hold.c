@@ -227,6 +227,7 @@ static int create_copy(struct adding *adding, const char *prefix)
     const struct kho_collection_info settings = {.name = adding->result.copy,
                                                  .replicas = adding->source.replicas,
                                                  .separator = adding->source.separator,
+                                                 .objects = adding->source.objects,
                                                  .keep_deletes_s = adding->source.keep_deletes_s,
                                                  .compression = adding->source.compression,
                                                  .kind = KHO_COLLECTION_HOLD,

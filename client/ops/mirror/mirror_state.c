@@ -242,6 +242,7 @@ struct kho_collection_info mirror_settings(const struct kho_collection_info *sou
     settings.state = copy->state;
     settings.replicas = copy->replicas;
     settings.separator = copy->separator;
+    settings.objects = copy->objects;
     return settings;
 }
 

@@ -68,7 +68,7 @@ enum setting_type { TYPE_CHOICE, TYPE_COUNT, TYPE_BYTE, TYPE_PERIOD, TYPE_SIZE }
 
 static const struct setting {
     const char *word;
-    size_t offset, size; /* of its member, which has 4 or 8 bytes */
+    size_t offset, size; /* of its member, which has 1, 4 or 8 bytes */
     enum setting_type type;
     const char *unset; /* the spelling of the default, for which the number is 0 */
     const char *form;  /* the other values; for a choice, the spelling of 1 */
@@ -80,6 +80,7 @@ static const struct setting {
     {"expiry", MEMBER(expiry), TYPE_CHOICE, "off", "on", 1, 1, KHO_SET_EXPIRY},
     {"keep-deletes", MEMBER(keep_deletes_s), TYPE_PERIOD, "1d", "a longer time such as 7d", DAY_S,
      UINT32_MAX, KHO_SET_KEEP_DELETES},
+    {"objects", MEMBER(objects), TYPE_CHOICE, "off", "on", 1, 1, 0},
     {"quota", MEMBER(quota_bytes), TYPE_SIZE, "off", "a size of at least 1K, such as 20G", 1,
      INT64_MAX, KHO_SET_QUOTA},
     {"replicas", MEMBER(replicas), TYPE_COUNT, "default", "1 to 7", 1, KHO_REPLICAS_MAX, 0},
@@ -94,6 +95,10 @@ static uint64_t setting_get(const struct setting *setting, const struct kho_coll
     const void *member = (const char *)info + setting->offset;
     if (setting->size == sizeof(uint64_t))
         return *(const uint64_t *)member;
+    if (setting->size == sizeof(uint8_t))
+        return *(const uint8_t *)member;
+    if (setting->type == TYPE_BYTE && info->objects && info->separator < 0)
+        return 1; /* objects get the byte 0 by default */
     return (uint32_t)(*(const uint32_t *)member + (setting->type == TYPE_BYTE));
 }
 
@@ -103,6 +108,8 @@ static void setting_set(const struct setting *setting, uint64_t number,
     void *member = (char *)info + setting->offset;
     if (setting->size == sizeof(uint64_t))
         *(uint64_t *)member = number;
+    else if (setting->size == sizeof(uint8_t))
+        *(uint8_t *)member = (uint8_t)number;
     else
         *(uint32_t *)member = (uint32_t)number - (setting->type == TYPE_BYTE);
 }

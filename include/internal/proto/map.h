@@ -5,7 +5,7 @@
  * Header (128 bytes)
  *   off len field
  *     0   4 magic "khoM"
- *     4   2 format       11
+ *     4   2 format       12
  *     6   2 reserved
  *     8  16 cluster      a random id, chosen at creation; never zero
  *    24   8 epoch        1 at creation, incremented by each change; below 2^32
@@ -60,7 +60,7 @@
  *                        least 1 and never reused. The epoch of a first map with several
  *                        collections is at least their highest id
  *    68   1 R            1 to width, or 0 for the cluster's R
- *    69   1 reserved     0
+ *    69   1 objects      1 if it holds objects, which needs a separator; 0 if it holds records
  *    70   2 separator    the byte that ends the placement key, or 0xFFFF for none
  *    72   8 since        the epoch of creation
  *    80   4 retention_s  records expire this long after they were written; 0 for never
@@ -113,7 +113,7 @@
 #include <stdio.h>
 
 #define KHO_MAP_MAGIC           0x4D6F686Bu /* "khoM" */
-#define KHO_MAP_FORMAT          11u
+#define KHO_MAP_FORMAT          12u
 #define KHO_MAP_FLAG_SIGNED     32u
 #define KHO_MAP_HOST_INLINE     64u /* characters of a host name that fit in a node's entry */
 #define KHO_MAP_HEADER          128u
@@ -159,7 +159,7 @@ struct map_collection {
     uint64_t dataset; /* decoding replaces a stored 0 with map_default_dataset() */
     uint64_t trashed_s;
     uint8_t kind, state;
-    bool inherited, was_mirrored;
+    bool objects, inherited, was_mirrored;
     uint64_t quota_bytes;
     bool unaudited, zstd;
     uint32_t retention_s, keep_deletes_s, loss_epoch;
@@ -382,6 +382,7 @@ static inline void map_collection(const struct map *m, uint32_t index, struct ma
     map_get_text(ret->former_name, p, p[121] == KHO_COLLECTION_TRASHED ? KHO_NAME_MAX : 0);
     ret->id = kho_load32(p + 64);
     ret->replicas = p[68] != 0 ? p[68] : m->replicas;
+    ret->objects = p[69] != 0;
     ret->separator = kho_load16(p + 70);
     ret->since = kho_load64(p + 72);
     ret->dataset = kho_load64(p + 104);
@@ -429,6 +430,7 @@ static inline struct kho_collection_info map_collection_info(const struct map_co
         .unaudited = c->unaudited,
         .kind = c->kind,
         .state = c->state,
+        .objects = c->objects,
         .dataset = c->dataset,
         .compression = c->zstd ? KHO_COMPRESSION_ZSTD : KHO_COMPRESSION_LZ4};
 }
@@ -621,7 +623,7 @@ static inline int map_check_collections(struct map *m)
         map_collection(m, i, &c);
         const char *stored = c.state == KHO_COLLECTION_TRASHED ? c.former_name : c.name;
         if (!key_name_valid(stored, strlen(stored)) || c.id <= id_before || c.replicas > m->width ||
-            (c.separator > 255 && c.separator != KHO_NO_SEPARATOR) ||
+            (c.separator > 255 && (c.separator != KHO_NO_SEPARATOR || c.objects)) ||
             map_collection_by_name(m, c.name) != (int)i)
             return KHO_EMAP;
         if (c.expiry > 1 || c.loss_epoch > m->epoch || c.kind > KHO_COLLECTION_LEDGER ||
@@ -841,6 +843,7 @@ static inline void map_encode(const struct map_parts *parts, uint8_t *to)
         map_put_text(p, c->former_name[0] != '\0' ? c->former_name : c->name, 64);
         kho_store32(p + 64, c->id);
         p[68] = c->replicas == parts->replicas ? 0 : c->replicas;
+        p[69] = c->objects;
         kho_store16(p + 70, c->separator);
         kho_store64(p + 72, c->since);
         p[93] = c->unaudited;

@@ -67,6 +67,8 @@ static const char *collections_refusal(const struct map *current, const struct m
         if (same && collection.separator != before.separator)
             return "it changes the key separator of a collection, which would make its records "
                    "unreachable";
+        if (same && collection.objects != before.objects)
+            return "it changes whether a collection holds objects or records";
     }
     return NULL;
 }

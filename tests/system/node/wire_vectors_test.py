@@ -150,7 +150,7 @@ def cluster_map():
     MAP.says("for each partition `width` x { since 4 }")
     rest = node + collection + bytes(4) + (1).to_bytes(4, "little") + (4).to_bytes(4, "little")
     data = MAP.pack(
-        128, (0, 4, 'magic "khoM"', b"khoM"), (4, 2, "format", 11),
+        128, (0, 4, 'magic "khoM"', b"khoM"), (4, 2, "format", 12),
         (8, 16, "cluster", CLUSTER), (24, 8, "epoch", 7), (48, 8, "seed", 77),
         (56, 4, "partitions", 2),
         (60, 1, "R", 1), (63, 1, "width", 1),

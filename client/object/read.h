@@ -1,0 +1,54 @@
+/* read.h: reads an object's head, and streams a range of its data. store.h has the common rules. */
+#ifndef KHO_CLIENT_OBJECT_READ_H
+#define KHO_CLIENT_OBJECT_READ_H
+
+#include "client/object/head.h"
+#include "client/object/store.h"
+
+/* An object as one get has found it. Its chunks stay for an hour after it has been replaced. */
+struct object {
+    struct object_name name;
+    struct object_head head;
+    struct kho_version version;       /* of the head; the sweep may raise it without any change */
+    uint32_t expires_s;               /* as in struct kho_result */
+    struct kho_completion completion; /* owns the bytes of `name` and `head` */
+};
+
+/* Reads a head with one get. That includes the data of a small object. Returns 0, KHO_ENOTFOUND,
+ * OBJECT_ENAME, OBJECT_EHEAD or another error. After success, the caller calls object_fini(). */
+int object_get(struct object_store *store, struct object_name name, struct object *ret_object);
+/* Frees an object. A zeroed struct is allowed. */
+void object_fini(struct object *object);
+
+/* Gets the checksums of an object's parts. The caller provides head.info.parts elements. If the
+ * parts have no checksums, the elements are zeroed. object_head_run() has their sizes. */
+int object_part_checksums(struct object_store *store, const struct object *object,
+                          struct object_checksum *ret_checksums);
+
+/* Its members are private. It must not move. */
+struct object_reader {
+    struct object_store *store;
+    const struct object *object;
+    struct object_chunk_cursor cursor; /* the next chunk to request */
+    size_t skip;                       /* the bytes of the next chunk that precede the range */
+    uint64_t left;                     /* the bytes of the range that were not returned yet */
+    uint64_t unrequested; /* the bytes from the start of the cursor's chunk to the range's end */
+    struct object_call calls[OBJECT_WINDOW_MAX];
+    size_t lens[OBJECT_WINDOW_MAX]; /* the length that each requested chunk must have */
+    uint32_t requested, returned;   /* numbers of chunks */
+    struct kho_completion current;  /* the chunk that the caller is using */
+    int status;
+};
+
+/* Prepares to read `len` bytes from `offset`, which must lie within the object. It does no I/O.
+ * `object` is borrowed until object_reader_fini(). */
+void object_reader_init(struct object_reader *reader, struct object_store *store,
+                        const struct object *object, uint64_t offset, uint64_t len);
+/* Gets the next bytes of the range, which are valid until the next call. The following chunks are
+ * fetched meanwhile. Returns their number, which is at most OBJECT_CHUNK_SIZE, or 0 at the end. A
+ * missing chunk is the error OBJECT_ECHUNK, and never KHO_ENOTFOUND. An error is final. */
+int object_reader_next(struct object_reader *reader, const void **ret_bytes);
+/* Ends a read, complete or not. */
+void object_reader_fini(struct object_reader *reader);
+
+#endif

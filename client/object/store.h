@@ -1,0 +1,91 @@
+/* store.h: the collection in which the functions of this directory work, and their errors.
+ *
+ * All functions block. Any number of threads may share a queue, but a struct object_store and
+ * whatever was created with it belong to one thread at a time. A store owns nothing, so a server
+ * fills in a new one for each request. It must outlive its readers, writers and uploads.
+ *
+ * Functions return 0 or a count, or else an error below, an error of libkho, or -ENOMEM. A write
+ * that may have taken effect returns KHO_EINDOUBT. After any other error, it has had none.
+ *
+ * Reading needs the right `read`. Writing, deleting and all steps of a multipart upload need only
+ * `write`. object_uploads_each() needs `list`, and the sweep needs `list` and `write`. */
+#ifndef KHO_CLIENT_OBJECT_STORE_H
+#define KHO_CLIENT_OBJECT_STORE_H
+
+#include <kho/queue.h>
+
+#include "client/object/key.h"
+
+/* These overlap neither with kho/error.h, nor with -errno, nor with enum ops_status. */
+enum object_status {
+    OBJECT_ENAME = -3001,     /* the name is not valid (object_name_valid()) */
+    OBJECT_EHEAD = -3002,     /* the record under the name is not a valid head */
+    OBJECT_ECHUNK = -3003,    /* a chunk is missing or has a wrong length */
+    OBJECT_ETOOLARGE = -3004, /* the object would exceed OBJECT_SIZE_MAX */
+    OBJECT_ENOUPLOAD = -3005  /* the upload does not exist, or was completed, aborted or erased */
+};
+/* These work like kho_strerror() and kho_strerror_name(), and also know the codes above. */
+const char *object_strerror(int status);
+const char *object_strerror_name(int status);
+
+enum { OBJECT_WINDOW_MAX = 4 };
+
+/* The pointers are borrowed. */
+struct object_store {
+    struct kho_queue *queue;
+    const char *collection;
+    int separator;
+    uint64_t quota_bytes;
+
+    /* The caller may set these three after object_store_init(). */
+    const char *actor;    /* as in struct kho_request; kho_blocking_set_actor() does not apply */
+    uint32_t deadline_ms; /* of each request; 0 selects the client's option */
+    /* How many chunks a transfer has in flight; 0 selects OBJECT_WINDOW_MAX, which is the limit. A
+     * transfer needs memory for one chunk more than that. */
+    unsigned window;
+    char detail[512]; /* libkho's `detail` of the latest request that failed; often empty */
+};
+
+/* Prepares a store, and borrows collection->name. For a blocking client, pass the result of
+ * kho_blocking_queue(). */
+void object_store_init(struct object_store *store, struct kho_queue *queue,
+                       const struct kho_collection_info *collection);
+
+/* A request in flight. It must not move until it has been waited for. */
+struct object_call {
+    bool started;
+    int status; /* the error with which it could not be submitted, or 0 */
+};
+
+/* Submits a request with the store's collection, actor and deadline. The queue copies it. */
+void object_call_start(struct object_store *store, struct object_call *call,
+                       struct kho_request request);
+/* Waits for a request that was started. Returns the error of the request, or the status of its
+ * first record that has failed, or 0. The caller releases *ret in any case; NULL is allowed. */
+int object_call_wait(struct object_store *store, struct object_call *call,
+                     struct kho_completion *ret);
+/* Cancels a request and waits for its end, if it was started. */
+void object_call_cancel(struct object_store *store, struct object_call *call);
+/* Starts a request and waits for it. */
+int object_call(struct object_store *store, struct kho_request request, struct kho_completion *ret);
+
+/* Performs KHO_OP_PUT or KHO_OP_DEL for one record, also in a collection of records. If the write
+ * is in doubt, the function resolves it with its token, and repeats it if it was not applied. It
+ * returns KHO_EINDOUBT if that fails. After success, *ret_result has the version and the hash, and
+ * no pointers; NULL is allowed. */
+int object_record_write(struct object_store *store, enum kho_operation operation,
+                        const struct kho_item *item, struct kho_result *ret_result);
+
+/* Reads a feed from `cursor` to the end of a round, and advances the cursor. It passes each change
+ * to `visit`, without its value, and skips the values that are too long for a head. If `visit`
+ * returns an error, the function stops and returns it. */
+int object_feed_round(struct object_store *store, struct kho_feed_cursor *cursor,
+                      int (*visit)(const struct kho_result *change, void *arg), void *arg);
+
+/* Returns the time of a version in milliseconds since 1970, by the nodes' clocks. */
+static inline uint64_t object_version_ms(struct kho_version version)
+{
+    return version.counter >> 20;
+}
+
+#endif
