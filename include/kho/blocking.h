@@ -109,6 +109,11 @@ struct kho_blocking_feed;
 KHO_API int kho_blocking_feed_open(struct kho_blocking *client, const char *collection,
                                    const struct kho_feed_cursor *from,
                                    struct kho_blocking_feed **ret_feed);
+/* Works like kho_feed_open_with. */
+KHO_API int kho_blocking_feed_open_with(struct kho_blocking *client, const char *collection,
+                                        const struct kho_feed_cursor *from,
+                                        const struct kho_feed_options *options,
+                                        struct kho_blocking_feed **ret_feed);
 /* Fetches the next page, which may be empty, and sets ret->records and ret->feed_cursor. ret->done
  * is set if the feed has caught up. Returns 0 or an error of kho_feed_next. After a failed page,
  * call it again to continue: no change is skipped. */

@@ -49,6 +49,24 @@ KHO_API uint64_t kho_feed_cursor_time_ms(const struct kho_feed_cursor *cursor);
 KHO_API int kho_feed_open(struct kho *client, const char *collection,
                           const struct kho_feed_cursor *from, struct kho_feed **ret_feed);
 
+/* What a feed leaves out. Zero selects the default of each member. */
+struct kho_feed_options {
+    /* If this is 1, results have no `value`, like those of kho_stat. The audit log then records
+     * "stat" instead of "read", except for a record that the feed must rewrite (R8.7). */
+    int headers_only;
+    /* If this is not 0, the feed skips a key whose newest value is longer, and does not read it.
+     * That value may still be in doubt, and the consumer keeps what it had for the key. So use this
+     * only where each key has either short or long values. All deletions are delivered. */
+    size_t value_len_max;
+    uint64_t reserved[2]; /* must be zero */
+};
+
+/* Works like kho_feed_open, with `options` (copied; NULL selects the defaults). A cursor does not
+ * contain them, and what a feed has skipped is not delivered after a resume with other options. */
+KHO_API int kho_feed_open_with(struct kho *client, const char *collection,
+                               const struct kho_feed_cursor *from,
+                               const struct kho_feed_options *options, struct kho_feed **ret_feed);
+
 /* Receives a page. Each result has a key, a version, and either a value or `deleted`. Store
  * `cursor` once the results have been processed. `caught_up` is set on the last page of a round.
  * After a failure, there are no results and `cursor` is NULL. */

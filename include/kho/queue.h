@@ -78,9 +78,10 @@ enum kho_operation {
     /* Not a request: the completion carries a log event, and has the tag 0. The queue keeps the
      * latest 256 events that have not been taken. */
     KHO_OP_EVENT = 13,
-    /* The next page of a feed (feed.h): `scan`, `collection` and `feed_cursor`. A feed is opened
-     * and freed like a scan, and only its first request uses `feed_cursor`. The completion has
-     * `records` and `feed_cursor`, and `done` is set if the feed has caught up. */
+    /* The next page of a feed (feed.h): `scan`, `collection`, `feed_cursor`, `count` as the option
+     * value_len_max, and the flag KHO_REQUEST_HEADERS_ONLY. A feed is opened and freed like a scan,
+     * and keeps the cursor and the options of its first request. The completion has `records` and
+     * `feed_cursor`, and `done` is set if the feed has caught up. */
     KHO_OP_FEED = 14,
     /* kho_list_group: like KHO_OP_LIST, and the key of items[0] names the group. With the flag
      * KHO_REQUEST_ORDERED, the keys of items[1], items[2] and items[3] are the `start`, `end` and
@@ -114,7 +115,8 @@ enum kho_request_flag {
     KHO_REQUEST_PRIVATE = 4,
     /* The items' expiry times were read from existing records, so they may have passed. */
     KHO_REQUEST_KEPT_EXPIRY = 8,
-    KHO_REQUEST_ORDERED = 64, /* see KHO_OP_LIST_GROUP */
+    KHO_REQUEST_HEADERS_ONLY = 16, /* the option headers_only of a feed */
+    KHO_REQUEST_ORDERED = 64,      /* see KHO_OP_LIST_GROUP */
     KHO_REQUEST_REVERSE = 128,
     KHO_REQUEST_OBJECTS = 256 /* the new collection holds objects */
 };

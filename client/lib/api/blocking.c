@@ -14,6 +14,7 @@
 #include "client/lib/api/queue_internal.h"
 #include "client/lib/base/label.h"
 #include "client/lib/feed/cursor.h"
+#include "client/lib/feed/feed.h"
 #include "client/lib/io/os.h"
 
 /* The state of a scan or a feed. A struct kho_blocking_feed pointer also points to this struct. */
@@ -303,9 +304,17 @@ static struct kho_blocking_scan *scan_of(struct kho_blocking_feed *feed)
 int kho_blocking_feed_open(struct kho_blocking *client, const char *collection,
                            const struct kho_feed_cursor *from, struct kho_blocking_feed **ret_feed)
 {
+    return kho_blocking_feed_open_with(client, collection, from, NULL, ret_feed);
+}
+
+int kho_blocking_feed_open_with(struct kho_blocking *client, const char *collection,
+                                const struct kho_feed_cursor *from,
+                                const struct kho_feed_options *options,
+                                struct kho_blocking_feed **ret_feed)
+{
     struct cursor cursor;
     struct kho_blocking_scan *scan;
-    if (ret_feed == NULL)
+    if (ret_feed == NULL || !feed_options_valid(options))
         return call_reject(-EINVAL, NULL);
     if (cursor_decode(from, &cursor) != 0)
         return call_reject(KHO_ECURSOR, NULL);
@@ -315,6 +324,10 @@ int kho_blocking_feed_open(struct kho_blocking *client, const char *collection,
     cursor_encode(&cursor, &scan->from);
     scan->request.operation = KHO_OP_FEED;
     scan->request.feed_cursor = &scan->from;
+    if (options != NULL) {
+        scan->request.flags = options->headers_only ? KHO_REQUEST_HEADERS_ONLY : 0;
+        scan->request.count = options->value_len_max;
+    }
     *ret_feed = (struct kho_blocking_feed *)(void *)scan;
     return 0;
 }

@@ -20,11 +20,21 @@ uint64_t kho_feed_cursor_time_ms(const struct kho_feed_cursor *cursor)
 int kho_feed_open(struct kho *client, const char *collection, const struct kho_feed_cursor *from,
                   struct kho_feed **ret_feed)
 {
+    return kho_feed_open_with(client, collection, from, NULL, ret_feed);
+}
+
+int kho_feed_open_with(struct kho *client, const char *collection,
+                       const struct kho_feed_cursor *from, const struct kho_feed_options *options,
+                       struct kho_feed **ret_feed)
+{
     if (!async_usable(client))
         return KHO_ECLOSED;
-    if (collection == NULL || ret_feed == NULL)
+    if (collection == NULL || ret_feed == NULL || !feed_options_valid(options))
         return -EINVAL;
-    return client_feed_open(client->core, collection, from, ret_feed);
+    int error = client_feed_open(client->core, collection, from, ret_feed);
+    if (error == 0 && options != NULL)
+        feed_set_options(*ret_feed, options);
+    return error;
 }
 
 int kho_feed_next(struct kho *client, struct kho_feed *feed, uint32_t deadline_ms, kho_feed_cb cb,

@@ -29,6 +29,7 @@ struct open_scan {
     struct kho_scan *scan;
     struct kho_feed *feed;
     struct kho_feed_cursor cursor; /* the feed's cursor from the latest page that was delivered */
+    struct kho_feed_options options;
     bool page_lost; /* a page could not be copied, so continuing would skip its records */
 };
 
@@ -151,7 +152,10 @@ static int scan_open(struct kho_queue *q, const struct kho_request *request,
     bool feed = request->operation == KHO_OP_FEED;
     if (feed && request->feed_cursor != NULL)
         open->cursor = *request->feed_cursor;
-    int error = feed ? kho_feed_open(client, request->collection, &open->cursor, &open->feed)
+    open->options.headers_only = (request->flags & KHO_REQUEST_HEADERS_ONLY) != 0;
+    open->options.value_len_max = request->count;
+    int error = feed ? kho_feed_open_with(client, request->collection, &open->cursor,
+                                          &open->options, &open->feed)
                      : kho_scan_open(client, request->collection, request->count, &open->scan);
     if (error != 0) {
         os_release(&q->heap, open);
@@ -169,7 +173,8 @@ static int feed_next(struct kho *client, struct open_scan *open, struct job *job
 {
     if (open->page_lost && open->feed != NULL) {
         struct kho_feed *again;
-        int error = kho_feed_open(client, job->request.collection, &open->cursor, &again);
+        int error = kho_feed_open_with(client, job->request.collection, &open->cursor,
+                                       &open->options, &again);
         if (error != 0)
             return error;
         kho_feed_close(client, open->feed);

@@ -323,14 +323,23 @@ static bool batch_full(const struct changes_batch *batch)
     return batch->count == batch->count_max || batch->bytes >= batch->bytes_max;
 }
 
+/* Returns true if the query skips a record of this length, as a CHANGES entry states it. */
+static bool query_skips(const struct changes_query *query, uint32_t record_len)
+{
+    return query->options.value_len_max != 0 && record_len > KHO_RECORD_HEADER &&
+           record_len - KHO_RECORD_HEADER > query->options.value_len_max;
+}
+
 /* Adds one key to the batch. `highest` is the entry with that key's highest version. `heads` has
  * each replica's next entry, or NULL; those with the same key are merged into the result. */
 static void merge_key(const struct client *client, const struct replicas *replicas,
                       const struct wire_list_entry *const *heads,
                       const struct wire_list_entry *highest, struct changes_batch *batch)
 {
-    struct change change = {
-        .position = position_of(highest), .version = highest->version, .size = highest->record_len};
+    struct change change = {.position = position_of(highest),
+                            .version = highest->version,
+                            .size = highest->record_len,
+                            .deleted = highest->state == WIRE_TOMBSTONE};
     replica_mask_t have = 0;
     bool older = false;
     for (uint32_t k = 0; k < replicas->count; k++) {
@@ -349,8 +358,8 @@ static void merge_key(const struct client *client, const struct replicas *replic
      * keep it if it may hide a value: if a replica has listed an older version, or if no quorum has
      * the tombstone and some replica has not responded. */
     bool all_listed = replicas->listed == placements_all(replicas->placements);
-    if (highest->state == WIRE_TOMBSTONE && highest->version.counter <= client->map.watermark &&
-        !older && (change.chosen || all_listed))
+    if (change.deleted && highest->version.counter <= client->map.watermark && !older &&
+        (change.chosen || all_listed))
         return;
     batch->changes[batch->count++] = change;
     batch->bytes += change.size;
@@ -387,7 +396,8 @@ static void merge_run(const struct client *client, struct changes *changes,
             changes->position = end;
             return;
         }
-        merge_key(client, replicas, heads, first, batch);
+        if (!query_skips(&changes->query, first->record_len))
+            merge_key(client, replicas, heads, first, batch);
         changes->position = position_after(position_of(first));
     }
 }

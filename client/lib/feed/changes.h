@@ -15,6 +15,7 @@ struct change {
     uint32_t size;          /* an upper bound on the record's size in bytes */
     replica_mask_t holders; /* the replicas that have this version and its value */
     bool chosen;            /* a quorum has this version, so a get could return it (R8) */
+    bool deleted;           /* this version is a tombstone */
 };
 
 /* What a listing asks for. */
@@ -25,6 +26,7 @@ struct changes_query {
     struct position from;
     uint32_t partition_to; /* end of the partition range, exclusive */
     uint64_t after, fence; /* list version counters above `after`; raise the fence to `fence` */
+    struct kho_feed_options options;
 };
 
 struct changes_source;

@@ -3,7 +3,10 @@
  * A round lists the keys whose version is above the cursor (changes.c), reads them page by page
  * (page.c), and ends by moving the cursor to the fence that it raised (cursor.c). The fence is
  * taken from the nodes' clocks. If those are not known, an empty listing comes first to learn them.
- * It also brings the client's map up to date before the cursor is judged by it.
+ * It also brings the client's map up to date before a cursor is bound to it or refused by it.
+ *
+ * A fence lags the clocks, but a feed's first fence must be above all earlier deletes (R9.6). A new
+ * feed therefore lists what is above the present fence, and waits out the lag if it finds a delete.
  *
  * Only a page that is returned moves the cursor. After an error, a cancellation or a new map, the
  * listing is abandoned and begins again at the cursor. A listing that only misses the deadline
@@ -19,13 +22,14 @@
 #define FEED_RELAY_NS  (10000 * CLIENT_MS_NS) /* how often the logical clocks are relayed (R15) */
 #define FEED_MARGIN_MS 10u /* allows for the error in a client's estimate of the nodes' time */
 
-enum feed_phase { FEED_IDLE, FEED_CLOCKS, FEED_LISTING, FEED_READING };
+enum feed_phase { FEED_IDLE, FEED_CLOCKS, FEED_DELETES, FEED_LISTING, FEED_READING };
 
 struct kho_feed {
     struct queue link; /* in client->feeds */
     char name[KHO_NAME_MAX + 1];
     struct label label;
     struct cursor cursor;
+    struct kho_feed_options options;
     enum feed_phase phase;
     bool clocks_known;
     /* The current round began before the feed was opened, so its end does not mean that the feed
@@ -33,6 +37,7 @@ struct kho_feed {
     bool resumed;
     uint64_t start_ns; /* the next listing does not start before this time */
     uint64_t relay_ns; /* the first listing after this time relays the logical clocks */
+    uint64_t lag_ns;   /* until this time, a fence may be below a delete from before the feed */
     struct changes changes;
     struct delivered delivered;
     struct feed_call *call; /* the client_feed_next() call in flight, or NULL */
@@ -102,34 +107,55 @@ static int feed_start(struct client *client, struct kho_feed *feed, struct kho_n
     struct changes_query query = {.collection = collection.id,
                                   .replicas = collection.replicas,
                                   .label = &feed->label,
-                                  .after = KHO_COUNTER_MAX};
+                                  .after = KHO_COUNTER_MAX,
+                                  .options = feed->options};
     cursor_range(&feed->cursor, client->map.partitions, &query.from, &query.partition_to);
     uint64_t time_ms = feed_node_time(client, collection.replicas, now);
-    bool learn_clocks = !feed->clocks_known || time_ms == 0;
-    if (learn_clocks) {
+    bool usable = cursor_check(&feed->cursor, &client->map, &collection) == 0;
+    bool resumes = usable && feed->cursor.collection != 0;
+    enum feed_phase phase = now.mono_ns < feed->lag_ns ? FEED_DELETES : FEED_LISTING;
+    if (time_ms == 0 || (!feed->clocks_known && !resumes)) {
+        phase = FEED_CLOCKS;
         query.from.partition = (uint32_t)kho_min(query.from.partition, client->map.partitions - 1);
         query.partition_to = query.from.partition + 1;
     } else {
-        if (cursor_check(&feed->cursor, &client->map, &collection) != 0)
+        if (!usable)
             return KHO_ECURSOR;
         uint64_t fence_ms = kho_max(clock_relay_time(client, time_ms, now), KHO_FEED_LAG_MS);
         query.fence =
             kho_max(version_counter_at(fence_ms - KHO_FEED_LAG_MS), client->map.watermark);
         query.after = feed->cursor.from_now ? KHO_COUNTER_MAX : feed->cursor.after;
+        if (phase == FEED_DELETES)
+            query.after = query.fence - kho_min(query.fence, version_counter_at(FEED_MARGIN_MS));
     }
     if (feed_relay_clocks(client, feed, time_ms, now) != 0 ||
         changes_start(client, &feed->changes, &query) != 0)
         return -ENOMEM;
-    feed->phase = learn_clocks ? FEED_CLOCKS : FEED_LISTING;
+    feed->phase = phase;
     feed->start_ns = now.mono_ns + FEED_ROUND_NS;
     /* The first page is empty, so that the consumer stores the fence before it has any record. If
      * it crashed and began again with a later fence, it would miss the deletes in between (R9.6).
      */
     bool first = feed->cursor.collection == 0 && !feed->cursor.from_now;
-    return first && !learn_clocks ? STEP_PAGE : STEP_CONTINUE;
+    return first && phase == FEED_LISTING ? STEP_PAGE : STEP_CONTINUE;
 }
 
 /* --- Listing and reading ---------------------------------------------------------------------- */
+
+/* Examines a batch of the phase FEED_DELETES. Ends that phase once it is known when the first round
+ * may begin. */
+static void feed_seek_deletes(struct kho_feed *feed, const struct changes_batch *batch,
+                              struct kho_now now)
+{
+    bool found = false;
+    for (uint32_t i = 0; i < batch->count; i++)
+        found |= batch->changes[i].deleted;
+    if (!found && !changes_finished(&feed->changes) && now.mono_ns < feed->lag_ns)
+        return;
+    feed->start_ns = found ? feed->lag_ns : now.mono_ns;
+    feed->lag_ns = 0;
+    feed->phase = FEED_IDLE;
+}
 
 static int feed_list(struct client *client, struct kho_feed *feed, struct kho_now now,
                      uint64_t *ret_due_ns)
@@ -138,6 +164,10 @@ static int feed_list(struct client *client, struct kho_feed *feed, struct kho_no
         .changes = feed->listed, .count_max = PAGE_CHANGES_MAX, .bytes_max = PAGE_BYTES_MAX};
     int error = changes_pull(client, &feed->changes, &batch, now);
     *ret_due_ns = feed->changes.due_ns;
+    if (feed->phase == FEED_DELETES) {
+        feed_seek_deletes(feed, &batch, now);
+        return batch.count > 0 || feed->phase == FEED_IDLE ? STEP_CONTINUE : error;
+    }
     if (batch.count > 0) {
         /* `error` can be ignored here, because the next changes_pull() returns it again. */
         feed->phase = FEED_READING;
@@ -323,10 +353,25 @@ int client_feed_open(struct client *client, const char *collection,
     client_label(client, &feed->label);
     feed->cursor = cursor;
     feed->resumed = cursor_in_round(&cursor);
+    /* A consumer that reopens its feed for every round need not relay the clocks every time. */
+    if (cursor.collection != 0 && client->clocks.next_relay_ns != 0)
+        feed->relay_ns = client->clocks.next_relay_ns + FEED_RELAY_NS;
     feed->changes.wake = feed_changes_wake;
     queue_push(&client->feeds, &feed->link);
     *ret_feed = feed;
     return 0;
+}
+
+bool feed_options_valid(const struct kho_feed_options *options)
+{
+    return options == NULL || ((options->headers_only == 0 || options->headers_only == 1) &&
+                               (options->reserved[0] | options->reserved[1]) == 0);
+}
+
+void feed_set_options(struct kho_feed *feed, const struct kho_feed_options *options)
+{
+    KHO_ASSERT(feed_options_valid(options) && feed->last_call == 0);
+    feed->options = *options;
 }
 
 int client_feed_next(struct client *client, struct kho_feed *feed, uint32_t deadline_ms,
@@ -334,14 +379,8 @@ int client_feed_next(struct client *client, struct kho_feed *feed, uint32_t dead
 {
     if (feed->call != NULL || call_undelivered(client, feed->last_call) != NULL)
         return -EALREADY;
-    /* A fence lags the clocks. The first one must be above the deletes from before this call.
-     * Ledgers and holds have none. */
-    struct map_collection collection = {.kind = KHO_COLLECTION_ORDINARY};
-    if (client_has_map(client))
-        (void)feed_collection(client, feed, &collection);
-    if (feed->last_call == 0 && feed->cursor.collection == 0 && !feed->cursor.from_now &&
-        collection.kind == KHO_COLLECTION_ORDINARY)
-        feed->start_ns = now.mono_ns + (KHO_FEED_LAG_MS + FEED_MARGIN_MS) * CLIENT_MS_NS;
+    if (feed->last_call == 0 && feed->cursor.collection == 0 && !feed->cursor.from_now)
+        feed->lag_ns = now.mono_ns + (KHO_FEED_LAG_MS + FEED_MARGIN_MS) * CLIENT_MS_NS;
     struct feed_call *call = client_allocate_zeroed(client, sizeof *call);
     if (call == NULL)
         return -ENOMEM;
@@ -353,8 +392,9 @@ int client_feed_next(struct client *client, struct kho_feed *feed, uint32_t dead
     call->page = (struct page){.deadline_ns = call->call.deadline_ns, .wake = feed_page_wake};
     feed->call = call;
     /* Wait at most half of the call's time for the next round, so that the round can finish. */
-    feed->start_ns =
-        kho_min(feed->start_ns, now.mono_ns + (call->call.deadline_ns - now.mono_ns) / 2);
+    uint64_t half_ns = now.mono_ns + (call->call.deadline_ns - now.mono_ns) / 2;
+    feed->start_ns = kho_min(feed->start_ns, half_ns);
+    feed->lag_ns = kho_min(feed->lag_ns, half_ns);
     feed_wake(client, &call->call, now);
     *ret_call = feed->last_call;
     return 0;

@@ -81,14 +81,20 @@ static void page_store_record(struct client *client, struct page *page, uint32_t
     struct page_entry *entry = &page->entries[index];
     struct version origin = record_origin(record);
     bool deleted = record_is_tombstone(record);
+    bool with_value = !deleted && !page->options.headers_only;
+    /* The listing has skipped long values, but this one may have been written since. */
+    bool too_long =
+        page->options.value_len_max != 0 && record->raw_len > page->options.value_len_max;
     page->changes[index].version = record->version;
     /* A zero origin marks a tombstone that was written for an absent key, not by a delete (R8). */
-    if (version_is_zero(origin) || (deleted && record->version.counter <= page->omit_to)) {
+    if (version_is_zero(origin) || (deleted && record->version.counter <= page->omit_to) ||
+        too_long) {
         entry->state = ENTRY_SKIPPED;
         return;
     }
-    uint8_t *bytes = page_allocate(client, page, (size_t)record->key_len + record->raw_len);
-    if (bytes == NULL || (!deleted && value_unpack(record, bytes + record->key_len) != 0)) {
+    uint8_t *bytes =
+        page_allocate(client, page, (size_t)record->key_len + (with_value ? record->raw_len : 0));
+    if (bytes == NULL || (with_value && value_unpack(record, bytes + record->key_len) != 0)) {
         entry_fail(entry, bytes == NULL ? -ENOMEM : KHO_EDAMAGED);
         return;
     }
@@ -97,7 +103,7 @@ static void page_store_record(struct client *client, struct page *page, uint32_t
         .version = {origin.counter, origin.writer},
         .key = memcpy(bytes, record->key, record->key_len),
         .key_len = record->key_len,
-        .value = deleted ? NULL : bytes + record->key_len,
+        .value = with_value ? bytes + record->key_len : NULL,
         .value_len = record->raw_len,
         .expires_s = record->expires_s,
         .deleted = deleted,
@@ -185,8 +191,8 @@ static void entry_choose(const struct client *client, const struct page *page, u
     entry->shard = routing_shard(client, entry->node, partition);
 }
 
-/* Returns true if the record that is read next may be the result, so that its value is needed. */
-static bool entry_wants_value(const struct page *page, uint32_t index)
+/* Returns true if the record that is read next may be the result. */
+static bool entry_may_be_result(const struct page *page, uint32_t index)
 {
     return page->changes[index].chosen && page->entries[index].holder;
 }
@@ -207,7 +213,7 @@ static void page_fetched(struct client *client, struct fetch *fetch, uint32_t in
     (void)state, (void)now;
     if (record == NULL)
         entry_missed(&page->entries[index], status == KHO_EDAMAGED || status == -EIO);
-    else if (entry_wants_value(page, index) &&
+    else if (entry_may_be_result(page, index) &&
              version_compare(record->version, page->changes[index].version) == 0)
         page_store_record(client, page, index, record);
     else
@@ -237,7 +243,8 @@ static void page_fetch(struct client *client, struct page *page, struct fetch *f
         entry->state = ENTRY_FETCHING;
         keys[count++] = (struct fetch_key){.partition = page->changes[i].position.partition,
                                            .fingerprint = page->changes[i].position.fingerprint,
-                                           .header_only = !entry_wants_value(page, i),
+                                           .header_only = page->options.headers_only ||
+                                                          !entry_may_be_result(page, i),
                                            .tag = i};
     }
     KHO_ASSERT(count > 0);
@@ -325,6 +332,7 @@ static void page_settle(struct client *client, struct page *page, struct kho_now
                                    .keys = keys,
                                    .count = count,
                                    .deadline_ns = page->deadline_ns,
+                                   .headers_only = page->options.headers_only,
                                    .end = page_settled,
                                    .label = &page->label,
                                    .owner = page};
@@ -352,12 +360,15 @@ int page_start(struct client *client, struct page *page, const struct changes_qu
     page->collection = query->collection;
     page->replicas = query->replicas;
     page->label = *query->label;
+    page->options = query->options;
     page->changes = changes;
     page->count = count;
     page->fetch_count = fetch_count;
     for (uint32_t i = 0; i < count; i++) {
         struct version known = delivered_find(delivered, changes[i].position);
-        bool skip = version_compare(known, changes[i].version) >= 0;
+        bool omitted =
+            changes[i].deleted && changes[i].chosen && changes[i].version.counter <= page->omit_to;
+        bool skip = omitted || version_compare(known, changes[i].version) >= 0;
         page->entries[i] = (struct page_entry){.state = skip ? ENTRY_SKIPPED : ENTRY_UNREAD,
                                                .error = KHO_EDAMAGED};
         changes[i].version = version_max(changes[i].version, known);

@@ -26,6 +26,7 @@ struct page {
     uint32_t collection;
     uint8_t replicas;
     struct label label;
+    struct kho_feed_options options;
     struct change *changes;
     uint32_t count;
     struct page_entry *entries; /* one per change */

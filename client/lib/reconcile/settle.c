@@ -41,7 +41,7 @@ int settle_start(struct client *client, struct settle *settle, struct kho_now no
     if (status != 0)
         return status;
     for (uint32_t i = 0; i < settle->count; i++) {
-        call->key_ops[i].want_value = true;
+        call->key_ops[i].want_value = !settle->headers_only;
         proposer_of(&call->key_ops[i])->at_least = settle->keys[i].at_least;
     }
     if (settle->label != NULL)

@@ -37,6 +37,7 @@ struct settle {
     struct settle_key *keys; /* keys of any partitions; borrowed until `end` runs */
     uint32_t count;
     uint64_t deadline_ns;
+    bool headers_only; /* read a value only if its record must be rewritten */
     settle_end_fn end;
     const struct label *label; /* borrowed; NULL for none */
     void *owner;
