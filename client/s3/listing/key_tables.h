@@ -1,0 +1,31 @@
+/* key_tables.h: keeps a key table for each bucket that is listed, and brings it up to date with the
+ * change feed. Any thread may call these functions. */
+#ifndef KHO_CLIENT_S3_LISTING_KEY_TABLES_H
+#define KHO_CLIENT_S3_LISTING_KEY_TABLES_H
+
+#include <stdio.h>
+
+#include <kho/blocking.h>
+
+#include "client/ops/base/error.h"
+
+struct key_tables;
+
+/* Keeps the tables in the directory `dir`, and resumes those that an earlier process has left
+ * there. If `dir` is NULL, they are unnamed files in /dev/shm, which end with the process. Both
+ * arguments are borrowed. A process has one set of tables. Returns 0, or a negative status with
+ * `error` filled in. */
+int key_tables_create(struct kho_blocking *client, const char *dir, struct key_tables **ret_tables,
+                      struct ops_error *error);
+/* Waits for the feeds' pages in flight. No table may be acquired. NULL is allowed. */
+void key_tables_destroy(struct key_tables *tables);
+
+/* Appends metrics in Prometheus's text format. */
+void key_tables_write_metrics(struct key_tables *tables, FILE *out);
+
+/* Returns 1 if the bucket has no record or object, 0 if it has one, or an error of the feed. Keys
+ * that are not UTF-8 count as records, but unfinished uploads and garbage do not count as objects.
+ * It needs no table, and reads no value. */
+int key_tables_bucket_is_empty(struct key_tables *tables, const struct kho_collection_info *bucket);
+
+#endif
