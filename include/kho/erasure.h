@@ -5,7 +5,12 @@
  * files that may still hold them. By default a node starts that within a day, and aims to finish
  * within 72 hours. Until then the receipt is open. kho_receipt_advance collects the nodes' signed
  * statements until the receipt is complete (R14). kho_receipt_read verifies a receipt without a
- * cluster. The rules of kho.h for asynchronous calls apply. See node/doc/erasure.md. */
+ * cluster. The rules of kho.h for asynchronous calls apply. See node/doc/erasure.md.
+ *
+ * In a collection of objects, a key stands for the object of that name, with all of its current,
+ * replaced and unfinished uploads. What is said of groups below then applies to these objects too,
+ * except for the default deadline. Each MiB of an object is one key of the receipt. An upload that
+ * is running fails. */
 #ifndef KHO_ERASURE_H
 #define KHO_ERASURE_H
 
@@ -125,6 +130,7 @@ struct kho_receipt {
      * in the trash or being filled. `copy_key_count` entries for their keys follow those of `keys`.
      * It covers no legal hold, and no copy that was restored beside the original. */
     size_t copy_count, copy_key_count;
+    int objects; /* 1 if `groups` has the names of objects instead of groups */
 };
 
 /* Receives a receipt, or NULL. The caller should store the receipt, even after an error. An

@@ -87,12 +87,13 @@ enum kho_operation {
      * KHO_REQUEST_ORDERED, the keys of items[1], items[2] and items[3] are the `start`, `end` and
      * `after` of a struct kho_range, and the flag KHO_REQUEST_REVERSE applies. */
     KHO_OP_LIST_GROUP = 15,
-    /* kho_erase of keys: `collection`, `items` and `count`. The completion has `receipt`, and
-     * `done` is set if that is complete. After an error, records may have been deleted without a
-     * receipt, so repeat the request. After KHO_EHELD, `detail` names the case. */
+    /* kho_erase of keys: `collection`, `items`, `count`, `part` and `parts`. The completion has
+     * `receipt`, and `done` is set if that is complete. After an error, records may have been
+     * deleted without a receipt, so repeat the request. After KHO_EHELD, `detail` names the case.
+     */
     KHO_OP_ERASE = 16,
-    /* Like KHO_OP_ERASE, but each item names a group, and `part` and `parts` apply. It fails with
-     * KHO_ENOMAP until the client has connected. */
+    /* Like KHO_OP_ERASE, but each item names a group. It fails with KHO_ENOMAP until the client has
+     * connected. */
     KHO_OP_ERASE_GROUPS = 17,
     /* kho_receipt_advance: the value of items[0] is the receipt. It completes like KHO_OP_ERASE.
      * After an error, keep the receipt that was passed. */

@@ -469,6 +469,7 @@ int access_policy_load(const struct server *server, struct access_policy *policy
                                .audited = audited,
                                .sealed = map_collection_is_sealed(&settings),
                                .ledger = settings.kind == KHO_COLLECTION_LEDGER,
+                               .objects = settings.objects,
                                .reports = strcmp(settings.name, HEALTH_COLLECTION) == 0 ||
                                           strcmp(settings.name, MIRROR_COLLECTION) == 0,
                                .quota_bytes = quota_bytes,

@@ -81,6 +81,7 @@ struct access_policy {
     bool audited; /* its keys must be passed to auditing_key() */
     bool sealed;  /* the collection is a sealed legal hold (R14.7) */
     bool ledger;  /* the collection is a ledger of erasures (R14.11) */
+    bool objects; /* the collection has objects */
     bool reports; /* a write must pass access_check_report() */
     uint64_t quota_bytes;
     struct key_scheme keys;

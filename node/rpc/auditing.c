@@ -11,6 +11,8 @@
 
 #include <stdio.h>
 
+#include <internal/proto/object_key.h>
+
 /* A principal is refused once its use of the log exceeds this multiple of the remaining space. */
 enum { SHARE_FACTOR = 8 };
 
@@ -225,6 +227,21 @@ uint8_t *auditing_entry_add(struct conn *conn, struct audit_entry entry, struct 
     return audit_buffer_add(buffer, entry, conn->shared->now);
 }
 
+uint8_t auditing_name_object(const struct access_policy *policy, const void *key, size_t key_len,
+                             struct audit_key *logged)
+{
+    struct key_hash hash;
+    size_t name_len = policy->objects ? object_key_name_len(key, key_len) : key_len;
+    if (name_len == key_len || ((const uint8_t *)key)[name_len] != policy->keys.separator)
+        return 0;
+    key_locate(&policy->keys, key, name_len, &hash);
+    logged->fingerprint = key_fingerprint(hash);
+    size_t suffix = key_len - name_len;
+    return suffix == OBJECT_KEY_MARKER_SUFFIX || suffix == OBJECT_KEY_PART_SUFFIX
+               ? AUDIT_ENTRY_UPLOAD
+               : AUDIT_ENTRY_CHUNK;
+}
+
 static void write_add(struct conn *conn, struct access_policy *policy, enum access_kind kind,
                       const struct store_entry *entry, uint32_t index, int status)
 {
@@ -244,8 +261,9 @@ static void write_add(struct conn *conn, struct access_policy *policy, enum acce
         kind == ACCESS_WRITE && version_compare(record_origin(record), record->version) != 0;
     struct audit_key key = auditing_key_of(policy, partition, status == 0 ? entry->hash : hash,
                                            true, auditing_outcome(status, WIRE_PRESENT));
+    uint8_t flags = auditing_name_object(policy, record->key, record->key_len, &key);
     uint8_t *version =
-        auditing_key(conn, policy, index, action, again ? AUDIT_ENTRY_AGAIN : 0, key);
+        auditing_key(conn, policy, index, action, again ? flags | AUDIT_ENTRY_AGAIN : flags, key);
     kho_store64(version, record->version.counter);
     kho_store32(version + 8, record->version.writer);
 }

@@ -50,6 +50,11 @@ static inline struct audit_key auditing_key_of(const struct access_policy *polic
                               .group = has_key ? audit_group_tag(&policy->keys, hash) : 0};
 }
 
+/* If `key` belongs to an upload of an object, gives *logged the fingerprint of the object's name,
+ * and returns AUDIT_ENTRY_CHUNK or AUDIT_ENTRY_UPLOAD. Otherwise it returns 0. */
+uint8_t auditing_name_object(const struct access_policy *policy, const void *key, size_t key_len,
+                             struct audit_key *logged);
+
 /* Returns the audit outcome for `status`, or for `state` (enum wire_state) if `status` is 0. */
 static inline enum audit_outcome auditing_outcome(int status, uint8_t state)
 {
@@ -89,12 +94,12 @@ static inline uint8_t *auditing_key(struct conn *conn, const struct access_polic
                                     uint32_t index, enum audit_action action, uint8_t flags,
                                     struct audit_key key)
 {
-    _Static_assert(AUDIT_ACTION_END <= 32, "an action and three flags share a byte");
+    _Static_assert(AUDIT_ACTION_END <= 16, "an action and four flags share a byte");
     struct auditing *auditing = &server_of(conn)->auditing;
     struct wire_label label = wire_label_of(&auditing->labels, index);
     /* Consecutive keys share an entry if all of this is equal. */
     uint64_t shared = (uint64_t)policy->collection << 32 | (uint32_t)label.actor_offset << 16 |
-                      (uint32_t)label.actor_len << 8 | (uint32_t)flags << 5 | action;
+                      (uint32_t)label.actor_len << 8 | (uint32_t)flags << 4 | action;
     uint32_t stride = audit_key_stride((uint8_t)action);
     uint8_t *to =
         shared == auditing->entry ? audit_buffer_extend(&auditing->log->buffer, stride) : NULL;

@@ -129,7 +129,7 @@ static void claim_choose_time(const struct client *client, struct erasure_call *
     uint64_t limit_ms =
         logical_clock_read(&client->clocks.latest[LOGICAL_LIMIT], call->base.call.started_ns);
     call->request.time_ms = kho_max(wall_ms, limit_ms);
-    bool groups = (call->flags & KHO_ERASE_GROUPS) != 0;
+    bool groups = (call->flags & KHO_ERASE_GROUPS) != 0 || call->request.objects;
     call->clock_serial = limit_ms > wall_ms && groups ? client->clocks.serial : 0;
 }
 
@@ -154,11 +154,16 @@ static int receipt_begin(struct client *client, struct erasure_call *call, struc
     claim_choose_time(client, call, now);
     struct key_list groups = {0};
     for (uint32_t i = 0; i < call->items.count && status == 0; i++) {
-        struct kho_receipt_key group = call->items.entries[i];
-        group.key_len = key_placement_len(claim->scheme.separator, group.key, group.key_len);
-        status = (call->flags & KHO_ERASE_GROUPS) != 0
-                     ? key_list_add(client, &groups, group, (struct version){0})
-                     : item_add(client, call, &call->items.entries[i]);
+        struct kho_receipt_key item = call->items.entries[i];
+        bool is_group = (call->flags & KHO_ERASE_GROUPS) != 0;
+        bool is_name =
+            claim->objects && object_key_name_len(item.key, item.key_len) == item.key_len;
+        if (is_group)
+            item.key_len = key_placement_len(claim->scheme.separator, item.key, item.key_len);
+        else
+            status = item_add(client, call, &item);
+        if (status == 0 && (is_group || is_name))
+            status = key_list_add(client, &groups, item, (struct version){0});
     }
     claim->groups = groups.entries;
     claim->group_count = groups.count;
@@ -207,6 +212,7 @@ static int receipt_prepare(struct client *client, struct erasure_call *call, str
         return KHO_EUNSIGNED;
     key_list_clear(client, &call->keys); /* discard the keys of an earlier attempt */
     call->deleted = 0;
+    call->pass = ERASE_MARKERS;
     int status = call->started ? 0 : receipt_begin(client, call, now);
     if (status != 0)
         return status;
@@ -422,6 +428,10 @@ static int step_next(struct client *client, struct erasure_call *call, struct kh
         return status != 0 ? status : ERASE_AUTHORISE;
     case ERASE_AUTHORISE:
     case ERASE_DELETE:
+        if (call->deleted == call->keys.count && call->pass < ERASE_OTHER_KEYS) {
+            call->pass++;
+            call->deleted = 0;
+        }
         return call->deleted < call->keys.count ? ERASE_DELETE : ERASE_RECORD;
     case ERASE_RECORD:
         return recording_ended(client, call);

@@ -34,8 +34,9 @@ static struct search search_of(const struct client *client, const struct erasure
     if (!map_collection_is_sealed(&search.hold) || search.hold.dataset != source.dataset)
         return search;
     search.scheme = map_key_scheme(&client->map, search.hold.id);
-    search.by_group = claim->group_count > 0 && search.hold.separator == source.separator;
-    const struct key_list *keys = claim->group_count > 0 ? &call->keys : &call->items;
+    bool of_groups = claim->group_count > 0 && !claim->objects;
+    search.by_group = of_groups && search.hold.separator == source.separator;
+    const struct key_list *keys = of_groups ? &call->keys : &call->items;
     search.items = search.by_group ? claim->groups : keys->entries;
     search.count = search.by_group ? claim->group_count : keys->count;
     return search;

@@ -7,6 +7,9 @@
  * have spread one before the key was written again. A conditional delete decides that. It also
  * keeps a record that is written after the listing, and settles a write that is in doubt (R8).
  *
+ * The keys of an object are found in the group of its name. A listing is not a snapshot, so it may
+ * have a chunk, but miss the marker or the head of its upload. A chunk therefore adds those too.
+ *
  * If a shard cannot list a group completely, this attempt asks it for no boundary. */
 #include "client/lib/erasure/erasure_call.h"
 
@@ -26,10 +29,13 @@ static uint32_t listing_count(const struct receipt_claim *claim)
 }
 
 struct listing {
-    const struct kho_receipt_key *group;
+    const struct kho_receipt_key *subject; /* one of the claim's groups or objects */
+    struct kho_receipt_key group;          /* the group that has the subject's keys */
+    uint16_t separator;
+    bool objects; /* the collection has objects */
     unsigned copy;
     uint32_t collection, partition;
-    uint32_t replicas; /* 0 if the collection has been dropped */
+    uint32_t replicas; /* 0 if the collection has been dropped, or need not be listed */
 };
 
 static struct listing listing_at(const struct receipt *receipt, uint32_t number)
@@ -40,11 +46,16 @@ static struct listing listing_at(const struct receipt *receipt, uint32_t number)
     struct map_collection collection = {0};
     struct key_hash hash;
     map_find_collection(&receipt->map, scheme.collection, &collection);
-    return (struct listing){.group = group,
+    size_t group_len = key_placement_len(scheme.separator, group->key, group->key_len);
+    return (struct listing){.subject = group,
+                            .group = {.key = group->key, .key_len = group_len},
+                            .separator = scheme.separator,
+                            .objects = collection.objects,
                             .copy = number / claim->group_count,
                             .collection = scheme.collection,
                             .partition = key_locate(&scheme, group->key, group->key_len, &hash),
-                            .replicas = collection.replicas};
+                            .replicas =
+                                claim->objects && !collection.objects ? 0 : collection.replicas};
 }
 
 static bool shard_serves(const struct receipt *receipt, const struct erasure_shard *shard,
@@ -81,11 +92,21 @@ bool erasure_list_request(const struct erasure_call *call, struct erasure_shard 
         const struct listing listing = listing_at(call->receipt, shard->listing);
         if (!shard_serves(call->receipt, shard, &listing))
             continue;
-        erasure_group_request(shard, listing.group, listing.collection, listing.partition,
+        erasure_group_request(shard, &listing.group, listing.collection, listing.partition,
                               shard->from, LIST_PAGE);
         return true;
     }
     return false;
+}
+
+/* Adds the first `len` bytes of a listed key to the keys to delete, unless the receipt has them. */
+static void prefix_add(struct client *client, struct erasure_call *call,
+                       const struct listing *listing, const struct record *record, size_t len)
+{
+    const struct receipt_claim *claim = &call->receipt->claim;
+    const struct kho_receipt_key key = {.key = record->key, .key_len = len, .copy = listing->copy};
+    if (call->error == 0 && key_list_find(claim->keys, claim->key_count, key) == NULL)
+        call->error = key_list_add(client, &call->keys, key, (struct version){0});
 }
 
 /* Adds the key of a listed record to the keys to delete. Returns false if the key is not in the
@@ -94,14 +115,21 @@ static bool list_record(struct client *client, struct erasure_call *call,
                         const struct listing *listing, const struct record *record)
 {
     const struct receipt_claim *claim = &call->receipt->claim;
-    const struct kho_receipt_key key = {
-        .key = record->key, .key_len = record->key_len, .copy = listing->copy};
-    size_t group_len = key_placement_len(claim->scheme.separator, key.key, key.key_len);
-    if (!kho_bytes_equal(listing->group->key, listing->group->key_len, key.key, group_len))
+    size_t len = record->key_len, name_len = object_key_name_len(record->key, len);
+    size_t group_len = key_placement_len(listing->separator, record->key, len);
+    if (!kho_bytes_equal(listing->group.key, listing->group.key_len, record->key, group_len))
         return false;
-    if (call->error == 0 && receipt_part_has_key(claim, key.key, key.key_len) &&
-        key_list_find(claim->keys, claim->key_count, key) == NULL)
-        call->error = key_list_add(client, &call->keys, key, (struct version){0});
+    if (!receipt_part_has_key(claim, record->key, len) ||
+        (claim->objects &&
+         !kho_bytes_equal(listing->subject->key, listing->subject->key_len, record->key, name_len)))
+        return true;
+    prefix_add(client, call, listing, record, len);
+    /* The name must be in the group too, which it may not be if the key is malformed. */
+    if (listing->objects && !call->started && name_len + OBJECT_KEY_MARKER_SUFFIX <= len &&
+        name_len >= group_len) {
+        prefix_add(client, call, listing, record, name_len);
+        prefix_add(client, call, listing, record, name_len + OBJECT_KEY_MARKER_SUFFIX);
+    }
     return true;
 }
 

@@ -58,8 +58,8 @@ static int ledger_start(struct client *client, struct erasure_call *call, enum c
     if (records == NULL)
         return -ENOMEM;
     for (uint32_t i = 0; i < groups; i++)
-        set_entry(client, records, i, claim->scheme.separator, &claim->groups[i],
-                  (struct version){version_counter_at(claim->time_ms), 0});
+        set_entry(client, records, i, claim->objects ? LEDGER_OBJECT : claim->scheme.separator,
+                  &claim->groups[i], (struct version){version_counter_at(claim->time_ms), 0});
     for (uint32_t i = 0; i < keys; i++) {
         const struct kho_receipt_key *key = &call->keys.entries[i];
         struct version tombstone = {key->version.counter, key->version.writer};
@@ -133,47 +133,73 @@ static int delete_result(const struct key_op *key_op, const struct kho_result *r
     return 0;
 }
 
-/* Starts to delete the keys of the next collection. If that has been dropped meanwhile, it forgets
- * them instead, because the nodes' rewrite removes all records of a dropped collection. */
+static enum erasure_pass pass_of(const struct map_collection *collection,
+                                 const struct kho_receipt_key *key)
+{
+    size_t suffix = key->key_len - object_key_name_len(key->key, key->key_len);
+    if (collection->objects && suffix == OBJECT_KEY_MARKER_SUFFIX)
+        return ERASE_MARKERS;
+    return collection->objects && suffix == 0 ? ERASE_HEADS : ERASE_OTHER_KEYS;
+}
+
+/* Starts to delete this pass's keys of the next collection. If that has been dropped meanwhile, it
+ * forgets its keys instead, because the nodes' rewrite removes all records of a dropped collection.
+ */
 static int delete_start(struct client *client, struct erasure_call *call, struct kho_now now)
 {
     if (call->deleted == call->keys.count)
         return 0;
     const struct kho_receipt_key *keys = call->keys.entries + call->deleted;
-    uint32_t collection = receipt_scheme(&call->receipt->claim, keys->copy).collection, count = 0;
+    uint32_t id = receipt_scheme(&call->receipt->claim, keys->copy).collection;
+    uint32_t count = 0, selected = 0;
     uint64_t bytes = 0;
-    for (; call->deleted + count < call->keys.count && keys[count].copy == keys->copy; count++)
+    struct map_collection collection = {0};
+    bool exists = map_find_collection(&client->map, id, &collection);
+    for (; call->deleted + count < call->keys.count && keys[count].copy == keys->copy; count++) {
+        selected += pass_of(&collection, &keys[count]) == call->pass;
         bytes += keys[count].key_len;
-    if (map_collection_by_id(&client->map, collection) < 0) {
+    }
+    if (!exists) {
         while (count > 0)
             key_list_remove(client, &call->keys, call->deleted + --count);
         return 0;
     }
-    struct kv_call *deletes = kv_call_create(client, CLIENT_DEL, count, bytes, true);
+    if (selected == 0) {
+        call->deleted += count;
+        return 0;
+    }
+    struct kv_call *deletes = kv_call_create(client, CLIENT_DEL, selected, bytes, true);
     if (deletes == NULL)
         return -ENOMEM;
-    for (uint32_t i = 0; i < count; i++) {
+    for (uint32_t i = 0, index = 0; i < count; i++) {
+        if (pass_of(&collection, &keys[i]) != call->pass)
+            continue;
         struct version below = key_notes_of(&keys[i])->condition;
         struct kho_item item = {.key = keys[i].key,
                                 .key_len = keys[i].key_len,
                                 .condition = version_is_zero(below) ? KHO_ALWAYS : KHO_IF_NEWER,
                                 .version = {below.counter, below.writer}};
-        int status = kv_call_set_item(client, deletes, i, &item);
+        int status = kv_call_set_item(client, deletes, index++, &item);
         KHO_ASSERT(status == 0);
     }
-    return records_start(client, call, deletes, collection, now);
+    return records_start(client, call, deletes, id, now);
 }
 
 static int delete_ended(const struct client *client, struct erasure_call *call,
                         const struct kv_call *deletes)
 {
+    struct map_collection collection;
     int status = 0;
     call->has_deleted = true;
-    if (map_collection_by_id(&client->map, deletes->collection) < 0)
+    if (!map_find_collection(&client->map, deletes->collection, &collection))
         return 0; /* delete_start() will forget the keys */
-    for (uint32_t i = 0; i < deletes->count && status == 0; i++)
-        status = delete_result(&deletes->key_ops[i], &deletes->results[i],
-                               &call->keys.entries[call->deleted++]);
+    for (uint32_t i = 0; i < deletes->count && status == 0; call->deleted++) {
+        struct kho_receipt_key *key = &call->keys.entries[call->deleted];
+        if (pass_of(&collection, key) != call->pass)
+            continue;
+        status = delete_result(&deletes->key_ops[i], &deletes->results[i], key);
+        i++;
+    }
     return status;
 }
 

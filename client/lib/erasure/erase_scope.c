@@ -5,7 +5,9 @@
  * later rename, drop or take-over does not change what it covers.
  *
  * A copy with another separator spreads a group's keys over all partitions, where an eraser may not
- * search. The erasure of a group is then refused, because its receipt would promise too much. */
+ * search. The erasure of a group is then refused, because its receipt would promise too much.
+ *
+ * If one of the collections has objects, the keys of a new erasure are the names of objects too. */
 #include "client/lib/erasure/erasure_call.h"
 
 #include <internal/base/lineage.h>
@@ -45,6 +47,7 @@ static int dataset_resolve(const struct map *map, struct erasure_call *call,
                            const struct map_collection *named)
 {
     struct receipt_claim *claim = &call->request;
+    bool objects = named->objects;
     claim->copies = call->copies;
     claim->copy_count = claim->ledger = call->current = 0;
     for (uint32_t i = 0; i < map->collection_count && call->items.count > 0; i++) {
@@ -62,7 +65,10 @@ static int dataset_resolve(const struct map *map, struct erasure_call *call,
         uint8_t *to = call->copies + (size_t)claim->copy_count++ * RECEIPT_COPY;
         kho_store32(to, other.id);
         kho_store16(to + 4, other.separator);
+        objects |= other.objects;
     }
+    claim->objects = objects && call->items.count > 0 && !call->conditional &&
+                     (call->flags & KHO_ERASE_GROUPS) == 0;
     return 0;
 }
 

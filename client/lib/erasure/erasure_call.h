@@ -21,6 +21,11 @@ enum erasure_step {
     ERASE_DONE
 };
 
+/* The keys are deleted in these passes. A writer checks its upload's marker after it has written
+ * the head, so an upload either ends before its head is deleted, or fails. No reader finds a head
+ * whose chunks are gone, even if the erasure stops halfway. */
+enum erasure_pass { ERASE_MARKERS, ERASE_HEADS, ERASE_OTHER_KEYS };
+
 /* The state of one shard during one attempt of the erasure. */
 struct erasure_shard {
     struct request request;
@@ -74,7 +79,8 @@ struct erasure_call {
     bool all_listed;
 
     struct key_list keys; /* the keys to delete and then add to the receipt */
-    uint32_t deleted;     /* how many of them have been deleted in this attempt */
+    enum erasure_pass pass;
+    uint32_t deleted;     /* how many of the keys that pass has gone through */
     struct call *records; /* the stat, delete or put in flight, or NULL */
     bool has_deleted;
     char refusal[CLIENT_DENIAL_SIZE]; /* says which legal hold forbids the erasure */

@@ -13,7 +13,7 @@
 
 #define RECEIPT_MAGIC "khorcpt"
 
-enum { RECEIPT_FORMAT = 3, RECEIPT_HEADER = 156, RECEIPT_ENTRY = 18 };
+enum { RECEIPT_FORMAT = 4, RECEIPT_HEADER = 156, RECEIPT_ENTRY = 18 };
 enum { EVIDENCE_HEADER = MAP_RULES_SUMMARY + 4 };
 
 _Static_assert(KHO_RECEIPT_KEYS_MAX == ERASURE_KEYS_MAX, "one request has all keys of a receipt");
@@ -67,7 +67,8 @@ static bool header_decode(const uint8_t *from, size_t len, struct receipt_claim 
     *ret = (struct receipt_claim){
         .scheme = {.separator = kho_load16(from + 10), .collection = kho_load32(from + 72)},
         .ledger = kho_load32(from + 12),
-        .copy_count = kho_load32(from + 152),
+        .copy_count = kho_load16(from + 152),
+        .objects = kho_load16(from + 154) != 0,
         .time_ms = kho_load64(from + 64),
         .part = kho_load16(from + 76),
         .parts = kho_load16(from + 78),
@@ -77,9 +78,10 @@ static bool header_decode(const uint8_t *from, size_t len, struct receipt_claim 
     memcpy(ret->cluster.bytes, from + 32, 16);
     memcpy(ret->node.bytes, from + 48, 16);
     map_get_text(ret->name, from + 88, KHO_NAME_MAX);
-    if (ret->copy_count > KHO_MAP_COLLECTIONS_MAX ||
+    if (ret->copy_count > KHO_MAP_COLLECTIONS_MAX || kho_load16(from + 154) > 1 ||
         ret->copy_count * RECEIPT_COPY > len - RECEIPT_HEADER || ret->part >= ret->parts ||
-        (ret->parts & (ret->parts - 1)) != 0 || ret->group_count > KHO_RECEIPT_GROUPS_MAX ||
+        (ret->parts & (ret->parts - 1)) != 0 ||
+        ret->group_count > (ret->objects ? KHO_RECEIPT_KEYS_MAX : KHO_RECEIPT_GROUPS_MAX) ||
         ret->key_count > KHO_RECEIPT_KEYS_MAX ||
         (ret->scheme.separator > UINT8_MAX && ret->scheme.separator != KHO_NO_SEPARATOR))
         return false;
@@ -137,6 +139,7 @@ static void view_init(struct receipt *receipt, const uint8_t *bytes, size_t len)
                                  .copy_count = claim->copy_count,
                                  .groups = claim->groups,
                                  .group_count = claim->group_count,
+                                 .objects = claim->objects,
                                  .part = claim->part,
                                  .parts = claim->parts,
                                  .epoch = receipt->map.epoch,
@@ -272,7 +275,8 @@ int receipt_create(const struct kho_heap *heap, const struct receipt_claim *clai
     kho_store32(bytes + 80, claim->group_count);
     kho_store32(bytes + 84, claim->key_count);
     map_put_text(bytes + 88, claim->name, KHO_NAME_MAX);
-    kho_store32(bytes + 152, claim->copy_count);
+    kho_store16(bytes + 152, (uint16_t)claim->copy_count);
+    kho_store16(bytes + 154, claim->objects);
     uint8_t *to = map_put_bytes(bytes + RECEIPT_HEADER, claim->copies, copies_len);
     to = entries_encode(claim->groups, claim->group_count, to);
     evidence_encode(map, map_len, entries_encode(claim->keys, claim->key_count, to));

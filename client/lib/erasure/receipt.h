@@ -12,7 +12,7 @@
  * The claim
  *   off len field
  *     0   8 the text "khorcpt" and a zero
- *     8   2 format       3
+ *     8   2 format       4
  *    10   2 separator    of the collection, or KHO_NO_SEPARATOR
  *    12   4 ledger       the id of the ledger that records the erasure, or 0 if it erases no key
  *    16  16 id           random
@@ -25,7 +25,8 @@
  *    80   4 group_count
  *    84   4 key_count
  *    88  64 name         of the collection, NUL-padded
- *   152   4 copy_count
+ *   152   2 copy_count
+ *   154   2 objects      1 if the groups are the names of objects, and otherwise 0
  *   156   … copies       { id 4, separator 2 } for each other collection that is erased too
  *     …   … entries      { counter 8, writer 4, superseded 1, conditional 1, copy 2, key_len 2,
  *                        key } for each group and then for each key, both in the order of
@@ -64,6 +65,7 @@ struct receipt_claim {
     uint16_t part, parts;
     const struct kho_receipt_key *groups, *keys;
     uint32_t group_count, key_count;
+    bool objects; /* each of `groups` is the name of an object, and selects only its keys */
 };
 
 /* A decoded receipt. One allocation contains this struct and everything that it points to. */

@@ -172,7 +172,7 @@ int erase_keys(struct erase *erase, bool groups, bool uuids, struct ops_error *e
                         "without --group, or see 'Replace a whole collection' in backup.md",
                         erase->collection);
     const struct kho_item *first = &erase->items[0];
-    if (collection.id != 0 && !groups && has_groups &&
+    if (collection.id != 0 && !groups && collection.separator > 0 &&
         memchr(first->key, collection.separator, first->key_len) == NULL)
         ops_warn(erase->observer,
                  "only the given keys are erased; add --group to erase their groups too");

@@ -73,13 +73,8 @@ static bool ledger_implies(const struct ledger *ledger, const struct ledger_entr
            version_compare(slot_find(ledger, entry)->entry.version, entry->version) >= 0;
 }
 
-static bool add_up_to(struct ledger *ledger, const void *key, size_t key_len, uint64_t counter_max)
+static bool add_entry(struct ledger *ledger, struct ledger_entry entry)
 {
-    struct ledger_entry entry;
-    if (!ledger_entry_decode(key, key_len, &entry) || entry.version.counter > counter_max) {
-        ledger->refused++;
-        return false;
-    }
     if (ledger_implies(ledger, &entry))
         return false;
     if (2 * ledger->count >= ledger->capacity)
@@ -88,10 +83,29 @@ static bool add_up_to(struct ledger *ledger, const void *key, size_t key_len, ui
     ledger->count += !slot_is_used(slot);
     *slot = (struct ledger_slot){.entry = entry};
     ledger->newest = kho_max(ledger->newest, entry.version.counter);
-    if (entry.separator != KHO_NO_SEPARATOR &&
-        memchr(ledger->separators, entry.separator, ledger->separator_count) == NULL)
-        ledger->separators[ledger->separator_count++] = (uint8_t)entry.separator;
+    bool known = entry.separator == KHO_NO_SEPARATOR;
+    for (size_t i = 0; i < ledger->separator_count; i++)
+        known |= ledger->separators[i] == entry.separator;
+    if (!known)
+        ledger->separators[ledger->separator_count++] = entry.separator;
     return true;
+}
+
+static bool add_up_to(struct ledger *ledger, const void *key, size_t key_len, uint64_t counter_max)
+{
+    struct ledger_entry entry;
+    if (ledger_entry_decode(key, key_len, &entry) && entry.version.counter <= counter_max)
+        return add_entry(ledger, entry);
+    ledger->refused++;
+    return false;
+}
+
+void ledger_add_object(struct ledger *ledger, const void *name, size_t name_len,
+                       struct kho_version version)
+{
+    const struct version below = {version.counter, version.writer};
+    if (below.counter != 0)
+        add_entry(ledger, ledger_entry_of(LEDGER_OBJECT, name, name_len, below));
 }
 
 bool ledger_add(struct ledger *ledger, const void *key, size_t key_len)
@@ -564,7 +578,9 @@ int ledger_apply_new(struct ledger *ledger, struct connection *connection, const
         slot->state = SLOT_DELETED;
         applying_add(&applying, noted->key, noted->key_len);
     }
-    /* The erasure of a group also has an entry for each key that it has deleted. */
-    bool list = some_slot_below(ledger, SLOT_DELETED, true);
+    /* The erasure of a group also has an entry for each key that it has deleted. But a copy may
+     * have chunks that its source had swept before the erasure. */
+    const struct kho_collection_info *copy = connection_collection(connection, name);
+    bool list = some_slot_below(ledger, SLOT_DELETED, copy == NULL || !copy->objects);
     return applying_run(&applying, connection, name, list, true, observer, erased, error);
 }

@@ -19,8 +19,8 @@ struct ledger {
     /* Private state. */
     struct ledger_slot *slots; /* a hash table with `capacity` slots */
     size_t capacity;
-    uint64_t newest;         /* the highest counter; later records need no lookup */
-    uint8_t separators[256]; /* the distinct separators in the entries of groups */
+    uint64_t newest;          /* the highest counter; later records need no lookup */
+    uint16_t separators[257]; /* the distinct separators in the entries of groups and objects */
     size_t separator_count;
     struct kho_item *noted; /* a ring of the latest keys from ledger_note_deletion(), or NULL */
     size_t noted_count;
@@ -33,6 +33,9 @@ void ledger_fini(struct ledger *ledger);
  * true if the union has changed. A key that is no entry, or whose version is in the future, is only
  * counted in `refused`. Such an entry could suppress a record that is yet to be written. */
 bool ledger_add(struct ledger *ledger, const void *key, size_t key_len);
+/* Makes the ledger suppress the head and the uploads of an object below `version`. */
+void ledger_add_object(struct ledger *ledger, const void *name, size_t name_len,
+                       struct kho_version version);
 /* Returns true if the value with this key and version is erased. The version zero matches every
  * erasure of the key. Never ask this about the records of a hold. */
 bool ledger_suppresses(const struct ledger *ledger, const void *key, size_t key_len,

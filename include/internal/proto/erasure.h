@@ -39,14 +39,16 @@
  *   160  64 signature    of the preceding bytes
  *
  * A ledger is a collection of the kind KHO_COLLECTION_LEDGER. Each of its records is one entry,
- * which says that the values of one key or group below a version are erased. The record's key
- * carries the whole entry, and the record has no value and no expiry time. Writing an entry again
- * therefore cannot weaken it, and the union of two ledgers is the union of their keys.
+ * which says that the values of one key, group or object below a version are erased. The record's
+ * key carries the whole entry, and the record has no value and no expiry time. Writing an entry
+ * again therefore cannot weaken it, and the union of two ledgers is the union of their keys.
  *
  *   off len field
- *     0  32 subject      the SHA-256 of the text "kho erased", the next field, and the key or the
- *                        group's placement key. It is the same in every cluster
- *    32   2 separator    the byte that ends the group's placement key, or 0xFFFF for a single key
+ *     0  32 subject      the SHA-256 of the text "kho erased", the next field, and the key, the
+ *                        group's placement key or the object's name. It is the same in all
+ *                        clusters
+ *    32   2 separator    the byte that ends the group's placement key, 0x100 for an object with
+ *                        its uploads, or 0xFFFF for a single key
  *    34   8 counter      of the version; 1 to KHO_COUNTER_MAX
  *    42   4 writer       of the version
  *
@@ -56,6 +58,7 @@
 
 #include <internal/proto/crypto.h>
 #include <internal/proto/key.h>
+#include <internal/proto/object_key.h>
 #include <internal/proto/version.h>
 #include <kho/error.h>
 #include <stdio.h>
@@ -205,6 +208,7 @@ static inline int erasure_statement_verify(const struct crypto *crypto,
 /* A ledger is named after the id of its data set, or the next number that gives a free name. */
 #define LEDGER_NAME_FORMAT "kho.erased.%016llx"
 #define LEDGER_ENTRY_SIZE  46u
+#define LEDGER_OBJECT      0x100u /* the separator in the entry of an object */
 /* How far an entry's version may be ahead of the clocks. A tombstone's ballot can lead them by 30 s
  * (R11.7), and by 10 s more after a restart (R8.3). */
 #define LEDGER_AHEAD_MS 45000u
@@ -225,13 +229,14 @@ struct ledger_entry {
     struct version version;
 };
 
-/* Returns the entry that erases the key, or its group unless `separator` is KHO_NO_SEPARATOR. */
+/* Returns the entry that erases the key, its group or its object, as `separator` selects. */
 static inline struct ledger_entry ledger_entry_of(uint16_t separator, const void *key,
                                                   size_t key_len, struct version version)
 {
     struct ledger_entry entry = {.separator = separator, .version = version};
     uint8_t bytes[12 + KHO_KEY_MAX];
-    size_t len = key_placement_len(separator, key, key_len);
+    size_t len = separator == LEDGER_OBJECT ? object_key_name_len(key, key_len)
+                                            : key_placement_len(separator, key, key_len);
     KHO_ASSERT(len <= KHO_KEY_MAX);
     memcpy(bytes, "kho erased", 10);
     kho_store16(bytes + 10, separator);
@@ -257,7 +262,7 @@ static inline bool ledger_entry_decode(const uint8_t *from, size_t len, struct l
     memcpy(ret->subject, from, sizeof ret->subject);
     ret->separator = kho_load16(from + 32);
     ret->version = (struct version){kho_load64(from + 34), kho_load32(from + 42)};
-    return (ret->separator <= UINT8_MAX || ret->separator == KHO_NO_SEPARATOR) &&
+    return (ret->separator <= LEDGER_OBJECT || ret->separator == KHO_NO_SEPARATOR) &&
            ret->version.counter >= 1 && ret->version.counter <= KHO_COUNTER_MAX;
 }
 

@@ -54,10 +54,14 @@ static void read_audit(struct conn *conn, struct access_policy *policy, uint32_t
          access_policy_load(server_of(conn), policy, query->collection) != 0) ||
         !policy->audited)
         return;
-    auditing_key(
-        conn, policy, index, query->mode == KHO_READ_HEADER ? AUDIT_ACTION_STAT : AUDIT_ACTION_READ,
-        query->key_len == 0 ? AUDIT_ENTRY_NO_KEY : 0,
-        auditing_key_of(policy, query->partition, query->hash, query->key_len > 0, outcome));
+    struct audit_key key =
+        auditing_key_of(policy, query->partition, query->hash, query->key_len > 0, outcome);
+    uint8_t flags = query->key_len == 0
+                        ? AUDIT_ENTRY_NO_KEY
+                        : auditing_name_object(policy, query->key, query->key_len, &key);
+    auditing_key(conn, policy, index,
+                 query->mode == KHO_READ_HEADER ? AUDIT_ACTION_STAT : AUDIT_ACTION_READ, flags,
+                 key);
 }
 
 /* Counts one entry as complete. After the last one, it ends the request and returns true. */

@@ -24,14 +24,14 @@ static void test_receipt(void **state)
 {
     (void)state;
     uint8_t bytes[256] = "khorcpt";
-    for (uint8_t format = 2; format <= 4; format++) {
+    for (uint8_t format = 3; format <= 5; format++) {
         struct kho_receipt *receipt;
         const char *reason = NULL;
         bytes[8] = format;
         assert_int_equal(receipt_verify(NULL, NULL, bytes, sizeof bytes, &receipt, &reason),
                          KHO_ERECEIPT);
         assert_string_equal(
-            reason, format == 3
+            reason, format == 4
                         ? "it is damaged, or is not a receipt"
                         : "it has another format version; use the version of kho that wrote it");
     }
