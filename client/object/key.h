@@ -1,7 +1,8 @@
 /* key.h: the keys of an object's records.
  *
  * An object is several records in one group of a collection that has the setting `objects`. S is
- * the collection's separator. The byte FF never occurs in UTF-8, and no name may contain it.
+ * the collection's separator. The byte FF never occurs in UTF-8, no name may contain it, and S is
+ * never FF.
  *
  *   head           NAME
  *   upload marker  NAME S FF UPLOAD

@@ -51,6 +51,13 @@ struct object_store {
 void object_store_init(struct object_store *store, struct kho_queue *queue,
                        const struct kho_collection_info *collection);
 
+/* Returns the number of chunks that a transfer has in flight. */
+static inline unsigned object_window(const struct object_store *store)
+{
+    return store->window >= 1 && store->window < OBJECT_WINDOW_MAX ? store->window
+                                                                   : OBJECT_WINDOW_MAX;
+}
+
 /* A request in flight. It must not move until it has been waited for. */
 struct object_call {
     bool started;
@@ -69,6 +76,9 @@ void object_call_cancel(struct object_store *store, struct object_call *call);
 /* Starts a request and waits for it. */
 int object_call(struct object_store *store, struct kho_request request, struct kho_completion *ret);
 
+/* Performs KHO_OP_GET or KHO_OP_STAT for one key, and returns like object_call_wait(). */
+int object_record_read(struct object_store *store, enum kho_operation operation, const void *key,
+                       size_t key_len, struct kho_completion *ret);
 /* Performs KHO_OP_PUT or KHO_OP_DEL for one record, also in a collection of records. If the write
  * is in doubt, the function resolves it with its token, and repeats it if it was not applied. It
  * returns KHO_EINDOUBT if that fails. After success, *ret_result has the version and the hash, and

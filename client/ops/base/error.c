@@ -5,14 +5,14 @@
 #include <stdio.h>
 #include <string.h>
 
-#include <kho/kho.h>
+#include "client/object/store.h"
 
 const char *ops_strerror(int status)
 {
     if (status == KHO_ENOCOLLECTION)
         return "the cluster has no such collection; 'kho ls' lists the collections, and 'kho "
                "trash ls' the dropped ones";
-    return kho_strerror(status);
+    return object_strerror(status);
 }
 
 const char *status_code_name(int status)
@@ -35,7 +35,8 @@ const char *status_code_name(int status)
     default:
         break;
     }
-    const char *name = kho_error_name(status);
+    const char *name =
+        status <= OBJECT_ENAME ? object_strerror_name(status) : kho_error_name(status);
     if (name == NULL)
         name = strerrorname_np(-status);
     return name != NULL ? name : "EFAILED";

@@ -1,0 +1,75 @@
+/* quota.c: see quota.h.
+ *
+ * A measurement queries every shard, so the threads of a process share it. One thread renews it,
+ * and the others use the old one meanwhile. */
+#include "client/object/quota.h"
+
+#include <pthread.h>
+
+#include <internal/base/clock.h>
+
+enum {
+    USAGES_MAX = 64,
+    RENEW_MS = 1000,
+    RENEW_FULL_MS =
+        100, /* a full quota is measured more often, so that free space is soon usable */
+    MEASURE_DEADLINE_MS = 2000
+};
+
+static pthread_mutex_t lock = PTHREAD_MUTEX_INITIALIZER;
+static struct usage {
+    const struct kho_queue *queue;
+    char collection[65];
+    uint64_t renew_from_ms; /* when the latest measurement began or ended */
+    uint64_t bytes;         /* its result, and what was admitted since it began */
+} usages[USAGES_MAX];
+
+/* Returns the collection's entry. A new one replaces the entry that was measured longest ago. */
+static struct usage *usage_find(const struct object_store *store)
+{
+    struct usage *oldest = usages;
+    for (struct usage *usage = usages; usage < usages + USAGES_MAX; usage++) {
+        if (usage->queue == store->queue && strcmp(usage->collection, store->collection) == 0)
+            return usage;
+        if (usage->renew_from_ms < oldest->renew_from_ms)
+            oldest = usage;
+    }
+    *oldest = (struct usage){.queue = store->queue};
+    snprintf(oldest->collection, sizeof oldest->collection, "%s", store->collection);
+    return oldest;
+}
+
+/* Measures the collection, and releases the lock meanwhile. Returns the entry, which may move. */
+static struct usage *usage_renew(const struct object_store *store, struct usage *usage)
+{
+    const struct kho_request request = {.operation = KHO_OP_USAGE,
+                                        .deadline_ms = MEASURE_DEADLINE_MS};
+    struct object_store copy = *store;
+    struct kho_completion measured;
+    uint64_t before = usage->bytes;
+    usage->renew_from_ms = clock_ms() + MEASURE_DEADLINE_MS;
+    pthread_mutex_unlock(&lock);
+    int status = object_call(&copy, request, &measured);
+    pthread_mutex_lock(&lock);
+    usage = usage_find(store);
+    usage->renew_from_ms = clock_ms();
+    usage->bytes -= kho_min(before, usage->bytes);
+    usage->bytes += status == 0 ? measured.counters[0].value : 0;
+    kho_completions_release(&measured, 1);
+    return usage;
+}
+
+int quota_admit(const struct object_store *store, uint64_t bytes)
+{
+    if (store->quota_bytes == 0)
+        return 0;
+    pthread_mutex_lock(&lock);
+    struct usage *usage = usage_find(store);
+    uint64_t period_ms = usage->bytes < store->quota_bytes ? RENEW_MS : RENEW_FULL_MS;
+    if (clock_ms() >= usage->renew_from_ms + period_ms)
+        usage = usage_renew(store, usage);
+    bool admitted = usage->bytes < store->quota_bytes;
+    usage->bytes += admitted ? bytes : 0;
+    pthread_mutex_unlock(&lock);
+    return admitted ? 0 : KHO_EQUOTA;
+}

@@ -1,0 +1,127 @@
+/* read.c: reads heads and chunks (read.h).
+ *
+ * A reader keeps a window of gets in flight, and returns their values in order. It never reads the
+ * head again, so it cannot mix two versions of an object. */
+#include "client/object/read.h"
+
+int object_get(struct object_store *store, struct object_name name, struct object *ret_object)
+{
+    struct object object;
+    if (!object_name_valid(name))
+        return OBJECT_ENAME;
+    int status = object_record_read(store, KHO_OP_GET, name.bytes, name.len, &object.completion);
+    const struct kho_result *record = object.completion.records;
+    if (status == 0)
+        status = object_head_decode(record->value, record->value_len, &object.head);
+    if (status != 0) {
+        object_fini(&object);
+        return status;
+    }
+    object.name = (struct object_name){record->key, record->key_len};
+    object.version = record->version;
+    object.expires_s = record->expires_s;
+    *ret_object = object;
+    return 0;
+}
+
+void object_fini(struct object *object)
+{
+    kho_completions_release(&object->completion, 1);
+}
+
+/* Returns the status of a get of a chunk, whose value must have `len` bytes. */
+static int chunk_status(int status, const struct kho_completion *chunk, size_t len)
+{
+    bool missing = status == KHO_ENOTFOUND || (status == 0 && chunk->records->value_len != len);
+    return missing ? OBJECT_ECHUNK : status;
+}
+
+int object_part_checksums(struct object_store *store, const struct object *object,
+                          struct object_checksum *ret_checksums)
+{
+    const struct object_info *info = &object->head.info;
+    const struct object_run run = object_head_checksums(&object->head);
+    struct object_key key;
+    struct kho_completion chunk;
+    memset(ret_checksums, 0, info->parts * sizeof *ret_checksums);
+    if (run.size == 0)
+        return 0;
+    object_key_chunk(object->name, store->separator, &object->head.upload, &run, 0, &key);
+    int status = object_record_read(store, KHO_OP_GET, key.bytes, key.len, &chunk);
+    status = chunk_status(status, &chunk, run.size);
+    for (size_t i = 0, len = info->checksum.len; status == 0 && i < info->parts; i++) {
+        ret_checksums[i].algorithm = info->checksum.algorithm;
+        ret_checksums[i].len = info->checksum.len;
+        memcpy(ret_checksums[i].bytes, (const uint8_t *)chunk.records->value + i * len, len);
+    }
+    kho_completions_release(&chunk, 1);
+    return status;
+}
+
+/* --- Streaming -------------------------------------------------------------------------------- */
+
+void object_reader_init(struct object_reader *reader, struct object_store *store,
+                        const struct object *object, uint64_t offset, uint64_t len)
+{
+    const struct object_head *head = &object->head;
+    uint32_t run = 0;
+    KHO_ASSERT(offset <= head->info.size && len <= head->info.size - offset);
+    while (run < head->run_count && offset >= object_head_run(head, run).size)
+        offset -= object_head_run(head, run++).size;
+    *reader = (struct object_reader){.store = store,
+                                     .object = object,
+                                     .cursor = {run, (uint32_t)(offset / OBJECT_CHUNK_SIZE)},
+                                     .skip = offset % OBJECT_CHUNK_SIZE,
+                                     .left = len,
+                                     .unrequested = offset % OBJECT_CHUNK_SIZE + len};
+}
+
+static void window_fill(struct object_reader *reader)
+{
+    struct object_store *store = reader->store;
+    while (reader->unrequested > 0 && reader->requested - reader->returned < object_window(store)) {
+        uint32_t slot = reader->requested++ % OBJECT_WINDOW_MAX;
+        struct object_key key;
+        size_t len = object_head_next_chunk(&reader->object->head, reader->object->name,
+                                            store->separator, &reader->cursor, &key);
+        KHO_ASSERT(len > 0);
+        reader->lens[slot] = len;
+        reader->unrequested -= kho_min(len, reader->unrequested);
+        const struct kho_item item = {.key = key.bytes, .key_len = key.len};
+        object_call_start(
+            store, &reader->calls[slot],
+            (struct kho_request){.operation = KHO_OP_GET, .items = &item, .count = 1});
+    }
+}
+
+int object_reader_next(struct object_reader *reader, const void **ret_bytes)
+{
+    const uint8_t *bytes = reader->object->head.body;
+    size_t len = reader->skip + reader->left;
+    kho_completions_release(&reader->current, 1);
+    if (reader->status != 0 || reader->left == 0)
+        return reader->status;
+    if (reader->object->head.run_count > 0) {
+        window_fill(reader);
+        uint32_t slot = reader->returned++ % OBJECT_WINDOW_MAX;
+        int status = object_call_wait(reader->store, &reader->calls[slot], &reader->current);
+        reader->status = chunk_status(status, &reader->current, reader->lens[slot]);
+        if (reader->status != 0)
+            return reader->status;
+        bytes = reader->current.records->value;
+        len = kho_min(len, reader->lens[slot]);
+        window_fill(reader);
+    }
+    *ret_bytes = bytes + reader->skip;
+    len -= reader->skip;
+    reader->skip = 0;
+    reader->left -= len;
+    return (int)len;
+}
+
+void object_reader_fini(struct object_reader *reader)
+{
+    for (size_t i = 0; i < OBJECT_WINDOW_MAX; i++)
+        object_call_cancel(reader->store, &reader->calls[i]);
+    kho_completions_release(&reader->current, 1);
+}

@@ -1,0 +1,251 @@
+/* upload.c: the steps of a multipart upload (upload.h). write.c writes the parts.
+ *
+ * Parts are looked up by their numbers. A listing of the group would need the right `list`, and
+ * would make the nodes read every chunk. */
+#include "client/object/upload.h"
+
+#include <errno.h>
+#include <stdlib.h>
+
+#include <internal/base/clock.h>
+#include <openssl/evp.h>
+
+#include "client/object/commit.h"
+#include "client/object/quota.h"
+
+enum { LOOKUP_BATCH = 250 };
+
+int object_upload_create(struct object_store *store, struct object_name name,
+                         struct object_metadata metadata, const struct object_checksum *checksum,
+                         struct kho_id *ret_id)
+{
+    struct object_head marker = {.info.time_ms = wall_clock_ms(), .metadata = metadata};
+    if (!object_name_valid(name))
+        return OBJECT_ENAME;
+    if (checksum != NULL)
+        marker.info.checksum = *checksum;
+    int status = quota_admit(store, object_head_encode(&marker, NULL));
+    return status == 0 ? marker_create(store, name, true, &marker, ret_id) : status;
+}
+
+int object_upload_open(struct object_store *store, struct object_name name, const struct kho_id *id,
+                       struct object_upload *ret_upload)
+{
+    struct object_upload upload = {.store = store, .name = name, .id = *id};
+    struct object_key key;
+    if (!object_name_valid(name) || !object_id_is_multipart(id))
+        return OBJECT_ENOUPLOAD;
+    object_key_marker(name, store->separator, id, &key);
+    int status = object_record_read(store, KHO_OP_GET, key.bytes, key.len, &upload.completion);
+    const struct kho_result *record = upload.completion.records;
+    if (status == 0)
+        status = object_head_decode(record->value, record->value_len, &upload.marker);
+    if (status == 0)
+        *ret_upload = upload;
+    else
+        object_upload_fini(&upload);
+    return status == KHO_ENOTFOUND ? OBJECT_ENOUPLOAD : status;
+}
+
+void object_upload_fini(struct object_upload *upload)
+{
+    kho_completions_release(&upload->completion, 1);
+}
+
+int object_upload_abort(const struct object_upload *upload)
+{
+    return marker_delete(upload->store, upload->name, &upload->id);
+}
+
+/* --- Parts ------------------------------------------------------------------------------------ */
+
+/* Fills in a part from the get of its record. An invalid record counts as absent. */
+static int part_decode(const struct kho_result *record, struct object_part *part)
+{
+    struct object_head head;
+    *part = (struct object_part){.number = part->number};
+    if (record->status != 0)
+        return record->status == KHO_ENOTFOUND ? 0 : record->status;
+    if (object_head_decode(record->value, record->value_len, &head) != 0 || head.run_count != 1)
+        return 0;
+    part->present = true;
+    part->info = head.info;
+    part->info.parts = 0;
+    part->run = object_head_run(&head, 0).id;
+    return 0;
+}
+
+int object_parts_get(const struct object_upload *upload, struct object_part *parts, size_t count)
+{
+    struct {
+        struct object_key keys[LOOKUP_BATCH];
+        struct kho_item items[LOOKUP_BATCH];
+    } *batch = malloc(sizeof *batch);
+    int status = batch != NULL ? 0 : -ENOMEM;
+    for (size_t done = 0; status == 0 && done < count; done += LOOKUP_BATCH) {
+        const struct kho_request request = {.operation = KHO_OP_GET,
+                                            .items = batch->items,
+                                            .count = kho_min(count - done, LOOKUP_BATCH)};
+        struct kho_completion found;
+        for (size_t i = 0; i < request.count; i++) {
+            struct object_key *key = &batch->keys[i];
+            object_key_part(upload->name, upload->store->separator, &upload->id,
+                            parts[done + i].number, key);
+            batch->items[i] = (struct kho_item){.key = key->bytes, .key_len = key->len};
+        }
+        (void)object_call(upload->store, request, &found);
+        status = found.status < 0 ? found.status : 0;
+        for (size_t i = 0; status == 0 && i < found.count; i++)
+            status = part_decode(&found.records[i], &parts[done + i]);
+        kho_completions_release(&found, 1);
+    }
+    free(batch);
+    return status;
+}
+
+int object_parts_list(const struct object_upload *upload, unsigned after,
+                      struct object_part *ret_parts, size_t capacity)
+{
+    struct object_part batch[LOOKUP_BATCH];
+    size_t found = 0;
+    while (after < OBJECT_PARTS_MAX && found < capacity) {
+        size_t count = kho_min(OBJECT_PARTS_MAX - after, LOOKUP_BATCH);
+        for (size_t i = 0; i < count; i++)
+            batch[i].number = (uint16_t)++after;
+        int status = object_parts_get(upload, batch, count);
+        if (status != 0)
+            return status;
+        for (size_t i = 0; i < count && found < capacity; i++)
+            if (batch[i].present)
+                ret_parts[found++] = batch[i];
+    }
+    return (int)found;
+}
+
+/* --- Completing ------------------------------------------------------------------------------- */
+
+/* Stores the parts' checksums in a chunk and names it in `head`, if all are of the head's kind. */
+static int checksums_store(const struct object_upload *upload, const struct object_part *parts,
+                           struct object_head *head, uint8_t *buffer)
+{
+    const struct object_checksum *kind = &head->info.checksum;
+    for (size_t i = 0; i < head->run_count; i++) {
+        const struct object_checksum *one = &parts[i].info.checksum;
+        if (kind->len == 0 || one->len != kind->len || one->algorithm != kind->algorithm)
+            return 0;
+        memcpy(buffer + i * kind->len, one->bytes, kind->len);
+    }
+    head->checksums_run = run_id_draw();
+    const struct object_run run = object_head_checksums(head);
+    struct object_key key;
+    object_key_chunk(upload->name, upload->store->separator, &upload->id, &run, 0, &key);
+    const struct kho_item item = {
+        .key = key.bytes, .key_len = key.len, .value = buffer, .value_len = run.size};
+    int status = object_record_write(upload->store, KHO_OP_PUT, &item, NULL);
+    return status == KHO_EINDOUBT ? KHO_EUNAVAILABLE : status;
+}
+
+/* Writes the runs to `runs`, and sets the size and the MD5 of the whole object. */
+static int parts_join(const struct object_part *parts, struct object_info *info, uint8_t *runs,
+                      uint8_t *buffer)
+{
+    for (size_t i = 0; i < info->parts; i++) {
+        const struct object_part *part = &parts[i];
+        KHO_ASSERT(part->present && part->number > (i > 0 ? parts[i - 1].number : 0));
+        object_run_encode(&(struct object_run){part->number, part->run, part->info.size},
+                          runs + i * OBJECT_RUN_SIZE);
+        memcpy(buffer + i * OBJECT_MD5_SIZE, part->info.md5, OBJECT_MD5_SIZE);
+        info->size += part->info.size;
+    }
+    if (EVP_Digest(buffer, (size_t)info->parts * OBJECT_MD5_SIZE, info->md5, NULL, EVP_md5(),
+                   NULL) != 1)
+        return -ENOMEM;
+    return info->size <= OBJECT_SIZE_MAX ? 0 : OBJECT_ETOOLARGE;
+}
+
+struct used_parts {
+    const struct object_upload *upload;
+    const struct object_part *parts;
+};
+
+static void used_part_key(const void *arg, size_t index, struct object_key *ret_key)
+{
+    const struct used_parts *used = arg;
+    object_key_part(used->upload->name, used->upload->store->separator, &used->upload->id,
+                    used->parts[index].number, ret_key);
+}
+
+int object_upload_complete(const struct object_upload *upload, const struct object_part *parts,
+                           size_t count, const struct object_checksum *checksum,
+                           const struct object_condition *condition, struct object_info *ret_info)
+{
+    KHO_ASSERT(count >= 1 && count <= OBJECT_PARTS_MAX);
+    uint8_t *runs = malloc(count * (OBJECT_RUN_SIZE + OBJECT_CHECKSUM_MAX));
+    if (runs == NULL)
+        return -ENOMEM;
+    uint8_t *buffer = runs + count * OBJECT_RUN_SIZE; /* for the MD5s, and then the checksums */
+    struct object_write_options options = {0};
+    struct object_head head = {.info = {.time_ms = wall_clock_ms(), .parts = (uint16_t)count},
+                               .metadata = upload->marker.metadata,
+                               .upload = upload->id,
+                               .run_count = (uint32_t)count,
+                               .body = runs};
+    if (checksum != NULL)
+        head.info.checksum = *checksum;
+    if (condition != NULL)
+        options.condition = *condition;
+    int status = parts_join(parts, &head.info, runs, buffer);
+    if (status == 0)
+        status = checksums_store(upload, parts, &head, buffer);
+    if (status == 0)
+        status = head_commit(upload->store, upload->name, &head, &options);
+    free(runs);
+    if (status != 0)
+        return status;
+    /* If the part records stayed, the sweep would have to rewrite the head of every upload. */
+    records_discard(upload->store, count, used_part_key, &(struct used_parts){upload, parts});
+    *ret_info = head.info;
+    return 0;
+}
+
+int object_upload_completed(struct object_store *store, struct object_name name,
+                            const struct kho_id *id, struct object_info *ret_info)
+{
+    struct object current;
+    int status = object_id_is_multipart(id) ? object_get(store, name, &current) : KHO_ENOTFOUND;
+    if (status != 0)
+        return status == KHO_ENOTFOUND || status == OBJECT_EHEAD ? OBJECT_ENOUPLOAD : status;
+    if (kho_id_equal(&current.head.upload, id))
+        *ret_info = current.head.info;
+    else
+        status = OBJECT_ENOUPLOAD;
+    object_fini(&current);
+    return status;
+}
+
+/* --- Listing ---------------------------------------------------------------------------------- */
+
+struct uploads_walk {
+    int separator;
+    int (*visit)(struct object_name name, const struct kho_id *id, uint64_t time_ms, void *arg);
+    void *arg;
+};
+
+static int change_visit(const struct kho_result *change, void *arg)
+{
+    const struct uploads_walk *walk = arg;
+    struct object_key_fields key = object_key_parse(change->key, change->key_len, walk->separator);
+    if (change->deleted || key.kind != OBJECT_KEY_MARKER || !object_id_is_multipart(&key.upload))
+        return 0;
+    return walk->visit(key.name, &key.upload, object_version_ms(change->version), walk->arg);
+}
+
+int object_uploads_each(struct object_store *store,
+                        int (*visit)(struct object_name name, const struct kho_id *id,
+                                     uint64_t time_ms, void *arg),
+                        void *arg)
+{
+    struct kho_feed_cursor start = {{0}};
+    struct uploads_walk walk = {store->separator, visit, arg};
+    return object_feed_round(store, &start, change_visit, &walk);
+}
