@@ -400,7 +400,14 @@ static bool entitled(struct conn *conn, uint32_t collection, enum access_kind ki
         return true;
     if (kind == ACCESS_COPY && KHO_MUTATION(copy_unattested))
         return true;
-    return KINDS[kind].rights != 0 && (rights_on(conn, collection) & KINDS[kind].rights) != 0;
+    uint32_t rights = KINDS[kind].rights;
+    /* A writer of objects measures their collection, to enforce its quota. */
+    const struct map *map = store_map(conn->shared->store);
+    struct map_collection settings;
+    if (kind == ACCESS_DIGEST && map != NULL && map_find_collection(map, collection, &settings) &&
+        settings.objects)
+        rights |= KHO_RIGHT_WRITE;
+    return rights != 0 && (rights_on(conn, collection) & rights) != 0;
 }
 
 bool access_permits(struct conn *conn, uint32_t collection, enum access_kind kind)

@@ -42,6 +42,10 @@ int collection_create(struct connection *connection, const struct kho_collection
                         "%s: the cluster map is full; it holds at most 1,024 collections, "
                         "including those that 'kho trash empty' deletes",
                         settings->name);
+    if (rc == -EINVAL && settings->objects && settings->separator == UINT8_MAX)
+        return ops_fail(error, rc,
+                        "%s: the keys of objects reserve the byte FF; choose another separator",
+                        settings->name);
     if (rc == -EINVAL && settings->replicas > 0)
         return ops_fail(
             error, rc,

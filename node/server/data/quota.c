@@ -4,6 +4,9 @@
  * tenth of the quota. It compares that with the collection's records in its index. The writes that
  * are not yet durable are not counted, so the quota can be exceeded by their size.
  *
+ * An object lies on one shard, so in a collection of objects, each shard allows the whole quota.
+ * The writers check the sum of all shards (client/object/quota.h).
+ *
  * Only new values are refused. Deletes must continue, because they free the space, and so must the
  * writes with which reads and repairs replicate an existing value.
  *
@@ -21,6 +24,9 @@
 enum { QUOTA_REWRITE_MIN_BYTES = KHO_VALUE_MAX };
 /* However small its quota is, a collection may have this many bytes of tombstones per shard. */
 enum { QUOTA_TOMBSTONES_MIN_BYTES = 1 << 20 };
+/* In a collection of objects, values that may be heads can exceed the quota by this much. An object
+ * that fills the quota then gets its head, and the sweep can rewrite heads to free space. */
+enum { QUOTA_HEADS_BYTES = 1 << 20, QUOTA_HEAD_MAX = 256 << 10 };
 /* All ledgers together may have this fraction of the keys that the index can have. */
 enum { QUOTA_LEDGERS_DIVISOR = 8 };
 
@@ -87,6 +93,8 @@ static bool tombstones_allow(const struct server *server, const struct store_ent
 
 static uint64_t share_of(struct server *server, const struct access_policy *policy)
 {
+    if (policy->objects)
+        return policy->quota_bytes;
     return (uint64_t)((unsigned __int128)policy->quota_bytes *
                       partitions_held(server, policy->replicas) /
                       store_map(server->store)->partitions);
@@ -118,6 +126,8 @@ int quota_check(struct server *server, const struct access_policy *policy,
                 const struct store_entry *entry)
 {
     uint64_t share = share_of(server, policy);
+    if (policy->objects && entry->record.raw_len <= QUOTA_HEAD_MAX)
+        share = kho_max(share, share + QUOTA_HEADS_BYTES); /* the sum may wrap around */
     if ((values_allow(server, entry, share) && tombstones_allow(server, entry, share)) ||
         KHO_MUTATION(quota_ignored))
         return 0;
