@@ -49,6 +49,10 @@
  *     that reads or writes records then outlasts its deadline, by up to an hour, until the client
  *     has transferred no data for deadline_ms. By default, there is no limit, and deadlines are
  *     fixed.
+ * copy_into_live ("on" or "off"; default "on")
+ *     With "off", writes with KHO_IF_NEWER end with KHO_ECOLLECTIONGONE once their collection is
+ *     LIVE. A program that fills a copy then cannot change it after a promotion, however long that
+ *     program was paused.
  * compress_min (a size up to 16M, or "off"; default 8000)
  *     A put compresses each value of at least this many bytes, once for all replicas, if that saves
  *     at least an eighth of its size. This takes about 1 ms per MiB on the client's thread. Readers

@@ -42,14 +42,12 @@ static const struct map_collection *predecessor_find(const struct map_update_par
                                                      const char *name)
 {
     const struct map_collection *newest = NULL, *ledger = NULL;
-    char orphan[KHO_NAME_MAX + 1];
     for (uint32_t i = 0; i < parts->parts.collection_count; i++) {
         const struct map_collection *other = &parts->collections[i];
         if (strcmp(other->former_name, name) == 0 &&
             (newest == NULL || other->trashed_s >= newest->trashed_s))
             newest = other;
-        if (strcmp(other->name, ledger_orphan_name(other->id, name, orphan)) == 0 &&
-            dataset_is_orphaned(parts, other->dataset))
+        if (ledger_is_orphan_of(other->name, name) && dataset_is_orphaned(parts, other->dataset))
             ledger = other;
     }
     if (newest == NULL || dataset_has_other_current(parts, newest))
@@ -151,6 +149,20 @@ static uint64_t dataset_copy_id(const struct map_update_parts *parts, uint64_t o
     }
 }
 
+/* If the collection `deleted` was the last of its data set, this names the ledgers after it. */
+static void ledgers_mark(struct map_update_parts *parts, const struct map_collection *deleted)
+{
+    if (deleted->kind != KHO_COLLECTION_ORDINARY || deleted->state == KHO_COLLECTION_FILLING ||
+        !dataset_is_orphaned(parts, deleted->dataset))
+        return;
+    const char *name = deleted->former_name[0] != '\0' ? deleted->former_name : deleted->name;
+    for (uint32_t i = 0; i < parts->parts.collection_count; i++) {
+        struct map_collection *ledger = &parts->collections[i];
+        if (ledger->kind == KHO_COLLECTION_LEDGER && ledger->dataset == deleted->dataset)
+            ledger_orphan_name(ledger->id, name, ledger->name);
+    }
+}
+
 void dataset_rename(struct map_update_parts *parts, struct map_collection *collection,
                     const char *name, const struct map_collection *holder, bool take_over)
 {
@@ -165,14 +177,20 @@ void dataset_rename(struct map_update_parts *parts, struct map_collection *colle
             (collection->state == KHO_COLLECTION_FILLING ||
              (collection->state == KHO_COLLECTION_MIRRORED && holder == NULL)) &&
             collection->dataset != map_default_dataset(&parts->parts.cluster, collection->id);
+        /* The former name keeps the data set, because a restore may bring the original back. */
+        const struct map_collection before = *collection;
+        bool returns_renamed =
+            before.state == KHO_COLLECTION_TRASHED && strcmp(before.former_name, name) != 0;
         if (previous != NULL && is_copy)
             collection->dataset = previous->dataset;
         else if (previous != NULL && is_restored)
             dataset_relabel(parts, previous->dataset, collection->dataset);
         else if (previous != NULL)
             dataset_relabel(parts, collection->dataset, previous->dataset);
-        else if (is_copy && comes_into_use)
+        else if ((is_copy && comes_into_use) || returns_renamed)
             collection->dataset = dataset_copy_id(parts, collection->dataset);
+        if (previous == NULL && returns_renamed)
+            ledgers_mark(parts, &before);
     }
     /* Only a promotion opens a mirror's copy to writers, unless it returns under another name. */
     bool is_mirrored =
@@ -197,20 +215,6 @@ void dataset_end_mirroring(struct map_update_parts *parts)
             return;
     for (uint32_t i = 0; i < parts->parts.collection_count; i++)
         parts->collections[i].was_mirrored = false;
-}
-
-/* If the collection `deleted` was the last of its data set, this names the ledgers after it. */
-static void ledgers_mark(struct map_update_parts *parts, const struct map_collection *deleted)
-{
-    if (deleted->kind != KHO_COLLECTION_ORDINARY || deleted->state == KHO_COLLECTION_FILLING ||
-        !dataset_is_orphaned(parts, deleted->dataset))
-        return;
-    const char *name = deleted->former_name[0] != '\0' ? deleted->former_name : deleted->name;
-    for (uint32_t i = 0; i < parts->parts.collection_count; i++) {
-        struct map_collection *ledger = &parts->collections[i];
-        if (ledger->kind == KHO_COLLECTION_LEDGER && ledger->dataset == deleted->dataset)
-            ledger_orphan_name(ledger->id, name, ledger->name);
-    }
 }
 
 void dataset_drop(struct client *client, struct map_update *change, struct map_update_parts *parts,

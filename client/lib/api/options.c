@@ -101,6 +101,12 @@ static bool parse_off(struct setting *s)
     return true;
 }
 
+static const char *parse_on_or_off(struct setting *s)
+{
+    *(uint32_t *)s->member = 0;
+    return parse_off(s) || strcmp(s->text, "on") == 0 ? NULL : "write 'on' or 'off'";
+}
+
 static const char *parse_ms_or_off(struct setting *s)
 {
     if (parse_off(s) || parse_ms(s) == NULL)
@@ -160,6 +166,7 @@ static const struct option {
     OPTION(retained_bytes_max, parse_size),
     OPTION(linger_ms, parse_ms),
     OPTION(bulk_rate, parse_rate),
+    OPTION(copy_into_live, parse_on_or_off),
     OPTION(compress_min, parse_value_size_or_off),
     OPTION(zone, parse_zone),
     OPTION(etcd, parse_etcd),

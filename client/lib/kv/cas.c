@@ -393,12 +393,25 @@ static bool cas_sets_expiry(const struct kv_call *call)
     return false;
 }
 
+bool cas_copy_is_late(const struct client *client, const struct kv_call *call,
+                      const struct map_collection *collection)
+{
+    if (client->copy_into_live || collection->state != KHO_COLLECTION_LIVE || call->all_ended)
+        return false;
+    for (uint32_t i = 0; i < call->count && kv_call_is_write(call); i++)
+        if (key_op_condition(&call->key_ops[i]).kind == KHO_IF_NEWER)
+            return true;
+    return false;
+}
+
 int cas_bind(struct client *client, struct kv_call *call, const struct map_collection *collection)
 {
     if (!collection->expiry && cas_sets_expiry(call))
         return KHO_ENOEXPIRY;
     if (kv_call_is_write(call) && map_collection_is_sealed(collection))
         return KHO_EHELD;
+    if (cas_copy_is_late(client, call, collection))
+        return KHO_ECOLLECTIONGONE;
     call->proposers = call_pool_get(client, call->count * sizeof(struct proposer));
     if (call->proposers.block == NULL)
         return -ENOMEM;

@@ -575,7 +575,8 @@ static void kv_call_restart(struct client *client, struct kv_call *call, struct 
 {
     struct map_collection collection;
     bool found = kv_call_find(client, call, &collection);
-    if (!found || collection.id != call->collection) {
+    if (!found || collection.id != call->collection ||
+        cas_copy_is_late(client, call, &collection)) {
         kv_call_lost_collection(client, call, found ? &collection : NULL, now);
         return;
     }

@@ -1,7 +1,9 @@
 /* copy.h: writes a batch of another collection's records and deletions into a copy of it.
  *
  * They keep their versions (KHO_IF_NEWER), so batches may overlap, and may be repeated in any
- * order. A batch that has failed is simply written again as a whole. */
+ * order. A batch that has failed is simply written again as a whole. Once the copy is LIVE, a
+ * batch fails with KHO_ECOLLECTIONGONE, so a process that was paused cannot change records in use.
+ */
 #ifndef KHO_CLIENT_OPS_COPY_COPY_H
 #define KHO_CLIENT_OPS_COPY_COPY_H
 

@@ -28,6 +28,7 @@ static int open_queue(struct remote *remote, struct kho_options *options)
         hex_encode(info.cluster, sizeof info.cluster, id);
         kho_options_set(options, "cluster_id", id);
         kho_options_set(options, "linger_ms", LINGER_MS);
+        kho_options_set(options, "copy_into_live", "off");
         rc = kho_queue_open(options, &remote->queue);
     }
     if (rc == 0) {

@@ -274,7 +274,6 @@ uint64_t ledger_dataset_of(const struct connection *connection, const char *name
     const struct kho_collection_info *found = connection_collection(connection, name);
     struct kho_cluster_info info = {0};
     struct kho_map_collection dropped;
-    char orphan[KHO_NAME_MAX + 1];
     if (found != NULL)
         return found->dataset;
     kho_cluster(connection->client, &info);
@@ -283,7 +282,7 @@ uint64_t ledger_dataset_of(const struct connection *connection, const char *name
         return unless_copy(&info, dropped.dataset);
     for (size_t i = info.collection_count; i-- > 0;) {
         found = &info.collections[i];
-        if (strcmp(found->name, ledger_orphan_name(found->id, name, orphan)) == 0 &&
+        if (ledger_is_orphan_of(found->name, name) &&
             dataset_find(info.collections, info.collection_count, found->dataset, true) == NULL)
             return unless_copy(&info, found->dataset);
     }

@@ -28,10 +28,16 @@ static inline bool lineage_is_root(uint64_t dataset)
     return dataset % 2 == 1;
 }
 
+static inline bool lineage_same_family(uint64_t a, uint64_t b)
+{
+    return a >> 32 == b >> 32;
+}
+
 /* Returns true if `dataset` is a copy of `original`. All copies in a family count for its root. */
 static inline bool lineage_is_copy(uint64_t dataset, uint64_t original)
 {
-    return dataset != original && !lineage_is_root(dataset) && dataset >> 32 == original >> 32 &&
+    return dataset != original && !lineage_is_root(dataset) &&
+           lineage_same_family(dataset, original) &&
            (lineage_is_root(original) || (uint16_t)(dataset >> 16) == (uint16_t)original);
 }
 

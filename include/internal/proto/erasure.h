@@ -213,14 +213,21 @@ static inline int erasure_statement_verify(const struct crypto *crypto,
  * (R11.7), and by 10 s more after a restart (R8.3). */
 #define LEDGER_AHEAD_MS 45000u
 
-/* Writes the name that the ledger `id` gets once its last collection is deleted. It has a hash of
- * that collection's name, so that the next collection of that name finds the ledger. */
+/* Writes the name that a ledger gets once its last collection is gone. It has a hash of that
+ * collection's name, so that the next collection of that name finds it. `id` makes it unique. */
 static inline const char *ledger_orphan_name(uint32_t id, const char *collection,
                                              char ret_name[KHO_NAME_MAX + 1])
 {
     snprintf(ret_name, KHO_NAME_MAX + 1, LEDGER_NAME_FORMAT ".%u",
              (unsigned long long)XXH3_64bits(collection, strlen(collection)), id);
     return ret_name;
+}
+
+/* Returns true if ledger_orphan_name() gives `name` for this collection and some id. */
+static inline bool ledger_is_orphan_of(const char *name, const char *collection)
+{
+    char orphan[KHO_NAME_MAX + 1];
+    return strncmp(name, orphan, strlen(ledger_orphan_name(0, collection, orphan)) - 1) == 0;
 }
 
 struct ledger_entry {
