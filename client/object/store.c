@@ -114,7 +114,7 @@ int object_record_write(struct object_store *store, enum kho_operation operation
                         const struct kho_item *item, struct kho_result *ret_result)
 {
     struct kho_item attempt = *item;
-    struct kho_token token;
+    struct kho_token token = item->token != NULL ? *item->token : (struct kho_token){{0}};
     /* An expiry time may pass during a long upload, or belong to a head that is written back. */
     const struct kho_request request = {
         .operation = operation, .flags = KHO_REQUEST_KEPT_EXPIRY, .items = &attempt, .count = 1};

@@ -9,7 +9,7 @@
 
 #include <kho/blocking.h>
 
-#include "client/ops/base/error.h"
+#include "client/ops/cluster/target.h"
 #include "client/s3/protocol/request.h"
 
 struct api;
@@ -17,6 +17,7 @@ struct api;
 /* The members are borrowed until api_destroy(). */
 struct api_options {
     struct kho_blocking *client;
+    const struct target *target; /* the same cluster, for the calls that `client` lacks */
     const char *table_dir; /* the directory of the key tables; NULL for the default, on tmpfs */
 };
 

@@ -11,10 +11,12 @@
     X(BAD_DIGEST, "BadDigest", 400, "The body does not match its checksum.") \
     X(BUCKET_ALREADY_EXISTS, "BucketAlreadyExists", 409, "The bucket exists, and is not granted to this gateway.") \
     X(BUCKET_NOT_EMPTY, "BucketNotEmpty", 409, "The bucket is not empty.") \
+    X(CONDITIONAL_REQUEST_CONFLICT, "ConditionalRequestConflict", 409, "Other writers keep changing the key; retry.") \
     X(CONTENT_SHA256_MISMATCH, "XAmzContentSHA256Mismatch", 400, "The body does not match the header x-amz-content-sha256.") \
     X(ENTITY_TOO_LARGE, "EntityTooLarge", 400, "The body is too large.") \
     X(ENTITY_TOO_SMALL, "EntityTooSmall", 400, "Each part but the last needs at least 5 MiB.") \
     X(INCOMPLETE_BODY, "IncompleteBody", 400, "The body does not have the declared length.") \
+    X(INSUFFICIENT_STORAGE, "InsufficientStorage", 507, "The nodes have no room for more data.") \
     X(INTERNAL_ERROR, "InternalError", 500, "The request has failed; repeat it.") \
     X(INVALID_ACCESS_KEY_ID, "InvalidAccessKeyId", 403, "The gateway has no access key of that name.") \
     X(INVALID_ARGUMENT, "InvalidArgument", 400, "An argument is invalid.") \
@@ -34,8 +36,11 @@
     X(NO_SUCH_BUCKET, "NoSuchBucket", 404, "The bucket does not exist.") \
     X(NO_SUCH_KEY, "NoSuchKey", 404, "The key does not exist.") \
     X(NO_SUCH_UPLOAD, "NoSuchUpload", 404, "The upload does not exist; it may have been completed or aborted.") \
+    X(NO_SUCH_VERSION, "NoSuchVersion", 404, "The gateway keeps no versions; the only one is 'null'.") \
     X(NOT_IMPLEMENTED, "NotImplemented", 501, "The gateway does not support this request.") \
+    X(OPERATION_ABORTED, "OperationAborted", 409, "The object was erased or its bucket was replaced during the upload.") \
     X(PRECONDITION_FAILED, "PreconditionFailed", 412, "A condition of the request is false.") \
+    X(QUOTA_EXCEEDED, "QuotaExceeded", 403, "The bucket's quota is used up; deleted objects count until they are swept.") \
     X(REQUEST_HEADER_SECTION_TOO_LARGE, "RequestHeaderSectionTooLarge", 400, "The request has too many headers or parameters.") \
     X(REQUEST_TIME_TOO_SKEWED, "RequestTimeTooSkewed", 403, "The request's time differs from the gateway's by more than 15 minutes.") \
     X(REQUEST_TIMEOUT, "RequestTimeout", 400, "The body has arrived too slowly.") \

@@ -5,6 +5,7 @@
 #include <time.h>
 
 #include <internal/base/base.h>
+#include <jansson.h>
 
 #include "client/ops/base/memory.h"
 
@@ -23,6 +24,13 @@ static void append_tag(struct xml *xml, const char *before, const char *name, co
     append(xml, before, strlen(before));
     append(xml, name, strlen(name));
     append(xml, after, strlen(after));
+}
+
+bool xml_is_utf8(const void *bytes, size_t len)
+{
+    json_t *text = json_stringn(bytes, len); /* it refuses any other bytes */
+    json_decref(text);
+    return text != NULL;
 }
 
 void xml_begin(struct xml *xml, const char *root)

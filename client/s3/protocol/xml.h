@@ -18,6 +18,9 @@ struct xml {
     unsigned depth;
 };
 
+/* Returns true if the bytes are valid UTF-8, which may include control characters. */
+bool xml_is_utf8(const void *bytes, size_t len);
+
 /* Begins a document, and opens its root element. The root has S3's namespace, unless it is "Error",
  * for which clients expect none. */
 void xml_begin(struct xml *xml, const char *root);

@@ -1,0 +1,179 @@
+/* bucket.c: see bucket.h.
+ *
+ * To delete a bucket, the gateway moves it to the trash, which stops all writers. It then checks
+ * once more that the bucket is empty, and either deletes it or brings it back. If the gateway is
+ * killed in between, the bucket stays in the trash, where an admin can recover it. */
+#include "client/s3/api/bucket.h"
+
+#include <arpa/inet.h>
+#include <errno.h>
+
+#include <internal/program/logger.h>
+
+#include "client/ops/cluster/collection.h"
+#include "client/ops/cluster/reserved.h"
+#include "client/ops/collection/rename.h"
+#include "client/s3/api/document.h"
+#include "client/s3/listing/key_tables.h"
+
+enum { BUCKETS_PER_PAGE_MAX = 10000 };
+
+static int name_compare(const void *a, const void *b)
+{
+    return strcmp(*(const char *const *)a, *(const char *const *)b);
+}
+
+bool bucket_list(struct call *call)
+{
+    const char *prefix = call_parameter(call, "prefix");
+    const char *after = call_parameter(call, "continuation-token");
+    unsigned max = BUCKETS_PER_PAGE_MAX;
+    struct kho_completion granted;
+    if (!call_number(call, "max-buckets", call_parameter(call, "max-buckets"), max, &max) ||
+        !call_check(call, kho_blocking_collections(call->api->client, 0, NULL)) ||
+        !call_check(call, kho_blocking_collections_granted(call->api->client, NULL, &granted)))
+        return false;
+    const char **names = s3_allocate(call->request, granted.count * sizeof *names);
+    size_t count = 0;
+    for (size_t i = 0; i < granted.count; i++) {
+        const char *name = granted.collections[i].name;
+        if (bucket_is_visible(&granted.collections[i]) &&
+            (prefix == NULL || strncmp(name, prefix, strlen(prefix)) == 0) &&
+            (after == NULL || strcmp(name, after) > 0))
+            names[count++] = name;
+    }
+    qsort(names, count, sizeof *names, name_compare);
+    struct xml xml;
+    xml_begin(&xml, "ListAllMyBucketsResult");
+    xml_owner(&xml, "Owner");
+    xml_text(&xml, "Prefix", prefix);
+    xml_text(&xml, "ContinuationToken", count > max && max > 0 ? names[max - 1] : NULL);
+    xml_open(&xml, "Buckets");
+    for (size_t i = 0; i < kho_min(count, max); i++) {
+        xml_open(&xml, "Bucket");
+        xml_text(&xml, "Name", names[i]);
+        xml_time(&xml, "CreationDate", 0);
+        xml_close(&xml);
+    }
+    kho_completions_release(&granted, 1);
+    return s3_respond_xml(call->request, &xml);
+}
+
+bool bucket_head(struct call *call)
+{
+    return call_check(call, call->bucket.granted ? 0 : KHO_EDENIED) &&
+           s3_respond(call->request, 200);
+}
+
+bool bucket_describe(struct call *call)
+{
+    struct xml xml;
+    if (!call->bucket.granted)
+        return call_check(call, KHO_EDENIED);
+    xml_begin(&xml, call_parameter(call, "location") != NULL ? "LocationConstraint"
+                                                             : "VersioningConfiguration");
+    return s3_respond_xml(call->request, &xml);
+}
+
+/* --- Creating --------------------------------------------------------------------------------- */
+
+/* S3's rules are stricter than those for a collection, because a name may be part of a host name.
+ */
+static bool name_valid(const char *name)
+{
+    size_t len = strspn(name, "abcdefghijklmnopqrstuvwxyz0123456789.-");
+    struct in_addr address;
+    return name[len] == '\0' && len >= 3 && len <= 63 && strchr(".-", name[0]) == NULL &&
+           strchr(".-", name[len - 1]) == NULL && strstr(name, "..") == NULL &&
+           inet_pton(AF_INET, name, &address) != 1 && !collection_is_reserved(name);
+}
+
+/* Any region is accepted. Sets *arg if the configuration asks for anything else, such as tags. */
+static bool on_element(const char *item, const char *field, const char *text, void *arg)
+{
+    (void)field;
+    (void)text;
+    *(bool *)arg |= strcmp(item, "LocationConstraint") != 0;
+    return true;
+}
+
+bool bucket_create(struct call *call)
+{
+    struct s3_request *request = call->request;
+    bool unsupported = false;
+    if (request->body.len > 0 &&
+        !document_parse((const char *)request->body.bytes, request->body.len,
+                        "CreateBucketConfiguration", on_element, &unsupported))
+        return s3_fail(request, S3_MALFORMED_XML);
+    if (unsupported)
+        return s3_fail(request, S3_NOT_IMPLEMENTED);
+    int status = bucket_find(call, request->bucket, true, &call->bucket);
+    if (status == KHO_ENOCOLLECTION) {
+        const struct kho_collection_info settings = {
+            .name = request->bucket, .separator = -1, .objects = 1};
+        if (!name_valid(request->bucket))
+            return s3_fail_with(request, S3_INVALID_BUCKET_NAME,
+                                "Use 3 to 63 of a-z, 0-9, '.' and '-', and not the prefix 'kho.'.");
+        status = kho_blocking_collection_create_with(call->api->client, &settings, 0);
+        if (status == 0 || status == KHO_ECOLLECTIONEXISTS)
+            status = bucket_find(call, request->bucket, false, &call->bucket);
+    }
+    if (status == KHO_ENOCOLLECTION || (status == 0 && !call->bucket.granted))
+        status = KHO_ECOLLECTIONEXISTS;
+    if (!call_check(call, status))
+        return false;
+    s3_add_header(request, "Location", "/%s", call->bucket.name);
+    return s3_respond(request, 200);
+}
+
+/* --- Deleting --------------------------------------------------------------------------------- */
+
+/* Returns 0 if the collection is empty, and otherwise a status. */
+static int check_empty(struct api *api, const struct kho_collection_info *info)
+{
+    int empty = key_tables_bucket_is_empty(api->tables, info);
+    return empty == 1 ? 0 : empty == 0 ? CALL_STATUS(S3_BUCKET_NOT_EMPTY) : empty;
+}
+
+static int delete_through_trash(struct api *api, struct connection *connection,
+                                const struct kho_collection_info *bucket)
+{
+    char trash_name[sizeof KHO_TRASH_PREFIX + 10];
+    struct kho_collection_info trashed = *bucket;
+    struct ops_error error;
+    snprintf(trash_name, sizeof trash_name, KHO_TRASH_PREFIX "%u", bucket->id);
+    trashed.name = trash_name;
+    connection_refresh(connection);
+    if (connection_collection_id(connection, bucket->name) != bucket->id)
+        return KHO_ENOCOLLECTION;
+    int status = collection_drop(connection, bucket->name, false, &error);
+    if (status != 0)
+        return kho_error_is_retryable(status) ? KHO_EINDOUBT : status;
+    status = kho_blocking_collections(api->client, 0, NULL);
+    if (status == 0)
+        status = check_empty(api, &trashed);
+    const struct rename back = {.from = trash_name, .to = bucket->name};
+    if ((status == 0 ? collection_drop(connection, trash_name, true, &error)
+                     : rename_run(connection, &back, &error)) == 0)
+        return status;
+    logger_write(LEVEL_ERROR, "bucket %s may be left in the trash (see 'kho trash ls'): %s",
+                 bucket->name, error.message);
+    return status == 0 ? 0 : KHO_EINDOUBT;
+}
+
+bool bucket_delete(struct call *call)
+{
+    struct api *api = call->api;
+    struct connection *connection = NULL;
+    struct ops_error error;
+    if (!call_check(call, check_empty(api, &call->bucket.info)))
+        return false;
+    /* The blocking client cannot drop a collection, and connections are not for several threads. */
+    pthread_mutex_lock(&api->deleting);
+    int status = connection_create(api->target, &connection, &error);
+    if (status == 0)
+        status = delete_through_trash(api, connection, &call->bucket.info);
+    connection_close(connection);
+    pthread_mutex_unlock(&api->deleting);
+    return call_check(call, status) && s3_respond(call->request, 204);
+}

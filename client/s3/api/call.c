@@ -1,0 +1,199 @@
+/* call.c: see call.h. */
+#include "client/s3/api/call.h"
+
+#include <errno.h>
+
+#include "client/ops/cluster/reserved.h"
+#include "client/s3/api/document.h"
+#include "client/s3/protocol/budget.h"
+
+/* A few transfers are fastest with many chunks in flight. Further ones get one chunk each, so that
+ * the budget has room for more of them. */
+enum { WIDE_TRANSFERS_MAX = 6 };
+
+void call_release(struct s3_request *request)
+{
+    struct call *call = request->state;
+    object_writer_destroy(call->writer);
+    object_upload_fini(&call->upload);
+    if (call->reader.object != NULL)
+        object_reader_fini(&call->reader);
+    object_fini(&call->source);
+    call->api->wide_transfers -= call->wide;
+}
+
+/* --- Errors ----------------------------------------------------------------------------------- */
+
+static enum s3_error error_of_class(int status)
+{
+    switch (kho_error_classify(status)) {
+    case KHO_CLASS_TRANSIENT:
+    case KHO_CLASS_UNAVAILABLE:
+    case KHO_CLASS_CANCELED:
+    case KHO_CLASS_BLOCKED:
+    case KHO_CLASS_DENIED: /* a certificate is refused, which is not the caller's fault */
+        return S3_SERVICE_UNAVAILABLE;
+    default: /* this includes every write that may have taken effect */
+        return S3_INTERNAL_ERROR;
+    }
+}
+
+enum s3_error call_error(int status, const char **ret_message)
+{
+    static const struct {
+        int status;
+        enum s3_error error;
+        const char *message; /* NULL selects the default message of the error */
+    } known[] = {
+        {KHO_ENOTFOUND, S3_NO_SUCH_KEY, NULL},
+        {KHO_ENOCOLLECTION, S3_NO_SUCH_BUCKET, NULL},
+        {KHO_ECOLLECTIONNAME, S3_INVALID_BUCKET_NAME, NULL},
+        {KHO_ECOLLECTIONEXISTS, S3_BUCKET_ALREADY_EXISTS, NULL},
+        {KHO_ECHANGED, S3_CONDITIONAL_REQUEST_CONFLICT, NULL},
+        {KHO_EDENIED, S3_ACCESS_DENIED, "The gateway lacks the grant or the role for this."},
+        {KHO_EHELD, S3_ACCESS_DENIED, "A legal hold preserves these records."},
+        {KHO_EQUOTA, S3_QUOTA_EXCEEDED, NULL},
+        {KHO_ENOSPACE, S3_INSUFFICIENT_STORAGE, NULL},
+        {KHO_EFULL, S3_INSUFFICIENT_STORAGE, NULL},
+        {KHO_EBUSY, S3_SLOW_DOWN, NULL},
+        {KHO_ENODEBUSY, S3_SLOW_DOWN, NULL},
+        {-ENOMEM, S3_SLOW_DOWN, NULL},
+        {KHO_EINDOUBT, S3_INTERNAL_ERROR, "The write may or may not have taken effect."},
+        {KHO_EVALUESIZE, S3_ENTITY_TOO_LARGE, "A record has at most 16 MiB."},
+        {KHO_EKEYSIZE, S3_KEY_TOO_LONG, "A key has at most 980 bytes, or 1,024 for a record."},
+        {OBJECT_ETOOLARGE, S3_ENTITY_TOO_LARGE, "An object has at most 64 GiB."},
+        {OBJECT_ENAME, S3_INVALID_ARGUMENT,
+         "A key must be UTF-8, and that of an object must not contain the byte 0."},
+        {OBJECT_ENOUPLOAD, S3_NO_SUCH_UPLOAD, NULL},
+    };
+    KHO_ASSERT(status < 0);
+    enum s3_error error =
+        status < CALL_STATUS(0) ? (enum s3_error)(CALL_STATUS(0) - status) : S3_OK;
+    *ret_message = NULL;
+    for (size_t i = 0; i < KHO_COUNT_OF(known); i++) {
+        if (known[i].status == status) {
+            error = known[i].error;
+            *ret_message = known[i].message;
+        }
+    }
+    if (error == S3_OK) {
+        *ret_message = object_strerror(status);
+        return error_of_class(status);
+    }
+    if (*ret_message == NULL)
+        *ret_message = s3_errors[error].message;
+    return error;
+}
+
+bool call_check(struct call *call, int status)
+{
+    if (status >= 0)
+        return true;
+    const char *message;
+    enum s3_error error = call_error(status, &message);
+    /* The detail of a denial names the missing right. Other details name the nodes' addresses,
+     * which are not the caller's business. */
+    if (status == KHO_EDENIED && call->bucket.store.detail[0] != '\0')
+        message = call->bucket.store.detail;
+    return s3_fail_with(call->request, error, "%s", message);
+}
+
+/* --- Buckets and keys ------------------------------------------------------------------------- */
+
+bool bucket_is_visible(const struct kho_collection_info *info)
+{
+    return info->kind == KHO_COLLECTION_ORDINARY && !collection_is_reserved(info->name) &&
+           (info->state == KHO_COLLECTION_LIVE || info->state == KHO_COLLECTION_MIRRORED);
+}
+
+/* Copies the visible collection of this name from a listing, and releases the listing. Returns true
+ * if there is one. */
+static bool bucket_take(struct kho_completion *listing, const char *name, struct bucket *ret_bucket)
+{
+    bool found = false;
+    for (size_t i = 0; i < listing->count && !found; i++) {
+        const struct kho_collection_info *info = &listing->collections[i];
+        if ((found = strcmp(info->name, name) == 0 && bucket_is_visible(info))) {
+            snprintf(ret_bucket->name, sizeof ret_bucket->name, "%s", name);
+            ret_bucket->info = *info;
+            ret_bucket->info.name = ret_bucket->name;
+        }
+    }
+    kho_completions_release(listing, 1);
+    return found;
+}
+
+int bucket_find(struct call *call, const char *name, bool fresh, struct bucket *ret_bucket)
+{
+    struct kho_blocking *client = call->api->client;
+    struct kho_completion listing;
+    if (fresh) {
+        int status = kho_blocking_collections(client, 0, &listing);
+        if (!bucket_take(&listing, name, ret_bucket))
+            return status != 0 ? status : KHO_ENOCOLLECTION;
+    }
+    int status = kho_blocking_collections_granted(client, name, &listing);
+    if (status != 0)
+        return status;
+    ret_bucket->granted = bucket_take(&listing, name, ret_bucket);
+    if (!ret_bucket->granted && !fresh)
+        return bucket_find(call, name, true, ret_bucket);
+    object_store_init(&ret_bucket->store, kho_blocking_queue(client), &ret_bucket->info);
+    ret_bucket->store.actor = call->request->access_key;
+    return 0;
+}
+
+int bucket_check_key(const struct bucket *bucket, struct object_name key)
+{
+    if (key.len > (bucket->info.objects ? OBJECT_NAME_MAX : KHO_KEY_MAX))
+        return KHO_EKEYSIZE;
+    /* The byte 0 is the default separator, so it would put a name into another object's group. */
+    if (key.len == 0 || !xml_is_utf8(key.bytes, key.len) ||
+        (bucket->info.objects && memchr(key.bytes, 0, key.len) != NULL))
+        return OBJECT_ENAME;
+    return 0;
+}
+
+/* --- Inputs and memory ------------------------------------------------------------------------ */
+
+const char *call_parameter(const struct call *call, const char *name)
+{
+    const struct s3_field *parameter = s3_parameter(call->request, name);
+    return parameter != NULL ? parameter->value : NULL;
+}
+
+bool call_number(struct call *call, const char *name, const char *text, unsigned max,
+                 unsigned *number)
+{
+    uint64_t value = *number;
+    if (text != NULL && !s3_parse_number(text, &value))
+        return s3_fail_with(call->request, S3_INVALID_ARGUMENT, "%s must be a number.", name);
+    *number = (unsigned)kho_min(value, max);
+    return true;
+}
+
+int call_check_version(const char *version)
+{
+    return version == NULL || strcmp(version, "null") == 0 ? 0 : CALL_STATUS(S3_NO_SUCH_VERSION);
+}
+
+void *call_allocate(struct call *call, size_t size)
+{
+    return s3_reserve(call->request, size) ? s3_allocate(call->request, size) : NULL;
+}
+
+bool call_reserve_transfer(struct call *call, struct bucket *bucket, uint64_t len)
+{
+    if (len > 2 * OBJECT_CHUNK_SIZE && !call->wide) {
+        call->wide = ++call->api->wide_transfers <= WIDE_TRANSFERS_MAX;
+        call->api->wide_transfers -= !call->wide;
+    }
+    bucket->store.window = call->wide ? OBJECT_WINDOW_MAX : 1;
+    return s3_reserve(call->request,
+                      kho_min(len, (bucket->store.window + UINT64_C(1)) * OBJECT_CHUNK_SIZE));
+}
+
+bool call_collect_document(struct call *call)
+{
+    return s3_body_collect(call->request, DOCUMENT_SIZE_MAX);
+}

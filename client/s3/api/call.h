@@ -1,0 +1,93 @@
+/* call.h: the state of one S3 operation, and the steps that all operations share.
+ *
+ * A function of this directory that returns bool returns false after it has answered the request
+ * with an error, unless its comment says otherwise. */
+#ifndef KHO_CLIENT_S3_API_CALL_H
+#define KHO_CLIENT_S3_API_CALL_H
+
+#include <pthread.h>
+#include <stdatomic.h>
+
+#include "client/object/upload.h"
+#include "client/s3/api/api.h"
+#include "client/s3/api/condition.h"
+
+/* What the requests of a gateway share. */
+struct api {
+    struct kho_blocking *client;
+    const struct target *target;
+    struct key_tables *tables;
+    pthread_mutex_t deleting;    /* held while a bucket is being deleted */
+    atomic_uint wide_transfers;  /* the transfers that have the largest window */
+    atomic_uint unsized_gets;    /* the gets in flight of records whose length is unknown */
+    atomic_bool has_large[1024]; /* a large record was seen in a collection; indexed by its id */
+};
+
+struct bucket {
+    struct kho_collection_info info;
+    char name[65];
+    bool granted; /* the gateway has some right on it; the nodes decide about each request */
+    struct object_store store;
+};
+
+struct call {
+    struct api *api;
+    struct s3_request *request;
+    const struct route *route;
+    struct bucket bucket;
+    uint64_t bucket_found_ns; /* when `bucket` was looked up */
+    struct object_name name;  /* the request's key */
+    struct condition condition;
+    /* call_release() frees the following members, if the operation has used them. */
+    struct object source; /* what a get or a copy reads */
+    struct object_reader reader;
+    const void *fetched; /* the next bytes of a response, which the reader has already returned */
+    size_t fetched_len;
+    struct object_upload upload;
+    struct object_writer *writer;
+    bool wide; /* the call counts in `wide_transfers` */
+};
+
+/* The `release` of a request whose state is a call. */
+void call_release(struct s3_request *request);
+
+/* --- Errors ----------------------------------------------------------------------------------- */
+
+/* A *status* is 0, an error of libkho or of client/object, or CALL_STATUS() of an S3 error. */
+#define CALL_STATUS(s3_error) (-4000 - (int)(s3_error))
+
+/* Returns the S3 error for a negative status. *ret_message is a static text. */
+enum s3_error call_error(int status, const char **ret_message);
+/* Returns true if `status` is not negative. Otherwise it answers the request with the error. */
+bool call_check(struct call *call, int status);
+
+/* --- Buckets and keys ------------------------------------------------------------------------- */
+
+/* Returns true if S3 shows the collection. That excludes kho's own collections, holds, ledgers, the
+ * trash, and collections that are still being filled. */
+bool bucket_is_visible(const struct kho_collection_info *info);
+/* Looks up a visible collection, and returns a status. It does no I/O if the client's map has the
+ * collection and a grant for it, unless `fresh` is set. */
+int bucket_find(struct call *call, const char *name, bool fresh, struct bucket *ret_bucket);
+/* Returns 0 if the bucket can have this key, and otherwise a status. */
+int bucket_check_key(const struct bucket *bucket, struct object_name key);
+
+/* --- Inputs and memory ------------------------------------------------------------------------ */
+
+/* Returns the value of a query parameter, or NULL. */
+const char *call_parameter(const struct call *call, const char *name);
+/* Parses `text`, which is the value of the header or parameter `name`. A larger number becomes
+ * `max`. If `text` is NULL, *number stays as it is. */
+bool call_number(struct call *call, const char *name, const char *text, unsigned max,
+                 unsigned *number);
+/* Returns 0 if a version's id is NULL or "null", which is the only version, or else a status. */
+int call_check_version(const char *version);
+/* Reserves and allocates zeroed memory until the request ends. Returns NULL after an error. */
+void *call_allocate(struct call *call, size_t size);
+/* Reserves the memory for reading or writing `len` bytes of an object, and sets the window of the
+ * bucket's store accordingly. */
+bool call_reserve_transfer(struct call *call, struct bucket *bucket, uint64_t len);
+/* The first step of an operation whose body is an XML document. */
+bool call_collect_document(struct call *call);
+
+#endif

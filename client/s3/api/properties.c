@@ -1,0 +1,180 @@
+/* properties.c: see properties.h. */
+#include "client/s3/api/properties.h"
+
+#include <errno.h>
+#include <strings.h>
+
+/* --- Metadata --------------------------------------------------------------------------------- */
+
+#define USER_PREFIX "x-amz-meta-"
+
+/* The headers that an object stores besides those with USER_PREFIX. */
+static const char *const STANDARD_HEADERS[] = {"cache-control",    "content-disposition",
+                                               "content-encoding", "content-language",
+                                               "content-type",     "expires"};
+
+static bool is_user_header(const char *name)
+{
+    return strncmp(name, USER_PREFIX, strlen(USER_PREFIX)) == 0;
+}
+
+/* Returns a list of encodings without aws-chunked, which only describes this request's body. */
+static const char *encodings_to_store(struct s3_request *request, const char *list)
+{
+    static const char transient[] = "aws-chunked";
+    char *kept = s3_allocate(request, strlen(list) + 1), *end = kept;
+    while (*list != '\0') {
+        size_t gap = strspn(list, ", \t"), len = strcspn(list + gap, ", \t");
+        size_t skip = end == kept ? gap : 0;
+        if (!kho_bytes_equal(list + gap, len, transient, strlen(transient)))
+            end = mempcpy(end, list + skip, gap + len - skip);
+        list += gap + len;
+    }
+    return kept;
+}
+
+bool metadata_from_headers(struct call *call, struct object_metadata *ret_metadata)
+{
+    struct s3_request *request = call->request;
+    char bytes[OBJECT_METADATA_MAX];
+    size_t len = 0;
+    int status = 0;
+    for (size_t i = 0; i < KHO_COUNT_OF(STANDARD_HEADERS) && status == 0; i++) {
+        const char *name = STANDARD_HEADERS[i], *value = s3_header(request, name);
+        if (value != NULL && strcmp(name, "content-encoding") == 0)
+            value = encodings_to_store(request, value);
+        if (value != NULL && value[0] != '\0')
+            status = object_metadata_add(bytes, &len, name, value);
+    }
+    for (size_t i = 0; i < request->header_count && status == 0; i++) {
+        const struct s3_field *header = &request->headers[i];
+        if (is_user_header(header->name))
+            status = object_metadata_add(bytes, &len, header->name, header->value);
+    }
+    if (status == -E2BIG)
+        return s3_fail_with(request, S3_METADATA_TOO_LARGE, "The metadata exceeds 8 KiB.");
+    if (status != 0)
+        return s3_fail_with(request, S3_INVALID_ARGUMENT, "The metadata has control characters.");
+    *ret_metadata = (struct object_metadata){memcpy(s3_allocate(request, len), bytes, len), len};
+    return true;
+}
+
+static const char *metadata_find(struct object_metadata metadata, const char *wanted)
+{
+    const char *name, *value;
+    while (object_metadata_next(&metadata, &name, &value))
+        if (strcmp(name, wanted) == 0)
+            return value;
+    return strcmp(wanted, "content-type") == 0 ? "application/octet-stream" : NULL;
+}
+
+void metadata_add_headers(struct call *call, struct object_metadata metadata)
+{
+    const char *name, *value;
+    for (size_t i = 0; i < KHO_COUNT_OF(STANDARD_HEADERS); i++) {
+        char override[40];
+        name = STANDARD_HEADERS[i];
+        snprintf(override, sizeof override, "response-%s", name);
+        if ((value = call_parameter(call, override)) != NULL ||
+            (value = metadata_find(metadata, name)) != NULL)
+            s3_add_header(call->request, name, "%s", value);
+    }
+    while (object_metadata_next(&metadata, &name, &value))
+        if (is_user_header(name))
+            s3_add_header(call->request, name, "%s", value);
+}
+
+/* --- ETags ------------------------------------------------------------------------------------ */
+
+void etag_add_header(struct call *call, const struct object_info *info)
+{
+    char etag[OBJECT_ETAG_SIZE];
+    s3_add_header(call->request, "ETag", "\"%s\"", object_etag(info, etag));
+}
+
+void etag_add_element(struct xml *xml, const struct object_info *info)
+{
+    char etag[OBJECT_ETAG_SIZE], quoted[OBJECT_ETAG_SIZE + 2];
+    snprintf(quoted, sizeof quoted, "\"%s\"", object_etag(info, etag));
+    xml_text(xml, "ETag", quoted);
+}
+
+/* --- Checksums -------------------------------------------------------------------------------- */
+
+static const char *const ELEMENTS[] = {[S3_CRC32] = "ChecksumCRC32",
+                                       [S3_CRC32C] = "ChecksumCRC32C",
+                                       [S3_CRC64NVME] = "ChecksumCRC64NVME",
+                                       [S3_SHA1] = "ChecksumSHA1",
+                                       [S3_SHA256] = "ChecksumSHA256"};
+
+bool checksum_requested(struct call *call, enum s3_algorithm *algorithm)
+{
+    const char *name = s3_header(call->request, "x-amz-checksum-algorithm");
+    if (name != NULL && (*algorithm = s3_algorithm_find(name)) == S3_NO_CHECKSUM)
+        return s3_fail_with(call->request, S3_NOT_IMPLEMENTED,
+                            "The checksum must be CRC32, CRC32C, CRC64NVME, SHA1 or SHA256.");
+    return true;
+}
+
+enum s3_algorithm checksum_element_algorithm(const char *element)
+{
+    for (enum s3_algorithm algorithm = S3_CRC32; algorithm <= S3_SHA256; algorithm++)
+        if (strcmp(element, ELEMENTS[algorithm]) == 0)
+            return algorithm;
+    return S3_NO_CHECKSUM;
+}
+
+struct object_checksum checksum_store(const struct s3_checksum *checksum, bool composite)
+{
+    struct object_checksum stored = {.algorithm = (uint8_t)checksum->algorithm,
+                                     .len = (uint8_t)s3_algorithms[checksum->algorithm].size,
+                                     .composite = composite};
+    memcpy(stored.bytes, checksum->bytes, stored.len);
+    return stored;
+}
+
+struct s3_checksum checksum_load(const struct object_checksum *stored)
+{
+    struct s3_checksum checksum = {0};
+    if (stored->algorithm <= S3_SHA256 && stored->len == s3_algorithms[stored->algorithm].size) {
+        checksum.algorithm = stored->algorithm;
+        memcpy(checksum.bytes, stored->bytes, stored->len);
+    }
+    return checksum;
+}
+
+const char *checksum_type(const struct object_checksum *checksum)
+{
+    return checksum->composite ? "COMPOSITE" : "FULL_OBJECT";
+}
+
+const char *checksum_format(const struct object_info *info, char ret_text[CHECKSUM_TEXT_SIZE])
+{
+    struct s3_checksum checksum = checksum_load(&info->checksum);
+    size_t len = strlen(s3_checksum_format(&checksum, ret_text));
+    if (info->checksum.composite)
+        snprintf(ret_text + len, CHECKSUM_TEXT_SIZE - len, "-%u", (unsigned)info->parts);
+    return ret_text;
+}
+
+void checksum_add_headers(struct call *call, const struct object_info *info, const char *type)
+{
+    char text[CHECKSUM_TEXT_SIZE];
+    enum s3_algorithm algorithm = checksum_load(&info->checksum).algorithm;
+    if (algorithm == S3_NO_CHECKSUM)
+        return;
+    s3_add_header(call->request, s3_algorithms[algorithm].header, "%s",
+                  checksum_format(info, text));
+    if (type != NULL)
+        s3_add_header(call->request, "x-amz-checksum-type", "%s", type);
+}
+
+void checksum_add_elements(struct xml *xml, const struct object_info *info, const char *type)
+{
+    char text[CHECKSUM_TEXT_SIZE];
+    enum s3_algorithm algorithm = checksum_load(&info->checksum).algorithm;
+    if (algorithm == S3_NO_CHECKSUM)
+        return;
+    xml_text(xml, ELEMENTS[algorithm], checksum_format(info, text));
+    xml_text(xml, "ChecksumType", type);
+}

@@ -1,0 +1,36 @@
+/* properties.h: converts an object's metadata, ETag and checksum from and to headers and XML. */
+#ifndef KHO_CLIENT_S3_API_PROPERTIES_H
+#define KHO_CLIENT_S3_API_PROPERTIES_H
+
+#include "client/s3/api/call.h"
+
+/* Gets the metadata from the request's headers. It is valid until the request ends. */
+bool metadata_from_headers(struct call *call, struct object_metadata *ret_metadata);
+/* Adds the headers of stored metadata. The request's response-* parameters override them. */
+void metadata_add_headers(struct call *call, struct object_metadata metadata);
+
+void etag_add_header(struct call *call, const struct object_info *info);
+void etag_add_element(struct xml *xml, const struct object_info *info);
+
+/* Gets the algorithm that the header x-amz-checksum-algorithm names. If there is no such header,
+ * *algorithm stays as it is. */
+bool checksum_requested(struct call *call, enum s3_algorithm *algorithm);
+/* Returns the algorithm of an element such as "ChecksumCRC32", or S3_NO_CHECKSUM. */
+enum s3_algorithm checksum_element_algorithm(const char *element);
+
+/* These two convert a checksum to and from its stored form. A stored checksum whose algorithm is
+ * unknown counts as none. */
+struct object_checksum checksum_store(const struct s3_checksum *checksum, bool composite);
+struct s3_checksum checksum_load(const struct object_checksum *stored);
+/* Returns "COMPOSITE" or "FULL_OBJECT". */
+const char *checksum_type(const struct object_checksum *checksum);
+
+enum { CHECKSUM_TEXT_SIZE = S3_CHECKSUM_TEXT_SIZE + 8 };
+/* Formats an object's checksum. A composite one ends with the number of parts, such as "-3". */
+const char *checksum_format(const struct object_info *info, char ret_text[CHECKSUM_TEXT_SIZE]);
+
+/* These add the checksum of an object or a part, if it has one, and optionally its type. */
+void checksum_add_headers(struct call *call, const struct object_info *info, const char *type);
+void checksum_add_elements(struct xml *xml, const struct object_info *info, const char *type);
+
+#endif

@@ -1,0 +1,230 @@
+/* put.c: see put.h.
+ *
+ * A record is collected in memory. An object or a part streams into a writer, which is committed
+ * once the body has been verified. A copy reads and writes all bytes, because objects never share
+ * chunks. Its source may be in a bucket of either kind. */
+#include "client/s3/api/put.h"
+
+#include <errno.h>
+
+#include "client/ops/base/escape.h"
+#include "client/s3/api/multipart.h"
+#include "client/s3/api/properties.h"
+#include "client/s3/api/record.h"
+
+#define COPY_SOURCE "x-amz-copy-source"
+
+static bool is_part(const struct call *call)
+{
+    return call_parameter(call, "uploadId") != NULL;
+}
+
+/* Creates the writer of a part. If the upload has an algorithm, it becomes *algorithm. */
+static bool part_writer_create(struct call *call, bool md5_by_caller, enum s3_algorithm *algorithm)
+{
+    unsigned number = 0;
+    if (!call_number(call, "partNumber", call_parameter(call, "partNumber"), UINT16_MAX, &number))
+        return false;
+    if (number < 1 || number > OBJECT_PARTS_MAX)
+        return s3_fail_with(call->request, S3_INVALID_ARGUMENT, "partNumber must be 1 to 10000.");
+    if (!call_check(call, multipart_open(call)))
+        return false;
+    enum s3_algorithm chosen = checksum_load(&call->upload.marker.info.checksum).algorithm;
+    if (chosen != S3_NO_CHECKSUM && *algorithm != S3_NO_CHECKSUM && *algorithm != chosen)
+        return s3_fail_with(call->request, S3_INVALID_REQUEST, "The upload needs %s checksums.",
+                            s3_algorithms[chosen].name);
+    if (chosen != S3_NO_CHECKSUM)
+        *algorithm = chosen;
+    return call_check(call, object_part_writer_create(&call->upload, (uint16_t)number,
+                                                      md5_by_caller, &call->writer));
+}
+
+/* Creates the writer of an object. If `metadata` is NULL, the request's headers supply it. */
+static bool writer_create(struct call *call, const struct object_metadata *metadata,
+                          bool md5_by_caller)
+{
+    struct object_write_options options = {.condition = record_condition(&call->condition),
+                                           .md5_by_caller = md5_by_caller};
+    if (metadata != NULL)
+        options.metadata = *metadata;
+    else if (!metadata_from_headers(call, &options.metadata))
+        return false;
+    return call_check(
+        call, object_writer_create(&call->bucket.store, call->name, &options, &call->writer));
+}
+
+/* Makes the write visible: that of the call's writer, or else a record with these bytes. */
+static bool commit(struct call *call, const void *bytes, size_t len, const uint8_t *md5,
+                   const struct s3_checksum *checksum, struct object_info *ret_info)
+{
+    const struct object_checksum stored = checksum_store(checksum, false);
+    const struct kho_item item = {
+        .key = call->name.bytes, .key_len = call->name.len, .value = bytes, .value_len = len};
+    int status = call->writer != NULL
+                     ? object_writer_commit(call->writer, md5, &stored, ret_info)
+                     : record_write(&call->bucket, KHO_OP_PUT, item, &call->condition, ret_info);
+    if (status == OBJECT_ENOUPLOAD && !is_part(call))
+        status = CALL_STATUS(S3_OPERATION_ABORTED);
+    ret_info->checksum = stored;
+    return call_check(call, status);
+}
+
+/* --- Copies ----------------------------------------------------------------------------------- */
+
+/* Parses the header "[/]BUCKET/KEY[?versionId=null]", and reads that object into call->source. */
+static bool source_open(struct call *call, struct bucket *ret_bucket, bool *ret_is_target)
+{
+    struct s3_request *request = call->request;
+    const char *header = s3_header(request, COPY_SOURCE);
+    header += header[0] == '/';
+    size_t escaped_len = strcspn(header, "?");
+    char *escaped = memcpy(s3_allocate(request, escaped_len + 1), header, escaped_len);
+    char *path = s3_allocate(request, escaped_len + 1);
+    int len = key_unescape(escaped, (uint8_t *)path, escaped_len);
+    char *slash = len > 0 ? strchr(path, '/') : NULL;
+    if (slash == NULL ||
+        (header[escaped_len] != '\0' && strcmp(header + escaped_len, "?versionId=null") != 0))
+        return s3_fail_with(request, S3_INVALID_ARGUMENT,
+                            COPY_SOURCE " must be BUCKET/KEY in URL encoding, without a version.");
+    *slash = '\0';
+    const struct object_name key = {slash + 1, (size_t)(path + len - slash - 1)};
+    if (!call_check(call, bucket_find(call, path, false, ret_bucket)) ||
+        !call_check(call, bucket_check_key(ret_bucket, key)) ||
+        !record_open(call, ret_bucket, key, true))
+        return false;
+    *ret_is_target = ret_bucket->info.id == call->bucket.info.id &&
+                     kho_bytes_equal(key.bytes, key.len, call->name.bytes, call->name.len);
+    const struct condition condition = {
+        .match = s3_header(request, COPY_SOURCE "-if-match"),
+        .none_match = s3_header(request, COPY_SOURCE "-if-none-match"),
+        .modified_since = s3_header(request, COPY_SOURCE "-if-modified-since"),
+        .unmodified_since = s3_header(request, COPY_SOURCE "-if-unmodified-since")};
+    return condition_evaluate(&condition, &call->source.head.info) == CONDITION_TRUE ||
+           s3_fail(request, S3_PRECONDITION_FAILED);
+}
+
+/* Prepares UploadPartCopy, and narrows `range` to the bytes that the request selects. */
+static bool part_copy_prepare(struct call *call, struct range *range, enum s3_algorithm *algorithm)
+{
+    const char *text = s3_header(call->request, COPY_SOURCE "-range");
+    enum range_result result =
+        text != NULL ? range_parse(text, range->len, true, range) : RANGE_VALID;
+    if (result == RANGE_MALFORMED)
+        return s3_fail_with(call->request, S3_INVALID_ARGUMENT,
+                            COPY_SOURCE "-range must be bytes=FIRST-LAST.");
+    if (result == RANGE_UNSATISFIABLE)
+        return s3_fail(call->request, S3_INVALID_RANGE);
+    return part_writer_create(call, false, algorithm);
+}
+
+/* Prepares CopyObject. A record needs no writer. */
+static bool copy_prepare(struct call *call, bool onto_itself, enum s3_algorithm *algorithm)
+{
+    const struct object_head *source = &call->source.head;
+    const char *directive = s3_header(call->request, "x-amz-metadata-directive");
+    bool replace = directive != NULL && strcasecmp(directive, "REPLACE") == 0;
+    if (directive != NULL && !replace && strcasecmp(directive, "COPY") != 0)
+        return s3_fail_with(call->request, S3_INVALID_ARGUMENT,
+                            "x-amz-metadata-directive must be COPY or REPLACE.");
+    if (!checksum_requested(call, algorithm))
+        return false;
+    if (onto_itself && !replace && *algorithm == S3_NO_CHECKSUM)
+        return s3_fail_with(call->request, S3_INVALID_REQUEST,
+                            "A copy onto itself must change the metadata or the checksum.");
+    if (*algorithm == S3_NO_CHECKSUM)
+        *algorithm = checksum_load(&source->info.checksum).algorithm;
+    if (!call->bucket.info.objects)
+        return source->info.size <= KHO_VALUE_MAX || call_check(call, KHO_EVALUESIZE);
+    return writer_create(call, replace ? NULL : &source->metadata, false);
+}
+
+/* Passes a range of the source to the hasher, and to the call's writer or else into `buffer`.
+ * Returns a status. */
+static int copy_bytes(struct call *call, struct bucket *from, struct range range,
+                      struct s3_hasher *hasher, uint8_t *buffer)
+{
+    const void *bytes;
+    int len = 0, status = 0;
+    object_reader_init(&call->reader, &from->store, &call->source, range.offset, range.len);
+    while (status == 0 && (len = object_reader_next(&call->reader, &bytes)) > 0) {
+        s3_hasher_update(hasher, bytes, (size_t)len);
+        if (call->writer != NULL)
+            status = object_writer_write(call->writer, bytes, (size_t)len);
+        else
+            buffer = mempcpy(buffer, bytes, (size_t)len);
+    }
+    return status != 0 ? status : len;
+}
+
+static bool copy(struct call *call)
+{
+    struct bucket *from = s3_allocate(call->request, sizeof *from);
+    enum s3_algorithm algorithm = S3_NO_CHECKSUM;
+    bool onto_itself;
+    if (!source_open(call, from, &onto_itself))
+        return false;
+    struct range range = {0, call->source.head.info.size};
+    if (call->source.head.run_count > 0 && !call_reserve_transfer(call, from, range.len))
+        return false;
+    if (!(is_part(call) ? part_copy_prepare(call, &range, &algorithm)
+                        : copy_prepare(call, onto_itself, &algorithm)))
+        return false;
+    uint8_t *buffer = NULL;
+    if (call->writer != NULL ? !call_reserve_transfer(call, &call->bucket, range.len)
+                             : (buffer = call_allocate(call, range.len)) == NULL)
+        return false;
+
+    struct s3_hasher hasher;
+    struct object_info info;
+    s3_hasher_init(&hasher, algorithm);
+    int status = copy_bytes(call, from, range, &hasher, buffer);
+    const struct s3_checksum checksum = s3_hasher_fini(&hasher);
+    if (!call_check(call, status) || !commit(call, buffer, range.len, NULL, &checksum, &info))
+        return false;
+
+    struct xml xml;
+    xml_begin(&xml, is_part(call) ? "CopyPartResult" : "CopyObjectResult");
+    etag_add_element(&xml, &info);
+    xml_time(&xml, "LastModified", info.time_ms);
+    checksum_add_elements(&xml, &info, is_part(call) ? NULL : checksum_type(&info.checksum));
+    return s3_respond_xml(call->request, &xml);
+}
+
+/* --- Uploads ---------------------------------------------------------------------------------- */
+
+static bool on_bytes(struct s3_request *request, const void *bytes, size_t len)
+{
+    struct call *call = request->state;
+    return call_check(call, object_writer_write(call->writer, bytes, len));
+}
+
+bool put_begin(struct call *call)
+{
+    struct s3_request *request = call->request;
+    struct s3_body *body = &request->body;
+    if (s3_header(request, COPY_SOURCE) != NULL)
+        return true;
+    if (!call->bucket.info.objects && !is_part(call)) {
+        if (body->declared_len > KHO_VALUE_MAX && body->declared_len != S3_LENGTH_UNKNOWN)
+            return call_check(call, KHO_EVALUESIZE);
+        return s3_body_collect(request, KHO_VALUE_MAX);
+    }
+    body->md5.algorithm = S3_MD5;
+    return s3_body_stream(request, OBJECT_SIZE_MAX, on_bytes) &&
+           call_reserve_transfer(call, &call->bucket, body->declared_len) &&
+           (is_part(call) ? part_writer_create(call, true, &body->checksum.algorithm)
+                          : writer_create(call, NULL, true));
+}
+
+bool put_finish(struct call *call)
+{
+    const struct s3_body *body = &call->request->body;
+    struct object_info info;
+    if (s3_header(call->request, COPY_SOURCE) != NULL)
+        return copy(call);
+    if (!commit(call, body->bytes, body->len, body->md5.bytes, &body->checksum, &info))
+        return false;
+    etag_add_header(call, &info);
+    checksum_add_headers(call, &info, is_part(call) ? NULL : checksum_type(&info.checksum));
+    return s3_respond(call->request, 200);
+}
