@@ -188,8 +188,11 @@ void access_rights_add(struct access_rights *rights, const struct map *map,
         return;
     for (uint32_t i = 0; i < map->security.grant_count; i++) {
         struct kho_grant grant;
+        struct map_collection collection;
         map_grant(&map->security, i, &grant);
-        if (grant.collection > CLUSTER_PERSONS || time_s >= grant.until_s ||
+        bool trashed = map_find_collection(map, grant.collection, &collection) &&
+                       collection.state == KHO_COLLECTION_TRASHED;
+        if (trashed || grant.collection >= KHO_COUNT_OF(rights->on) || time_s >= grant.until_s ||
             strcmp(grant.service, principal->name) != 0 ||
             (purpose != NULL && strcmp(grant.purpose, purpose) != 0))
             continue;
@@ -201,8 +204,8 @@ void access_rights_add(struct access_rights *rights, const struct map *map,
 
 bool access_rights_cover(const struct access_rights *rights, struct access_need need)
 {
-    return rights->everything ||
-           (need.collection <= CLUSTER_PERSONS && (rights->on[need.collection] & need.rights) != 0);
+    return rights->everything || (need.collection < KHO_COUNT_OF(rights->on) &&
+                                  (rights->on[need.collection] & need.rights) != 0);
 }
 
 /* Returns the latest time that any node's wall clock has shown since `since_ns`. */

@@ -17,9 +17,9 @@ struct access_need {
 
 /* What a map allows a principal at some time. */
 struct access_rights {
-    bool connect;                     /* its certificate is accepted */
-    bool everything;                  /* the map enforces nothing */
-    uint32_t on[CLUSTER_PERSONS + 1]; /* KHO_RIGHT_*, indexed by collection id */
+    bool connect;     /* its certificate is accepted */
+    bool everything;  /* the map enforces nothing */
+    uint32_t on[256]; /* KHO_RIGHT_*, indexed by collection id */
 };
 
 /* Starts to watch the admin's signatures and the maps of all nodes and clients. From then on, the

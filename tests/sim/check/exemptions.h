@@ -41,7 +41,7 @@
     X(no_auditor, 100, "audit blocks are dropped in a run that never lists an auditor (R13.5)")    \
     /* clocks */                                                                                   \
     X(version_ahead, 400,                                                                          \
-      "a version is far ahead, because all clocks were, or a buggy client used one that was")      \
+      "a version is far ahead, because all of a write's clocks were, or a buggy client used one")  \
     X(purged_early, 20,                                                                            \
       "tombstones are purged early, because the clocks of all nodes and of the admin were ahead")
 

@@ -227,16 +227,17 @@ struct workload {
     uint32_t collection_changes; /* steps of admin_create_or_drop_collection() so far */
     /* How often the weak node was wiped, or its manifest or map damaged, in this round. */
     uint32_t wipe_count;
-    bool readmit_pending;     /* the weak node is waiting to be readmitted */
-    uint8_t corrupt_file;     /* the file_kind that keeps the weak node from starting, or 0 */
-    uint64_t corrupt_epoch;   /* The cluster's newest epoch when that file was damaged. */
-    int32_t weak_node;        /* the weak node: the one whose disks may be damaged */
-    int32_t second_weak_node; /* a second weak node in an unsurvivable run, otherwise -1 */
-    int32_t skewed_node;      /* the node whose clock may be far off */
-    uint64_t skew_max_ms;     /* the furthest that a node's clock has been ahead */
-    uint64_t jump_max_ms;     /* the furthest that all nodes' clocks have been ahead together */
-    uint64_t jump_until_ns;   /* no other clock fault begins before this time */
-    bool buggy_fence;         /* a buggy client has asked a node for a fence as late as its clock */
+    bool readmit_pending;        /* the weak node is waiting to be readmitted */
+    uint8_t corrupt_file;        /* the file_kind that keeps the weak node from starting, or 0 */
+    uint64_t corrupt_epoch;      /* The cluster's newest epoch when that file was damaged. */
+    int32_t weak_node;           /* the weak node: the one whose disks may be damaged */
+    int32_t second_weak_node;    /* a second weak node in an unsurvivable run, otherwise -1 */
+    int32_t skewed_node;         /* the node whose clock may be far off */
+    uint64_t skew_max_ms;        /* the furthest that a node's clock has been ahead */
+    uint64_t client_skew_max_ms; /* the same for a client, while there was only one replica */
+    uint64_t jump_max_ms;        /* the furthest that all nodes' clocks have been ahead together */
+    uint64_t jump_until_ns;      /* no other clock fault begins before this time */
+    bool buggy_fence; /* a buggy client has asked a node for a fence as late as its clock */
     uint64_t node_fault_count; /* node faults so far */
     int32_t faulty_node;       /* the node that is down, unreachable or failing, or -1 */
     bool outage;               /* a site or zone has no power, so no other node fault may begin */

@@ -243,6 +243,8 @@ static void inject_clock_fault(struct injector *injector)
         sim_trace(w->sim, "fault: the clock of client %u is off by %lld ms", sim_client->index,
                   (long long)skew);
         sim_client->skew_ms = skew;
+        if (skew > 0 && workload_replica_count(w) == 1)
+            w->client_skew_max_ms = kho_max(w->client_skew_max_ms, (uint64_t)skew);
         return;
     }
     sim_trace(w->sim, "fault: the clock of %s is off by %lld ms", node->name, (long long)skew);

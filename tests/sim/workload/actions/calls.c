@@ -190,13 +190,15 @@ static size_t track_key(struct workload *w, const void *key, size_t len, uint32_
  *
  * A ballot must also exceed the promise mark, which each restart may move another 10 seconds ahead.
  * The bound is therefore only low enough to detect a clock that is wrong by an hour. A node can
- * judge a fence only by its own clock, so a buggy client can make a wrong clock count. */
+ * judge a fence only by its own clock, so a buggy client can make a wrong clock count. The clock
+ * of an only replica also counts if the client's clock confirms it (R15.6). */
 static void version_check(struct workload *w, struct version version)
 {
     uint64_t now_ms = w->cluster->wall_ms + w->sim->now_ns / SIM_MS;
     uint64_t ms = version.counter >> KHO_COUNTER_TIME_BITS;
     uint64_t ahead_ms = 30 * 60 * 1000;
     uint64_t wrong_ms = kho_max(w->jump_max_ms, w->buggy_fence ? w->skew_max_ms : 0);
+    wrong_ms = kho_max(wrong_ms, kho_min(w->skew_max_ms, w->client_skew_max_ms));
     if (ms > now_ms + ahead_ms &&
         !workload_exempts(w, EXEMPT_version_ahead, ms <= now_ms + ahead_ms + wrong_ms))
         sim_fail(w->sim, "a write got a version %llu ms in the future",
