@@ -8,8 +8,10 @@
 #include <kho/blocking.h>
 
 #include "client/ops/base/error.h"
+#include "client/s3/listing/key_table.h"
 
 struct key_tables;
+struct key_slot; /* the place of one bucket's table */
 
 /* Keeps the tables in the directory `dir`, and resumes those that an earlier process has left
  * there. If `dir` is NULL, they are unnamed files in /dev/shm, which end with the process. Both
@@ -17,8 +19,24 @@ struct key_tables;
  * `error` filled in. */
 int key_tables_create(struct kho_blocking *client, const char *dir, struct key_tables **ret_tables,
                       struct ops_error *error);
-/* Waits for the feeds' pages in flight. No table may be acquired. NULL is allowed. */
+/* Waits for the feeds' pages in flight. No slot may be acquired. NULL is allowed. */
 void key_tables_destroy(struct key_tables *tables);
+
+struct kho_blocking *key_tables_client(const struct key_tables *tables);
+
+/* Waits until the bucket's table has every write that was acknowledged before this call. After
+ * success, the caller may scan *ret_slot, and then calls key_slot_release().
+ *
+ * Returns 0, -ETIMEDOUT after a few seconds, -EBUSY if too many buckets are being listed, an error
+ * of the feed, or an error of key_table.h. After -ETIMEDOUT, the catch-up continues. */
+int key_tables_acquire(struct key_tables *tables, const struct kho_collection_info *bucket,
+                       struct key_slot **ret_slot);
+/* Works like key_table_scan(), and `visit` must not block. The table may have caught up further
+ * since the previous scan. After an error, the table is replaced. Scans return -ETIMEDOUT
+ * until the new one is filled. */
+int key_slot_scan(struct key_slot *slot, const uint8_t *from, size_t from_len,
+                  bool (*visit)(const struct key_row *row, void *arg), void *arg);
+void key_slot_release(struct key_slot *slot);
 
 /* Appends metrics in Prometheus's text format. */
 void key_tables_write_metrics(struct key_tables *tables, FILE *out);

@@ -1,0 +1,367 @@
+/* listing.c: the three listings of S3. They differ only in the names of parameters and elements.
+ *
+ * A listing parses its parameters, selects a page from the bucket's key table, and writes it as
+ * XML. In a bucket of objects, it reads the heads of the page in between. A page continues after a
+ * key or a common prefix, so any gateway can serve the next one.
+ *
+ * If the table cannot catch up or a head cannot be read, the listing fails. It is never stale. */
+#include "client/s3/listing/listing.h"
+
+#include "client/object/head.h"
+#include "client/ops/base/escape.h"
+#include "client/s3/protocol/budget.h"
+
+enum {
+    PAGE_ENTRIES_MAX = 1000,
+    ENTRY_XML_MAX = 400, /* without its key, each byte of which can become five */
+    HEADS_PER_GET = 128,
+    HEAD_BYTES_PER_GET = 512 << 10
+};
+
+struct text {
+    const uint8_t *bytes; /* never NULL */
+    size_t len;
+};
+
+/* A key or a common prefix. */
+struct entry {
+    enum { ENTRY_KEY, ENTRY_PREFIX, ENTRY_DELETED } kind;
+    uint8_t *key;
+    size_t key_len;
+    struct object_info info;
+};
+
+struct listing {
+    struct s3_request *request;
+    enum listing_kind kind;
+    struct text prefix, delimiter;
+    struct text marker; /* the parameter marker, start-after or key-marker */
+    struct text after;  /* the page has only entries above this; it is `marker` or from a token */
+    uint64_t entries_max;
+    bool url_encoded, with_owner;
+
+    struct entry *entries;
+    size_t count, key_bytes;
+    bool truncated;
+    /* The next scan of the table begins here. It is needed only if `scan_again` is set. */
+    uint8_t from[KHO_KEY_MAX + 1];
+    size_t from_len;
+    bool scan_again;
+};
+
+static int text_compare(struct text a, struct text b)
+{
+    int order = memcmp(a.bytes, b.bytes, kho_min(a.len, b.len));
+    return order != 0 ? order : (a.len > b.len) - (a.len < b.len);
+}
+
+/* --- Parameters ------------------------------------------------------------------------------- */
+
+/* Returns the value of a parameter, or `otherwise` if it is absent. */
+static const char *parameter(const struct listing *listing, const char *name, const char *otherwise)
+{
+    const struct s3_field *field = s3_parameter(listing->request, name);
+    return field != NULL ? field->value : otherwise;
+}
+
+static bool refuse(struct listing *listing, const char *name, const char *rule)
+{
+    return s3_fail_with(listing->request, S3_INVALID_ARGUMENT, "The parameter %s must be %s.", name,
+                        rule);
+}
+
+/* Parses a parameter that is compared with keys. If it is absent, it is empty. */
+static bool parse_text(struct listing *listing, const char *name, struct text *ret_text)
+{
+    const struct s3_field *field = s3_parameter(listing->request, name);
+    *ret_text = (struct text){(const uint8_t *)parameter(listing, name, ""),
+                              field != NULL ? field->value_len : 0};
+    if (ret_text->len > KHO_KEY_MAX || !xml_is_utf8(ret_text->bytes, ret_text->len))
+        return refuse(listing, name, "at most 1,024 bytes of UTF-8");
+    return true;
+}
+
+/* A continuation token is the last entry of the previous page, in hex digits. */
+static bool parse_token(struct listing *listing)
+{
+    const char *token = parameter(listing, "continuation-token", "");
+    size_t len = kho_min(strlen(token) / 2, KHO_KEY_MAX);
+    if (token[0] == '\0')
+        return true;
+    uint8_t *bytes = s3_allocate(listing->request, KHO_KEY_MAX);
+    listing->after = (struct text){bytes, len};
+    return hex_decode(token, bytes, len) ||
+           refuse(listing, "continuation-token", "a token from an earlier page");
+}
+
+static bool parse(struct listing *listing)
+{
+    static const char *const markers[] = {[LISTING_OBJECTS] = "marker",
+                                          [LISTING_OBJECTS_V2] = "start-after",
+                                          [LISTING_VERSIONS] = "key-marker"};
+    const char *encoding = parameter(listing, "encoding-type", NULL);
+    const char *version = parameter(listing, "version-id-marker", "");
+    if (!parse_text(listing, "prefix", &listing->prefix) ||
+        !parse_text(listing, "delimiter", &listing->delimiter) ||
+        !parse_text(listing, markers[listing->kind], &listing->marker))
+        return false;
+    if (!s3_parse_number(parameter(listing, "max-keys", "1000"), &listing->entries_max))
+        return refuse(listing, "max-keys", "a number that is not negative");
+    if (encoding != NULL && strcmp(encoding, "url") != 0)
+        return refuse(listing, "encoding-type", "'url'");
+    if (listing->kind == LISTING_VERSIONS && version[0] != '\0' &&
+        (strcmp(version, "null") != 0 || listing->marker.len == 0))
+        return refuse(listing, "version-id-marker", "'null', and needs a key-marker");
+    listing->entries_max = kho_min(listing->entries_max, PAGE_ENTRIES_MAX);
+    listing->url_encoded = encoding != NULL;
+    listing->with_owner = listing->kind != LISTING_OBJECTS_V2 ||
+                          strcmp(parameter(listing, "fetch-owner", ""), "true") == 0;
+    listing->after = listing->marker;
+    return listing->kind != LISTING_OBJECTS_V2 || parse_token(listing);
+}
+
+/* --- Selecting a page ------------------------------------------------------------------------- */
+
+static void page_add(struct listing *listing, struct text name, const struct key_row *row)
+{
+    struct entry *entry = &listing->entries[listing->count++];
+    *entry =
+        (struct entry){.kind = row != NULL ? ENTRY_KEY : ENTRY_PREFIX,
+                       .key = memcpy(s3_allocate(listing->request, name.len), name.bytes, name.len),
+                       .key_len = name.len};
+    listing->key_bytes += name.len;
+    if (row == NULL)
+        return;
+    /* A record's ETag has the form of a multipart upload's, so no client takes it for an MD5. */
+    entry->info = (struct object_info){.size = row->value_len, .time_ms = row->time_ms, .parts = 1};
+    memcpy(entry->info.md5, row->hash, sizeof row->hash);
+}
+
+static void seek(struct listing *listing, struct text from)
+{
+    memcpy(listing->from, from.bytes, from.len);
+    listing->from_len = from.len;
+    listing->scan_again = true;
+}
+
+/* Adds a row or its common prefix to the page. Returns false to end this scan of the table. */
+static bool page_visit(const struct key_row *row, void *arg)
+{
+    struct listing *listing = arg;
+    struct text name = {row->key, row->key_len}, prefix = listing->prefix,
+                delimiter = listing->delimiter;
+    if (name.len < prefix.len || memcmp(name.bytes, prefix.bytes, prefix.len) != 0)
+        return false;
+    const uint8_t *found = delimiter.len == 0
+                               ? NULL
+                               : memmem(name.bytes + prefix.len, name.len - prefix.len,
+                                        delimiter.bytes, delimiter.len);
+    if (found != NULL)
+        name.len = (size_t)(found - name.bytes) + delimiter.len;
+    if (text_compare(name, listing->after) > 0) {
+        listing->truncated = listing->count == listing->entries_max;
+        if (listing->truncated)
+            return false;
+        page_add(listing, name, found == NULL ? row : NULL);
+    }
+    if (found == NULL)
+        return true;
+    /* The byte FF does not occur in UTF-8, so this is above all keys with the common prefix. */
+    seek(listing, name);
+    listing->from[listing->from_len++] = 0xFF;
+    return false;
+}
+
+static int page_select(struct listing *listing, struct key_slot *slot)
+{
+    int error = 0;
+    listing->entries =
+        s3_allocate(listing->request, listing->entries_max * sizeof *listing->entries);
+    seek(listing,
+         text_compare(listing->after, listing->prefix) > 0 ? listing->after : listing->prefix);
+    while (error == 0 && listing->scan_again && listing->entries_max > 0) {
+        listing->scan_again = false;
+        error = key_slot_scan(slot, listing->from, listing->from_len, page_visit, listing);
+    }
+    return error;
+}
+
+/* Replaces the properties of a head's record by those of its object. A record that is no valid head
+ * keeps its own, so that a tool can find and delete it. Returns 0 or the error of the get. */
+static int entry_read_head(struct entry *entry, const struct kho_result *record)
+{
+    struct object_head head;
+    if (record->status == KHO_ENOTFOUND)
+        entry->kind = ENTRY_DELETED;
+    if (record->status == 0 && object_head_decode(record->value, record->value_len, &head) == 0)
+        entry->info = head.info;
+    return record->status == KHO_ENOTFOUND ? 0 : record->status;
+}
+
+static int page_read_heads(struct listing *listing, struct kho_blocking *client, const char *bucket)
+{
+    struct kho_item *items = s3_allocate(listing->request, HEADS_PER_GET * sizeof *items);
+    struct entry *entries[HEADS_PER_GET];
+    int error = 0;
+    for (size_t next = 0; next < listing->count && error == 0;) {
+        size_t count = 0;
+        for (uint64_t bytes = 0;
+             next < listing->count && count < HEADS_PER_GET && bytes < HEAD_BYTES_PER_GET; next++) {
+            struct entry *entry = entries[count] = &listing->entries[next];
+            if (entry->kind == ENTRY_KEY)
+                items[count++] = (struct kho_item){.key = entry->key, .key_len = entry->key_len};
+            bytes += entry->info.size;
+        }
+        struct kho_completion heads = {0};
+        if (count > 0)
+            (void)kho_blocking_batch(client, KHO_OP_GET, bucket, items, count, 0, &heads);
+        error = heads.status < 0 ? heads.status : 0;
+        for (size_t i = 0; i < heads.count && error == 0; i++)
+            error = entry_read_head(entries[i], &heads.records[i]);
+        kho_completions_release(&heads, 1);
+    }
+    return error;
+}
+
+/* --- The response ----------------------------------------------------------------------------- */
+
+static void write_key(const struct listing *listing, struct xml *xml, const char *name,
+                      struct text key)
+{
+    xml_key(xml, name, key.bytes, key.len, listing->url_encoded);
+}
+
+static struct text entry_key(const struct entry *entry)
+{
+    return (struct text){entry->key, entry->key_len};
+}
+
+/* Writes the elements that say where this page has begun, and where the next one begins. */
+static void write_markers(const struct listing *listing, struct xml *xml)
+{
+    const struct entry *last = listing->truncated ? &listing->entries[listing->count - 1] : NULL;
+    if (listing->kind == LISTING_OBJECTS) {
+        write_key(listing, xml, "Marker", listing->marker);
+        if (last != NULL)
+            write_key(listing, xml, "NextMarker", entry_key(last));
+    } else if (listing->kind == LISTING_VERSIONS) {
+        write_key(listing, xml, "KeyMarker", listing->marker);
+        xml_text(xml, "VersionIdMarker", parameter(listing, "version-id-marker", ""));
+        if (last != NULL) {
+            write_key(listing, xml, "NextKeyMarker", entry_key(last));
+            xml_text(xml, "NextVersionIdMarker", "null");
+        }
+    } else {
+        char token[2 * KHO_KEY_MAX + 1];
+        size_t count = 0;
+        for (size_t i = 0; i < listing->count; i++)
+            count += listing->entries[i].kind != ENTRY_DELETED;
+        xml_number(xml, "KeyCount", count);
+        if (listing->marker.len > 0)
+            write_key(listing, xml, "StartAfter", listing->marker);
+        xml_text(xml, "ContinuationToken", parameter(listing, "continuation-token", NULL));
+        if (last != NULL) {
+            hex_encode(last->key, last->key_len, token);
+            xml_text(xml, "NextContinuationToken", token);
+        }
+    }
+}
+
+static void write_content(const struct listing *listing, struct xml *xml, const struct entry *entry)
+{
+    char etag[OBJECT_ETAG_SIZE], quoted[OBJECT_ETAG_SIZE + 2];
+    snprintf(quoted, sizeof quoted, "\"%s\"", object_etag(&entry->info, etag));
+    xml_open(xml, listing->kind == LISTING_VERSIONS ? "Version" : "Contents");
+    write_key(listing, xml, "Key", entry_key(entry));
+    if (listing->kind == LISTING_VERSIONS) {
+        xml_text(xml, "VersionId", "null");
+        xml_bool(xml, "IsLatest", true);
+    }
+    xml_time(xml, "LastModified", entry->info.time_ms);
+    xml_text(xml, "ETag", quoted);
+    xml_number(xml, "Size", entry->info.size);
+    xml_text(xml, "StorageClass", "STANDARD");
+    if (listing->with_owner)
+        xml_owner(xml, "Owner");
+    xml_close(xml);
+}
+
+static void write_page(const struct listing *listing, const char *bucket, struct xml *xml)
+{
+    xml_begin(xml, listing->kind == LISTING_VERSIONS ? "ListVersionsResult" : "ListBucketResult");
+    xml_text(xml, "Name", bucket);
+    /* Clients do not decode this element of ListObjects. */
+    xml_key(xml, "Prefix", listing->prefix.bytes, listing->prefix.len,
+            listing->url_encoded && listing->kind != LISTING_OBJECTS);
+    if (listing->delimiter.len > 0)
+        write_key(listing, xml, "Delimiter", listing->delimiter);
+    xml_number(xml, "MaxKeys", listing->entries_max);
+    xml_text(xml, "EncodingType", listing->url_encoded ? "url" : NULL);
+    xml_bool(xml, "IsTruncated", listing->truncated);
+    write_markers(listing, xml);
+    for (size_t i = 0; i < listing->count; i++)
+        if (listing->entries[i].kind == ENTRY_KEY)
+            write_content(listing, xml, &listing->entries[i]);
+    for (size_t i = 0; i < listing->count; i++) {
+        if (listing->entries[i].kind != ENTRY_PREFIX)
+            continue;
+        xml_open(xml, "CommonPrefixes");
+        write_key(listing, xml, "Prefix", entry_key(&listing->entries[i]));
+        xml_close(xml);
+    }
+}
+
+static bool fail(struct s3_request *request, int error)
+{
+    if (error == KHO_EDENIED)
+        return s3_fail_with(request, S3_ACCESS_DENIED,
+                            "The gateway lacks the right 'list' on this bucket.");
+    if (error == KHO_ENOCOLLECTION || error == KHO_ECOLLECTIONGONE)
+        return s3_fail(request, S3_NO_SUCH_BUCKET);
+    if (error == -EBUSY)
+        return s3_fail(request, S3_SLOW_DOWN);
+    return s3_fail_with(request, S3_SERVICE_UNAVAILABLE, "The bucket cannot be listed now: %s.",
+                        error == -ETIMEDOUT || error == KEY_TABLE_EDAMAGED
+                            ? "the gateway is still collecting its keys; retry later"
+                            : kho_strerror(error));
+}
+
+/* Selects the page. It reserves memory only after the catch-up, which may take long. */
+static bool page_collect(struct listing *listing, struct key_tables *tables,
+                         const struct kho_collection_info *bucket)
+{
+    struct key_slot *slot;
+    int error = key_tables_acquire(tables, bucket, &slot);
+    if (error != 0)
+        return fail(listing->request, error);
+    size_t keys_max = listing->entries_max * KHO_KEY_MAX;
+    bool reserved =
+        s3_reserve(listing->request, keys_max + listing->entries_max * sizeof(struct entry));
+    if (reserved) {
+        error = page_select(listing, slot);
+        s3_unreserve(listing->request, keys_max - listing->key_bytes);
+    }
+    key_slot_release(slot);
+    return error != 0 ? fail(listing->request, error) : reserved;
+}
+
+bool listing_respond(struct key_tables *tables, const struct kho_collection_info *bucket,
+                     enum listing_kind kind, struct s3_request *request)
+{
+    struct listing listing = {.request = request, .kind = kind};
+    struct xml xml;
+    if (!parse(&listing) || !page_collect(&listing, tables, bucket))
+        return false;
+    /* The heads are freed before the document is written, so they share one reservation. */
+    size_t bytes = kho_max(listing.count * ENTRY_XML_MAX + 5 * listing.key_bytes,
+                           bucket->objects ? 2 * (HEAD_BYTES_PER_GET + OBJECT_HEAD_MAX) : 0);
+    if (!s3_reserve(request, bytes))
+        return false;
+    int error =
+        bucket->objects ? page_read_heads(&listing, key_tables_client(tables), bucket->name) : 0;
+    if (error != 0)
+        return fail(request, error);
+    write_page(&listing, bucket->name, &xml);
+    s3_unreserve(request, bytes);
+    return s3_respond_xml(request, &xml);
+}
