@@ -9,6 +9,7 @@
 #include "client/s3/protocol/checksum.h"
 
 struct s3_request;
+struct s3_signer;
 
 #define S3_LENGTH_UNKNOWN UINT64_MAX
 
@@ -37,5 +38,18 @@ struct s3_body {
 bool s3_body_collect(struct s3_request *request, size_t len_max);
 /* Passes the body to `on_bytes`, in pieces of any size. */
 bool s3_body_stream(struct s3_request *request, uint64_t len_max, s3_body_cb on_bytes);
+
+/* --- For the server --------------------------------------------------------------------------- */
+
+/* The first three functions return false after s3_fail(). Only s3_body_fini() may follow then. */
+
+/* Reads the headers that describe the body. `signer` has authenticated the request, and is borrowed
+ * until the request ends. */
+bool s3_body_begin(struct s3_request *request, struct s3_signer *signer);
+/* Takes the next bytes, from which HTTP's own chunked encoding has been removed. */
+bool s3_body_feed(struct s3_request *request, const void *bytes, size_t len);
+/* Verifies the body after its last byte. */
+bool s3_body_end(struct s3_request *request);
+void s3_body_fini(struct s3_body *body);
 
 #endif

@@ -45,6 +45,7 @@ struct s3_request {
     const char *path; /* decoded, with the bucket only if the client has put it there */
     size_t path_len;
     const char *raw_path; /* as the client has sent it */
+    bool is_virtual_host;
     struct s3_allocation *allocations;
     struct s3_budget *budget;
     size_t reserved;
@@ -62,15 +63,21 @@ void *s3_allocate(struct s3_request *request, size_t size);
 
 /* --- For the server --------------------------------------------------------------------------- */
 
-/* These three functions build a request that starts zeroed. They return false after s3_fail(). */
+extern const char *const s3_methods[S3_DELETE + 1];
+/* Orders two fields by name, for qsort(). */
+int s3_field_compare(const void *a, const void *b);
 
-/* Adds a header. Both strings are borrowed. */
-bool s3_request_add_header(struct s3_request *request, const char *name, const char *value);
+/* These two functions build a request that starts zeroed. They return false after s3_fail(). */
+
+/* Adds a copy of a header. An earlier value is kept in front of it, unless `replaces` is set. */
+bool s3_request_add_header(struct s3_request *request, const char *name, const char *value,
+                           bool replaces);
 /* Parses the method and the target ("/PATH?QUERY"), after the headers have been added. If the host
  * is BUCKET.`domain`, the whole path is the key. `domain` may be NULL. */
 bool s3_request_parse(struct s3_request *request, const char *method, const char *target,
                       const char *domain);
-/* Ends the request, and frees all that it holds. */
+
+/* Ends the request, frees all that it holds, and zeroes it. */
 void s3_request_fini(struct s3_request *request);
 
 #endif

@@ -1,0 +1,417 @@
+/* signature.c: see signature.h. The rules are those of "Authenticating Requests" in the Amazon S3
+ * API Reference.
+ *
+ * A signature covers the method, the path, all parameters, the host and every x-amz-* header. So
+ * the holder of a presigned URL cannot turn it into another operation, such as a copy. Signatures
+ * are compared in constant time. As in S3, a request can be replayed until it expires, so only
+ * HTTPS protects against an eavesdropper. */
+#include "client/s3/protocol/signature.h"
+
+#include <ctype.h>
+#include <stdio.h>
+#include <strings.h>
+#include <time.h>
+
+#include <openssl/crypto.h>
+#include <openssl/hmac.h>
+
+#include <internal/base/base.h>
+
+#include "client/ops/base/escape.h"
+#include "client/ops/base/memory.h"
+
+#define ALGORITHM  "AWS4-HMAC-SHA256"
+#define EMPTY_HASH "e3b0c44298fc1c149afbf4c8996fb92427ae41e4649b934ca495991b7852b855"
+#define ISO_TIME   "%Y%m%dT%H%M%SZ"
+
+enum { SKEW_MAX_S = 15 * 60, LIFETIME_MAX_S = 7 * 86400, DATE_LEN = 8 };
+
+/* What a request says about its signature. A member is NULL if the request omits it. */
+struct claim {
+    bool presigned;
+    const char *credential; /* NAME/DATE/REGION/s3/aws4_request */
+    const char *signed_headers, *signature, *time, *payload_hash;
+};
+
+static const char *parameter(const struct s3_request *request, const char *name)
+{
+    const struct s3_field *field = s3_parameter(request, name);
+    return field != NULL ? field->value : NULL;
+}
+
+static char *copy(struct s3_request *request, const char *text, size_t len)
+{
+    return memcpy(s3_allocate(request, len + 1), text, len);
+}
+
+static bool is_amz(const char *name)
+{
+    return strncasecmp(name, "x-amz-", strlen("x-amz-")) == 0;
+}
+
+static bool matches(const char *expected, const char *given)
+{
+    size_t len = strlen(expected);
+    return strlen(given) == len && CRYPTO_memcmp(expected, given, len) == 0;
+}
+
+static void hmac(const EVP_MD *digest, const void *key, size_t key_len, const char *text,
+                 size_t len, uint8_t *ret_mac)
+{
+    KHO_ASSERT(HMAC(digest, key, (int)key_len, (const uint8_t *)text, len, ret_mac, NULL) != NULL);
+}
+
+static bool check_lifetime(struct s3_request *request, int64_t start_s, int64_t end_s,
+                           int64_t now_s)
+{
+    if (end_s - start_s > LIFETIME_MAX_S)
+        return s3_fail_with(request, S3_ACCESS_DENIED,
+                            "A presigned URL may be valid for at most 7 days.");
+    if (start_s > now_s + SKEW_MAX_S)
+        return s3_fail_with(request, S3_ACCESS_DENIED, "The presigned URL is not valid yet.");
+    return now_s < end_s || s3_fail_with(request, S3_ACCESS_DENIED, "Request has expired");
+}
+
+/* Removes the parameters that belong to the signature, and moves those that stand for headers. */
+static bool move_parameters(struct s3_request *request)
+{
+    static const char *const dropped[] = {
+        "X-Amz-Algorithm", "X-Amz-Credential", "X-Amz-Date", "X-Amz-Expires", "X-Amz-SignedHeaders",
+        "X-Amz-Signature", "AWSAccessKeyId",   "Expires",    "Signature",     "x-id"};
+    size_t kept = 0;
+    for (size_t i = 0; i < request->parameter_count; i++) {
+        struct s3_field field = request->parameters[i];
+        /* The SDK for JavaScript presigns each upload with the checksum of an empty body. */
+        bool drops =
+            strcmp(field.name, "x-amz-checksum-crc32") == 0 && strcmp(field.value, "AAAAAA==") == 0;
+        for (size_t k = 0; k < KHO_COUNT_OF(dropped); k++)
+            drops |= strcmp(field.name, dropped[k]) == 0;
+        if (drops)
+            continue;
+        if (!is_amz(field.name) && strcmp(field.name, "content-type") != 0 &&
+            strcmp(field.name, "content-md5") != 0)
+            request->parameters[kept++] = field;
+        else if (strlen(field.value) != field.value_len)
+            return s3_fail(request, S3_INVALID_URI);
+        else if (!s3_request_add_header(request, field.name, field.value, true))
+            return false;
+    }
+    request->parameter_count = kept;
+    return true;
+}
+
+/* --- Version 4: the canonical request --------------------------------------------------------- */
+
+static void hash_text(struct s3_hasher *hasher, const char *text)
+{
+    s3_hasher_update(hasher, text, strlen(text));
+}
+
+/* Hashes a string that ends with a zero byte. Each byte is escaped as %XX, unless it is a letter, a
+ * digit or one of `plain`. */
+static void hash_escaped(struct s3_hasher *hasher, const char *text, size_t len, const char *plain)
+{
+    for (const char *end = text + len, *at = text; at < end; text = ++at) {
+        while (isalnum((uint8_t)*at) || (*at != '\0' && strchr(plain, *at) != NULL))
+            at++;
+        s3_hasher_update(hasher, text, (size_t)(at - text));
+        const char *digits = "0123456789ABCDEF";
+        const char escape[] = {'%', digits[(uint8_t)*at >> 4], digits[*at & 15]};
+        s3_hasher_update(hasher, escape, at < end ? sizeof escape : 0);
+    }
+}
+
+/* Hashes the value of a header, with each run of white space reduced to one space. */
+static void hash_value(struct s3_hasher *hasher, const char *value)
+{
+    while (*value != '\0') {
+        size_t len = strcspn(value, " \t");
+        s3_hasher_update(hasher, value, len);
+        value += len + strspn(value + len, " \t");
+        s3_hasher_update(hasher, " ", *value != '\0');
+    }
+}
+
+static struct s3_checksum hash_request(struct s3_request *request, const struct claim *claim)
+{
+    struct s3_hasher hasher;
+    const char *separator = "";
+    s3_hasher_init(&hasher, S3_SHA256);
+    hash_text(&hasher, s3_methods[request->method]);
+    hash_text(&hasher, "\n");
+    hash_escaped(&hasher, request->path, request->path_len, "-._~/");
+    hash_text(&hasher, "\n");
+    for (size_t i = 0; i < request->parameter_count; i++) {
+        const struct s3_field *field = &request->parameters[i];
+        if (strcmp(field->name, "X-Amz-Signature") == 0)
+            continue;
+        hash_text(&hasher, separator);
+        hash_escaped(&hasher, field->name, strlen(field->name), "-._~");
+        hash_text(&hasher, "=");
+        hash_escaped(&hasher, field->value, field->value_len, "-._~");
+        separator = "&";
+    }
+    hash_text(&hasher, "\n");
+    char *names = copy(request, claim->signed_headers, strlen(claim->signed_headers));
+    for (const char *name; (name = strsep(&names, ";")) != NULL;) {
+        const char *value = s3_header(request, name);
+        hash_text(&hasher, name);
+        hash_text(&hasher, ":");
+        hash_value(&hasher, value != NULL ? value : "");
+        hash_text(&hasher, "\n");
+    }
+    hash_text(&hasher, "\n");
+    hash_text(&hasher, claim->signed_headers);
+    hash_text(&hasher, "\n");
+    hash_text(&hasher, claim->payload_hash);
+    return s3_hasher_fini(&hasher);
+}
+
+/* --- Version 4: signatures -------------------------------------------------------------------- */
+
+/* Each part of the scope is signed with the result for the part before it. */
+static void derive_key(struct s3_signer *signer, const char *secret, const char *scope)
+{
+    char key[sizeof "AWS4" + S3_SECRET_MAX];
+    /* Comparing the secrets must not reveal their common prefix. */
+    if (matches(signer->secret, secret) && strcmp(signer->scope, scope) == 0)
+        return;
+    snprintf(signer->secret, sizeof signer->secret, "%s", secret);
+    snprintf(signer->scope, sizeof signer->scope, "%s", scope);
+    size_t key_len = (size_t)snprintf(key, sizeof key, "AWS4%s", secret);
+    while (*scope != '\0') {
+        size_t len = strcspn(scope, "/");
+        hmac(EVP_sha256(), key, key_len, scope, len, signer->key);
+        key_len = sizeof signer->key;
+        memcpy(key, signer->key, key_len);
+        scope += len + (scope[len] == '/');
+    }
+}
+
+/* Checks the next signature of the request. `kind` and `chain` are inserted into the signed text
+ * after the algorithm and after the scope. */
+static bool check_signature(struct s3_signer *signer, const char *kind, const char *chain,
+                            const struct s3_checksum *hash, const char *signature)
+{
+    char text[512], hex[2 * S3_SIGNATURE_SIZE + 1];
+    uint8_t mac[S3_SIGNATURE_SIZE];
+    hex_encode(hash->bytes, S3_SIGNATURE_SIZE, hex);
+    int len = snprintf(text, sizeof text, ALGORITHM "%s\n%s\n%s\n%s%s", kind, signer->time,
+                       signer->scope, chain, hex);
+    hmac(EVP_sha256(), signer->key, sizeof signer->key, text, (size_t)len, mac);
+    hex_encode(mac, sizeof mac, signer->previous);
+    return matches(signer->previous, signature);
+}
+
+bool s3_signer_check_chunk(struct s3_signer *signer, bool is_trailer,
+                           const struct s3_checksum *hash, const char *signature)
+{
+    char chain[sizeof signer->previous + sizeof EMPTY_HASH + 1];
+    snprintf(chain, sizeof chain, "%s\n%s", signer->previous, is_trailer ? "" : EMPTY_HASH "\n");
+    return signer->previous[0] != '\0' &&
+           check_signature(signer, is_trailer ? "-TRAILER" : "-PAYLOAD", chain, hash, signature);
+}
+
+static bool fail_malformed(struct s3_request *request, const struct claim *claim, const char *cause)
+{
+    return s3_fail_with(request,
+                        claim->presigned ? S3_AUTHORIZATION_QUERY_PARAMETERS_ERROR
+                                         : S3_AUTHORIZATION_HEADER_MALFORMED,
+                        "The signature is malformed: %s.", cause);
+}
+
+/* Checks that the signed headers include the host and all x-amz-* headers. Their names must be
+ * sorted, so that a short request cannot have one long value hashed many times. */
+static bool check_signed_headers(struct s3_request *request, const struct claim *claim)
+{
+    const char *names[S3_HEADERS_MAX];
+    size_t count = 0;
+    for (char *rest = copy(request, claim->signed_headers, strlen(claim->signed_headers));
+         rest != NULL; count++) {
+        const char *name = strsep(&rest, ";");
+        if (count == S3_HEADERS_MAX || (count > 0 && strcmp(names[count - 1], name) >= 0))
+            return fail_malformed(request, claim, "the signed headers must be sorted");
+        names[count] = name;
+    }
+    for (size_t i = 0; i < request->header_count; i++) {
+        const char *name = request->headers[i].name;
+        /* The hash of the payload has its own place in the canonical request. */
+        bool is_missing = strcmp(name, "host") == 0 ||
+                          (is_amz(name) && strcmp(name, "x-amz-content-sha256") != 0);
+        for (size_t k = 0; is_missing && k < count; k++)
+            is_missing = strcmp(names[k], name) != 0;
+        if (is_missing)
+            return s3_fail_with(request, S3_ACCESS_DENIED, "The header %s must be signed.", name);
+    }
+    return true;
+}
+
+/* Checks the time of the request, and stores it in the signer. */
+static bool check_time(struct s3_request *request, const struct claim *claim,
+                       struct s3_signer *signer, int64_t now_s)
+{
+    static const char *const formats[] = {ISO_TIME, "%a, %d %b %Y %T GMT", "%a, %d %b %Y %T -0000"};
+    struct tm parts = {0};
+    const char *end = NULL, *lifetime = parameter(request, "X-Amz-Expires");
+    for (size_t i = 0; claim->time != NULL && end == NULL && i < KHO_COUNT_OF(formats); i++)
+        end = strptime(claim->time, formats[i], &parts);
+    if (end == NULL || *end != '\0' ||
+        strftime(signer->time, sizeof signer->time, ISO_TIME, &parts) != sizeof signer->time - 1)
+        return s3_fail_with(request, S3_ACCESS_DENIED,
+                            "The request needs an x-amz-date such as 20260131T120000Z.");
+    int64_t time_s = timegm(&parts);
+    uint64_t lifetime_s;
+    if (!claim->presigned)
+        return llabs(time_s - now_s) <= SKEW_MAX_S || s3_fail(request, S3_REQUEST_TIME_TOO_SKEWED);
+    if (lifetime == NULL || !s3_parse_number(lifetime, &lifetime_s))
+        return s3_fail_with(request, S3_ACCESS_DENIED,
+                            "X-Amz-Expires must be a number of seconds.");
+    return check_lifetime(request, time_s, time_s + (int64_t)lifetime_s, now_s);
+}
+
+static bool scope_is_valid(const char *scope, const char *time)
+{
+    if (strlen(scope) > S3_SCOPE_MAX || strncmp(scope, time, DATE_LEN) != 0 ||
+        scope[DATE_LEN] != '/')
+        return false;
+    return strcmp(strchrnul(scope + DATE_LEN + 1, '/'), "/s3/aws4_request") == 0;
+}
+
+static bool verify_claim(struct s3_request *request, const struct claim *claim,
+                         struct s3_signer *signer, int64_t now_s)
+{
+    char secret[S3_SECRET_MAX + 1];
+    if (claim->credential == NULL || claim->signed_headers == NULL || claim->signature == NULL)
+        return fail_malformed(request, claim, "it needs Credential, SignedHeaders and Signature");
+    if (!check_time(request, claim, signer, now_s) || !check_signed_headers(request, claim))
+        return false;
+    const char *slash = strchr(claim->credential, '/');
+    if (slash == NULL || !scope_is_valid(slash + 1, signer->time))
+        return fail_malformed(request, claim,
+                              "the credential must be NAME/DATE/REGION/s3/aws4_request, with the "
+                              "date of the request");
+    if (claim->payload_hash == NULL)
+        return s3_fail_with(request, S3_INVALID_REQUEST,
+                            "The request needs the header x-amz-content-sha256.");
+    const char *name = copy(request, claim->credential, (size_t)(slash - claim->credential));
+    if (!signer->find_secret(name, secret, signer->arg))
+        return s3_fail(request, S3_INVALID_ACCESS_KEY_ID);
+    derive_key(signer, secret, slash + 1);
+    struct s3_checksum hash = hash_request(request, claim);
+    if (!check_signature(signer, "", "", &hash, claim->signature))
+        return s3_fail(request, S3_SIGNATURE_DOES_NOT_MATCH);
+    request->access_key = name;
+    return move_parameters(request);
+}
+
+/* Reads "Credential=..., SignedHeaders=..., Signature=..." and the headers that go with it. */
+static struct claim claim_from_header(struct s3_request *request, const char *fields)
+{
+    const char *time = s3_header(request, "x-amz-date");
+    struct claim claim = {.time = time != NULL ? time : s3_header(request, "date"),
+                          .payload_hash = s3_header(request, "x-amz-content-sha256")};
+    for (char *value, *rest = copy(request, fields, strlen(fields));
+         (value = strsep(&rest, ", ")) != NULL;) {
+        const char *name = strsep(&value, "=");
+        if (strcmp(name, "Credential") == 0)
+            claim.credential = value;
+        else if (strcmp(name, "SignedHeaders") == 0)
+            claim.signed_headers = value;
+        else if (strcmp(name, "Signature") == 0)
+            claim.signature = value;
+    }
+    return claim;
+}
+
+static struct claim claim_from_url(const struct s3_request *request)
+{
+    const char *payload_hash = parameter(request, "X-Amz-Content-Sha256");
+    return (struct claim){.presigned = true,
+                          .credential = parameter(request, "X-Amz-Credential"),
+                          .signed_headers = parameter(request, "X-Amz-SignedHeaders"),
+                          .signature = parameter(request, "X-Amz-Signature"),
+                          .time = parameter(request, "X-Amz-Date"),
+                          .payload_hash = payload_hash != NULL ? payload_hash : "UNSIGNED-PAYLOAD"};
+}
+
+/* --- Version 2 -------------------------------------------------------------------------------- */
+
+/* Returns the signed text, which the caller frees. Clients sign only the parameters that select a
+ * subresource or change the response. All count here, so a URL with others is refused. */
+static char *version2_text(struct s3_request *request, const char *expires, size_t *ret_len)
+{
+    const char *md5 = s3_header(request, "content-md5"), *type = s3_header(request, "content-type");
+    char *text = NULL;
+    FILE *out = abort_if_null(open_memstream(&text, ret_len));
+    fprintf(out, "%s\n%s\n%s\n%s\n", s3_methods[request->method], md5 != NULL ? md5 : "",
+            type != NULL ? type : "", expires);
+    qsort(request->headers, request->header_count, sizeof(struct s3_field), s3_field_compare);
+    for (size_t i = 0; i < request->header_count; i++)
+        if (is_amz(request->headers[i].name))
+            fprintf(out, "%s:%s\n", request->headers[i].name, request->headers[i].value);
+    if (request->is_virtual_host)
+        fprintf(out, "/%s", request->bucket);
+    fputs(request->raw_path, out);
+    for (size_t i = 0; i < request->parameter_count; i++) {
+        const struct s3_field *field = &request->parameters[i];
+        fprintf(out, "%c%s%s", i == 0 ? '?' : '&', field->name, field->value_len > 0 ? "=" : "");
+        fwrite(field->value, 1, field->value_len, out);
+    }
+    fclose(out);
+    return abort_if_null(text);
+}
+
+static bool verify_version2(struct s3_request *request, struct s3_signer *signer, int64_t now_s)
+{
+    const char *name = parameter(request, "AWSAccessKeyId");
+    const char *expires = parameter(request, "Expires"), *given = parameter(request, "Signature");
+    char secret[S3_SECRET_MAX + 1], expected[S3_CHECKSUM_TEXT_SIZE];
+    struct s3_checksum mac = {.algorithm = S3_SHA1};
+    uint64_t end_s;
+    size_t len;
+    if (given == NULL || expires == NULL || !s3_parse_number(expires, &end_s))
+        return s3_fail_with(request, S3_ACCESS_DENIED, "The URL needs Signature and Expires.");
+    /* The text does not escape parameters, so a signed one could be hidden inside another. */
+    for (size_t i = 0; i < request->parameter_count; i++) {
+        const struct s3_field *field = &request->parameters[i];
+        if (strpbrk(field->name, "&=") != NULL ||
+            (!is_amz(field->name) && strchr(field->value, '&') != NULL))
+            return s3_fail_with(request, S3_INVALID_ARGUMENT,
+                                "The parameter '%s' needs a signature of Version 4.", field->name);
+    }
+    if (!check_lifetime(request, now_s + SKEW_MAX_S, (int64_t)end_s, now_s) ||
+        !move_parameters(request))
+        return false;
+    if (!signer->find_secret(name, secret, signer->arg))
+        return s3_fail(request, S3_INVALID_ACCESS_KEY_ID);
+    char *text = version2_text(request, expires, &len);
+    hmac(EVP_sha1(), secret, strlen(secret), text, len, mac.bytes);
+    free(text);
+    if (!matches(s3_checksum_format(&mac, expected), given))
+        return s3_fail(request, S3_SIGNATURE_DOES_NOT_MATCH);
+    request->access_key = name;
+    return true;
+}
+
+bool s3_authenticate(struct s3_request *request, struct s3_signer *signer, int64_t now_s)
+{
+    const char *header = s3_header(request, "authorization");
+    const char *algorithm = parameter(request, "X-Amz-Algorithm");
+    bool is_version2 = parameter(request, "AWSAccessKeyId") != NULL;
+    struct claim claim;
+    signer->previous[0] = '\0';
+    if ((header != NULL) + (algorithm != NULL) + is_version2 > 1)
+        return s3_fail_with(request, S3_INVALID_ARGUMENT, "The request has several signatures.");
+    if (is_version2)
+        return verify_version2(request, signer, now_s);
+    if (header == NULL && algorithm == NULL)
+        return s3_fail_with(request, S3_ACCESS_DENIED, "The request is not signed.");
+    if (header != NULL && strncmp(header, ALGORITHM " ", strlen(ALGORITHM " ")) == 0)
+        claim = claim_from_header(request, header + strlen(ALGORITHM " "));
+    else if (algorithm != NULL && strcmp(algorithm, ALGORITHM) == 0)
+        claim = claim_from_url(request);
+    else
+        return s3_fail_with(request, S3_INVALID_REQUEST,
+                            "The kind of signature is not supported; use " ALGORITHM ".");
+    return verify_claim(request, &claim, signer, now_s);
+}

@@ -1,0 +1,35 @@
+/* signature.h: authenticates requests. It implements AWS Signature Version 4 in the header
+ * Authorization, in presigned URLs and in the chunks of a body, for any region. It also accepts
+ * presigned URLs of Version 2, because boto3 and s3cmd create those by default. */
+#ifndef KHO_CLIENT_S3_PROTOCOL_SIGNATURE_H
+#define KHO_CLIENT_S3_PROTOCOL_SIGNATURE_H
+
+#include "client/s3/protocol/request.h"
+
+enum { S3_SECRET_MAX = 128, S3_SCOPE_MAX = 100, S3_SIGNATURE_SIZE = 32 };
+
+/* Copies the secret of an access key to `ret_secret`. Returns false if there is no such key. */
+typedef bool (*s3_secret_cb)(const char *name, char ret_secret[S3_SECRET_MAX + 1], void *arg);
+
+/* Each connection has one signer. Set the first two members, and zero the rest. */
+struct s3_signer {
+    s3_secret_cb find_secret;
+    void *arg;
+    /* The signing key, and what it was derived from. The next request usually has the same. */
+    char secret[S3_SECRET_MAX + 1], scope[S3_SCOPE_MAX + 1];
+    uint8_t key[S3_SIGNATURE_SIZE];
+    char time[sizeof "20260131T120000Z"];     /* of the request */
+    char previous[2 * S3_SIGNATURE_SIZE + 1]; /* the request's latest signature, or empty */
+};
+
+/* Checks the signature of a parsed request, and its time against `now_s` (seconds since 1970). It
+ * then sets request->access_key, and moves the x-amz-* parameters to the headers. The body is not
+ * verified yet. Returns false after s3_fail(). */
+bool s3_authenticate(struct s3_request *request, struct s3_signer *signer, int64_t now_s);
+
+/* Returns true if `signature` is that of the request's next chunk, or of its trailer. `hash` is the
+ * SHA-256 of the chunk's data, or of the trailer's lines. */
+bool s3_signer_check_chunk(struct s3_signer *signer, bool is_trailer,
+                           const struct s3_checksum *hash, const char *signature);
+
+#endif
