@@ -82,16 +82,6 @@ static void apply_options(struct monitor *monitor)
     }
 }
 
-static void reload_https(struct https *https)
-{
-    struct ops_error error;
-    int rc = https != NULL ? https_reload(https, &error) : 0;
-    if (rc < 0)
-        logger_event(LEVEL_ERROR, "https_reload_failed", rc, NULL, "%s", error.message);
-    else if (rc > 0)
-        logger_event(LEVEL_INFO, "https_reloaded", 0, NULL, "HTTPS certificate reloaded");
-}
-
 static void refresh(struct monitor *monitor)
 {
     uint64_t begun_ms = clock_ms();
@@ -115,14 +105,14 @@ static void refresh(struct monitor *monitor)
 
 static void serve(struct job *job, struct monitor *monitor)
 {
-    const char *url = monitor->http.url;
+    const char *url = monitor->http.listener.url;
     job_ready(job);
     job_report(job, LEVEL_INFO, "serving", 0, json_pack("{s:s}", "url", url), "serving on %s", url);
     job->connections[0] = &monitor->connection;
     monitor->events = abort_if_null(json_array());
     for (;;) {
         unsigned reloads = job->reloads;
-        reload_https(monitor->http.https);
+        https_reload(monitor->http.listener.https);
         refresh(monitor);
         uint64_t spent_ms = clock_ms() - monitor->snapshot_ms;
         if (!job_sleep(job, monitor->interval_ms - kho_min(spent_ms, monitor->interval_ms)))
@@ -145,22 +135,15 @@ static unsigned respond(const char *path, FILE *out, const char **ret_type, void
 static int run(struct job *job, struct ops_error *error)
 {
     struct monitor *monitor = job->state;
-    const struct args *args = &job->started;
-    const struct http_options options = {
-        .listen = args_flag(args, "listen") ? args_text(args, "listen") : LISTEN_DEFAULT,
-        .default_port = DEFAULT_PORT,
-        .https_cert = args_text(args, "https-cert"),
-        .https_key = args_text(args, "https-key"),
-        .insecure = args_flag(args, "insecure"),
-    };
     if (job_target(job, &monitor->target, error) != 0)
         return error->status;
     site_init(&monitor->site, clock_ms());
     apply_options(monitor);
-    int rc = http_start(&monitor->http, &options, respond, &monitor->site, error);
+    int rc = http_start(&monitor->http, &job->started, LISTEN_DEFAULT, DEFAULT_PORT, respond,
+                        &monitor->site, error);
     if (rc == 0) {
         serve(job, monitor);
-        http_stop(&monitor->http);
+        listener_close(&monitor->http.listener);
     }
     site_fini(&monitor->site);
     target_fini(&monitor->target);
@@ -168,11 +151,7 @@ static int run(struct job *job, struct ops_error *error)
 }
 
 const struct option_spec monitor_options[] = {
-    {"listen", "HOST:PORT", "Address of the HTTP server (default: " LISTEN_DEFAULT ")."},
-    {"https-cert", "FILE", "Serve HTTPS with this PEM certificate, followed by its intermediates."},
-    {"https-key", "FILE",
-     "The private key of --https-cert. Both files are reloaded if they change."},
-    {"insecure", NULL, "Allow plain HTTP at a --listen address that other machines can reach."},
+    LISTENER_OPTIONS(LISTEN_DEFAULT),
     {"interval", "TIME", "Time between checks of the cluster (default: 5s)."},
     {"no-probe", NULL, "Write nothing to the cluster, not even the probe's records."},
     JOB_OPTIONS,
