@@ -1,15 +1,12 @@
-/* main.c: the `kho-agent` program. It runs one long-lived job (common/job.h), or prints help. If
- * the job fails, the last lines of its log give the cause, and the exit code is the one that `kho`
- * has for that failure. */
+/* main.c: the `kho-agent` program. It runs one long-lived job (common/job.h), or prints help. */
 #include <string.h>
 
 #include <internal/base/base.h>
-#include <internal/base/std_fds.h>
 #include <internal/program/help.h>
 
 #include "client/agent/audit/audit_job.h"
 #include "client/agent/backup/backup_job.h"
-#include "client/agent/common/exit_code.h"
+#include "client/agent/common/job_program.h"
 #include "client/agent/common/kho_conf.h"
 #include "client/agent/mirror/mirror_job.h"
 #include "client/agent/monitor/monitor.h"
@@ -40,72 +37,18 @@ static void print_overview(void)
 
 /* Returns the job for a word such as "mirror" or "mirror-notes", or NULL after printing an error.
  */
-static const struct job_type *find_job(const struct args *args, const char *word)
+static const struct command *find_job(const struct args *args, const char *word)
 {
     const char *name = strndupa(word, strcspn(word, "-"));
     for (size_t i = 0; i < KHO_COUNT_OF(jobs); i++)
         if (strcmp(jobs[i]->command.words, name) == 0)
-            return jobs[i];
+            return &jobs[i]->command;
     args_fail(args, "unknown job '%s'; 'kho-agent help' lists the jobs", word);
     return NULL;
 }
 
-static int print_help(const struct args *args, const char *topic)
-{
-    const struct job_type *job;
-    if (topic == NULL || strcmp(topic, "commands") == 0)
-        print_overview();
-    else if (strcmp(topic, "options") == 0)
-        help_print_options("Global options", args_globals);
-    else if ((job = find_job(args, topic)) != NULL)
-        help_print_command(&program, &job->command);
-    else
-        return EXIT_USAGE;
-    return EXIT_OK;
-}
-
-static int run_job(const struct job_type *job, const struct args *args)
-{
-    struct ops_error error;
-    int rc = job_run(job, args, NULL, &error);
-    if (rc == 0)
-        return EXIT_OK;
-    logger_event(LEVEL_ERROR, "failed", rc, NULL, "%s", error.message);
-    for (char *rest = error.details; rest != NULL && *rest != '\0';)
-        logger_event(LEVEL_ERROR, "failure_detail", rc, NULL, "%s", strsep(&rest, "\n"));
-    return exit_code_for_status(rc);
-}
-
-static int dispatch(struct args *args, int argc, char **argv)
-{
-    int at = 1;
-    if (argc > 1 && (strcmp(argv[1], "version") == 0 || strcmp(argv[1], "--version") == 0)) {
-        printf("kho-agent %s\n", kho_version_string());
-        return EXIT_OK;
-    }
-    while (at < argc && argv[at][0] == '-')
-        if (!args_parse_option(args, argc, argv, &at))
-            return EXIT_USAGE;
-    if (at == argc) {
-        print_overview();
-        return args_flag(args, "help") ? EXIT_OK : EXIT_USAGE;
-    }
-    if (strcmp(argv[at], "help") == 0)
-        return print_help(args, argv[at + 1]);
-    const struct job_type *job = find_job(args, argv[at]);
-    if (job == NULL)
-        return EXIT_USAGE;
-    args->command = &job->command;
-    if (!args_parse_argv(args, argc, argv, at + 1))
-        return EXIT_USAGE;
-    return args_flag(args, "help") ? print_help(args, argv[at]) : run_job(job, args);
-}
-
 int main(int argc, char **argv)
 {
-    struct args args = {.program = &program};
-    kho_std_fds_open();
-    int code = dispatch(&args, argc, argv);
-    args_fini(&args);
-    return fflush(stdout) != 0 && code == EXIT_OK ? EXIT_OTHER : code;
+    const struct job_program agent = {&program, print_overview, find_job};
+    return job_program_main(&agent, argc, argv);
 }

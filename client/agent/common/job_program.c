@@ -1,0 +1,70 @@
+/* job_program.c: see job_program.h. */
+#include "client/agent/common/job_program.h"
+
+#include <internal/base/base.h>
+#include <internal/base/std_fds.h>
+#include <internal/program/help.h>
+
+#include "client/agent/common/exit_code.h"
+#include "client/agent/common/job.h"
+
+static int print_help(const struct job_program *jobs, const struct args *args, const char *topic)
+{
+    const struct command *command;
+    if (topic == NULL || strcmp(topic, "commands") == 0)
+        jobs->print_overview();
+    else if (strcmp(topic, "options") == 0)
+        help_print_options("Global options", jobs->program->globals);
+    else if ((command = jobs->find_command(args, topic)) != NULL)
+        help_print_command(jobs->program, command);
+    else
+        return EXIT_USAGE;
+    return EXIT_OK;
+}
+
+static int run_job(const struct job_type *job, const struct args *args)
+{
+    struct ops_error error;
+    int rc = job_run(job, args, NULL, &error);
+    if (rc == 0)
+        return EXIT_OK;
+    logger_event(LEVEL_ERROR, "failed", rc, NULL, "%s", error.message);
+    for (char *rest = error.details; rest != NULL && *rest != '\0';)
+        logger_event(LEVEL_ERROR, "failure_detail", rc, NULL, "%s", strsep(&rest, "\n"));
+    return exit_code_for_status(rc);
+}
+
+static int dispatch(const struct job_program *jobs, struct args *args, int argc, char **argv)
+{
+    int at = 1;
+    if (argc > 1 && (strcmp(argv[1], "version") == 0 || strcmp(argv[1], "--version") == 0)) {
+        printf("%s %s\n", jobs->program->name, kho_version_string());
+        return EXIT_OK;
+    }
+    while (at < argc && argv[at][0] == '-')
+        if (!args_parse_option(args, argc, argv, &at))
+            return EXIT_USAGE;
+    if (at == argc) {
+        jobs->print_overview();
+        return args_flag(args, "help") ? EXIT_OK : EXIT_USAGE;
+    }
+    if (strcmp(argv[at], "help") == 0)
+        return print_help(jobs, args, argv[at + 1]);
+    args->command = jobs->find_command(args, argv[at]);
+    if (args->command == NULL || !args_parse_argv(args, argc, argv, at + 1))
+        return EXIT_USAGE;
+    if (args_flag(args, "help"))
+        return print_help(jobs, args, argv[at]);
+    if (args->command->run != NULL)
+        return args->command->run(args);
+    return run_job(KHO_CONTAINER_OF(args->command, struct job_type, command), args);
+}
+
+int job_program_main(const struct job_program *jobs, int argc, char **argv)
+{
+    struct args args = {.program = jobs->program};
+    kho_std_fds_open();
+    int code = dispatch(jobs, &args, argc, argv);
+    args_fini(&args);
+    return fflush(stdout) != 0 && code == EXIT_OK ? EXIT_OTHER : code;
+}
