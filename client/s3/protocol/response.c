@@ -9,7 +9,7 @@
 
 #include "client/s3/protocol/budget.h"
 
-enum { MESSAGE_SIZE = 1024 };
+enum { MESSAGE_SIZE = 1024, SMALL_DOCUMENT_BYTES = 16 << 10 };
 
 static bool fail(struct s3_request *request, enum s3_error error, const char *message)
 {
@@ -91,8 +91,9 @@ bool s3_respond_stream(struct s3_request *request, unsigned status, uint64_t len
 bool s3_respond_xml(struct s3_request *request, struct xml *xml)
 {
     xml_end(xml);
-    /* The document exists already, so waiting for room would only hold its memory for longer. */
-    if (!s3_reserve_within(request, xml->len, 0)) {
+    /* The document exists already, so waiting for room would only hold its memory for longer. A
+     * small one is free, so that a write that has succeeded is not reported as a failure. */
+    if (xml->len > SMALL_DOCUMENT_BYTES && !s3_reserve_within(request, xml->len, 0)) {
         free(xml->text);
         return false;
     }

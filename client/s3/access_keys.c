@@ -1,0 +1,186 @@
+/* access_keys.c: see access_keys.h. */
+#include "client/s3/access_keys.h"
+
+#include <ctype.h>
+#include <errno.h>
+#include <fcntl.h>
+#include <sys/file.h>
+#include <unistd.h>
+
+#include <openssl/rand.h>
+
+#include <internal/base/base.h>
+#include <internal/program/logger.h>
+
+#include "client/ops/base/escape.h"
+#include "client/ops/base/memory.h"
+#include "client/ops/base/text.h"
+
+#define NAME_RULE "1 to 64 of A-Z, a-z, 0-9, '.', '_', '@' and '-'"
+#define SPACE     " \t\r\n"
+
+enum { RANDOM_BYTES = 20 };
+
+static bool name_is_valid(const char *name)
+{
+    size_t len = 0;
+    while (isalnum((uint8_t)name[len]) || (name[len] != '\0' && strchr("._@-", name[len]) != NULL))
+        len++;
+    return len > 0 && len <= ACCESS_KEY_NAME_MAX && name[len] == '\0';
+}
+
+/* Compares names. A struct access_key starts with its name. */
+static int compare(const void *a, const void *b)
+{
+    return strcmp(a, b);
+}
+
+static const struct access_key *find(const struct access_keys *keys, const char *name)
+{
+    return keys->count > 0 ? bsearch(name, keys->keys, keys->count, sizeof *keys->keys, compare)
+                           : NULL;
+}
+
+/* Appends the key of a line, if it has one. Returns NULL, or what is wrong with the line. */
+static const char *parse_line(char *line, struct access_keys *keys)
+{
+    char *rest;
+    const char *name = strtok_r(line, SPACE, &rest);
+    if (name == NULL || name[0] == '#')
+        return NULL;
+    const char *secret = strtok_r(NULL, SPACE, &rest);
+    if (secret == NULL || strtok_r(NULL, SPACE, &rest) != NULL)
+        return "a line must have a name and a secret";
+    if (!name_is_valid(name))
+        return "the name must have " NAME_RULE;
+    if (strlen(secret) < ACCESS_KEY_SECRET_MIN || strlen(secret) > S3_SECRET_MAX)
+        return "the secret must have 16 to 128 characters";
+    for (size_t i = 0; i < keys->count; i++)
+        if (strcmp(keys->keys[i].name, name) == 0)
+            return "an earlier line has the same name";
+    struct access_key *key = ARRAY_PUSH(keys->keys, keys->count);
+    memcpy(key->name, name, strlen(name));
+    memcpy(key->secret, secret, strlen(secret));
+    return NULL;
+}
+
+/* Fills in the keys and their count, which start empty. The caller frees them, also on failure. */
+static int read_keys(FILE *file, const char *path, struct access_keys *keys,
+                     struct ops_error *error)
+{
+    struct stat status;
+    if (fstat(fileno(file), &status) == 0 && (status.st_mode & (S_IRWXO | S_IWGRP)) != 0)
+        return ops_fail(
+            error, OPS_EUSAGE,
+            "%s: the access keys are open to other users (mode %03o); run 'chmod 600 %s'", path,
+            status.st_mode & 0777, path);
+    char *line = NULL;
+    const char *problem = NULL;
+    size_t size, number = 0;
+    for (; problem == NULL && getline(&line, &size, file) >= 0; number++)
+        problem = parse_line(line, keys);
+    int rc = ferror(file) ? ops_fail(error, OPS_EUSAGE, "%s: %s", path, strerror(errno)) : 0;
+    free(line);
+    if (keys->count > 0)
+        qsort(keys->keys, keys->count, sizeof *keys->keys, compare);
+    return problem != NULL ? ops_fail(error, OPS_EUSAGE, "%s, line %zu: %s", path, number, problem)
+                           : rc;
+}
+
+static int load(struct access_keys *keys, struct ops_error *error)
+{
+    struct access_keys fresh = {.keys = NULL};
+    FILE *file = fopen(keys->path, "re");
+    if (file == NULL)
+        return ops_fail(error, OPS_EUSAGE, "%s: %s%s", keys->path, strerror(errno),
+                        errno == ENOENT ? "; 'kho-s3 add-key FILE NAME' creates the file" : "");
+    int rc = read_keys(file, keys->path, &fresh, error);
+    fclose(file);
+    if (rc != 0) {
+        free(fresh.keys);
+        return rc;
+    }
+    pthread_mutex_lock(&keys->lock);
+    free(keys->keys);
+    keys->keys = fresh.keys;
+    keys->count = fresh.count;
+    pthread_mutex_unlock(&keys->lock);
+    return 0;
+}
+
+int access_keys_init(struct access_keys *keys, const char *path, struct ops_error *error)
+{
+    *keys = (struct access_keys){.path = path, .lock = PTHREAD_MUTEX_INITIALIZER};
+    file_stamp_update(&keys->stamp, path);
+    return load(keys, error);
+}
+
+void access_keys_fini(struct access_keys *keys)
+{
+    free(keys->keys);
+}
+
+void access_keys_reload(struct access_keys *keys, bool always)
+{
+    struct ops_error error;
+    if (!file_stamp_update(&keys->stamp, keys->path) && !always)
+        return;
+    if (load(keys, &error) == 0)
+        logger_event(LEVEL_INFO, "access_keys_reloaded", 0, NULL, "%zu access key%s reloaded",
+                     keys->count, plural(keys->count));
+    else
+        logger_event(LEVEL_ERROR, "access_keys_reload_failed", error.status, NULL,
+                     "the old access keys stay in use: %s", error.message);
+}
+
+bool access_keys_find(const char *name, char ret_secret[S3_SECRET_MAX + 1], void *arg)
+{
+    struct access_keys *keys = arg;
+    pthread_mutex_lock(&keys->lock);
+    const struct access_key *key = find(keys, name);
+    if (key != NULL)
+        memcpy(ret_secret, key->secret, sizeof key->secret);
+    pthread_mutex_unlock(&keys->lock);
+    return key != NULL;
+}
+
+/* Appends a line in one write. A failure leaves no part of it, which could be a shorter secret. */
+static int append(int fd, const struct access_key *key)
+{
+    char last = '\n';
+    off_t size = lseek(fd, 0, SEEK_END);
+    if (size > 0 && pread(fd, &last, 1, size - 1) < 0)
+        return -errno;
+    if (dprintf(fd, "%s%s %s\n", last == '\n' ? "" : "\n", key->name, key->secret) > 0 &&
+        fsync(fd) == 0)
+        return 0;
+    int rc = -errno;
+    return ftruncate(fd, size) == 0 ? rc : -errno;
+}
+
+int access_keys_add(const char *path, const char *name, struct access_key *ret_key,
+                    struct ops_error *error)
+{
+    struct access_keys existing = {.keys = NULL};
+    uint8_t random[RANDOM_BYTES];
+    if (!name_is_valid(name))
+        return ops_fail(error, OPS_EUSAGE, "invalid name '%s': use " NAME_RULE, name);
+    KHO_ASSERT(RAND_priv_bytes(random, sizeof random) == 1);
+    snprintf(ret_key->name, sizeof ret_key->name, "%s", name);
+    hex_encode(random, sizeof random, ret_key->secret);
+    int fd = open(path, O_RDWR | O_CREAT | O_APPEND | O_CLOEXEC, 0600);
+    if (fd < 0)
+        return ops_fail(error, -errno, "%s: %s", path, strerror(errno));
+    FILE *file = abort_if_null(fdopen(fd, "r"));
+    flock(fd, LOCK_EX); /* Two commands must not add the same name. */
+    int rc = read_keys(file, path, &existing, error);
+    if (rc == 0 && find(&existing, name) != NULL)
+        rc = ops_fail(error, OPS_EUSAGE,
+                      "%s has a key '%s' already; choose another name, or delete its line first",
+                      path, name);
+    if (rc == 0 && (rc = append(fd, ret_key)) != 0)
+        ops_fail(error, rc, "%s: %s", path, strerror(-rc));
+    fclose(file);
+    access_keys_fini(&existing);
+    return rc;
+}

@@ -1,0 +1,202 @@
+/* gateway.c: see gateway.h. The main thread checks the options, connects to the cluster and starts
+ * the server. Once per second, it then reloads changed files, evicts slow clients and logs the
+ * events of the client library.
+ *
+ * Failure: until a seed returns the map, the gateway retries, and connections wait in the socket's
+ * backlog. After that, the client reconnects by itself, and requests fail while it cannot. The
+ * gateway has no durable state, so it may be killed at any time. */
+#include "client/s3/gateway.h"
+
+#include <malloc.h>
+
+#include <internal/base/clock.h>
+
+#include "client/s3/server.h"
+
+#define LISTEN_DEFAULT "127.0.0.1:7790"
+/* The client's limits on writes in flight and on those that it retains for a lagging replica. */
+#define CLIENT_BYTES_MAX "32M"
+
+enum {
+    DEFAULT_PORT = 7790,
+    TICK_MS = 1000,
+    RECONNECT_DELAY_MS = 2000,
+    PROBE_INTERVAL_MS = 3000,
+    PROBE_DEADLINE_MS = 2000,
+    MALLOC_ARENAS_MAX = 2,
+    MALLOC_MMAP_BYTES_MIN = 2 << 20,
+    MALLOC_TRIM_BYTES_MIN = 16 << 20
+};
+
+struct gateway {
+    struct s3_server server;
+    struct kho_blocking *client;
+};
+
+static bool configure(struct job *job, const struct args *args)
+{
+    (void)job;
+    return args_flag(args, "access-keys") ||
+           args_fail(args, "--access-keys FILE is required; 'kho-s3 add-key FILE NAME' creates it");
+}
+
+/* By default, glibc keeps the freed memory of up to eight arenas per core, and learns to keep even
+ * the largest buffers. With these settings, it reuses an object's chunks and returns larger ones.
+ */
+static void tune_allocator(void)
+{
+    mallopt(M_ARENA_MAX, MALLOC_ARENAS_MAX);
+    mallopt(M_MMAP_THRESHOLD, MALLOC_MMAP_BYTES_MIN);
+    mallopt(M_TRIM_THRESHOLD, MALLOC_TRIM_BYTES_MIN);
+}
+
+/* Returns 0 once a node has returned the map, KHO_ECANCELED if the job must stop, or an error in
+ * the options. Each attempt reads the certificate again. */
+static int connect_client(struct job *job, const struct target *target,
+                          struct kho_blocking **ret_client, struct ops_error *error)
+{
+    struct kho_options *options;
+    int rc;
+    while ((rc = target_options(target, &options, error)) == 0) {
+        kho_options_set(options, "inflight_bytes_max", CLIENT_BYTES_MAX);
+        kho_options_set(options, "retained_bytes_max", CLIENT_BYTES_MAX);
+        rc = kho_blocking_open(options, ret_client);
+        kho_options_destroy(options);
+        if (rc == 0)
+            break;
+        job_report(job, LEVEL_WARNING, "no_cluster", rc, NULL,
+                   "cannot get the cluster map from %s: %s; retrying", target->seeds,
+                   *kho_blocking_detail() != '\0' ? kho_blocking_detail() : kho_strerror(rc));
+        if (!job_sleep(job, RECONNECT_DELAY_MS))
+            return KHO_ECANCELED;
+    }
+    return rc;
+}
+
+static void log_client_events(struct kho_blocking *client)
+{
+    struct kho_event event;
+    while (kho_blocking_event(client, 0, &event) == 0)
+        logger_event(event.level == KHO_EVENT_ERROR     ? LEVEL_ERROR
+                     : event.level == KHO_EVENT_WARNING ? LEVEL_WARNING
+                                                        : LEVEL_INFO,
+                     event.code, event.error, NULL, "%s", event.message);
+}
+
+/* Asks the nodes for the newest map. The health check reports the result, so that its callers, who
+ * need no access key, cause no work for the cluster. */
+static void probe(struct job *job, struct gateway *gateway)
+{
+    int rc = kho_blocking_collections(gateway->client, PROBE_DEADLINE_MS, NULL);
+    if (rc != 0)
+        job_report(job, LEVEL_WARNING, "no_cluster", rc, NULL, "cannot reach the cluster: %s",
+                   kho_strerror(rc));
+    else if (!gateway->server.is_healthy)
+        job_report(job, LEVEL_INFO, "connected", 0, NULL, "the cluster responds again");
+    gateway->server.is_healthy = rc == 0;
+}
+
+static void serve(struct job *job, struct gateway *gateway)
+{
+    struct s3_server *server = &gateway->server;
+    const char *url = server->listener.url;
+    uint64_t probed_ms = clock_ms();
+    job_ready(job);
+    job_report(job, LEVEL_INFO, "serving", 0, json_pack("{s:s}", "url", url), "serving on %s", url);
+    for (unsigned reloads = job->reloads; job_sleep(job, TICK_MS); reloads = job->reloads) {
+        access_keys_reload(&server->access_keys, job->reloads != reloads);
+        https_reload(server->listener.https);
+        s3_server_tick(server);
+        log_client_events(gateway->client);
+        if (clock_ms() - probed_ms >= PROBE_INTERVAL_MS) {
+            probe(job, gateway);
+            probed_ms = clock_ms();
+        }
+    }
+    s3_server_drain(server);
+}
+
+/* Connects and serves. The caller releases whatever this has created. */
+static int start(struct job *job, const struct target *target, struct ops_error *error)
+{
+    struct gateway *gateway = job->state;
+    struct s3_server *server = &gateway->server;
+    const struct args *args = &job->started;
+    int rc = connect_client(job, target, &gateway->client, error);
+    if (rc != 0)
+        return rc == KHO_ECANCELED ? 0 : rc;
+    const struct api_options options = {
+        .client = gateway->client,
+        .target = target,
+        .table_dir = args_flag(args, "table-dir") ? args_text(args, "table-dir")
+                                                  : args_environment("RUNTIME_DIRECTORY"),
+    };
+    server->domain = args_flag(args, "domain") ? args_text(args, "domain") : "localhost";
+    server->is_healthy = true;
+    rc = api_create(&options, &server->api, error);
+    if (rc == 0)
+        rc = s3_server_start(server, error);
+    if (rc == 0)
+        serve(job, gateway);
+    return rc;
+}
+
+static int run(struct job *job, struct ops_error *error)
+{
+    struct gateway *gateway = job->state;
+    struct s3_server *server = &gateway->server;
+    const struct args *args = &job->started;
+    struct target target;
+    tune_allocator();
+    if (job_target(job, &target, error) != 0)
+        return error->status;
+    int rc = access_keys_init(&server->access_keys, args_text(args, "access-keys"), error);
+    if (rc == 0)
+        rc = listener_open(&server->listener, args, LISTEN_DEFAULT, DEFAULT_PORT, error);
+    if (rc == 0) {
+        rc = start(job, &target, error);
+        listener_close(&server->listener);
+    }
+    if (server->api != NULL)
+        api_destroy(server->api);
+    kho_blocking_close(gateway->client);
+    access_keys_fini(&server->access_keys);
+    target_fini(&target);
+    if (rc == 0)
+        logger_event(LEVEL_INFO, "stopped", 0, NULL, "stopped");
+    return rc;
+}
+
+static const struct option_spec gateway_options[] = {
+    {"access-keys", "FILE", "The file of access keys (required). It is reloaded if it changes."},
+    LISTENER_OPTIONS(LISTEN_DEFAULT),
+    {"domain", "NAME", "Accept BUCKET.NAME as the host of a bucket (default: localhost)."},
+    {"table-dir", "DIR",
+     "Directory of the key tables for listings, which contain keys unencrypted (default: in "
+     "memory)."},
+    JOB_OPTIONS,
+    {NULL, NULL, NULL},
+};
+
+const struct job_type gateway_job = {
+    .command = {.words = "serve",
+                .arguments = "",
+                .summary = "Serve the collections of a cluster as S3 buckets.",
+                .details =
+                    "The gateway runs until SIGTERM. It is one service: every caller with an "
+                    "access key gets the rights of --certs. The audit log records the name of the "
+                    "access key as the actor. Clients may use any region.\n\n"
+                    "Two paths need no access key:\n\n"
+                    "/-/health\tThe status 200, or 503 if the gateway reaches no node.\n"
+                    "/-/metrics\tMetrics for Prometheus.\n\n"
+                    "The gateway serves 1,024 requests at once, and responds with 503 SlowDown if "
+                    "it is overloaded. It closes a connection that sends no signed request within "
+                    "10 seconds, is idle for a minute, or transfers less than 1 KB per second. "
+                    "During an overload, it also ends transfers below 64 KB per second.",
+                .examples = "kho-s3 serve --access-keys keys --certs pki/service/tax\n"
+                            "kho-s3 serve --config /etc/kho/kho-s3.conf",
+                .options = gateway_options},
+    .state_size = sizeof(struct gateway),
+    .configure = configure,
+    .run = run,
+};
