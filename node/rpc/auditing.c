@@ -11,8 +11,6 @@
 
 #include <stdio.h>
 
-#include <internal/proto/object_key.h>
-
 /* A principal is refused once its use of the log exceeds this multiple of the remaining space. */
 enum { SHARE_FACTOR = 8 };
 

@@ -18,8 +18,17 @@ type Receipt struct {
 //
 // After an error, records may have been deleted without a receipt, so repeat the call. The message
 // of [ErrHeld] names the legal hold's case.
+//
+// In a collection of objects, a key stands for the object with all of its uploads. After
+// [ErrTooManyKeys], use [Client.ErasePart].
 func (c *Client) Erase(ctx context.Context, collection string, keys [][]byte) (Receipt, error) {
-	return c.receipt(ctx, &call{op: opErase, collection: collection, items: keyItems(keys)})
+	return c.ErasePart(ctx, collection, keys, 0, 1)
+}
+
+// ErasePart works like [Client.Erase], with the parts of [Client.EraseGroupsPart].
+func (c *Client) ErasePart(ctx context.Context, collection string, keys [][]byte, part, parts uint16) (Receipt, error) {
+	return c.receipt(ctx, &call{op: opErase, collection: collection, items: keyItems(keys),
+		part: part, parts: parts})
 }
 
 // EraseGroups works like [Client.Erase] for 1 to 256 groups, such as "42" for "42/name". The

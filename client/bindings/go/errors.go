@@ -58,7 +58,7 @@ const (
 	ErrQuota       Code = C.ABI_EQUOTA         // The collection's quota is used up.
 	ErrAudit       Code = C.ABI_EAUDIT         // Too many nodes cannot write their audit logs.
 	ErrHeld        Code = C.ABI_EHELD          // A legal hold preserves the records.
-	ErrTooManyKeys Code = -Code(syscall.E2BIG) // The groups must be erased in parts.
+	ErrTooManyKeys Code = -Code(syscall.E2BIG) // The keys must be erased in parts.
 )
 
 // Error returns the general description of the code.

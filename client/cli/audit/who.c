@@ -38,11 +38,12 @@ static json_t *details_json(const struct search *search, const struct access *ac
     for (enum verb verb = 0; verb < VERBS; verb++)
         if ((access->verbs >> verb & 1) != 0)
             json_array_append_new(actions, json_string(verb_code(verb)));
-    return json_pack("{s:O, s:o, s:s, s:I, s:I, s:b, s:b}", "action", json_array_get(actions, 0),
-                     "actions", actions, "collection", collection_name(search, access),
-                     "collection_id", (json_int_t)access->collection, "records",
-                     (json_int_t)access->records, "uncertain", access->uncertain, "claims_rewrite",
-                     access->claims_rewrite);
+    return json_pack("{s:O, s:o, s:s, s:I, s:I, s:b, s:b, s:b}", "action",
+                     json_array_get(actions, 0), "actions", actions, "collection",
+                     collection_name(search, access), "collection_id",
+                     (json_int_t)access->collection, "records", (json_int_t)access->records,
+                     "uncertain", access->uncertain, "claims_rewrite", access->claims_rewrite,
+                     "upload_only", access->upload != 0);
 }
 
 static json_t *access_json(const struct search *search, const struct access *access)

@@ -73,6 +73,9 @@ char *access_describe(const struct access *access, enum language language, const
     if (access->claims_rewrite)
         fprintf(out, "%s%s", remark(&remarks),
                 english ? "claimed to change nothing" : "tự khai là không thay đổi dữ liệu");
+    if (access->upload != 0)
+        fprintf(out, "%s%s", remark(&remarks),
+                english ? "only an upload's records" : "chỉ dữ liệu của một lần tải lên");
     if (lasted)
         fprintf(out, "%s%s %s", remark(&remarks), english ? "until" : "đến", until);
     if (access->uncertain)

@@ -1,6 +1,8 @@
 /* restore_print.c: see restore_print.h. */
 #include "client/cli/backup/restore_print.h"
 
+#include <inttypes.h>
+
 #include "client/cli/output/print.h"
 #include "client/cli/security/plan_print.h"
 
@@ -69,8 +71,8 @@ static void print_key(FILE *out, const struct restored_key *key)
     fprintf(out, "%-9s %s: %s", key_wordings[key->action].name,
             key_escape(key->saved.key, key->saved.key_len, &name), key_wordings[key->action].text);
     if (key->action == KEY_OVERWRITE)
-        fprintf(out, "%zu bytes from %s replace %zu bytes from %s", key->saved.value_len,
-                version_time(key->saved.version, &saved), key->live_len,
+        fprintf(out, "%" PRIu64 " bytes from %s replace %" PRIu64 " bytes from %s", key->saved_size,
+                version_time(key->saved.version, &saved), key->live_size,
                 version_time(key->live_version, &live));
     fputc('\n', out);
 }

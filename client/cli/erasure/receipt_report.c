@@ -115,7 +115,8 @@ static void print_subject(const struct kho_receipt *receipt)
     printf("  erases:   %s key%s", human_count(receipt->key_count, &count),
            plural(receipt->key_count));
     if (receipt->group_count > 0)
-        printf(" of %zu group%s", receipt->group_count, plural(receipt->group_count));
+        printf(" of %zu %s%s", receipt->group_count, receipt->objects ? "object" : "group",
+               plural(receipt->group_count));
     if (receipt->parts > 1)
         printf(" (part %u of %u)", receipt->part + 1u, receipt->parts);
     if (receipt->current_name[0] != '\0')
@@ -147,7 +148,7 @@ static void print_receipt(const char *path, const struct kho_receipt *receipt, b
     if (receipt_signed_ms(receipt) != 0)
         printf("  as of:    %s\n", receipt_time(receipt_signed_ms(receipt), &time));
     for (size_t i = 0; show_keys && i < receipt->group_count; i++)
-        printf("  group:    %s\n",
+        printf(receipt->objects ? "  object:   %s\n" : "  group:    %s\n",
                key_escape(receipt->groups[i].key, receipt->groups[i].key_len, &key));
     for (size_t i = 0; show_keys && i < receipt->key_count + receipt->copy_key_count; i++)
         printf("  key:      %s%s%s\n",
@@ -215,6 +216,7 @@ static json_t *receipt_json(const char *path, const struct kho_receipt *receipt,
         "group_count", (json_int_t)receipt->group_count, "part", receipt->part + 1, "parts",
         (int)receipt->parts, "epoch", (json_int_t)receipt->epoch, "signer", receipt->signer,
         "nodes", nodes_json(receipt)));
+    json_object_set_new(json, "objects", json_boolean(receipt->objects));
     json_object_set_new(json, "copy_count", json_integer((json_int_t)receipt->copy_count));
     json_object_set_new(json, "excludes", json_pack("[sss]", "holds", "other_names", "backups"));
     if (show_keys)

@@ -136,7 +136,9 @@ static int write_records(struct backup *backup, struct point_writer *writer, boo
     struct pages pages;
     unsigned failures = 0;
     int rc = 0;
-    pages_init(&pages, &backup->remote, point->collection, &point->from);
+    pages_init(&pages, &backup->remote, policy_collection(&backup->policy, point->collection),
+               &point->from);
+    pages.follower.observer = options->observer;
     for (bool done = false; rc == 0 && !done;) {
         struct page page;
         bool proceed = options->proceed == NULL || options->proceed(options->arg);
@@ -252,7 +254,8 @@ static bool has_changed(struct backup *backup, const struct point *last)
 {
     struct pages pages;
     struct page page;
-    pages_init(&pages, &backup->remote, last->collection, &last->to);
+    pages_init(&pages, &backup->remote, policy_collection(&backup->policy, last->collection),
+               &last->to);
     int rc = pages_next(&pages, -1, &page);
     bool changed = rc <= 0 || page.completion.count > 0 || !page.completion.done;
     if (rc > 0)

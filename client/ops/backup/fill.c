@@ -1,7 +1,11 @@
 /* fill.c: see fill.h. The points are copied from the oldest to the newest, with several blocks in
- * flight. A block whose write fails is repeated a few times. */
+ * flight. A block whose write fails is repeated a few times.
+ *
+ * An incremental point has no deletions for the chunks of the objects that it replaces. So its
+ * heads are read first, and the older versions of those objects are left out. */
 #include "client/ops/backup/fill.h"
 
+#include "client/object/key.h"
 #include "client/ops/base/memory.h"
 #include "client/ops/copy/copy.h"
 
@@ -18,6 +22,7 @@ struct filling {
     struct ops_error *error;
     struct slot slots[BLOCKS_IN_FLIGHT]; /* a ring buffer of the blocks in flight */
     uint64_t blocks;                     /* the number of blocks sent so far */
+    struct ledger replaced; /* suppresses the objects that a later point replaces or deletes */
     struct ops_progress progress;
 };
 
@@ -54,16 +59,27 @@ static void slot_start(struct filling *filling, struct slot *slot)
     ops_progress(filling->plan->options->observer, &filling->progress);
 }
 
-static void leave_out_erased(struct filling *filling, struct point_block *block)
+static bool replaced_cb(void *arg, const struct point_block *block)
+{
+    struct filling *filling = arg;
+    for (const struct kho_result *one = block->records; one < block->records + block->count; one++)
+        if (object_key_is_head(one->key, one->key_len))
+            ledger_add_object(&filling->replaced, one->key, one->key_len, one->version);
+    return !canceled(filling);
+}
+
+static void leave_out_suppressed(struct filling *filling, struct point_block *block)
 {
     size_t kept = 0;
     for (size_t i = 0; i < block->count; i++) {
         const struct kho_result *record = &block->records[i];
-        if (!ledger_suppresses(&filling->item->ledger, record->key, record->key_len,
-                               record->version))
+        if (ledger_suppresses(&filling->item->ledger, record->key, record->key_len,
+                              record->version))
+            filling->item->erased++;
+        else if (!ledger_suppresses(&filling->replaced, record->key, record->key_len,
+                                    record->version))
             block->records[kept++] = *record;
     }
-    filling->item->erased += block->count - kept;
     block->count = kept;
 }
 
@@ -79,7 +95,7 @@ static int copy_point(struct filling *filling, const struct catalog_entry *entry
         rc = slot_finish(filling, slot);
         if (rc != 0 || (rc = catalog_file_next(&file, &slot->block, filling->error)) <= 0)
             break;
-        leave_out_erased(filling, &slot->block);
+        leave_out_suppressed(filling, &slot->block);
         slot_start(filling, slot);
         rc = 0;
     }
@@ -99,6 +115,10 @@ int fill_run(struct restore_plan *plan, struct restore_item *item, struct ops_er
     filling->error = error;
     filling->progress =
         (struct ops_progress){.what = chain->point.collection, .total = chain->records};
+    struct point header;
+    for (const struct catalog_entry *entry = chain->first + 1;
+         rc == 0 && item->settings.objects && entry <= chain->last; entry++)
+        rc = catalog_read(entry, replaced_cb, filling, plan->options->observer, &header, error);
     for (const struct catalog_entry *entry = chain->first; rc == 0 && entry <= chain->last; entry++)
         rc = copy_point(filling, entry);
     for (size_t i = 0; i < BLOCKS_IN_FLIGHT; i++) {
@@ -108,6 +128,7 @@ int fill_run(struct restore_plan *plan, struct restore_item *item, struct ops_er
         point_block_fini(&filling->slots[i].block);
     }
     ops_progress(plan->options->observer, NULL);
+    ledger_fini(&filling->replaced);
     free(filling);
     return rc;
 }

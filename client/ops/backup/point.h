@@ -42,7 +42,8 @@
  *    20   4 expires_s
  *    24     the key, then the value
  *
- * A key can appear more than once in a point. Its record with the highest version counts. */
+ * A key can appear more than once in a point. Its record with the highest version counts. Each
+ * head of an object comes after all of its chunks, which have the head's version (follower.h). */
 #ifndef KHO_CLIENT_OPS_BACKUP_POINT_H
 #define KHO_CLIENT_OPS_BACKUP_POINT_H
 

@@ -4,12 +4,18 @@
  * therefore read again just before the writes and after them. If an erasure has come in between,
  * the new record is deleted again.
  *
+ * The plan has only the heads of objects. Their chunks are written in a second pass over the chain,
+ * as a new upload, because the sweep may be deleting those of the old one.
+ *
  * Failure: the first error ends the writes. A second run finds the records that are already back.
  */
 #include "client/ops/backup/restore_keys.h"
 
+#include <errno.h>
+
 #include <internal/base/clock.h>
 
+#include "client/object/commit.h"
 #include "client/ops/base/escape.h"
 #include "client/ops/base/memory.h"
 
@@ -34,6 +40,12 @@ static bool selects(const struct restore_keys *keys, const struct kho_item *want
     size_t len = compared_len(keys, wanted->key, wanted->key_len);
     return len == compared_len(keys, record->key, record->key_len) &&
            memcmp(wanted->key, record->key, len) == 0;
+}
+
+/* Returns false for the records of an object other than its head. */
+static bool is_planned(const struct restore_keys *keys, const struct kho_result *record)
+{
+    return !item_of(keys)->settings.objects || object_key_is_head(record->key, record->key_len);
 }
 
 /* Returns the index of the record's key, or keys->count. */
@@ -70,7 +82,8 @@ static bool block_cb(void *arg, const struct point_block *block)
     struct restore_keys *keys = arg;
     for (size_t i = 0; i < block->count; i++)
         for (size_t w = 0; w < keys->wanted_count; w++)
-            if (selects(keys, &keys->wanted[w], &block->records[i]))
+            if (selects(keys, &keys->wanted[w], &block->records[i]) &&
+                is_planned(keys, &block->records[i]))
                 remember(keys, &block->records[i]);
     return true;
 }
@@ -109,21 +122,25 @@ static bool is_erased(const struct restore_keys *keys, const struct restored_key
                              key->saved.version);
 }
 
+static int fail(const struct restored_key *key, int status, struct ops_error *error)
+{
+    struct key_text text;
+    if (status != 0 && status != KHO_ENOTFOUND && status != KHO_ECHANGED)
+        ops_fail(error, status, "%s: %s; run the command again",
+                 key_escape(key->saved.key, key->saved.key_len, &text), ops_strerror(status));
+    return status;
+}
+
 /* Performs one request for the key. KHO_ENOTFOUND and KHO_ECHANGED do not fill in `error`. */
 static int call(const struct restore_keys *keys, int operation, const struct restored_key *key,
                 struct kho_item item, struct kho_completion *ret_completion,
                 struct ops_error *error)
 {
-    struct key_text text;
     item.key = key->saved.key;
     item.key_len = key->saved.key_len;
     const struct kho_request request = {
         .operation = operation, .collection = item_of(keys)->name, .items = &item, .count = 1};
-    int rc = remote_call(&keys->plan->remote, request, ret_completion);
-    if (rc != 0 && rc != KHO_ENOTFOUND && rc != KHO_ECHANGED)
-        ops_fail(error, rc, "%s: %s; run the command again",
-                 key_escape(item.key, item.key_len, &text), ops_strerror(rc));
-    return rc;
+    return fail(key, remote_call(&keys->plan->remote, request, ret_completion), error);
 }
 
 static int compare(const struct restore_keys *keys, struct restored_key *key,
@@ -132,13 +149,22 @@ static int compare(const struct restore_keys *keys, struct restored_key *key,
     const struct kho_result *saved = &key->saved;
     struct kho_completion got;
     int rc = call(keys, KHO_OP_GET, key, (struct kho_item){0}, &got, error);
+    bool is_object = item_of(keys)->settings.objects &&
+                     object_head_decode(saved->value, saved->value_len, &key->head) == 0;
+    key->saved_size = is_object ? key->head.info.size : saved->value_len;
     if (rc == 0) {
-        bool same = got.records->value_len == saved->value_len &&
-                    (saved->value_len == 0 ||
-                     memcmp(got.records->value, saved->value, saved->value_len) == 0);
+        const struct kho_result *live = got.records;
+        struct object_head head;
+        bool same = kho_bytes_equal(live->value, live->value_len, saved->value, saved->value_len);
+        key->live_size = live->value_len;
+        if (is_object && object_head_decode(live->value, live->value_len, &head) == 0) {
+            key->live_size = head.info.size;
+            same = memcmp(head.info.md5, key->head.info.md5, sizeof head.info.md5) == 0 &&
+                   kho_bytes_equal(head.metadata.bytes, head.metadata.len, key->head.metadata.bytes,
+                                   key->head.metadata.len);
+        }
         key->action = same ? KEY_SAME : KEY_OVERWRITE;
-        key->live_version = got.records->version;
-        key->live_len = got.records->value_len;
+        key->live_version = live->version;
     }
     kho_completions_release(&got, 1);
     return rc == KHO_ENOTFOUND ? 0 : rc;
@@ -158,7 +184,7 @@ static int list_kept(struct restore_keys *keys, const struct kho_item *group,
         rc = remote_call(&keys->plan->remote, request, &page);
         for (size_t i = 0; rc == 0 && i < page.count; i++) {
             const struct kho_result *live = &page.records[i];
-            if (live->status == 0 && index_of(keys, live) == keys->count)
+            if (live->status == 0 && is_planned(keys, live) && index_of(keys, live) == keys->count)
                 *ARRAY_PUSH(keys->keys, keys->count) = (struct restored_key){
                     .action = KEY_KEPT,
                     .saved = {.key = ops_copy(live->key, live->key_len), .key_len = live->key_len}};
@@ -191,6 +217,108 @@ int restore_keys_plan(struct restore_keys *keys, struct ops_error *error)
     return rc;
 }
 
+/* --- Objects ---------------------------------------------------------------------------------- */
+
+static struct object_name name_of(const struct restored_key *key)
+{
+    return (struct object_name){key->saved.key, key->saved.key_len};
+}
+
+/* Writes each record of the block that is a chunk of an object to restore, to its new upload. */
+static bool upload_cb(void *arg, const struct point_block *block)
+{
+    struct restore_keys *keys = arg;
+    for (const struct kho_result *one = block->records; one < block->records + block->count;
+         one++) {
+        const struct object_key_fields chunk =
+            object_key_parse(one->key, one->key_len, item_of(keys)->saved.separator);
+        size_t at = index_of(
+            keys, &(struct kho_result){.key = chunk.name.bytes, .key_len = chunk.name.len});
+        struct restored_key *key = &keys->keys[at];
+        if (at == keys->count || kho_id_is_zero(&key->upload) || key->upload_status != 0 ||
+            !object_head_names(&key->head, &chunk))
+            continue;
+        struct object_key renamed;
+        object_key_chunk(chunk.name, keys->store.separator, &key->upload,
+                         &(struct object_run){.part = chunk.part, .id = chunk.run}, chunk.index,
+                         &renamed);
+        /* The chain may have a chunk several times, and the condition makes it count only once. */
+        const struct kho_item item = {.key = renamed.bytes,
+                                      .key_len = renamed.len,
+                                      .value = one->value,
+                                      .value_len = one->value_len,
+                                      .condition = KHO_IF_ABSENT};
+        int rc = object_record_write(&keys->store, KHO_OP_PUT, &item, NULL);
+        key->uploaded += rc == 0 ? one->value_len : 0;
+        key->upload_status = rc == KHO_ECHANGED ? 0 : rc;
+    }
+    return true;
+}
+
+/* Begins an upload for each object with chunks that is to be written, and sends those. */
+static int upload_all(struct restore_keys *keys, struct ops_error *error)
+{
+    const struct object_head marker = {.info.time_ms = wall_clock_ms()};
+    struct restore_item *item = item_of(keys);
+    bool any = false;
+    int rc = 0;
+    object_store_init(&keys->store, keys->plan->remote.queue, &item->settings);
+    keys->store.collection = item->name;
+    for (struct restored_key *key = keys->keys; rc == 0 && key < keys->keys + keys->count; key++) {
+        if (key->action > KEY_OVERWRITE || key->head.run_count == 0)
+            continue;
+        rc = fail(key,
+                  marker_create(&keys->store, name_of(key),
+                                object_id_is_multipart(&key->head.upload), &marker, &key->upload),
+                  error);
+        any = true;
+    }
+    return rc == 0 && any ? catalog_read_chain(&item->chain, upload_cb, keys,
+                                               keys->plan->options->observer, error)
+                          : rc;
+}
+
+static int is_as_planned(const struct object *current, void *arg)
+{
+    const struct restored_key *key = arg;
+    uint64_t counter = current != NULL ? current->version.counter : 0;
+    return counter == key->live_version.counter ? 0 : -ESTALE;
+}
+
+static int is_restored(const struct object *current, void *arg)
+{
+    const struct restored_key *key = arg;
+    return current != NULL && current->head.info.time_ms == key->head.info.time_ms &&
+                   kho_id_equal(&current->head.upload, &key->upload)
+               ? 0
+               : -ESTALE;
+}
+
+/* Writes an object's head with the present time, so that its retention starts again. */
+static int write_object(struct restore_keys *keys, struct restored_key *key,
+                        struct ops_error *error)
+{
+    const struct object_write_options options = {.condition = {is_as_planned, key},
+                                                 .expires_s = key->saved.expires_s};
+    struct object_head *head = &key->head;
+    struct key_text text;
+    if (key->upload_status != 0)
+        return fail(key, key->upload_status, error);
+    if (head->run_count > 0 && key->uploaded != head->info.size + object_head_checksums(head).size)
+        return ops_fail(error, KHO_EDAMAGED,
+                        "%s is not whole in this backup; restore it from another point",
+                        bytes_escape(key->saved.key, key->saved.key_len, &text));
+    head->upload = key->upload;
+    head->info.time_ms = wall_clock_ms();
+    int rc = head_commit(&keys->store, name_of(key), head, &options);
+    key->committed = rc == 0;
+    if (rc == -ESTALE || rc == OBJECT_ENOUPLOAD)
+        key->action = KEY_CHANGED;
+    return key->action == KEY_CHANGED ? 0 : fail(key, rc, error);
+}
+
+/* --- Writing ---------------------------------------------------------------------------------- */
+
 /* Writes the record, and stores its new version in `written`. */
 static int write_key(const struct restore_keys *keys, struct restored_key *key,
                      struct ops_error *error)
@@ -211,6 +339,18 @@ static int write_key(const struct restore_keys *keys, struct restored_key *key,
     return rc == KHO_ECHANGED ? 0 : rc;
 }
 
+/* Deletes the record or the object that was restored, unless it has changed. */
+static int take_back(struct restore_keys *keys, struct restored_key *key, struct ops_error *error)
+{
+    const struct kho_item own = {.condition = KHO_IF_VERSION, .version = key->written};
+    struct kho_completion deleted = {0};
+    int rc = key->committed ? object_delete(&keys->store, name_of(key),
+                                            &(struct object_condition){is_restored, key})
+                            : call(keys, KHO_OP_DEL, key, own, &deleted, error);
+    kho_completions_release(&deleted, 1);
+    return rc == KHO_ECHANGED || rc == -ESTALE ? 0 : fail(key, rc, error);
+}
+
 /* Reads the ledger again, and takes back each planned or written record that it suppresses. */
 static int honour_erasures(struct restore_keys *keys, struct ops_error *error)
 {
@@ -220,20 +360,16 @@ static int honour_erasures(struct restore_keys *keys, struct ops_error *error)
         ledger_load(&item->ledger, keys->plan->remote.connection, item->settings.dataset, error);
     for (size_t i = 0; rc == 0 && i < keys->count; i++) {
         struct restored_key *key = &keys->keys[i];
-        struct kho_completion deleted;
         struct key_text text;
         if (key->action > KEY_OVERWRITE || !is_erased(keys, key))
             continue;
         key->action = KEY_ERASED;
-        if (key->written.counter == 0)
+        if (key->written.counter == 0 && !key->committed)
             continue;
         ops_warn(keys->plan->options->observer,
                  "warning: %s was erased while it was being restored; erase it again",
                  key_escape(key->saved.key, key->saved.key_len, &text));
-        const struct kho_item own = {.condition = KHO_IF_VERSION, .version = key->written};
-        rc = call(keys, KHO_OP_DEL, key, own, &deleted, error);
-        rc = rc == KHO_ECHANGED ? 0 : rc;
-        kho_completions_release(&deleted, 1);
+        rc = take_back(keys, key, error);
     }
     return rc;
 }
@@ -241,9 +377,14 @@ static int honour_erasures(struct restore_keys *keys, struct ops_error *error)
 int restore_keys_write(struct restore_keys *keys, struct ops_error *error)
 {
     int rc = honour_erasures(keys, error);
-    for (size_t i = 0; rc == 0 && i < keys->count; i++)
-        if (keys->keys[i].action <= KEY_OVERWRITE)
-            rc = write_key(keys, &keys->keys[i], error);
+    if (rc == 0)
+        rc = upload_all(keys, error);
+    for (size_t i = 0; rc == 0 && i < keys->count; i++) {
+        struct restored_key *key = &keys->keys[i];
+        if (key->action <= KEY_OVERWRITE)
+            rc = key->head.body != NULL ? write_object(keys, key, error)
+                                        : write_key(keys, key, error);
+    }
     return rc == 0 ? honour_erasures(keys, error) : rc;
 }
 

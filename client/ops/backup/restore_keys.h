@@ -1,8 +1,11 @@
 /* restore_keys.h: writes single records of a backup into a live collection, as new versions. It
- * never deletes a record that the backup lacks, and never brings back one that was erased. */
+ * never deletes a record that the backup lacks, and never brings back one that was erased. In a
+ * collection of objects, each key stands for a whole object. */
 #ifndef KHO_CLIENT_OPS_BACKUP_RESTORE_KEYS_H
 #define KHO_CLIENT_OPS_BACKUP_RESTORE_KEYS_H
 
+#include "client/object/head.h"
+#include "client/object/store.h"
 #include "client/ops/backup/restore_plan.h"
 
 enum key_action {
@@ -21,8 +24,15 @@ struct restored_key {
     enum key_action action;
     struct kho_result saved; /* the record in the backup, which owns its key and its value */
     struct kho_version live_version; /* for KEY_OVERWRITE: the record that is replaced */
-    size_t live_len;
-    struct kho_version written; /* the version of the restored record, once it is written */
+    uint64_t saved_size, live_size;  /* of the values, or of the objects */
+    struct kho_version written;      /* the version of the restored record, once it is written */
+
+    /* For an object, which is restored as a new upload. */
+    struct object_head head; /* a view of `saved`, or zero */
+    struct kho_id upload;    /* zero until its marker is written */
+    uint64_t uploaded;       /* the bytes of the chunks that were written */
+    int upload_status;       /* the error of a chunk's write, or 0 */
+    bool committed;          /* the head is written */
 };
 
 struct restore_keys {
@@ -34,6 +44,7 @@ struct restore_keys {
 
     struct restored_key *keys;
     size_t count;
+    struct object_store store; /* private */
 };
 
 /* Reads the chain and the live records, and sets the action of each key. It changes nothing.

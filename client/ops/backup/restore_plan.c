@@ -44,11 +44,28 @@ static struct restore_item *item_add(struct restore_plan *plan, const char *name
     return item;
 }
 
+static const struct policy_source *source_of(const struct restore_plan *plan,
+                                             const struct catalog_entry *entry)
+{
+    return &plan->inventory.sources[inventory_point(&plan->inventory, entry)->source];
+}
+
 static int item_set_chain(const struct restore_plan *plan, struct restore_item *item,
                           const struct catalog_entry *last, struct ops_error *error)
 {
     int rc = catalog_chain(&plan->inventory.catalog, last, &item->chain, error);
-    return rc == 0 ? catalog_check_encrypted(last, item->chain.encrypted, error) : rc;
+    if (rc != 0)
+        return rc;
+    const struct policy_source *source = source_of(plan, last);
+    struct kho_policy own = {0};
+    (void)policy_from_map(source->bytes, source->len, &own); /* if it fails, `own` stays empty */
+    const struct kho_collection_info *listed =
+        policy_collection(&own, item->chain.point.collection);
+    if (listed != NULL)
+        item->saved = *listed;
+    item->saved.name = NULL;
+    policy_fini(&own);
+    return catalog_check_encrypted(last, item->chain.encrypted, error);
 }
 
 /* Adds the item's collection to the wanted policy. Settings that no trusted admin has signed must
@@ -56,6 +73,11 @@ static int item_set_chain(const struct restore_plan *plan, struct restore_item *
 static void item_want(struct restore_plan *plan, struct restore_item *item, bool trusted)
 {
     const struct kho_map map = policy_map(plan->remote.connection);
+    /* The keys of objects contain the separator, which a later collection may have changed. */
+    if (item->saved.id != 0 && (item->saved.objects || item->settings.objects)) {
+        item->settings.objects = item->saved.objects;
+        item->settings.separator = item->saved.separator;
+    }
     if (item->settings.replicas > map.replicas) {
         ops_warn(plan->options->observer, "warning: %s had %u replicas, but this cluster has %u",
                  item->name, item->settings.replicas, map.replicas);
@@ -262,6 +284,11 @@ static int check_name(const struct restore_plan *plan, struct ops_error *error)
                         "another restore or a mirror is writing to %s, so nothing was restored; "
                         "finish that, or choose another name with --as",
                         options->name);
+    if (options->keys_only && existing != NULL && existing->objects != plan->items[0].saved.objects)
+        return ops_fail(error, OPS_EUSAGE,
+                        "only one of %s and its backup holds objects, so nothing was restored; "
+                        "restore the whole collection under another name with --as",
+                        options->name);
     if (options->keys_only)
         return existing != NULL ? 0 : ops_no_collection(error, options->name);
     if (existing != NULL && !options->take_over)
@@ -276,25 +303,15 @@ static int check_name(const struct restore_plan *plan, struct ops_error *error)
 static int plan_dropped(struct restore_plan *plan, struct restore_item *item,
                         struct ops_error *error)
 {
-    const struct inventory *inventory = &plan->inventory;
-    const struct policy_source *source =
-        &inventory->sources[inventory_point(inventory, item->chain.last)->source];
-    struct kho_policy own = {0};
-    (void)policy_from_map(source->bytes, source->len, &own); /* if it fails, `own` stays empty */
-    const struct kho_collection_info *listed =
-        policy_collection(&own, item->chain.point.collection);
-    int rc = listed != NULL ? 0
-                            : ops_fail(error, KHO_ECHECKSUM,
-                                       "the map in %s lacks its collection; restore another point",
-                                       item->chain.last->path);
-    if (listed != NULL) {
-        uint64_t dataset = item->settings.dataset;
-        item->settings = *listed;
-        item->settings.dataset = dataset;
-        item_want(plan, item, source->refusal == NULL);
-    }
-    policy_fini(&own);
-    return rc;
+    uint64_t dataset = item->settings.dataset;
+    if (item->saved.id == 0)
+        return ops_fail(error, KHO_ECHECKSUM,
+                        "the map in %s lacks its collection; restore another point",
+                        item->chain.last->path);
+    item->settings = item->saved;
+    item->settings.dataset = dataset;
+    item_want(plan, item, source_of(plan, item->chain.last)->refusal == NULL);
+    return 0;
 }
 
 static int plan_collection(struct restore_plan *plan, struct ops_error *error)

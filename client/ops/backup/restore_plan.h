@@ -46,6 +46,8 @@ struct restore_item {
     char replaced[COLLECTION_NAME_SIZE]; /* the trash name of the collection it replaces, or "" */
     /* Its `name` is not used. `id` is that in the target, once the collection exists there. */
     struct kho_collection_info settings;
+    /* Those in the map of the chain's last point, without `name`; zero if that map lacks them. */
+    struct kho_collection_info saved;
     struct point_chain chain; /* `last` is NULL if it has no backup */
     struct ledger ledger;     /* the union of its ledgers; empty for a hold */
     uint64_t at_stake;        /* the target's records that adopting `ledger` would suppress */

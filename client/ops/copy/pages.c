@@ -6,15 +6,22 @@
 
 #include "client/ops/copy/copy.h"
 
-void pages_init(struct pages *pages, struct remote *remote, const char *collection,
-                const struct kho_feed_cursor *from)
+void pages_init(struct pages *pages, struct remote *remote,
+                const struct kho_collection_info *collection, const struct kho_feed_cursor *from)
 {
+    /* A hold never changes, and has nothing but whole objects. */
+    bool follows = collection->objects && collection->kind == KHO_COLLECTION_ORDINARY;
     *pages = (struct pages){.remote = remote,
                             .request = {.operation = KHO_OP_FEED,
-                                        .collection = collection,
+                                        .collection = collection->name,
+                                        .count = follows ? OBJECT_HEAD_MAX : 0,
                                         .scan = ++remote->last_tag,
                                         .feed_cursor = &pages->cursor},
-                            .cursor = *from};
+                            .cursor = *from,
+                            .follower = {.remote = remote,
+                                         .collection = collection->name,
+                                         .separator = collection->separator},
+                            .follows = follows};
 }
 
 static int request_page(struct pages *pages)
@@ -23,7 +30,7 @@ static int request_page(struct pages *pages)
     return remote_submit(pages->remote, pages->request, &pages->tag);
 }
 
-int pages_next(struct pages *pages, int timeout_ms, struct page *ret_page)
+static int feed_next(struct pages *pages, int timeout_ms, struct page *ret_page)
 {
     struct kho_completion page;
     int rc = pages->tag == 0 ? request_page(pages) : 0;
@@ -39,17 +46,47 @@ int pages_next(struct pages *pages, int timeout_ms, struct page *ret_page)
         kho_completions_release(&page, 1);
         return rc;
     }
-    pages->cursor = *page.feed_cursor;
     *ret_page = (struct page){.completion = page, .requested_s = pages->requested_s};
     if (!page.done)
         (void)request_page(pages); /* if this fails, the next call tries again */
     return 1;
 }
 
+/* Returns the follower's pages for a page of the feed, and then that page without its records. */
+static int objects_next(struct pages *pages, int timeout_ms, struct page *ret_page)
+{
+    if (pages->followed.completion.feed_cursor == NULL) {
+        int rc = feed_next(pages, timeout_ms, &pages->followed);
+        if (rc <= 0)
+            return rc;
+        follower_add(&pages->follower, &pages->followed);
+    }
+    int rc = follower_next(&pages->follower, timeout_ms, ret_page);
+    if (rc > 0)
+        ret_page->completion.feed_cursor = &pages->cursor;
+    if (rc != 0 || !follower_is_idle(&pages->follower))
+        return rc;
+    *ret_page =
+        (struct page){.completion = pages->followed.completion, .requested_s = copy_now_s()};
+    ret_page->completion.count = 0;
+    pages->followed = (struct page){.requested_s = 0};
+    return 1;
+}
+
+int pages_next(struct pages *pages, int timeout_ms, struct page *ret_page)
+{
+    int rc = (pages->follows ? objects_next : feed_next)(pages, timeout_ms, ret_page);
+    if (rc > 0)
+        pages->cursor = *ret_page->completion.feed_cursor;
+    return rc;
+}
+
 void pages_fini(struct pages *pages)
 {
     struct kho_queue *queue = pages->remote->queue;
     struct kho_completion page;
+    follower_fini(&pages->follower);
+    kho_completions_release(&pages->followed.completion, 1);
     kho_queue_scan_close(queue, pages->request.scan);
     if (pages->tag != 0 && kho_queue_wait(queue, pages->tag, -1, &page) == 0)
         kho_completions_release(&page, 1);

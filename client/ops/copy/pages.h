@@ -1,9 +1,10 @@
 /* pages.h: reads a collection page by page through its feed. The next page is fetched while the
- * caller processes the current one. */
+ * caller processes the current one. The pages of a collection of objects are those of follower.h.
+ */
 #ifndef KHO_CLIENT_OPS_COPY_PAGES_H
 #define KHO_CLIENT_OPS_COPY_PAGES_H
 
-#include "client/ops/copy/remote.h"
+#include "client/ops/copy/follower.h"
 
 struct pages {
     struct remote *remote;
@@ -11,20 +12,19 @@ struct pages {
     struct kho_feed_cursor cursor; /* the position after the last page that was returned */
     uint64_t tag;                  /* the tag of the page request in flight, or 0 */
     double requested_s;            /* when the page in flight was requested */
+    /* After pages_init(), the caller may give the follower an observer and a copy. */
+    struct follower follower;
+    bool follows;         /* the pages come from the follower */
+    struct page followed; /* the feed's page that the follower is working on, or zero */
 };
 
-struct page {
-    /* The records. `done` is set on the last page of a round of the feed. */
-    struct kho_completion completion;
-    double requested_s; /* when the page was requested, by copy_now_s() */
-};
-
-/* Prepares to read the feed, starting at `from`. `collection` is borrowed until pages_fini(). */
-void pages_init(struct pages *pages, struct remote *remote, const char *collection,
-                const struct kho_feed_cursor *from);
+/* Prepares to read the feed, starting at `from`. The collection's name is borrowed until
+ * pages_fini(). */
+void pages_init(struct pages *pages, struct remote *remote,
+                const struct kho_collection_info *collection, const struct kho_feed_cursor *from);
 /* Waits at most `timeout_ms` for the next page. Returns 1 with a page whose completion the caller
- * releases, 0 if none has arrived yet, or an error. After an error, the caller may continue and
- * misses nothing. */
+ * releases, 0 if none has arrived yet, or an error. The page is valid until the next call. After an
+ * error, the caller may continue and misses nothing. */
 int pages_next(struct pages *pages, int timeout_ms, struct page *ret_page);
 void pages_fini(struct pages *pages);
 

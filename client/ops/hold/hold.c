@@ -66,7 +66,8 @@ static int found_compare(const void *left, const void *right)
 static int find_key(struct adding *adding, const void *key, size_t key_len)
 {
     const struct kho_item item = {.key = key, .key_len = key_len};
-    bool groups = adding->options->groups, done = false, exists = false;
+    bool groups = adding->options->groups, done = false;
+    size_t before = adding->found_count;
     struct kho_request request = {.operation = groups ? KHO_OP_LIST_GROUP : KHO_OP_STAT,
                                   .collection = adding->options->collection,
                                   .items = &item,
@@ -76,13 +77,14 @@ static int find_key(struct adding *adding, const void *key, size_t key_len)
         struct kho_completion page;
         rc = call_patiently(adding->remote, request, &page);
         for (size_t i = 0; rc == 0 && i < page.count; i++)
-            found_add(adding, &page.records[i]);
-        exists |= rc == 0 && page.count > 0;
+            if (!adding->source.objects ||
+                object_key_is_head(page.records[i].key, page.records[i].key_len))
+                found_add(adding, &page.records[i]);
         done = !groups || page.done;
         request.cursor = page.next;
         kho_completions_release(&page, 1);
     }
-    return rc == 0 || rc == KHO_ENOTFOUND ? exists : rc;
+    return rc == 0 || rc == KHO_ENOTFOUND ? adding->found_count > before : rc;
 }
 
 /* Like find_key() for the 16 bytes of a UUID, if `item` is its text. If they contain the separator,
@@ -149,6 +151,32 @@ static int write_records(struct adding *adding, const struct kho_completion *rea
     return rc;
 }
 
+/* Writes the objects whose heads are in `heads`. Returns KHO_ENOTFOUND if one has been deleted. */
+static int write_objects(struct adding *adding, const struct page *heads)
+{
+    struct follower follower = {.remote = adding->remote,
+                                .collection = adding->options->collection,
+                                .separator = adding->source.separator,
+                                .observer = adding->options->observer};
+    unsigned failures = 0;
+    int rc = 0;
+    follower_add(&follower, heads);
+    while (!follower_is_idle(&follower) && (rc == 0 || copy_retry(rc, &failures))) {
+        struct page page;
+        if ((rc = follower_next(&follower, -1, &page)) <= 0)
+            continue;
+        failures = 0;
+        rc = write_records(adding, &page.completion, page.requested_s);
+        for (size_t i = 0; i < page.completion.count; i++)
+            rc = page.completion.records[i].deleted ? KHO_ENOTFOUND : rc;
+        kho_completions_release(&page.completion, 1);
+        if (rc != 0)
+            break;
+    }
+    follower_fini(&follower);
+    return rc;
+}
+
 static int copy_found(struct adding *adding)
 {
     struct kho_item items[BATCH_KEYS];
@@ -166,12 +194,12 @@ static int copy_found(struct adding *adding)
                 (struct kho_item){.key = found->key, .key_len = found->key_len};
             bytes += found->value_len;
         }
-        struct kho_completion read;
-        double read_s = copy_now_s();
-        rc = call_patiently(adding->remote, request, &read);
+        struct page read = {.requested_s = copy_now_s()};
+        rc = call_patiently(adding->remote, request, &read.completion);
         if (rc == 0)
-            rc = write_records(adding, &read, read_s);
-        kho_completions_release(&read, 1);
+            rc = adding->source.objects ? write_objects(adding, &read)
+                                        : write_records(adding, &read.completion, read.requested_s);
+        kho_completions_release(&read.completion, 1);
     }
     return rc;
 }
@@ -183,7 +211,8 @@ static int copy_all(struct adding *adding)
     unsigned failures = 0;
     bool done = false;
     int rc = 0;
-    pages_init(&pages, adding->remote, adding->options->collection, &(struct kho_feed_cursor){0});
+    pages_init(&pages, adding->remote, &adding->source, &(struct kho_feed_cursor){0});
+    pages.follower.observer = adding->options->observer;
     while (!done && (rc >= 0 || copy_retry(rc, &failures))) {
         struct page page;
         if ((rc = pages_next(&pages, -1, &page)) <= 0)
@@ -282,6 +311,7 @@ static int source_find(struct adding *adding)
     int rc = remote_find(adding->remote, options->collection, &adding->source);
     if (rc != 0)
         return ops_fail(adding->error, rc, "cannot get the cluster map: %s", ops_strerror(rc));
+    adding->source.name = options->collection;
     if (source->id == 0)
         return ops_no_collection(adding->error, options->collection);
     if (source->kind == KHO_COLLECTION_LEDGER || source->state == KHO_COLLECTION_FILLING)

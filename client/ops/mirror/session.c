@@ -231,7 +231,12 @@ void stream_open(struct mirror *mirror, struct stream *stream,
     snprintf(stream->from, sizeof stream->from, "%s", from->name);
     stream->from_id = from->id;
     stream->to_id = to_id;
-    pages_init(&stream->pages, &mirror->source.remote, stream->from, cursor);
+    struct kho_collection_info source = *from;
+    source.name = stream->from;
+    pages_init(&stream->pages, &mirror->source.remote, &source, cursor);
+    stream->pages.follower.observer = mirror->options->observer;
+    stream->pages.follower.copy_remote = &mirror->target.remote;
+    stream->pages.follower.copy = stream->to;
 }
 
 static int stream_check(struct mirror *mirror, const struct stream *stream)
@@ -259,7 +264,8 @@ int stream_read(struct track *track, struct stream *stream,
         if (rc != 0)
             return rc;
         rc = pages_next(&stream->pages, POLL_MS, &page);
-        rc = session_fail(mirror, &mirror->source, rc);
+        bool in_source = follower_remote(&stream->pages.follower) == &mirror->source.remote;
+        rc = session_fail(mirror, in_source ? &mirror->source : &mirror->target, rc);
         if (copy_is_transient(rc))
             return rc;
         if (rc < 0) {

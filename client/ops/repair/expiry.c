@@ -5,6 +5,9 @@
  * the pass slows down when the nodes are busy. The collection's settings are read again for each
  * page, so that an admin can stop a mistaken retention. Legal holds are skipped.
  *
+ * Of objects, only the heads expire, and the sweep then deletes the chunks. The pass reads them
+ * through a feed, which unlike a scan can skip the chunks.
+ *
  * Failure: a record that cannot be read or deleted is counted, and is left for the next pass. If a
  * page fails, the pass continues with the next collection. */
 #include "client/ops/repair/expiry.h"
@@ -16,7 +19,9 @@
 #include <internal/base/base.h>
 
 #include <kho/audit.h>
+#include <kho/feed.h>
 
+#include "client/object/head.h"
 #include "client/ops/base/memory.h"
 
 enum {
@@ -63,10 +68,14 @@ static const struct kho_collection_info *find_collection(struct expiry *expiry, 
     return NULL;
 }
 
-static bool is_expired(const struct kho_collection_info *settings, const struct kho_result *record,
-                       uint64_t time_ms)
+static bool is_expired(const struct kho_collection_info *settings, bool objects,
+                       const struct kho_result *record, uint64_t time_ms)
 {
     uint64_t written_ms = record->version.counter >> COUNTER_TIME_SHIFT;
+    struct object_head head;
+    /* The sweep gives a head a new version, but does not change the time in it. */
+    if (objects && object_head_decode(record->value, record->value_len, &head) == 0)
+        written_ms = kho_min(written_ms, head.info.time_ms);
     if (settings->expiry && record->expires_s != 0 && record->expires_s * UINT64_C(1000) < time_ms)
         return true;
     return settings->retention_s != 0 &&
@@ -132,16 +141,19 @@ static void delete_expired(struct expiry *expiry, const struct kho_collection_in
     for (size_t i = 0; i < count; i++) {
         const struct kho_result *record = &results[i];
         expiry->page_bytes += record->key_len + record->value_len;
+        if (record->status == 0 && settings->objects &&
+            (record->deleted || !object_key_is_head(record->key, record->key_len)))
+            continue;
+        expiry->result.records++;
         if (record->status != 0)
             count_failure(expiry, record->status);
-        else if (is_expired(expiry->assumed != NULL ? expiry->assumed : settings, record,
-                            expiry->time_ms))
+        else if (is_expired(expiry->assumed != NULL ? expiry->assumed : settings, settings->objects,
+                            record, expiry->time_ms))
             items[expired++] = (struct kho_item){.key = record->key,
                                                  .key_len = record->key_len,
                                                  .condition = KHO_IF_VERSION,
                                                  .version = record->version};
     }
-    expiry->result.records += count;
     expiry->result.expired += expired;
     bool deletes = expired > 0 && !expiry->dry_run;
     kho_set_actor(expiry->connection->client, KHO_ACTOR_EXPIRY);
@@ -171,6 +183,13 @@ static void on_page(struct kho *client, int status, const struct kho_result *res
         page_end(expiry, wanted ? status : 0);
 }
 
+static void on_changes(struct kho *client, int status, const struct kho_result *results,
+                       size_t count, const struct kho_feed_cursor *cursor, int caught_up, void *arg)
+{
+    (void)cursor;
+    on_page(client, status, results, count, caught_up, arg);
+}
+
 /* --- The pass --------------------------------------------------------------------------------- */
 
 static void pass_end(struct expiry *expiry)
@@ -190,7 +209,10 @@ static int collection_open(struct expiry *expiry, const struct kho_collection_in
     expiry->result.collections++;
     struct kho *client = expiry->connection->client;
     kho_set_actor(client, KHO_ACTOR_EXPIRY);
-    int status = kho_scan_open(client, expiry->name, SCAN_MEMORY_MAX, &expiry->scan);
+    const struct kho_feed_options heads = {.value_len_max = OBJECT_HEAD_MAX};
+    int status = settings->objects
+                     ? kho_feed_open_with(client, expiry->name, NULL, &heads, &expiry->feed)
+                     : kho_scan_open(client, expiry->name, SCAN_MEMORY_MAX, &expiry->scan);
     kho_set_actor(client, NULL);
     return status;
 }
@@ -203,7 +225,9 @@ static void on_timer(uv_timer_t *timer)
     int status = 0;
     if (expiry->scan_ended || expiry->cancelled) {
         kho_scan_close(connection->client, expiry->scan);
+        kho_feed_close(connection->client, expiry->feed);
         expiry->scan = NULL;
+        expiry->feed = NULL;
         const struct kho_collection_info *next = find_collection(expiry, expiry->collection + 1);
         if (next == NULL || expiry->cancelled) {
             pass_end(expiry);
@@ -213,7 +237,10 @@ static void on_timer(uv_timer_t *timer)
     }
     expiry->page_begun_ms = now_ms(expiry);
     expiry->page_bytes = 0;
-    if (status == 0)
+    if (status == 0 && expiry->feed != NULL)
+        status = kho_feed_next(connection->client, expiry->feed, connection->deadline_ms,
+                               on_changes, expiry, &expiry->call);
+    else if (status == 0)
         status = kho_scan_next(connection->client, expiry->scan, connection->deadline_ms, on_page,
                                expiry, &expiry->call);
     if (status != 0)

@@ -43,7 +43,8 @@ struct expiry {
     uint64_t begun_ms, page_begun_ms, page_bytes;
     uint32_t collection; /* the id of the current collection; ids are visited in ascending order */
     char name[65];
-    struct kho_scan *scan; /* NULL between collections */
+    struct kho_scan *scan; /* one of these two reads the current collection */
+    struct kho_feed *feed;
     bool scan_ended, cancelled;
     kho_call_id call;
 };

@@ -92,7 +92,7 @@ enum {
 #define AUDIT_ENTRY_AGAIN 2u
 /* EXPORT: a page of a STREAM. Each page covers the whole range, but has only a part of it. */
 #define AUDIT_ENTRY_PAGE 4u
-/* STAT, READ, PUT, DELETE, COPY: the key belongs to an upload of an object (object_key.h). It is
+/* STAT, READ, PUT, DELETE, COPY: the key belongs to an upload of an object (key.h). It is
  * logged with the fingerprint of the object's name, so that a search for the name finds it. */
 #define AUDIT_ENTRY_CHUNK  4u /* it has some of the object's data */
 #define AUDIT_ENTRY_UPLOAD 8u /* it is the upload's marker, or describes a part */

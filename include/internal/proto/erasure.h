@@ -58,7 +58,6 @@
 
 #include <internal/proto/crypto.h>
 #include <internal/proto/key.h>
-#include <internal/proto/object_key.h>
 #include <internal/proto/version.h>
 #include <kho/error.h>
 #include <stdio.h>

@@ -86,6 +86,19 @@ static inline size_t key_placement_len(uint16_t separator, const void *key, size
     return end != NULL ? (size_t)(end - (const char *)key) : key_len;
 }
 
+/* In a collection of objects (client/object/key.h), the key of a head is the object's name, which
+ * never contains the byte FF. The key of an upload's marker is the name, the separator, FF and the
+ * upload's id. The keys of its parts and chunks begin with that of its marker. These are the
+ * numbers of bytes after the name. */
+enum { OBJECT_KEY_MARKER_SUFFIX = 2 + 16, OBJECT_KEY_PART_SUFFIX = OBJECT_KEY_MARKER_SUFFIX + 2 };
+
+/* Returns the length of the name of the object to which the key belongs. */
+static inline size_t object_key_name_len(const void *key, size_t key_len)
+{
+    size_t len = key_placement_len(0xFF, key, key_len);
+    return len < key_len && len > 1 ? len - 1 : key_len;
+}
+
 /* Returns the partition of a key, and stores the hash under which nodes know the key. This works
  * for every collection, whereas key_hash() is right only for one without a separator. */
 static inline uint32_t key_locate(const struct key_scheme *scheme, const void *key, size_t key_len,

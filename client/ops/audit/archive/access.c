@@ -7,7 +7,10 @@
  * The client chooses the call id and the actor, so neither can make an access disappear. Different
  * deeds under one id keep their verbs, repetitions are counted, and a later use of the id is a new
  * access. The section rests on what the nodes saw: a request that names a key is never bulk or
- * maintenance, and neither is a listing that fetched values from only a small range. */
+ * maintenance, and neither is a listing that fetched values from only a small range.
+ *
+ * The transfer of an object is many calls. Those for the records of an upload are added to the line
+ * of the transfer, but only where that already says what they have done with the object's data. */
 #include "client/ops/audit/archive/access.h"
 
 #include <inttypes.h>
@@ -20,13 +23,17 @@ enum {
     KEYS_SPAN_MS = 60000, /* the longest time between a call's first and last request for a key */
     PASS_PAUSE_MS = 3600000, /* the longest pause in a repair or a verification */
     LISTING_PAUSE_MS = 86400000,
+    TRANSFER_PAUSE_MS = 3600000,
+    TRANSFER_LINES_MAX =
+        64,               /* how many lines may lie between a transfer's line and its next call */
     STEPS_HIDDEN_MAX = 16 /* a step that is repeated more often is shown although a verb hides it */
 };
 
-#define VERB(name) (1u << VERB_##name)
-#define LOOKUPS    (VERB(LOOKED_UP) | VERB(FAILED))
-#define STEPS      (LOOKUPS | VERB(FOUND_NOTHING) | VERB(FAILED_CHANGE))
-#define LISTINGS   (VERB(LISTED) | VERB(FOLLOWED))
+#define VERB(name)   (1u << VERB_##name)
+#define LOOKUPS      (VERB(LOOKED_UP) | VERB(FAILED))
+#define STEPS        (LOOKUPS | VERB(FOUND_NOTHING) | VERB(FAILED_CHANGE))
+#define UPLOAD_FLAGS (AUDIT_ENTRY_CHUNK | AUDIT_ENTRY_UPLOAD)
+#define LISTINGS     (VERB(LISTED) | VERB(FOLLOWED))
 
 /* For each verb, the later ones that it hides. */
 static const uint32_t HIDDEN_BY[VERBS] = {
@@ -237,6 +244,25 @@ static void entry_absorb(struct access *access, const struct access *entry)
     access->entries++;
 }
 
+/* Sets `upload` if the call has accessed only records of an upload, and then names their object.
+ * Probes and promises have no key that could tell, but they reveal no value either. */
+static void upload_recognise(struct access *access, const struct access *entries, size_t length)
+{
+    bool other = false;
+    for (const struct access *entry = entries; entry < entries + length; entry++) {
+        if (entry->action == AUDIT_ACTION_PROBE || entry->action == AUDIT_ACTION_PREPARE)
+            continue;
+        uint8_t flags = entry->kind == AUDIT_KEYS ? entry->flags & UPLOAD_FLAGS : 0;
+        other |= flags == 0;
+        access->upload |= flags;
+        access->fingerprint = entry->fingerprint;
+    }
+    if (other)
+        access->upload = 0;
+    if (access->upload != 0)
+        access->records = access->times = 1;
+}
+
 /* Merges the entries of one call, and reorders them. The result has no entries if none of them is
  * about the searched keys. */
 static struct access call_merge(struct access *entries, size_t length)
@@ -271,7 +297,54 @@ static struct access call_merge(struct access *entries, size_t length)
     verbs_choose(&access, verbs, counts);
     access.hedged = access.verbs == VERB(READ) && (verbs & VERB(SCANNED)) == 0 && !repeated;
     access.section = targeted ? SECTION_DIRECT : section_of(&access, verbs);
+    upload_recognise(&access, entries, length);
     return access;
+}
+
+/* --- The calls of one transfer ---------------------------------------------------------------- */
+
+/* Returns true if `call` continues the transfer in `line`. The line of an upload has `upload` set
+ * until the head is written. */
+static bool transfer_continues(const struct access *line, const struct access *call)
+{
+    bool same_object = key_fingerprint_compare(line->fingerprint, call->fingerprint) == 0;
+    if (line->client != call->client || line->actor != call->actor ||
+        line->collection != call->collection || line->unverified != call->unverified ||
+        call->time_ms > line->until_ms + TRANSFER_PAUSE_MS)
+        return false;
+    if (call->upload != 0 && call->verbs == VERB(READ) && (line->verbs & VERB(READ)) != 0)
+        return same_object || line->records > 1 || line->section == SECTION_BULK;
+    if (!same_object)
+        return false;
+    /* A writer also reads and deletes its marker, which has none of the data. */
+    if (call->upload == AUDIT_ENTRY_UPLOAD && line->began_upload &&
+        (call->verbs & ~(STEPS | VERB(READ) | VERB(DELETED))) == 0)
+        return true;
+    if (line->upload != 0 && line->began_upload && call->records == 1)
+        return (call->verbs & ~(STEPS | VERB(WROTE))) == 0;
+    return line->upload != 0 && call->upload != 0 && line->verbs == call->verbs;
+}
+
+/* Adds each call of a transfer to its first one. Returns the new count. */
+static size_t transfers_merge(struct access *accesses, size_t count)
+{
+    size_t kept = 0;
+    for (const struct access *call = accesses; call < accesses + count; call++) {
+        struct access *line = NULL;
+        for (size_t i = kept; line == NULL && i > 0 && kept - i < TRANSFER_LINES_MAX; i--)
+            if (transfer_continues(&accesses[i - 1], call))
+                line = &accesses[i - 1];
+        if (line == NULL) {
+            accesses[kept] = *call;
+            accesses[kept++].began_upload = call->upload != 0 && call->verbs == VERB(WROTE);
+            continue;
+        }
+        line->until_ms = kho_max(line->until_ms, call->until_ms);
+        line->entries += call->entries;
+        if (call->upload == 0 && (call->verbs & VERB(WROTE)) != 0)
+            line->upload = 0;
+    }
+    return kept;
 }
 
 size_t accesses_merge(struct access *accesses, size_t count)
@@ -284,7 +357,7 @@ size_t accesses_merge(struct access *accesses, size_t count)
         kept += accesses[kept].entries > 0;
     }
     array_sort(accesses, kept, sizeof *accesses, by_time);
-    return kept;
+    return transfers_merge(accesses, kept);
 }
 
 /* --- The fields of an access ------------------------------------------------------------------ */

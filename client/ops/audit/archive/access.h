@@ -1,5 +1,5 @@
-/* access.h: merges the entries that the replicas have logged for one call, and says what the call
- * has done. */
+/* access.h: merges the entries that the replicas have logged for one call, or for the transfer of
+ * one object, and says what that has done. */
 #ifndef KHO_CLIENT_OPS_AUDIT_ARCHIVE_ACCESS_H
 #define KHO_CLIENT_OPS_AUDIT_ARCHIVE_ACCESS_H
 
@@ -64,6 +64,8 @@ struct access {
     uint32_t times;      /* how often one record was sent or stored, or a shard repeated a step */
     bool hedged;         /* it has only read, and `times` replicas have each sent the value once */
     bool claims_rewrite; /* its writes look like a read's rewrite (R8.7), which nothing proves */
+    uint8_t upload;      /* AUDIT_ENTRY_CHUNK or _UPLOAD if it has only an upload's records */
+    bool began_upload;   /* its first call has written a record of an upload */
     uint32_t records;    /* the number of different keys; 0 if it has only ranges */
     enum access_section section;
 };

@@ -388,10 +388,12 @@ class AsyncClient:
         collection: str,
         keys: Iterable[Data],
         *,
+        part: int = 0,
+        parts: int = 1,
         timeout: float | None = None,
     ) -> Receipt:
         """See Client.erase()."""
-        call = calls.Erase(native.OP_ERASE, collection, keys, 0, 1, timeout)
+        call = calls.Erase(native.OP_ERASE, collection, keys, part, parts, timeout)
         return await self._run(call)
 
     async def erase_groups(

@@ -317,6 +317,8 @@ class Client:
         collection: str,
         keys: Iterable[Data],
         *,
+        part: int = 0,
+        parts: int = 1,
         timeout: float | None = None,
     ) -> Receipt:
         """Delete 1 to 4,096 keys, and have the nodes erase them from disk.
@@ -324,11 +326,14 @@ class Client:
         This needs a secured cluster and the right `erase`. Store the receipt,
         and pass it to advance_receipt() daily until it is complete.
 
+        In a collection of objects, a key stands for the object with all of its
+        uploads. After E2BIG, erase it in parts, as for erase_groups().
+
         Raises:
             Error: Records may have been deleted without a receipt, so repeat
                 the call. After EHELD, `detail` names the legal hold's case.
         """
-        call = calls.Erase(native.OP_ERASE, collection, keys, 0, 1, timeout)
+        call = calls.Erase(native.OP_ERASE, collection, keys, part, parts, timeout)
         return self._run(call)
 
     def erase_groups(

@@ -418,13 +418,19 @@ public final class Client implements AutoCloseable {
     /**
      * Deletes 1 to 4,096 keys, and has the nodes erase them from disk. This needs a secured cluster
      * and the right {@code erase}. Store the receipt, and pass it to {@link #advanceReceipt} daily
-     * until it is complete.
+     * until it is complete. In a collection of objects, a key stands for the object with all of its
+     * uploads. After {@code E2BIG}, erase it in parts.
      *
      * @throws KhoException after which records may have been deleted without a receipt, so repeat
      *     the call. The message of {@code EHELD} names the legal hold's case.
      */
     public Receipt erase(String collection, List<byte[]> keys) {
-        return run(byKeys(Op.ERASE, collection, keys), Completion::receipt);
+        return erase(collection, keys, 0, 1);
+    }
+
+    /** Works like {@link #erase(String, List)}, with parts as for groups. */
+    public Receipt erase(String collection, List<byte[]> keys, int part, int parts) {
+        return erasePart(byKeys(Op.ERASE, collection, keys), part, parts);
     }
 
     /**
@@ -443,11 +449,14 @@ public final class Client implements AutoCloseable {
      * @throws IllegalArgumentException if a number is out of range
      */
     public Receipt eraseGroups(String collection, List<byte[]> groups, int part, int parts) {
+        return erasePart(byKeys(Op.ERASE_GROUPS, collection, groups), part, parts);
+    }
+
+    private Receipt erasePart(Request request, int part, int parts) {
         if (part < 0 || part >= parts || parts > 32_768) {
             throw new IllegalArgumentException("invalid part " + part + " of " + parts
                     + ": use up to 32,768 parts, and count them from 0");
         }
-        Request request = byKeys(Op.ERASE_GROUPS, collection, groups);
         request.part = part;
         request.parts = parts;
         return run(request, Completion::receipt);
