@@ -7,12 +7,7 @@
 #include <internal/base/clock.h>
 
 #include "client/ops/base/memory.h"
-#include "client/s3/api/bucket.h"
-#include "client/s3/api/delete.h"
-#include "client/s3/api/get.h"
-#include "client/s3/api/multipart.h"
-#include "client/s3/api/put.h"
-#include "client/s3/api/upload_list.h"
+#include "client/s3/api/operations.h"
 #include "client/s3/listing/listing.h"
 
 /* After a body has taken this long, the bucket is looked up again. */

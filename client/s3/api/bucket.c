@@ -1,9 +1,10 @@
-/* bucket.c: see bucket.h.
+/* bucket.c: the operations on whole buckets. A bucket is a collection, so creating or deleting one
+ * needs an admin's certificate.
  *
  * To delete a bucket, the gateway moves it to the trash, which stops all writers. It then checks
  * once more that the bucket is empty, and either deletes it or brings it back. If the gateway is
  * killed in between, the bucket stays in the trash, where an admin can recover it. */
-#include "client/s3/api/bucket.h"
+#include "client/s3/api/operations.h"
 
 #include <arpa/inet.h>
 #include <errno.h>

@@ -1,5 +1,6 @@
-/* delete.c: see delete.h. */
-#include "client/s3/api/delete.h"
+/* delete.c: the operations that delete objects or records. Deleting an absent key succeeds, unless
+ * the request has a condition. */
+#include "client/s3/api/operations.h"
 
 #include "client/s3/api/document.h"
 #include "client/s3/api/record.h"

@@ -1,8 +1,8 @@
-/* get.c: see get.h.
+/* get.c: the operations that read one object or record.
  *
  * A download fetches its first chunk before it responds, so that most failures get an error. After
  * a later failure, the connection is closed before the declared length. */
-#include "client/s3/api/get.h"
+#include "client/s3/api/operations.h"
 
 #include <inttypes.h>
 

@@ -1,9 +1,10 @@
-/* multipart.c: see multipart.h.
+/* multipart.c: the operations on a multipart upload, except those that write a part (put.h). An
+ * upload's id is 32 hex digits. Its steps may go through different gateways.
  *
  * An upload's creation may choose an algorithm, which every part then has. The object's checksum
  * follows from those of its parts, so a completion reads no data. It is either *composite*, which
  * is the checksum of the parts' checksums, or the CRC of the whole object. */
-#include "client/s3/api/multipart.h"
+#include "client/s3/api/operations.h"
 
 #include "client/ops/base/escape.h"
 #include "client/s3/api/document.h"

@@ -1,14 +1,14 @@
-/* put.c: see put.h.
+/* put.c: the operations that write an object, a record or a part: PutObject, UploadPart, and with
+ * the header x-amz-copy-source, CopyObject and UploadPartCopy.
  *
  * A record is collected in memory. An object or a part streams into a writer, which is committed
  * once the body has been verified. A copy reads and writes all bytes, because objects never share
  * chunks. Its source may be in a bucket of either kind. */
-#include "client/s3/api/put.h"
+#include "client/s3/api/operations.h"
 
 #include <errno.h>
 
 #include "client/ops/base/escape.h"
-#include "client/s3/api/multipart.h"
 #include "client/s3/api/properties.h"
 #include "client/s3/api/record.h"
 

@@ -1,6 +1,6 @@
-/* upload_list.c: see upload_list.h. The uploads arrive in any order, and a page keeps the lowest.
- */
-#include "client/s3/api/upload_list.h"
+/* upload_list.c: ListMultipartUploads. No index of the uploads exists, so each page reads the keys
+ * of the whole bucket. The uploads arrive in any order, and the page keeps the lowest. */
+#include "client/s3/api/operations.h"
 
 #include "client/ops/base/escape.h"
 #include "client/ops/base/memory.h"

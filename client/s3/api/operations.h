@@ -1,0 +1,62 @@
+/* operations.h: the operations to which api.c routes a request, except the listings of keys.
+ *
+ * Each responds to the request. Its bucket has been found, and its key has been checked. */
+#ifndef KHO_CLIENT_S3_API_OPERATIONS_H
+#define KHO_CLIENT_S3_API_OPERATIONS_H
+
+#include "client/s3/api/call.h"
+
+/* --- bucket.c --------------------------------------------------------------------------------- */
+
+/* ListBuckets, which shows the buckets on which the gateway has a right. The map does not record
+ * when a collection was created, so every CreationDate is in 1970. */
+bool bucket_list(struct call *call);
+/* CreateBucket, for objects. It also succeeds if the bucket exists and is granted. */
+bool bucket_create(struct call *call);
+/* DeleteBucket. It never deletes an acknowledged object, even if that is written meanwhile. */
+bool bucket_delete(struct call *call);
+/* HeadBucket. */
+bool bucket_head(struct call *call);
+/* GetBucketLocation and GetBucketVersioning. A gateway has no region, and keeps no versions. */
+bool bucket_describe(struct call *call);
+
+/* --- get.c ------------------------------------------------------------------------------------ */
+
+/* GetObject and HeadObject. A record or a small object costs one read. */
+bool get_object(struct call *call);
+/* GetObjectAttributes. */
+bool get_attributes(struct call *call);
+/* GetObjectTagging, which finds no tags. The AWS CLI calls it before it copies a large object. */
+bool get_tags(struct call *call);
+
+/* --- put.c ------------------------------------------------------------------------------------ */
+
+/* Chooses where the body goes. Nothing is visible before put_finish(). */
+bool put_begin(struct call *call);
+/* Without a condition, a record or a small object costs one write. */
+bool put_finish(struct call *call);
+
+/* --- delete.c --------------------------------------------------------------------------------- */
+
+/* DeleteObject. */
+bool delete_object(struct call *call);
+/* DeleteObjects, for up to 1,000 keys. It is not atomic, and each key has its own result. */
+bool delete_objects(struct call *call);
+
+/* --- multipart.c ------------------------------------------------------------------------------ */
+
+/* Opens the upload that the parameter uploadId names, as call->upload. Returns a status. */
+int multipart_open(struct call *call);
+
+/* CreateMultipartUpload, which a bucket of records refuses. */
+bool multipart_create(struct call *call);
+/* CompleteMultipartUpload. It may be repeated as long as its object is the current one. */
+bool multipart_complete(struct call *call);
+/* AbortMultipartUpload. */
+bool multipart_abort(struct call *call);
+/* ListParts. */
+bool multipart_list_parts(struct call *call);
+/* ListMultipartUploads (upload_list.c), in the order of the keys and then of the ids. */
+bool upload_list(struct call *call);
+
+#endif
