@@ -32,7 +32,7 @@ STEP_SECONDS = 120
 SMALL_FILE_MAX = 64 * 1024
 MODIFIERS = {"in", "cluster", "deadline_ms", "cancel_ms", "other_value", "retry_on", "error",
              "mentions", "status", "value", "holds", "version", "newer_than", "save", "if", "expires",
-             "group", "deleted", "with", "once", "as", "certs", "part", "state"}
+             "group", "order", "range", "limit", "deleted", "with", "once", "as", "certs", "part", "state"}
 SETTINGS = [-1, 0, 0, 0, 0]  # for the arguments that `create` leaves out
 IN_DOUBT = ("EINDOUBT", "EUNDECIDABLE")
 VERSION = re.compile(r"[1-9]\d*-[0-9a-f]{8}")
@@ -159,7 +159,9 @@ class Step:
                 return [self.call, self.collection, self.field(self.argument)]
             return [self.call, self.collection, self.saved(self.argument).cursor]
         if self.call in ("list", "scan", "feed"):
-            group = [self.field(self.step["group"])] if "group" in self.step else []
+            group = [self.field(self.step["group"]), self.step.get("order", "ascending"),
+                     *map(self.field, self.step.get("range", ["", "", ""])),
+                     str(self.step.get("limit", 0))] if "group" in self.step else []
             return [self.call, self.collection, *map(str, self.argument), *group]
         if self.call in ("erase", "erase_groups"):
             part = self.step.get("part", [0, 1]) if self.call == "erase_groups" else []
@@ -293,6 +295,9 @@ class Step:
         deleted = {self.field(key): "-" for key in self.step.get("deleted", ())}
         held |= deleted
         expect("the number of records", len(records), len(held))
+        if "group" in self.step and self.step.get("order") != "hash":
+            expect("the order of the keys", [record.key for record in records],
+                   sorted(held, reverse=self.step.get("order") == "descending"))
         for record in records:
             if record.key not in held:
                 raise Mismatch(f"the key {record.key} is unexpected or repeated")

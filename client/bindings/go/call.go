@@ -57,6 +57,8 @@ type call struct {
 	token       *Token
 	limit       int // the size of a listing's page, or the memory of a scan
 	withValues  bool
+	ordered     bool
+	reverse     bool
 	cursor      Cursor
 	scan        uint64
 	part, parts uint16

@@ -18,21 +18,31 @@ type Cursor [16]byte
 
 // ListOptions configure a listing. The zero value lists all keys.
 type ListOptions struct {
-	From       Cursor // where to begin
+	From       Cursor // where a listing in hash order begins
 	PageSize   int    // the approximate number of records per page, up to 65,536; 0 selects 1,000
 	WithValues bool   // whether to read the values too
+	Limit      int    // the most records to list; 0 lists all
+
+	// The remaining options are for [Client.ListGroup]. An empty key does not apply.
+	Start     []byte // the lowest key to list
+	End       []byte // only the keys below this one are listed
+	After     []byte // the last key of an earlier listing, to continue it
+	Reverse   bool   // whether to list in descending order
+	Unordered bool   // list in hash order; in key order, the nodes read the whole group for every page
 }
 
-// A Listing iterates over the pages of a collection, in the order of the keys' hashes. It is not a
-// snapshot, but a record that existed at its start and is not deleted appears exactly once. It
-// holds no resources. Its methods may be called concurrently, and then run one at a time.
+// A Listing iterates over the pages of a collection in hash order, or of a group in key order. It
+// is not a snapshot, but a record that existed at its start and is not deleted appears exactly once.
+// It holds no resources. Its methods may be called concurrently, and then run one at a time.
 type Listing struct {
 	client     *Client
 	collection string
-	group      []Item // nil, or one item whose key names the group
+	ordered    bool
 
 	mu      sync.Mutex
-	options ListOptions // From advances with each page
+	options ListOptions // Limit falls with each page
+	group   []Item      // nil, or the group's key; in key order, also Start, End and After
+	next    Cursor
 	done    bool
 }
 
@@ -41,15 +51,22 @@ func (c *Client) List(collection string, options ListOptions) *Listing {
 	if options.PageSize == 0 {
 		options.PageSize = defaultPageSize
 	}
-	return &Listing{client: c, collection: collection, options: options}
+	return &Listing{client: c, collection: collection, options: options, next: options.From}
 }
 
 // ListGroup works like [Client.List], but returns only the keys that equal key up to the
 // collection's separator. With the separator "/", the key "42" selects "42" and "42/name", but not
-// "421/name".
+// "421/name". The records are in key order, and a page fails with [ErrDamaged] if a record that may
+// belong to it is lost.
 func (c *Client) ListGroup(collection string, key []byte, options ListOptions) *Listing {
 	l := c.List(collection, options)
-	l.group = []Item{{Key: append([]byte(nil), key...)}}
+	keys := [][]byte{key}
+	if l.ordered = !options.Unordered; l.ordered {
+		keys = append(keys, options.Start, options.End, options.After)
+	}
+	for _, key := range keys {
+		l.group = append(l.group, Item{Key: append([]byte(nil), key...)})
+	}
 	return l
 }
 
@@ -63,18 +80,36 @@ func (l *Listing) Next(ctx context.Context) ([]Record, error) {
 	if l.done {
 		return nil, nil
 	}
-	if l.options.PageSize < 0 {
-		return nil, errorf(ErrInvalid, "invalid page size %d: use 1 to 65,536", l.options.PageSize)
+	o := &l.options
+	switch {
+	case o.PageSize < 0:
+		return nil, errorf(ErrInvalid, "invalid page size %d: use 1 to 65,536", o.PageSize)
+	case o.Limit < 0:
+		return nil, errorf(ErrInvalid, "invalid limit %d: use 0 for all records", o.Limit)
+	case l.ordered && o.From != Cursor{}:
+		return nil, errorf(ErrInvalid, "continue a group with After, not with From")
+	case !l.ordered && (o.Reverse || len(o.Start)+len(o.End)+len(o.After) > 0):
+		return nil, errorf(ErrInvalid, "Start, End, After and Reverse need a group in key order")
 	}
-	call := &call{op: opList, collection: l.collection, cursor: l.options.From,
-		limit: l.options.PageSize, withValues: l.options.WithValues}
+	call := &call{op: opList, collection: l.collection, cursor: l.next, limit: o.PageSize,
+		withValues: o.WithValues, ordered: l.ordered, reverse: o.Reverse}
+	if o.Limit > 0 && o.Limit < call.limit {
+		call.limit = o.Limit
+	}
 	if l.group != nil {
 		call.op, call.items = opListGroup, l.group
 	}
 	if err := l.client.do(ctx, call); err != nil {
 		return nil, err
 	}
-	l.options.From, l.done = call.next, call.lastPage
+	l.next, l.done = call.next, call.lastPage
+	if o.Limit > 0 {
+		o.Limit -= len(call.records)
+		l.done = l.done || o.Limit == 0
+	}
+	if l.ordered && !l.done {
+		l.group[3].Key = append([]byte(nil), call.records[len(call.records)-1].Key...)
+	}
 	return call.records, batchError(call.records)
 }
 
@@ -89,7 +124,7 @@ func (l *Listing) Done() bool {
 func (l *Listing) Cursor() Cursor {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	return l.options.From
+	return l.next
 }
 
 // ScanOptions configure a scan.

@@ -329,6 +329,12 @@ func (q *queue) submit(c *call) C.int {
 	if c.withValues {
 		q.request.base.flags = C.ABI_REQUEST_WITH_VALUES
 	}
+	if c.ordered {
+		q.request.base.flags |= C.ABI_REQUEST_ORDERED
+	}
+	if c.reverse {
+		q.request.base.flags |= C.ABI_REQUEST_REVERSE
+	}
 	if c.settings != nil {
 		setSettings(&q.request, c.settings)
 	}

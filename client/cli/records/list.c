@@ -15,12 +15,16 @@ enum { PAGE_RECORDS = 1000 };
 struct listing {
     const struct args *args;
     struct input group; /* the value of --group; `bytes` is NULL to list the whole collection */
+    struct input start, end;
+    bool ordered;
+    struct kho_range range;
+    uint8_t last_key[KHO_KEY_MAX]; /* what range.after points to */
     uint64_t records_left;
     struct kho_cursor cursor;
     int exit;
     int status;
     struct waited_status page;
-    bool end;
+    bool ended;
 };
 
 static void print_line(const struct listing *listing, const struct kho_result *result)
@@ -57,7 +61,12 @@ static void page_cb(struct kho *client, int status, const struct kho_result *res
     }
     if (status == 0)
         listing->cursor = *next;
-    listing->end = status != 0 || done != 0 || listing->records_left == 0;
+    if (status == 0 && count > 0 && listing->ordered) {
+        const struct kho_result *last = &results[count - 1];
+        listing->range.after = memcpy(listing->last_key, last->key, last->key_len);
+        listing->range.after_len = last->key_len;
+    }
+    listing->ended = status != 0 || done != 0 || listing->records_left == 0;
 }
 
 static int request_page(struct listing *listing, const struct connection *connection)
@@ -67,21 +76,46 @@ static int request_page(struct listing *listing, const struct connection *connec
         listing->records_left < PAGE_RECORDS ? (size_t)listing->records_left : PAGE_RECORDS;
     if (listing->group.bytes != NULL)
         return kho_list_group(connection->client, collection, listing->group.bytes,
-                              listing->group.len, NULL, &listing->cursor, limit, 0,
-                              connection->deadline_ms, page_cb, listing, NULL);
+                              listing->group.len, listing->ordered ? &listing->range : NULL,
+                              &listing->cursor, limit, 0, connection->deadline_ms, page_cb, listing,
+                              NULL);
     return kho_list(connection->client, collection, &listing->cursor, limit, 0,
                     connection->deadline_ms, page_cb, listing, NULL);
 }
 
-/* Parses --group. Returns 0, or an exit code after printing an error. A group is the prefix of
- * longer keys, so a UUID is not converted to its 16 bytes. */
-static int parse_group(const struct args *args, struct input *ret_group)
+/* Parses the key of an option. Returns 0, or an exit code after printing an error. A group is the
+ * prefix of longer keys, so a UUID is not converted to its 16 bytes. */
+static int parse_key(const struct args *args, const char *option, struct input *ret_key)
 {
-    const char *text = args_text(args, "group");
+    const char *text = args_text(args, option);
     if (text != NULL && args_flag(args, "escaped"))
-        return input_key(args, text, ret_group);
-    *ret_group = (struct input){.bytes = text, .len = text != NULL ? strlen(text) : 0};
+        return input_key(args, text, ret_key);
+    *ret_key = (struct input){.bytes = text, .len = text != NULL ? strlen(text) : 0};
     return 0;
+}
+
+/* Parses --group and its range. Returns 0, or an exit code after printing an error. */
+static int parse_group(struct listing *listing)
+{
+    const struct args *args = listing->args;
+    int code = parse_key(args, "group", &listing->group);
+    if (code == 0)
+        code = parse_key(args, "start", &listing->start);
+    if (code == 0)
+        code = parse_key(args, "end", &listing->end);
+    listing->range = (struct kho_range){.start = listing->start.bytes,
+                                        .start_len = listing->start.len,
+                                        .end = listing->end.bytes,
+                                        .end_len = listing->end.len,
+                                        .reverse = args_flag(args, "reverse")};
+    return code;
+}
+
+static void listing_fini(struct listing *listing)
+{
+    input_fini(&listing->group);
+    input_fini(&listing->start);
+    input_fini(&listing->end);
 }
 
 static int ls_run(const struct args *args)
@@ -91,19 +125,26 @@ static int ls_run(const struct args *args)
         report_message("--group, --limit and --keys need a collection: kho ls COLLECTION");
         return EXIT_USAGE;
     }
+    bool ordered = args_flag(args, "group") && !args_flag(args, "unordered");
+    if (!ordered &&
+        (args_flag(args, "start") || args_flag(args, "end") || args_flag(args, "reverse"))) {
+        report_message("--start, --end and --reverse need --group without --unordered, because "
+                       "only a group has a key order");
+        return EXIT_USAGE;
+    }
     if (args->word_count == 0)
         return command_collection_ls.run(args);
-    struct listing listing = {.args = args, .records_left = UINT64_MAX};
+    struct listing listing = {.args = args, .ordered = ordered, .records_left = UINT64_MAX};
     if (!args_number(args, "limit", 1, UINT64_MAX, &listing.records_left))
         return EXIT_USAGE;
-    int code = parse_group(args, &listing.group);
+    int code = parse_group(&listing);
     struct connection *connection = code == 0 ? connection_open(args, &code) : NULL;
     if (connection == NULL) {
-        input_fini(&listing.group);
+        listing_fini(&listing);
         return code;
     }
     connection_refresh_if_missing(connection, args->words[0]);
-    while (!listing.end) {
+    while (!listing.ended) {
         listing.status =
             connection_await(connection, request_page(&listing, connection), &listing.page);
         if (listing.status != 0 || !print_flush())
@@ -111,16 +152,22 @@ static int ls_run(const struct args *args)
     }
     if (listing.status != 0) {
         report_error(listing.status, "%s: %s", args->words[0], ops_strerror(listing.status));
+        if (ordered && (listing.status == KHO_EDAMAGED || listing.status == KHO_EDEADLINE))
+            report_message("--unordered can list a group that is damaged or very large");
         listing.exit = more_serious_exit_code(listing.exit, exit_code_for_status(listing.status));
     }
     connection_close(connection);
-    input_fini(&listing.group);
+    listing_fini(&listing);
     return listing.exit;
 }
 
 static const struct option_spec ls_options[] = {
     {"group", "KEY", "List only the keys that equal KEY up to the collection's separator."},
-    {"escaped", NULL, "Read the KEY of --group as kho prints keys: %XX stands for one byte."},
+    {"start", "KEY", "List only the group's keys from KEY on."},
+    {"end", "KEY", "List only the group's keys below KEY."},
+    {"reverse", NULL, "List the group in descending order."},
+    {"unordered", NULL, "List the group in hash order, which is faster if it is very large."},
+    {"escaped", NULL, "Read each KEY as kho prints keys: %XX stands for one byte."},
     {"keys", NULL, "Print only the keys."},
     {"limit", "N", "List at most N records."},
     {NULL, NULL, NULL},
@@ -131,11 +178,12 @@ const struct command command_ls = {
     .arguments = "[COLLECTION]",
     .summary = "List the records of a collection, or the collections.",
     .details = "Prints each record's length, write time and key, in the order of the key hashes. A "
+               "group is listed in key order. A "
                "record that was acknowledged before the listing began, and is not deleted, appears "
                "exactly once. With --json, each record is one object on its own line.",
     .examples = "kho ls\n"
                 "kho ls notes --keys --limit 10\n"
-                "kho ls dossiers --group 001090012345",
+                "kho ls dossiers --group 001090012345 --reverse --limit 1",
     .options = ls_options,
     .words_min = 0,
     .words_max = 1,

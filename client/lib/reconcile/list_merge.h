@@ -63,7 +63,8 @@ struct merge_replica {
 struct merge;
 /* Called once when the merge ends, unless it was stopped. If `status` is 0, `entries`, `count` and
  * `next` are valid. The status can also be -ENOMEM. If `by_quorum` is set, it can also be the
- * status of a failed request, or KHO_EUNKNOWN if damage markers leave too few votes. */
+ * status of a failed request, or KHO_EUNKNOWN if damage markers leave too few votes. With
+ * `group`, it is KHO_EDAMAGED if too few replicas can read all keys. */
 typedef void (*merge_end_fn)(struct client *client, struct merge *merge, int status,
                              struct kho_now now);
 
@@ -108,10 +109,10 @@ struct merge {
     /* The merged replicas that may have lost the end of their log (R3). */
     replica_mask_t suspects;
     replica_mask_t damaged; /* merged replicas that have a damage marker in the range */
-    bool key_unreadable;    /* with `group`: a replica has failed because it cannot read a key */
 
     /* Private state. */
     bool active;
+    bool key_unreadable; /* with `group`: a replica has failed because it cannot read a key */
     struct merge_replica per_replica[REPLICA_INDEXES_MAX];
     uint8_t records_replica;
 };

@@ -320,7 +320,7 @@ static void list_retry(struct client *client, struct list *list, int status, str
     bool late = merge_failed_temporarily(&list->merge);
     list->timeouts +=
         (late || status == KHO_EDEADLINE) && list->timeouts < LIST_TIMEOUT_DOUBLINGS_MAX;
-    list->keys_by_read |= list->merge.key_unreadable;
+    list->keys_by_read |= status == KHO_EDAMAGED;
     list_stop(client, list);
     list_rewind(client, list);
     bool refused = status == KHO_EFULL || status == KHO_ENOSPACE || status == KHO_EREADONLY;

@@ -347,18 +347,37 @@ static void run_list(void)
     unsigned flags = strcmp(read_word(), "values") == 0 ? KHO_LIST_WITH_VALUES : 0;
     size_t group_len = 0;
     const char *group = unread != NULL ? read_bytes(&group_len) : NULL;
+    const char *order = group != NULL ? read_word() : "hash";
+    struct kho_range range = {.reverse = strcmp(order, "descending") == 0};
+    size_t left = SIZE_MAX;
+    if (group != NULL) {
+        range.start = read_bytes(&range.start_len);
+        range.end = read_bytes(&range.end_len);
+        range.after = read_bytes(&range.after_len);
+        left = (size_t)read_number();
+        left = left > 0 ? left : SIZE_MAX;
+    }
+    bool ordered = strcmp(order, "hash") != 0;
+    uint8_t after[KHO_KEY_MAX];
     struct kho_cursor cursor = {0};
     int status = 0;
     for (bool done = false; status >= 0 && !done;) {
         struct kho_completion page;
+        limit = limit < left ? limit : left;
         if (group == NULL)
             status =
                 kho_blocking_list(client, collection, &cursor, limit, flags, deadline_ms, &page);
         else
-            status = kho_blocking_list_group(client, collection, group, group_len, NULL, &cursor,
-                                             limit, flags, deadline_ms, &page);
+            status = kho_blocking_list_group(client, collection, group, group_len,
+                                             ordered ? &range : NULL, &cursor, limit, flags,
+                                             deadline_ms, &page);
+        if (ordered && page.count > 0) {
+            range.after_len = page.records[page.count - 1].key_len;
+            range.after = memcpy(after, page.records[page.count - 1].key, range.after_len);
+        }
         cursor = page.next;
-        done = page.done;
+        left -= page.count;
+        done = page.done || left == 0;
         print_records(&page, false);
     }
     print_final(status, kho_blocking_detail());

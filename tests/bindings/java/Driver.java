@@ -109,7 +109,7 @@ final class Driver {
             case "delete_if_batch" ->
                     print(client().deleteItemsAsync(text(w[1]), itemsIf(w)), Shows.NOTHING);
             case "list" -> list(
-                    w.length > 4 ? client().listGroup(text(w[1]), bytes(w[4])) : client().list(text(w[1])),
+                    w.length > 4 ? group(w) : client().list(text(w[1])),
                     Integer.parseInt(w[2]), w[3].equals("values"));
             case "erase" -> print(client().erase(text(w[1]), rest(w)));
             case "erase_groups" -> print(client().eraseGroups(text(w[1]),
@@ -193,6 +193,13 @@ final class Driver {
                 }
             }
         }
+    }
+
+    private Listing group(String[] w) {
+        Listing group = client().listGroup(text(w[1]), bytes(w[4]))
+                .withStart(bytes(w[6])).withEnd(bytes(w[7])).after(bytes(w[8]));
+        group = w[9].equals("0") ? group : group.withLimit(Long.parseLong(w[9]));
+        return w[5].equals("hash") ? group.unordered() : w[5].equals("descending") ? group.reversed() : group;
     }
 
     private void list(Listing all, int pageSize, boolean withValues) {

@@ -158,10 +158,12 @@ class Driver:
         for result, key in zip(results, keys, strict=True):
             print_record(result, key, written=command.startswith(WRITES))
 
-    async def list(self, collection, page_size, content, group=None):
+    async def list(self, collection, page_size, content, group=None, *rest):
         options = {"page_size": int(page_size), "values": content == "values"}
         if group is not None:
-            options["group"] = decode(group)
+            order, *bounds, limit = rest
+            options |= dict(zip(("start", "end", "after"), map(decode, bounds)), group=decode(group),
+                            reverse=order == "descending", unordered=order == "hash", limit=int(limit) or None)
         await self.pages("list", collection, **options)
 
     async def scan(self, collection):

@@ -1,5 +1,5 @@
-/* group_test.c: the listing of a group returns exactly the records of one placement key, and reads
- * little else. */
+/* group_test.c: the listing of a group returns exactly the records of one placement key, in key
+ * order if it has a range, and reads little else. */
 #include "tests/scenario/lib/story.h"
 
 #include <internal/proto/key.h>
@@ -68,8 +68,41 @@ static unsigned list_group(struct story *s, const char *key, const char *prefix,
     return count;
 }
 
+/* Lists one page of the group of `key` in key order. The keys, each followed by a space, must be
+ * `expected`. Returns the status, or else whether the listing is done. */
+static int expect_page(struct story *s, const char *key, struct kho_range range, size_t limit,
+                       const char *expected)
+{
+    struct call_result r = {0};
+    char keys[256] = "";
+    range.start_len = range.start != NULL ? strlen(range.start) : 0;
+    range.end_len = range.end != NULL ? strlen(range.end) : 0;
+    range.after_len = range.after != NULL ? strlen(range.after) : 0;
+    assert_int_equal(submit_list_group(&r, s->client, "records", key, &range, NULL, limit,
+                                       KHO_LIST_WITH_VALUES, 0),
+                     0);
+    assert_true(call_result_wait(&r, s->client, 60 * SIM_S));
+    for (size_t i = 0; i < r.count; i++)
+        snprintf(keys + strlen(keys), sizeof keys - strlen(keys), "%.*s ",
+                 (int)r.results[i].key_len, (const char *)r.results[i].key);
+    assert_string_equal(keys, expected);
+    int outcome = r.status != 0 ? r.status : r.list_done;
+    call_result_fini(&r);
+    return outcome;
+}
+
 static void expect_groups(struct story *s)
 {
+    const struct kho_range all = {0}, reverse = {.reverse = 1};
+    struct kho_range range = {.start = "large/68", .end = "large/682"};
+    assert_int_equal(expect_page(s, "4", all, SMALL, "4/0 4/1 4/2 4/3 4/4 "), 1);
+    assert_int_equal(expect_page(s, "none", all, 1, ""), 1);
+    assert_int_equal(expect_page(s, "large", all, 4, "large/0 large/1 large/10 large/100 "), 0);
+    assert_int_equal(expect_page(s, "large", reverse, 2, "large/99 large/98 "), 0);
+    assert_int_equal(expect_page(s, "large", range, 9, "large/68 large/680 large/681 "), 1);
+    range.reverse = 1;
+    range.after = "large/681";
+    assert_int_equal(expect_page(s, "large", range, 9, "large/680 large/68 "), 1);
     assert_int_equal(list_group(s, "4", "4/", 100), SMALL); /* but not "41/0" */
     assert_int_equal(list_group(s, "41/other", "41/", 2), SMALL);
     assert_int_equal(list_group(s, "none", "none/", 100), 0);
@@ -94,6 +127,8 @@ static void test_complete(void **state)
     story_start(s, 1);
     node_kill(&s->nodes[2]);
     expect_groups(s);
+    assert_int_equal(expect_page(s, "7", (struct kho_range){0}, 3, "7/0 7/1 7/3 "), 0);
+    assert_int_equal(expect_page(s, "late", (struct kho_range){.reverse = 1}, 1, "late/9 "), 0);
     assert_int_equal(list_group(s, "late", "late/", 7), 30);
     assert_int_equal(list_group(s, "7", "7/", 100), SMALL - 1);
     story_start(s, 2);
@@ -122,6 +157,64 @@ static void test_reads_little(void **state)
     story_end(s);
 }
 
+/* Corrupts the value of the record "<prefix>0" on a node. */
+static void corrupt(struct story *s, unsigned node, const char *prefix)
+{
+    uint8_t value[VALUE_LEN];
+    story_fill_value(prefix, 0, value);
+    assert_true(damage_corrupt_bytes(&s->sim, s->nodes[node].disk, value, sizeof value));
+}
+
+/* Creates the group "4" with three records, of which each node cannot read another one. */
+static struct story *begin_damaged(void)
+{
+    static const char *const prefixes[] = {"4/a", "4/b", "4/c"};
+    struct story *s = begin('/');
+    for (unsigned i = 0; i < 3; i++) {
+        story_fill(s, prefixes[i], 1);
+        story_flush(s); /* Each record gets a block of its own. */
+    }
+    story_run_ms(s, 500);
+    for (unsigned i = 0; i < 3; i++)
+        corrupt(s, i, prefixes[i]);
+    return s;
+}
+
+/* A group keeps its order while each record is intact on some replica. If a record is lost, a page
+ * in key order fails, because the record could belong anywhere in it. */
+static void test_order_with_damage(void **state)
+{
+    (void)state;
+    const struct kho_range all = {0};
+    struct story *s = begin_damaged();
+    assert_int_equal(expect_page(s, "4", all, 9, "4/a0 4/b0 4/c0 "), 1);
+    story_end(s);
+
+    s = begin_damaged();
+    corrupt(s, 0, "4/b");
+    corrupt(s, 2, "4/b");
+    assert_int_equal(expect_page(s, "4", all, 1, ""), KHO_EDAMAGED);
+    story_end(s);
+}
+
+/* A page ends at about 4 MiB of values, and the next one continues behind it. */
+static void test_order_with_large_values(void **state)
+{
+    (void)state;
+    enum { LEN = 3 << 20 };
+    struct story *s = begin('/');
+    char *value = calloc(1, LEN + 1);
+    assert_non_null(value);
+    memset(value, 'v', LEN);
+    story_put(s, "4/c", value);
+    story_put(s, "4/a", value);
+    story_put(s, "4/b", value);
+    assert_int_equal(expect_page(s, "4", (struct kho_range){0}, 10, "4/a 4/b "), 0);
+    assert_int_equal(expect_page(s, "4", (struct kho_range){.after = "4/b"}, 10, "4/c "), 1);
+    free(value);
+    story_end(s);
+}
+
 /* Without a separator, a key is a group by itself. */
 static void test_no_separator(void **state)
 {
@@ -130,14 +223,15 @@ static void test_no_separator(void **state)
     story_fill(s, "4/", 50);
     assert_int_equal(list_group(s, "4/3", "4/", 100), 1);
     assert_int_equal(list_group(s, "4", "4/", 100), 0);
+    assert_int_equal(expect_page(s, "4/3", (struct kho_range){0}, 100, "4/3 "), 1);
     story_end(s);
 }
 
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(test_complete),
-        cmocka_unit_test(test_reads_little),
+        cmocka_unit_test(test_complete),          cmocka_unit_test(test_reads_little),
+        cmocka_unit_test(test_order_with_damage), cmocka_unit_test(test_order_with_large_values),
         cmocka_unit_test(test_no_separator),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);

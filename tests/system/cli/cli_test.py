@@ -651,3 +651,24 @@ def test_only_ten_failed_deletes_are_printed_each_with_a_command_that_resumes_it
             break
         least, most = (delay, most + 0.1) if process.returncode == 3 else (max(least - 0.1, 0), delay)
     assert " --token " in err, "some deletes ended in doubt: %s" % err[:3000]
+
+
+def test_ls_lists_a_group_in_key_order(clusters):
+    cluster = clusters.local(None)
+    cluster.kho("collection", "create", "events", "--separator", "/")
+    cluster.admit("events")
+    keys = ["7/%04d" % number for number in range(1200)]
+    Path(path("events.jsonl")).write_text("".join('{"id":"%s"}\n' % key for key in keys + ["70/0"]))
+    cluster.kho("import", "events", path("events.jsonl"), "--key", "id")
+
+    def ls(*options):
+        return cluster.kho("ls", "events", "--keys", "--group", "7", *options).out.decode().split()
+
+    assert ls() == keys
+    assert ls("--reverse", "--limit", "1001") == keys[::-1][:1001]
+    assert ls("--start", "7/0010", "--end", "7%2F0012", "--escaped", "--reverse") == ["7/0011", "7/0010"]
+    assert sorted(ls("--unordered")) == keys
+    assert "need --group" in cluster.kho("ls", "events", "--reverse", expect=2).text
+    officer = cluster.issue("service", "officer")
+    cluster.grant("officer", "events", "erase")
+    cluster.kho("ls", "events", "--group", "7", "--certs", officer, expect=10)

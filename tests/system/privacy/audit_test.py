@@ -16,7 +16,7 @@ import time
 import pytest
 
 from certs import tls_context
-from guide import Site, blocks
+from guide import Client, Site, blocks, hexed
 from harness import BIN, KHO, Program, connect, hello, path, receive, run, say, wait_for
 
 pytestmark = pytest.mark.guard
@@ -159,7 +159,7 @@ def test_each_access_appears_once_even_if_it_goes_to_one_replica(site):
     site.kho("put", "people", "001099012345/tax", "1", certs="pki/service/civil")
     site.kho("put", "people", "001099099999/id", "Binh", certs="pki/service/civil")
     site.kho("ls", "people", "--group", "001099012345", certs="pki/service/civil")
-    wait_for("the collector to archive the listing", lambda: "scanned" in [row[2] for row in summary(who())])
+    wait_for("the collector to archive the listing", lambda: "listed" in [row[2] for row in summary(who())])
     assert "another 'kho audit collect'" in collect(site, expect=6).text, "the archive is locked"
     running.process.kill()
     running.wait(expect=-9)
@@ -188,6 +188,20 @@ def test_each_access_appears_once_even_if_it_goes_to_one_replica(site):
     assert "probe_denied" not in str(status["warnings"]), "an auditor's status does not write: %s" % status
     details = site.kho("status", "--details", "--deadline", "10s").text
     assert re.search(r"^a +[0-9a-f]{8} +0 ", details, re.M), "the master key is shown: " + details
+
+
+def test_a_page_in_key_order_reads_only_its_own_records(site):
+    group = KEY.split("/")[0]
+    for key in group + "/a", group + "/b", "001099099999/a":
+        site.kho("put", "people", key, VALUE)
+    client = Client(site.seeds, path("pki/service/civil"))
+    page = client.call("list %s 9 values %s descending - - - 1" % (hexed("people"), hexed(group)))
+    client.close()
+    assert [line.split()[3] for line in page[:-1]] == [hexed(group + "/b")], page
+    collect(site)
+    assert {key: [row[2] for row in summary(who(key)) if row[0] == "civil"]
+            for key in (group + "/a", group + "/b", "001099099999/a")} == {
+        group + "/a": ["listed"], group + "/b": ["read"], "001099099999/a": []}
 
 
 def test_admin_who_turns_auditing_off_for_a_moment_appears_in_the_answer(site):

@@ -135,6 +135,9 @@ func (d *driver) runOnCollection(ctx context.Context, command, collection string
 			options.PageSize = -1 // The protocol's 0 is an invalid size, but Go's is the default.
 		}
 		if len(args) > 2 {
+			options.Reverse, options.Unordered = args[3] == "descending", args[3] == "hash"
+			options.Start, options.End, options.After = decode(args[4]), decode(args[5]), decode(args[6])
+			options.Limit = number(args[7])
 			return d.pages(ctx, d.client.ListGroup(collection, decode(args[2]), options))
 		}
 		return d.pages(ctx, d.client.List(collection, options))

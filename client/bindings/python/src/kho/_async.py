@@ -504,6 +504,12 @@ class AsyncClient:
         collection: str,
         *,
         group: Data | Omitted = OMITTED,
+        start: Data = b"",
+        end: Data = b"",
+        after: Data = b"",
+        reverse: bool = False,
+        unordered: bool = False,
+        limit: int | None = None,
         values: bool = False,
         page_size: int = 1000,
         cursor: bytes | None = None,
@@ -516,6 +522,10 @@ class AsyncClient:
             timeout,
             values=values,
             group=group,
+            bounds=(start, end, after),
+            reverse=reverse,
+            unordered=unordered,
+            limit=limit,
             cursor=cursor,
         )
         return AsyncPages(self, pager)

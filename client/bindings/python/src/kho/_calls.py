@@ -694,6 +694,15 @@ class Page(NamedTuple):
         return [] if isinstance(self.records, BatchError) else self.records
 
 
+class Range(NamedTuple):
+    """A struct kho_range. An empty bound does not apply."""
+
+    start: bytes = b""
+    end: bytes = b""
+    after: bytes = b""
+    reverse: bool = False
+
+
 class ReadPage(_GeneralCall[Page]):
     """One page of a listing if `scan` is 0, and otherwise one of that scan."""
 
@@ -705,6 +714,7 @@ class ReadPage(_GeneralCall[Page]):
         count: int,
         values: bool,
         group: bytes | None,
+        order: Range | None,
         cursor: bytes | None,
         scan: int,
         timeout: float | None,
@@ -717,11 +727,15 @@ class ReadPage(_GeneralCall[Page]):
             self.request.cursor = cursor
         if group is not None:
             self.request.operation = native.OP_LIST_GROUP
-            self._set_rows([_row(group, b"")])
+            keys = [group, *order[:3]] if order else [group]
+            self._set_rows([_row(key, b"") for key in keys])
         what = "memory_max" if scan else "page_size"
         self.request.count = unsigned(count, what, 8 * ffi.sizeof("size_t"))
         if values and not scan:
             self.request.flags = native.REQUEST_WITH_VALUES
+        if order:
+            self.request.flags |= native.REQUEST_ORDERED
+            self.request.flags |= native.REQUEST_REVERSE if order.reverse else 0
 
     def _decode(self, completion: CData) -> Page:
         results = [

@@ -7,7 +7,7 @@ from collections.abc import Callable
 from typing import Generic, TypeVar
 
 from . import _native as native
-from ._calls import Page, ReadChanges, ReadPage, unsigned
+from ._calls import Page, Range, ReadChanges, ReadPage, unsigned
 from ._errors import BatchError
 from ._native import ffi, library
 from ._types import (
@@ -85,14 +85,30 @@ class RecordPager(Pager[list[Record]]):
         *,
         values: bool = True,
         group: Data | Omitted = OMITTED,
+        bounds: tuple[Data, Data, Data] = (b"", b"", b""),
+        reverse: bool = False,
+        unordered: bool = False,
+        limit: int | None = None,
         cursor: bytes | None = None,
         close_scan: Callable[[int], None] | None = None,
     ) -> None:
+        start, end, after = (to_bytes(key, "a bound") for key in bounds)
+        order = Range(start, end, after, reverse)
+        self._order = None if unordered or group is OMITTED else order
+        if self._order is None and any(order):
+            raise ValueError(
+                "start, end, after and reverse need a group in key order"
+            )
+        if self._order is not None and cursor is not None:
+            raise ValueError("continue a group with after, not with a cursor")
+        if limit is not None and limit < 1:
+            raise ValueError(f"invalid limit {limit}: use at least 1")
         if cursor is not None:
             cursor = to_sized_bytes(cursor, "a cursor", native.CURSOR_SIZE)
-        self.cursor = cursor
+        self.cursor = self._next_cursor = cursor
         self._collection = collection
         self._count = count
+        self._left = limit
         self._timeout = timeout
         self._values = values
         self._group = None if group is OMITTED else to_bytes(group, "a group")
@@ -101,19 +117,28 @@ class RecordPager(Pager[list[Record]]):
     def _new_call(self) -> ReadPage:
         return ReadPage(
             self._collection,
-            self._count,
+            min(self._count, self._left or self._count),
             self._values,
             self._group,
-            self.cursor,
+            self._order,
+            self._next_cursor,
             self._scan,
             self._timeout,
         )
 
     def _advance(self, page: Page) -> list[Record]:
-        if page.last:
+        records = page.intact_records()
+        if self._left is not None:
+            self._left -= len(getattr(page.records, "results", records))
+        if page.last or self._left == 0:
             self.close()
-        self.cursor = None if self._scan or page.last else page.next_cursor
-        return page.intact_records()
+        resumable = not (self._scan or page.last)
+        self._next_cursor = page.next_cursor if resumable else None
+        if self._order is None:
+            self.cursor = self._next_cursor
+        elif records:
+            self._order = self._order._replace(after=records[-1].key)
+        return records
 
 
 class FeedPager(Pager[FeedPage]):

@@ -487,21 +487,35 @@ class Client:
         collection: str,
         *,
         group: Data | Omitted = OMITTED,
+        start: Data = b"",
+        end: Data = b"",
+        after: Data = b"",
+        reverse: bool = False,
+        unordered: bool = False,
+        limit: int | None = None,
         values: bool = False,
         page_size: int = 1000,
         cursor: bytes | None = None,
         timeout: float | None = None,
     ) -> "Pages":
-        """Iterate over all records, in the order of their keys' hashes.
+        """Iterate over all records in hash order, or a group in key order.
 
         Args:
             group: List only the keys that equal this key up to the
                 collection's separator. With the separator "/", the group "42"
-                has "42" and "42/name", but not "421/name".
+                has "42" and "42/name", but not "421/name". A page fails with
+                EDAMAGED if a record that may belong to it is lost.
+            start: The lowest key of the group to list.
+            end: List only the group's keys below this one.
+            after: The last key of an earlier listing, to continue it.
+            reverse: List the group in descending order.
+            unordered: List the group in hash order. In key order, the nodes
+                read the whole group for every page.
+            limit: The most records to list.
             values: Read the values too.
             page_size: The approximate number of records per page, from 1 to
                 65,536.
-            cursor: The Pages.cursor of an earlier listing, to continue it.
+            cursor: The Pages.cursor of an earlier listing in hash order.
             timeout: The deadline of each page, in seconds.
         """
         pager = RecordPager(
@@ -510,6 +524,10 @@ class Client:
             timeout,
             values=values,
             group=group,
+            bounds=(start, end, after),
+            reverse=reverse,
+            unordered=unordered,
+            limit=limit,
             cursor=cursor,
         )
         return Pages(self, pager)
@@ -592,7 +610,7 @@ class Pages(_Iterator[list[Record]]):
     def cursor(self) -> bytes | None:
         """The 16 bytes with which any client's list() continues from here.
 
-        This is None at the start, after the last page, and for a scan.
+        It is None at the start and the end, in key order, and for a scan.
         """
         return self._pager.cursor
 

@@ -477,7 +477,8 @@ public final class Client implements AutoCloseable {
     /**
      * Works like {@link #list}, but has only the keys that equal this key up to the collection's
      * separator. With the separator {@code '/'}, the key "42" selects "42" and "42/name", but not
-     * "421/name".
+     * "421/name". The records are in key order, and a page fails with EDAMAGED if a record that may
+     * belong to it is lost.
      */
     public Listing listGroup(String collection, byte[] key) {
         return new Listing(this, requireNonNull(collection, "the collection is null"),

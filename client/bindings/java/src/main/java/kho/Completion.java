@@ -13,6 +13,7 @@ import kho.Libkho.CCollectionInfo;
 import kho.Libkho.CCompletion;
 import kho.Libkho.CCounter;
 import kho.Libkho.CEvent;
+import kho.Libkho.CRequest;
 import kho.Libkho.CResult;
 import kho.Libkho.Op;
 
@@ -160,7 +161,8 @@ record Completion(Request request, long struct) {
         }
         int length = (int) CMemory.getLong(result + CResult.VALUE_LEN);
         boolean deleted = request.op == Op.FEED && CMemory.getInt(result + CResult.DELETED) != 0;
-        boolean hasValue = request.op == Op.GET || request.op == Op.SCAN || request.withValues
+        boolean hasValue = request.op == Op.GET || request.op == Op.SCAN
+                || (request.listFlags & CRequest.FLAG_WITH_VALUES) != 0
                 || (request.op == Op.FEED && !deleted);
         return new Result(
                 key,

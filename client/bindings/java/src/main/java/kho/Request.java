@@ -27,7 +27,8 @@ final class Request {
     long count;
     long scan;
     CollectionSettings settings;
-    boolean withValues;
+    /** The flags that describe a listing. */
+    int listFlags;
     boolean keptExpiry;
     int part;
     int parts;
@@ -108,8 +109,8 @@ final class Request {
         CMemory.zero(struct, CRequest.SIZE);
         CMemory.putLong(struct + CRequest.TAG, tag);
         CMemory.putInt(struct + CRequest.OPERATION, op.code);
-        CMemory.putInt(struct + CRequest.FLAGS, flags | (withValues ? CRequest.FLAG_WITH_VALUES : 0)
-                | (keptExpiry ? CRequest.FLAG_KEPT_EXPIRY : 0));
+        CMemory.putInt(struct + CRequest.FLAGS,
+                flags | listFlags | (keptExpiry ? CRequest.FLAG_KEPT_EXPIRY : 0));
         CMemory.putShort(struct + CRequest.PART, part);
         CMemory.putShort(struct + CRequest.PARTS, parts);
         CMemory.putInt(struct + CRequest.DEADLINE_MS, deadlineMs);
