@@ -4,6 +4,8 @@
  * operation, such as PUT /BUCKET/KEY?retention, would be taken for PutObject. */
 #include "client/s3/api/api.h"
 
+#include <errno.h>
+
 #include <internal/base/clock.h>
 
 #include "client/ops/base/memory.h"
@@ -139,6 +141,11 @@ static const struct route *route_find(struct s3_request *request)
     return NULL;
 }
 
+static bool is_read(const struct route *route)
+{
+    return route->method == S3_GET || route->method == S3_HEAD;
+}
+
 /* Looks up the request's bucket, and checks its key. Returns a status. */
 static int target_find(struct call *call)
 {
@@ -148,6 +155,9 @@ static int target_find(struct call *call)
     /* These operations ask no node, which would reveal an outdated map. */
     bool fresh = route->finish == bucket_head || route->finish == bucket_describe;
     int status = bucket_find(call, call->request->bucket, fresh, &call->bucket);
+    /* The nodes would let an admin change a mirror's copy, which would then differ for good. */
+    if (status == 0 && !is_read(route) && call->bucket.info.state == KHO_COLLECTION_MIRRORED)
+        status = -EROFS;
     if (status == 0 && route->scope == KEY)
         status = bucket_check_key(&call->bucket, call->name);
     return status != 0 ? status : call_check_version(call_parameter(call, "versionId"));
@@ -159,7 +169,6 @@ void api_begin(struct api *api, struct s3_request *request)
     if (route == NULL || !headers_supported(request))
         return;
     struct call *call = s3_allocate(request, sizeof *call);
-    bool reads = request->method == S3_GET || request->method == S3_HEAD;
     *call = (struct call){
         .api = api,
         .request = request,
@@ -167,7 +176,8 @@ void api_begin(struct api *api, struct s3_request *request)
         .name = {request->key, request->key_len},
         .condition = {.match = s3_header(request, "if-match"),
                       .none_match = s3_header(request, "if-none-match"),
-                      .modified_since = reads ? s3_header(request, "if-modified-since") : NULL,
+                      .modified_since =
+                          is_read(route) ? s3_header(request, "if-modified-since") : NULL,
                       .unmodified_since = s3_header(request, "if-unmodified-since")}};
     request->state = call;
     request->release = call_release;

@@ -30,8 +30,8 @@ bool bucket_list(struct call *call)
     const char *after = call_parameter(call, "continuation-token");
     unsigned max = BUCKETS_PER_PAGE_MAX;
     struct kho_completion granted;
+    (void)kho_blocking_collections(call->api->client, MAP_REFRESH_MS, NULL);
     if (!call_number(call, "max-buckets", call_parameter(call, "max-buckets"), max, &max) ||
-        !call_check(call, kho_blocking_collections(call->api->client, 0, NULL)) ||
         !call_check(call, kho_blocking_collections_granted(call->api->client, NULL, &granted)))
         return false;
     const char **names = s3_allocate(call->request, granted.count * sizeof *names);

@@ -52,6 +52,7 @@ enum s3_error call_error(int status, const char **ret_message)
         {KHO_ECHANGED, S3_CONDITIONAL_REQUEST_CONFLICT, NULL},
         {KHO_EDENIED, S3_ACCESS_DENIED, "The gateway lacks the grant or the role for this."},
         {KHO_EHELD, S3_ACCESS_DENIED, "A legal hold preserves these records."},
+        {-EROFS, S3_ACCESS_DENIED, "The bucket is a mirror's copy, which can only be read."},
         {KHO_EQUOTA, S3_QUOTA_EXCEEDED, NULL},
         {KHO_ENOSPACE, S3_INSUFFICIENT_STORAGE, NULL},
         {KHO_EFULL, S3_INSUFFICIENT_STORAGE, NULL},
@@ -127,17 +128,16 @@ int bucket_find(struct call *call, const char *name, bool fresh, struct bucket *
 {
     struct kho_blocking *client = call->api->client;
     struct kho_completion listing;
-    if (fresh) {
-        int status = kho_blocking_collections(client, 0, &listing);
-        if (!bucket_take(&listing, name, ret_bucket))
-            return status != 0 ? status : KHO_ENOCOLLECTION;
-    }
+    int refreshed = fresh ? kho_blocking_collections(client, MAP_REFRESH_MS, &listing) : 0;
+    bool exists = fresh && bucket_take(&listing, name, ret_bucket);
     int status = kho_blocking_collections_granted(client, name, &listing);
     if (status != 0)
         return status;
     ret_bucket->granted = bucket_take(&listing, name, ret_bucket);
     if (!ret_bucket->granted && !fresh)
         return bucket_find(call, name, true, ret_bucket);
+    if (!ret_bucket->granted && !exists)
+        return refreshed != 0 ? refreshed : KHO_ENOCOLLECTION;
     object_store_init(&ret_bucket->store, kho_blocking_queue(client), &ret_bucket->info);
     ret_bucket->store.actor = call->request->access_key;
     return 0;

@@ -63,6 +63,10 @@ bool call_check(struct call *call, int status);
 
 /* --- Buckets and keys ------------------------------------------------------------------------- */
 
+/* How long a request waits for the newest map. It then uses the client's, so that it does not
+ * depend on the map authority. */
+enum { MAP_REFRESH_MS = 2000 };
+
 /* Returns true if S3 shows the collection. That excludes kho's own collections, holds, ledgers, the
  * trash, and collections that are still being filled. */
 bool bucket_is_visible(const struct kho_collection_info *info);
