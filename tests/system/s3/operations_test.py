@@ -1,0 +1,315 @@
+"""S3's operations on records and on objects, through a gateway with a service's certificate. A
+refused request gets S3's own error, and stores nothing."""
+
+import base64
+import concurrent.futures
+import datetime
+import hashlib
+import http.client
+import itertools
+import os
+import re
+import urllib.parse
+import zlib
+
+import botocore.auth
+import botocore.awsrequest
+import botocore.credentials
+import pytest
+
+from gateway import ACCESS_KEY, SECRET, Gateway, error_of
+
+MIB = 1 << 20
+numbers = itertools.count()
+
+
+@pytest.fixture(scope="module")
+def site(clusters):
+    return Gateway(clusters.local(collection=None))
+
+
+@pytest.fixture
+def s3(site):
+    return site.s3
+
+
+def create(site, kind, *options):
+    name = "%s-%d" % (kind, next(numbers))
+    site.cluster.kho("collection", "create", name, *(["--objects"] if kind == "objects" else []), *options)
+    site.cluster.admit(name)
+    return name
+
+
+@pytest.fixture(params=["records", "objects"])
+def bucket(request, site):
+    return create(site, request.param)
+
+
+@pytest.fixture
+def objects(site):
+    return create(site, "objects")
+
+
+@pytest.fixture
+def records(site):
+    return create(site, "records")
+
+
+def read(s3, bucket, key, **options):
+    return s3.get_object(Bucket=bucket, Key=key, **options)["Body"].read()
+
+
+def keys(s3, bucket):
+    return [entry["Key"] for entry in s3.list_objects_v2(Bucket=bucket).get("Contents", [])]
+
+
+def send(site, method, target, body=b"", **headers):
+    """Sends a signed request that boto3 would not build. Returns the status, and the code of the
+    error or else the body."""
+    request = botocore.awsrequest.AWSRequest(
+        method, site.url + target, {name.replace("_", "-"): value for name, value in headers.items()}, body)
+    botocore.auth.S3SigV4Auth(botocore.credentials.Credentials(ACCESS_KEY, SECRET), "s3", "us-east-1").add_auth(request)
+    connection = http.client.HTTPConnection("127.0.0.1", site.port)
+    connection.request(method, target, body, dict(request.headers))
+    response = connection.getresponse()
+    text = response.read()
+    connection.close()
+    return response.status, re.search(b"<Code>(.*)</Code>", text)[1].decode() if response.status >= 400 else text
+
+
+def b64(digest):
+    return base64.b64encode(digest).decode()
+
+
+def test_records_are_shared_with_libkho(site, s3, records):
+    kho = site.cluster.kho
+    for size in 0, 300, 16 * MIB:
+        value = os.urandom(size)
+        kho("put", records, "từ libkho/%d" % size, "-", stdin=value)
+        assert read(s3, records, "từ libkho/%d" % size) == value
+        etag = s3.put_object(Bucket=records, Key="from s3", Body=value, ContentType="text/plain")["ETag"]
+        assert kho("get", records, "from s3").out == value
+        assert re.fullmatch('"[0-9a-f]{32}-1"', etag)
+        head = s3.head_object(Bucket=records, Key="từ libkho/%d" % size)
+        assert (head["ETag"], head["ContentLength"], head["ContentType"]) == (etag, size, "application/octet-stream")
+    s3.delete_object(Bucket=records, Key="from s3")
+    assert kho("get", records, "from s3", "--json", expect=None).json()["code"] == "ENOTFOUND"
+
+
+def test_records_refuse_what_needs_objects(site, s3, records, objects):
+    large = bytes(16 * MIB + 1)
+    s3.put_object(Bucket=objects, Key="large", Body=large)
+    assert error_of(s3.put_object, Bucket=records, Key="k", Body=large) == (400, "EntityTooLarge")
+    assert error_of(s3.copy_object, Bucket=records, Key="k", CopySource=objects + "/large") == (400, "EntityTooLarge")
+    with pytest.raises(s3.exceptions.ClientError, match="InvalidRequest.*--objects"):
+        s3.create_multipart_upload(Bucket=records, Key="k")
+    assert error_of(s3.upload_part, Bucket=records, Key="k", UploadId="01" * 16, PartNumber=1) == (404, "NoSuchUpload")
+    assert "Uploads" not in s3.list_multipart_uploads(Bucket=records)
+    assert keys(s3, records) == []
+
+
+def test_ranges(site, s3, bucket):
+    value = os.urandom(2 * MIB + 10)
+    size, etag = len(value), s3.put_object(Bucket=bucket, Key="k", Body=value)["ETag"]
+    for text, first, last in (("0-0", 0, 0), ("%d-%d" % (MIB - 1, MIB), MIB - 1, MIB), ("5-", 5, size - 1),
+                              ("-7", size - 7, size - 1), ("-99999999", 0, size - 1), ("9-99999999", 9, size - 1)):
+        response = s3.get_object(Bucket=bucket, Key="k", Range="bytes=" + text)
+        assert response["ContentRange"] == "bytes %d-%d/%d" % (first, last, size)
+        assert response["Body"].read() == value[first:last + 1]
+    for text in "%d-" % size, "-0":
+        assert error_of(s3.get_object, Bucket=bucket, Key="k", Range="bytes=" + text) == (416, "InvalidRange")
+    for text in "bytes=5-4", "bytes=0-1,3-4", "bytes=-", "lines=1-2":
+        assert read(s3, bucket, "k", Range=text) == value
+    assert send(site, "GET", "/%s/k" % bucket, range="bytes=1-2", if_range=etag) == (206, value[1:3])
+    assert send(site, "GET", "/%s/k" % bucket, range="bytes=1-2", if_range='"earlier"') == (200, value)
+
+
+def test_conditions(site, s3, bucket):
+    target = "/%s/k" % bucket
+    assert send(site, "PUT", target, b"0", if_match="*") == (404, "NoSuchKey")
+    assert send(site, "PUT", target, b"1", if_none_match="*") == (200, b"")
+    head = s3.head_object(Bucket=bucket, Key="k")
+    etag, second = head["ETag"], datetime.timedelta(seconds=1)
+    for method, condition in itertools.product(("PUT", "DELETE"), (
+            {"if_none_match": "*"}, {"if_none_match": etag}, {"if_match": '"other"'}, {"if_match": "W/" + etag},
+            {"if_unmodified_since": "Sat, 29 Oct 1994 19:43:31 GMT"})):
+        assert send(site, method, target, b"2", **condition) == (412, "PreconditionFailed")
+    assert send(site, "DELETE", target, x_amz_if_match_size="2") == (412, "PreconditionFailed")
+    assert send(site, "GET", target, if_match='"other", ' + etag) == (200, b"1")
+    assert send(site, "GET", target, if_none_match="W/" + etag) == (304, b"")
+    assert error_of(s3.get_object, Bucket=bucket, Key="k", IfModifiedSince=head["LastModified"]) == (304, "304")
+    assert read(s3, bucket, "k", IfModifiedSince=head["LastModified"] - second) == b"1"
+    assert read(s3, bucket, "k", IfMatch=etag, IfUnmodifiedSince=head["LastModified"] - second) == b"1"
+    assert send(site, "DELETE", target, if_match=etag, x_amz_if_match_size="1") == (204, b"")
+    assert keys(s3, bucket) == []
+
+
+def test_conditional_puts_lose_no_update(site, s3, bucket):
+    def increment(_):
+        while True:
+            response = s3.get_object(Bucket=bucket, Key="counter")
+            status, _ = send(site, "PUT", "/%s/counter" % bucket, b"%d" % (int(response["Body"].read()) + 1),
+                             if_match=response["ETag"])
+            if status != 412:
+                return status
+
+    s3.put_object(Bucket=bucket, Key="counter", Body=b"0")
+    with concurrent.futures.ThreadPoolExecutor(4) as pool:
+        statuses = list(pool.map(increment, range(40)))
+    # Two later writes can hide the outcome of a contended one, which is then answered with 500.
+    assert set(statuses) <= {200, 500} and 30 <= statuses.count(200) <= int(read(s3, bucket, "counter")) <= 40
+
+
+def test_metadata_and_its_overrides(s3, objects):
+    stored = {"ContentType": "image/tiff", "ContentLanguage": "vi", "CacheControl": "no-store",
+              "Metadata": {"case": "2026/417", "empty": ""}}
+    etag = s3.put_object(Bucket=objects, Key="k", Body=b"scan", **stored)["ETag"]
+    assert etag == '"%s"' % hashlib.md5(b"scan").hexdigest()
+    s3.copy_object(Bucket=objects, Key="copy", CopySource=objects + "/k", ContentType="ignored/type")
+    for key in "k", "copy":
+        head = s3.head_object(Bucket=objects, Key=key)
+        assert {name: head[name] for name in stored} == stored
+    response = s3.get_object(Bucket=objects, Key="k", ResponseContentType="a/b\r\nSet-Cookie: c")
+    assert response["ContentType"] == "a/b  Set-Cookie: c" and response["ContentLanguage"] == "vi"
+    assert error_of(s3.put_object, Bucket=objects, Key="x", Metadata={"a": "b" * 8192}) == (400, "MetadataTooLarge")
+
+
+def test_copies_between_the_kinds(s3, records, objects):
+    for size in 0, 100, 3 * MIB + 1:
+        value = os.urandom(size)
+        s3.put_object(Bucket=records, Key="a +%?/é", Body=value)
+        for source, to in (records, objects), (objects, objects), (objects, records), (records, records):
+            key = "a +%?/é" if source != to else "copy"
+            result = s3.copy_object(Bucket=to, Key=key, CopySource={"Bucket": source, "Key": "a +%?/é"})
+            assert read(s3, to, key, IfMatch=result["CopyObjectResult"]["ETag"]) == value
+    for source, error in ((objects + "/absent", (404, "NoSuchKey")), ("absent/k", (404, "NoSuchBucket")),
+                          (objects, (400, "InvalidArgument")), (objects + "/copy?versionId=1", (400, "InvalidArgument"))):
+        assert error_of(s3.copy_object, Bucket=objects, Key="refused", CopySource=source) == error
+    assert keys(s3, objects) == ["a +%?/é", "copy"]
+
+
+def test_batch_delete_has_a_result_per_key(site, s3, bucket):
+    etags = {key: s3.put_object(Bucket=bucket, Key=key, Body=key)["ETag"] for key in ("a<&", "b", "c", "d")}
+    body = ("<Delete><Object><Key>a&lt;&amp;</Key></Object><Object><Key>absent</Key></Object>"
+            "<Object><Key>b</Key><ETag>%s</ETag></Object><Object><Key>c</Key><ETag>%s</ETag></Object>"
+            "<Object><Key>d</Key><VersionId>7</VersionId></Object><Object><Key/></Object></Delete>"
+            % (etags["b"], etags["b"]))
+    status, text = send(site, "POST", "/%s?delete" % bucket, body.encode())
+    assert status == 200 and re.findall(rb"<Deleted><Key>([^<]*)", text) == [b"a&lt;&amp;", b"absent", b"b"]
+    assert re.findall(rb"<Code>([^<]*)", text) == [b"PreconditionFailed", b"NoSuchVersion", b"InvalidArgument"]
+    assert keys(s3, bucket) == ["c", "d"]
+
+
+def test_malformed_documents_delete_nothing(site, s3, records):
+    s3.put_object(Bucket=records, Key="k", Body=b"v")
+    key = "<Object><Key>k</Key></Object>"
+    for body in ("", "<Delete/>", "<Delete>" + key, "<Other>%s</Other>" % key, "<Delete>%s</Delete>" % (key * 1001),
+                 "<Delete>%s<Object><Key><a/></Key></Object></Delete>" % key,
+                 "<Delete>%s<Object><Key>k</Key><Unknown/></Object></Delete>" % key,
+                 "<!DOCTYPE Delete [<!ENTITY k 'k'>]><Delete><Object><Key>&k;</Key></Object></Delete>",
+                 "<Delete %s>%s</Delete>" % (" ".join("a%d=''" % i for i in range(200000)), key)):
+        assert send(site, "POST", "/%s?delete" % records, body.encode()) == (400, "MalformedXML"), body[:80]
+    assert send(site, "POST", "/%s?delete" % records, bytes(4 * MIB + 1)) == (400, "EntityTooLarge")
+    assert keys(s3, records) == ["k"]
+
+
+@pytest.mark.guard
+def test_unsupported_features_are_refused(site, s3, objects):
+    for name, value in {"acl": "public-read", "grant-read": "id=a", "server-side-encryption": "AES256",
+                        "server-side-encryption-customer-algorithm": "AES256", "object-lock-mode": "COMPLIANCE",
+                        "object-lock-legal-hold": "ON", "tagging": "a=b", "storage-class": "GLACIER",
+                        "write-offset-bytes": "0"}.items():
+        for method, query in ("PUT", ""), ("POST", "?uploads"):
+            target = "/%s/k%s" % (objects, query)
+            assert send(site, method, target, b"v", **{"x-amz-" + name: value}) == (501, "NotImplemented"), name
+    for query in "acl", "tagging", "retention", "legal-hold", "partNumber=1", "unheard-of":
+        assert send(site, "PUT", "/%s/k?%s" % (objects, query), b"v") == (501, "NotImplemented"), query
+    for method, query in itertools.product(("PUT", "DELETE"), ("versioning", "policy", "lifecycle", "encryption")):
+        assert send(site, method, "/%s?%s" % (objects, query)) == (501, "NotImplemented"), query
+    assert keys(s3, objects) == [] and "Uploads" not in s3.list_multipart_uploads(Bucket=objects)
+    s3.put_object(Bucket=objects, Key="k", ACL="private", StorageClass="STANDARD")
+    assert error_of(s3.delete_object, Bucket=objects, Key="k", VersionId="7") == (404, "NoSuchVersion")
+    assert s3.get_object_tagging(Bucket=objects, Key="k")["TagSet"] == []
+
+
+@pytest.mark.guard
+def test_keys_cannot_name_the_records_of_an_upload(site, s3, objects):
+    upload = s3.create_multipart_upload(Bucket=objects, Key="k")["UploadId"]
+    marker = "k%00%FF" + urllib.parse.quote(bytes.fromhex(upload))
+    for key, method in itertools.product((marker, "k%00x", "%C0%80", "%ED%A0%80"), ("GET", "PUT", "DELETE")):
+        assert send(site, method, "/%s/%s" % (objects, key)) == (400, "InvalidArgument"), key
+    assert send(site, "PUT", "/%s/x" % objects, x_amz_copy_source=objects + "/" + marker) == (400, "InvalidArgument")
+    assert error_of(s3.put_object, Bucket=objects, Key="k" * 981) == (400, "KeyTooLongError")
+    assert keys(s3, objects) == []
+    s3.put_object(Bucket=objects, Key="k" * 980, Body=bytes(MIB))
+    s3.abort_multipart_upload(Bucket=objects, Key="k", UploadId=upload)
+
+
+def test_multipart_upload(site, s3, objects):
+    first, last = os.urandom(5 * MIB), os.urandom(100)
+    s3.put_object(Bucket=objects, Key="source", Body=b"-" + last)
+    upload = {"Bucket": objects, "Key": "k", "UploadId": s3.create_multipart_upload(
+        Bucket=objects, Key="k", ContentType="a/b")["UploadId"]}
+    s3.upload_part(**upload, PartNumber=3, Body=b"replaced")
+    etags = {3: s3.upload_part(**upload, PartNumber=3, Body=first)["ETag"],
+             5: s3.upload_part(**upload, PartNumber=5, Body=b"small")["ETag"],
+             9: s3.upload_part_copy(**upload, PartNumber=9, CopySource=objects + "/source",
+                                    CopySourceRange="bytes=1-100")["CopyPartResult"]["ETag"]}
+    pages = s3.get_paginator("list_parts").paginate(**upload, MaxParts=2)
+    assert [[(part["PartNumber"], part["Size"], part["ETag"]) for part in page["Parts"]] for page in pages] == [
+        [(3, 5 * MIB, etags[3]), (5, 5, etags[5])], [(9, 100, etags[9])]]
+
+    def parts(*chosen):
+        return {"Parts": [{"PartNumber": n, "ETag": etags.get(n, etags[3])} for n in chosen]}
+
+    for chosen, code in ((9, 3), "InvalidPartOrder"), ((3, 4), "InvalidPart"), ((3, 5, 9), "EntityTooSmall"):
+        assert error_of(s3.complete_multipart_upload, **upload, MultipartUpload=parts(*chosen)) == (400, code)
+    assert error_of(s3.abort_multipart_upload, **{**upload, "Key": "other"}) == (404, "NoSuchUpload")
+    assert keys(s3, objects) == ["source"]
+    etag = '"%s-2"' % hashlib.md5(hashlib.md5(first).digest() + hashlib.md5(last).digest()).hexdigest()
+    for gateway in Gateway(site.cluster), site:
+        assert gateway.s3.complete_multipart_upload(**upload, MultipartUpload=parts(3, 9))["ETag"] == etag
+    assert read(s3, objects, "k") == first + last
+    part = s3.get_object(Bucket=objects, Key="k", PartNumber=2)
+    assert (part["Body"].read(), part["PartsCount"], part["ContentType"]) == (last, 2, "a/b")
+    assert error_of(s3.upload_part, **upload, PartNumber=1) == (404, "NoSuchUpload")
+
+
+def test_checksums_of_a_multipart_upload(site, s3, objects):
+    parts = os.urandom(5 * MIB), b"last"
+    whole = b64(zlib.crc32(b"".join(parts)).to_bytes(4, "big"))
+    composite = b64(hashlib.sha256(b"".join(hashlib.sha256(part).digest() for part in parts)).digest()) + "-2"
+    for algorithm, kind, expected in ("crc32", "FULL_OBJECT", whole), ("sha256", "COMPOSITE", composite):
+        _, text = send(site, "POST", "/%s/%s?uploads" % (objects, algorithm),
+                       x_amz_checksum_algorithm=algorithm, x_amz_checksum_type=kind)
+        target = "/%s/%s?uploadId=%s" % (objects, algorithm, re.search(b"<UploadId>(.*)</UploadId>", text)[1].decode())
+        listing = ""
+        for number, part in enumerate(parts, 1):
+            assert send(site, "PUT", "%s&partNumber=%d" % (target, number), part) == (200, b"")
+            listing += "<Part><PartNumber>%d</PartNumber><ETag>%s</ETag></Part>" % (number, hashlib.md5(part).hexdigest())
+        body = ("<CompleteMultipartUpload>%s</CompleteMultipartUpload>" % listing).encode()
+        header = "x-amz-checksum-" + algorithm
+        assert send(site, "POST", target, body, **{header: "AAAAAA=="}) == (400, "BadDigest")
+        assert send(site, "POST", target, body, x_amz_mp_object_size="4") == (400, "InvalidRequest")
+        assert algorithm not in keys(s3, objects)
+        assert send(site, "POST", target, body, **{header: expected})[0] == 200
+        attributes = s3.get_object_attributes(Bucket=objects, Key=algorithm, ObjectAttributes=["Checksum", "ObjectParts"])
+        assert attributes["Checksum"]["Checksum" + algorithm.upper()] == expected
+        assert [part["Size"] for part in attributes["ObjectParts"]["Parts"]] == [5 * MIB, 4]
+    assert attributes["ObjectParts"]["Parts"][1]["ChecksumSHA256"] == b64(hashlib.sha256(b"last").digest())
+
+
+def test_uploads_are_listed_in_order(s3, objects):
+    uploads = sorted((key, s3.create_multipart_upload(Bucket=objects, Key=key)["UploadId"])
+                     for key in ("z", "b/2", "a", "b/1", "a", "a", "c"))
+    key, upload = uploads.pop()
+    s3.abort_multipart_upload(Bucket=objects, Key=key, UploadId=upload)
+
+    def listed(**options):
+        pages = s3.get_paginator("list_multipart_uploads").paginate(Bucket=objects, MaxUploads=2, **options)
+        return [[(entry["Key"], entry["UploadId"]) for entry in page.get("Uploads", [])] +
+                [entry["Prefix"] for entry in page.get("CommonPrefixes", [])] for page in pages]
+
+    assert listed() == [uploads[:2], uploads[2:4], uploads[4:]]
+    assert listed(Prefix="b/") == [uploads[3:5]]
+    assert listed(Delimiter="/") == [uploads[:2], [uploads[2], "b/"], uploads[5:]]
