@@ -19,5 +19,6 @@ extern const struct model model_erasure_groups;
 extern const struct model model_erasure_ledger;
 extern const struct model model_clocks;
 extern const struct model model_map_time;
+extern const struct model model_objects;
 
 #endif
