@@ -10,7 +10,7 @@ foreach(source ${KHO_UNIT_TESTS})
     target_link_libraries(unit_${name} PRIVATE $<TARGET_NAME_IF_EXISTS:kho_bench_lib>)
   endif()
   # A test of the upper layers may define stand-ins for the functions below, which take precedence.
-  if(source MATCHES "^client/(ops|http|agent|s3)/")
+  if(source MATCHES "^client/(object|ops|http|agent|s3)/")
     target_link_libraries(unit_${name} PRIVATE kho_${CMAKE_MATCH_1})
     target_link_options(unit_${name} PRIVATE LINKER:--allow-multiple-definition)
   endif()

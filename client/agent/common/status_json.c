@@ -226,6 +226,10 @@ static json_t *repair_json(const struct repair_record *repair, bool stale)
     ADD_TIME(json, repair, expiry_at_ms);
     ADD_COUNT(json, repair, records_expired);
     ADD_COUNT(json, repair, expiry_failures);
+    ADD_TIME(json, repair, sweep_at_ms);
+    ADD_COUNT(json, repair, sweep_failures);
+    ADD_COUNT(json, repair, bytes_swept);
+    ADD_COUNT(json, repair, objects_broken);
     return json;
 }
 

@@ -291,6 +291,14 @@ static void add_jobs(struct scope scope, const struct snapshot *snapshot)
         "Records that the last successful expiry pass deleted.");
     add(scope, "kho_expiry_consecutive_failures", repair->expiry_failures,
         "Expiry passes that have failed since the last successful one.");
+    add_time(scope, "kho_sweep_last_success_timestamp_seconds", repair->sweep_at_ms,
+             "When the repair daemon last deleted the unused records of all objects.");
+    add(scope, "kho_sweep_consecutive_failures", repair->sweep_failures,
+        "Sweeps that have failed since the last successful one.");
+    add(scope, "kho_sweep_deleted_bytes_total", repair->bytes_swept,
+        "Size of the unused records that the repair daemon has deleted since it took over.");
+    add(scope, "kho_sweep_broken_objects", repair->objects_broken,
+        "Objects with a missing chunk or an invalid head that the last sweep found.");
 }
 
 static void add_stats(struct scope scope, const uint64_t *stats)

@@ -5,9 +5,10 @@
  * starts when the pause after the previous one ends (schedule.h), or at once if a node's status has
  * changed or it reports new damage. Repairs throttle themselves so that applications have priority.
  *
- * Beside the repairs, a pass deletes expired records every EXPIRY_INTERVAL_MS (expiry.h). The
- * daemon deletes the collections whose time in the trash is over (trash.h). In a secured cluster,
- * it also signs the map again before its signer expires.
+ * Beside the repairs, a pass deletes expired records every EXPIRY_INTERVAL_MS (expiry.h), and
+ * another the unused records of objects (sweeper.h). The daemon deletes the collections whose time
+ * in the trash is over (trash.h). In a secured cluster, it also signs the map again before its
+ * signer expires.
  *
  * If several daemons run, only the lease holder repairs, and another takes over when the lease
  * expires. If no node can grant the lease, all daemons repair. That duplicates some work, but is
@@ -34,6 +35,7 @@
 #include "client/agent/repair/cluster_log.h"
 #include "client/agent/repair/schedule.h"
 #include "client/agent/repair/status_record.h"
+#include "client/agent/repair/sweeper.h"
 #include "client/ops/base/escape.h"
 #include "client/ops/base/memory.h"
 #include "client/ops/base/text.h"
@@ -91,9 +93,10 @@ struct repaird {
     /* Replacement of lost nodes. */
     uint64_t replace_after_ms; /* replace a node that is unreachable for this long; 0: never */
     struct rebalance rebalance;
-    /* Expiry. */
+    /* Expiry and the sweep. */
     struct expiry expiry;
     uint64_t next_expiry_ms; /* when the next pass starts */
+    struct sweeper sweeper;
     /* The trash. */
     struct kho_map_collection overdue; /* the entry that is being deleted, if its id is not 0 */
     int deletion_status;               /* the last result, so that a failure is logged once */
@@ -114,6 +117,7 @@ static void cancel_work(struct repaird *repaird)
     kho_cancel(client, repaird->call);
     kho_cancel(client, repaird->rebalance.call);
     expiry_cancel(&repaird->expiry);
+    sweeper_cancel(&repaird->sweeper);
 }
 
 /* --- Options ---------------------------------------------------------------------------------- */
@@ -137,9 +141,10 @@ static bool configure(struct job *job, const struct args *args)
     const char *standbys = args_text(args, "standby");
     char message[ADDRESS_MESSAGE_SIZE];
     struct small_text time, interval;
-    uint64_t max_rate = 0, replace_after_ms = 0;
+    uint64_t max_rate = 0, replace_after_ms = 0, grace_ms = SWEEP_GRACE_MS;
     uint32_t interval_ms = DEFAULT_INTERVAL_MS;
     if (!parse_max_rate(args, &max_rate) || !args_duration(args, "interval", &interval_ms) ||
+        !args_long_duration(args, "sweep-grace", &grace_ms) ||
         !args_long_duration(args, "auto-replace", &replace_after_ms))
         return false;
     if (replace_after_ms == 0 && standbys != NULL)
@@ -158,6 +163,9 @@ static bool configure(struct job *job, const struct args *args)
         kho_cancel(repaird->connection->client, repaird->call);
     repaird->options.bytes_per_second = repaird->rebalance.max_rate = max_rate;
     repaird->expiry.bytes_per_second = max_rate;
+    repaird->sweeper.wanted.bytes_per_second = max_rate;
+    repaird->sweeper.wanted.grace_ms = grace_ms;
+    repaird->sweeper.wanted.upload_grace_ms = SWEEP_UPLOAD_GRACE_MS;
     repaird->schedule.interval_ms = interval_ms;
     repaird->replace_after_ms = replace_after_ms;
     repaird->next_repair_ms = 0;
@@ -326,6 +334,9 @@ static void process_report(struct repaird *repaird, const struct kho_health_repo
         repaird->writes_accepted &=
             repaird->health.nodes[i].status != 0 || report->node_health[i].can_write;
     deliver_map(repaird, report);
+    sweeper_poll(&repaird->sweeper, repaird->connection,
+                 repaird->role == ROLE_ACTIVE && !repaird->stopping && repaird->available,
+                 &repaird->record);
     publish_record(repaird);
     start_expiry(repaird);
     delete_overdue_trash(repaird);
@@ -573,7 +584,7 @@ static void start_watching(struct repaird *repaird)
     snprintf(repaird->name, sizeof repaird->name, "%s:%d", host, (int)getpid());
     struct kho_cluster_info info;
     struct small_text time;
-    repaird->expiry.only = repaird->options.collection;
+    repaird->expiry.only = repaird->sweeper.wanted.only = repaird->options.collection;
     repaird->expiry.report = on_expiry;
     repaird->expiry.owner = repaird;
     expiry_init(&repaird->expiry, repaird->connection);
@@ -630,6 +641,7 @@ static void work_until_stopped(struct repaird *repaird)
             run_repair(repaird);
     }
     expiry_fini(&repaird->expiry);
+    sweeper_fini(&repaird->sweeper);
     publish_record(repaird);
     release_lease(repaird);
     uv_close((uv_handle_t *)&repaird->tick, NULL);
@@ -670,7 +682,8 @@ const struct job_type repair_job = {
                 .details = "The job compares the digests (checksums) of all replicas periodically, "
                            "and logs a line when a repair starts and when it ends. If several run, "
                            "only the lease holder repairs. It also deletes expired records once "
-                           "per hour, as 'kho expire' does, and collections after 7 days in the "
+                           "per hour, as 'kho expire' does, the unused records of objects, as 'kho "
+                           "sweep' does, and collections after 7 days in the "
                            "trash. It needs an admin's certificate.\n\n"
                            "--auto-replace moves the partitions of a lost node to a standby node "
                            "or, if there is none, to the other nodes. Its timer restarts when the "
@@ -680,7 +693,8 @@ const struct job_type repair_job = {
                 .words_max = 1},
     .roles = ROLES_ADMIN,
     .state_size = sizeof(struct repaird),
-    .reloadable = (const char *const[]){"max-rate", "interval", "auto-replace", "standby", NULL},
+    .reloadable = (const char *const[]){"max-rate", "interval", "auto-replace", "standby",
+                                        "sweep-grace", NULL},
     .configure = configure,
     .run = run,
 };

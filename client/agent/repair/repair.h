@@ -25,6 +25,9 @@ bool parse_max_rate(const struct args *args, uint64_t *ret_bytes_per_second);
          "(default: never)."},                                                                     \
         {"standby", "ADDRESSES",                                                                   \
          "With --auto-replace: running, empty nodes to use as replacements, as HOST:PORT,..."},    \
+        {"sweep-grace", "TIME",                                                                    \
+         "How long a replaced or deleted object stays, so that its downloads can finish "          \
+         "(default: 1h)."},                                                                        \
         JOB_OPTIONS
 
 /* Returns the counts as a JSON object, which the caller owns. */

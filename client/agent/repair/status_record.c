@@ -37,6 +37,21 @@ void record_expiry_ended(struct record *record, int status, uint64_t deleted, ui
     record->counts.records_expired = deleted;
 }
 
+void record_sweep_ended(struct record *record, const struct sweep_result *result,
+                        uint64_t now_at_ms)
+{
+    struct repair_record *counts = &record->counts;
+    counts->bytes_swept += result->deleted_bytes;
+    if (result->status == KHO_ECANCELED)
+        return;
+    /* A sweep that has nothing to report waits for the record's next regular write. */
+    record->written &= result->status == 0 && result->deleted == 0 && counts->sweep_failures == 0;
+    counts->objects_broken = result->broken;
+    counts->sweep_failures = result->status != 0 ? counts->sweep_failures + 1 : 0;
+    if (result->status == 0)
+        counts->sweep_at_ms = now_at_ms;
+}
+
 bool record_due(const struct record *record, bool writes_accepted, uint64_t now_ms)
 {
     uint64_t age_ms = now_ms - record->written_ms;

@@ -11,6 +11,7 @@
 
 #include <kho/admin.h>
 
+#include "client/object/sweep.h"
 #include "client/ops/health/job_record.h"
 
 enum { RECORD_PROGRESS_MS = 10000 };
@@ -32,6 +33,9 @@ void record_progress(struct record *record, const struct kho_repair_result *resu
 void record_ended(struct record *record, int status, uint64_t now_at_ms);
 /* Records the end of an expiry pass. A cancelled pass is neither a success nor a failure. */
 void record_expiry_ended(struct record *record, int status, uint64_t deleted, uint64_t now_at_ms);
+/* The same for a sweep. */
+void record_sweep_ended(struct record *record, const struct sweep_result *result,
+                        uint64_t now_at_ms);
 /* Returns true if the record should be written now. If `writes_accepted` is false, some node
  * refuses writes, and the record is written only every HEALTH_JOB_REFRESH_MS. Otherwise each write
  * would cause a repair, and each repair would cause another write. */

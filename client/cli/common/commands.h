@@ -32,6 +32,7 @@
     X(command_verify, NULL)                                                                        \
     X(command_repair, NULL)                                                                        \
     X(command_expire, NULL)                                                                        \
+    X(command_sweep, NULL)                                                                         \
     X(command_debug_bundle, NULL)                                                                  \
     X(command_cluster_init, "Cluster")                                                             \
     X(command_cluster_map, NULL)                                                                   \

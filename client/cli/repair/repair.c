@@ -17,7 +17,8 @@ static bool has_option_conflict(const struct args *args)
     static const struct {
         const char *option, *required;
     } dependencies[] = {{"interval", "watch"}, {"auto-replace", "watch"}, {"standby", "watch"},
-                        {"config", "watch"},   {"log-level", "watch"},    {"yes", "accept-loss"}};
+                        {"config", "watch"},   {"log-level", "watch"},    {"sweep-grace", "watch"},
+                        {"yes", "accept-loss"}};
     for (size_t i = 0; i < sizeof dependencies / sizeof dependencies[0]; i++) {
         if (args_text(args, dependencies[i].option) == NULL ||
             args_flag(args, dependencies[i].required))

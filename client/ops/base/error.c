@@ -1,6 +1,7 @@
 /* error.c: see error.h. */
 #include "client/ops/base/error.h"
 
+#include <errno.h>
 #include <stdarg.h>
 #include <stdio.h>
 #include <string.h>
@@ -12,6 +13,9 @@ const char *ops_strerror(int status)
     if (status == KHO_ENOCOLLECTION)
         return "the cluster has no such collection; 'kho ls' lists the collections, and 'kho "
                "trash ls' the dropped ones";
+    if (status == -EMEDIUMTYPE)
+        return "objects cannot replace records, and records cannot replace objects; drop or "
+               "rename the collection that has the name";
     return object_strerror(status);
 }
 

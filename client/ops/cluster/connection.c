@@ -12,6 +12,7 @@
 
 #include <internal/base/base.h>
 
+#include "client/ops/base/escape.h"
 #include "client/ops/base/memory.h"
 #include "client/ops/base/text.h"
 #include "client/ops/cluster/node_conditions.h"
@@ -237,6 +238,25 @@ int connection_create(const struct target *target, struct connection **ret_conne
     connection->opened = true;
     *ret_connection = connection;
     return 0;
+}
+
+int connection_open_queue(const struct connection *connection, struct kho_queue **ret_queue)
+{
+    struct kho_cluster_info info;
+    struct kho_options *options;
+    char id[2 * sizeof info.cluster + 1];
+    int rc = kho_cluster(connection->client, &info);
+    if (rc == 0)
+        rc = target_options(&connection->target, &options, NULL);
+    if (rc != 0)
+        return rc;
+    hex_encode(info.cluster, sizeof info.cluster, id);
+    kho_options_set(options, "cluster_id", id);
+    kho_options_set(options, "linger_ms", "1000");
+    kho_options_set(options, "copy_into_live", "off");
+    rc = kho_queue_open(options, ret_queue);
+    kho_options_destroy(options);
+    return rc;
 }
 
 void connection_refresh(struct connection *connection)

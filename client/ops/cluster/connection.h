@@ -7,6 +7,7 @@
 
 #include <internal/base/stats.h>
 #include <kho/admin.h>
+#include <kho/queue.h>
 #include <uv.h>
 
 #include "client/ops/base/observer.h"
@@ -42,6 +43,11 @@ int connection_create(const struct target *target, struct connection **ret_conne
 /* Closes the connection; NULL is allowed. Writes that a majority has acknowledged get a short grace
  * period to reach the remaining replicas. An unreachable replica gets them from a later repair. */
 void connection_close(struct connection *connection);
+
+/* Opens a second client of the same cluster, as a queue that the caller destroys. It does not wait
+ * for the map. When it closes, it waits for lagging replicas for at most a second. Returns 0, or an
+ * error of target_options() or kho_queue_open(). */
+int connection_open_queue(const struct connection *connection, struct kho_queue **ret_queue);
 
 /* Callbacks that a program can set for all of its connections. */
 struct connection_hooks {

@@ -53,6 +53,8 @@ int rename_check(struct connection *connection, const struct rename *rename,
                         "a collection named %s already exists; choose another name, or add "
                         "--take-over to move that one to the trash",
                         rename->to);
+    if (holder->objects != from->objects)
+        return ops_fail(error, -EMEDIUMTYPE, "%s: %s", rename->to, ops_strerror(-EMEDIUMTYPE));
     return check_movable(holder, error);
 }
 

@@ -8,47 +8,33 @@
 
 #include <internal/base/base.h>
 
-#include "client/ops/base/escape.h"
 #include "client/ops/cluster/reserved.h"
 
 /* How long to wait for the map authority to confirm the map. Records can be copied without it. */
 enum { REFRESH_MS = 2000 };
 
-/* How long a closing queue waits for a replica that lacks acknowledged writes. */
-#define LINGER_MS "1000"
-
 /* Opens the queue on the cluster that the connection has found. */
-static int open_queue(struct remote *remote, struct kho_options *options)
+static int open_queue(struct remote *remote)
 {
     struct kho_cluster_info info;
+    struct kho_completion connected = {0};
     int rc = kho_cluster(remote->connection->client, &info);
     if (rc == 0) {
-        char id[2 * sizeof info.cluster + 1];
         memcpy(remote->cluster, info.cluster, sizeof info.cluster);
-        hex_encode(info.cluster, sizeof info.cluster, id);
-        kho_options_set(options, "cluster_id", id);
-        kho_options_set(options, "linger_ms", LINGER_MS);
-        kho_options_set(options, "copy_into_live", "off");
-        rc = kho_queue_open(options, &remote->queue);
+        rc = connection_open_queue(remote->connection, &remote->queue);
     }
-    if (rc == 0) {
-        struct kho_completion connected;
+    if (rc == 0)
         rc = remote_call(remote, (struct kho_request){.operation = KHO_OP_CONNECT}, &connected);
-        kho_completions_release(&connected, 1);
-    }
+    kho_completions_release(&connected, 1);
     return rc;
 }
 
 int remote_init(struct remote *remote, const struct target *target, struct ops_error *error)
 {
-    struct kho_options *options = NULL;
     *remote = (struct remote){.connection = NULL};
     int rc = connection_create(target, &remote->connection, error);
-    if (rc == 0)
-        rc = target_options(target, &options, error);
-    if (rc == 0 && (rc = open_queue(remote, options)) != 0)
+    if (rc == 0 && (rc = open_queue(remote)) != 0)
         ops_fail(error, rc, "cannot connect: %s", remote_strerror(remote, rc));
-    kho_options_destroy(options);
     if (rc != 0)
         remote_fini(remote);
     return rc;

@@ -27,7 +27,9 @@ static const struct number repair_numbers[] = {
     {NUMBER(repair_record, partitions_done)}, {NUMBER(repair_record, records_copied)},
     {NUMBER(repair_record, bytes_copied)},    {NUMBER(repair_record, finished_at_ms)},
     {NUMBER(repair_record, expiry_at_ms)},    {NUMBER(repair_record, records_expired)},
-    {NUMBER(repair_record, expiry_failures)}, {.name = NULL}};
+    {NUMBER(repair_record, expiry_failures)}, {NUMBER(repair_record, sweep_at_ms)},
+    {NUMBER(repair_record, sweep_failures)},  {NUMBER(repair_record, bytes_swept)},
+    {NUMBER(repair_record, objects_broken)},  {.name = NULL}};
 static const struct number run_numbers[] = {{NUMBER(run_record, point)},
                                             {NUMBER(run_record, started_at_ms)},
                                             {NUMBER(run_record, valid_ms)},

@@ -30,6 +30,10 @@ struct repair_record {
     /* The last expiry pass that succeeded: when it ended, or 0, and how many records it deleted. */
     uint64_t expiry_at_ms, records_expired;
     uint64_t expiry_failures; /* the expiry passes that have failed since `expiry_at_ms` */
+    /* When the last sweep that succeeded ended, or 0, and how many have failed since. */
+    uint64_t sweep_at_ms, sweep_failures;
+    uint64_t bytes_swept;    /* the size of what this daemon's sweeps have deleted */
+    uint64_t objects_broken; /* the objects that the last sweep found to be incomplete or invalid */
 };
 
 /* The latest successful run of a job, such as a collection's backup, and any failure since. */

@@ -233,6 +233,9 @@ static int match_copy(struct track *track, const struct view *view)
     const struct kho_collection_info *to = view->owned ? view->current : NULL;
     if (view->current != NULL && view->named != view->current)
         return match_name(track, view);
+    if (view->named != NULL && view->named->objects != view->source->objects)
+        return ops_fail(track->mirror->error, -EMEDIUMTYPE, "in the target cluster: %s",
+                        ops_strerror(-EMEDIUMTYPE));
     if (state->staging_id != 0)
         to = view->staging != NULL && view->staging->id == state->staging_id ? view->staging : NULL;
     if (to == NULL || track->cursor_lost || state->source_id != view->source->id ||

@@ -172,7 +172,7 @@ def test_every_setting_and_rule_survives(clusters, ca):
     """The source has three nodes, so that a collection can have fewer replicas than the default."""
     source = clusters.local(collection=None, service=False)
     source.kho("collection", "create", "plain")
-    source.kho("collection", "create", "people", "--separator", "/", "--replicas", "2")
+    source.kho("collection", "create", "people", "--objects", "--separator", "/", "--replicas", "2")
     source.kho("collection", "set", "people", "--audit", "off", "--compression", "zstd", "--expiry", "on",
                "--keep-deletes", "7d", "--quota", "1G", "--retention", "5y")
     source.grant("tax", "people", "read")

@@ -14,8 +14,9 @@ from guide import blocks
 from harness import AGENT, BIN, Program, say, wait_for
 from members import free_ports
 
-# A value other than the default for each option of `kho collection create` that is a setting.
-SETTINGS = {"replicas": "2", "separator": "/", "retention": "5y", "expiry": "on", "keep-deletes": "9d",
+# A value other than the default for each option of `kho collection create` that is a setting. A flag
+# has None.
+SETTINGS = {"objects": None, "replicas": "2", "separator": "/", "retention": "5y", "expiry": "on", "keep-deletes": "9d",
             "quota": "20G", "audit": "off", "compression": "zstd"}
 
 
@@ -181,9 +182,9 @@ def test_the_runbook_fails_over_and_back(main, spare, certs):
 def test_the_whole_policy_survives_a_mirror_and_a_promotion(main, spare, certs):
     options = set(re.findall(r"^  --([a-z-]+)", main.kho("help", "collection", "create").text, re.M))
     assert options - {"if-missing", "yes"} == set(SETTINGS), "SETTINGS has a value for each setting"
-    arguments = {name: ("--" + name, value) for name, value in SETTINGS.items()}
+    arguments = {name: ("--" + name, value) if value else ("--" + name,) for name, value in SETTINGS.items()}
     main.kho("collection", "create", "early", *sum(arguments.values(), ()))
-    fixed = arguments.pop("replicas") + arguments.pop("separator")
+    fixed = arguments.pop("objects") + arguments.pop("replicas") + arguments.pop("separator")
     main.kho("collection", "create", "late", *fixed)
     for name in "early", "late":
         main.grant("mirror", name, "list")

@@ -218,14 +218,18 @@ static void verbs_choose(struct access *access, uint32_t verbs, uint32_t counts[
     }
 }
 
+static bool actor_is(const struct access *access, const char *text)
+{
+    return kho_bytes_equal(access->actor->data, access->actor->len, text, strlen(text));
+}
+
 static enum access_section section_of(const struct access *access, uint32_t verbs)
 {
-    const struct crypto_bytes maintenance = {(const uint8_t *)KHO_ACTOR_EXPIRY,
-                                             sizeof KHO_ACTOR_EXPIRY - 1};
     bool broad = 2 * __builtin_popcount(access->witnesses) >= ACCESS_WITNESSES;
     bool took_value = (verbs & (VERB(READ) | VERB(SCANNED))) != 0 && (verbs & VERB(COPIED)) == 0;
-    bool claimed =
-        access->actor != NULL ? crypto_bytes_equal(*access->actor, maintenance) : access->call == 0;
+    bool claimed = access->actor != NULL
+                       ? actor_is(access, KHO_ACTOR_EXPIRY) || actor_is(access, KHO_ACTOR_SWEEP)
+                       : access->call == 0;
     if (claimed && is_by_admin(access) && (broad || !took_value))
         return SECTION_MAINTENANCE;
     return broad ? SECTION_BULK : SECTION_DIRECT;

@@ -1,0 +1,126 @@
+/* sweeper.c: see sweeper.h. Only the daemon's own thread logs. */
+#include "client/agent/repair/sweeper.h"
+
+#include <stdlib.h>
+
+#include <internal/base/clock.h>
+
+#include "client/agent/common/job.h"
+#include "client/ops/base/escape.h"
+#include "client/ops/base/memory.h"
+#include "client/ops/base/text.h"
+
+enum { PASSES_PER_GRACE = 6 };
+
+json_t *sweep_result_json(const struct sweep_result *r)
+{
+    return abort_if_null(json_pack(
+        "{s:I, s:I, s:I, s:I, s:I, s:I, s:I, s:I, s:I}", "collections", (json_int_t)r->collections,
+        "records", (json_int_t)r->records, "deleted", (json_int_t)r->deleted, "deleted_bytes",
+        (json_int_t)r->deleted_bytes, "waiting", (json_int_t)r->waiting, "waiting_bytes",
+        (json_int_t)r->waiting_bytes, "uploads_aborted", (json_int_t)r->uploads_aborted, "broken",
+        (json_int_t)r->broken, "failed", (json_int_t)r->failed));
+}
+
+char *sweep_error_text(const struct sweep_result *result, bool with_name)
+{
+    struct key_text name;
+    const char *cause = ops_strerror(result->status);
+    if (result->collection[0] == '\0')
+        return ops_format("%s", cause);
+    if (result->name.len == 0)
+        return ops_format("%s: %s", result->collection, cause);
+    if (!with_name)
+        return ops_format("%s: %s ('kho sweep' names the object)", result->collection, cause);
+    return ops_format("%s: %s: %s", result->collection,
+                      key_escape(result->name.bytes, result->name.len, &name), cause);
+}
+
+static bool proceed(const struct sweep_result *so_far, void *arg)
+{
+    const struct sweeper *sweeper = arg;
+    (void)so_far;
+    return !sweeper->cancelled;
+}
+
+static void *pass_run(void *arg)
+{
+    struct sweeper *sweeper = arg;
+    (void)sweep_pass(&sweeper->sweep, sweeper->queue, &sweeper->options, &sweeper->result);
+    sweeper->ended = true;
+    return NULL;
+}
+
+static void pass_report(struct sweeper *sweeper, struct record *record)
+{
+    const struct sweep_result *r = &sweeper->result;
+    struct small_text time, deleted, bytes, aborted;
+    bool failed = r->status != 0 && r->status != KHO_ECANCELED;
+    char *error = failed ? sweep_error_text(r, false) : NULL;
+    if (r->deleted + r->uploads_aborted > 0 || r->status != sweeper->status)
+        logger_event(
+            failed ? LEVEL_ERROR : LEVEL_INFO, "sweep_ended", r->status, sweep_result_json(r),
+            "sweep %s after %s: %s unused records (%s) deleted, %s uploads aborted%s%s",
+            r->status == KHO_ECANCELED ? "was interrupted" : "ended",
+            human_seconds((double)(clock_ms() - sweeper->begun_ms) / 1000, &time),
+            human_count(r->deleted, &deleted), human_bytes(r->deleted_bytes, &bytes),
+            human_count(r->uploads_aborted, &aborted), failed ? "; " : "", failed ? error : "");
+    free(error);
+    record_sweep_ended(record, r, wall_clock_ms());
+    sweeper->status = r->status;
+    sweeper->next_ms = clock_ms() + sweeper->wanted.grace_ms / PASSES_PER_GRACE;
+}
+
+/* Starts a pass, if the cluster has something to sweep. Returns 0 or an error. */
+static int pass_start(struct sweeper *sweeper, const struct connection *connection)
+{
+    struct kho_cluster_info info;
+    bool needed = false;
+    int status = kho_cluster(connection->client, &info);
+    for (size_t i = 0; status == 0 && i < info.collection_count; i++)
+        needed |= sweep_applies(&info.collections[i]);
+    if (!needed)
+        return 0;
+    sweeper->begun_ms = clock_ms();
+    if (sweeper->queue == NULL &&
+        (status = connection_open_queue(connection, &sweeper->queue)) != 0)
+        return status;
+    sweeper->options = sweeper->wanted;
+    sweeper->options.proceed = proceed;
+    sweeper->options.arg = sweeper;
+    sweeper->ended = sweeper->cancelled = false;
+    status = -pthread_create(&sweeper->thread, NULL, pass_run, sweeper);
+    sweeper->running = status == 0;
+    return status;
+}
+
+void sweeper_poll(struct sweeper *sweeper, const struct connection *connection, bool may_start,
+                  struct record *record)
+{
+    if (sweeper->running && sweeper->ended) {
+        pthread_join(sweeper->thread, NULL);
+        sweeper->running = false;
+        pass_report(sweeper, record);
+    }
+    if (sweeper->running || !may_start || clock_ms() < sweeper->next_ms)
+        return;
+    int status = pass_start(sweeper, connection);
+    if (status != 0) {
+        sweeper->result = (struct sweep_result){.status = status};
+        pass_report(sweeper, record);
+    }
+}
+
+void sweeper_cancel(struct sweeper *sweeper)
+{
+    sweeper->cancelled = true;
+}
+
+void sweeper_fini(struct sweeper *sweeper)
+{
+    sweeper_cancel(sweeper);
+    if (sweeper->running)
+        pthread_join(sweeper->thread, NULL);
+    kho_queue_destroy(sweeper->queue);
+    sweep_fini(&sweeper->sweep);
+}

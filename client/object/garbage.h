@@ -1,0 +1,37 @@
+/* garbage.h: the part of the sweep that decides which records of one name are garbage, and deletes
+ * them. Only sweep.c uses it. */
+#ifndef KHO_CLIENT_OBJECT_GARBAGE_H
+#define KHO_CLIENT_OBJECT_GARBAGE_H
+
+#include "client/object/sweep.h"
+
+/* A marker, a part record or a chunk that a listing has found. */
+struct found {
+    struct object_key_fields fields; /* its name points into `key` */
+    struct kho_version version;
+    size_t value_len, key_len;
+    bool unused;        /* no upload can use it any more, as far as garbage_collect() has found */
+    uint64_t unused_ms; /* when its upload's marker was deleted, or 0 if that is unknown */
+    uint8_t key[];
+};
+
+/* The sweep of one collection. The pointers are borrowed. */
+struct collector {
+    struct object_store store;
+    uint32_t id; /* of the collection */
+    const struct sweep_options *options;
+    struct sweep_result *result;
+    /* Asks for another visit of the record's name at `due_ms`. If `abandoned` is set, all of the
+     * record's upload is garbage already, and may be deleted from that time. */
+    void (*postpone)(struct collector *collector, const struct found *record, uint64_t due_ms,
+                     bool abandoned);
+    /* Returns true if an earlier pass has found the upload abandoned, and its time has come. */
+    bool (*is_overdue)(const struct collector *collector, const struct kho_id *upload);
+};
+
+/* Sweeps `count` records of one name, which are sorted by key. They need not be all of its records.
+ * Returns 0, OBJECT_EHEAD or OBJECT_ECHUNK if the object is broken, KHO_ECOLLECTIONGONE if the
+ * collection must not be swept any more, or another error. */
+int garbage_collect(struct collector *collector, struct found *const *records, size_t count);
+
+#endif

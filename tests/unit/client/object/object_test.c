@@ -1,0 +1,561 @@
+/* object_test.c: checks the reader, the writers and the sweep on an in-memory stand-in for libkho's
+ * queue. The stand-in can fail any request, or run other clients just before it. */
+#include <errno.h>
+#include <search.h>
+#include <setjmp.h>
+#include <stdarg.h>
+#include <stdlib.h>
+#include <unistd.h>
+
+#include <cmocka.h>
+
+#include <internal/base/clock.h>
+#include <kho/repair.h>
+
+#include "client/object/sweep.h"
+#include "client/object/upload.h"
+
+enum { MIB = OBJECT_CHUNK_SIZE, RECORDS_MAX = 21000, CALLS_MAX = 16, HOUR_MS = 3600000 };
+
+/* --- The stand-in ----------------------------------------------------------------------------- */
+
+struct stored {
+    struct object_key key;
+    uint8_t *value; /* NULL for a tombstone */
+    size_t len;
+    uint64_t counter;
+};
+
+enum fault { FAULT_NONE, FAULT_REFUSED, FAULT_DOUBT_APPLIED, FAULT_DOUBT_LOST, FAULT_UNDECIDABLE };
+
+static struct cluster {
+    struct stored *records[RECORDS_MAX];
+    size_t count;
+    void *tree;
+    uint64_t counter;
+    uint64_t age_ms; /* new versions lie this far in the past */
+    struct kho_collection_info collection;
+    struct kho_completion calls[CALLS_MAX];
+    unsigned requests, full_listings;
+    unsigned at; /* the request with this number gets `fault`, or is preceded by `intruder` */
+    enum fault fault;
+    void (*intruder)(void);
+} cluster;
+
+static struct object_store store;
+static const struct object_name NAME = {"42/scan", 7};
+static uint8_t data[6 * MIB];
+
+static int stored_compare(const void *a, const void *b)
+{
+    const struct object_key *x = a, *y = b;
+    return x->len != y->len ? (int)x->len - (int)y->len : memcmp(x->bytes, y->bytes, x->len);
+}
+
+static struct stored *stored_find(const void *key, size_t len)
+{
+    struct stored *wanted = calloc(1, sizeof *wanted);
+    wanted->key.len = len;
+    memcpy(wanted->key.bytes, key, len);
+    struct stored *found = *(struct stored **)tsearch(wanted, &cluster.tree, stored_compare);
+    assert_true(cluster.count < RECORDS_MAX);
+    if (found == wanted)
+        cluster.records[cluster.count++] = found;
+    else
+        free(wanted);
+    return found;
+}
+
+static void *copy_of(const void *bytes, size_t len)
+{
+    void *copy = malloc(len + 1);
+    return len > 0 ? memcpy(copy, bytes, len) : copy;
+}
+
+static struct kho_result result_of(const struct stored *record, bool with_value)
+{
+    return (struct kho_result){
+        .status = record->value != NULL ? 0 : KHO_ENOTFOUND,
+        .version = {record->counter, 0},
+        .key = record->key.bytes,
+        .key_len = record->key.len,
+        .value = with_value && record->value != NULL ? copy_of(record->value, record->len) : NULL,
+        .value_len = record->len};
+}
+
+static struct kho_result write_perform(int operation, const struct kho_item *item, enum fault fault)
+{
+    struct stored *record = stored_find(item->key, item->key_len);
+    if (item->token != NULL) /* its first byte is the fault of the first attempt */
+        return (struct kho_result){.status = item->token->bytes[0] == FAULT_DOUBT_APPLIED ? 0
+                                             : item->token->bytes[0] == FAULT_DOUBT_LOST
+                                                 ? KHO_ENOTAPPLIED
+                                                 : KHO_EUNDECIDABLE,
+                                   .version = {record->counter, 0}};
+    if ((item->condition == KHO_IF_ABSENT && record->value != NULL) ||
+        (item->condition == KHO_IF_VERSION &&
+         (record->value == NULL || record->counter != item->version.counter)))
+        return (struct kho_result){.status = KHO_ECHANGED, .outcome = KHO_NOT_APPLIED};
+    if (fault != FAULT_DOUBT_LOST) {
+        free(record->value);
+        record->value = operation == KHO_OP_PUT ? copy_of(item->value, item->value_len) : NULL;
+        record->len = item->value_len;
+        record->counter = (wall_clock_ms() - cluster.age_ms) << 20 | ++cluster.counter;
+    }
+    if (fault != FAULT_NONE)
+        return (struct kho_result){
+            .status = KHO_EINDOUBT, .outcome = KHO_IN_DOUBT, .token = {{(uint8_t)fault}}};
+    return (struct kho_result){.version = {record->counter, 0}};
+}
+
+/* Lists all records in one page. A feed reports every key, and never skips what it has reported. */
+static void listing_perform(const struct kho_request *request, struct kho_result *results,
+                            struct kho_completion *done)
+{
+    static const struct kho_feed_cursor cursor = {{1}};
+    bool is_feed = request->operation == KHO_OP_FEED;
+    cluster.full_listings += request->operation == KHO_OP_LIST;
+    for (size_t i = 0; i < cluster.count; i++) {
+        const struct stored *record = cluster.records[i];
+        if (is_feed ? record->counter == 0 : record->value == NULL)
+            continue;
+        results[done->count] = result_of(record, false);
+        results[done->count].status = 0;
+        results[done->count++].deleted = record->value == NULL;
+    }
+    done->done = 1;
+    done->feed_cursor = &cursor;
+}
+
+static struct kho_completion request_perform(const struct kho_request *request, enum fault fault)
+{
+    struct kho_completion done = {.tag = request->tag};
+    if (fault == FAULT_REFUSED) {
+        done.status = KHO_ENOSPACE;
+    } else if (request->operation == KHO_OP_COLLECTIONS ||
+               request->operation == KHO_OP_COLLECTIONS_GRANTED) {
+        done.collections = &cluster.collection;
+        done.count = 1;
+    } else if (request->operation > KHO_OP_STAT) {
+        done.records = done.memory = calloc(cluster.count + 1, sizeof *done.records);
+        listing_perform(request, done.memory, &done);
+    } else {
+        struct kho_result *results = done.memory = calloc(request->count, sizeof *results);
+        done.records = results;
+        for (const struct kho_item *item = request->items; done.count < request->count; item++) {
+            results[done.count] = request->operation < KHO_OP_GET
+                                      ? write_perform(request->operation, item, fault)
+                                      : result_of(stored_find(item->key, item->key_len),
+                                                  request->operation == KHO_OP_GET);
+            done.status += results[done.count++].status != 0;
+        }
+    }
+    return done;
+}
+
+static struct kho_completion *call_find(uint64_t tag)
+{
+    for (size_t i = 0; i < CALLS_MAX; i++)
+        if (cluster.calls[i].tag == tag)
+            return &cluster.calls[i];
+    abort();
+}
+
+int kho_queue_submit(struct kho_queue *queue, const struct kho_request *request)
+{
+    bool chosen = ++cluster.requests == cluster.at;
+    (void)queue;
+    if (chosen && cluster.intruder != NULL)
+        cluster.intruder();
+    *call_find(0) = request_perform(request, chosen ? cluster.fault : FAULT_NONE);
+    return 0;
+}
+
+int kho_queue_wait(struct kho_queue *queue, uint64_t tag, int timeout_ms,
+                   struct kho_completion *ret_completion)
+{
+    (void)queue;
+    (void)timeout_ms;
+    *ret_completion = *call_find(tag);
+    call_find(tag)->tag = 0;
+    return 0;
+}
+
+void kho_completions_release(struct kho_completion *completions, size_t count)
+{
+    assert_int_equal(count, 1);
+    for (size_t i = 0; completions->memory != NULL && i < completions->count; i++)
+        free((void *)(uintptr_t)completions->records[i].value);
+    free(completions->memory);
+    completions->memory = NULL;
+    completions->count = 0;
+}
+
+void kho_queue_cancel(struct kho_queue *queue, uint64_t tag)
+{
+    (void)queue;
+    (void)tag;
+}
+
+void kho_queue_scan_close(struct kho_queue *queue, uint64_t scan)
+{
+    (void)queue;
+    (void)scan;
+}
+
+/* --- Helpers ---------------------------------------------------------------------------------- */
+
+static void stored_free(void *record)
+{
+    free(((struct stored *)record)->value);
+    free(record);
+}
+
+static int reset(void **state)
+{
+    (void)state;
+    for (size_t i = 0; i < CALLS_MAX; i++)
+        assert_int_equal(cluster.calls[i].tag, 0);
+    tdestroy(cluster.tree, stored_free);
+    memset(&cluster, 0, sizeof cluster);
+    cluster.collection = (struct kho_collection_info){.name = "scans", .id = 7, .objects = 1};
+    object_store_init(&store, NULL, &cluster.collection);
+    return 0;
+}
+
+/* Returns the number of records that exist. */
+static size_t live_count(void)
+{
+    size_t count = 0;
+    for (size_t i = 0; i < cluster.count; i++)
+        count += cluster.records[i]->value != NULL;
+    return count;
+}
+
+static int writer_finish(struct object_writer *writer, size_t offset, size_t len,
+                         const struct object_checksum *checksum)
+{
+    (void)object_writer_write(writer, data + offset, len / 3);
+    (void)object_writer_write(writer, data + offset + len / 3, len - len / 3);
+    int status = object_writer_commit(writer, NULL, checksum, NULL);
+    object_writer_destroy(writer);
+    return status;
+}
+
+/* Stores the first `len` bytes of the data. */
+static int put(size_t len)
+{
+    struct object_writer *writer;
+    assert_int_equal(object_writer_create(&store, NAME, NULL, &writer), 0);
+    return writer_finish(writer, 0, len, NULL);
+}
+
+static int range_check(const struct object *object, size_t offset, size_t len)
+{
+    struct object_reader reader;
+    const void *bytes;
+    size_t end = offset + len;
+    int got;
+    object_reader_init(&reader, &store, object, offset, len);
+    for (; (got = object_reader_next(&reader, &bytes)) > 0; offset += (size_t)got)
+        assert_true(memcmp(bytes, data + offset, (size_t)got) == 0);
+    object_reader_fini(&reader);
+    assert_true(got < 0 || offset == end);
+    return got;
+}
+
+/* Reads the object and checks its bytes. Returns its size, or an error. */
+static int get(void)
+{
+    struct object object;
+    int status = object_get(&store, NAME, &object);
+    if (status != 0)
+        return status;
+    int size = (int)object.head.info.size;
+    status = range_check(&object, 0, (size_t)size);
+    object_fini(&object);
+    return status == 0 ? size : status;
+}
+
+static bool always(const struct sweep_result *so_far, void *arg)
+{
+    (void)so_far;
+    (void)arg;
+    return true;
+}
+
+static struct sweep_result pass(struct sweep *sweep, uint64_t grace_ms, uint64_t upload_grace_ms)
+{
+    const struct sweep_options options = {.grace_ms = grace_ms,
+                                          .upload_grace_ms = upload_grace_ms,
+                                          .bytes_per_second = KHO_RATE_UNLIMITED,
+                                          .proceed = always};
+    struct sweep fresh = {NULL};
+    struct sweep_result result;
+    (void)sweep_pass(sweep != NULL ? sweep : &fresh, NULL, &options, &result);
+    sweep_fini(&fresh);
+    return result;
+}
+
+static void sweep_all(void)
+{
+    assert_int_equal(pass(NULL, 0, 0).status, 0);
+}
+
+static struct object_upload upload_begin(struct object_metadata metadata)
+{
+    struct object_upload upload;
+    struct kho_id id;
+    assert_int_equal(object_upload_create(&store, NAME, metadata, NULL, &id), 0);
+    assert_int_equal(object_upload_open(&store, NAME, &id, &upload), 0);
+    return upload;
+}
+
+/* Stores a part whose checksum is the low byte of its number. */
+static int part_put(const struct object_upload *upload, unsigned number, size_t offset, size_t len)
+{
+    const struct object_checksum checksum = {.algorithm = 3, .len = 32, .bytes = {(uint8_t)number}};
+    struct object_writer *writer;
+    assert_int_equal(object_part_writer_create(upload, (uint16_t)number, false, &writer), 0);
+    return writer_finish(writer, offset, len, &checksum);
+}
+
+/* --- Tests ------------------------------------------------------------------------------------ */
+
+static void test_sizes_at_the_limits(void **state)
+{
+    static const struct {
+        int size;
+        size_t records;
+    } cases[] = {{0, 1},   {OBJECT_INLINE_MAX, 1}, {OBJECT_INLINE_MAX + 1, 2},
+                 {MIB, 2}, {MIB + 1, 3},           {6 * MIB, 7}};
+    for (size_t i = 0; i < KHO_COUNT_OF(cases); i++) {
+        reset(state);
+        store.window = (unsigned)i % 3;
+        assert_int_equal(put((size_t)cases[i].size), 0);
+        assert_int_equal(get(), cases[i].size);
+        assert_int_equal(live_count(), cases[i].records);
+        assert_true(cases[i].records > 1 || cluster.requests == 2);
+    }
+}
+
+static void test_ranges_across_parts(void **state)
+{
+    static const size_t offsets[] = {0, 1, MIB - 1, MIB, MIB + 5, MIB + 6, 2 * MIB + 5, 3 * MIB};
+    struct object_upload upload = upload_begin((struct object_metadata){NULL, 0});
+    struct object_part parts[4];
+    struct object_info info;
+    struct object object;
+    (void)state;
+    assert_int_equal(part_put(&upload, 9, 7, 100), 0); /* it is replaced below */
+    assert_int_equal(part_put(&upload, 2, 0, MIB + 5), 0);
+    assert_int_equal(part_put(&upload, 5, 0, 0), 0);
+    assert_int_equal(part_put(&upload, 9, MIB + 5, 2 * MIB - 5), 0);
+    assert_int_equal(object_parts_list(&upload, 2, parts, 1), 1);
+    assert_int_equal(parts[0].number, 5);
+    assert_int_equal(object_parts_list(&upload, 0, parts, 4), 3);
+    assert_int_equal(object_upload_completed(&store, NAME, &upload.id, &info), OBJECT_ENOUPLOAD);
+    assert_int_equal(object_upload_complete(&upload, parts, 3, NULL, NULL, &info), 0);
+    assert_int_equal(object_upload_completed(&store, NAME, &upload.id, &info), 0);
+    assert_int_equal(part_put(&upload, 1, 0, 5), OBJECT_ENOUPLOAD);
+    assert_int_equal(pass(NULL, 0, 0).deleted, 1);
+    assert_int_equal(live_count(), 5);
+    assert_int_equal(object_get(&store, NAME, &object), 0);
+    for (size_t i = 0; i < KHO_COUNT_OF(offsets); i++)
+        for (size_t k = i; k < KHO_COUNT_OF(offsets); k++)
+            assert_int_equal(range_check(&object, offsets[i], offsets[k] - offsets[i]), 0);
+    object_fini(&object);
+    object_upload_fini(&upload);
+}
+
+static void test_the_most_parts_keep_their_checksums(void **state)
+{
+    static struct object_part parts[OBJECT_PARTS_MAX];
+    static struct object_checksum checksums[OBJECT_PARTS_MAX];
+    static char metadata[OBJECT_METADATA_MAX], value[OBJECT_METADATA_MAX - 2];
+    struct object_info info;
+    struct object object;
+    char etag[OBJECT_ETAG_SIZE];
+    size_t len = 0;
+    (void)state;
+    memset(value, 'v', sizeof value - 1);
+    assert_int_equal(object_metadata_add(metadata, &len, "a", "1\r\nb: 2"), -EINVAL);
+    assert_int_equal(object_metadata_add(metadata, &len, "a", value), 0);
+    assert_int_equal(object_metadata_add(metadata, &len, "b", ""), -E2BIG);
+    struct object_upload upload = upload_begin((struct object_metadata){metadata, len});
+    for (unsigned i = 0; i < OBJECT_PARTS_MAX; i++)
+        assert_int_equal(part_put(&upload, i + 1, i, 1), 0);
+    assert_int_equal(object_parts_list(&upload, 0, parts, OBJECT_PARTS_MAX), OBJECT_PARTS_MAX);
+    assert_int_equal(object_upload_complete(&upload, parts, OBJECT_PARTS_MAX,
+                                            &parts[0].info.checksum, NULL, &info),
+                     0);
+    assert_string_equal(object_etag(&info, etag) + 32, "-10000");
+    assert_int_equal(pass(NULL, 0, 0).deleted, 0);
+    assert_int_equal(get(), OBJECT_PARTS_MAX);
+    assert_int_equal(object_get(&store, NAME, &object), 0);
+    assert_int_equal(object.head.metadata.len, OBJECT_METADATA_MAX);
+    assert_int_equal(object_part_checksums(&store, &object, checksums), 0);
+    for (unsigned i = 0; i < OBJECT_PARTS_MAX; i++)
+        assert_int_equal(checksums[i].bytes[0], (uint8_t)(i + 1));
+    object_fini(&object);
+    object_upload_fini(&upload);
+}
+
+/* Whichever request fails, the object is whole, the status is true, and no garbage remains. */
+static void test_each_request_fails(void **state)
+{
+    for (enum fault fault = FAULT_REFUSED; fault <= FAULT_UNDECIDABLE; fault++)
+        for (unsigned n = 1; n <= 8; n++) {
+            reset(state);
+            assert_int_equal(put(20000), 0);
+            cluster.at = cluster.requests + n;
+            cluster.fault = fault;
+            int status = put(MIB + 1);
+            assert_true(cluster.requests >= cluster.at);
+            assert_true(status == 0 || fault == FAULT_REFUSED || fault == FAULT_UNDECIDABLE);
+            bool replaced = status == 0 || status == KHO_EINDOUBT;
+            assert_true(replaced || live_count() == 2);
+            sweep_all();
+            assert_int_equal(get(), replaced ? MIB + 1 : 20000);
+            assert_int_equal(live_count(), replaced ? 3 : 2);
+        }
+}
+
+static void delete_and_sweep(void)
+{
+    assert_int_equal(object_delete(&store, NAME, NULL), 0);
+    sweep_all();
+}
+
+/* A sweep that aborts the upload at any point never leaves an object without a chunk. */
+static void test_a_sweep_precedes_each_request(void **state)
+{
+    for (unsigned variant = 0; variant < 4; variant++)
+        for (unsigned n = 1; n <= 8; n++) {
+            reset(state);
+            if (variant % 2 == 0)
+                assert_int_equal(put(20000), 0);
+            cluster.at = cluster.requests + n;
+            cluster.intruder = variant < 2 ? sweep_all : delete_and_sweep;
+            int status = put(MIB + 1), before = variant == 0 ? 20000 : KHO_ENOTFOUND;
+            bool written = status == 0 || status == KHO_EINDOUBT;
+            assert_true(written || status == OBJECT_ENOUPLOAD);
+            assert_int_equal(get(), written && (variant < 2 || n == 1) ? MIB + 1 : before);
+        }
+}
+
+static void replace(void)
+{
+    assert_int_equal(put(MIB + 1), 0);
+}
+
+static void take_over(void)
+{
+    cluster.collection.id++;
+}
+
+static void test_a_change_precedes_each_request_of_a_sweep(void **state)
+{
+    for (unsigned n = 2; n <= 9; n++)
+        for (int takes_over = 0; takes_over < 2; takes_over++) {
+            reset(state);
+            assert_int_equal(put(20000), 0);
+            assert_int_equal(put(30000), 0);
+            cluster.at = cluster.requests + n;
+            cluster.intruder = takes_over ? take_over : replace;
+            sweep_all();
+            assert_true(cluster.requests >= cluster.at);
+            assert_int_equal(get(), takes_over ? 30000 : MIB + 1);
+            assert_true(!takes_over || live_count() == 3);
+        }
+}
+
+static void test_grace_periods(void **state)
+{
+    (void)state;
+    cluster.age_ms = 2 * HOUR_MS;
+    struct object_upload upload = upload_begin((struct object_metadata){NULL, 0});
+    assert_int_equal(part_put(&upload, 1, 0, 10), 0);
+    assert_int_equal(put(20000), 0);
+    assert_int_equal(put(30000), 0);
+    cluster.age_ms = 0;
+    struct sweep_result result = pass(NULL, 3 * HOUR_MS, 3 * HOUR_MS);
+    assert_true(result.deleted == 0 && result.waiting == 1 && result.waiting_bytes == 20000);
+    result = pass(NULL, HOUR_MS, HOUR_MS);
+    assert_true(result.deleted_bytes == 20000 && result.uploads_aborted == 1 &&
+                result.waiting == 2);
+    assert_int_equal(part_put(&upload, 2, 0, 10), OBJECT_ENOUPLOAD);
+    object_upload_fini(&upload);
+}
+
+/* The garbage of a name that is replaced all the time is swept too, without a full listing. */
+static void test_a_busy_name(void **state)
+{
+    struct sweep sweep = {NULL};
+    (void)state;
+    assert_int_equal(put(20000), 0);
+    assert_int_equal(put(1), 0);
+    assert_int_equal(pass(&sweep, 200, HOUR_MS).status, 0);
+    usleep(210000);
+    cluster.age_ms = (uint64_t)-HOUR_MS; /* the head stays new, however slowly the test runs */
+    assert_int_equal(put(2), 0);
+    assert_int_equal(pass(&sweep, 200, HOUR_MS).status, 0);
+    assert_int_equal(live_count(), 1);
+    assert_int_equal(cluster.full_listings, 1);
+    sweep_fini(&sweep);
+}
+
+static void test_copies_are_not_swept(void **state)
+{
+    (void)state;
+    assert_int_equal(put(20000), 0);
+    assert_int_equal(object_delete(&store, NAME, NULL), 0);
+    for (cluster.collection.state = KHO_COLLECTION_MIRRORED; cluster.collection.state > 0;
+         cluster.collection.state--)
+        assert_int_equal(pass(NULL, 0, 0).collections, 0);
+    cluster.collection.kind = KHO_COLLECTION_HOLD;
+    assert_int_equal(pass(NULL, 0, 0).collections, 0);
+    assert_int_equal(live_count(), 1);
+}
+
+static void test_broken_objects(void **state)
+{
+    (void)state;
+    assert_int_equal(put(MIB + 1), 0);
+    struct stored *chunk = cluster.records[2], *head = stored_find(NAME.bytes, NAME.len);
+    assert_int_equal(chunk->len, 1);
+    chunk->len = 0;
+    assert_int_equal(get(), OBJECT_ECHUNK);
+    free(chunk->value);
+    chunk->value = NULL;
+    assert_int_equal(get(), OBJECT_ECHUNK);
+    struct sweep_result result = pass(NULL, 0, 0);
+    assert_true(result.status == OBJECT_ECHUNK && result.broken == 1 &&
+                result.name.len == NAME.len);
+
+    head->value[4]++; /* a later format */
+    assert_int_equal(get(), OBJECT_EHEAD);
+    result = pass(NULL, 0, 0);
+    assert_true(result.status == OBJECT_EHEAD && result.deleted == 0);
+    assert_int_equal(put(20000), 0);
+    assert_int_equal(pass(NULL, 0, 0).deleted, 1);
+}
+
+int main(void)
+{
+    uint64_t seed = 1;
+    for (size_t i = 0; i < sizeof data; i += 8)
+        kho_store64(data + i, kho_splitmix(&seed));
+#define TEST(name) cmocka_unit_test_setup_teardown(name, reset, reset)
+    const struct CMUnitTest tests[] = {TEST(test_sizes_at_the_limits),
+                                       TEST(test_ranges_across_parts),
+                                       TEST(test_the_most_parts_keep_their_checksums),
+                                       TEST(test_each_request_fails),
+                                       TEST(test_a_sweep_precedes_each_request),
+                                       TEST(test_a_change_precedes_each_request_of_a_sweep),
+                                       TEST(test_grace_periods),
+                                       TEST(test_a_busy_name),
+                                       TEST(test_copies_are_not_swept),
+                                       TEST(test_broken_objects)};
+    return cmocka_run_group_tests(tests, NULL, NULL);
+}
