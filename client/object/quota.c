@@ -59,14 +59,29 @@ static struct usage *usage_renew(const struct object_store *store, struct usage 
     return usage;
 }
 
+static bool usage_is_old(const struct object_store *store, const struct usage *usage)
+{
+    uint64_t period_ms = usage->bytes < store->quota_bytes ? RENEW_MS : RENEW_FULL_MS;
+    return clock_ms() >= usage->renew_from_ms + period_ms;
+}
+
+bool quota_would_measure(const struct object_store *store)
+{
+    if (store->quota_bytes == 0)
+        return false;
+    pthread_mutex_lock(&lock);
+    bool is_old = usage_is_old(store, usage_find(store));
+    pthread_mutex_unlock(&lock);
+    return is_old;
+}
+
 int quota_admit(const struct object_store *store, uint64_t bytes)
 {
     if (store->quota_bytes == 0)
         return 0;
     pthread_mutex_lock(&lock);
     struct usage *usage = usage_find(store);
-    uint64_t period_ms = usage->bytes < store->quota_bytes ? RENEW_MS : RENEW_FULL_MS;
-    if (clock_ms() >= usage->renew_from_ms + period_ms)
+    if (usage_is_old(store, usage))
         usage = usage_renew(store, usage);
     bool admitted = usage->bytes < store->quota_bytes;
     usage->bytes += admitted ? bytes : 0;

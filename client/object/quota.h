@@ -11,5 +11,8 @@
  * the caller is about to write, and returns 0. It notices other processes' writes within a second.
  * If the collection cannot be measured, only the nodes' limits apply. */
 int quota_admit(const struct object_store *store, uint64_t bytes);
+/* Returns true if quota_admit() would now measure the collection. A measurement misses the writes
+ * that are in flight, so the caller should first wait for its own. */
+bool quota_would_measure(const struct object_store *store);
 
 #endif

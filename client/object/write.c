@@ -85,11 +85,11 @@ static int chunk_send(struct object_writer *writer)
     struct object_store *store = writer->store;
     struct buffer *buffer = buffer_of(writer, writer->sent);
     const struct object_head marker = {.info.time_ms = wall_clock_ms()};
-    int status = quota_admit(store, buffer->len);
+    int status = chunks_confirm(writer, quota_would_measure(store) ? 0 : object_window(store) - 1);
+    if (status == 0)
+        status = quota_admit(store, buffer->len);
     if (status == 0 && kho_id_is_zero(&writer->upload))
         status = marker_create(store, writer->name, false, &marker, &writer->upload);
-    if (status == 0)
-        status = chunks_confirm(writer, object_window(store) - 1);
     if (status != 0)
         return status;
     struct object_key key;

@@ -8,6 +8,8 @@
  * damaged ledger. Only the blocks of the other points are verified later. */
 #include "client/ops/backup/restore_plan.h"
 
+#include <errno.h>
+
 #include <internal/base/base.h>
 #include <internal/base/lineage.h>
 
@@ -296,6 +298,9 @@ static int check_name(const struct restore_plan *plan, struct ops_error *error)
                         "a collection named %s already exists, so nothing was restored; choose "
                         "another name with --as, or add --take-over to move it to the trash",
                         options->name);
+    const struct kho_collection_info *saved = &plan->items[0].saved;
+    if (existing != NULL && saved->id != 0 && existing->objects != saved->objects)
+        return ops_fail(error, -EMEDIUMTYPE, "%s: %s", options->name, ops_strerror(-EMEDIUMTYPE));
     return 0;
 }
 
