@@ -38,7 +38,8 @@ int local_cluster_size_memory(struct local_cluster *local, uint64_t records, uin
 static int start_all(struct local *layout)
 {
     struct ops_error error;
-    if (local_save(layout, &error) != 0 || local_up(layout, false, false, NULL, &error) != 0)
+    if (local_save(layout, &error) != 0 ||
+        local_up(layout, (struct local_extras){0}, NULL, &error) != 0)
         return fail_with(&error);
     return 0;
 }

@@ -48,6 +48,19 @@ static json_t *path_json(const char *path)
     return text_json(path, strlen(path));
 }
 
+/* Returns the environment variables with which S3 clients reach the gateway, or NULL if there is
+ * none. Some clients read only one of the two variables for the region. */
+static json_t *gateway_variables(const struct local *local)
+{
+    char secret[LOCAL_SECRET_SIZE];
+    if (local->gateway.port == 0 || !local_gateway_secret(local, secret))
+        return NULL;
+    return json_pack("{s:o, s:s, s:s, s:s, s:s}", "AWS_ENDPOINT_URL",
+                     json_sprintf("http://127.0.0.1:%u", local->gateway.port), "AWS_ACCESS_KEY_ID",
+                     LOCAL_PRINCIPAL, "AWS_SECRET_ACCESS_KEY", secret, "AWS_REGION", "us-east-1",
+                     "AWS_DEFAULT_REGION", "us-east-1");
+}
+
 static void print_local_json(const struct local *local)
 {
     char path[PATH_MAX];
@@ -63,7 +76,7 @@ static void print_local_json(const struct local *local)
         json_object_set_new(one, "pid", pid != 0 ? json_integer(pid) : json_null());
         json_object_set_new(one, "port", json_integer(node->port));
         json_object_set_new(one, "data",
-                            node == &local->monitor
+                            local_is_client(local, node)
                                 ? json_null()
                                 : path_json(local_path(local, node, "data", path)));
         json_object_set_new(one, "log", path_json(local_path(local, node, "log", path)));
@@ -76,10 +89,11 @@ static void print_local_json(const struct local *local)
     json_t *ca = local->secure ? path_json(local_path(local, NULL, LOCAL_CA, path)) : NULL;
     json_t *certs =
         local->secure ? path_json(local_path(local, NULL, LOCAL_ADMIN_CERTS, path)) : NULL;
-    print_json_result(json_pack("{s:o, s:s, s:o, s:o, s:o?, s:o?, s:o?}", "dir",
+    print_json_result(json_pack("{s:o, s:s, s:o, s:o, s:o?, s:o?, s:o?, s:o?}", "dir",
                                 path_json(local->dir), "cluster", addresses, "map",
                                 path_json(local_path(local, NULL, "map", path)), "nodes", list,
-                                "monitor", url, "ca", ca, "certs", certs),
+                                "monitor", url, "ca", ca, "certs", certs, "s3",
+                                gateway_variables(local)),
                       true);
 }
 
@@ -100,7 +114,7 @@ static void print_local(const struct local *local, const char *dir)
         else
             table_add(&table, "-");
         table_addf(&table, "127.0.0.1:%u", node->port);
-        if (node == &local->monitor)
+        if (local_is_client(local, node))
             table_add(&table, "-");
         else
             table_addf(&table, "%s/%s/data", dir, node->name);
@@ -109,6 +123,13 @@ static void print_local(const struct local *local, const char *dir)
     table_fini(&table);
     if (local->monitor.port != 0 && local_pid(local, &local->monitor, NULL) != 0)
         printf("\nThe status page is at " MONITOR_URL_FORMAT "\n", local->monitor.port);
+    const char *name;
+    json_t *value, *variables = gateway_variables(local);
+    if (variables != NULL)
+        printf("\nS3 clients reach the gateway with these variables:\n\n");
+    json_object_foreach(variables, name, value)
+        printf("export %s=%s\n", name, json_string_value(value));
+    json_decref(variables);
 }
 
 static void print_processes(const struct args *args, const struct local *local)
@@ -213,7 +234,7 @@ static void report_other_cluster(const struct args *args)
                        args->cluster_file);
 }
 
-static void print_secure_hints(const struct args *args)
+static void print_secure_hints(const struct args *args, const struct local *local)
 {
     const char *dir = local_dir_option(args);
     const char *option = args_given(args, "dir") ? " --dir " : "",
@@ -225,6 +246,12 @@ static void print_secure_hints(const struct args *args)
     printf("  kho cert issue service tax --ca %s/" LOCAL_CA "\n", dir);
     printf("  kho%s%s grant add tax people list --purpose trial --until 30d\n", option, value);
     printf("  kho%s%s ls people --certs %s/" LOCAL_CA "/service/tax\n", option, value, dir);
+    if (local->gateway.port == 0)
+        return;
+    printf("\nThe gateway is the service '" LOCAL_GATEWAY "'. To give it a bucket:\n\n");
+    printf("  kho%s%s collection create scans --objects\n", option, value);
+    printf("  kho%s%s grant add " LOCAL_GATEWAY " scans list,write --purpose trial --until 30d\n",
+           option, value);
 }
 
 static int up_run(const struct args *args)
@@ -239,14 +266,16 @@ static int up_run(const struct args *args)
         local.published = true;
         code = local_save(&local, &error) == 0 ? 0 : report_local(&error);
     }
-    if (code == 0 && local_up(&local, args_flag(args, "etcd"), args_flag(args, "monitor"),
-                              &terminal_observer, &error) != 0)
+    const struct local_extras extras = {.etcd = args_flag(args, "etcd"),
+                                        .monitor = args_flag(args, "monitor"),
+                                        .gateway = args_flag(args, "s3")};
+    if (code == 0 && local_up(&local, extras, &terminal_observer, &error) != 0)
         code = report_local(&error);
     if (code == 0) {
         report_other_cluster(args);
         print_processes(args, &local);
         if (local.secure && !args_flag(args, "json"))
-            print_secure_hints(args);
+            print_secure_hints(args, &local);
     }
     local_fini(&local);
     return code;
@@ -351,6 +380,8 @@ static const struct option_spec up_options[] = {
      "published ports require. Clients still connect to 127.0.0.1."},
     {"etcd", NULL, "Also start etcd (Debian package: etcd-server), and make it the map authority."},
     {"monitor", NULL, "Also start 'kho monitor', and print the URL of its status page."},
+    {"s3", NULL,
+     "Also start an S3 gateway on loopback, and print the variables that its clients need."},
     {NULL, NULL, NULL},
 };
 static const struct option_spec down_options[] = {
@@ -372,6 +403,7 @@ const struct command command_local_up = {
     .examples = "kho local up\n"
                 "kho local up --monitor\n"
                 "kho local up --secure\n"
+                "eval \"$(kho local up --s3 | grep ^export)\"\n"
                 "kho local up --nodes 5 --dir /tmp/five",
     .options = up_options,
     .run = up_run,
@@ -380,7 +412,8 @@ const struct command command_local_down = {
     .words = "local down",
     .arguments = "",
     .summary = "Stop the local cluster.",
-    .details = "Stops all nodes, etcd and the monitor. The data is kept for the next 'kho local "
+    .details = "Stops all nodes, etcd, the monitor and the S3 gateway. The data is kept for the "
+               "next 'kho local "
                "up', unless --destroy "
                "is given.",
     .examples = "kho local down\n"

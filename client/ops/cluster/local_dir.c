@@ -34,14 +34,16 @@ const char *local_path(const struct local *local, const struct local_node *node,
 
 const struct local_node *local_find(const struct local *local, const char *name)
 {
-    for (size_t i = 0; i < local->count; i++)
-        if (strcmp(local->nodes[i].name, name) == 0)
-            return &local->nodes[i];
-    if (local->etcd.port != 0 && strcmp(local->etcd.name, name) == 0)
-        return &local->etcd;
-    if (local->monitor.port != 0 && strcmp(local->monitor.name, name) == 0)
-        return &local->monitor;
+    const struct local_node *all[LOCAL_PROCESSES_MAX];
+    for (size_t i = local_processes(local, all); i-- > 0;)
+        if (strcmp(all[i]->name, name) == 0)
+            return all[i];
     return NULL;
+}
+
+bool local_is_client(const struct local *local, const struct local_node *node)
+{
+    return node == &local->monitor || node == &local->gateway;
 }
 
 /* Returns the rest of the line if it starts with `word` and a space, else NULL. */
@@ -98,14 +100,14 @@ static bool parse_etcd(struct local *local, const char *text)
     return true;
 }
 
-static bool parse_monitor(struct local *local, const char *text)
+static bool parse_client(struct local_node *client, const char *name, const char *text)
 {
     char *rest;
     unsigned long port = strtoul(text, &rest, 10);
     if (*rest != '\0' || port == 0 || port > 65535)
         return false;
-    local->monitor = (struct local_node){.name = "monitor", .port = (uint16_t)port};
-    return true;
+    client->port = (uint16_t)port;
+    return copy_text(client->name, sizeof client->name, name);
 }
 
 /* Parses one line of DIR/cluster. Returns false if it is invalid. */
@@ -132,7 +134,10 @@ static bool parse_line(struct local *local, const char *line)
         return parse_etcd(local, etcd);
     const char *monitor = text_after(line, "monitor");
     if (monitor != NULL)
-        return parse_monitor(local, monitor);
+        return parse_client(&local->monitor, "monitor", monitor);
+    const char *gateway = text_after(line, LOCAL_GATEWAY);
+    if (gateway != NULL)
+        return parse_client(&local->gateway, LOCAL_GATEWAY, gateway);
     return copy_text(local->memory, sizeof local->memory, text_after(line, "memory")) ||
            copy_text(local->segment_size, sizeof local->segment_size,
                      text_after(line, "segment-size"));
@@ -188,6 +193,8 @@ size_t local_processes(const struct local *local, const struct local_node *ret_a
         ret_all[count++] = &local->etcd;
     if (local->monitor.port != 0)
         ret_all[count++] = &local->monitor;
+    if (local->gateway.port != 0)
+        ret_all[count++] = &local->gateway;
     return count;
 }
 
@@ -332,11 +339,10 @@ int local_create(const char *dir, size_t count, struct local *ret_local, struct 
 /* Returns a free port above all ports of the cluster, which stopped processes may need again. */
 static uint16_t next_port(const struct local *local)
 {
-    uint64_t port =
-        local->count == 0
-            ? first_port(local->dir)
-            : 1 + kho_max(kho_max(local->nodes[local->count - 1].port, local->monitor.port),
-                          kho_max(local->etcd.port, local->etcd_peer));
+    const struct local_node *all[LOCAL_PROCESSES_MAX];
+    uint64_t port = local->count == 0 ? first_port(local->dir) : local->etcd_peer + 1u;
+    for (size_t i = local_processes(local, all); i-- > 0;)
+        port = kho_max(port, all[i]->port + 1u);
     while (port < 65535 && !port_is_free((uint16_t)port))
         port++;
     return (uint16_t)port;
@@ -361,6 +367,11 @@ void local_add_monitor(struct local *local)
     local->monitor = (struct local_node){.name = "monitor", .port = next_port(local)};
 }
 
+void local_add_gateway(struct local *local)
+{
+    local->gateway = (struct local_node){.name = LOCAL_GATEWAY, .port = next_port(local)};
+}
+
 static void write_description(const struct local *local, FILE *out)
 {
     fprintf(out, "# A local cluster of kho; 'kho local' reads and writes this.\n");
@@ -372,6 +383,8 @@ static void write_description(const struct local *local, FILE *out)
         fprintf(out, "etcd %u %u\n", local->etcd.port, local->etcd_peer);
     if (local->monitor.port != 0)
         fprintf(out, "monitor %u\n", local->monitor.port);
+    if (local->gateway.port != 0)
+        fprintf(out, LOCAL_GATEWAY " %u\n", local->gateway.port);
     if (local->secure)
         fputs("secure\n", out);
     if (local->published)

@@ -9,6 +9,7 @@
  *      DIR/a/master-key its key file, if DIR/cluster has the line "secure"
  *      DIR/etcd/        the same files for etcd, which is started and stopped like a node
  *      DIR/monitor/     the log and pid of `kho monitor`, if DIR/cluster has a line "monitor PORT"
+ *      DIR/s3/          the same for kho-s3, and its access key, if there is a line "s3 PORT"
  *      DIR/pki/         the CA and all certificates, if DIR/cluster has the line "secure"
  */
 #ifndef KHO_CLIENT_OPS_CLUSTER_LOCAL_DIR_H
@@ -31,11 +32,17 @@
 #define LOCAL_MONITOR_CERTS LOCAL_CA "/monitor/" LOCAL_PRINCIPAL
 #define LOCAL_NODE_CERTS    LOCAL_CA "/node" /* has a subdirectory per node */
 
+/* The name of the S3 gateway's process, and of its service in a secured cluster. */
+#define LOCAL_GATEWAY       "s3"
+#define LOCAL_GATEWAY_CERTS LOCAL_CA "/service/" LOCAL_GATEWAY
+#define LOCAL_ACCESS_KEYS                                                                          \
+    "access-keys" /* in the gateway's directory; it has one key, LOCAL_PRINCIPAL */
+
 #define LOCAL_SEGMENT_SIZE "32M"        /* the default */
 #define LOCAL_KEY_FILE     "master-key" /* in the directory of each node */
 
 enum { LOCAL_NODES_MAX = 48, LOCAL_SHARDS_MAX = 16, LOCAL_PORT_FIRST = 7701 };
-enum { LOCAL_PROCESSES_MAX = LOCAL_NODES_MAX + 2 }; /* with etcd and the monitor */
+enum { LOCAL_PROCESSES_MAX = LOCAL_NODES_MAX + 3 }; /* with etcd, the monitor and the gateway */
 
 struct local_node {
     char name[8];
@@ -49,6 +56,7 @@ struct local {
     struct local_node etcd;    /* its port is 0 if the cluster has no etcd */
     uint16_t etcd_peer;        /* etcd's peer port; required although it is the only member */
     struct local_node monitor; /* its port is 0 if the cluster has no monitor */
+    struct local_node gateway; /* its port is 0 if the cluster has no S3 gateway */
     unsigned shards;           /* shards per node */
     bool secure;               /* the nodes have certificates and master keys */
     bool published;            /* the nodes listen on all addresses; the line "published" */
@@ -85,6 +93,8 @@ void local_add_node(struct local *local);
 void local_add_etcd(struct local *local);
 /* Picks a free port for a monitor. The caller then calls local_save(). */
 void local_add_monitor(struct local *local);
+/* Picks a free port for an S3 gateway. The caller then calls local_save(). */
+void local_add_gateway(struct local *local);
 /* Writes DIR/cluster. */
 int local_save(const struct local *local, struct ops_error *error);
 void local_fini(struct local *local);
@@ -94,8 +104,10 @@ void local_fini(struct local *local);
 const char *local_path(const struct local *local, const struct local_node *node, const char *file,
                        char *path);
 const struct local_node *local_find(const struct local *local, const char *name);
-/* Stores the nodes, then etcd and the monitor if the cluster has them, in `ret_all`, whether or not
- * they are running. Returns their number. */
+/* Returns true for the monitor and the gateway, which have no data and need a running cluster. */
+bool local_is_client(const struct local *local, const struct local_node *node);
+/* Stores the nodes, then those of etcd, the monitor and the gateway that the cluster has, in
+ * `ret_all`, whether or not they are running. Returns their number. */
 size_t local_processes(const struct local *local, const struct local_node *ret_all[]);
 enum { LOCAL_SEEDS_SIZE = 16 * LOCAL_NODES_MAX };
 /* Writes the addresses of the nodes to `list` (LOCAL_SEEDS_SIZE bytes), and returns `list`. */

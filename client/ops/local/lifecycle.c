@@ -2,6 +2,7 @@
 #include "client/ops/local/lifecycle.h"
 
 #include <errno.h>
+#include <fcntl.h>
 #include <ftw.h>
 #include <signal.h>
 #include <stdio.h>
@@ -11,6 +12,7 @@
 
 #include <internal/base/base.h>
 
+#include "client/ops/base/escape.h"
 #include "client/ops/encryption/key_file.h"
 #include "client/ops/local/process.h"
 #include "client/ops/membership/authority.h"
@@ -86,13 +88,57 @@ static int start_monitor(const struct local *local, const struct target *target,
     return local_start(local, &monitor, 1, error);
 }
 
+bool local_gateway_secret(const struct local *local, char ret_secret[LOCAL_SECRET_SIZE])
+{
+    char path[PATH_MAX];
+    FILE *in = fopen(local_path(local, &local->gateway, LOCAL_ACCESS_KEYS, path), "re");
+    bool found = in != NULL && fscanf(in, LOCAL_PRINCIPAL " %128s", ret_secret) == 1;
+    if (in != NULL)
+        fclose(in);
+    return found;
+}
+
+/* Writes the gateway's access key, unless its file has any content. */
+static int create_access_key(const struct local *local, struct ops_error *error)
+{
+    char path[PATH_MAX], secret[LOCAL_SECRET_SIZE];
+    uint8_t bytes[20];
+    int rc = uv_random(NULL, NULL, bytes, sizeof bytes, 0, NULL);
+    if (rc != 0)
+        return ops_fail(error, rc, "cannot draw an access key: %s", kho_strerror(rc));
+    hex_encode(bytes, sizeof bytes, secret);
+    (void)mkdir(local_path(local, &local->gateway, "", path), 0755); /* open() reports errors. */
+    int fd = open(local_path(local, &local->gateway, LOCAL_ACCESS_KEYS, path),
+                  O_WRONLY | O_CREAT | O_CLOEXEC, 0600);
+    if (fd < 0 || (lseek(fd, 0, SEEK_END) == 0 && dprintf(fd, LOCAL_PRINCIPAL " %s\n", secret) < 0))
+        rc = ops_fail(error, -errno, "cannot write %s: %s", path, strerror(errno));
+    if (fd >= 0)
+        close(fd);
+    return rc;
+}
+
+/* As in production, the gateway of a secured cluster is a service, which needs grants. */
+static int start_gateway(const struct local *local, const struct ops_observer *observer,
+                         struct ops_error *error)
+{
+    char ca[PATH_MAX];
+    const struct local_node *gateway = &local->gateway;
+    int rc = create_access_key(local, error);
+    if (rc == 0 && local->secure)
+        rc = ca_ensure(local_path(local, NULL, LOCAL_CA, ca), KHO_ROLE_SERVICE, LOCAL_GATEWAY,
+                       observer, error);
+    return rc != 0 ? rc : local_start(local, &gateway, 1, error);
+}
+
 /* Starts the nodes and etcd, and gives the nodes their first or the current map. */
 static int start_nodes(const struct local *local, const struct target *target,
                        const struct ops_observer *observer, struct ops_error *error)
 {
     char map[PATH_MAX];
     const struct local_node *all[LOCAL_PROCESSES_MAX];
-    size_t count = local_processes(local, all) - (local->monitor.port != 0);
+    size_t count = local_processes(local, all);
+    while (local_is_client(local, all[count - 1]))
+        count--;
     int rc = local_start(local, all, count, error);
     if (rc == 0 && access(local_path(local, NULL, "map", map), F_OK) == 0)
         push_map(target, observer);
@@ -103,13 +149,13 @@ static int start_nodes(const struct local *local, const struct target *target,
     return local->etcd.port != 0 ? authority_move_to_etcd(target, error) : 0;
 }
 
-int local_up(struct local *local, bool etcd, bool monitor, const struct ops_observer *observer,
+int local_up(struct local *local, struct local_extras extras, const struct ops_observer *observer,
              struct ops_error *error)
 {
     char seeds[LOCAL_SEEDS_SIZE];
     const struct target target = target_of(local, seeds);
     int rc = 0;
-    if (etcd && local->etcd.port == 0) {
+    if (extras.etcd && local->etcd.port == 0) {
         local_add_etcd(local);
         rc = local_save(local, error);
     }
@@ -119,7 +165,13 @@ int local_up(struct local *local, bool etcd, bool monitor, const struct ops_obse
         rc = create_master_keys(local, error);
     if (rc == 0)
         rc = start_nodes(local, &target, observer, error);
-    if (rc == 0 && monitor && local->monitor.port == 0) {
+    if (rc == 0 && extras.gateway && local->gateway.port == 0) {
+        local_add_gateway(local);
+        rc = local_save(local, error);
+    }
+    if (rc == 0 && local->gateway.port != 0)
+        rc = start_gateway(local, observer, error);
+    if (rc == 0 && extras.monitor && local->monitor.port == 0) {
         local_add_monitor(local);
         rc = local_save(local, error);
     }
@@ -133,7 +185,7 @@ int local_start_one(const struct local *local, const struct local_node *node,
     char seeds[LOCAL_SEEDS_SIZE];
     const struct target target = target_of(local, seeds);
     int rc = local_start(local, &node, 1, error);
-    if (rc == 0 && node != &local->etcd && node != &local->monitor)
+    if (rc == 0 && node != &local->etcd && !local_is_client(local, node))
         push_map(&target, observer);
     return rc;
 }
@@ -161,7 +213,7 @@ int local_down(const struct local *local, bool destroy, const struct ops_observe
     const struct local_node *all[LOCAL_PROCESSES_MAX];
     size_t count = local_processes(local, all);
     int rc = 0;
-    for (size_t i = count; i-- > 0;) { /* the monitor first */
+    for (size_t i = count; i-- > 0;) { /* the clients first */
         struct ops_error failure;
         int status = local_signal(local, all[i], destroy ? SIGKILL : SIGTERM, &failure);
         if (status == 0 || status == -ESRCH)

@@ -24,7 +24,7 @@
 
 enum { READY_MS = 30000, STOP_MS = 30000, POLL_MS = 5, LOG_TAIL = 2048 };
 
-/* Looks for kho-node and kho next to this program and then on PATH, and for etcd only on PATH. */
+/* Looks for kho's programs next to this program and then on PATH, and for etcd only on PATH. */
 static bool find_program(const char *program, char *path, struct ops_error *error)
 {
     ssize_t len = readlink("/proc/self/exe", path, PATH_MAX - 16);
@@ -61,8 +61,15 @@ static bool is_monitor(const struct local_node *node)
     return strcmp(node->name, "monitor") == 0;
 }
 
+static bool is_gateway(const struct local_node *node)
+{
+    return strcmp(node->name, LOCAL_GATEWAY) == 0;
+}
+
 static const char *program_of(const struct local_node *node)
 {
+    if (is_gateway(node))
+        return "kho-s3";
     return is_etcd(node) ? "etcd" : is_monitor(node) ? "kho" : "kho-node";
 }
 
@@ -75,7 +82,7 @@ static bool has_word(const char *line, ssize_t len, const char *word)
 }
 
 /* Returns true if the process runs the node's program on the node's data directory, or the monitor
- * on the cluster's directory. A zombie has no command line, so it does not match. */
+ * or the gateway on the cluster's directory. A zombie has no command line, so it does not match. */
 static bool is_node(pid_t pid, const struct local *local, const struct local_node *node)
 {
     char path[PATH_MAX], line[PATH_MAX * 2];
@@ -91,8 +98,9 @@ static bool is_node(pid_t pid, const struct local *local, const struct local_nod
     const char *slash = strrchr(line, '/');
     if (strcmp(slash != NULL ? slash + 1 : line, program_of(node)) != 0)
         return false;
-    if (is_monitor(node))
-        return has_word(line, len, "monitor") && has_word(line, len, local->dir);
+    if (local_is_client(local, node))
+        return has_word(line, len, is_monitor(node) ? "monitor" : "serve") &&
+               has_word(line, len, local->dir);
     return has_word(line, len, local_path(local, node, "data", path));
 }
 
@@ -315,6 +323,19 @@ static int spawn_monitor(uv_loop_t *loop, struct start *start, const char *progr
     return spawn_daemon(loop, start, argv, log);
 }
 
+static int spawn_gateway(uv_loop_t *loop, struct start *start, const char *program, int log)
+{
+    char address[32], keys[PATH_MAX], certs[PATH_MAX];
+    snprintf(address, sizeof address, "127.0.0.1:%u", start->node->port);
+    local_path(start->local, start->node, LOCAL_ACCESS_KEYS, keys);
+    local_path(start->local, NULL, LOCAL_GATEWAY_CERTS, certs);
+    const char *argv[] = {
+        program, "serve",         "--dir", start->local->dir,           "--listen",
+        address, "--access-keys", keys,    if_secure(start, "--certs"), certs,
+        NULL};
+    return spawn_daemon(loop, start, argv, log);
+}
+
 static int spawn_node(uv_loop_t *loop, struct start *start, const char *program, int log)
 {
     const struct local *local = start->local;
@@ -350,6 +371,7 @@ static int start_process(uv_loop_t *loop, struct start *start, const char *progr
         return log;
     int rc = is_etcd(start->node)      ? spawn_etcd(loop, start, program, log)
              : is_monitor(start->node) ? spawn_monitor(loop, start, program, log)
+             : is_gateway(start->node) ? spawn_gateway(loop, start, program, log)
                                        : spawn_node(loop, start, program, log);
     close(log);
     return rc;
