@@ -5,11 +5,14 @@ theirs (see logs.py). A run that fails or does not end in time raises RuntimeErr
 
 import contextlib
 import os
+import platform
+import re
 import signal
 import subprocess
 import sys
 import tempfile
 import time
+from pathlib import Path
 
 from script import local_nodes, run_load
 from systems import COPIES, SATURATED
@@ -29,6 +32,22 @@ ZSTD_RECORDS = 600000  # enough to fill several segments
 
 def progress(text):
     print(text, file=sys.stderr, flush=True)
+
+
+def output_of(*argv):
+    """Returns what a program prints, or "unknown" if it is missing or fails."""
+    try:
+        return subprocess.run(argv, capture_output=True, text=True, check=True).stdout.strip()
+    except (OSError, subprocess.CalledProcessError):
+        return "unknown"
+
+
+def describe_machine(work):
+    cpu = re.search(r"model name\s*: (.*)", Path("/proc/cpuinfo").read_text())
+    memory_gib = os.sysconf("SC_PHYS_PAGES") * os.sysconf("SC_PAGE_SIZE") / (1 << 30)
+    file_system = output_of("findmnt", "--noheadings", "--output", "FSTYPE", "--target", work)
+    return (f"{os.cpu_count()} cores of {cpu[1] if cpu else platform.machine()}, {memory_gib:.0f} GiB of memory, "
+            f"{file_system}, {platform.freedesktop_os_release()['PRETTY_NAME']}, Linux {platform.release()}")
 
 
 @contextlib.contextmanager

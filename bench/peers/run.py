@@ -12,15 +12,13 @@ import contextlib
 import datetime
 import json
 import os
-import platform
 import re
 import shutil
-import subprocess
 from pathlib import Path
 
 import markdown
 import page
-from measure import Bench, progress
+from measure import Bench, describe_machine, output_of, progress
 from results import ROWS, Results, number
 from script import ROOT, ignore_configuration, run_main, scratch_directory, selection
 from systems import CASES, SATURATED, SYSTEMS
@@ -60,22 +58,6 @@ def skip_reason(options, system):
     if system.generator and not os.access(os.path.join(options.bin, system.generator), os.X_OK):
         return f"{system.generator} is not built"
     return None
-
-
-def output_of(*argv):
-    """Returns what a program prints, or "unknown" if it is missing or fails."""
-    try:
-        return subprocess.run(argv, capture_output=True, text=True, check=True).stdout.strip()
-    except (OSError, subprocess.CalledProcessError):
-        return "unknown"
-
-
-def describe_machine(work):
-    cpu = re.search(r"model name\s*: (.*)", Path("/proc/cpuinfo").read_text())
-    memory_gib = os.sysconf("SC_PHYS_PAGES") * os.sysconf("SC_PAGE_SIZE") / (1 << 30)
-    file_system = output_of("findmnt", "--noheadings", "--output", "FSTYPE", "--target", work)
-    return (f"{os.cpu_count()} cores of {cpu[1] if cpu else platform.machine()}, {memory_gib:.0f} GiB of memory, "
-            f"{file_system}, {platform.freedesktop_os_release()['PRETTY_NAME']}, Linux {platform.release()}")
 
 
 def measure_round(options, bench, report, round_number):

@@ -1,0 +1,207 @@
+"""Compares kho-s3 with MinIO, SeaweedFS and Garage. `bench/compare --s3` calls this script:
+
+    s3.py BIN [OPTION...]
+
+Each system has three nodes without TLS, syncs an object before it acknowledges it, and survives the
+loss of a node. One node serves all requests. Each round starts every system anew.
+"""
+
+import argparse
+import contextlib
+import hmac
+import json
+import os
+import resource
+import secrets
+import shutil
+import statistics
+import subprocess
+import time
+from pathlib import Path
+
+from measure import describe_machine, progress
+from results import factor, number
+from script import ignore_configuration, local_nodes, run, run_main, scratch_directory, selection
+from servers import Etcd, Servers, free_ports, start, wait_until
+
+LOADS = {"4 KiB": (4 << 10, 32), "64 MiB": (64 << 20, 4)}  # the size of an object, and the connections
+KEY, SECRET = "GK" + secrets.token_hex(12), secrets.token_hex(32)  # Garage requires this form.
+
+
+def succeeds(*argv, stdin=""):
+    return subprocess.run([str(arg) for arg in argv], input=stdin.encode(), capture_output=True,
+                          timeout=60, check=False).returncode == 0
+
+
+class Peer(Servers):
+    """A subclass starts its servers in launch(), and returns the port of its S3 service."""
+
+    def start(self, *argv):
+        self.processes.append(start([str(arg) for arg in argv], f"{self.directory}/log"))
+
+    def wait(self, *argv, stdin=""):
+        wait_until(lambda: succeeds(*argv, stdin=stdin), " ".join(map(str, argv[:4])), self.processes)
+
+    @classmethod
+    @contextlib.contextmanager
+    def serve(cls, _programs):
+        with scratch_directory() as directory, contextlib.closing(cls(directory)) as peer:
+            os.environ.update(AWS_ACCESS_KEY_ID=KEY, AWS_SECRET_ACCESS_KEY=SECRET)
+            port = peer.launch()
+            peer.wait("s3cmd", "--config=/dev/null", "--no-ssl", "--region=us-east-1", "--host-bucket=",
+                      f"--host=127.0.0.1:{port}", "mb", "s3://bench")
+            yield port
+
+
+class MinIO(Peer):
+    """Two data shards and one parity shard. MinIO always syncs."""
+
+    def launch(self):
+        ports = free_ports(3)
+        drives = [f"http://127.0.0.1:{port}{self.directory}/{port}" for port in ports]
+        for port in ports:  # Without MINIO_CI_CD, it refuses drives on the root file system.
+            self.start("env", "MINIO_CI_CD=1", "MINIO_BROWSER=off", "MINIO_UPDATE=off", f"MINIO_ROOT_USER={KEY}",
+                       f"MINIO_ROOT_PASSWORD={SECRET}", "minio", "server", "--certs-dir", self.directory + "/certs",
+                       "--address", f"127.0.0.1:{port}", *drives)
+        return ports[0]
+
+
+class SeaweedFS(Peer):
+    """Two copies, with fsync. The names are in etcd, because the default store has only one copy."""
+
+    def launch(self):
+        etcd = Etcd(self.directory)
+        self.processes += etcd.processes
+        Path(self.directory, "filer.toml").write_text(f'[etcd]\nenabled = true\nservers = "{etcd.at}"\n')
+        ports = iter(free_ports(16))
+        masters = [(next(ports), next(ports)) for _ in range(3)]
+        peers = ",".join("127.0.0.1:%d.%d" % master for master in masters)
+        s3_port = next(ports)
+        gateway = ["-filer", f"-filer.port={next(ports)}", f"-filer.port.grpc={next(ports)}", "-s3",
+                   f"-s3.port={s3_port}", f"-s3.port.grpc={next(ports)}", "-s3.port.iceberg=0"]
+        for i, (port, grpc_port) in enumerate(masters):
+            os.mkdir(data := f"{self.directory}/weed{i}")
+            self.start("env", "-C", self.directory, "weed", "server", f"-dir={data}", "-ip=127.0.0.1",
+                       f"-master.port={port}", f"-master.port.grpc={grpc_port}", f"-master.peers={peers}",
+                       "-master.electionTimeout=1s", "-master.defaultReplication=001", "-volume.max=100",
+                       f"-volume.port={next(ports)}", f"-volume.port.grpc={next(ports)}",
+                       "-volume.preStopSeconds=0", *(gateway if i == 0 else []))
+        self.wait("sh", "-c", f"weed shell -master={peers} | grep '\"fsync\": *true'",
+                  stdin="fs.configure -locationPrefix=/buckets/ -fsync -apply\n")
+        return s3_port
+
+
+class Garage(Peer):
+    """Three copies, of which two are synced before a write succeeds."""
+
+    def launch(self):
+        ports, nodes = free_ports(6), []
+        for i in range(3):
+            config = Path(self.directory, f"{i}.toml")
+            config.write_text(f"""metadata_dir = "{self.directory}/meta{i}"
+                data_dir = "{self.directory}/data{i}"
+                replication_factor = 3
+                metadata_fsync = true
+                data_fsync = true
+                compression_level = "none"
+                rpc_bind_addr = "127.0.0.1:{ports[3 + i]}"
+                rpc_public_addr = "127.0.0.1:{ports[3 + i]}"
+                rpc_secret = "{SECRET}"
+                s3_api = {{ s3_region = "us-east-1", api_bind_addr = "127.0.0.1:{ports[i]}" }}""")
+            self.start("env", "RUST_LOG=warn", "garage", "-c", config, "server")
+            self.wait("garage", "-c", config, "status")
+            nodes.append(run("garage", "-c", config, "node", "id", "-q").decode().strip())
+        garage = ("garage", "-c", config)
+        for node in nodes[:2]:
+            self.wait(*garage, "node", "connect", node)
+        for i, node in enumerate(nodes):
+            self.wait(*garage, "layout", "assign", "-z", i, "-c", "100G", node.split("@")[0])
+        self.wait(*garage, "layout", "apply", "--version", 1)
+        self.wait(*garage, "key", "import", "--yes", KEY, SECRET)
+        self.wait(*garage, "key", "allow", "--create-bucket", KEY)
+        return ports[2]
+
+
+@contextlib.contextmanager
+def serve_kho(programs):
+    with local_nodes(programs, "--s3", "--memory", "1G") as nodes:
+        nodes.kho("collection", "create", "bench", "--objects")
+        variables = nodes.kho("local", "status", "--json")["s3"]
+        os.environ.update(variables)
+        yield variables["AWS_ENDPOINT_URL"].rsplit(":", 1)[1]
+
+
+# The label of each system, its program, and a context that starts it and yields its port.
+SYSTEMS = {"kho": ("kho-s3", "kho-s3", serve_kho), "minio": ("MinIO", "minio", MinIO.serve),
+           "seaweedfs": ("SeaweedFS", "weed", SeaweedFS.serve), "garage": ("Garage", "garage", Garage.serve)}
+
+
+def measure(options, port):
+    """Yields each case with its objects per second, and the cores that the generator has used."""
+    now, key = time.strftime("%Y%m%dT%H%M%SZ", time.gmtime()), b"AWS4" + os.environb[b"AWS_SECRET_ACCESS_KEY"]
+    for part in now[:8], "us-east-1", "s3", "aws4_request":
+        key = hmac.digest(key, part.encode(), "sha256")
+    load = (f"{options.bin}/s3_load", port, os.environ["AWS_ACCESS_KEY_ID"], now, key.hex())
+    for label, (size, connections) in LOADS.items():
+        counts = [0] * connections
+        wait_until(lambda: succeeds(*load, "put", size + 1, 0, *counts), "the warm-up with " + label, [])
+        for operation in "put", "get":
+            os.sync()  # The dirty pages of earlier runs must not be written during this one.
+            before = resource.getrusage(resource.RUSAGE_CHILDREN)
+            *counts, seconds = run(*load, operation, size, options.seconds, *counts).decode().split()
+            after = resource.getrusage(resource.RUSAGE_CHILDREN)
+            cpu = after.ru_utime + after.ru_stime - before.ru_utime - before.ru_stime
+            yield f"{operation} {label}", sum(map(int, counts)) / float(seconds), cpu / float(seconds)
+
+
+def print_table(report):
+    ratios, medians = report["result"], report["medians"]
+    cases = list(next(iter(medians.values())))
+    lines = [["System", *(case.capitalize() for case in cases)], ["---", *["---:"] * len(cases)]]
+    lines += [[SYSTEMS[name][0], *map(number, rates.values())] for name, rates in medians.items()]
+    lines += [["kho-s3 over the best peer", *map(factor, ratios.values())]] if ratios else []
+    print("".join(f"| {' | '.join(line)} |\n" for line in lines))
+    print(f"Rates are in objects per second, and are the medians of {report['rounds']} rounds. The load generator "
+          f"used at most {report['generator_cores']:.2f} cores. The machine had {report['machine']}.")
+
+
+def main():
+    parser = argparse.ArgumentParser(prog="bench/compare --s3", usage="see bench/compare --help", add_help=False)
+    parser.add_argument("bin", type=os.path.abspath)
+    parser.add_argument("--rounds", type=int, default=3)
+    parser.add_argument("--seconds", type=float, default=3)
+    parser.add_argument("--only", type=selection(SYSTEMS), default=list(SYSTEMS))
+    parser.add_argument("--quick", action="store_true")
+    parser.add_argument("--json", action="store_true")
+    options = parser.parse_args()
+    if options.quick:
+        options.rounds, options.seconds = 1, 1
+    if options.rounds < 1 or options.seconds <= 0:
+        parser.error("--rounds and --seconds must be above 0")
+    for name in options.only:
+        if not shutil.which(SYSTEMS[name][1]):
+            raise RuntimeError(f"{SYSTEMS[name][1]} is not on PATH; install it or micromamba, or use --only")
+    ignore_configuration()
+    rates, cores_max = {name: {} for name in options.only}, 0
+    for round_number in range(1, options.rounds + 1):
+        for name in options.only:
+            with SYSTEMS[name][2](options.bin) as port:
+                for case, rate, cores in measure(options, port):
+                    rates[name].setdefault(case, []).append(rate)
+                    cores_max = max(cores_max, cores)
+                    progress(f"round {round_number} of {options.rounds}  {case:10}  {name:9} "
+                             f"{number(rate):>7} objects/s, generator {cores:.2f} cores")
+    medians = {name: {case: statistics.median(rates[name][case]) for case in rates[name]} for name in rates}
+    peers = [medians[name] for name in medians if name != "kho"]
+    with scratch_directory() as directory:
+        report = {"machine": describe_machine(directory), "rounds": options.rounds, "rates": rates,
+                  "medians": medians, "generator_cores": cores_max,
+                  "result": {case: rate / max(peer[case] for peer in peers)
+                             for case, rate in medians.get("kho", {}).items() if peers}}
+    if options.json:
+        print(json.dumps(report, indent=1))
+    else:
+        print_table(report)
+
+
+run_main("compare", main)
