@@ -88,15 +88,9 @@ if(KHO_CLI)
     DESTINATION ${CMAKE_INSTALL_DATADIR}/bash-completion/completions)
 endif()
 
-# kho-agent, its unit, and the files for Prometheus and Grafana.
+# kho-agent, its configuration files, and the files for Prometheus and Grafana.
 add_executable(kho-agent agent/main.c)
 target_link_libraries(kho-agent PRIVATE kho_flags kho_agent)
-install(TARGETS kho-agent RUNTIME DESTINATION ${CMAKE_INSTALL_BINDIR})
-kho_man_page(dist/man/kho-agent.8.scd kho-agent)
-install(FILES dist/kho-agent.bash-completion RENAME kho-agent
-  DESTINATION ${CMAKE_INSTALL_DATADIR}/bash-completion/completions)
-configure_file(dist/kho-agent@.service.in kho-agent@.service @ONLY)
-install(FILES ${CMAKE_CURRENT_BINARY_DIR}/kho-agent@.service DESTINATION lib/systemd/system)
 foreach(job audit backup mirror monitor receipts repair)
   kho_install_conf(kho-${job}.conf)
 endforeach()
@@ -111,7 +105,17 @@ target_link_libraries(kho_s3 PRIVATE kho_flags
   PUBLIC kho_agent PkgConfig::EXPAT PkgConfig::SQLITE PkgConfig::ISAL)
 add_executable(kho-s3 s3/main.c)
 target_link_libraries(kho-s3 PRIVATE kho_flags kho_s3)
-install(TARGETS kho-s3 RUNTIME DESTINATION ${CMAKE_INSTALL_BINDIR})
+kho_install_conf(kho-s3.conf)
+
+# Both daemons have a man page and a unit, and share their completion.
+foreach(program kho-agent kho-s3)
+  install(TARGETS ${program} RUNTIME DESTINATION ${CMAKE_INSTALL_BINDIR})
+  kho_man_page(dist/man/${program}.8.scd ${program})
+  install(FILES dist/kho-agent.bash-completion RENAME ${program}
+    DESTINATION ${CMAKE_INSTALL_DATADIR}/bash-completion/completions)
+  configure_file(dist/${program}@.service.in ${program}@.service @ONLY)
+  install(FILES ${CMAKE_CURRENT_BINARY_DIR}/${program}@.service DESTINATION lib/systemd/system)
+endforeach()
 
 # Example services, which the tests run.
 file(GLOB KHO_EXAMPLES RELATIVE ${CMAKE_CURRENT_SOURCE_DIR}/examples CONFIGURE_DEPENDS examples/*.c)

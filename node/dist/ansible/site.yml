@@ -34,5 +34,7 @@
     - import_tasks: tasks/jobs.yml
       when: inventory_hostname in agent_names
       tags: jobs
+    - import_tasks: tasks/gateways.yml
+      when: inventory_hostname in gateway_names
     - import_tasks: tasks/healthy.yml
       tags: jobs

@@ -16,6 +16,11 @@ def read(path):
     return pathlib.Path(path).read_text(encoding="ascii").strip() if os.path.exists(path) else ""
 
 
+def enabled_instances(unit):
+    return [path.split("@")[1].removesuffix(".service")
+            for path in glob.glob(f"/etc/systemd/system/*.wants/{unit}@*.service")]
+
+
 def disk_state(device, mount_point):
     if os.path.ismount(mount_point):
         return "mounted"
@@ -48,7 +53,7 @@ print(json.dumps({
     "roots": {os.path.dirname(path): read(path) for path in glob.glob("/etc/kho/certs/*/ca.pem")},
     "valid_certs": [party["certs"] for party in parties
                     if run("kho", "cert", "show", party["certs"]).returncode == 0],
-    "jobs": [path.split("@")[1].removesuffix(".service")
-             for path in glob.glob("/etc/systemd/system/*.wants/kho-agent@*.service")],
+    "jobs": enabled_instances("kho-agent"),
+    "gateways": enabled_instances("kho-s3"),
     "nodes": {party["name"]: node_state(party) for party in parties if party["role"] == "node"},
 }))

@@ -13,6 +13,7 @@ kho: "kho --cluster {{ seeds | quote }} --certs {{ pki | quote }}/admin/{{ kho_a
 
 server_names: "{{ groups.servers | default([]) }}"
 agent_names: "{{ groups.agents | default([]) }}"
+gateway_names: "{{ groups.gateways | default([]) }}"
 all_nodes: "{{ server_names | map('extract', hostvars, 'nodes') | flatten }}"
 all_jobs: "{{ agent_names | map('extract', hostvars, 'jobs') | flatten }}"
 seeds: "{{ server_names | map('extract', hostvars, ['nodes', 0, 'address']) | join(',') }}"
@@ -38,11 +39,20 @@ nodes: >-
   {%- endfor -%}
   {{ result }}
 jobs: "{{ kho_jobs | default([]) }}"
+gateways: >-
+  {%- set result = [] -%}
+  {%- for name, options in (kho_gateways | default({})).items() -%}
+    {%- set _ = result.append({
+          'name': name, 'options': options or {}, 'source': cluster_dir ~ '/gateways/' ~ name,
+          'files': ['access-keys'] + ([] if (options or {}).insecure | default(false) else ['https.pem', 'https.key']),
+          'role': 'service', 'certs': '/etc/kho/certs/s3-' ~ name, 'group': 'kho-s3-' ~ name ~ '-certs'}) -%}
+  {%- endfor -%}
+  {{ result }}
 node_options: "{{ kho_node_options | default({}) }}"
 uses_key_file: "{{ node_options | select('match', 'key-') | list | length == 0 }}"
 
 # The certificates of this machine.
-parties: "{{ nodes + job_parties | selectattr('job', 'in', jobs) | list }}"
+parties: "{{ nodes + gateways + job_parties | selectattr('job', 'in', jobs) | list }}"
 job_parties:
   - {job: repair, role: admin, name: "repair-{{ inventory_hostname }}",
      certs: /etc/kho/certs/repair, group: kho-repair-certs}
