@@ -3,6 +3,7 @@
 
 #include <kho/kho.h>
 
+#include "client/object/store.h"
 #include "client/ops/base/error.h"
 
 static int exit_code_for_class(enum kho_error_class error_class)
@@ -36,7 +37,12 @@ int exit_code_for_status(int status)
     case OPS_ENOLOCAL:
         return EXIT_NO_TARGET;
     case OPS_EUSAGE:
+    case OBJECT_ENAME:
+    case OBJECT_ETOOLARGE:
         return EXIT_USAGE;
+    case OBJECT_EHEAD:
+    case OBJECT_ECHUNK:
+        return EXIT_DAMAGE;
     case KHO_ERESOLVE:
         return EXIT_UNAVAILABLE;
     case KHO_ECHANGED:

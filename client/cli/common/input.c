@@ -1,5 +1,5 @@
-/* input.c: see input.h. A value is read into memory completely. Reading stops once it exceeds the
- * size limit, so that the error can name the file. */
+/* input.c: see input.h. A value is read into memory until it exceeds the size of a record. Only
+ * an object can take the rest. */
 #include "client/cli/common/input.h"
 
 #include <errno.h>
@@ -17,7 +17,7 @@ static int read_all(int fd, const char *name, struct input *ret_input)
 {
     size_t len = 0, capacity = 1 << 16;
     uint8_t *bytes = abort_if_null(malloc(capacity));
-    for (;;) {
+    while (len <= KHO_VALUE_MAX) {
         if (len == capacity)
             bytes = abort_if_null(realloc(bytes, capacity *= 2));
         ssize_t got = read(fd, bytes + len, capacity - len);
@@ -31,15 +31,24 @@ static int read_all(int fd, const char *name, struct input *ret_input)
         if (got == 0)
             break;
         len += (size_t)got;
-        if (len > KHO_VALUE_MAX) {
-            report_error(KHO_EVALUESIZE, "%s has more than %d bytes, the maximum size of a value",
-                         name, KHO_VALUE_MAX);
-            free(bytes);
-            return EXIT_USAGE;
-        }
     }
-    *ret_input = (struct input){.bytes = bytes, .len = len, .owned = bytes};
+    *ret_input = (struct input){.bytes = bytes,
+                                .len = len,
+                                .owned = bytes,
+                                .unfinished = len > KHO_VALUE_MAX,
+                                .fd = fd,
+                                .name = name};
     return 0;
+}
+
+int input_check_size(const struct input *value)
+{
+    if (!value->unfinished)
+        return 0;
+    return report_error(KHO_EVALUESIZE,
+                        "%s has more than %d bytes, the maximum size of a value; a collection that "
+                        "is created with --objects takes larger files",
+                        value->name, KHO_VALUE_MAX);
 }
 
 int input_value(const char *argument, struct input *ret_input)
@@ -59,7 +68,8 @@ int input_value(const char *argument, struct input *ret_input)
         return EXIT_USAGE;
     }
     int rc = read_all(fd, argument + 1, ret_input);
-    close(fd);
+    if (rc != 0 || !ret_input->unfinished)
+        close(fd);
     return rc;
 }
 
@@ -98,6 +108,9 @@ void input_fini(struct input *input)
 {
     free(input->owned);
     input->owned = NULL;
+    if (input->unfinished && input->fd != STDIN_FILENO)
+        close(input->fd);
+    input->unfinished = false;
 }
 
 bool refuse_reserved_collection(const char *name)

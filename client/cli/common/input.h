@@ -11,12 +11,17 @@ struct args;
 struct input {
     const void *bytes;
     size_t len;
-    void *owned; /* memory that input_fini() frees, or NULL */
+    void *owned;     /* memory that input_fini() frees, or NULL */
+    bool unfinished; /* the file has more than KHO_VALUE_MAX bytes, and the rest is still in `fd` */
+    int fd;
+    const char *name; /* of the file, for errors */
 };
 
 /* Reads the value given as "TEXT", "-" (standard input) or "@FILE". For "TEXT", `bytes` is borrowed
  * from the argument. Returns 0, or an exit code after printing an error. */
 int input_value(const char *argument, struct input *ret_input);
+/* Returns 0 if the value fits into a record, or else an exit code after printing an error. */
+int input_check_size(const struct input *value);
 /* Parses a key argument. A UUID stands for its 16 bytes, unless --literal is given. With --escaped,
  * %XX stands for one byte. Returns 0, or an exit code after printing an error.
  *

@@ -29,10 +29,14 @@ static void progress_draw(const struct ops_progress *progress)
     double elapsed = now - line.begun;
     struct small_text count, rate, size, left;
     const char *dim = color ? "\033[2m" : "", *plain = color ? "\033[0m" : "";
-    fprintf(stderr, "\r\033[K%s%s%s  %s records", dim, progress->what, plain,
-            human_count(records, &count));
+    fprintf(stderr, "\r\033[K%s%s%s", dim, progress->what, plain);
+    bool is_stream = records == 0 && bytes > 0;
+    if (!is_stream)
+        fprintf(stderr, "  %s records", human_count(records, &count));
     if (elapsed > 0.5)
-        fprintf(stderr, "  %s/s", human_count((uint64_t)((double)records / elapsed), &rate));
+        fprintf(stderr, "  %s/s",
+                is_stream ? human_bytes((uint64_t)((double)bytes / elapsed), &rate)
+                          : human_count((uint64_t)((double)records / elapsed), &rate));
     fprintf(stderr, "  %s", human_bytes(bytes, &size));
     if (progress->total > 0 && done > 0 && done <= progress->total && elapsed > 0.5) {
         double remaining = elapsed * (double)(progress->total - done) / (double)done;

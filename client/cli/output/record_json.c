@@ -4,6 +4,7 @@
 #include <stdlib.h>
 
 #include "client/agent/common/json.h"
+#include "client/object/head.h"
 #include "client/ops/base/error.h"
 #include "client/ops/base/escape.h"
 #include "client/ops/base/memory.h"
@@ -68,4 +69,28 @@ void result_json_add_value(json_t *json, const struct kho_result *result)
     hex_encode(result->value, result->value_len, hex);
     json_object_set_new(json, "value_hex", json_string(hex));
     free(hex);
+}
+
+json_t *object_json(const struct kho_result *result, bool is_write, const struct object_info *info)
+{
+    char etag[OBJECT_ETAG_SIZE];
+    json_t *json = result_json(result, is_write);
+    json_object_del(json, "hash");
+    json_object_del(json, "token");
+    json_object_del(json, "length");
+    if (info != NULL && result->status == 0 && !result->deleted)
+        json_object_update_new(
+            json, json_pack("{s:I, s:I, s:s}", "written_ms", (json_int_t)info->time_ms, "length",
+                            (json_int_t)info->size, "etag", object_etag(info, etag)));
+    return json;
+}
+
+struct kho_result head_decode(const struct kho_result *result, struct object_info *ret_info)
+{
+    struct kho_result decoded = *result;
+    struct object_head head = {0};
+    if (result->status == 0 && !result->deleted)
+        decoded.status = object_head_decode(result->value, result->value_len, &head);
+    *ret_info = head.info;
+    return decoded;
 }

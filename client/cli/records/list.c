@@ -9,8 +9,10 @@
 #include "client/cli/common/input.h"
 #include "client/cli/output/print.h"
 #include "client/cli/output/record_json.h"
+#include "client/cli/records/object_names.h"
+#include "client/object/head.h"
 
-enum { PAGE_RECORDS = 1000 };
+enum { PAGE_RECORDS = 1000, PAGE_HEADS = 256 };
 
 struct listing {
     const struct args *args;
@@ -27,16 +29,29 @@ struct listing {
     bool ended;
 };
 
-static void print_line(const struct listing *listing, const struct kho_result *result)
+/* Prints one record, or with `object` the object whose head it is. */
+static void print_result(struct listing *listing, const struct kho_result *result,
+                         const struct object_info *object)
 {
     struct key_text key;
     struct small_text count, time;
     key_escape(result->key, result->key_len, &key);
-    if (args_flag(listing->args, "keys"))
+    listing->records_left--;
+    listing->exit = more_serious_exit_code(listing->exit, exit_code_for_status(result->status));
+    if (args_flag(listing->args, "json"))
+        print_json_line(object != NULL ? object_json(result, false, object)
+                                       : result_json(result, false));
+    else if (result->status != 0)
+        report_message("%s/%s: %s", listing->args->words[0], key.text,
+                       ops_strerror(result->status));
+    else if (args_flag(listing->args, "keys"))
         puts(key.text);
     else
-        printf("%12s  %19s  %s\n", human_count(result->value_len, &count),
-               version_time(result->version, &time), key.text);
+        printf("%12s  %19s  %s\n",
+               human_count(object != NULL ? object->size : result->value_len, &count),
+               object != NULL ? clock_time(object->time_ms, true, &time)
+                              : version_time(result->version, &time),
+               key.text);
 }
 
 static void page_cb(struct kho *client, int status, const struct kho_result *results, size_t count,
@@ -44,21 +59,8 @@ static void page_cb(struct kho *client, int status, const struct kho_result *res
 {
     struct listing *listing = arg;
     waited_status_cb(client, status, &listing->page);
-    for (size_t i = 0; status == 0 && i < count && listing->records_left > 0; i++) {
-        listing->records_left--;
-        listing->exit =
-            more_serious_exit_code(listing->exit, exit_code_for_status(results[i].status));
-        if (args_flag(listing->args, "json")) {
-            print_json_line(result_json(&results[i], false));
-        } else if (results[i].status != 0) {
-            struct key_text key;
-            report_message("%s/%s: %s", listing->args->words[0],
-                           key_escape(results[i].key, results[i].key_len, &key),
-                           kho_strerror(results[i].status));
-        } else {
-            print_line(listing, &results[i]);
-        }
-    }
+    for (size_t i = 0; status == 0 && i < count && listing->records_left > 0; i++)
+        print_result(listing, &results[i], NULL);
     if (status == 0)
         listing->cursor = *next;
     if (status == 0 && count > 0 && listing->ordered) {
@@ -81,6 +83,46 @@ static int request_page(struct listing *listing, const struct connection *connec
                               NULL);
     return kho_list(connection->client, collection, &listing->cursor, limit, 0,
                     connection->deadline_ms, page_cb, listing, NULL);
+}
+
+static void heads_cb(struct kho *client, const struct kho_result *results, size_t count, void *arg)
+{
+    struct listing *listing = arg;
+    for (size_t i = 0; i < count && listing->records_left > 0; i++) {
+        struct object_info info;
+        const struct kho_result head = head_decode(&results[i], &info);
+        if (head.status != KHO_ENOTFOUND)
+            print_result(listing, &head, &info);
+    }
+    waited_status_cb(client, 0, &listing->page);
+}
+
+/* Lists a collection of objects. Their sizes are in their heads, which --keys does not read. */
+static void list_objects(struct listing *listing, struct connection *connection)
+{
+    const char *collection = listing->args->words[0];
+    bool only_names = args_flag(listing->args, "keys") && !args_flag(listing->args, "json");
+    struct object_names names = {0};
+    int rc = object_names_find(&names, connection, collection, &listing->group, &listing->range,
+                               listing->group.bytes == NULL ? listing->records_left : UINT64_MAX);
+    for (size_t at = 0, count;
+         rc == 0 && at < names.count && listing->records_left > 0 && print_flush(); at += count) {
+        const struct kho_item *items = &names.items[at];
+        count = kho_min(kho_min(names.count - at, listing->records_left), PAGE_HEADS);
+        for (size_t i = 0; only_names && i < count; i++)
+            print_result(listing,
+                         &(struct kho_result){.key = items[i].key, .key_len = items[i].key_len},
+                         NULL);
+        if (!only_names)
+            rc = connection_await(connection,
+                                  kho_get(connection->client, collection, items, count,
+                                          connection->deadline_ms, heads_cb, listing, NULL),
+                                  &listing->page);
+    }
+    object_names_fini(&names);
+    listing->status = rc;
+    listing->ended = true;
+    listing->ordered = false; /* --unordered is no remedy for a failure. */
 }
 
 /* Parses the key of an option. Returns 0, or an exit code after printing an error. A group is the
@@ -143,7 +185,8 @@ static int ls_run(const struct args *args)
         listing_fini(&listing);
         return code;
     }
-    connection_refresh_if_missing(connection, args->words[0]);
+    if (connection_has_objects(connection, args->words[0]))
+        list_objects(&listing, connection);
     while (!listing.ended) {
         listing.status =
             connection_await(connection, request_page(&listing, connection), &listing.page);
@@ -152,7 +195,7 @@ static int ls_run(const struct args *args)
     }
     if (listing.status != 0) {
         report_error(listing.status, "%s: %s", args->words[0], ops_strerror(listing.status));
-        if (ordered && (listing.status == KHO_EDAMAGED || listing.status == KHO_EDEADLINE))
+        if (listing.ordered && (listing.status == KHO_EDAMAGED || listing.status == KHO_EDEADLINE))
             report_message("--unordered can list a group that is damaged or very large");
         listing.exit = more_serious_exit_code(listing.exit, exit_code_for_status(listing.status));
     }
@@ -180,7 +223,9 @@ const struct command command_ls = {
     .details = "Prints each record's length, write time and key, in the order of the key hashes. A "
                "group is listed in key order. A "
                "record that was acknowledged before the listing began, and is not deleted, appears "
-               "exactly once. With --json, each record is one object on its own line.",
+               "exactly once. With --json, each record is one object on its own line.\n\n"
+               "Objects are listed by name, once all names are known. With --limit but without "
+               "--group, they may be any of the collection's objects.",
     .examples = "kho ls\n"
                 "kho ls notes --keys --limit 10\n"
                 "kho ls dossiers --group 001090012345 --reverse --limit 1",

@@ -1,7 +1,10 @@
 /* put_get_del.c: the commands `put`, `get`, `stat`, `del` and `append`.
  *
  * Each command prints the results in the callback of its call, because they are valid only
- * there. For a write in doubt it prints the token and the command that retries the write. */
+ * there. For a write in doubt it prints the token and the command that retries the write.
+ *
+ * In a collection of objects, `stat` and `del` work on heads, and object_transfer.c does the work
+ * of `put` and `get`. */
 #include <string.h>
 
 #include <stdlib.h>
@@ -13,6 +16,10 @@
 #include "client/cli/common/input.h"
 #include "client/cli/output/print.h"
 #include "client/cli/output/record_json.h"
+#include "client/cli/records/object_transfer.h"
+#include "client/object/head.h"
+#include "client/object/store.h"
+#include "client/ops/base/atomic_file.h"
 
 typedef int (*records_call)(struct kho *client, const char *collection,
                             const struct kho_item *items, size_t count, uint32_t deadline_ms,
@@ -23,13 +30,17 @@ struct request {
     const char *collection;
     /* Prints one successful result. NULL prints nothing. */
     void (*print)(struct request *request, const struct kho_result *result);
-    size_t printed;     /* the number of results printed so far */
-    bool writes;        /* the command is put, del or append */
-    bool reads_values;  /* the command is get */
-    bool several_keys;  /* the command has more than one key */
-    bool text_key;      /* an argument in UUID form turned out to name a text key */
-    bool generates_key; /* an append without --key */
-    uint64_t failed;    /* the number of failed writes */
+    const struct input *value; /* of a put or an append */
+    const char *file;          /* receives the value of a get; NULL means standard output */
+    bool objects;              /* the collection holds objects */
+    struct object_info object; /* describes the current result of a stat of objects */
+    size_t printed;            /* the number of results printed so far */
+    bool writes;               /* the command is put, del or append */
+    bool reads_values;         /* the command is get */
+    bool several_keys;         /* the command has more than one key */
+    bool text_key;             /* an argument in UUID form turned out to name a text key */
+    bool generates_key;        /* an append without --key */
+    uint64_t failed;           /* the number of failed writes */
     bool done;
     int exit;
 };
@@ -99,14 +110,25 @@ static void records_cb(struct kho *client, const struct kho_result *results, siz
     struct small_text more;
     (void)client;
     for (size_t i = 0; i < count; i++) {
-        const struct kho_result *result = &results[i];
+        bool is_head = request->objects && !request->writes;
+        const struct kho_result shown =
+            is_head ? head_decode(&results[i], &request->object) : results[i];
+        const struct kho_result *result = &shown;
         int code = exit_code_for_status(result->status);
         request->exit = more_serious_exit_code(request->exit, code);
         if (result->status != 0)
             explain_failure(request, result);
+        if (request->file != NULL && result->status == 0) {
+            int rc = atomic_file_write(request->file, result->value, result->value_len);
+            if (rc != 0) {
+                request->exit = report_error(rc, "%s: %s", request->file, kho_strerror(rc));
+                break;
+            }
+        }
         if (args_flag(request->args, "json")) {
-            json_t *json = result_json(result, request->writes);
-            if (request->reads_values && result->status == 0)
+            json_t *json = is_head ? object_json(result, false, &request->object)
+                                   : result_json(result, request->writes);
+            if (request->reads_values && request->file == NULL && result->status == 0)
                 result_json_add_value(json, result);
             print_json_line(json);
         } else if (result->status == 0 && request->print != NULL) {
@@ -122,8 +144,8 @@ static void records_cb(struct kho *client, const struct kho_result *results, siz
 
 static void print_value(struct request *request, const struct kho_result *result)
 {
-    (void)request;
-    print_bytes(result->value, result->value_len);
+    if (request->file == NULL)
+        print_bytes(result->value, result->value_len);
 }
 
 static void print_key(struct request *request, const struct kho_result *result)
@@ -137,17 +159,23 @@ static void print_stat(struct request *request, const struct kho_result *result)
 {
     struct small_text count, version, time;
     struct key_text key;
-    char hash[33];
+    char hash[OBJECT_ETAG_SIZE];
+    const struct object_info *object = request->objects ? &request->object : NULL;
     hex_encode(result->hash, sizeof result->hash, hash);
     if (request->printed++ > 0)
         putchar('\n');
     printf("key:      %s\n", key_escape(result->key, result->key_len, &key));
-    printf("length:   %s\n", human_count(result->value_len, &count));
-    printf("written:  %s\n", version_time(result->version, &time));
+    printf("length:   %s\n",
+           human_count(object != NULL ? object->size : result->value_len, &count));
+    printf("written:  %s\n", object != NULL ? clock_time(object->time_ms, true, &time)
+                                            : version_time(result->version, &time));
     if (result->expires_s != 0)
         printf("expires:  %s\n", clock_time(result->expires_s * UINT64_C(1000), true, &time));
     printf("version:  %s\n", version_text(result->version, &version));
-    printf("hash:     %s\n", hash);
+    if (object != NULL)
+        printf("etag:     %s\n", object_etag(object, hash));
+    else
+        printf("hash:     %s\n", hash);
 }
 
 /* The lookup of the two keys that an argument in UUID form can name: its text and its 16 bytes. */
@@ -242,40 +270,77 @@ static int confirm_empty_value(struct connection *connection, const struct reque
     if (rc != 0 && rc != KHO_ENOTFOUND)
         return report_error(rc, "%s/%s: %s", request->collection, name, ops_strerror(rc));
     return lookup.value_len == 0 ||
-                   confirm(request->args, "%s/%s: the value is empty, and would replace one of %s",
-                           request->collection, name, human_bytes(lookup.value_len, &size))
+                   confirm(request->args, "%s/%s: the value is empty, and would replace %s%s",
+                           request->collection, name, request->objects ? "an object" : "one of ",
+                           request->objects ? "" : human_bytes(lookup.value_len, &size))
                ? 0
                : EXIT_USAGE;
 }
 
-/* Connects, runs `call` on the items and returns an exit code. `arguments` holds each item's key as
- * it was typed, for resolve_key(). If it is NULL, the keys are used as they are. */
-static int send_request(struct request *request, records_call call, const char *const *arguments,
-                        struct kho_item *items, size_t count)
+/* Makes `argument` the name of an object, even if it has the form of a UUID, and refuses what only
+ * records allow. Returns 0, or an exit code after printing an error. */
+static int resolve_name(const struct request *request, records_call call, const char *argument,
+                        struct kho_item *item)
+{
+    if (call == kho_append)
+        return report_error(OPS_EUSAGE, "%s holds objects, which need a name; use 'kho put'",
+                            request->collection);
+    if (call == kho_put && item->token != NULL)
+        return report_error(OPS_EUSAGE, "%s holds objects, whose puts have no token; omit --token",
+                            request->collection);
+    if (!args_flag(request->args, "escaped")) {
+        item->key = argument;
+        item->key_len = strlen(argument);
+    }
+    if (object_key_is_head(item->key, item->key_len))
+        return 0;
+    return report_error(OBJECT_ENAME, "%s/%s: %s", request->collection, argument,
+                        ops_strerror(OBJECT_ENAME));
+}
+
+/* Finds out what the collection holds, and checks the items accordingly. Except for an append,
+ * their keys are the arguments after the collection. Returns 0, or an exit code after printing an
+ * error. */
+static int prepare_items(struct connection *connection, struct request *request, records_call call,
+                         struct kho_item *items, size_t count)
+{
+    const char *const *arguments = &request->args->words[1];
+    request->objects = connection_has_objects(connection, request->collection);
+    int code = request->value != NULL && !request->objects ? input_check_size(request->value) : 0;
+    for (size_t i = 0; code == 0 && i < count; i++) {
+        if (request->objects)
+            code = resolve_name(request, call, arguments[i], &items[i]);
+        else if (call != kho_append)
+            code = resolve_key(connection, request, arguments[i], &items[i]);
+    }
+    return code == 0 && call == kho_put ? confirm_empty_value(connection, request, items) : code;
+}
+
+/* Connects, runs `call` on the items and returns an exit code. */
+static int send_request(struct request *request, records_call call, struct kho_item *items,
+                        size_t count)
 {
     int code;
     if (request->writes && refuse_reserved_collection(request->collection))
         return EXIT_USAGE;
     struct connection *connection = connection_open(request->args, &code);
-    if (connection == NULL)
+    if (connection == NULL ||
+        (code = prepare_items(connection, request, call, items, count)) != 0) {
+        connection_close(connection);
         return code;
-    for (size_t i = 0; arguments != NULL && i < count; i++) {
-        code = resolve_key(connection, request, arguments[i], &items[i]);
-        if (code == 0 && call == kho_put)
-            code = confirm_empty_value(connection, request, &items[i]);
-        if (code != 0) {
-            connection_close(connection);
-            return code;
-        }
     }
+    if (request->objects && call == kho_put)
+        return object_transfer_put(request->args, connection, items, request->value);
+    if (request->objects && call == kho_get)
+        return object_transfer_get(request->args, connection, items, request->file);
+    if (request->objects && call == kho_stat)
+        call = kho_get; /* An object's size is in the value of its head. */
     int rc = call(connection->client, request->collection, items, count, connection->deadline_ms,
                   records_cb, request, NULL);
-    if (rc == 0) {
+    if (rc == 0)
         connection_wait(connection, &request->done);
-    } else {
-        report_error(rc, "%s: %s", request->collection, ops_strerror(rc));
-        request->exit = exit_code_for_status(rc);
-    }
+    else
+        request->exit = report_error(rc, "%s: %s", request->collection, ops_strerror(rc));
     connection_close(connection);
     return request->exit;
 }
@@ -361,7 +426,7 @@ static int run_for_keys(const struct args *args, records_call call,
                               .writes = writes,
                               .several_keys = count > 1};
     if (code == 0)
-        code = send_request(&request, call, &args->words[1], items, count);
+        code = send_request(&request, call, items, count);
     for (size_t i = 0; i < parsed; i++)
         input_fini(&keys[i]);
     free(keys);
@@ -385,8 +450,9 @@ static int put_run(const struct args *args)
         item.key_len = key.len;
         item.value = value.bytes;
         item.value_len = value.len;
-        struct request request = {.args = args, .collection = args->words[0], .writes = true};
-        code = send_request(&request, kho_put, &args->words[1], &item, 1);
+        struct request request = {
+            .args = args, .collection = args->words[0], .value = &value, .writes = true};
+        code = send_request(&request, kho_put, &item, 1);
         input_fini(&value);
     }
     input_fini(&key);
@@ -424,9 +490,10 @@ static int append_run(const struct args *args)
     struct request request = {.args = args,
                               .collection = args->words[0],
                               .print = print_key,
+                              .value = &value,
                               .writes = true,
                               .generates_key = given == NULL};
-    code = send_request(&request, kho_append, NULL, &item, 1);
+    code = send_request(&request, kho_append, &item, 1);
     input_fini(&value);
     return code;
 }
@@ -444,13 +511,20 @@ static int stat_run(const struct args *args)
 static int get_run(const struct args *args)
 {
     struct input key;
+    const char *file =
+        args->word_count > 2 && strcmp(args->words[2], "-") != 0 ? args->words[2] : NULL;
+    if (file != NULL && !confirm_overwrite(args, file))
+        return EXIT_USAGE;
     int code = input_key(args, args->words[1], &key);
     if (code != 0)
         return code;
-    struct request request = {
-        .args = args, .collection = args->words[0], .print = print_value, .reads_values = true};
+    struct request request = {.args = args,
+                              .collection = args->words[0],
+                              .file = file,
+                              .print = print_value,
+                              .reads_values = true};
     struct kho_item item = {.key = key.bytes, .key_len = key.len};
-    code = send_request(&request, kho_get, &args->words[1], &item, 1);
+    code = send_request(&request, kho_get, &item, 1);
     input_fini(&key);
     return code;
 }
@@ -490,9 +564,15 @@ static int get_run(const struct args *args)
     "its 16 bytes. That is the form in which 'kho append' prints keys. But if a record has the "   \
     "UUID's "                                                                                      \
     "text as its key, the argument means that record. If both records exist, add --literal for "   \
-    "the text or --escaped for the 16 bytes. To create a text key, add --literal."
+    "the text or --escaped for the 16 bytes. To create a text key, add --literal. An object's "    \
+    "name is always text."
 
 static const struct option_spec key_options[] = {ESCAPED, LITERAL, {NULL, NULL, NULL}};
+static const struct option_spec get_options[] = {
+    ESCAPED,
+    LITERAL,
+    {"yes", NULL, "Overwrite an existing FILE without asking."},
+    {NULL, NULL, NULL}};
 static const struct option_spec put_options[] = {
     IF_VERSION,
     IF_ABSENT,
@@ -515,8 +595,9 @@ static const struct option_spec append_options[] = {
 const struct command command_put = {
     .words = "put",
     .arguments = "COLLECTION KEY VALUE|-|@FILE",
-    .summary = "Store a record.",
+    .summary = "Store a record or an object.",
     .details = "The value is the argument, standard input ('-') or a file ('@FILE'), up to 16 MiB. "
+               "An object is streamed, may have up to 64 GiB, and appears only when it is whole. "
                "The command prints nothing once a quorum of replicas has stored the record.\n\n"
                "Exit code 4 (in doubt) means that the record may be stored, or may appear later. "
                "Run the same command with the printed --token to learn whether the write was "
@@ -533,16 +614,17 @@ const struct command command_put = {
 };
 const struct command command_get = {
     .words = "get",
-    .arguments = "COLLECTION KEY",
-    .summary = "Write a record's value to standard output.",
+    .arguments = "COLLECTION KEY [FILE]",
+    .summary = "Write a value or an object to standard output or a file.",
     .details = "The output is the exact bytes of the value. With --json, the value is in the "
-               "member 'value' if it is UTF-8 text, and otherwise in 'value_hex'.\n\n" KEY_RULE,
+               "member 'value' if it is UTF-8 text, and otherwise in 'value_hex'. FILE appears "
+               "only when it is whole.\n\n" KEY_RULE,
     .examples = "kho get notes greeting\n"
-                "kho get photos cat.jpg > cat.jpg\n"
+                "kho get photos cat.jpg cat.jpg\n"
                 "kho get events 3f2b8c1e-9a47-0d65-b1c0-5e7a92d4f803",
-    .options = key_options,
+    .options = get_options,
     .words_min = 2,
-    .words_max = 2,
+    .words_max = 3,
     .run = get_run,
 };
 const struct command command_stat = {
@@ -550,7 +632,8 @@ const struct command command_stat = {
     .arguments = "COLLECTION KEY...",
     .summary = "Show the length, version and hash of records.",
     .details = "The hash is the XXH3-128 of the value. The write time comes from the nodes' "
-               "clocks. An expiry time is shown if the record has one of its own.\n\n" KEY_RULE,
+               "clocks. An expiry time is shown if the record has one of its own. An object has an "
+               "ETag instead of the hash, and its writer's time.\n\n" KEY_RULE,
     .examples = "kho stat notes greeting today",
     .options = key_options,
     .words_min = 2,

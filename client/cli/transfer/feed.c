@@ -21,6 +21,7 @@
 #include "client/cli/output/print.h"
 #include "client/cli/output/progress.h"
 #include "client/cli/output/record_json.h"
+#include "client/object/head.h"
 #include "client/ops/base/atomic_file.h"
 
 enum {
@@ -46,6 +47,7 @@ struct following {
     int status; /* the result of the latest request for a page */
     struct waited_status page;
     bool caught_up, interrupted;
+    bool objects; /* the collection holds objects, so only heads are printed */
 };
 
 /* --- The cursor ------------------------------------------------------------------------------- */
@@ -139,14 +141,18 @@ static void end_incomplete_line(void)
         close(fd);
 }
 
-static void print_change(const struct kho_result *result)
+static void print_change(const struct following *f, const struct kho_result *result)
 {
-    json_t *json = result_json(result, false);
+    struct object_info info;
+    if (f->objects && !object_key_is_head(result->key, result->key_len))
+        return;
+    const struct kho_result shown = f->objects ? head_decode(result, &info) : *result;
+    json_t *json = f->objects ? object_json(&shown, false, &info) : result_json(result, false);
     json_object_set_new(json, "deleted", json_boolean(result->deleted));
     if (result->deleted) {
         json_object_del(json, "length");
         json_object_del(json, "hash");
-    } else {
+    } else if (!f->objects) {
         result_json_add_value(json, result);
     }
     print_json_line(json);
@@ -160,7 +166,7 @@ static void page_cb(struct kho *client, int status, const struct kho_result *res
     if (status != 0)
         return;
     for (size_t i = 0; i < count; i++) {
-        print_change(&results[i]);
+        print_change(f, &results[i]);
         f->progress.bytes += results[i].value_len;
     }
     f->progress.records += count;
@@ -233,7 +239,9 @@ static int feed_run(const struct args *args)
     end_incomplete_line();
     f.progress.what = "feed";
     connection_on_interrupt(connection, interrupted_cb, &f);
-    f.status = kho_feed_open(connection->client, f.collection, &f.cursor, &feed);
+    f.objects = connection_has_objects(connection, f.collection);
+    const struct kho_feed_options options = {.value_len_max = f.objects ? OBJECT_HEAD_MAX : 0};
+    f.status = kho_feed_open_with(connection->client, f.collection, &f.cursor, &options, &feed);
     code = f.status == 0 ? print_pages(&f, connection, feed, args_flag(args, "follow")) : EXIT_OK;
     ops_progress(&terminal_observer, NULL);
     if (f.status == KHO_ECURSOR && f.file != NULL)
@@ -262,14 +270,15 @@ const struct command command_feed = {
     .words = "feed",
     .arguments = "COLLECTION",
     .summary = "Print the changes of a collection.",
-    .details = "Prints the current state of each key that has changed, as one JSON object per "
-               "line: the members of 'kho get --json', and \"deleted\". "
-               "Without --follow, the command ends when it has printed every write "
-               "that was acknowledged before it began.\n\n"
-               "A change may be printed more than once, but a key never goes back to an older "
-               "version. The cursor is stored only after the lines before it have been written, so "
-               "the command may be killed at any time. A cursor stays valid for at least a day, or "
-               "as long as 'kho collection set --keep-deletes' says.",
+    .details =
+        "Prints the current state of each key that has changed, as one JSON object per "
+        "line: the members of 'kho get --json', and \"deleted\". An object's line has no value. "
+        "Without --follow, the command ends when it has printed every write "
+        "that was acknowledged before it began.\n\n"
+        "A change may be printed more than once, but a key never goes back to an older "
+        "version. The cursor is stored only after the lines before it have been written, so "
+        "the command may be killed at any time. A cursor stays valid for at least a day, or "
+        "as long as 'kho collection set --keep-deletes' says.",
     .examples = "kho feed citizens --cursor citizens.cursor >> changes.jsonl\n"
                 "kho feed citizens --from now --follow\n"
                 "kho feed citizens --part 2/8 --cursor part2.cursor --follow",

@@ -236,6 +236,11 @@ static int import_into_cluster(const struct args *args, struct import_options *o
             KHO_ENOCOLLECTION,
             "the cluster has no collection %s: add --create, or run 'kho collection create %s'",
             name, name);
+    } else if (!options->create && connection_has_objects(connection, name)) {
+        code = report_error(OPS_EUSAGE,
+                            "%s holds objects, which cannot be imported; use 'kho put', or an S3 "
+                            "tool such as 'aws s3 sync'",
+                            name);
     } else if (!args_flag(args, "allow-erased") &&
                load_ledger(connection, name, &importing->ledger, &error) != 0) {
         code = report_failure(&error);

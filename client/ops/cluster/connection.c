@@ -307,6 +307,13 @@ void connection_refresh_if_missing(struct connection *connection, const char *co
         connection_refresh(connection);
 }
 
+bool connection_has_objects(struct connection *connection, const char *collection)
+{
+    connection_refresh_if_missing(connection, collection);
+    const struct kho_collection_info *info = connection_collection(connection, collection);
+    return info != NULL && info->objects;
+}
+
 uint32_t connection_collection_id(struct connection *connection, const char *name)
 {
     connection_refresh_if_missing(connection, name);

@@ -98,6 +98,8 @@ bool connection_has_collection(const struct connection *connection, const char *
  * have been created after that map. Calls such as get and put do not need this, because they look
  * for a newer map themselves. */
 void connection_refresh_if_missing(struct connection *connection, const char *collection);
+/* Returns true if the collection exists and holds objects. It calls the function above. */
+bool connection_has_objects(struct connection *connection, const char *collection);
 /* Returns the id of a collection, or 0 if the cluster has no collection of that name. */
 uint32_t connection_collection_id(struct connection *connection, const char *name);
 #define HEALTH_COLLECTION "kho.health" /* see ops/cluster/reserved.h */

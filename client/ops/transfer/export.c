@@ -381,7 +381,11 @@ int export_run(struct connection *connection, const struct export_options *optio
                                              ex.format == &format_json ? &format_jsonl : ex.format,
                                          .key_field = options->key_field,
                                          .no_header = true};
-    connection_refresh_if_missing(connection, options->collection);
+    if (connection_has_objects(connection, options->collection))
+        return ops_fail(error, OPS_EUSAGE,
+                        "%s holds objects, which cannot be exported; use 'kho get', or an S3 tool "
+                        "such as 'aws s3 sync'",
+                        options->collection);
     int rc = format_is_csv(ex.format) ? prepare_csv(&ex, connection, &validator, error) : 0;
     splitter_init(&ex.validator, &validator);
     if (rc == 0)
