@@ -1,0 +1,79 @@
+"""The examples of client/doc/analytics.md count the citizens per province, as they are after moves
+and deletions. They need the packages of tests/lib/install-deps --s3-tools."""
+
+import collections
+import json
+import os
+from pathlib import Path
+
+import pytest
+
+from gateway import ACCESS_KEY, SECRET, Gateway
+from harness import BIN, ROOT, path, run
+
+pytestmark = pytest.mark.unsanitized
+
+VENV = Path(os.environ.get("KHO_TOOLS") or f"{ROOT}/build-tools", "python")
+PYTHON = str(VENV / "bin/python")
+PROVINCES = ("Cà Mau", "Huế", "Hà Nội")
+
+
+def package(name):
+    """Returns the directory of an installed package, or skips the test."""
+    for directory in VENV.glob("lib/*/site-packages/" + name):
+        return directory
+    pytest.skip(f"{name} is missing; run tests/lib/install-deps --s3-tools")
+
+
+@pytest.fixture(scope="module")
+def cluster(clusters):
+    """Has 2,000 citizens after a move and a deletion. `counts` is their number per province."""
+    package("pip")
+    cluster = clusters.local("citizens")
+    citizens = {"%012d" % number: PROVINCES[number % 7 % 3] for number in range(2001)}
+    Path(path("citizens.jsonl")).write_text(
+        "".join(json.dumps({"id": key, "province": name}) + "\n" for key, name in citizens.items()))
+    cluster.kho("import", "citizens", path("citizens.jsonl"), "--key", "id")
+    moved, deleted = list(citizens)[:2]
+    cluster.kho("put", "citizens", moved, json.dumps({"id": moved, "province": "Lào Cai"}))
+    cluster.kho("del", "citizens", deleted)
+    citizens[moved] = "Lào Cai"
+    del citizens[deleted]
+    cluster.counts = collections.Counter(citizens.values())
+    return cluster
+
+
+def environment(cluster, **more):
+    return {"KHO_CLUSTER": cluster.seeds(), **cluster.as_service(), "HOME": path(),
+            "PATH": os.pathsep.join((BIN, str(VENV / "bin"), os.environ["PATH"])), **more}
+
+
+def test_duckdb_stores_the_counts_as_parquet_unless_the_export_fails(cluster):
+    extension, = package("duckdb_extension_httpfs").rglob("httpfs.duckdb_extension")
+    cluster.kho("collection", "create", "statistics", "--objects")
+    cluster.admit("statistics")
+    gateway = Gateway(cluster)
+    variables = environment(cluster, AWS_ENDPOINT_URL=gateway.url, AWS_ACCESS_KEY_ID=ACCESS_KEY,
+                            AWS_SECRET_ACCESS_KEY=SECRET)
+    run(PYTHON, "-c", f"import duckdb; duckdb.install_extension('{extension}')", environment=variables)
+    example = PYTHON, f"{ROOT}/client/examples/provinces_duckdb.py"
+
+    stranger = {**variables, "KHO_CERTS": cluster.issue("service", "stranger")}
+    assert b"the export is incomplete" in run(*example, environment=stranger, expect=1).err
+    assert gateway.s3.list_objects_v2(Bucket="statistics")["KeyCount"] == 0
+
+    run(*example, environment=variables)
+    gateway.s3.download_file("statistics", "provinces.parquet", path("provinces.parquet"))
+    rows = run(PYTHON, "-c", "import duckdb, json; print(json.dumps(duckdb.sql('FROM provinces.parquet').fetchall()))")
+    assert dict(rows.json()) == cluster.counts
+
+
+def test_spark_reads_one_feed_part_per_task(cluster):
+    package("pyspark")
+    result = run(str(VENV / "bin/spark-submit"), "--master", "local[1]", "--conf", "spark.ui.enabled=false",
+                 f"{ROOT}/client/examples/provinces_spark.py", within=350, environment=environment(
+                     cluster, SPARK_LOCAL_IP="127.0.0.1", SPARK_LOCAL_DIRS=path(), PYTHONUTF8="1",
+                     PYTHONDONTWRITEBYTECODE="1", PYTHONPATH=f"{ROOT}/client/bindings/python/src",
+                     KHO_LIBRARY=f"{BIN}/../lib/libkho.so.1"))
+    rows = [line.split("\t") for line in result.out.decode().splitlines() if line.count("\t") == 1]
+    assert {name: int(count) for name, count in rows} == cluster.counts
