@@ -13,14 +13,16 @@ enum {
     RENEW_MS = 1000,
     RENEW_FULL_MS =
         100, /* a full quota is measured more often, so that free space is soon usable */
-    MEASURE_DEADLINE_MS = 2000
+    MEASURE_DEADLINE_MS = 2000,
+    SLOW_MS = 1000,
+    SLOW_PAUSE_MS = 15000
 };
 
 static pthread_mutex_t lock = PTHREAD_MUTEX_INITIALIZER;
 static struct usage {
     const struct kho_queue *queue;
     char collection[65];
-    uint64_t renew_from_ms; /* when the latest measurement began or ended */
+    uint64_t renew_from_ms; /* when the period until the next measurement begins */
     uint64_t bytes;         /* its result, and what was admitted since it began */
 } usages[USAGES_MAX];
 
@@ -46,13 +48,14 @@ static struct usage *usage_renew(const struct object_store *store, struct usage 
                                         .deadline_ms = MEASURE_DEADLINE_MS};
     struct object_store copy = *store;
     struct kho_completion measured;
-    uint64_t before = usage->bytes;
-    usage->renew_from_ms = clock_ms() + MEASURE_DEADLINE_MS;
+    uint64_t before = usage->bytes, begun_ms = clock_ms();
+    usage->renew_from_ms = begun_ms + MEASURE_DEADLINE_MS;
     pthread_mutex_unlock(&lock);
     int status = object_call(&copy, request, &measured);
     pthread_mutex_lock(&lock);
     usage = usage_find(store);
-    usage->renew_from_ms = clock_ms();
+    /* A node that hangs makes each measurement last until its deadline, so those must be rare. */
+    usage->renew_from_ms = clock_ms() + (clock_ms() - begun_ms > SLOW_MS ? SLOW_PAUSE_MS : 0);
     usage->bytes -= kho_min(before, usage->bytes);
     usage->bytes += status == 0 ? measured.counters[0].value : 0;
     kho_completions_release(&measured, 1);

@@ -8,8 +8,8 @@
 #include "client/object/store.h"
 
 /* Returns KHO_EQUOTA if the collection has used up its quota. Otherwise it counts `bytes`, which
- * the caller is about to write, and returns 0. It notices other processes' writes within a second.
- * If the collection cannot be measured, only the nodes' limits apply. */
+ * the caller is about to write, and returns 0. It normally notices other processes' writes within a
+ * second. If the collection cannot be measured, only the nodes' limits apply. */
 int quota_admit(const struct object_store *store, uint64_t bytes);
 /* Returns true if quota_admit() would now measure the collection. A measurement misses the writes
  * that are in flight, so the caller should first wait for its own. */

@@ -406,6 +406,7 @@ static int job_submit(struct kho_queue *q, struct job *job, struct kho_now now)
     case KHO_OP_FLUSH:
     case KHO_OP_COLLECTION_CREATE:
     case KHO_OP_COLLECTIONS:
+    case KHO_OP_USAGE:
         return job_submit_to_core(job, client, left_ms, now);
     default:
         return async_records(client, (enum client_verb)request->operation, request->collection,

@@ -14,6 +14,9 @@ from harness import BIN, ROOT, path, say, wait_for
 
 sys.path.insert(0, os.path.join(ROOT, "client", "bindings", "python", "src"))
 
+# Python cannot load an instrumented libkho.
+pytestmark = pytest.mark.unsanitized
+
 MIB = 1 << 20
 NOW = "--grace", "0s", "--max-rate", "unlimited"
 
@@ -47,7 +50,7 @@ class Site:
     def other_keys(self):
         """Returns the keys of all markers, part records and chunks."""
         with self.connect() as client:
-            return [record.key for record in client.list("scans") if b"\xff" in record.key]
+            return [record.key for page in client.list("scans") for record in page if b"\xff" in record.key]
 
     def sweep(self, *options, **keywords):
         return self.kho("sweep", "--json", *options, **keywords).json()
@@ -120,7 +123,7 @@ def test_a_quota_counts_all_shards_and_a_sweep_frees_it(clusters):
         site.put("small/%d" % number, 100)
     for number in range(4):  # Some of these names belong to the other shard.
         assert error_of(site.s3.put_object, Bucket="scans", Key="more/%d" % number,
-                        Body=bytes(5 * MIB))[1] == "QuotaExceeded"
+                        Body=random.randbytes(5 * MIB))[1] == "QuotaExceeded"
     site.check_no_garbage()
 
     say("the sweep can rewrite a head although one shard has used up the whole quota")
