@@ -236,8 +236,9 @@ static bool check_signed_headers(struct s3_request *request, const struct claim 
     for (size_t i = 0; i < request->header_count; i++) {
         const char *name = request->headers[i].name;
         /* The hash of the payload has its own place in the canonical request. */
-        bool is_missing = strcmp(name, "host") == 0 ||
-                          (is_amz(name) && strcmp(name, "x-amz-content-sha256") != 0);
+        bool is_payload_hash = strcmp(name, "x-amz-content-sha256") == 0 &&
+                               strcmp(request->headers[i].value, claim->payload_hash) == 0;
+        bool is_missing = strcmp(name, "host") == 0 || (is_amz(name) && !is_payload_hash);
         for (size_t k = 0; is_missing && k < count; k++)
             is_missing = strcmp(names[k], name) != 0;
         if (is_missing)
@@ -283,6 +284,9 @@ static bool verify_claim(struct s3_request *request, const struct claim *claim,
     char secret[S3_SECRET_MAX + 1];
     if (claim->credential == NULL || claim->signed_headers == NULL || claim->signature == NULL)
         return fail_malformed(request, claim, "it needs Credential, SignedHeaders and Signature");
+    if (claim->payload_hash == NULL)
+        return s3_fail_with(request, S3_INVALID_REQUEST,
+                            "The request needs the header x-amz-content-sha256.");
     if (!check_time(request, claim, signer, now_s) || !check_signed_headers(request, claim))
         return false;
     const char *slash = strchr(claim->credential, '/');
@@ -290,9 +294,6 @@ static bool verify_claim(struct s3_request *request, const struct claim *claim,
         return fail_malformed(request, claim,
                               "the credential must be NAME/DATE/REGION/s3/aws4_request, with the "
                               "date of the request");
-    if (claim->payload_hash == NULL)
-        return s3_fail_with(request, S3_INVALID_REQUEST,
-                            "The request needs the header x-amz-content-sha256.");
     const char *name = copy(request, claim->credential, (size_t)(slash - claim->credential));
     if (!signer->find_secret(name, secret, signer->arg))
         return s3_fail(request, S3_INVALID_ACCESS_KEY_ID);
