@@ -7,6 +7,7 @@
  * gateway has no durable state, so it may be killed at any time. */
 #include "client/s3/gateway.h"
 
+#include <fnmatch.h>
 #include <malloc.h>
 
 #include <internal/base/clock.h>
@@ -22,7 +23,7 @@ enum {
     TICK_MS = 1000,
     RECONNECT_DELAY_MS = 2000,
     PROBE_INTERVAL_MS = 3000,
-    PROBE_DEADLINE_MS = 2000,
+    PROBE_DEADLINE_MS = 500,
     MALLOC_ARENAS_MAX = 2,
     MALLOC_MMAP_BYTES_MIN = 2 << 20,
     MALLOC_TRIM_BYTES_MIN = 16 << 20
@@ -83,17 +84,23 @@ static void log_client_events(struct kho_blocking *client)
                      event.code, event.error, NULL, "%s", event.message);
 }
 
-/* Asks the nodes for the newest map. The health check reports the result, so that its callers, who
- * need no access key, cause no work for the cluster. */
-static void probe(struct job *job, struct gateway *gateway)
+/* Returns true if most nodes are reachable. The health check reports the result, so that its
+ * callers, who need no access key, cause no work for the cluster. */
+static bool probe(struct kho_blocking *client)
 {
-    int rc = kho_blocking_collections(gateway->client, PROBE_DEADLINE_MS, NULL);
-    if (rc != 0)
-        job_report(job, LEVEL_WARNING, "no_cluster", rc, NULL, "cannot reach the cluster: %s",
-                   kho_strerror(rc));
-    else if (!gateway->server.is_healthy)
-        job_report(job, LEVEL_INFO, "connected", 0, NULL, "the cluster responds again");
-    gateway->server.is_healthy = rc == 0;
+    struct kho_completion result;
+    size_t nodes = 0, unreachable = 0;
+    /* The client connects on demand. Asking for the newest map makes it try the nodes. */
+    kho_blocking_collections(client, PROBE_DEADLINE_MS, NULL);
+    kho_blocking_counters(client, &result);
+    for (size_t i = 0; i < result.count; i++) {
+        if (fnmatch("node.*.unreachable", result.counters[i].name, 0) == 0) {
+            nodes++;
+            unreachable += result.counters[i].value;
+        }
+    }
+    kho_completions_release(&result, 1);
+    return 2 * unreachable < nodes;
 }
 
 static void serve(struct job *job, struct gateway *gateway)
@@ -109,7 +116,7 @@ static void serve(struct job *job, struct gateway *gateway)
         s3_server_tick(server);
         log_client_events(gateway->client);
         if (clock_ms() - probed_ms >= PROBE_INTERVAL_MS) {
-            probe(job, gateway);
+            server->is_healthy = probe(gateway->client);
             probed_ms = clock_ms();
         }
     }
@@ -187,7 +194,7 @@ const struct job_type gateway_job = {
                     "access key gets the rights of --certs. The audit log records the name of the "
                     "access key as the actor. Clients may use any region.\n\n"
                     "Two paths need no access key:\n\n"
-                    "/-/health\tThe status 200, or 503 if the gateway reaches no node.\n"
+                    "/-/health\tThe status 200, or 503 unless the gateway reaches most nodes.\n"
                     "/-/metrics\tMetrics for Prometheus.\n\n"
                     "The gateway serves 1,024 requests at once, and responds with 503 SlowDown if "
                     "it is overloaded. It closes a connection that sends no signed request within "

@@ -67,7 +67,7 @@ void s3_metrics_write(FILE *out, const struct s3_metrics *metrics, const struct 
                                                        [EVICTION_SLOW] = "slow",
                                                        [EVICTION_REPLACED] = "replaced",
                                                        [EVICTION_OVERLOAD] = "overload"};
-    write_single(out, "healthy", "gauge", is_healthy, "1 if the gateway reaches the cluster.");
+    write_single(out, "healthy", "gauge", is_healthy, "1 if the gateway reaches most nodes.");
     write_requests(out, metrics);
     write_single(out, "received_bytes_total", "counter", metrics->received_bytes,
                  "The bytes in the bodies of requests.");

@@ -85,3 +85,12 @@ def tls_context(directory):
     context.load_verify_locations(os.path.join(directory, "ca.pem"))
     context.load_cert_chain(os.path.join(directory, "cert.pem"), os.path.join(directory, "key.pem"))
     return context
+
+
+def web_certificate(name):
+    """Installs an ordinary server certificate, and returns a context that trusts only that one."""
+    run("openssl", "req", "-x509", "-config", os.devnull, "-newkey", "ec", "-pkeyopt",
+        "ec_paramgen_curve:P-256", "-noenc", "-keyout", path("web.key"), "-out", path(name),
+        "-subj", "/CN=" + name, "-addext", "subjectAltName=IP:127.0.0.1")
+    shutil.copy(path(name), path("web.pem"))
+    return ssl.create_default_context(cafile=path(name))

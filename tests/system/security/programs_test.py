@@ -11,6 +11,7 @@ import ssl
 
 import pytest
 
+from certs import web_certificate
 from harness import KHO, connect, path, run, say, wait_for
 from members import free_ports
 
@@ -46,15 +47,6 @@ def status(cluster, certs):
 
 def warnings(snapshot):
     return {warning["code"]: warning for warning in snapshot["warnings"]}
-
-
-def web_certificate(name):
-    """Installs an ordinary server certificate, and returns a context that trusts only that one."""
-    run("openssl", "req", "-x509", "-config", os.devnull, "-newkey", "ec", "-pkeyopt",
-        "ec_paramgen_curve:P-256", "-noenc", "-keyout", path("web.key"), "-out", path(name),
-        "-subj", "/CN=" + name, "-addext", "subjectAltName=IP:127.0.0.1")
-    shutil.copy(path(name), path("web.pem"))
-    return ssl.create_default_context(cafile=path(name))
 
 
 def fetch(port, target_path, context):
@@ -188,6 +180,9 @@ def test_https_monitor_withstands_bad_clients_and_uses_a_renewed_certificate(clu
     silent[-1].sendall(b"GET / HTTP/1.0\r\n\r\n")
     with contextlib.suppress(ConnectionError):
         assert b"HTTP" not in silent[-1].recv(100), "plaintext gets no response"
+    older = ssl.create_default_context(cafile=path("first"))
+    older.maximum_version = ssl.TLSVersion.TLSv1_2
+    assert fetch(port, "/health", older) == "", "TLS 1.2 is refused"
     second = web_certificate("second")
     wait_for("the new certificate", lambda: fetch(port, "/health", second))
     assert fetch(port, "/text.js", second).rstrip().endswith(";"), "a long response is complete"

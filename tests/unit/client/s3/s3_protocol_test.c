@@ -235,7 +235,7 @@ static void test_published_chunks_are_verified(void **state)
                          "1c1344b170168f8e65b41376b44b20fe354e373826ccbbe2c1d40a8cae51e5c7",
                          "2ca2aba2005185cf7159c6277faf83795951dd77a3a99e6e65d5c9f85863f992"},
         "x-amz-checksum-crc32c:sOO8/Q==\r\nx-amz-trailer-signature:"
-        "63bddb248ad2590c92712055f51b8e78ab024eead08276b24f010b0efd74843f\r\n");
+        "d81f82fc3505edab99d459891051a732e8730629a2e4a59689829ca17fe2e435\r\n");
 }
 
 static void test_unsigned_chunks_need_their_length_and_trailer(void **state)

@@ -1,0 +1,184 @@
+"""Slow, idle and numerous clients cannot lock others out of the gateway, or make it use more than
+256 MiB. Setting: mib=256, the size of the large transfer; a long run has 5120."""
+
+import concurrent.futures
+import hashlib
+import http.client
+import os
+import re
+import signal
+import time
+
+import pytest
+
+from gateway import Gateway
+from harness import raise_file_limit, say, wait_for
+from raw_client import Request, connect, https_gateway, is_closed, put, response_on, send
+
+MIB = 1 << 20
+
+
+@pytest.fixture(scope="module")
+def cluster(clusters):
+    cluster = clusters.local()
+    cluster.kho("collection", "create", "files", "--objects")
+    cluster.admit("files")
+    return cluster
+
+
+@pytest.fixture(autouse=True)
+def many_files():
+    if raise_file_limit() < 4096:
+        pytest.skip("the limit on open files is below 4096")
+
+
+def check_memory(gateway):
+    with open("/proc/%d/status" % gateway.process.pid, encoding="ascii") as status:
+        peak_mib = int(re.search(r"VmHWM:\s*(\d+)", status.read())[1]) >> 10
+    say("the gateway's peak memory is %d MiB" % peak_mib)
+    assert peak_mib < 256
+
+
+def evictions(gateway, cause):
+    return gateway.metrics()['kho_s3_evictions_total{cause="%s"}' % cause]
+
+
+def await_active(gateway, count):
+    wait_for("%d active requests" % count, lambda: gateway.metrics()["kho_s3_active_requests"] == count)
+
+
+@pytest.mark.unsanitized
+@pytest.mark.parametrize("https", [False, True])
+@pytest.mark.parametrize("kind", ["headers", "idle", "uploads", "downloads"])
+def test_thousand_stalled_connections_need_little_memory(cluster, kind, https):
+    gateway, context = https_gateway(cluster) if https else (Gateway(cluster), None)
+    assert send(gateway, put("large", 8 * MIB, "files") + os.urandom(8 * MIB), context) == (200, b"")
+    data = {"headers": b"GET / HTTP/1.1\r\nPadding: " + b"a" * 30000,
+            "idle": Request("GET", "/records/absent", {"padding": "a" * 12000}).head(),
+            "uploads": put("stalled", 32000) + bytes(31999),
+            "downloads": Request("GET", "/files/large").head()}[kind]
+    for _ in range(1000):
+        connection = connect(gateway, context)
+        connection.sendall(data)
+        if kind == "idle":
+            assert response_on(connection) == (404, "NoSuchKey")
+    assert send(gateway, put("other", 1) + b"1", context) == (200, b"")
+    _, metrics = send(gateway, b"GET /-/metrics HTTP/1.1\r\n\r\n", context)
+    say(re.search(r"\nkho_s3_connections \d+", metrics.decode())[0])
+    time.sleep(8 if kind == "downloads" else 1)  # The first downloads are replaced by others.
+    check_memory(gateway)
+
+
+@pytest.mark.unsanitized
+def test_large_transfer_needs_little_memory(clusters, settings):
+    mib = settings(mib=256).mib
+    cluster = clusters.local(None, "large")
+    cluster.kho("collection", "create", "files", "--objects")
+    cluster.admit("files")
+    gateway = Gateway(cluster)
+    connection, block, sent, received = connect(gateway), os.urandom(MIB - 8), hashlib.sha1(), hashlib.sha1()
+    connection.sendall(put("scan", mib * MIB, "files"))
+    for number in range(mib):
+        data = number.to_bytes(8, "big") + block
+        sent.update(data)
+        connection.sendall(data)
+    assert response_on(connection) == (200, b"")
+    connection.sendall(Request("GET", "/files/scan").head())
+    with http.client.HTTPResponse(connection) as response:
+        response.begin()
+        while data := response.read(MIB):
+            received.update(data)
+    assert received.digest() == sent.digest()
+    check_memory(gateway)
+
+
+def test_flood_of_connections_evicts_itself(gateway):
+    patient = connect(gateway)
+    flood = [connect(gateway, source="127.0.0.2") for _ in range(1400)]
+    wait_for("the oldest connections are replaced", lambda: is_closed(flood[1400 - 1152]))
+    patient.sendall(put("patient", 0))
+    assert response_on(patient) == (200, b"")
+    assert send(gateway, put("new", 0)) == (200, b"")
+    assert not is_closed(flood[-1])
+
+
+def test_trickling_clients_are_cut_off_but_slow_ones_are_served(gateway):
+    silent, headers, body, slow, idle = (connect(gateway) for _ in range(5))
+    idle.sendall(put("idle", 0))
+    assert response_on(idle) == (200, b"")
+    headers.sendall(b"GET / HTTP/1.1\r\nPadding: ")
+    body.sendall(put("trickled", 1000))
+    slow.sendall(put("slow", 25 * 2000))
+    for second in range(25):
+        if second <= 7:
+            assert not is_closed(silent)
+        if not is_closed(headers):
+            assert second <= 14
+            headers.sendall(b"a")
+        if second <= 17:
+            body.sendall(b"a")
+        slow.sendall(bytes(2000))
+        time.sleep(1)
+    assert is_closed(silent)
+    assert response_on(body) == (400, "RequestTimeout")
+    assert response_on(slow) == (200, b"")
+    idle.sendall(Request("GET", "/records/trickled").head())
+    assert response_on(idle) == (404, "NoSuchKey")
+    assert (evictions(gateway, "idle"), evictions(gateway, "slow")) == (2, 1)
+
+
+def test_stalled_uploads_give_up_their_memory(gateway):
+    stalled = [connect(gateway) for _ in range(5)]
+    for connection in stalled:
+        connection.sendall(put("stalled", 16 * MIB))
+    wait_for("the memory is taken", lambda: gateway.metrics()["kho_s3_buffer_bytes"] > 80 * MIB)
+    assert send(gateway, put("small", 1) + b"1") == (200, b"")
+    assert evictions(gateway, "overload") == 0, "a small request needs no room"
+    assert send(gateway, put("urgent", 16 * MIB) + bytes(16 * MIB)) == (200, b"")
+    assert response_on(stalled[0]) == (503, "SlowDown")
+
+
+def test_request_that_finds_no_memory_gets_slow_down(gateway):
+    steady = [connect(gateway) for _ in range(5)]
+    for connection in steady:
+        connection.sendall(put("steady", 16 * MIB))
+    wait_for("the memory is taken", lambda: gateway.metrics()["kho_s3_buffer_bytes"] > 80 * MIB)
+    with concurrent.futures.ThreadPoolExecutor() as pool:
+        refused, rest = pool.submit(send, gateway, put("refused", 16 * MIB) + bytes(16 * MIB)), 16 * MIB
+        while not refused.done():
+            for connection in steady:
+                connection.sendall(bytes(50000))
+            rest -= 50000
+            time.sleep(0.1)
+    assert refused.result() == (503, "SlowDown")
+    for connection in steady:
+        connection.sendall(bytes(rest))
+        assert response_on(connection) == (200, b"")
+
+
+def test_places_for_requests_follow_the_limit_on_open_files(cluster):
+    gateway = Gateway(cluster, "--deadline", "60s", wrapper=("prlimit", "--nofile=100:778"))
+    assert "allows only 138 connections" in gateway.log()
+    stalled = [connect(gateway) for _ in range(10)]
+    for connection in stalled:
+        connection.sendall(put("stalled", 2) + b"1")
+    await_active(gateway, 10)
+    wait_for("a stalled request is replaced", lambda: send(gateway, put("urgent", 0)) == (200, b""), 15)
+    assert response_on(stalled[0]) == (503, "SlowDown")
+
+    say("requests that wait for the cluster keep their places")
+    pids = [cluster.pid(name) for name in cluster.names]
+    try:
+        for pid in pids:
+            os.kill(pid, signal.SIGSTOP)
+        for connection in stalled[1:]:
+            connection.sendall(b"2")
+        stalled[0] = connect(gateway)
+        stalled[0].sendall(put("waiting", 0))
+        await_active(gateway, 10)
+        time.sleep(3)
+        assert send(gateway, put("refused", 0)) == (503, "SlowDown")
+    finally:
+        for pid in pids:
+            os.kill(pid, signal.SIGCONT)
+    assert [response_on(connection) for connection in stalled] == 10 * [(200, b"")]
