@@ -91,6 +91,7 @@ endif()
 # kho-agent, its configuration files, and the files for Prometheus and Grafana.
 add_executable(kho-agent agent/main.c)
 target_link_libraries(kho-agent PRIVATE kho_flags kho_agent)
+install(FILES dist/kho-backup-key.conf DESTINATION lib/systemd/system/kho-agent@backup.service.d)
 foreach(job audit backup mirror monitor receipts repair)
   kho_install_conf(kho-${job}.conf)
 endforeach()

@@ -96,10 +96,11 @@ static void section_print(const struct page *page, enum access_section section)
              "that includes it.",
              "Các yêu cầu này nhắm đến dữ liệu của Ông/Bà, hoặc một nhóm nhỏ bản ghi "
              "có dữ liệu đó."},
-        [SECTION_BULK] = {"These requests covered much or all of the register, as an export or a "
-                          "backup does.",
-                          "Các yêu cầu này đọc phần lớn hoặc toàn bộ cơ sở dữ liệu, chẳng hạn để "
-                          "trích xuất hoặc sao lưu."},
+        [SECTION_BULK] =
+            {"These requests covered much or all of the register, as an export or a "
+             "backup does. One that has read your record may still have been aimed at it.",
+             "Các yêu cầu này đọc phần lớn hoặc toàn bộ cơ sở dữ liệu, chẳng hạn để "
+             "trích xuất hoặc sao lưu. Yêu cầu đã đọc hồ sơ vẫn có thể nhằm riêng vào hồ sơ đó."},
         [SECTION_MAINTENANCE] = {"The system checks its copies, and looks for records whose "
                                  "retention period has ended.",
                                  "Hệ thống kiểm tra các bản sao và rà soát những bản ghi đã hết "

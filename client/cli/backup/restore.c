@@ -9,6 +9,7 @@
 #include "client/cli/output/print.h"
 #include "client/cli/output/progress.h"
 #include "client/ops/backup/restore.h"
+#include "client/ops/cluster/collection.h"
 
 /* Returns false once SIGINT or SIGTERM has arrived. The first call installs the signal handlers,
  * because nothing needs cleaning up before then. Repeating a signal ends the process at once. */
@@ -23,16 +24,33 @@ static bool proceed_cb(void)
     return !signals_stop_requested();
 }
 
-/* Asks for confirmation, unless the restore only adds a collection or replaces one. The trash can
- * undo that, but it cannot undo an erasure. */
+static bool confirm_take_over(const struct args *args, const struct restore_plan *plan)
+{
+    const struct restore_item *item = &plan->items[0];
+    uint64_t records = collection_measure(plan->remote.connection, item->name).records;
+    struct small_text count, date;
+    return confirm(args,
+                   "%s would go back to %s and lose all later writes; its %s record%s (including "
+                   "tombstones) would be moved to the trash and deleted in 7 days",
+                   item->name, clock_time(item->chain.point.started_ms, true, &date),
+                   human_count(records, &count), plural(records));
+}
+
+/* Asks for confirmation, unless the restore only adds a collection. A script gives --yes as a
+ * habit, so erasures that nobody has signed need an option of their own. */
 static bool is_confirmed(const struct args *args, const struct restore_plan *plan,
                          const struct restore_keys *keys)
 {
     size_t overwritten = 0;
     for (size_t i = 0; i < plan->item_count; i++)
-        if (plan->items[i].at_stake > 0 &&
-            !confirm(args, "the restore adopts the backup's erasures of %s", plan->items[i].name))
-            return false;
+        if (plan->items[i].at_stake > 0 && !args_flag(args, "accept-erasures"))
+            return args_fail(args,
+                             "the backup's erasures cover records that %s still has; add "
+                             "--accept-erasures only if receipts explain them",
+                             plan->items[i].name);
+    if (plan->options->take_over && plan->items[0].replaced[0] != '\0' && !args_flag(args, "yes") &&
+        !confirm_take_over(args, plan))
+        return false;
     for (size_t i = 0; i < keys->count; i++)
         overwritten += keys->keys[i].action == KEY_OVERWRITE;
     if (plan->adopts_rules || (plan->options->collection == NULL && plan->policy.change_count > 0))
@@ -165,6 +183,8 @@ static const struct option_spec restore_options[] = {
     {"without-rules", NULL,
      "Restore no grants, limits or auditors. A backup from another CA or security level needs "
      "this."},
+    {"accept-erasures", NULL,
+     "Proceed even if the backup's erasures cover records that the cluster still has."},
     {"plan", NULL, "Show what the restore would do, and change nothing."},
     YES_OPTION,
     BULK_RATE_OPTION,
@@ -178,8 +198,7 @@ const struct command command_restore = {
     .summary = "Restore a cluster, a collection or records from a backup.",
     .details =
         "Without NAME, restores the policy and every collection that the cluster lacks, with their "
-        "holds. Services get access, and records expire, only once all are complete. If the "
-        "command is interrupted, run it again; it keeps the collections that it has finished. It "
+        "holds. Services get access, and records expire, only once all are complete. It "
         "exits with 8 if a collection of the policy could not be restored.\n\n"
         "With NAME, fills a new collection that gets its name only when it is complete. Records "
         "keep their versions and expiry times. With KEYs, writes only those records into the "
@@ -188,7 +207,7 @@ const struct command command_restore = {
         "Whichever point is restored, the newest policy counts, all revocations are kept, and "
         "erased records are left out. A cluster that has had the collection keeps its own policy. "
         "The command shows its plan, and asks before it adopts a policy, overwrites a record, or "
-        "adopts erasures of records that the cluster still has.",
+        "replaces a collection. If it is interrupted, run it again; it continues where it stopped.",
     .examples = "kho restore /srv/backup --key-file backup.keys\n"
                 "kho restore /srv/backup people --point 12 --take-over\n"
                 "kho restore /srv/backup people --point 12 --as people-monday\n"

@@ -71,10 +71,14 @@ static bool confirm_take_over(const struct args *args, struct connection *connec
 static int rename_collection(const struct args *args, struct connection *connection,
                              const char *from, const char *to)
 {
-    const struct rename rename = {from, to, args_flag(args, "take-over"), &terminal_observer};
+    const struct rename rename = {from, to, args_flag(args, "take-over"),
+                                  args_flag(args, "accept-erasures"), &terminal_observer};
     struct ops_error error;
     int rc = rename_check(connection, &rename, &error);
-    bool changes = rc == 0 && strcmp(from, to) != 0;
+    if (rc > 0 &&
+        !confirm(args, "'%s' would become part of the unrelated collection '%s'", from, to))
+        return EXIT_USAGE;
+    bool changes = rc >= 0 && strcmp(from, to) != 0;
     uint32_t replaced = changes ? connection_collection_id(connection, to) : 0;
     if (replaced != 0 && !args_flag(args, "yes") && !confirm_take_over(args, connection, &rename))
         return EXIT_USAGE;
@@ -276,6 +280,8 @@ static const struct option_spec undrop_options[] = {
     {"as", "NEW", "Bring the collection back under this name."},
     {"take-over", NULL,
      "If a collection has the name, move it to the trash. The name keeps its grants and settings."},
+    {"accept-erasures", NULL,
+     "Proceed even if the incoming collection's erasures cover records that the name has."},
     YES_OPTION,
     {NULL, NULL, NULL},
 };

@@ -9,7 +9,7 @@
 #include "client/ops/base/memory.h"
 #include "client/ops/copy/copy.h"
 
-enum { BLOCKS_IN_FLIGHT = 8 };
+enum { BLOCKS_IN_FLIGHT = 8, CHECKPOINT_S = 2 };
 
 struct slot {
     struct point_block block;
@@ -23,6 +23,7 @@ struct filling {
     struct slot slots[BLOCKS_IN_FLIGHT]; /* a ring buffer of the blocks in flight */
     uint64_t blocks;                     /* the number of blocks sent so far */
     struct ledger replaced; /* suppresses the objects that a later point replaces or deletes */
+    double checkpoint_s;    /* when the next checkpoint is due */
     struct ops_progress progress;
 };
 
@@ -54,7 +55,7 @@ static void slot_start(struct filling *filling, struct slot *slot)
     copy_start(&slot->copy);
     filling->blocks++;
     filling->item->records += slot->block.count;
-    filling->progress.records = filling->progress.done = filling->item->records;
+    filling->progress.records = filling->progress.done += slot->block.count;
     filling->progress.bytes += slot->block.raw.len;
     ops_progress(filling->plan->options->observer, &filling->progress);
 }
@@ -83,21 +84,40 @@ static void leave_out_suppressed(struct filling *filling, struct point_block *bl
     block->count = kept;
 }
 
+/* Waits for the blocks in flight, and stores the position in the journal. */
+static int checkpoint(struct filling *filling, struct restore_position position)
+{
+    int rc = 0;
+    for (size_t i = 0; rc == 0 && i < BLOCKS_IN_FLIGHT; i++)
+        rc = slot_finish(filling, &filling->slots[i]);
+    if (rc == 0)
+        rc = restore_journal_write(filling->plan, filling->item, position, filling->error);
+    filling->checkpoint_s = copy_now_s() + CHECKPOINT_S;
+    return rc;
+}
+
 static int copy_point(struct filling *filling, const struct catalog_entry *entry)
 {
+    const struct restore_position copied = filling->item->copied;
     struct catalog_file file;
     int rc = catalog_file_open(&file, entry, filling->error);
     /* The file may have been replaced since the chain was checked. */
     if (rc == 0)
         rc = catalog_check_encrypted(entry, file.reader.point.encrypted, filling->error);
-    while (rc == 0) {
+    for (uint64_t blocks = 1; rc == 0; blocks++) {
         struct slot *slot = &filling->slots[filling->blocks % BLOCKS_IN_FLIGHT];
         rc = slot_finish(filling, slot);
         if (rc != 0 || (rc = catalog_file_next(&file, &slot->block, filling->error)) <= 0)
             break;
+        rc = 0;
+        if (copied.point == entry && blocks <= copied.blocks) {
+            filling->progress.done += slot->block.count;
+            continue;
+        }
         leave_out_suppressed(filling, &slot->block);
         slot_start(filling, slot);
-        rc = 0;
+        if (copy_now_s() >= filling->checkpoint_s)
+            rc = checkpoint(filling, (struct restore_position){entry, blocks});
     }
     catalog_file_close(&file);
     return rc;
@@ -113,14 +133,21 @@ int fill_run(struct restore_plan *plan, struct restore_item *item, struct ops_er
     filling->plan = plan;
     filling->item = item;
     filling->error = error;
+    filling->checkpoint_s = copy_now_s() + CHECKPOINT_S;
     filling->progress =
         (struct ops_progress){.what = chain->point.collection, .total = chain->records};
+    /* The journal must name the end of this chain before the copy gets any of its records. */
+    if (item->copied.point != NULL)
+        rc = checkpoint(filling, item->copied);
     struct point header;
     for (const struct catalog_entry *entry = chain->first + 1;
          rc == 0 && item->settings.objects && entry <= chain->last; entry++)
         rc = catalog_read(entry, replaced_cb, filling, plan->options->observer, &header, error);
     for (const struct catalog_entry *entry = chain->first; rc == 0 && entry <= chain->last; entry++)
-        rc = copy_point(filling, entry);
+        if (item->copied.point != NULL && entry < item->copied.point)
+            filling->progress.done += inventory_point(&plan->inventory, entry)->header.records;
+        else
+            rc = copy_point(filling, entry);
     for (size_t i = 0; i < BLOCKS_IN_FLIGHT; i++) {
         if (rc == 0)
             rc = slot_finish(filling, &filling->slots[i]);

@@ -274,6 +274,16 @@ static int load_points(const struct inventory *inventory, const struct catalog_e
     return 0;
 }
 
+void inventory_name_ledger(const struct inventory *inventory, uint64_t dataset,
+                           struct ledger *ledger)
+{
+    for (size_t i = inventory->catalog.count; ledger->name[0] == '\0' && i-- > 0;) {
+        const struct policy_source *source = &inventory->sources[inventory->points[i].source];
+        if (strcmp(inventory->points[i].header.collection, POLICY_POINTS) == 0)
+            ledger_name_after(ledger, source->bytes, source->len, dataset);
+    }
+}
+
 int inventory_load_ledger(const struct inventory *inventory, uint64_t dataset,
                           struct ledger *ledger, struct ops_error *error)
 {

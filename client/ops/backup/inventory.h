@@ -56,6 +56,9 @@ const struct catalog_entry *inventory_latest(const struct inventory *inventory, 
  */
 int inventory_load_ledger(const struct inventory *inventory, uint64_t dataset,
                           struct ledger *ledger, struct ops_error *error);
+/* Calls ledger_name_after() with the latest policy that has the data set. */
+void inventory_name_ledger(const struct inventory *inventory, uint64_t dataset,
+                           struct ledger *ledger);
 
 static inline const struct inventory_point *inventory_point(const struct inventory *inventory,
                                                             const struct catalog_entry *entry)

@@ -5,13 +5,14 @@
  * them LIVE. A single collection instead gets its name in a take-over, after its holds are LIVE.
  * The ledgers are read again before and after that switch, for the erasures that ran meanwhile.
  *
- * Failure: a bad chain is refused before anything is written. A copy that is not finished is never
- * continued, because it could have records of another point. The next restore discards it. Finished
- * copies of a whole cluster are in the journal, and stay. */
+ * Failure: a bad chain is refused before anything is written. The next restore continues an
+ * unfinished copy if the journal shows that it comes from the same chain, up to the same or an
+ * earlier point. Otherwise it discards the copy. */
 #include "client/ops/backup/restore.h"
 
 #include "client/ops/backup/fill.h"
 #include "client/ops/cluster/reserved.h"
+#include "client/ops/copy/copy.h"
 
 static bool is_whole(const struct restore_plan *plan)
 {
@@ -49,31 +50,48 @@ static bool is_leftover(const struct restore_item *item, const char *name)
            (strcmp(name, item->filled) == 0 || remote_is_staging_name(name, item->name));
 }
 
-/* Discards the unfinished copies of earlier restores, and commits the policy. */
+/* Makes an unfinished copy the item's own, or discards it. The rename comes before the journal is
+ * read, because it stops a restore that is still filling the copy. */
+static int take_leftover(struct restore_plan *plan, struct restore_item *item,
+                         const struct kho_collection_info *leftover, struct ops_error *error)
+{
+    struct kho_collection_info now;
+    const char *name = leftover->name;
+    /* While the admin read the plan, another restore may have finished this collection. */
+    int rc = remote_find(&plan->remote, name, &now);
+    if (rc != 0 || now.id != leftover->id || now.state != KHO_COLLECTION_FILLING)
+        return fail(item, rc != 0 ? rc : KHO_ECHANGED, error);
+    if (item->action != RESTORE_COPY || now.separator != item->settings.separator)
+        return fail(item, remote_drop(&plan->remote, name), error);
+    rc = strcmp(name, item->filled) != 0 ? remote_rename(&plan->remote, name, item->filled, false)
+                                         : 0;
+    if (rc == KHO_ECOLLECTIONEXISTS)
+        return fail(item, remote_drop(&plan->remote, name), error);
+    rc = rc == 0 ? restore_journal_read(plan, item, now.id, error) : fail(item, rc, error);
+    return rc == 0 && item->copied.point == NULL
+               ? fail(item, remote_drop(&plan->remote, item->filled), error)
+               : rc;
+}
+
+/* Takes over the unfinished copies of earlier restores, and commits the policy. */
 static int commit_policy(struct restore_plan *plan, struct ops_error *error)
 {
     const struct kho_policy *current = &plan->policy.current;
     struct connection *connection = plan->remote.connection;
-    bool discarded = false;
+    bool changed = false;
     for (size_t c = 0; c < current->collection_count; c++)
         for (size_t i = 0; i < plan->item_count; i++) {
             const struct kho_collection_info *one = &current->collections[c];
             if (one->state != KHO_COLLECTION_FILLING || !is_leftover(&plan->items[i], one->name))
                 continue;
-            /* While the admin read the plan, another restore may have finished this collection. */
-            struct kho_collection_info now;
-            int rc = remote_find(&plan->remote, one->name, &now);
-            if (rc == 0)
-                rc = now.id == one->id && now.state == KHO_COLLECTION_FILLING
-                         ? remote_drop(&plan->remote, one->name)
-                         : KHO_ECHANGED;
+            int rc = take_leftover(plan, &plan->items[i], one, error);
             if (rc != 0)
-                return fail(&plan->items[i], rc, error);
-            discarded = true;
+                return rc;
+            changed = true;
         }
     remote_refresh(&plan->remote);
-    return discarded ? policy_apply(connection, &plan->wanted, 0, error)
-                     : policy_plan_apply(&plan->policy, connection, error);
+    return changed ? policy_apply(connection, &plan->wanted, 0, error)
+                   : policy_plan_apply(&plan->policy, connection, error);
 }
 
 /* Finds the id and the data set that the item's collection has got, and stores its ledger. The
@@ -93,25 +111,18 @@ static int adopt(struct restore_plan *plan, struct restore_item *item, struct op
 
 /* --- Copying ---------------------------------------------------------------------------------- */
 
-static int journal_write(struct restore_plan *plan, const struct restore_item *item)
-{
-    char value[RESTORE_JOURNAL_VALUE];
-    const struct kho_item entry = reserved_item(item->name, restore_journal_value(item, value));
-    const struct kho_request put = {
-        .operation = KHO_OP_PUT, .collection = RESTORE_JOURNAL, .items = &entry, .count = 1};
-    struct kho_completion written;
-    int rc = remote_call(&plan->remote, put, &written);
-    kho_completions_release(&written, 1);
-    return rc;
-}
-
 static int copy(struct restore_plan *plan, struct restore_item *item, struct ops_error *error)
 {
     if (item->action != RESTORE_COPY)
         return 0;
+    /* An earlier run may have copied records whose erasure it did not know. */
+    if (item->copied.point == NULL)
+        ledger_mark_applied(&item->ledger);
     int rc = fill_run(plan, item, error);
-    ledger_mark_applied(&item->ledger);
-    return rc == 0 && is_whole(plan) ? fail(item, journal_write(plan, item), error) : rc;
+    if (rc != 0 || (!is_whole(plan) && item->copied.point == NULL))
+        return rc;
+    return restore_journal_write(plan, item,
+                                 (struct restore_position){item->chain.last, UINT64_MAX}, error);
 }
 
 /* Erases what has been erased since the copy began, in its own data set or in that of its source.
@@ -143,6 +154,8 @@ static int after_switch(struct restore_plan *plan, struct restore_item *item,
                         struct ops_error *error)
 {
     struct connection *connection = plan->remote.connection;
+    if (!is_whole(plan) && item->copied.point != NULL)
+        (void)remote_report(&plan->remote, HEALTH_PREFIX_RESTORE, item->name, NULL, true);
     int rc = apply_later_erasures(plan, item, item->name, error);
     /* The backup may know erasures that never ran in this cluster, as after a failover. */
     if (rc == 0 && restore_creates(item) && item->ledger.count > 0)
@@ -240,6 +253,10 @@ int restore_run(struct restore_plan *plan, struct ops_error *error)
                  RESTORE_JOURNAL, ops_strerror(rc));
     if (rc != 0 && is_whole(plan))
         ops_detail(error, "run the command again to continue the restore");
+    else if (staged && plan->items[0].copied.point != NULL &&
+             (rc == KHO_ECANCELED || copy_is_transient(rc)))
+        ops_detail(error, "run the command again to continue, or drop the incomplete copy %s",
+                   plan->items[0].filled);
     else if (rc != 0 && staged && remote_drop(&plan->remote, plan->items[0].filled) != 0)
         ops_detail(error, "the incomplete copy %s may remain; the next restore of %s removes it",
                    plan->items[0].filled, plan->items[0].name);

@@ -9,12 +9,14 @@
 #include "client/ops/backup/restore_plan.h"
 
 #include <errno.h>
+#include <inttypes.h>
 
 #include <internal/base/base.h>
 #include <internal/base/lineage.h>
 
 #include "client/ops/base/memory.h"
 #include "client/ops/cluster/reserved.h"
+#include "client/ops/copy/copy.h"
 #include "client/ops/policy/policy.h"
 
 static const struct inventory_head *target_head(const struct restore_plan *plan)
@@ -26,6 +28,72 @@ static const struct kho_collection_info *in_target(const struct restore_plan *pl
                                                    const char *name)
 {
     return policy_collection(&target_head(plan)->policy, name);
+}
+
+/* --- The journal ------------------------------------------------------------------------------ */
+
+#define JOURNAL_FORMAT "collection %" PRIx32 " until %" PRIx64 " point %" PRIu32 " blocks %" PRIu64
+
+/* Gets the item's record, or puts `value` if that is not NULL. */
+static int journal_call(struct restore_plan *plan, const struct restore_item *item,
+                        const char *value, struct kho_completion *ret_completion)
+{
+    bool whole = plan->options->collection == NULL;
+    char key[HEALTH_KEY_SIZE];
+    const struct kho_item record =
+        reserved_item(health_key(whole ? "" : HEALTH_PREFIX_RESTORE, item->name, key), value);
+    const struct kho_request request = {.operation = value != NULL ? KHO_OP_PUT : KHO_OP_GET,
+                                        .collection = whole ? RESTORE_JOURNAL : HEALTH_COLLECTION,
+                                        .items = &record,
+                                        .count = 1};
+    return remote_call(&plan->remote, request, ret_completion);
+}
+
+int restore_journal_read(struct restore_plan *plan, struct restore_item *item, uint32_t id,
+                         struct ops_error *error)
+{
+    struct kho_completion got;
+    int rc = journal_call(plan, item, NULL, &got);
+    char *text =
+        ops_format("%.*s", rc == 0 ? (int)got.records->value_len : 0,
+                   rc == 0 && got.records->value != NULL ? (const char *)got.records->value : "");
+    uint32_t collection, point;
+    uint64_t until;
+    bool valid =
+        sscanf(text, JOURNAL_FORMAT, &collection, &until, &point, &item->copied.blocks) == 4 &&
+        collection == id;
+    item->copied.point = NULL;
+    for (const struct catalog_entry *end = item->chain.first; valid && end <= item->chain.last;
+         end++)
+        if (inventory_point(&plan->inventory, end)->header.id == until &&
+            point <= end - item->chain.first)
+            item->copied.point = item->chain.first + point;
+    free(text);
+    kho_completions_release(&got, 1);
+    if (rc == 0 || rc == KHO_ENOTFOUND || rc == KHO_ENOCOLLECTION)
+        return 0;
+    return ops_fail(error, rc, "cannot read how far the restore has come: %s", ops_strerror(rc));
+}
+
+int restore_journal_write(struct restore_plan *plan, struct restore_item *item,
+                          struct restore_position copied, struct ops_error *error)
+{
+    char *text = ops_format(JOURNAL_FORMAT, item->settings.id, item->chain.point.id,
+                            (uint32_t)(copied.point - item->chain.first), copied.blocks);
+    unsigned failures = 0;
+    int rc;
+    if (plan->options->collection != NULL && item->copied.point == NULL)
+        (void)remote_prepare(&plan->remote, HEALTH_COLLECTION); /* the put reports a failure */
+    item->copied = copied;
+    do {
+        struct kho_completion written;
+        rc = journal_call(plan, item, text, &written);
+        kho_completions_release(&written, 1);
+    } while (rc != 0 && copy_retry(rc, &failures));
+    free(text);
+    return rc == 0 ? 0
+                   : ops_fail(error, rc, "cannot store how far the restore has come: %s",
+                              ops_strerror(rc));
 }
 
 /* --- Items ------------------------------------------------------------------------------------ */
@@ -93,33 +161,6 @@ static void item_want(struct restore_plan *plan, struct restore_item *item, bool
     policy_add_collection(&plan->wanted, &wanted);
 }
 
-const char *restore_journal_value(const struct restore_item *item,
-                                  char ret_value[RESTORE_JOURNAL_VALUE])
-{
-    snprintf(ret_value, RESTORE_JOURNAL_VALUE, "collection %x point %llx", item->settings.id,
-             (unsigned long long)item->chain.point.id);
-    return ret_value;
-}
-
-/* Sets the action to RESTORE_FINISHED if the journal has this chain for this collection. */
-static int item_consult_journal(struct restore_plan *plan, struct restore_item *item,
-                                struct ops_error *error)
-{
-    char value[RESTORE_JOURNAL_VALUE];
-    const struct kho_item key = reserved_item(item->name, restore_journal_value(item, value));
-    const struct kho_request get = {
-        .operation = KHO_OP_GET, .collection = RESTORE_JOURNAL, .items = &key, .count = 1};
-    struct kho_completion got;
-    int rc = remote_call(&plan->remote, get, &got);
-    if (rc == 0 && got.records->value_len == key.value_len &&
-        memcmp(got.records->value, value, key.value_len) == 0)
-        item->action = RESTORE_FINISHED;
-    kho_completions_release(&got, 1);
-    if (rc == 0 || rc == KHO_ENOTFOUND)
-        return 0;
-    return ops_fail(error, rc, "cannot read how far the restore has come: %s", ops_strerror(rc));
-}
-
 /* Plans a collection or a hold of a policy in the backup, under its own name. */
 static int plan_listed(struct restore_plan *plan, const struct inventory_head *head,
                        const struct kho_collection_info *listed, struct ops_error *error)
@@ -145,7 +186,9 @@ static int plan_listed(struct restore_plan *plan, const struct inventory_head *h
         item->action = RESTORE_COPY;
     int rc = item->action == RESTORE_COPY ? item_set_chain(plan, item, last, error) : 0;
     if (rc == 0 && item->action == RESTORE_COPY && existing != NULL && resumes)
-        rc = item_consult_journal(plan, item, error);
+        rc = restore_journal_read(plan, item, existing->id, error);
+    if (last != NULL && item->copied.point == last && item->copied.blocks == UINT64_MAX)
+        item->action = RESTORE_FINISHED;
     if (rc == 0 && restore_creates(item)) {
         item_want(plan, item, plan->inventory.signed_by != NULL);
         policy_copy_grants(&plan->wanted, item->filled, &head->policy, listed->name);
@@ -291,6 +334,12 @@ static int check_name(const struct restore_plan *plan, struct ops_error *error)
                         "only one of %s and its backup holds objects, so nothing was restored; "
                         "restore the whole collection under another name with --as",
                         options->name);
+    /* The admin confirms every take-over, so its warning is enough. */
+    if (strcmp(options->name, options->collection) != 0 && !options->keys_only &&
+        (existing == NULL || options->take_over) &&
+        ledger_check_name(plan->remote.connection, plan->items[0].chain.point.dataset,
+                          options->name, options->observer, error) < 0)
+        return error->status;
     if (options->keys_only)
         return existing != NULL ? 0 : ops_no_collection(error, options->name);
     if (existing != NULL && !options->take_over)
@@ -429,6 +478,9 @@ static int load_ledgers(struct restore_plan *plan, struct restore_item *item,
         if (rc == 0)
             rc = inventory_load_ledger(inventory, datasets[i], &item->ledger, error);
     }
+    if (item->action == RESTORE_DROPPED || item->action == RESTORE_LEDGER ||
+        item->action == RESTORE_MISSING)
+        inventory_name_ledger(inventory, item->settings.dataset, &item->ledger);
     if (item->ledger.refused > 0)
         ops_warn(plan->options->observer,
                  "warning: %zu entries in the ledger of %s are invalid or dated in the future, and "

@@ -39,6 +39,13 @@ enum restore_action {
     RESTORE_TAKEN    /* another collection of the target has its name */
 };
 
+/* A copy has all points before `point`, and the first `blocks` blocks of that. `blocks` is
+ * UINT64_MAX for all of them. `point` is NULL if nothing is known. */
+struct restore_position {
+    const struct catalog_entry *point;
+    uint64_t blocks;
+};
+
 struct restore_item {
     enum restore_action action;
     char name[COLLECTION_NAME_SIZE];
@@ -48,10 +55,11 @@ struct restore_item {
     struct kho_collection_info settings;
     /* Those in the map of the chain's last point, without `name`; zero if that map lacks them. */
     struct kho_collection_info saved;
-    struct point_chain chain; /* `last` is NULL if it has no backup */
-    struct ledger ledger;     /* the union of its ledgers; empty for a hold */
-    uint64_t at_stake;        /* the target's records that adopting `ledger` would suppress */
-    uint64_t records, erased; /* the results: the changes written, and those left out */
+    struct point_chain chain;       /* `last` is NULL if it has no backup */
+    struct restore_position copied; /* what the journal has */
+    struct ledger ledger;           /* the union of its ledgers; empty for a hold */
+    uint64_t at_stake;              /* the target's records that adopting `ledger` would suppress */
+    uint64_t records, erased;       /* the results: the changes written, and those left out */
 };
 
 struct restore_plan {
@@ -77,10 +85,16 @@ static inline bool restore_creates(const struct restore_item *item)
     return item->action < RESTORE_EXISTS;
 }
 
-/* A restore of the whole cluster has the collection RESTORE_JOURNAL until it is finished. There,
- * the name of each collection that is completely copied has the value that this function writes. */
-enum { RESTORE_JOURNAL_VALUE = 48 };
-const char *restore_journal_value(const struct restore_item *item,
-                                  char ret_value[RESTORE_JOURNAL_VALUE]);
+/* The *journal* says how far each copy has come. A restore of the whole cluster keeps it in the
+ * collection RESTORE_JOURNAL, which exists until that restore is finished. Others use kho.health.
+ */
+
+/* Sets item->copied to what the collection `id` has of the item's chain. That is unknown unless the
+ * earlier restore's chain is the start of this one. */
+int restore_journal_read(struct restore_plan *plan, struct restore_item *item, uint32_t id,
+                         struct ops_error *error);
+/* Stores `copied` for the item's collection, and sets item->copied. */
+int restore_journal_write(struct restore_plan *plan, struct restore_item *item,
+                          struct restore_position copied, struct ops_error *error);
 
 #endif

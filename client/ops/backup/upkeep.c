@@ -20,21 +20,43 @@ struct upkeep {
     const struct backup_options *backup;
     struct catalog catalog;
     struct kho_policy policy; /* that of the latest point of the policy, or else empty */
+    struct kho_policy newer;  /* that of the point of the policy that was last examined */
     struct ledger kept;       /* the entries in the points of one ledger that stay */
     bool canceled;
 };
 
 /* --- Removing --------------------------------------------------------------------------------- */
 
-/* Returns true if the latest policy has each revocation of the map that has not expired. */
-static bool revocations_are_kept(const struct upkeep *upkeep, const struct point_buffer *map)
+/* Returns true if the policy has this collection or a successor, even in the trash. */
+static bool policy_knows(const struct kho_policy *policy, const struct kho_collection_info *wanted)
+{
+    for (size_t i = 0; i < policy->collection_count; i++) {
+        const struct kho_collection_info *one = &policy->collections[i];
+        if (one->id == wanted->id || strcmp(one->name, wanted->name) == 0 ||
+            (one->dataset == wanted->dataset && one->kind == KHO_COLLECTION_ORDINARY &&
+             wanted->kind == one->kind))
+            return true;
+    }
+    return false;
+}
+
+/* Returns true if the latest policy has each revocation of the point's map that has not expired.
+ * The last policy with a collection must stay too. Without it, a restore could not tell that this
+ * cluster has dropped the collection, and would take it from an earlier cluster's policy. */
+static bool rules_are_kept(struct upkeep *upkeep, const struct point_reader *reader)
 {
     struct kho_policy policy = {0};
-    bool kept = policy_from_map(map->bytes, map->len, &policy) == 0;
+    bool kept = policy_from_map(reader->map.bytes, reader->map.len, &policy) == 0;
+    for (size_t i = 0; kept && reader->point.collection_id == 0 && i < policy.collection_count; i++)
+        kept = policy.collections[i].kind != KHO_COLLECTION_ORDINARY ||
+               policy.collections[i].state == KHO_COLLECTION_FILLING ||
+               policy_knows(&upkeep->policy, &policy.collections[i]) ||
+               policy_knows(&upkeep->newer, &policy.collections[i]);
     for (size_t i = 0; kept && i < policy.revocation_count; i++)
         kept = policy.revocations[i].until_s < wall_clock_ms() / 1000 ||
                policy_revocation(&upkeep->policy, policy.revocations[i].fingerprint) != NULL;
-    policy_fini(&policy);
+    policy_fini(&upkeep->newer);
+    upkeep->newer = policy;
     return kept;
 }
 
@@ -46,8 +68,8 @@ static bool is_unnecessary(struct upkeep *upkeep, const struct catalog_entry *en
     struct catalog_file file;
     struct ops_error ignored;
     const struct point *point = &file.reader.point;
-    bool unnecessary = catalog_file_open(&file, entry, &ignored) == 0 &&
-                       revocations_are_kept(upkeep, &file.reader.map);
+    bool unnecessary =
+        catalog_file_open(&file, entry, &ignored) == 0 && rules_are_kept(upkeep, &file.reader);
     if (point->collection_id == 0 && memcmp(point->cluster, newer_cluster, 16) != 0)
         unnecessary = false;
     memcpy(newer_cluster, point->cluster, 16);
@@ -57,7 +79,8 @@ static bool is_unnecessary(struct upkeep *upkeep, const struct catalog_entry *en
     return unnecessary;
 }
 
-/* Removes the points from `first` up to the full point `kept`, which has the header `point`. */
+/* Removes the points from `first` up to `kept`. That is a full point with the header `point`, or
+ * the end of a dropped collection's points. */
 static void prune(struct upkeep *upkeep, const struct catalog_entry *first,
                   const struct catalog_entry *kept, struct point *point)
 {
@@ -79,6 +102,45 @@ static void prune(struct upkeep *upkeep, const struct catalog_entry *first,
         chain_stays &= !entry->full;
     }
     ledger_fini(&upkeep->kept);
+    policy_fini(&upkeep->newer);
+}
+
+/* Reads the header and the policy of a point. Returns false if it cannot. */
+static bool read_policy(const struct catalog_entry *entry, struct point *ret_point,
+                        struct kho_policy *ret_policy)
+{
+    struct catalog_file file;
+    struct ops_error ignored;
+    bool read = catalog_file_open(&file, entry, &ignored) == 0 &&
+                policy_from_map(file.reader.map.bytes, file.reader.map.len, ret_policy) == 0;
+    *ret_point = file.reader.point;
+    catalog_file_close(&file);
+    return read;
+}
+
+/* Returns true if the cluster that wrote `last` no longer had its collection `keep_ms` ago, and no
+ * policy has had it since. A cluster that has never had a collection has not dropped it. */
+static bool is_long_gone(const struct upkeep *upkeep, const struct point *last, uint64_t keep_ms)
+{
+    const struct catalog *catalog = &upkeep->catalog;
+    for (size_t i = catalog->count; i-- > 0;) {
+        struct kho_policy policy = {0};
+        struct point point;
+        if (strcmp(catalog->entries[i].collection, POLICY_POINTS) != 0)
+            continue;
+        if (!read_policy(&catalog->entries[i], &point, &policy))
+            return false;
+        bool same = memcmp(point.cluster, last->cluster, sizeof point.cluster) == 0;
+        bool known = policy_knows(
+            &policy, &(struct kho_collection_info){.id = same ? last->collection_id : 0,
+                                                   .name = last->collection,
+                                                   .kind = last->kind,
+                                                   .dataset = last->dataset});
+        policy_fini(&policy);
+        if (known || (same && point.started_ms + keep_ms <= wall_clock_ms()))
+            return !known && point.started_ms > last->started_ms;
+    }
+    return false;
 }
 
 /* --- Verifying -------------------------------------------------------------------------------- */
@@ -123,21 +185,13 @@ static void check_collection(struct upkeep *upkeep, const struct catalog_entry *
             kept_point = point;
         }
     }
-    if (kept != first)
+    if (restorable && keep_ms != 0 && point.collection_id != 0 &&
+        point.kind != KHO_COLLECTION_LEDGER && is_long_gone(upkeep, &point, keep_ms))
+        prune(upkeep, first, first + count, &point);
+    else if (kept != first)
         prune(upkeep, first, kept, &kept_point);
     if (!restorable && upkeep->options->broken != NULL)
         upkeep->options->broken(backup->arg, first->collection);
-}
-
-/* If this fails, the policy stays empty, and the check of its point reports the cause. */
-static void read_latest_policy(struct upkeep *upkeep)
-{
-    const struct catalog_entry *entry = catalog_find(&upkeep->catalog, POLICY_POINTS, 0);
-    struct catalog_file file = {.entry = NULL};
-    struct ops_error ignored;
-    if (entry != NULL && catalog_file_open(&file, entry, &ignored) == 0)
-        (void)policy_from_map(file.reader.map.bytes, file.reader.map.len, &upkeep->policy);
-    catalog_file_close(&file);
 }
 
 int upkeep_run(const struct upkeep_options *options, struct ops_error *error)
@@ -152,7 +206,10 @@ int upkeep_run(const struct upkeep_options *options, struct ops_error *error)
         if (catalog_find(catalog, backup->names[i], 0) == NULL)
             rc = ops_fail(error, KHO_ENOCOLLECTION, "%s holds no backup of %s", backup->dir,
                           backup->names[i]);
-    read_latest_policy(&upkeep);
+    /* If this fails, the policy stays empty, and the check of its point reports the cause. */
+    const struct catalog_entry *latest = catalog_find(catalog, POLICY_POINTS, 0);
+    if (latest != NULL)
+        (void)read_policy(latest, &(struct point){0}, &upkeep.policy);
     for (size_t at = 0, count; rc == 0 && at < catalog->count; at += count) {
         const struct catalog_entry *first = &catalog->entries[at];
         count = (size_t)(catalog_find(catalog, first->collection, 0) - first) + 1;

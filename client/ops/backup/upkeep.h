@@ -12,7 +12,9 @@ struct upkeep_options {
     const struct backup_options *backup;
     /* If this is not 0, a chain is removed once an intact full point that follows it is this old.
      * A point stays if it has a revocation that the latest policy lacks, or a ledger entry that
-     * the remaining points lack. So does the last policy of each cluster. */
+     * the remaining points lack. So does the last policy of each cluster, and the last one that
+     * has a dropped collection. All points of a collection or a hold are removed once it has been
+     * gone from the trash for this long. */
     uint32_t keep_s;
     /* These receive backup->arg, and may be NULL. */
     void (*removed)(void *arg, const char *path);

@@ -7,6 +7,7 @@
  *   job/NAME     the report of a job for the whole cluster; see health/job_record.h
  *   backup/NAME  the same for the backup of the collection NAME; also mirror/NAME
  *   audit/NAME   the same for the collector of the auditor NAME; also archive/NAME
+ *   restore/NAME how far the restore of the collection NAME has come; see backup/restore_plan.h
  *   waived/KEY   the waiver of one of these reports; see health/protection.h
  *
  * node/rpc/access.c says who may write each. A reader must tolerate a missing or malformed one. */
@@ -29,6 +30,7 @@
 #define HEALTH_PREFIX_ARCHIVE "archive/"
 #define HEALTH_PREFIX_WAIVER  "waived/"
 #define HEALTH_PREFIX_BACKUP  "backup/"
+#define HEALTH_PREFIX_RESTORE "restore/"
 #define HEALTH_PREFIX_MIRROR  "mirror/"
 
 enum { HEALTH_KEY_SIZE = 80 };

@@ -7,6 +7,8 @@
 #include <errno.h>
 #include <string.h>
 
+#include <internal/base/lineage.h>
+
 #include "client/ops/cluster/trash.h"
 #include "client/ops/erasure/ledger.h"
 
@@ -46,16 +48,43 @@ int rename_check(struct connection *connection, const struct rename *rename,
         return ops_fail(error, status, "%s: %s", rename->from, ops_strerror(status));
     }
     int rc = check_movable(from, error);
-    if (rc != 0 || holder == NULL || holder == from)
+    if (rc != 0 || holder == from)
         return rc;
-    if (!rename->take_over)
+    if (holder != NULL && !rename->take_over)
         return ops_fail(error, KHO_ECOLLECTIONEXISTS,
                         "a collection named %s already exists; choose another name, or add "
                         "--take-over to move that one to the trash",
                         rename->to);
-    if (holder->objects != from->objects)
+    if (holder != NULL && holder->objects != from->objects)
         return ops_fail(error, -EMEDIUMTYPE, "%s: %s", rename->to, ops_strerror(-EMEDIUMTYPE));
-    return check_movable(holder, error);
+    if (holder != NULL && (rc = check_movable(holder, error)) != 0)
+        return rc;
+    bool is_copy = from->state == KHO_COLLECTION_TRASHED || !lineage_is_root(from->dataset);
+    return is_copy
+               ? ledger_check_name(connection, from->dataset, rename->to, rename->observer, error)
+               : 0;
+}
+
+/* Fails if the ledgers of the first data set would add erasures of records to the second. */
+static int check_erasures(struct ledger *ledger, struct connection *connection,
+                          const uint64_t datasets[2], const struct rename *rename,
+                          struct ops_error *error)
+{
+    uint64_t at_stake = 0;
+    struct small_text count;
+    if (rename->accept_erasures || datasets[1] == 0 || datasets[1] == datasets[0])
+        return 0;
+    int rc = ledger_load(ledger, connection, datasets[0], error);
+    if (rc == 0)
+        rc = ledger_count_at_stake(ledger, connection, datasets[1], &at_stake, error);
+    if (rc != 0 || at_stake == 0)
+        return rc;
+    return ops_fail(error, OPS_EUSAGE,
+                    "'%s' has erasures that '%s' lacks, and they would permanently erase %s "
+                    "record%s of '%s' or its trash; they may come from a backup that somebody has "
+                    "tampered with, so add --accept-erasures only if receipts explain them",
+                    rename->from, rename->to, human_count(at_stake, &count), plural(at_stake),
+                    rename->to);
 }
 
 /* Adds the entries of both data sets to the ledger, and applies it to the collection `name`. */
@@ -115,15 +144,16 @@ int rename_run(struct connection *connection, const struct rename *rename, struc
         return switch_name(connection, rename, error);
     struct kho_cluster_info info;
     if (kho_cluster(connection->client, &info) == 0 && info.collection_count == COLLECTIONS_MAX &&
-        from->state == KHO_COLLECTION_TRASHED &&
-        dataset_find(info.collections, info.collection_count, datasets[0], false) != NULL &&
+        from->state == KHO_COLLECTION_TRASHED && datasets[1] != datasets[0] &&
         ledger_find(connection, datasets[0], 0) != NULL &&
         ledger_find(connection, datasets[1], 0) == NULL)
         return ops_fail(error, KHO_ETOOLARGE,
                         "the copy needs its own ledger of erasures, but the cluster already has "
                         "1,024 collections; first delete one with 'kho trash empty ENTRY'");
     struct ledger ledger = {.count = 0};
-    int rc = apply_ledgers(&ledger, connection, datasets, rename->from, rename->observer, error);
+    int rc = check_erasures(&ledger, connection, datasets, rename, error);
+    if (rc == 0)
+        rc = apply_ledgers(&ledger, connection, datasets, rename->from, rename->observer, error);
     if (rc == 0)
         rc = switch_name(connection, rename, error);
     if (rc == 0)

@@ -9,18 +9,23 @@
 struct rename {
     const char *from; /* the collection's present name, which may be kho.trash.ID */
     const char *to;
-    bool take_over; /* move a collection that is named `to` to the trash */
+    bool take_over;       /* move a collection that is named `to` to the trash */
+    bool accept_erasures; /* see rename_run() */
     const struct ops_observer *observer;
 };
 
 /* Checks whether the rename is possible, and changes nothing. Returns 0, -EALREADY if it appears to
  * be done already, KHO_ENOCOLLECTION, KHO_ECOLLECTIONEXISTS, or OPS_EUSAGE for a collection that
- * is incomplete, a hold or a ledger. */
+ * is incomplete, a hold or a ledger. For a copy, it also returns like ledger_check_name(). */
 int rename_check(struct connection *connection, const struct rename *rename,
                  struct ops_error *error);
-/* Renames the collection as kho_collection_rename() does, after rename_check() has returned 0. If
+/* Renames the collection as kho_collection_rename() does, after rename_check() has allowed it. If
  * the collection comes from the trash or succeeds another, the erased records are first removed
- * from it. Returns 0, or an error of libkho. */
+ * from it. Returns 0, or an error of libkho.
+ *
+ * The collection brings its ledgers along, whose entries may come from a backup. If they cover
+ * records of the name's data set, the call fails with OPS_EUSAGE unless `accept_erasures` is set.
+ */
 int rename_run(struct connection *connection, const struct rename *rename, struct ops_error *error);
 
 #endif

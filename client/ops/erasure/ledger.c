@@ -289,6 +289,25 @@ uint64_t ledger_dataset_of(const struct connection *connection, const char *name
     return 0;
 }
 
+int ledger_check_name(const struct connection *connection, uint64_t dataset, const char *name,
+                      const struct ops_observer *observer, struct ops_error *error)
+{
+    uint64_t named = ledger_dataset_of(connection, name);
+    if (named == 0 || lineage_same_family(named, dataset))
+        return 0;
+    if (connection_collection(connection, name) == NULL)
+        return ops_fail(error, OPS_EUSAGE,
+                        "a copy cannot get the name of the dropped collection '%s', because its "
+                        "original's erasures would no longer reach it; choose another name, or "
+                        "create '%s' and add --take-over",
+                        name, name);
+    ops_warn(observer,
+             "warning: under the name '%s', the records no longer get the erasures of "
+             "the collection that they come from",
+             name);
+    return 1;
+}
+
 /* Adds an entry from a cluster. Its nodes have already bounded the version by their own clocks. */
 static void load_entry(void *ledger, const struct kho_result *record)
 {
@@ -312,8 +331,28 @@ int ledger_load(struct ledger *ledger, struct connection *connection, uint64_t d
     return 0;
 }
 
-/* Finds the name of one of the data set's ledgers, and creates that ledger if there is none. */
-static int ledger_prepare(struct connection *connection, uint64_t dataset,
+void ledger_name_after(struct ledger *ledger, const void *map, size_t len, uint64_t dataset)
+{
+    struct kho_map view;
+    if (kho_map_decode(map, len, &view) != 0)
+        return;
+    for (uint32_t i = 0; i < view.collection_count; i++) {
+        struct kho_map_collection one;
+        kho_map_collection(&view, i, &one);
+        if (one.dataset != dataset || one.state == KHO_COLLECTION_FILLING)
+            continue;
+        /* Once the collection has left the trash, only its ledger has the name. */
+        if (one.kind == KHO_COLLECTION_LEDGER && ledger->name[0] == '\0')
+            memcpy(ledger->name, one.name, sizeof ledger->name);
+        else if (one.kind == KHO_COLLECTION_ORDINARY)
+            ledger_orphan_name(one.id, one.former_name[0] != '\0' ? one.former_name : one.name,
+                               ledger->name);
+    }
+}
+
+/* Finds the name of one of the data set's ledgers, and creates that ledger if there is none. It
+ * prefers the name `wanted`, unless that is empty. */
+static int ledger_prepare(struct connection *connection, uint64_t dataset, const char *wanted,
                           char ret_name[KHO_NAME_MAX + 1])
 {
     const struct kho_collection_info settings = {
@@ -322,6 +361,8 @@ static int ledger_prepare(struct connection *connection, uint64_t dataset,
     struct waited_status waited = {0};
     for (uint64_t tag = dataset; (found = find(connection, dataset, false, 0)) == NULL; tag++) {
         snprintf(ret_name, KHO_NAME_MAX + 1, LEDGER_NAME_FORMAT, (unsigned long long)tag);
+        if (tag == dataset && wanted[0] != '\0')
+            snprintf(ret_name, KHO_NAME_MAX + 1, "%s", wanted);
         int status =
             kho_collection_create_with(connection->client, &settings, 0, waited_status_cb, &waited);
         status = connection_await(connection, status, &waited);
@@ -346,7 +387,7 @@ int ledger_store(const struct ledger *ledger, struct connection *connection, uin
             items_add(&missing, key, sizeof key);
     }
     if (missing.count > 0) {
-        status = ledger_prepare(connection, dataset, name);
+        status = ledger_prepare(connection, dataset, ledger->name, name);
         if (status == 0)
             status = items_write(&missing, connection, name, false);
         if (status != 0)

@@ -9,12 +9,15 @@
 #ifndef KHO_CLIENT_OPS_ERASURE_LEDGER_H
 #define KHO_CLIENT_OPS_ERASURE_LEDGER_H
 
+#include <internal/proto/erasure.h>
+
 #include "client/ops/cluster/connection.h"
 
 /* A zeroed struct is empty. */
 struct ledger {
     size_t count;   /* the number of distinct keys and groups */
     size_t refused; /* records that ledger_add() has ignored; the caller should warn of them */
+    char name[KHO_NAME_MAX + 1]; /* set by ledger_name_after(); otherwise empty */
 
     /* Private state. */
     struct ledger_slot *slots; /* a hash table with `capacity` slots */
@@ -48,10 +51,18 @@ const struct kho_collection_info *ledger_find(const struct connection *connectio
                                               size_t index);
 /* Returns the data set that has the name, or that a collection would continue under it, or 0. */
 uint64_t ledger_dataset_of(const struct connection *connection, const char *name);
+/* Checks whether a copy of the data set's records would stay within reach of its erasures under
+ * this name. Returns 0 if so. Otherwise the name has an unrelated data set, which the copy would
+ * join. If a collection has the name, it then warns and returns 1, and else it fails. */
+int ledger_check_name(const struct connection *connection, uint64_t dataset, const char *name,
+                      const struct ops_observer *observer, struct ops_error *error);
 /* Adds the entries of all ledgers of the data set in the newest map. There may be none. It needs
  * the right `list` on the data set's collection. */
 int ledger_load(struct ledger *ledger, struct connection *connection, uint64_t dataset,
                 struct ops_error *error);
+/* For a data set that has no collection in the cluster. If ledger_store() creates its ledger, that
+ * will pass to the next collection with the name that the data set has in another cluster's map. */
+void ledger_name_after(struct ledger *ledger, const void *map, size_t len, uint64_t dataset);
 /* Writes the entries that the data set's ledgers lack, and creates a ledger if one is needed. It
  * erases nothing. It needs an admin. */
 int ledger_store(const struct ledger *ledger, struct connection *connection, uint64_t dataset,

@@ -70,7 +70,7 @@ static int state_decode(const struct kho_result *record, struct mirror_state *re
     return valid ? 0 : KHO_EMALFORMED;
 }
 
-/* Reads or writes the data set's record "state" or "map". This function sets the key of `item`. */
+/* Reads or writes the data set's record of this name. This function sets the key of `item`. */
 static int call_on_record(const struct mirror_claim *claim, const char *record,
                           enum kho_operation operation, struct kho_item item,
                           struct kho_completion *ret_completion)
@@ -118,23 +118,32 @@ static int state_write(struct mirror_claim *claim, const char *text)
     return rc;
 }
 
-int mirror_map_store(const struct mirror_claim *claim, const void *map, size_t len)
+int mirror_store(const struct mirror_claim *claim, const char *record, const void *bytes,
+                 size_t len)
 {
     struct kho_completion written;
-    int rc = call_on_record(claim, "map", KHO_OP_PUT,
-                            (struct kho_item){.value = map, .value_len = len}, &written);
+    int rc = call_on_record(claim, record, KHO_OP_PUT,
+                            (struct kho_item){.value = bytes, .value_len = len}, &written);
     kho_completions_release(&written, 1);
     return rc;
 }
 
-int mirror_map_load(const struct mirror_claim *claim, struct policy_source *ret_source)
+int mirror_load(const struct mirror_claim *claim, const char *record,
+                struct policy_source *ret_source)
 {
     struct kho_completion read;
-    int rc = call_on_record(claim, "map", KHO_OP_GET, (struct kho_item){0}, &read);
+    int rc = call_on_record(claim, record, KHO_OP_GET, (struct kho_item){0}, &read);
     *ret_source = (struct policy_source){.len = rc == 0 ? read.records[0].value_len : 0};
     ret_source->bytes = ops_copy(rc == 0 ? read.records[0].value : NULL, ret_source->len);
     kho_completions_release(&read, 1);
     return is_absent(rc) ? 0 : rc;
+}
+
+char *mirror_grant_line(const struct kho_collection_info *collection, const struct kho_grant *grant)
+{
+    return ops_format("[%s] %s %s\n",
+                      collection->kind == KHO_COLLECTION_HOLD ? collection->name : "",
+                      grant->service, grant->purpose);
 }
 
 /* --- The holder ------------------------------------------------------------------------------- */

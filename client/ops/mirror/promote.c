@@ -77,7 +77,7 @@ static int choose_policy(struct promotion *promotion, struct kho_policy *ret_pol
     int rc = 0;
     for (size_t i = 0; rc == 0 && i < promotion->copy_count; i++) {
         struct promotion_copy *copy = &promotion->copies[i];
-        rc = mirror_map_load(&copy->claim, &maps[i]);
+        rc = mirror_load(&copy->claim, MIRROR_MAP, &maps[i]);
         if (rc != 0)
             mirror_claim_fail(&copy->claim, rc, error);
     }
@@ -150,6 +150,38 @@ static void want_holds(struct promotion *promotion, const struct kho_policy *tar
         policy_add_collection(&promotion->wanted, copy);
         policy_copy_grants(&promotion->wanted, hold->name, source, hold->name);
     }
+}
+
+/* Narrows or removes the wanted grants on a copy and its holds that the target has withdrawn. */
+static int keep_withdrawals(struct promotion *promotion, const struct kho_policy *target,
+                            const struct promotion_copy *copy, struct ops_error *error)
+{
+    struct kho_policy *wanted = &promotion->wanted;
+    struct policy_source withdrawn;
+    int rc = mirror_load(&copy->claim, MIRROR_WITHDRAWN, &withdrawn);
+    for (size_t i = wanted->grant_count; i-- > 0;) {
+        struct kho_grant *grant = &wanted->grants[i].grant;
+        const struct kho_collection_info *on =
+            policy_collection(wanted, wanted->grants[i].collection);
+        const struct kho_grant *own = policy_grant(target, on->name, grant);
+        char *line = mirror_grant_line(on, grant);
+        bool listed = on->dataset == copy->claim.dataset &&
+                      memmem(withdrawn.bytes, withdrawn.len, line, strlen(line)) != NULL;
+        free(line);
+        if (!listed || (own != NULL && !policy_grant_narrows(grant, own)))
+            continue;
+        ops_warn(promotion->options->observer,
+                 "warning: the source's grant to %s on %s for '%s' is not adopted, because this "
+                 "cluster has withdrawn or narrowed it; use 'kho grant add' if it should apply",
+                 grant->service, on->name, grant->purpose);
+        const struct kho_grant offered = *grant;
+        grant->rights = own != NULL ? own->rights : 0;
+        grant->until_s = own != NULL ? kho_min(own->until_s, offered.until_s) : 0;
+        if (own == NULL || policy_grant_narrows(grant, &offered))
+            wanted->grants[i] = wanted->grants[--wanted->grant_count];
+    }
+    free((void *)withdrawn.bytes);
+    return rc == 0 ? 0 : mirror_claim_fail(&copy->claim, rc, error);
 }
 
 /* Returns true if the service has a grant on a collection of `policy` that is promoted, or with
@@ -233,6 +265,10 @@ int promotion_init(struct promotion *promotion, struct remote *remote,
     if (rc == 0) {
         warn_of_uncopied(promotion, &target, &source);
         want_holds(promotion, &target, &source);
+    }
+    for (size_t i = 0; rc == 0 && i < promotion->copy_count; i++)
+        rc = keep_withdrawals(promotion, &target, &promotion->copies[i], error);
+    if (rc == 0) {
         want_cluster_wide(promotion, &target, &source);
         want_reports(&promotion->wanted, &target, &source);
         uv_update_time(&remote->connection->loop);
@@ -276,8 +312,10 @@ static void clean_up(struct promotion *promotion, struct promotion_copy *copy)
     int rc = remote_report(remote, HEALTH_PREFIX_MIRROR, copy->name, NULL, true);
     if ((rc == 0 || rc == KHO_ENOCOLLECTION) && copy->claim.state.staging_id != 0)
         rc = remote_drop(remote, mirror_staging_name(copy->claim.dataset, staging));
-    if (copy->claim.version.counter != 0)
+    if (copy->claim.version.counter != 0) {
+        (void)mirror_store(&copy->claim, MIRROR_WITHDRAWN, "", 0);
         (void)mirror_claim_release(&copy->claim); /* otherwise the next holder waits briefly */
+    }
     if (rc != 0 && rc != KHO_ENOCOLLECTION)
         ops_warn(promotion->options->observer,
                  "warning: %s is promoted, but its lag or an incomplete copy may remain: %s",

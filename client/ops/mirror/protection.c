@@ -22,7 +22,7 @@ static int load_previous(struct track *track, struct kho_policy *ret_policy, boo
     struct side *source = &mirror->source;
     struct policy_source stored;
     size_t chosen;
-    int rc = mirror_map_load(&track->claim, &stored);
+    int rc = mirror_load(&track->claim, MIRROR_MAP, &stored);
     *ret_trusted =
         policy_choose(source->remote.connection, &stored, 1, &chosen, ret_policy, NULL) == 0;
     if (!*ret_trusted)
@@ -140,10 +140,57 @@ int protection_match_policy(struct track *track)
     policy_fini(&previous);
     if (rc == 0 && changed)
         rc = session_fail(mirror, &mirror->target,
-                          mirror_map_store(&track->claim, source->map, source->map_len));
+                          mirror_store(&track->claim, MIRROR_MAP, source->map, source->map_len));
     if (rc == 0)
         track->policy_serial = source->policy_serial;
     return rc;
+}
+
+/* Returns the grant that corresponds to `grant`, which is on the collection `of`, or NULL. */
+static const struct kho_grant *find_grant(const struct kho_policy *policy,
+                                          const struct kho_collection_info *of,
+                                          const struct kho_grant *grant)
+{
+    const struct kho_collection_info *model = find_model(policy, of);
+    return model != NULL ? policy_grant(policy, model->name, grant) : NULL;
+}
+
+/* The source still has the map from which it was promoted, which is the last policy that both
+ * clusters have shared. Without that map, every grant that the target lacks counts as withdrawn. */
+int protection_note_withdrawals(struct track *track)
+{
+    struct mirror *mirror = track->mirror;
+    const struct kho_policy *source = &mirror->source.policy, *target = &mirror->target.policy;
+    struct mirror_holder at_source = {.target = &mirror->source.remote};
+    struct kho_policy shared = {0};
+    struct policy_source stored;
+    int rc = mirror_load(&(struct mirror_claim){&at_source, .dataset = track->claim.dataset},
+                         MIRROR_MAP, &stored);
+    (void)policy_from_map(stored.bytes, stored.len, &shared);
+    free((void *)stored.bytes);
+    if (rc != 0 && rc != KHO_EDENIED)
+        return session_fail(mirror, &mirror->source, rc);
+    const struct kho_policy *before =
+        policy_current(&shared, track->claim.dataset) != NULL ? &shared : source;
+    char *lines = NULL;
+    size_t len = 0;
+    FILE *out = abort_if_null(open_memstream(&lines, &len));
+    for (size_t i = 0; i < source->grant_count; i++) {
+        const struct kho_grant *grant = &source->grants[i].grant;
+        const struct kho_collection_info *on =
+            policy_collection(source, source->grants[i].collection);
+        if (on->dataset != track->claim.dataset || !collection_in_use(on) ||
+            !is_withdrawn(find_grant(before, on, grant), find_grant(target, on, grant)))
+            continue;
+        char *line = mirror_grant_line(on, grant);
+        fputs(line, out);
+        free(line);
+    }
+    fclose(out);
+    rc = mirror_store(&track->claim, MIRROR_WITHDRAWN, abort_if_null(lines), len);
+    free(lines);
+    policy_fini(&shared);
+    return session_fail(mirror, &mirror->target, rc);
 }
 
 /* --- Holds ------------------------------------------------------------------------------------ */
@@ -252,6 +299,9 @@ int protection_copy_ledgers(struct track *track)
     }
     if (rc != 0 || !track->ledger_unstored)
         return rc;
+    if (policy_current(&mirror->source.policy, track->claim.dataset) == NULL)
+        ledger_name_after(&track->ledger, mirror->source.map, mirror->source.map_len,
+                          track->claim.dataset);
     track->claim.state.erasing = 1;
     rc = session_save(track);
     if (rc == 0)

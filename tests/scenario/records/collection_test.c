@@ -1,6 +1,7 @@
 /* collection_test.c: a deleted collection is permanently gone. This holds for clients that still
  * write to it, on a node that missed the drop, after a restart, and if its name is reused. A
  * dropped or replaced one can come back. */
+#include "client/lib/base/context.h"
 #include "tests/scenario/lib/story.h"
 
 enum { FILLED = 40 };
@@ -314,6 +315,44 @@ static void test_data_sets(void **state)
     story_end(s);
 }
 
+static void set_state(struct story *s, enum kho_collection_state state)
+{
+    const struct kho_collection_info settings = {.name = "records", .state = (uint8_t)state};
+    struct call_result r = {0};
+    assert_int_equal(
+        finish(s, &r, submit_collection_set(&r, s->client, &settings, KHO_SET_STATE, 0)), 0);
+}
+
+static int copy_record(struct sim_client *mirror, const char *key)
+{
+    const struct kho_item item = {
+        .key = key, .key_len = strlen(key), .condition = KHO_IF_NEWER, .version = {1000, 1}};
+    struct call_result r = {0};
+    assert_int_equal(submit_records(&r, mirror, CLIENT_PUT, "records", &item, 1, 30000), 0);
+    assert_true(call_result_wait(&r, mirror, 60 * SIM_S));
+    int status = r.results[0].status;
+    call_result_fini(&r);
+    return status;
+}
+
+/* A mirror writes to its copy after the promotion, first with the outdated map and then with the
+ * new one. */
+static void test_late_copy_is_refused(void **state)
+{
+    (void)state;
+    struct story *s = story_begin(NULL, 10);
+    set_state(s, KHO_COLLECTION_MIRRORED);
+    struct sim_client *mirror = &s->cluster->clients[cluster_client_add(s->cluster)];
+    mirror->client->copy_into_live = false;
+    assert_int_equal(copy_record(mirror, "early"), 0);
+    set_state(s, KHO_COLLECTION_LIVE);
+    assert_true(client_map(mirror->client)->epoch < client_map(s->client->client)->epoch);
+    assert_int_equal(copy_record(mirror, "late"), KHO_ECOLLECTIONGONE);
+    assert_int_equal(copy_record(mirror, "later"), KHO_ECOLLECTIONGONE);
+    expect_records(s, 1);
+    story_end(s);
+}
+
 /* An admin with an outdated map empties the trash after another has brought the collection back. */
 static void test_undrop_wins_over_deletion(void **state)
 {
@@ -343,6 +382,7 @@ int main(void)
         cmocka_unit_test(test_name_taken_over),
         cmocka_unit_test(test_token_after_take_over),
         cmocka_unit_test(test_data_sets),
+        cmocka_unit_test(test_late_copy_is_refused),
         cmocka_unit_test(test_undrop_wins_over_deletion),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);

@@ -114,7 +114,7 @@ def test_existing_collection_and_damaged_chain_are_refused_and_change_nothing(cl
         shutil.copytree(path(DIR), bad)
         damage(os.path.join(bad, name))
         refused(run(KHO, "backup", bad, "--check", "--json", expect=5), code, word)
-        refused(cluster.kho("restore", bad, "people", "--take-over", "--json", expect=5), code, word)
+        refused(cluster.kho("restore", bad, "people", "--take-over", "--yes", "--json", expect=5), code, word)
     refused(cluster.kho("backup", PLAIN, bad, "people", "--json", expect=5), "EDAMAGED", "--full")
     assert cluster.kho("backup", PLAIN, bad, "people", "--full", "--json").json()["points"][0]["full"], \
         "--full starts a new chain"
@@ -150,7 +150,7 @@ def test_backup_starts_a_new_chain_after_a_restore_or_a_refused_cursor(cluster, 
     back_up(cluster, "people", "--full")
 
     say("a restore takes over the name, and the next backup is a full one")
-    replaced = cluster.kho("restore", DIR, "people", "--point", "2", "--take-over", "--json").json()
+    replaced = cluster.kho("restore", DIR, "people", "--point", "2", "--take-over", "--yes", "--json").json()
     replaced = replaced["collections"][0]["replaced"]
     check_equal(records(cluster, "people"), history[1], "people is back at point 2")
     check_equal(records(cluster, replaced), history[2], "the previous collection is kept")

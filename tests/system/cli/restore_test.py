@@ -313,6 +313,52 @@ def test_killed_restore_resumes_and_nothing_expires_or_is_backed_up_meanwhile(ol
     target.back_up()
 
 
+def interrupt(cluster, words, journal, how=signal.SIGKILL):
+    """Signals a slow restore once it has a record in the journal. Returns the process."""
+    restore = Program(KHO, *cluster.words("restore", DIR, *KEY, *words, "--yes", "--max-rate", "1M"))
+    wait_for("a checkpoint", lambda: cluster.kho("get", *journal, expect=None).code == 0, within=60)
+    restore.process.send_signal(how)
+    return restore
+
+
+def add_bulk(cluster, tag):
+    """Writes 7 MB of records that do not compress, and returns their number."""
+    lines = "".join(json.dumps({"id": "k/%d" % number, tag: os.urandom(256).hex()}) + "\n" for number in range(24576))
+    cluster.kho("import", "people", "-", "--format", "jsonl", "--key", "id", "--all", "--yes", stdin=lines.encode())
+    return 24576
+
+
+@pytest.mark.parametrize("words, journal, how", [
+    ((), ("kho.restore", "people"), signal.SIGKILL),
+    (("people", "--as", "copy"), ("kho.health", "restore/copy"), signal.SIGINT)], ids=["cluster", "collection"])
+def test_interrupted_restore_continues_within_a_collection(old, new, words, journal, how):
+    count = add_bulk(old, "first")
+    old.back_up()
+    target, name = new(), words[-1] if words else "people"
+    interrupt(target, words, journal, how).wait(expect=None)
+    blocks_done = int(target.kho("get", *journal).out.split()[-1])
+
+    say("the next run also gets the later point, and the erasures of records that are already copied")
+    erase(old, *("k/%d" % number for number in range(200)))
+    old.kho("put", "people", "later", "value")
+    old.back_up()
+    result, = target.kho("restore", DIR, *KEY, *words, "--yes", "--json").json()["collections"]
+    assert blocks_done > 0 and result["records"] <= count - 256 * blocks_done, "a block has over 256 records"
+    check_equal(records(target, name), records(old, "people"), "the copy is complete")
+    target.kho("get", *journal, expect=None if not words else 1)
+    assert set(collections(target)) == {name}
+
+
+def test_copy_with_records_of_a_later_point_is_not_continued(old):
+    old.back_up()
+    expected = records(old, "people")
+    add_bulk(old, "second")
+    old.back_up()
+    interrupt(old, ("people", "--as", "copy"), ("kho.health", "restore/copy")).wait(expect=-signal.SIGKILL)
+    old.restore("people", "--as", "copy", "--point", "1")
+    check_equal(records(old, "copy"), expected, "the copy has only point 1")
+
+
 def test_new_cluster_and_new_collection_do_not_become_the_latest_backup(old, new):
     old.back_up()
     saved, expected = points(), records(old, "people")
@@ -396,15 +442,15 @@ def test_planted_erasures_need_confirmation(old, new):
 
     def check_refused(*words):
         before = old.kho("cluster", "map", "--json").json()["epoch"]
-        text = old.kho("restore", DIR, *KEY, *words, expect=2).text
-        for part in "2 records in people", "another cluster", "tampered", "--as", "--yes":
+        text = old.kho("restore", DIR, *KEY, *words, "--yes", expect=2).text
+        for part in "2 records in people", "another cluster", "tampered", "--as", "--accept-erasures":
             assert part in text
         assert old.kho("cluster", "map", "--json").json()["epoch"] == before
         assert at_stake(old, *words) == [2], "the entries were not stored"
 
     erase(old, "k/1")
     old.back_up()
-    assert "tampered" not in old.kho("restore", DIR, "people", "--take-over", *KEY).text
+    assert "tampered" not in old.kho("restore", DIR, "people", "--take-over", *KEY, "--yes").text
     old.kho("trash", "empty", "people", "--yes")
     expected = records(old, "people")
 
@@ -424,17 +470,80 @@ def test_planted_erasures_need_confirmation(old, new):
     say("a copy beside the original leaves the original and its ledger alone")
     old.kho("restore", DIR, "people", "--as", "copy", *KEY)
     assert records(old, "copy").keys() == expected.keys() - {"k/2", "k/3"}
+    text = old.kho("collection", "rename", "copy", "people", "--take-over", "--yes", expect=2).text
+    assert "2 records of 'people'" in text and "--accept-erasures" in text
     old.kho("collection", "drop", "people", "--yes")
     check_refused("people")
+    assert "--accept-erasures" in old.kho("collection", "rename", "copy", "people", expect=2).text
     old.kho("collection", "undrop", "people")
     check_equal(records(old, "people"), expected, "nothing was erased")
 
     say("once confirmed, the erasures reach the trash, and the repair daemon is told of the rewrite")
     old.kho("stat", "kho.health", "rewrite", expect=1)
-    result, = old.kho("restore", DIR, "people", "--take-over", *KEY, "--yes", "--json").json()["collections"]
+    result, = old.kho("restore", DIR, "people", "--take-over", *KEY, "--yes", "--accept-erasures",
+                      "--json").json()["collections"]
     assert records(old, result["replaced"]).keys() == expected.keys() - {"k/2", "k/3"}
     old.kho("stat", "kho.health", "rewrite")
     assert at_stake(old, "people", "--take-over") == [0]
+
+
+def test_take_over_states_its_effect_and_asks(old):
+    old.back_up()
+    old.kho("put", "people", "later", "value")
+    text = " ".join(old.kho("restore", DIR, "people", "--take-over", *KEY, expect=2).text.split())
+    for part in "lose all later writes", "its 11 records", "deleted in 7 days", "--yes":
+        assert part in text
+    assert old.reads("people", "later") == 0
+    old.kho("restore", DIR, "people", "--take-over", "--as", "unused", *KEY)
+
+
+def test_copy_does_not_escape_its_originals_erasures_under_an_unrelated_name(old):
+    old.back_up()
+    old.create("drafts")
+    old.kho("collection", "drop", "drafts", "--yes")
+    old.restore("people", "--as", "copy")
+    for words in ("restore", DIR, "people", "--as", "drafts", *KEY), ("collection", "rename", "copy", "drafts"):
+        assert "erasures would no longer reach it" in old.kho(*words, "--yes", expect=2).text
+    old.kho("collection", "drop", "copy", "--yes")
+    assert "erasures would no longer" in old.kho("collection", "undrop", "copy", "--as", "drafts", expect=2).text
+    assert "drafts" not in collections(old)
+
+    say("a take-over of an unrelated collection warns and asks")
+    old.kho("collection", "undrop", "drafts")
+    for words in ("restore", DIR, "people", *KEY), ("collection", "undrop", "copy"):
+        text = old.kho(*words, "--as", "drafts", "--take-over", expect=2).text
+        assert "no longer get the erasures" in text and "--yes" in text
+    old.kho("collection", "undrop", "copy", "--as", "drafts", "--take-over", "--yes")
+
+
+@pytest.mark.parametrize("comes_back", ["restore", "create"])
+def test_collection_that_leaves_the_trash_under_a_new_name_is_the_copy(old, comes_back):
+    erase(old, "k/0")
+    old.back_up()
+    old.kho("collection", "drop", "people", "--yes")
+    old.kho("collection", "undrop", "people", "--as", "old")
+    if comes_back == "restore":
+        old.restore("people")
+    else:
+        old.create("people")
+    erase(old, "k/1")
+    old.kho("erase", "old", "k/2", "--receipt", "receipts")
+    assert set(records(old, "people")) == {"k/%d" % number for number in range(2, 10)}
+    assert set(records(old, "old")) == {"k/%d" % number for number in range(3, 10)}
+
+
+@pytest.mark.parametrize("history", ["backed_up", "never_backed_up", "deleted_before_the_first_backup"])
+def test_restored_ledger_of_a_dropped_collection_checks_an_import_under_its_name(old, new, history):
+    old.create("orders")
+    erase(old, "k/1")
+    if history == "backed_up":
+        old.back_up()
+    old.kho("collection", "drop", "people", "--yes", *["--permanent"] * history.startswith("deleted"))
+    old.kho("backup", DIR, *KEY)
+    target = new()
+    target.restore()
+    target.create("people", count=3)
+    assert set(records(target, "people")) == {"k/0", "k/2"}
 
 
 def test_erasure_reaches_a_restored_copy_and_its_backups(old, new):
@@ -679,6 +788,37 @@ def test_pruning_keeps_what_exists_nowhere_else(old, new):
     assert prune(**later) == {"people.000001.full", "people.000002.incremental", "people.000003.full",
                               "people.000004.full", "kho.000002.full"}
     assert "kho.policy.000001.full" in points(), "the last policy of each cluster stays"
+
+
+def test_pruning_removes_what_has_long_been_dropped_or_released(old, new):
+    def prune(days):
+        run(KHO, "backup", DIR, *KEY, "--prune", "30d", environment=shifted(days * 86400))
+        return {name.split(".")[1 if name.startswith("kho.") else 0] for name in points()}
+
+    for name in "drafts", "notes", "unrestored":
+        old.create(name)
+    old.kho("hold", "add", "case", "people", "k/1")
+    old.kho("erase", "drafts", "k/1", "--receipt", "receipts")
+    old.back_up()
+    target = new()
+    for name in "people", "drafts", "notes":
+        target.restore(name)
+    target.kho("backup", DIR, *KEY)
+    target.kho("hold", "release", "case", "--yes")
+    target.kho("collection", "drop", "drafts", "--yes")
+    target.kho("trash", "empty", "--yes")
+    target.kho("collection", "drop", "notes", "--yes")
+    target.kho("backup", DIR, *KEY)
+    kept = {"policy", "erased", "people", "notes", "unrestored"}
+    assert prune(20) == kept | {"drafts", "hold"}
+    assert prune(40) == kept == prune(40)
+
+    third = new()
+    actions = third.restore()
+    assert {name: action for name, action in actions.items() if action != "ledger"} == {
+        "people": "copy", "notes": "dropped", "unrestored": "copy"}
+    third.create("drafts", count=3)
+    assert set(records(third, "drafts")) == {"k/0", "k/2"} and holds(third) == []
 
 
 def test_job_replaces_a_damaged_chain(old):

@@ -179,6 +179,37 @@ def test_the_runbook_fails_over_and_back(main, spare, certs):
 
 
 @pytest.mark.guard
+@pytest.mark.parametrize("party", ["admin", "service"])
+def test_a_failback_brings_back_no_grant_that_either_site_has_withdrawn(main, spare, certs, party):
+    """Only an admin can read the policy that both sites have shared, and so tell a new grant from a withdrawn one."""
+    def access(cluster):
+        return {name: code_of(cluster, certs[name], "get", "people", "1/name")
+                for name in ("registry", "tax", "customs", "police")}
+
+    main.kho("grant", "rm", "police", "people")
+    mirror_once(main, spare, certs)
+    main.kho("grant", "rm", "tax", "people")
+    main.grant("registry", "people", "read")
+    spare.kho("mirror", "--promote", "--yes")
+    spare.kho("grant", "rm", "customs", "people")
+    spare.grant("police", "people", "read")
+
+    mirror_once(spare, main, {"mirror": os.environ["KHO_CERTS"]} if party == "admin" else certs, "--take-over")
+    text = main.kho("mirror", "--promote", "--yes").text
+    assert sorted(re.findall(r"grant to (\w+) on people", text)) == ["police"] * (party == "service") + ["registry", "tax"]
+    assert access(main) == {"registry": "OK", "tax": "EDENIED", "customs": "EDENIED",
+                            "police": "OK" if party == "admin" else "EDENIED"}
+    assert code_of(main, certs["registry"], "put", "people", "7/name", "new") == "EDENIED"
+    assert code_of(main, certs["registry"], "put", "orders", "7/name", "new") == "OK"
+
+    say("a grant that an admin has given again survives the next failover")
+    mirror_once(main, spare, certs, "--take-over")
+    main.grant("tax", "people", "read")
+    mirror_once(main, spare, certs)
+    spare.kho("mirror", "--promote", "--yes")
+    assert access(spare) == access(main) and access(spare)["tax"] == "OK"
+
+
 def test_the_whole_policy_survives_a_mirror_and_a_promotion(main, spare, certs):
     options = set(re.findall(r"^  --([a-z-]+)", main.kho("help", "collection", "create").text, re.M))
     assert options - {"if-missing", "yes"} == set(SETTINGS), "SETTINGS has a value for each setting"
@@ -280,7 +311,7 @@ def test_the_mirror_follows_a_restore_in_its_source(main, spare, certs):
     erase(main, certs, "2")
     main.kho("put", "people", "3/name", "wrong")
     mirror_once(main, spare, certs)
-    main.kho("restore", "backup", "people", "--take-over")
+    main.kho("restore", "backup", "people", "--take-over", "--yes")
     mirror_once(main, spare, certs)
     assert records(spare, "people") == records(main, "people") and "2/name" not in records(spare, "people")
     spare.kho("mirror", "--promote", "--yes")
@@ -326,6 +357,16 @@ def test_a_hold_is_mirrored_after_its_collection_was_dropped(main, spare, certs)
     main.kho("hold", "release", "case", "--yes")
     mirror_once(main, spare, certs)
     assert holds(spare) == []
+
+
+def test_the_ledger_of_a_collection_that_was_never_mirrored_keeps_its_name(main, spare, certs):
+    erase(main, certs, "1")
+    main.kho("collection", "drop", "people", "--yes")
+    mirror_once(main, spare, certs)
+    spare.kho("mirror", "--promote", "--yes")
+    spare.kho("collection", "create", "people", "--separator", "/")
+    spare.kho("import", "people", "-", "--format", "csv", "--key", "id", stdin=b"id,x\n1/name,a\n2/name,b\n")
+    assert set(records(spare, "people")) == {"2/name"}
 
 
 def test_a_dropped_copy_returns_as_a_copy(main, spare, certs):

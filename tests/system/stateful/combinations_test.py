@@ -128,6 +128,9 @@ REGRESSIONS = {
         "mirror; promote; mirror; promote; undrop people; mirror",
     "only an eraser learns that the trash has no record":
         "erase dpo people 1; erase dpo people 2; drop people",
+    "a failback brings back no grant that either site has withdrawn":
+        "mirror; revoke_grant tax people; grant registry people list; promote; revoke_grant dpo people;"
+        "revoke_grant mirror orders; grant tax orders write; mirror; promote",
     "a wider grant is no withdrawal": "stop main b; grant tax people write",
     "a mirror withdraws a narrowed grant and keeps a widened one":
         "mirror; promote; mirror; grant tax people list; grant registry people list; mirror",

@@ -53,6 +53,7 @@ class Collection:
     grants: dict = field(default_factory=dict)  # the rights of each service
     mirrored: bool = False
     identity: int = 0  # the step that has created this collection
+    withdrawn: set = field(default_factory=set)  # the services whose grants a promotion must not bring back
     source: tuple = None  # for a mirror's copy, the identities of its source's site and collection
 
     def repeat_withdrawals(self, before, now):
@@ -60,6 +61,21 @@ class Collection:
         for service, rights in before.grants.items():
             if implied(rights) - implied(now.grants.get(service, "")):
                 self.grants.pop(service, None)
+
+    def note_withdrawals(self, shared, source):
+        """Finds the source's grants that this site has removed or narrowed since both had `shared`."""
+        self.withdrawn = {service for service in source.grants
+                          if shared and implied(shared.grants.get(service, "")) - implied(self.grants.get(service, ""))}
+
+    def adopt_grants(self, source):
+        own, self.grants = self.grants, dict(source.grants)
+        for service in self.withdrawn & source.grants.keys():
+            kept, offered = implied(own.get(service, "")), implied(source.grants[service])
+            if offered - kept:
+                del self.grants[service]
+            if kept and kept < offered:
+                self.grants[service] = own[service]
+        self.withdrawn = set()
 
 
 @dataclass
@@ -76,6 +92,7 @@ class Site:
     down: str = None  # the node that is stopped
     followed: dict = field(default_factory=dict)  # per name, the source of its latest copy
     offered: "Site" = None  # the source's policy, which waits for the promotion
+    shared: "Site" = None  # the policy from which this site was last promoted
 
     def trashed(self, name):
         return [entry for entry in self.trash if entry.name == name]
@@ -120,7 +137,7 @@ class Site:
         replaced = self.collections.get(incoming.name)
         if replaced:
             incoming.grants, replaced.grants = replaced.grants, {}
-            incoming.settings = dict(replaced.settings)
+            incoming.settings, incoming.withdrawn = dict(replaced.settings), replaced.withdrawn
             self.trash.append(replaced)
         incoming.records = self.without_erased(incoming.name, incoming.records)
         self.collections[incoming.name] = incoming
@@ -346,35 +363,42 @@ class Model:
         spare.ledger |= main.ledger
         for name in [name for name in spare.collections if name not in main.collections or name in self.outdated()]:
             spare.trash.append(spare.collections.pop(name))
+        # Only an admin can read the policy that both sites have shared.
+        shared = {name: main.shared if main.shared and name in main.shared.collections and not main.serves("mirror")
+                  else main for name, own in spare.collections.items() if not own.mirrored}
         for name, original in main.collections.items():
             source = spare.followed[name] = main.identity, original.identity
             if name not in spare.collections or spare.collections[name].source != source:
                 spare.install(Collection(name, {}, mirrored=True, identity=self.now, source=source))
             copy = spare.collections[name]
+            if name in shared:
+                copy.note_withdrawals(shared[name].collections[name], original)
             copy.records, copy.settings = dict(original.records), dict(original.settings)
             if spare.offered and name in spare.offered.collections:
                 copy.repeat_withdrawals(spare.offered.collections[name], original)
         for case, hold in main.holds.items():
             if case not in spare.holds:
-                spare.holds[case] = dataclasses.replace(hold, grants={})
+                spare.holds[case] = dataclasses.replace(hold, grants={}, withdrawn=set())
             elif spare.offered and case in spare.offered.holds:
                 spare.holds[case].repeat_withdrawals(spare.offered.holds[case], hold)
+            if hold.name in shared:
+                spare.holds[case].note_withdrawals(shared[hold.name].holds.get(case), hold)
         for case in main.released.keys() & spare.holds.keys():
             spare.released[case] = spare.holds.pop(case)
         for name in NAMES:
             spare.apply_ledger(name)
-        spare.offered = deepcopy(main)
+        spare.offered = deepcopy(dataclasses.replace(main, shared=None))
         return 0
 
     def promote(self):
         spare, policy = self.spare, self.spare.offered
         for name, copy in spare.collections.items():
             copy.mirrored, copy.source = False, None
-            copy.grants = dict(policy.collections[name].grants)
+            copy.adopt_grants(policy.collections[name])
         for case, hold in policy.holds.items():
-            spare.holds[case].grants = dict(hold.grants)
+            spare.holds[case].adopt_grants(hold)
         spare.revoked |= policy.revoked
-        spare.offered = None
+        spare.offered, spare.shared = None, policy
         self.main, self.spare = spare, self.main
         return self.main.withdrawal()
 

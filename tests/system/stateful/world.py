@@ -319,7 +319,7 @@ class World:
         return self.command(*words, party=party)
 
     def restore(self, name, point, *options):
-        return self.command("restore", "backups", name, *options, *self.key, "--yes",
+        return self.command("restore", "backups", name, *options, *self.key, "--yes", "--accept-erasures",
                             *(() if point == "latest" else ("--point", point)))
 
     def take_over(self, name, point):
@@ -331,7 +331,7 @@ class World:
         return outcome
 
     def restore_cluster(self):
-        return self.command("restore", "backups", *self.key, "--yes")
+        return self.command("restore", "backups", *self.key, "--yes", "--accept-erasures")
 
     def mirror(self):
         self.spare = self.spare or Cluster(self.clusters, self.authority, "second-")

@@ -64,6 +64,8 @@ static void numbers_parsed(void **state)
     assert_int_equal(set("inflight_bytes_max", "8G").inflight_bytes_max, UINT64_C(8) << 30);
     assert_int_equal(set("retained_bytes_max", "1").retained_bytes_max, 1);
     assert_int_equal(set("retained_bytes_max", "3K").retained_bytes_max, 3072);
+    assert_int_equal(set("copy_into_live", "on").copy_into_live, 0);
+    assert_int_equal(set("copy_into_live", "off").copy_into_live, UINT32_MAX);
     assert_int_equal(set("compress_min", "1").compress_min, 1);
     assert_int_equal(set("compress_min", "16M").compress_min, 16 << 20);
     assert_int_equal(set("compress_min", "off").compress_min, UINT32_MAX);
@@ -137,6 +139,7 @@ static void invalid_values_explained(void **state)
         {"inflight_bytes_max", "9223372036854775808", "64M"},
         {"retained_bytes_max", "0", "64M"},
         {"retained_bytes_max", "much", "64M"},
+        {"copy_into_live", "no", "'off'"},
         {"compress_min", "0", "'off'"},
         {"compress_min", "16777217", "16M"},
         {"zone", ZONE_32 "x", "32 characters"},
