@@ -20,6 +20,7 @@
 
 enum {
     TABLE_PAGE_BYTES = 4096,
+    TABLE_PAGES_MAX = (1 << 25) - 1, /* 128 GiB; page_write() relies on it */
     /* While a table is filled, it needs its size three times. It may take this fraction of the free
      * space, so that it does not exhaust a tmpfs, and with it the memory. */
     TABLE_SPACE_DIVISOR = 4,
@@ -29,6 +30,7 @@ enum {
 /* The name of the second table has the version of this format. A file with another version lacks
  * that table, and therefore counts as damaged. */
 static const char SCHEMA[] =
+    "PRAGMA page_size = 4096;"
     "CREATE TABLE keys (key BLOB PRIMARY KEY, length, time, hash) WITHOUT ROWID;"
     "CREATE TABLE cursor_1 (bytes);";
 
@@ -36,6 +38,8 @@ struct key_table {
     char *path; /* NULL if the file has no name */
     int fd;
     sqlite3 *db;
+    sqlite3_io_methods methods; /* those of the file, with page_write() in place of `write` */
+    int (*write)(sqlite3_file *file, const void *bytes, int len, sqlite3_int64 offset);
     sqlite3_stmt *insert, *delete, *scan, *store_cursor;
     uint64_t cursor_ms; /* the time of the stored cursor, or 0 if there is none */
 };
@@ -69,6 +73,38 @@ static int run(struct key_table *table, sqlite3_stmt *statement)
     return error;
 }
 
+/* Clears the unused middle of a page of rows, and writes the page. When SQLite moves rows between
+ * pages, it leaves copies there, which secure_delete misses. In SQLite's file format, such a page
+ * has its type at offset 0, the number of its rows at 3, and the offset of the lowest row at 5. An
+ * array with 2 bytes per row follows the header. Other pages begin with 'S' or a page number. */
+static int page_write(sqlite3_file *file, const void *bytes, int len, sqlite3_int64 offset)
+{
+    enum { INTERIOR = 2, LEAF = 10, INTERIOR_HEADER = 12, LEAF_HEADER = 8 };
+    const struct key_table *table =
+        KHO_CONTAINER_OF((uintptr_t)file->pMethods, struct key_table, methods);
+    uint8_t page[TABLE_PAGE_BYTES];
+    if (len != sizeof page)
+        return SQLITE_CORRUPT;
+    memcpy(page, bytes, sizeof page);
+    size_t from =
+        (page[0] == LEAF ? LEAF_HEADER : INTERIOR_HEADER) + 2 * (page[3] * 256u + page[4]);
+    size_t to = page[5] * 256u + page[6];
+    if ((page[0] == LEAF || page[0] == INTERIOR) && from < to && to <= sizeof page)
+        memset(page + from, 0, to - from);
+    return table->write(file, page, len, offset);
+}
+
+static void page_write_install(struct key_table *table)
+{
+    sqlite3_file *file = NULL;
+    sqlite3_file_control(table->db, "main", SQLITE_FCNTL_FILE_POINTER, &file);
+    KHO_ASSERT(file != NULL && file->pMethods != NULL);
+    table->methods = *file->pMethods;
+    table->write = table->methods.xWrite;
+    table->methods.xWrite = page_write;
+    file->pMethods = &table->methods;
+}
+
 /* --- Opening and closing ---------------------------------------------------------------------- */
 
 void key_table_set_directory(const char *dir)
@@ -85,6 +121,8 @@ static int file_open(struct key_table *table, const char *name)
     if (error == 0)
         error = status_of(
             sqlite3_open_v2(path, &table->db, SQLITE_OPEN_READWRITE | SQLITE_OPEN_NOMUTEX, NULL));
+    if (error == 0)
+        page_write_install(table);
     if (name != NULL) {
         table->path = path;
         return error;
@@ -102,11 +140,12 @@ static int configure(struct key_table *table, const char *schema, bool journal)
     if (fstatvfs(table->fd, &space) != 0)
         return -errno;
     uint64_t bytes = key_table_bytes(table) + space.f_bavail * space.f_frsize / TABLE_SPACE_DIVISOR;
-    char *sql = ops_format("PRAGMA %s.locking_mode = EXCLUSIVE; PRAGMA %s.journal_mode = %s;"
-                           "PRAGMA %s.cache_size = -512; PRAGMA %s.max_page_count = %llu;"
-                           "PRAGMA secure_delete = ON;",
-                           schema, schema, journal ? "TRUNCATE" : "OFF", schema, schema,
-                           (unsigned long long)kho_min(bytes / TABLE_PAGE_BYTES + 1, INT32_MAX));
+    char *sql =
+        ops_format("PRAGMA %s.locking_mode = EXCLUSIVE; PRAGMA %s.journal_mode = %s;"
+                   "PRAGMA %s.cache_size = -512; PRAGMA %s.max_page_count = %llu;"
+                   "PRAGMA secure_delete = ON;",
+                   schema, schema, journal ? "TRUNCATE" : "OFF", schema, schema,
+                   (unsigned long long)kho_min(bytes / TABLE_PAGE_BYTES + 1, TABLE_PAGES_MAX));
     int error = execute(table, sql);
     free(sql);
     return error;
