@@ -12,6 +12,7 @@ struct consumer {
     struct sim_client *client;
     struct kho_feed *feed;
     struct kho_feed_cursor cursor;
+    struct kho_feed_options options;
     bool caught_up;
     size_t page_count, page_bytes; /* of the latest page */
     unsigned changes;
@@ -19,6 +20,8 @@ struct consumer {
         struct version version;
         char value[8]; /* its start; empty if the key is deleted */
         unsigned deliveries;
+        size_t len;
+        struct kho_id hash;
     } keys[KEYS_MAX];
 };
 
@@ -43,6 +46,7 @@ static void resume(struct consumer *c, const char *collection)
     if (c->feed != NULL)
         client_feed_close(c->client->client, c->feed, sim_client_now(c->client));
     assert_int_equal(client_feed_open(c->client->client, collection, &c->cursor, &c->feed), 0);
+    feed_set_options(c->feed, &c->options);
 }
 
 /* The consumer uses the second client, which frees its feed. The caller frees the consumer. */
@@ -84,9 +88,11 @@ static void apply(struct consumer *c, const struct kho_result *result)
     struct copy *copy = &c->keys[number];
     struct version version = {result->version.counter, result->version.writer};
     assert_true(version_compare(version, copy->version) >= 0);
-    assert_int_equal(result->deleted, result->value == NULL);
-    *copy = (struct copy){.version = version, .deliveries = copy->deliveries + 1};
-    if (!result->deleted)
+    assert_int_equal(result->deleted || c->options.headers_only, result->value == NULL);
+    *copy = (struct copy){
+        .version = version, .deliveries = copy->deliveries + 1, .len = result->value_len};
+    memcpy(copy->hash.bytes, result->hash, sizeof result->hash);
+    if (result->value != NULL)
         memcpy(copy->value, result->value, kho_min(result->value_len, sizeof copy->value - 1));
     c->page_bytes += result->value_len;
     c->changes++;
@@ -425,6 +431,107 @@ static void test_unchosen_writes(void **state)
     }
     node_kill(&s->nodes[0]);
     story_expect(s, "k0", c->keys[0].value);
+    end(c);
+}
+
+/* Returns the time that a catch-up takes. */
+static uint64_t catch_up_ms(struct consumer *c)
+{
+    uint64_t begun_ns = c->story->sim.now_ns;
+    assert_int_equal(catch_up(c), 0);
+    return (c->story->sim.now_ns - begun_ns) / SIM_MS;
+}
+
+/* A feed waits for the lag of its fence only if it is new, and a key has just been deleted. */
+static void test_no_needless_wait(void **state)
+{
+    (void)state;
+    struct story *s = begin(30);
+    put_many(s, 0, 10, "one", 3);
+    struct consumer *c = consumer(s);
+    assert_in_range(catch_up_ms(c), 0, 40);
+    story_write(s, s->client, CLIENT_DEL, "k7", NULL, NULL, 0);
+    resume(c, "records");
+    assert_in_range(catch_up_ms(c), 0, 20);
+    expect_all(c, 7, 1, "");
+    struct consumer *late = consumer(s);
+    assert_in_range(catch_up_ms(late), KHO_FEED_LAG_MS, KHO_FEED_LAG_MS + 40);
+    follow_ms(late, 500);
+    assert_int_equal(late->changes, 9);
+    free(late);
+    end(c);
+}
+
+/* --- Options ---------------------------------------------------------------------------------- */
+
+static struct consumer *consumer_with(struct story *s, struct kho_feed_options options)
+{
+    struct consumer *c = consumer(s);
+    c->options = options;
+    resume(c, "records");
+    return c;
+}
+
+static void expect_header(const struct consumer *c, unsigned key, const char *value)
+{
+    assert_int_equal(c->keys[key].len, strlen(value));
+    assert_memory_equal(c->keys[key].hash.bytes, content_hash(value, strlen(value)).bytes, 16);
+}
+
+/* Results have a length and a hash but no value, also if the record had to be rewritten. */
+static void test_headers_only(void **state)
+{
+    (void)state;
+    struct story *s = begin(31);
+    put_many(s, 0, 3, "old", 3);
+    put_many(s, 3, 1, "large", 3 << 20);
+    story_flush(s);
+    assert_int_equal(raw_write(&s->nodes[0], "k0", "lone", counter_ago(s, 0) + 1000, false), 0);
+    node_kill(&s->nodes[2]);
+    story_run_ms(s, 1000);
+    struct consumer *c = consumer_with(s, (struct kho_feed_options){.headers_only = 1});
+    assert_int_equal(catch_up(c), 0);
+    assert_int_equal(counter_named(c, "feed.settled"), 1);
+    expect_header(c, 0, "lone");
+    expect_header(c, 1, "old");
+    assert_int_equal(c->keys[3].len, 3 << 20);
+    story_expect(s, "k0", "lone");
+    story_write(s, s->client, CLIENT_DEL, "k1", NULL, NULL, 0);
+    assert_int_equal(catch_up(c), 0);
+    assert_int_equal(c->keys[1].len, 0);
+    assert_int_equal(c->keys[1].deliveries, 2);
+    end(c);
+}
+
+static uint64_t nodes_reads(struct story *s)
+{
+    return node_stat(&s->nodes[0], STAT_reads) + node_stat(&s->nodes[1], STAT_reads) +
+           node_stat(&s->nodes[2], STAT_reads);
+}
+
+/* No node reads a value above the limit. A value at the limit and every deletion arrive. */
+static void test_long_values_are_skipped(void **state)
+{
+    (void)state;
+    struct story *s = begin(32);
+    put_many(s, 0, 20, "long", 1001);
+    put_many(s, 20, 5, "short", 1000);
+    story_flush(s);
+    story_run_ms(s, 1000);
+    uint64_t reads = nodes_reads(s);
+    struct consumer *c = consumer_with(s, (struct kho_feed_options){.value_len_max = 1000});
+    assert_int_equal(catch_up(c), 0);
+    assert_int_equal(c->changes, 5);
+    assert_int_equal(nodes_reads(s) - reads, 5);
+    expect_all(c, 20, 5, "short");
+    story_write(s, s->client, CLIENT_DEL, "k0", NULL, NULL, 0);
+    put_many(s, 1, 1, "shrunk", 6);
+    put_many(s, 20, 1, "grown", 1001);
+    follow_ms(c, 500);
+    assert_int_equal(c->changes, 7);
+    assert_int_equal(c->keys[0].deliveries, 1);
+    expect_all(c, 1, 1, "shrunk");
+    expect_all(c, 20, 1, "short");
     end(c);
 }
 
@@ -778,6 +885,9 @@ int main(void)
         cmocka_unit_test(test_fence),
         cmocka_unit_test(test_write_in_flight),
         cmocka_unit_test(test_unchosen_writes),
+        cmocka_unit_test(test_no_needless_wait),
+        cmocka_unit_test(test_headers_only),
+        cmocka_unit_test(test_long_values_are_skipped),
         cmocka_unit_test(test_nodes_down),
         cmocka_unit_test(test_slow_link),
         cmocka_unit_test(test_wrong_clock),
