@@ -29,6 +29,13 @@ foreach(program history_load history_back)
 endforeach()
 add_executable(kho-history-check history/history_check.c)
 target_link_libraries(kho-history-check PRIVATE kho_flags system_history kho_sim_lib)
+add_executable(register_check history/register_check.c)
+target_link_libraries(register_check PRIVATE kho_flags kho_sim_lib)
+# The S3 gateway with deliberate bugs. Its own key_tables.c takes the place of the library's.
+add_executable(kho-s3-mutated ${PROJECT_SOURCE_DIR}/client/s3/main.c
+  ${PROJECT_SOURCE_DIR}/client/s3/listing/key_tables.c ../mutation/gateway_bugs.c)
+target_compile_options(kho-s3-mutated PRIVATE "SHELL:-include tests/mutation/gateway_bugs.h")
+target_link_libraries(kho-s3-mutated PRIVATE kho_flags kho_s3)
 # Tests load these into a node with LD_PRELOAD. They are built without sanitizers, whose runtime
 # must be loaded first.
 foreach(name clock_shift shard_hang volatile_disk)

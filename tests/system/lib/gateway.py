@@ -22,12 +22,12 @@ class Gateway:
     service; `certs=cluster.admin` lets it create buckets. The options are those of `kho-s3 serve`,
     and `wrapper` is a command that runs it. The gateway must stop cleanly at the end of the test."""
 
-    def __init__(self, cluster, *options, certs=None, wrapper=(), environment=None):
+    def __init__(self, cluster, *options, certs=None, wrapper=(), environment=None, program=S3):
         self.cluster, self.dir = cluster, tempfile.mkdtemp(prefix="gateway-", dir=path())
         self.key_file, self.log_path = os.path.join(self.dir, "access-keys"), os.path.join(self.dir, "log")
         self.write_keys({ACCESS_KEY: SECRET})
         certs = certs or cluster.service
-        self.command = [*wrapper, S3, "serve", "--cluster", cluster.seeds(), "--access-keys", self.key_file,
+        self.command = [*wrapper, program, "serve", "--cluster", cluster.seeds(), "--access-keys", self.key_file,
                         *(["--certs", certs] if certs else []), *options]
         self.environment = {**os.environ, "RUNTIME_DIRECTORY": self.dir, **(environment or {})}
         self.process, self.port = None, 0
