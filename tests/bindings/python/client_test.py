@@ -320,6 +320,11 @@ class ClientTest(Checks, unittest.TestCase):
             self.client.put(CAS, "expired", "1", expires=1000)
         self.assertEqual(self.client.update(CAS, "expired", lambda value: "2").expires, 1000)
 
+    def test_a_listing_refuses_options_of_the_other_order(self):
+        for options in [{"reverse": True}, {"start": "a"}, {"group": "a", "unordered": True, "end": "b"},
+                        {"group": "a", "cursor": bytes(16)}, {"limit": 0}]:
+            self.assertRaises(ValueError, self.client.list, CAS, **options)
+
     def test_a_large_group_is_erased_in_parts(self):
         client, name = self.client, f"{NOTES}.groups"
         client.create_collection(name, separator="/")

@@ -7,34 +7,26 @@ less often and fills its messages. The client has no Python thread or timer.
 """
 
 import asyncio
+import functools
 import os
 import weakref
 from collections import deque
-from collections.abc import Callable, Generator, Iterable
+from collections.abc import Awaitable, Callable, Coroutine, Generator
 from contextlib import suppress
 from contextvars import Context
-from typing import Any, Generic, Self, TypeVar
+from typing import Any, Concatenate, Generic, ParamSpec, Self, TypeVar, cast
 
 from . import _calls as calls
 from . import _native as native
 from . import _retries as retries
-from ._errors import Error, InDoubtError
+from ._errors import Error
 from ._native import CData, ffi, library
 from ._pages import FeedPager, Pager, RecordPager
 from ._queue import Option, event_logger, open_queue
-from ._types import (
-    OMITTED,
-    Collection,
-    Compression,
-    Data,
-    FeedPage,
-    Item,
-    Omitted,
-    Receipt,
-    Record,
-    Version,
-)
+from ._sync import Client
+from ._types import OMITTED, Data, FeedPage, Omitted, Record
 
+P = ParamSpec("P")
 T = TypeVar("T")
 
 _COMPLETIONS_MAX = 512  # per iteration of the event loop
@@ -206,6 +198,22 @@ class _Dispatcher:
         del self.waiters[tag]
 
 
+def _coroutine(
+    method: Callable[Concatenate[Client, P], T],
+) -> Callable[Concatenate["AsyncClient", P], Coroutine[Any, Any, T]]:
+    """Share a method of Client, with its signature and its documentation.
+
+    The method must only build a call, and return the result of _run() or
+    _run_steps(). In an AsyncClient, those are coroutines.
+    """
+
+    @functools.wraps(method, assigned=("__name__", "__doc__"))
+    async def run(self: Any, /, *args: P.args, **kwargs: P.kwargs) -> T:
+        return await cast("Awaitable[T]", method(self, *args, **kwargs))
+
+    return run
+
+
 class AsyncClient:
     """A client for asyncio. connect_async() creates it.
 
@@ -234,49 +242,25 @@ class AsyncClient:
         self._shut_down()
         await self._dispatcher.closed.wait()
 
-    async def put(
-        self,
-        collection: str,
-        key: Data,
-        value: Data,
-        *,
-        if_version: Version | Omitted = OMITTED,
-        if_absent: bool = False,
-        expires: float | None = None,
-        timeout: float | None = None,
-    ) -> Record:
-        """See Client.put()."""
-        if if_version is OMITTED and not if_absent and expires is None:
-            call = calls.Write(native.OP_PUT, collection, key, value, timeout)
-        else:
-            item = Item(key, value, if_version=if_version, if_absent=if_absent)
-            item.expires = expires
-            call = calls.WriteItem(native.OP_PUT, collection, item, timeout)
-        return await self._run(call)
-
-    async def append(
-        self, collection: str, value: Data, *, timeout: float | None = None
-    ) -> Record:
-        """See Client.append()."""
-        call = calls.Write(native.OP_APPEND, collection, b"", value, timeout)
-        return await self._run(call)
-
-    async def delete(
-        self,
-        collection: str,
-        key: Data,
-        *,
-        if_version: Version | Omitted = OMITTED,
-        if_absent: bool = False,
-        timeout: float | None = None,
-    ) -> Record:
-        """See Client.delete()."""
-        if if_version is OMITTED and not if_absent:
-            call = calls.Write(native.OP_DEL, collection, key, b"", timeout)
-        else:
-            item = Item(key, if_version=if_version, if_absent=if_absent)
-            call = calls.WriteItem(native.OP_DEL, collection, item, timeout)
-        return await self._run(call)
+    put = _coroutine(Client.put)
+    append = _coroutine(Client.append)
+    delete = _coroutine(Client.delete)
+    get = _coroutine(Client.get)
+    get_record = _coroutine(Client.get_record)
+    stat = _coroutine(Client.stat)
+    put_batch = _coroutine(Client.put_batch)
+    append_batch = _coroutine(Client.append_batch)
+    delete_batch = _coroutine(Client.delete_batch)
+    get_batch = _coroutine(Client.get_batch)
+    stat_batch = _coroutine(Client.stat_batch)
+    resolve = _coroutine(Client.resolve)
+    erase = _coroutine(Client.erase)
+    erase_groups = _coroutine(Client.erase_groups)
+    advance_receipt = _coroutine(Client.advance_receipt)
+    flush = _coroutine(Client.flush)
+    create_collection = _coroutine(Client.create_collection)
+    collections = _coroutine(Client.collections)
+    counters = _coroutine(Client.counters)
 
     async def update(
         self,
@@ -295,176 +279,6 @@ class AsyncClient:
             return await self._run_steps(
                 retries.update(collection, key, function, deadline.remaining())
             )
-
-    async def get(
-        self, collection: str, key: Data, *, timeout: float | None = None
-    ) -> bytes | None:
-        """See Client.get()."""
-        call = calls.ReadValue(native.OP_GET, collection, key, b"", timeout)
-        return await self._run(call)
-
-    async def get_record(
-        self, collection: str, key: Data, *, timeout: float | None = None
-    ) -> Record | None:
-        """See Client.get_record()."""
-        call = calls.Read(native.OP_GET, collection, key, b"", timeout)
-        return await self._run(call)
-
-    async def stat(
-        self, collection: str, key: Data, *, timeout: float | None = None
-    ) -> Record | None:
-        """See Client.stat()."""
-        call = calls.Read(native.OP_STAT, collection, key, b"", timeout)
-        return await self._run(call)
-
-    async def put_batch(
-        self,
-        collection: str,
-        records: calls.Pairs,
-        *,
-        timeout: float | None = None,
-    ) -> list[Record]:
-        """See Client.put_batch()."""
-        rows = calls.pair_rows(records)
-        call = calls.WriteBatch(native.OP_PUT, collection, rows, timeout)
-        return await self._run(call)
-
-    async def append_batch(
-        self,
-        collection: str,
-        values: Iterable[Data],
-        *,
-        timeout: float | None = None,
-    ) -> list[Record]:
-        """See Client.append_batch()."""
-        rows = calls.value_rows(values)
-        call = calls.WriteBatch(native.OP_APPEND, collection, rows, timeout)
-        return await self._run(call)
-
-    async def delete_batch(
-        self,
-        collection: str,
-        keys: Iterable[Data | Item],
-        *,
-        timeout: float | None = None,
-    ) -> list[Record]:
-        """See Client.delete_batch()."""
-        rows = calls.key_rows(keys)
-        call = calls.WriteBatch(native.OP_DEL, collection, rows, timeout)
-        return await self._run(call)
-
-    async def get_batch(
-        self,
-        collection: str,
-        keys: Iterable[Data],
-        *,
-        timeout: float | None = None,
-    ) -> list[Record | None]:
-        """See Client.get_batch()."""
-        rows = calls.key_rows(keys)
-        call = calls.ReadBatch(native.OP_GET, collection, rows, timeout)
-        return await self._run(call)
-
-    async def stat_batch(
-        self,
-        collection: str,
-        keys: Iterable[Data],
-        *,
-        timeout: float | None = None,
-    ) -> list[Record | None]:
-        """See Client.stat_batch()."""
-        rows = calls.key_rows(keys)
-        call = calls.ReadBatch(native.OP_STAT, collection, rows, timeout)
-        return await self._run(call)
-
-    async def resolve(
-        self, write: InDoubtError, *, timeout: float = 10.0
-    ) -> Record:
-        """See Client.resolve()."""
-        return await self._run_steps(retries.resolve(write, timeout))
-
-    async def erase(
-        self,
-        collection: str,
-        keys: Iterable[Data],
-        *,
-        part: int = 0,
-        parts: int = 1,
-        timeout: float | None = None,
-    ) -> Receipt:
-        """See Client.erase()."""
-        call = calls.Erase(native.OP_ERASE, collection, keys, part, parts, timeout)
-        return await self._run(call)
-
-    async def erase_groups(
-        self,
-        collection: str,
-        groups: Iterable[Data],
-        *,
-        part: int = 0,
-        parts: int = 1,
-        timeout: float | None = None,
-    ) -> Receipt:
-        """See Client.erase_groups()."""
-        operation = native.OP_ERASE_GROUPS
-        call = calls.Erase(operation, collection, groups, part, parts, timeout)
-        return await self._run(call)
-
-    async def advance_receipt(
-        self, data: bytes, *, timeout: float | None = None
-    ) -> Receipt:
-        """See Client.advance_receipt()."""
-        return await self._run(calls.AdvanceReceipt(data, timeout))
-
-    async def flush(self, *, timeout: float | None = None) -> None:
-        """See Client.flush()."""
-        await self._run(calls.Command(native.OP_FLUSH, timeout))
-
-    async def create_collection(
-        self,
-        name: str,
-        *,
-        separator: Data | None = None,
-        replicas: int | None = None,
-        expiry: bool = False,
-        retention: float | None = None,
-        keep_deletes: float | None = None,
-        quota_bytes: int | None = None,
-        audit: bool = True,
-        compression: Compression = "lz4",
-        exist_ok: bool = False,
-        timeout: float | None = None,
-    ) -> None:
-        """See Client.create_collection()."""
-        await self._run(
-            calls.CreateCollection(
-                name,
-                separator,
-                replicas,
-                expiry,
-                retention,
-                keep_deletes,
-                quota_bytes,
-                audit,
-                compression,
-                exist_ok,
-                timeout,
-            )
-        )
-
-    async def collections(
-        self, *, timeout: float | None = None
-    ) -> list[Collection]:
-        """See Client.collections()."""
-        call = calls.ListCollections(native.OP_COLLECTIONS, timeout)
-        return await self._run(call)
-
-    async def counters(
-        self, *, timeout: float | None = None
-    ) -> dict[str, int]:
-        """See Client.counters()."""
-        call = calls.ReadCounters(native.OP_COUNTERS, timeout)
-        return await self._run(call)
 
     def scan(
         self,
@@ -497,8 +311,6 @@ class AsyncClient:
         )
         return AsyncFeed(self, pager)
 
-    # This method hides the built-in name `list`, so it must follow all methods
-    # that use the built-in in their annotations.
     def list(
         self,
         collection: str,

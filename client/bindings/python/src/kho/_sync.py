@@ -3,6 +3,7 @@
 Each thread waits for its own completion inside libkho, without the GIL. It
 waits 50 ms at a time, because Python runs signal handlers only between waits.
 The client has no Python thread, so the calls also log the queue's events.
+AsyncClient shares the methods that only build a call and run it.
 """
 
 import errno
@@ -333,7 +334,8 @@ class Client:
             Error: Records may have been deleted without a receipt, so repeat
                 the call. After EHELD, `detail` names the legal hold's case.
         """
-        call = calls.Erase(native.OP_ERASE, collection, keys, part, parts, timeout)
+        operation = native.OP_ERASE
+        call = calls.Erase(operation, collection, keys, part, parts, timeout)
         return self._run(call)
 
     def erase_groups(
@@ -367,7 +369,7 @@ class Client:
         After EUNAVAILABLE, the acknowledged writes are still durable on a
         quorum, and repair copies them to the other replicas later.
         """
-        self._run(calls.Command(native.OP_FLUSH, timeout))
+        return self._run(calls.Command(native.OP_FLUSH, timeout))
 
     def create_collection(
         self,
@@ -404,7 +406,7 @@ class Client:
             exist_ok: Accept an existing collection, whatever its settings,
                 instead of failing with ECOLLECTIONEXISTS.
         """
-        self._run(
+        return self._run(
             calls.CreateCollection(
                 name,
                 separator,
