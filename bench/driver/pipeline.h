@@ -16,6 +16,10 @@
 
 enum { PIPELINE_SKIPPED = 1 };
 
+typedef int (*records_call)(struct kho *client, const char *collection,
+                            const struct kho_item *items, size_t count, uint32_t deadline_ms,
+                            kho_records_cb cb, void *arg, kho_call_id *ret_call);
+
 /* A slot for one call in flight. The owner embeds it in its own state for the call. */
 struct pipeline_call {
     struct pipeline *pipeline;

@@ -148,32 +148,16 @@ static int call_submit(struct pipeline_call *slot)
     struct call *call = KHO_CONTAINER_OF(slot, struct call, slot);
     struct load *load = call->slot.pipeline->owner;
     struct work *work = &call->work;
-    const struct kho_item *items = load->items;
     const char *collection = load->workload->options->collection;
     call->sent_bytes = workload_build_items(load->workload, work, load->items, load->bytes);
-    switch (work->op) {
-    case OP_SCAN:
+    if (work->op == OP_SCAN)
         return kho_list(load->pipeline.client, collection, &work->from, work->count,
                         KHO_LIST_WITH_VALUES, DEADLINE_MS, on_page, call, NULL);
-    case OP_APPEND:
-        return kho_append(load->pipeline.client, collection, items, work->count, DEADLINE_MS,
-                          on_records, call, NULL);
-    case OP_UPDATE:
-    case OP_INSERT:
-        return kho_put(load->pipeline.client, collection, items, work->count, DEADLINE_MS,
-                       on_records, call, NULL);
-    case OP_MODIFY:
-        if (work->writing)
-            return kho_put(load->pipeline.client, collection, items, work->count, DEADLINE_MS,
-                           on_records, call, NULL);
-        break;
-    case OP_READ:
-    case OP_READBACK:
-    case OPS:
-        break;
-    }
-    return kho_get(load->pipeline.client, collection, items, work->count, DEADLINE_MS, on_records,
-                   call, NULL);
+    bool puts =
+        work->op == OP_UPDATE || work->op == OP_INSERT || (work->op == OP_MODIFY && work->writing);
+    records_call submit = work->op == OP_APPEND ? kho_append : puts ? kho_put : kho_get;
+    return submit(load->pipeline.client, collection, load->items, work->count, DEADLINE_MS,
+                  on_records, call, NULL);
 }
 
 static bool call_prepare(struct pipeline_call *slot)

@@ -168,34 +168,23 @@ static void measure_steady(struct churn *c, enum phase phase)
     idle_for(c, c->options->seconds);
 }
 
-static bool drain(struct churn *c)
+/* Drains a node in the phase DRAIN, or kills and replaces one in the phase REPLACE. The names of
+ * the reported rows start with `name`. */
+static bool measure_change(struct churn *c, enum phase phase, const char *name)
 {
     struct rebalance rebalance = {.max_rate = c->options->max_rate};
+    const struct kho_node_change drain = {.verb = KHO_NODE_DRAIN,
+                                          .name = c->driver.local.layout.nodes[4].name};
     double began = seconds_now();
-    warnx("draining a node");
-    churn_load_set_phase(&c->load, DRAIN);
-    const struct kho_node_change request = {.verb = KHO_NODE_DRAIN,
-                                            .name = c->driver.local.layout.nodes[4].name};
-    if (!change(c, request, &rebalance))
+    warnx(phase == DRAIN ? "draining a node" : "killing and replacing a node");
+    churn_load_set_phase(&c->load, phase);
+    if (phase == REPLACE)
+        c->driver.failures += local_cluster_kill(&c->driver.local, 3) != 0;
+    if (!(phase == DRAIN ? change(c, drain, &rebalance) : replace_node(c, 3, 0, &rebalance)))
         return false;
     churn_load_set_phase(&c->load, IDLE);
-    report_row(&c->driver.report, "drain.seconds", seconds_now() - began, "s");
-    report_row(&c->driver.report, "drain.bytes", (double)rebalance.copied_bytes, "bytes");
-    return true;
-}
-
-static bool replace(struct churn *c)
-{
-    struct rebalance rebalance = {.max_rate = c->options->max_rate};
-    double began = seconds_now();
-    warnx("killing and replacing a node");
-    churn_load_set_phase(&c->load, REPLACE);
-    c->driver.failures += local_cluster_kill(&c->driver.local, 3) != 0;
-    if (!replace_node(c, 3, 0, &rebalance))
-        return false;
-    churn_load_set_phase(&c->load, IDLE);
-    report_row(&c->driver.report, "replace.seconds", seconds_now() - began, "s");
-    report_row(&c->driver.report, "replace.bytes", (double)rebalance.copied_bytes, "bytes");
+    report_subrow(&c->driver.report, name, "seconds", seconds_now() - began, "s");
+    report_subrow(&c->driver.report, name, "bytes", (double)rebalance.copied_bytes, "bytes");
     return true;
 }
 
@@ -392,10 +381,10 @@ static double put_rate(const struct churn *c)
 static bool run_changes(struct churn *c)
 {
     measure_steady(c, STEADY_1);
-    if (!drain(c))
+    if (!measure_change(c, DRAIN, "drain"))
         return false;
     measure_steady(c, STEADY_2);
-    if (!replace(c))
+    if (!measure_change(c, REPLACE, "replace"))
         return false;
     measure_steady(c, STEADY_3);
     return outage(c);

@@ -7,7 +7,6 @@
 
 #include <internal/base/base.h>
 
-#include "bench/driver/pipeline.h"
 #include "bench/scenarios/phase.h"
 #include "bench/util/message.h"
 #include "bench/util/rng.h"

@@ -15,7 +15,6 @@
 
 #include "bench/data/value.h"
 #include "bench/driver/driver.h"
-#include "bench/driver/pipeline.h"
 #include "bench/scenarios/phase.h"
 #include "bench/util/interrupt.h"
 

@@ -89,13 +89,10 @@ static void generate_move(void *owner, uint64_t i, struct kho_item *item, char *
 static void generate_eid(void *owner, uint64_t i, struct kho_item *item, char **at)
 {
     struct hanoi *h = hanoi_of(owner);
-    char *key = *at, *value = key + CITIZEN_NUMBER;
-    citizen_number(&h->population.census, i, key);
-    item->key = key;
-    item->key_len = CITIZEN_NUMBER;
-    item->value = value;
-    item->value_len = eid_record(&h->population.census, i, value);
-    *at = value + item->value_len;
+    population_generate_key(owner, i, item, at);
+    item->value = *at;
+    item->value_len = eid_record(&h->population.census, i, *at);
+    *at += item->value_len;
 }
 
 static void generate_activation(void *owner, uint64_t i, struct kho_item *item, char **at)
@@ -161,45 +158,20 @@ static bool check_activation(void *owner, uint64_t i, const struct kho_result *r
 static void phases_run(struct hanoi *h)
 {
     const struct census *c = &h->population.census;
-    const struct phase_plan plans[PHASES] = {{.name = "load.population",
-                                              .collection = POPULATION,
-                                              .call = kho_put,
-                                              .total = c->citizens,
-                                              .generate = population_generate_citizen},
-                                             {.name = "load.eid",
-                                              .collection = EID,
-                                              .call = kho_put,
-                                              .total = c->eids,
-                                              .generate = generate_eid},
-                                             {.name = "load.activation",
-                                              .collection = ACTIVATION,
-                                              .call = kho_append,
-                                              .total = h->event_count,
-                                              .generate = generate_activation,
-                                              .check = check_appended},
-                                             {.name = "update.population",
-                                              .collection = POPULATION,
-                                              .call = kho_put,
-                                              .total = c->updates,
-                                              .generate = generate_move},
-                                             {.name = "readback.population",
-                                              .collection = POPULATION,
-                                              .call = kho_get,
-                                              .total = c->citizens,
-                                              .generate = population_generate_key,
-                                              .check = check_citizen},
-                                             {.name = "readback.eid",
-                                              .collection = EID,
-                                              .call = kho_get,
-                                              .total = c->eids,
-                                              .generate = population_generate_key,
-                                              .check = check_eid},
-                                             {.name = "readback.activation",
-                                              .collection = ACTIVATION,
-                                              .call = kho_get,
-                                              .total = h->event_count,
-                                              .generate = generate_key_activation,
-                                              .check = check_activation}};
+    const uint64_t events = h->event_count;
+    const struct phase_plan plans[PHASES] = {
+        {"load.population", POPULATION, kho_put, c->citizens, population_generate_citizen,
+         .check = NULL},
+        {"load.eid", EID, kho_put, c->eids, generate_eid, .check = NULL},
+        {"load.activation", ACTIVATION, kho_append, events, generate_activation,
+         .check = check_appended},
+        {"update.population", POPULATION, kho_put, c->updates, generate_move, .check = NULL},
+        {"readback.population", POPULATION, kho_get, c->citizens, population_generate_key,
+         .check = check_citizen},
+        {"readback.eid", EID, kho_get, c->eids, population_generate_key, .check = check_eid},
+        {"readback.activation", ACTIVATION, kho_get, events, generate_key_activation,
+         .check = check_activation},
+    };
     for (size_t i = 0; i < PHASES && !interrupt_requested(); i++) {
         if (i == LOAD_PHASES + 1 && h->population.driver.failures > 0)
             warnx("a step has failed; reading the records back anyway");

@@ -10,7 +10,6 @@
 
 #include <internal/base/base.h>
 
-#include "bench/driver/pipeline.h"
 #include "bench/util/interrupt.h"
 #include "bench/util/report.h"
 

@@ -3,17 +3,9 @@
 #ifndef KHO_BENCH_SCENARIOS_PHASE_H
 #define KHO_BENCH_SCENARIOS_PHASE_H
 
-#include <stdbool.h>
-
-#include <kho/kho.h>
-#include <uv.h>
-
 #include "bench/data/value.h"
+#include "bench/driver/pipeline.h"
 #include "bench/util/histogram.h"
-
-typedef int (*records_call)(struct kho *client, const char *collection,
-                            const struct kho_item *items, size_t count, uint32_t deadline_ms,
-                            kho_records_cb cb, void *arg, kho_call_id *ret_call);
 
 struct phase_plan {
     const char *name, *collection;

@@ -8,11 +8,13 @@
 #include <limits.h>
 #include <math.h>
 #include <stdarg.h>
-#include <stdio.h>
+#include <stdlib.h>
 #include <string.h>
 #include <sys/stat.h>
 #include <sys/utsname.h>
 #include <unistd.h>
+
+#include <internal/base/units.h>
 
 #include "bench/util/message.h"
 
@@ -36,23 +38,18 @@ static json_t *line_after(const char *path, const char *prefix)
     return found;
 }
 
-static void machine_set(json_t *machine, const char *key, json_t *value)
-{
-    if (value != NULL)
-        json_object_set_new(machine, key, value);
-}
-
+/* jansson adds no member for a NULL value. */
 static json_t *machine_describe(void)
 {
     struct utsname name;
     json_t *machine = json_object();
     long pages = sysconf(_SC_PHYS_PAGES), page = sysconf(_SC_PAGESIZE);
-    machine_set(machine, "cpu", line_after("/proc/cpuinfo", "model name"));
-    machine_set(machine, "cores", json_integer(sysconf(_SC_NPROCESSORS_ONLN)));
-    machine_set(machine, "memory_bytes", json_integer((json_int_t)pages * page));
-    machine_set(machine, "system", line_after("/etc/os-release", "PRETTY_NAME"));
+    json_object_set_new(machine, "cpu", line_after("/proc/cpuinfo", "model name"));
+    json_object_set_new(machine, "cores", json_integer(sysconf(_SC_NPROCESSORS_ONLN)));
+    json_object_set_new(machine, "memory_bytes", json_integer((json_int_t)pages * page));
+    json_object_set_new(machine, "system", line_after("/etc/os-release", "PRETTY_NAME"));
     if (uname(&name) == 0)
-        machine_set(machine, "kernel", json_string(name.release));
+        json_object_set_new(machine, "kernel", json_string(name.release));
     return machine;
 }
 
@@ -229,14 +226,8 @@ double member_number(const json_t *object, const char *name)
 
 char *format_thousands(char *to, double value)
 {
-    char digits[24];
-    int len = snprintf(digits, sizeof digits, "%lld", llround(value));
-    char *at = to;
-    for (int i = 0; i < len; i++) {
-        if (i > 0 && (len - i) % 3 == 0 && digits[i - 1] != '-')
-            *at++ = ',';
-        *at++ = digits[i];
-    }
-    *at = '\0';
+    long long whole = llround(value);
+    to[0] = '-';
+    units_format_count((uint64_t)llabs(whole), to + (whole < 0));
     return to;
 }
