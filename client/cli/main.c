@@ -202,10 +202,8 @@ static int run_help(int argc, char **argv, int at)
     const struct command *command = find_command(argc, argv, &at);
     at += command == NULL;
     bool has_next_word = at < argc && argv[at][0] != '-';
-    if (has_next_word && command != NULL) {
-        report_message("'%s' has no subcommand '%s'", command->words, argv[at]);
-        return EXIT_USAGE;
-    }
+    if (has_next_word && command != NULL)
+        return report_error(OPS_EUSAGE, "'%s' has no subcommand '%s'", command->words, argv[at]);
     if (command != NULL) {
         print_command(command);
         return EXIT_OK;

@@ -62,8 +62,6 @@ static int back_up(const struct args *args, const struct backup_options *options
 
 static int backup_command(const struct args *args)
 {
-    static const char *const titles[] = {"COLLECTION", ">POINT", "KIND", "STARTED",
-                                         ">RECORDS",   ">SIZE",  "KEY"};
     struct output output = {.exit_code = EXIT_OK};
     struct backup_options options = {.dir = args->words[0],
                                      .names = args->words + 1,
@@ -84,7 +82,7 @@ static int backup_command(const struct args *args)
     output.points = abort_if_null(json_array());
     output.policies = abort_if_null(json_array());
     output.removed = abort_if_null(json_array());
-    table_init(&output.table, titles, KHO_COUNT_OF(titles));
+    output.table = TABLE("COLLECTION", ">POINT", "KIND", "STARTED", ">RECORDS", ">SIZE", "KEY");
     int rc = args_flag(args, "check") || upkeep.keep_s != 0 ? upkeep_run(&upkeep, &error)
                                                             : back_up(args, &options, &error);
     if (rc != 0)

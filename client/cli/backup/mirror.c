@@ -100,11 +100,10 @@ static int mirror_command(const struct args *args)
     struct ops_error error;
     bool promoting = args_flag(args, "promote"), forgetting = args_flag(args, "forget");
     if (promoting + forgetting + (args_flag(args, "to") || args_flag(args, "config")) > 1 ||
-        (!promoting && (args_flag(args, "plan") || args_flag(args, "without-rules")))) {
-        report_message("--promote and --forget exclude each other, --to and --config; --plan and "
-                       "--without-rules require --promote");
-        return EXIT_USAGE;
-    }
+        (!promoting && (args_flag(args, "plan") || args_flag(args, "without-rules"))))
+        return report_error(
+            OPS_EUSAGE, "--promote and --forget exclude each other, --to and --config; --plan and "
+                        "--without-rules require --promote");
     if (promoting || forgetting)
         return end_mirror(args);
     return job_run(&mirror_job, args, &observer, &error) == 0 ? EXIT_OK : report_failure(&error);

@@ -84,11 +84,10 @@ static int set_run(const struct args *args)
         return EXIT_USAGE;
     if (!certs_role_check(args, "certs", ROLES_ADMIN))
         return EXIT_DENIED;
-    if (which == 0) {
-        report_message("nothing to set; give --quota, --audit, --compression, --retention, "
-                       "--expiry or --keep-deletes");
-        return EXIT_USAGE;
-    }
+    if (which == 0)
+        return report_error(OPS_EUSAGE,
+                            "nothing to set; give --quota, --audit, --compression, --retention, "
+                            "--expiry or --keep-deletes");
     struct connection *connection = connection_open_admin(args, &code);
     if (connection == NULL)
         return code;
@@ -154,9 +153,8 @@ struct optional_columns {
 static struct optional_columns collection_table_init(struct table *table,
                                                      const struct kho_cluster_info *info, bool all)
 {
-    const char *titles[TABLE_COLUMNS_MAX] = {"COLLECTION", ">ID",    ">REPLICAS",   "SEPARATOR",
-                                             "RETENTION",  "EXPIRY", "KEEP-DELETES"};
-    size_t count = 7;
+    *table =
+        TABLE("COLLECTION", ">ID", ">REPLICAS", "SEPARATOR", "RETENTION", "EXPIRY", "KEEP-DELETES");
     struct optional_columns shown = {false};
     for (size_t i = 0; i < info->collection_count; i++) {
         const struct kho_collection_info *one = &info->collections[i];
@@ -169,16 +167,15 @@ static struct optional_columns collection_table_init(struct table *table,
         shown.compression |= one->compression != KHO_COMPRESSION_LZ4;
     }
     if (shown.objects)
-        titles[count++] = "CONTENT";
+        table->titles[table->columns++] = "CONTENT";
     if (shown.quota)
-        titles[count++] = ">QUOTA";
+        table->titles[table->columns++] = ">QUOTA";
     if (shown.audit)
-        titles[count++] = "AUDIT";
+        table->titles[table->columns++] = "AUDIT";
     if (shown.compression)
-        titles[count++] = "COMPRESSION";
+        table->titles[table->columns++] = "COMPRESSION";
     if (shown.state)
-        titles[count++] = "STATE";
-    table_init(table, titles, count);
+        table->titles[table->columns++] = "STATE";
     return shown;
 }
 
@@ -318,7 +315,5 @@ const struct command command_collection_ls = {
     .summary = "List the collections.",
     .examples = "kho collection ls",
     .options = ls_options,
-    .words_min = 0,
-    .words_max = 0,
     .run = collection_ls_run,
 };

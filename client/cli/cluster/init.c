@@ -65,9 +65,7 @@ static json_t *preview_json(const struct kho_map *map, const struct preview *pre
 
 static void print_preview_nodes(const struct kho_map *map, const struct preview *preview)
 {
-    static const char *const titles[] = {"ZONE", "NODE", "ADDRESS", ">PARTITIONS", ">RECORDS"};
-    struct table table;
-    table_init(&table, titles, KHO_COUNT_OF(titles));
+    struct table table = TABLE("ZONE", "NODE", "ADDRESS", ">PARTITIONS", ">RECORDS");
     for (uint32_t zone = 0; zone < map->node_count; zone++) {
         for (uint32_t i = zone; i < map->node_count; i++) {
             const struct preview_node *entry = &preview->nodes[i];

@@ -61,11 +61,9 @@ static const char *separator_text(int separator, struct key_text *text)
 
 static void print_nodes(const struct kho_map *map)
 {
-    static const char *const titles[] = {"NODE",  "ADDRESS", "ZONE",        ">WEIGHT", ">SHARDS",
-                                         "STATE", ">SINCE",  ">PARTITIONS", "MACHINE"};
-    struct table table;
+    struct table table = TABLE("NODE", "ADDRESS", "ZONE", ">WEIGHT", ">SHARDS", "STATE", ">SINCE",
+                               ">PARTITIONS", "MACHINE");
     struct small_text text;
-    table_init(&table, titles, sizeof titles / sizeof titles[0]);
     for (uint32_t i = 0; i < map->node_count; i++) {
         struct kho_map_node node;
         kho_map_node(map, i, &node);
@@ -85,12 +83,9 @@ static void print_nodes(const struct kho_map *map)
 
 static void print_collections(const struct kho_map *map)
 {
-    static const char *const titles[] = {"COLLECTION", ">ID",    ">REPLICAS",
-                                         "SEPARATOR",  ">SINCE", "AUDIT"};
-    struct table table;
+    struct table table = TABLE("COLLECTION", ">ID", ">REPLICAS", "SEPARATOR", ">SINCE", "AUDIT");
     struct key_text text;
     bool secured = rules_counts(map).level != KHO_SECURITY_OFF;
-    table_init(&table, titles, sizeof titles / sizeof titles[0]);
     for (uint32_t i = 0; i < map->collection_count; i++) {
         struct kho_map_collection collection;
         kho_map_collection(map, i, &collection);
@@ -249,13 +244,12 @@ static int map_run(const struct args *args)
     const void *bytes;
     size_t len;
     int code;
-    if (args->word_count > 0 && export_file != NULL) {
-        report_message(
+    if (args->word_count > 0 && export_file != NULL)
+        return report_error(
+            OPS_EUSAGE,
             "--export saves the map of a running cluster, so it cannot be combined with the file "
             "%s",
             args->words[0]);
-        return EXIT_USAGE;
-    }
     if (args->word_count > 0)
         return show_file(args, args->words[0]);
     struct connection *connection = connection_open_admin(args, &code);
@@ -295,7 +289,6 @@ const struct command command_cluster_map = {
                 "kho cluster map --export saved.map\n"
                 "kho cluster map saved.map",
     .options = map_options,
-    .words_min = 0,
     .words_max = 1,
     .run = map_run,
 };

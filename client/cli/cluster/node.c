@@ -95,12 +95,10 @@ static int replace_run(const struct args *args)
                                      .replacement = args->words[1],
                                      .address = args->words[2],
                                      .zone = args_text(args, "zone")};
-    if (rebalance_keeps_name(&wanted) &&
-        (wanted.zone != NULL || args_text(args, "weight") != NULL)) {
-        report_message("a node that keeps its name also keeps its zone and weight; change them "
-                       "afterwards with 'kho node set-zone' or 'kho node reweight'");
-        return EXIT_USAGE;
-    }
+    if (rebalance_keeps_name(&wanted) && (wanted.zone != NULL || args_text(args, "weight") != NULL))
+        return report_error(
+            OPS_EUSAGE, "a node that keeps its name also keeps its zone and weight; change them "
+                        "afterwards with 'kho node set-zone' or 'kho node reweight'");
     return parse_weight(args, &wanted.weight) ? run(args, &wanted, "replaced") : EXIT_USAGE;
 }
 
@@ -128,10 +126,9 @@ static int reweight_run(const struct args *args)
     bool valid = units_parse_count(args->words[1], &weight) && weight >= 1 && weight <= 1000000;
     struct kho_node_change wanted = {
         .verb = KHO_NODE_SET, .name = args->words[0], .weight = (unsigned)weight};
-    if (!valid) {
-        report_message("a weight is a number from 1 to 1000000, not '%s'", args->words[1]);
-        return EXIT_USAGE;
-    }
+    if (!valid)
+        return report_error(OPS_EUSAGE, "a weight is a number from 1 to 1000000, not '%s'",
+                            args->words[1]);
     return run(args, &wanted, "reweighted");
 }
 
@@ -190,12 +187,11 @@ static int set_all_addresses(const struct args *args)
 
 static int set_address_run(const struct args *args)
 {
-    if (args->word_count != (args_flag(args, "all") ? 0 : 2)) {
-        report_message(
+    if (args->word_count != (args_flag(args, "all") ? 0 : 2))
+        return report_error(
+            OPS_EUSAGE,
             "wrong number of arguments: kho node set-address NAME HOST:PORT, or kho node "
             "set-address --all");
-        return EXIT_USAGE;
-    }
     if (args_flag(args, "all"))
         return set_all_addresses(args);
     struct kho_node_change wanted = {
@@ -213,11 +209,9 @@ static int set_replicas_run(const struct args *args)
 {
     uint64_t replicas = 0;
     if (!units_parse_count(args->words[0], &replicas) || replicas < 1 ||
-        replicas > KHO_REPLICAS_MAX) {
-        report_message("a replica count is a number from 1 to %d, not '%s'", KHO_REPLICAS_MAX,
-                       args->words[0]);
-        return EXIT_USAGE;
-    }
+        replicas > KHO_REPLICAS_MAX)
+        return report_error(OPS_EUSAGE, "a replica count is a number from 1 to %d, not '%s'",
+                            KHO_REPLICAS_MAX, args->words[0]);
     struct kho_node_change wanted = {.verb = KHO_NODE_SET_REPLICAS, .replicas = (unsigned)replicas};
     return run(args, &wanted, "replica count set");
 }
@@ -386,7 +380,6 @@ const struct command command_node_set_address = {
     .examples = "kho node set-address b 10.0.1.2:7700\n"
                 "kho node set-address --all --cluster 10.0.1.1,10.0.1.2,10.0.1.3",
     .options = set_address_options,
-    .words_min = 0,
     .words_max = 2,
     .run = set_address_run,
 };
@@ -398,8 +391,6 @@ const struct command command_cluster_rebalance = {
     .examples = "kho cluster rebalance --plan\n"
                 "kho cluster rebalance",
     .options = plan_options,
-    .words_min = 0,
-    .words_max = 0,
     .run = rebalance_command,
 };
 const struct command command_cluster_set_replicas = {

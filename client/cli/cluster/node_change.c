@@ -14,12 +14,10 @@
 static void print_plan(const struct args *args, const struct rebalance *rebalance,
                        const struct kho_node_change *wanted)
 {
-    static const char *const titles[] = {">PARTITIONS",   ">REPLICAS",       ">RECORDS",
-                                         ">BYTES",        ">TIME",           ">AT RISK",
-                                         ">MAX FILL NOW", ">MAX FILL AFTER", ">FIRST ROUND"};
     const struct kho_node_change_result *r = &rebalance->change;
     double seconds = node_change_seconds(rebalance);
-    struct table table;
+    struct table table = TABLE(">PARTITIONS", ">REPLICAS", ">RECORDS", ">BYTES", ">TIME",
+                               ">AT RISK", ">MAX FILL NOW", ">MAX FILL AFTER", ">FIRST ROUND");
     struct small_text text;
     if (args_flag(args, "json")) {
         print_json_result(json_pack("{s:I, s:I, s:I, s:I, s:o, s:I, s:f, s:f, s:I}", "partitions",
@@ -38,7 +36,6 @@ static void print_plan(const struct args *args, const struct rebalance *rebalanc
         printf("nothing would be moved\n");
         return;
     }
-    table_init(&table, titles, sizeof titles / sizeof titles[0]);
     table_add(&table, human_count(r->partitions + (uint64_t)r->partitions_left, &text));
     table_add(&table, human_count(r->replicas, &text));
     table_add(&table, human_count(r->records, &text));

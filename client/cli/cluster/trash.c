@@ -200,11 +200,9 @@ static int drop_command(const struct args *args)
 static struct collection_size print_trash(const struct args *args, struct connection *connection,
                                           const struct trash *trash)
 {
-    static const char *const titles[] = {"ENTRY", "COLLECTION", ">RECORDS", ">SIZE", "KEPT UNTIL"};
     struct collection_size total = {.records = 0};
     json_t *list = abort_if_null(json_array());
-    struct table table;
-    table_init(&table, titles, sizeof titles / sizeof titles[0]);
+    struct table table = TABLE("ENTRY", "COLLECTION", ">RECORDS", ">SIZE", "KEPT UNTIL");
     for (size_t i = 0; i < trash->count; i++) {
         const struct kho_map_collection *entry = &trash->entries[i];
         struct collection_size size = collection_measure(connection, entry->name);

@@ -60,13 +60,12 @@ int input_value(const char *argument, struct input *ret_input)
         return 0;
     }
     int fd = open(argument + 1, O_RDONLY | O_CLOEXEC);
-    if (fd < 0) {
-        report_message(
+    if (fd < 0)
+        return report_error(
+            OPS_EUSAGE,
             "cannot open the value file %s: %s (to store a value that begins with '@', pass it on "
             "standard input with '-')",
             argument + 1, strerror(errno));
-        return EXIT_USAGE;
-    }
     int rc = read_all(fd, argument + 1, ret_input);
     if (rc != 0 || !ret_input->unfinished)
         close(fd);
@@ -77,10 +76,9 @@ int input_key(const struct args *args, const char *argument, struct input *ret_i
 {
     uint8_t uuid[UUID_SIZE];
     bool literal = args_flag(args, "literal"), escaped = args_flag(args, "escaped");
-    if (literal && escaped) {
-        report_message("--literal and --escaped contradict each other; give one of them");
-        return EXIT_USAGE;
-    }
+    if (literal && escaped)
+        return report_error(OPS_EUSAGE,
+                            "--literal and --escaped contradict each other; give one of them");
     if (literal || (!escaped && !uuid_parse(argument, uuid))) {
         *ret_input = (struct input){.bytes = argument, .len = strlen(argument)};
     } else {

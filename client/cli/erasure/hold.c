@@ -133,10 +133,8 @@ static struct hold *holds_select(const struct args *args, const struct connectio
 static void print_holds(const struct args *args, struct connection *connection,
                         const struct hold *holds, size_t count)
 {
-    static const char *const titles[] = {"COPY", "CASE", "COLLECTION", "STATE", ">RECORDS"};
     json_t *list = abort_if_null(json_array());
-    struct table table;
-    table_init(&table, titles, sizeof titles / sizeof titles[0]);
+    struct table table = TABLE("COPY", "CASE", "COLLECTION", "STATE", ">RECORDS");
     for (size_t i = 0; i < count; i++) {
         const struct hold *hold = &holds[i];
         struct kho_verify_result size = {0};
@@ -249,7 +247,6 @@ const struct command command_hold_list = {
     .arguments = "[CASE]",
     .summary = "List the legal holds.",
     .examples = "kho hold list",
-    .words_min = 0,
     .words_max = 1,
     .run = list_run,
 };

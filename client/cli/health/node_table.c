@@ -33,9 +33,7 @@ static void node_row(struct table *table, const struct snapshot_node *node)
 
 void node_table_states(const struct snapshot *snapshot, struct table *ret_table)
 {
-    static const char *const titles[] = {"NODE",     "ADDRESS",    "ZONE", ">EPOCH",
-                                         ">RECORDS", ">DISK FREE", "STATE"};
-    table_init(ret_table, titles, sizeof titles / sizeof titles[0]);
+    *ret_table = TABLE("NODE", "ADDRESS", "ZONE", ">EPOCH", ">RECORDS", ">DISK FREE", "STATE");
     LIST_EACH (node, snapshot->nodes)
         node_row(ret_table, node);
 }
@@ -65,10 +63,8 @@ static void usage_row(struct table *table, const struct snapshot_node *node)
 
 void node_table_usage(const struct snapshot *snapshot, struct table *ret_table)
 {
-    static const char *const titles[] = {
-        "NODE", ">KEY ROOM", ">LOG", ">DEAD", ">COMPACTED", ">SCRUBBED", ">SCRUB AGE", ">CACHE",
-    };
-    table_init(ret_table, titles, sizeof titles / sizeof titles[0]);
+    *ret_table = TABLE("NODE", ">KEY ROOM", ">LOG", ">DEAD", ">COMPACTED", ">SCRUBBED",
+                       ">SCRUB AGE", ">CACHE");
     LIST_EACH (node, snapshot->nodes)
         if (node->status == 0)
             usage_row(ret_table, node);
@@ -88,9 +84,7 @@ static void privacy_row(struct table *table, const struct snapshot_node *node)
 
 void node_table_privacy(const struct snapshot *snapshot, struct table *ret_table)
 {
-    static const char *const titles[] = {"NODE",       "MASTER KEY", ">OLD KEY",
-                                         ">AUDIT LOG", ">BACKLOG",   ">TO REWRITE"};
-    table_init(ret_table, titles, sizeof titles / sizeof titles[0]);
+    *ret_table = TABLE("NODE", "MASTER KEY", ">OLD KEY", ">AUDIT LOG", ">BACKLOG", ">TO REWRITE");
     LIST_EACH (node, snapshot->nodes)
         if (node->status == 0 && snapshot->security.enforced)
             privacy_row(ret_table, node);

@@ -258,11 +258,8 @@ static bool table_fits(const struct snapshot *snapshot)
 static void print_nodes(const struct snapshot *snapshot)
 {
     bool fits = table_fits(snapshot);
-    const char *const titles[] = {
-        fits ? "ZONE" : "NODE", fits ? "NODE" : "ZONE", "STATE", "VERSION", ">DISK", ">MEMORY",
-        ">COMMIT P99",          "SAFE TO STOP"};
-    struct table table;
-    table_init(&table, titles, sizeof titles / sizeof titles[0]);
+    struct table table = TABLE(fits ? "ZONE" : "NODE", fits ? "NODE" : "ZONE", "STATE", "VERSION",
+                               ">DISK", ">MEMORY", ">COMMIT P99", "SAFE TO STOP");
     LIST_EACH (first, snapshot->nodes) {
         const char *zone = first->zone;
         if (first_in_zone(snapshot, zone) != first)
@@ -548,10 +545,8 @@ static void print_quotas(const struct snapshot *snapshot, bool all)
 
 static void principal_table(const struct snapshot *snapshot, struct table *ret_table)
 {
-    static const char *const titles[] = {"PRINCIPAL", "CERTIFICATE EXPIRES", ">CONNECTIONS",
-                                         ">DENIALS"};
     struct small_text text;
-    table_init(ret_table, titles, sizeof titles / sizeof titles[0]);
+    *ret_table = TABLE("PRINCIPAL", "CERTIFICATE EXPIRES", ">CONNECTIONS", ">DENIALS");
     LIST_EACH (one, snapshot->security.principals) {
         if (one->who.role == KHO_ROLE_NONE)
             table_add(ret_table, "plaintext");

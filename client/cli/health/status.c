@@ -175,7 +175,5 @@ const struct command command_status = {
                 "kho status --details --why\n"
                 "kho status --json --no-probe",
     .options = status_options,
-    .words_min = 0,
-    .words_max = 0,
     .run = status_run,
 };

@@ -99,9 +99,7 @@ static void print_local_json(const struct local *local)
 
 static void print_local(const struct local *local, const char *dir)
 {
-    static const char *const titles[] = {"NODE", "STATE", ">PID", "ADDRESS", "DATA"};
-    struct table table;
-    table_init(&table, titles, sizeof titles / sizeof titles[0]);
+    struct table table = TABLE("NODE", "STATE", ">PID", "ADDRESS", "DATA");
     const struct local_node *all[LOCAL_PROCESSES_MAX];
     size_t count = local_processes(local, all);
     for (size_t i = 0; i < count; i++) {
@@ -198,19 +196,18 @@ static int check_directory(const struct args *args, const struct local *local)
     if (!args_number(args, "shards", 1, LOCAL_SHARDS_MAX, &shards) ||
         !args_number(args, "nodes", 1, LOCAL_NODES_MAX, &nodes))
         return EXIT_USAGE;
-    if (wants_secure(args) && !local->secure) {
-        report_message("the cluster in %s was created without --secure; remove it with 'kho local "
-                       "down --destroy', or choose a new directory with --dir",
-                       local_dir_option(args));
-        return EXIT_USAGE;
-    }
-    if (nodes != local->count) {
-        report_message(
+    if (wants_secure(args) && !local->secure)
+        return report_error(
+            OPS_EUSAGE,
+            "the cluster in %s was created without --secure; remove it with 'kho local "
+            "down --destroy', or choose a new directory with --dir",
+            local_dir_option(args));
+    if (nodes != local->count)
+        return report_error(
+            OPS_EUSAGE,
             "the cluster in %s was created with %zu node%s; omit --nodes, or choose a new "
             "directory with --dir",
             local_dir_option(args), local->count, local->count == 1 ? "" : "s");
-        return EXIT_USAGE;
-    }
     if (shards == local->shards)
         return 0;
     report_message(

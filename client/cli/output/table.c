@@ -10,12 +10,6 @@
 #include "client/cli/output/terminal.h"
 #include "client/ops/base/memory.h"
 
-void table_init(struct table *table, const char *const *titles, size_t columns)
-{
-    *table = (struct table){.columns = columns};
-    memcpy(table->titles, titles, columns * sizeof titles[0]);
-}
-
 void table_fini(struct table *table)
 {
     for (size_t i = 0; i < table->count; i++)

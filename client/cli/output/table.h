@@ -20,7 +20,10 @@ struct table {
     struct table_cell *cells;
     size_t count;
 };
-void table_init(struct table *table, const char *const *titles, size_t columns);
+/* An empty table with these titles, which are borrowed. */
+#define TABLE(...)                                                                                 \
+    ((struct table){.titles = {__VA_ARGS__},                                                       \
+                    .columns = sizeof(const char *[]){__VA_ARGS__} / sizeof(const char *)})
 void table_fini(struct table *table);
 /* Adds the next cell, row by row. The text is copied. */
 void table_add(struct table *table, const char *text);

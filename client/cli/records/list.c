@@ -163,17 +163,15 @@ static void listing_fini(struct listing *listing)
 static int ls_run(const struct args *args)
 {
     if (args->word_count == 0 &&
-        (args_flag(args, "limit") || args_flag(args, "keys") || args_flag(args, "group"))) {
-        report_message("--group, --limit and --keys need a collection: kho ls COLLECTION");
-        return EXIT_USAGE;
-    }
+        (args_flag(args, "limit") || args_flag(args, "keys") || args_flag(args, "group")))
+        return report_error(OPS_EUSAGE,
+                            "--group, --limit and --keys need a collection: kho ls COLLECTION");
     bool ordered = args_flag(args, "group") && !args_flag(args, "unordered");
     if (!ordered &&
-        (args_flag(args, "start") || args_flag(args, "end") || args_flag(args, "reverse"))) {
-        report_message("--start, --end and --reverse need --group without --unordered, because "
-                       "only a group has a key order");
-        return EXIT_USAGE;
-    }
+        (args_flag(args, "start") || args_flag(args, "end") || args_flag(args, "reverse")))
+        return report_error(
+            OPS_EUSAGE, "--start, --end and --reverse need --group without --unordered, because "
+                        "only a group has a key order");
     if (args->word_count == 0)
         return command_collection_ls.run(args);
     struct listing listing = {.args = args, .ordered = ordered, .records_left = UINT64_MAX};
@@ -230,7 +228,6 @@ const struct command command_ls = {
                 "kho ls notes --keys --limit 10\n"
                 "kho ls dossiers --group 001090012345 --reverse --limit 1",
     .options = ls_options,
-    .words_min = 0,
     .words_max = 1,
     .run = ls_run,
 };

@@ -470,16 +470,14 @@ static int append_run(const struct args *args)
         return EXIT_USAGE;
     if (given != NULL) {
         int len = key_unescape(given, key_bytes, sizeof key_bytes);
-        if (len != (int)sizeof key_bytes) {
-            report_message("--key takes the UUID that an earlier append printed, not '%s'", given);
-            return EXIT_USAGE;
-        }
+        if (len != (int)sizeof key_bytes)
+            return report_error(
+                OPS_EUSAGE, "--key takes the UUID that an earlier append printed, not '%s'", given);
         key = (struct input){.bytes = key_bytes, .len = sizeof key_bytes};
     }
-    if (item.token != NULL && given == NULL) {
-        report_message("--token requires the --key that the in-doubt append printed");
-        return EXIT_USAGE;
-    }
+    if (item.token != NULL && given == NULL)
+        return report_error(OPS_EUSAGE,
+                            "--token requires the --key that the in-doubt append printed");
     int code = input_value(args->words[1], &value);
     if (code != 0)
         return code;

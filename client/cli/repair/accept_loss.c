@@ -49,9 +49,8 @@ static void on_status(struct kho *client, int status, const struct kho_node_stat
  * table. */
 static json_t *show_damaged_nodes(struct connection *connection, bool in_json)
 {
-    static const char *const titles[] = {"DAMAGED NODE", ">DAMAGE MARKERS", ">PARTITIONS"};
     struct damaged damaged = {.json = abort_if_null(json_array())};
-    table_init(&damaged.table, titles, sizeof titles / sizeof titles[0]);
+    damaged.table = TABLE("DAMAGED NODE", ">DAMAGE MARKERS", ">PARTITIONS");
     if (kho_status(connection->client, connection->deadline_ms, on_status, &damaged) == 0)
         connection_wait(connection, &damaged.done);
     if (!in_json)
@@ -91,11 +90,9 @@ static void losses_row(struct table *table, const struct kho_repair_result *r,
 
 static void show_losses(struct connection *connection, const struct kho_repair_result *r)
 {
-    static const char *const titles[] = {"COLLECTION", ">PARTITIONS", ">RECORDS LEFT",
-                                         ">RECORDS LOST", "WRITTEN"};
     struct kho_cluster_info info;
-    struct table table;
-    table_init(&table, titles, sizeof titles / sizeof titles[0]);
+    struct table table =
+        TABLE("COLLECTION", ">PARTITIONS", ">RECORDS LEFT", ">RECORDS LOST", "WRITTEN");
     if (kho_cluster(connection->client, &info) == 0)
         for (size_t i = 0; i < info.collection_count; i++)
             losses_row(&table, r, info.collections[i].name);

@@ -37,12 +37,9 @@ json_t *repair_run_json(const struct repair_run *run)
 void repair_run_print(const struct repair_run *run)
 {
     const struct kho_repair_result *r = &run->result;
-    static const char *const titles[] = {">PARTITIONS", ">DIFFERING", ">COMPARED", ">COPIED",
-                                         ">BYTES",      ">LOST",      ">DAMAGED",  ">CLEARED",
-                                         ">UNREACHED",  ">EPOCH"};
-    struct table table;
+    struct table table = TABLE(">PARTITIONS", ">DIFFERING", ">COMPARED", ">COPIED", ">BYTES",
+                               ">LOST", ">DAMAGED", ">CLEARED", ">UNREACHED", ">EPOCH");
     struct small_text text;
-    table_init(&table, titles, sizeof titles / sizeof titles[0]);
     table_add(&table, human_count(r->partitions_done, &text));
     table_add(&table, human_count(r->partitions_differing, &text));
     table_add(&table, human_count(r->records_compared, &text));

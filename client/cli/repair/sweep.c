@@ -114,7 +114,6 @@ const struct command command_sweep = {
     .examples = "kho sweep\n"
                 "kho sweep scans --grace 0s --upload-grace 1d",
     .options = sweep_options,
-    .words_min = 0,
     .words_max = 1,
     .run = sweep_run,
 };

@@ -43,11 +43,8 @@ static json_t *deep_json(const struct verify_run *run)
 
 static void deep_print(const struct verify_run *run)
 {
-    static const char *const titles[] = {"NODE",   "COLLECTION", ">CHECKED",
-                                         ">BYTES", ">CORRUPT",   "RESULT"};
-    struct table table;
+    struct table table = TABLE("NODE", "COLLECTION", ">CHECKED", ">BYTES", ">CORRUPT", "RESULT");
     struct small_text text;
-    table_init(&table, titles, sizeof titles / sizeof titles[0]);
     for (size_t i = 0; i < run->check_count; i++) {
         const struct kho_replica_check *check = &run->checks[i];
         const char *problem = corrupt_records(check) > 0 ? "corrupt"
@@ -209,11 +206,9 @@ static void add_count(struct table *table, uint64_t count, bool bad)
 
 static void print_results(const struct kho_verify_result *results, size_t count)
 {
-    static const char *const titles[] = {"COLLECTION", ">RECORDS",   ">BYTES",  ">PARTITIONS",
-                                         ">DIFFERING", ">UNREACHED", ">DAMAGED"};
-    struct table table;
+    struct table table = TABLE("COLLECTION", ">RECORDS", ">BYTES", ">PARTITIONS", ">DIFFERING",
+                               ">UNREACHED", ">DAMAGED");
     struct small_text text;
-    table_init(&table, titles, sizeof titles / sizeof titles[0]);
     for (size_t i = 0; i < count; i++) {
         table_add(&table, results[i].collection);
         add_count(&table, results[i].records, false);
@@ -328,10 +323,8 @@ static int verify_run(const struct args *args)
                                               .collection = collection};
     int code;
     if (args_text(args, "max-rate") != NULL && !args_flag(args, "deep") &&
-        !args_flag(args, "values")) {
-        report_message("--max-rate requires --deep or --values");
-        return EXIT_USAGE;
-    }
+        !args_flag(args, "values"))
+        return report_error(OPS_EUSAGE, "--max-rate requires --deep or --values");
     if (!parse_max_rate(args, &options.bytes_per_second))
         return EXIT_USAGE;
     struct connection *connection = connection_open(args, &code);
@@ -396,7 +389,6 @@ const struct command command_verify = {
                 "kho verify --deep --max-rate 200M\n"
                 "kho verify notes --values",
     .options = verify_options,
-    .words_min = 0,
     .words_max = 1,
     .run = verify_run,
 };

@@ -113,7 +113,5 @@ const struct command command_auditor_ls = {
     .arguments = "",
     .summary = "List the auditors.",
     .examples = "kho auditor ls",
-    .words_min = 0,
-    .words_max = 0,
     .run = auditor_ls_run,
 };

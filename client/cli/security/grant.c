@@ -324,7 +324,6 @@ const struct command command_grant_ls = {
     .details = "An expired grant gives no rights, but stays listed until it is removed.",
     .examples = "kho grant ls\n"
                 "kho grant ls tax",
-    .words_min = 0,
     .words_max = 1,
     .run = grant_ls_run,
 };
@@ -346,7 +345,6 @@ const struct command command_limit = {
                 "kho limit tax --ops 0 --bytes 0\n"
                 "kho limit",
     .options = limit_options,
-    .words_min = 0,
     .words_max = 1,
     .run = limit_run,
 };

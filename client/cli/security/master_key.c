@@ -33,10 +33,8 @@ static void print_keys_json(const char *path, const struct keyring *keyring)
 
 static void print_keys(const struct keyring *keyring)
 {
-    static const char *const titles[] = {"ID", "STATE"};
     struct small_text id;
-    struct table table;
-    table_init(&table, titles, KHO_COUNT_OF(titles));
+    struct table table = TABLE("ID", "STATE");
     for (uint32_t i = 0; i < keyring->count; i++) {
         table_add(&table, id_text(&keyring->keys[i], &id));
         table_add(&table, i == 0 ? "current" : "old");

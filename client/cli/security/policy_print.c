@@ -58,9 +58,7 @@ static void table_finish(struct table *table, bool separate)
 
 void policy_print_grants(const struct kho_map *map, const char *service, bool separate)
 {
-    static const char *const titles[] = {"SERVICE", "COLLECTION", "RIGHTS", "PURPOSE", "UNTIL"};
-    struct table table;
-    table_init(&table, titles, KHO_COUNT_OF(titles));
+    struct table table = TABLE("SERVICE", "COLLECTION", "RIGHTS", "PURPOSE", "UNTIL");
     for (uint32_t i = 0; i < rules_counts(map).grant_count; i++) {
         struct kho_grant grant;
         struct kho_map_collection collection;
@@ -80,9 +78,7 @@ void policy_print_grants(const struct kho_map *map, const char *service, bool se
 
 void policy_print_limits(const struct kho_map *map, const char *service, bool separate)
 {
-    static const char *const titles[] = {"SERVICE", ">OPERATIONS/S", ">BYTES/S"};
-    struct table table;
-    table_init(&table, titles, KHO_COUNT_OF(titles));
+    struct table table = TABLE("SERVICE", ">OPERATIONS/S", ">BYTES/S");
     for (uint32_t i = 0; i < rules_counts(map).limit_count; i++) {
         struct kho_limit limit;
         struct small_text text;
@@ -143,9 +139,7 @@ json_t *policy_limits_json(const struct kho_map *map, const char *service)
 
 void policy_print_auditors(const struct kho_map *map, bool separate)
 {
-    static const char *const titles[] = {"AUDITOR"};
-    struct table table;
-    table_init(&table, titles, KHO_COUNT_OF(titles));
+    struct table table = TABLE("AUDITOR");
     for (uint32_t i = 0; i < kho_map_auditor_count(map); i++) {
         char name[KHO_PRINCIPAL_NAME_MAX + 1];
         kho_map_auditor(map, i, name);
@@ -156,9 +150,7 @@ void policy_print_auditors(const struct kho_map *map, bool separate)
 
 static void print_lost_directories(const struct kho_map *map)
 {
-    static const char *const titles[] = {"LOST DATA DIRECTORY", "NODE", "SINCE"};
-    struct table table;
-    table_init(&table, titles, KHO_COUNT_OF(titles));
+    struct table table = TABLE("LOST DATA DIRECTORY", "NODE", "SINCE");
     for (uint32_t i = 0; i < kho_map_lost_directory_count(map); i++) {
         struct kho_lost_directory lost;
         struct small_text text;

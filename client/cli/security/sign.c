@@ -38,7 +38,5 @@ const struct command command_cluster_sign = {
                "last signer expires, or during a rotation of the CA.",
     .examples = "kho cluster sign --certs pki/admin/lan",
     .options = sign_options,
-    .words_min = 0,
-    .words_max = 0,
     .run = sign_run,
 };

@@ -88,11 +88,9 @@ static int open_source(struct import_options *options)
 
 static void print_counts(const struct import_counts *counts)
 {
-    static const char *const titles[] = {">RECORDS", ">STORED", ">SKIPPED", ">REPEATED",
-                                         ">FAILED",  ">BYTES",  ">TIME",    ">RECORDS/S"};
-    struct table table;
+    struct table table = TABLE(">RECORDS", ">STORED", ">SKIPPED", ">REPEATED", ">FAILED", ">BYTES",
+                               ">TIME", ">RECORDS/S");
     struct small_text text;
-    table_init(&table, titles, sizeof titles / sizeof titles[0]);
     table_add(&table, human_count(counts->records, &text));
     table_add(&table, human_count(counts->stored, &text));
     table_add(&table, human_count(counts->skipped, &text));
@@ -137,11 +135,9 @@ static void print_layout(const struct csv_layout *layout)
 
 static void print_preview(const struct import_result *result)
 {
-    static const char *const titles[] = {">LINE", "KEY"};
-    struct table table;
+    struct table table = TABLE(">LINE", "KEY");
     struct key_text key;
     struct small_text records, repeated, failed;
-    table_init(&table, titles, sizeof titles / sizeof titles[0]);
     for (size_t i = 0; i < result->key_count; i++) {
         table_addf(&table, "%llu", (unsigned long long)result->keys[i].line);
         table_add(&table, key_escape(result->keys[i].bytes, result->keys[i].len, &key));
