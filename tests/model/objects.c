@@ -7,7 +7,11 @@
  * a linearizable register (R8). A writer may stop for ever before any step. A write of the head
  * that is in doubt is a step 4 that happens late, and that has no step 5.
  *
- * The implementation is in client/object/commit.c and client/object/garbage.c. */
+ * In the scenario "erasure", an erasure of the name replaces the delete and one sweep (R14.14). Its
+ * listing is not a snapshot, so it may pass the markers before the chunks.
+ *
+ * The implementation is in client/object/commit.c and client/object/garbage.c, and in erase_keys.c
+ * and erase_records.c of client/lib/erasure. */
 #include "tests/model/models.h"
 
 #include <internal/base/base.h>
@@ -25,7 +29,10 @@ enum objects_clause {
     SWEEP_MARKER_FIRST,
     SWEEP_KEEPS_NAMED,
     SWEEP_REWRITES,
-    SWEEP_CONDITIONAL
+    SWEEP_CONDITIONAL,
+    ERASE_ADDS_MARKER,
+    ERASE_MARKERS_FIRST,
+    ERASE_CHUNKS_LAST
 };
 
 static const struct clause objects_clauses[] = {
@@ -49,15 +56,33 @@ static const struct clause objects_clauses[] = {
                         "race", NULL},
     [SWEEP_CONDITIONAL] = {"sweep-conditional", "it does so only if the head has not changed",
                            "race", NULL},
+    [ERASE_ADDS_MARKER] = {"erase-adds-marker",
+                           "an erasure deletes the marker of each listed chunk", "erasure", NULL},
+    [ERASE_MARKERS_FIRST] = {"erase-markers-first", "it deletes the markers before the head",
+                             "erasure", NULL},
+    [ERASE_CHUNKS_LAST] = {"erase-chunks-last", "it deletes the chunks after the head", "erasure",
+                           NULL},
 };
+
+static const bool with_erasure = true;
 
 static const struct scenario objects_scenarios[] = {
     {"race", "two uploads that may be aborted, a delete and two sweeps", NULL},
+    {"erasure", "two uploads that may be aborted, an erasure and a sweep", &with_erasure},
 };
 
 /* The phases name the next step. */
 enum writer_phase { BEGIN, SEND, READ, CHECK, WRITE, CONFIRM, UNDO, ACKNOWLEDGED, FAILED };
 enum sweep_phase { FIND, CHECK_MARKER, READ_HEAD, REWRITE, DELETE, ENDED };
+enum eraser_phase {
+    NO_ERASURE,
+    LIST_MARKERS,
+    LIST_CHUNKS,
+    ERASE_MARKERS,
+    ERASE_HEAD,
+    ERASE_CHUNKS,
+    ERASED
+};
 
 /* Versions are not stored. Each process only knows whether the head has changed since its read. */
 struct view {
@@ -68,7 +93,8 @@ struct view {
 struct upload {
     uint8_t phase; /* enum writer_phase */
     bool marker, chunk;
-    bool was_free;  /* its head was written under a free name */
+    bool marker_listed, chunk_listed; /* by the erasure */
+    bool was_free;                    /* its head was written under a free name */
     bool rewritten; /* a sweep has rewritten its head, so that it could not be withdrawn */
     struct view view;
 };
@@ -83,14 +109,20 @@ struct state {
     uint8_t head; /* the upload that the head names, or FREE */
     bool deleted; /* the delete has happened */
     bool replaced_by_broken;
+    uint8_t eraser; /* enum eraser_phase */
     struct upload uploads[UPLOADS];
     struct sweep sweeps[SWEEPS];
 };
 
 static void objects_begin(void *state, const void *bounds)
 {
-    (void)bounds;
-    ((struct state *)state)->head = FREE;
+    struct state *s = state;
+    s->head = FREE;
+    if (bounds == &with_erasure) {
+        s->eraser = LIST_MARKERS;
+        s->deleted = true;
+        s->sweeps[1].phase = ENDED;
+    }
 }
 
 static bool condition_holds(const struct state *s, struct view view)
@@ -198,6 +230,37 @@ static void sweep_step(struct search *search, const struct state *s, uint8_t i)
     search_step(search, &next, "sweep %u %s", i, actions[phase]);
 }
 
+static void eraser_step(struct search *search, const struct state *s)
+{
+    static const char *const actions[] = {"",
+                                          "lists the markers",
+                                          "lists the chunks",
+                                          "deletes the markers",
+                                          "deletes the head",
+                                          "deletes the chunks"};
+    struct state next = *s;
+    uint8_t phase = next.eraser++;
+    if (phase == NO_ERASURE || phase == ERASED)
+        return;
+    /* A missing clause swaps the head's turn with that of the markers or the chunks. */
+    if (!search_enabled(search, ERASE_MARKERS_FIRST) &&
+        (phase == ERASE_MARKERS || phase == ERASE_HEAD))
+        phase = phase == ERASE_HEAD ? ERASE_MARKERS : ERASE_HEAD;
+    else if (!search_enabled(search, ERASE_CHUNKS_LAST) && phase >= ERASE_HEAD)
+        phase = phase == ERASE_HEAD ? ERASE_CHUNKS : ERASE_HEAD;
+    if (phase == ERASE_HEAD)
+        head_write(&next, FREE);
+    for (struct upload *u = next.uploads; u < next.uploads + UPLOADS; u++) {
+        u->chunk_listed |= phase == LIST_CHUNKS && u->chunk;
+        u->marker_listed |= phase == LIST_MARKERS
+                                ? u->marker
+                                : u->chunk_listed && search_enabled(search, ERASE_ADDS_MARKER);
+        u->marker &= phase != ERASE_MARKERS || !u->marker_listed;
+        u->chunk &= phase != ERASE_CHUNKS || !u->chunk_listed;
+    }
+    search_step(search, &next, "the erasure %s", actions[phase]);
+}
+
 static void objects_expand(struct search *search, const void *state)
 {
     const struct state *s = state;
@@ -216,6 +279,7 @@ static void objects_expand(struct search *search, const void *state)
     }
     for (uint8_t i = 0; i < SWEEPS; i++)
         sweep_step(search, s, i);
+    eraser_step(search, s);
 }
 
 /* Forgets the views that no later step uses. */

@@ -138,6 +138,7 @@ const struct command command_erase = {
         "values, which starts within a day. 'kho receipt check' shows when all nodes have "
         "finished. The command needs a secured cluster and the right 'erase', and works while a "
         "majority of the nodes is up. It refuses records that a legal hold preserves.\n\n"
+        "The name of an object also erases its replaced and unfinished uploads. "
         "A receipt holds up to 4,096 keys in clear, and more keys get several receipts. A key in "
         "the form of a UUID erases both that text and its 16 bytes. The command is safe to repeat, "
         "but it then also erases what has been written to the keys since.",

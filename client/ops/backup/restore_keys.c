@@ -385,6 +385,10 @@ int restore_keys_write(struct restore_keys *keys, struct ops_error *error)
             rc = key->head.body != NULL ? write_object(keys, key, error)
                                         : write_key(keys, key, error);
     }
+    /* Without their markers, the sweep deletes the uploads that were not finished. */
+    for (const struct restored_key *key = keys->keys; key < keys->keys + keys->count; key++)
+        if (!key->committed && !kho_id_is_zero(&key->upload))
+            (void)marker_delete(&keys->store, name_of(key), &key->upload);
     return rc == 0 ? honour_erasures(keys, error) : rc;
 }
 

@@ -329,11 +329,9 @@ static int check_name(const struct restore_plan *plan, struct ops_error *error)
                         "another restore or a mirror is writing to %s, so nothing was restored; "
                         "finish that, or choose another name with --as",
                         options->name);
-    if (options->keys_only && existing != NULL && existing->objects != plan->items[0].saved.objects)
-        return ops_fail(error, OPS_EUSAGE,
-                        "only one of %s and its backup holds objects, so nothing was restored; "
-                        "restore the whole collection under another name with --as",
-                        options->name);
+    const struct kho_collection_info *saved = &plan->items[0].saved;
+    if (existing != NULL && saved->id != 0 && existing->objects != saved->objects)
+        return ops_fail(error, -EMEDIUMTYPE, "%s: %s", options->name, ops_strerror(-EMEDIUMTYPE));
     /* The admin confirms every take-over, so its warning is enough. */
     if (strcmp(options->name, options->collection) != 0 && !options->keys_only &&
         (existing == NULL || options->take_over) &&
@@ -347,9 +345,6 @@ static int check_name(const struct restore_plan *plan, struct ops_error *error)
                         "a collection named %s already exists, so nothing was restored; choose "
                         "another name with --as, or add --take-over to move it to the trash",
                         options->name);
-    const struct kho_collection_info *saved = &plan->items[0].saved;
-    if (existing != NULL && saved->id != 0 && existing->objects != saved->objects)
-        return ops_fail(error, -EMEDIUMTYPE, "%s: %s", options->name, ops_strerror(-EMEDIUMTYPE));
     return 0;
 }
 

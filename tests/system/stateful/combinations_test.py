@@ -101,6 +101,15 @@ def test_an_erased_record_neither_returns_nor_stays_in_the_old_copy(clusters, au
     assert set(main.collections["people"].records) == {"2/a", "2/b"}
 
 
+def test_objects_stay_whole_and_erased_through_all_copies(clusters, authority):
+    main = play(clusters, authority, parse(
+        "back_up; mirror; write registry orders 1/a; write registry orders 1/b; hold case orders 1/b; back_up; sweep;"
+        "erase dpo orders 1/a; mirror; delete registry orders 2/a; restore_keys orders 1 2; take_over orders 1;"
+        "undrop orders; promote; sweep; mirror; back_up; lose; restore orders 1")).main
+    assert {key: record.value for key, record in main.collections["orders"].records.items()} == dict.fromkeys(
+        ("1/b", "2/a", "2/b"), "first")
+
+
 # Each of these sequences has once failed.
 REGRESSIONS = {
     "an open client lists and scans a restored collection": "back_up; lose; restore_cluster",

@@ -14,6 +14,7 @@ from copy import deepcopy
 from dataclasses import dataclass, field
 
 NAMES = "people", "orders"
+OBJECTS = "orders"  # This collection holds objects, for which the guides promise the same as for records.
 KEYS = "1/a", "1/b", "2/a", "2/b"
 GROUPS = "1", "2"
 SERVICES = "registry", "tax", "dpo"
@@ -208,6 +209,10 @@ class Model:
             for collection in site.collections.values():
                 if collection.settings["retention"] == SHORT_RETENTION and not collection.mirrored:
                     collection.records = {}
+        return 0
+
+    def sweep(self):
+        """Runs in both sites, and changes no object."""
         return 0
 
     # --- The policy -------------------------------------------------------------------------------

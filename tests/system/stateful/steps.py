@@ -7,7 +7,7 @@ model.Model and a method in world.World.
 
 from itertools import product
 
-from model import ADMIN, GROUPS, KEYS, OTHER_ADMIN, SERVICES, SHORT_RETENTION, Model, covers
+from model import ADMIN, GROUPS, KEYS, OBJECTS, OTHER_ADMIN, SERVICES, SHORT_RETENTION, Model, covers
 
 VALUES = {"retention": (SHORT_RETENTION, "5y", "off"), "quota": ("20G", "off"), "keep-deletes": ("9d", "1d"),
           "expiry": ("on", "off"), "audit": ("off", "on"), "compression": ("zstd", "lz4")}
@@ -56,6 +56,7 @@ def choices(model):
         "erase": (7, [(party, name, subject) for name in known for party in callers(main, known[name], "erase")
                       for subject in subjects]),
         "expire": (5 if is_short else 1, [()] if live else []),
+        "sweep": (3, [()] if OBJECTS in live else []),
         "grant": (3, [*product(SERVICES, live, RIGHTS), *product(SERVICES, main.holds, ("read", "list", "write"))]),
         "revoke_grant": (3, [(service, target) for target, collection in {**known, **main.holds}.items()
                              for service in SERVICES if service in collection.grants]),

@@ -11,11 +11,12 @@ import struct
 import sys
 import time
 
+import raw_objects
 from certs import CA
 from harness import BIN, KHO, ROOT, Sandbox, add_cleanup, check, path, run, say
 from members import free_ports
-from model import (ADMIN, GRANTS, GROUPS, JOBS, KEYS, NAMES, OTHER_ADMIN, SERVICES, SHORT_RETENTION, Model,
-                   covers, implied)
+from model import (ADMIN, GRANTS, GROUPS, JOBS, KEYS, NAMES, OBJECTS, OTHER_ADMIN, PARTIAL, SERVICES,
+                   SHORT_RETENTION, Model, covers, implied)
 from steps import unparse
 
 sys.path.insert(0, os.path.join(ROOT, "client", "bindings", "python", "src"))
@@ -26,6 +27,8 @@ UNTIL = "2090-01-01"
 PROBE = "9/probe"  # a key that never has a record
 REFUSED = 6  # the exit code of EFOREIGN
 NUMBERS = {"off": None, SHORT_RETENTION: 1, "5y": 157788000, "1d": 86400, "9d": 9 * 86400, "20G": 20 << 30}
+SHAPES = (40000, 2), (20000, 1), (raw_objects.SMALL, 1)  # the size of an object, and its number of parts
+UPLOAD_KEYS = {}  # the name of the object for each key of an upload that any cluster has had
 
 
 def purpose(service):
@@ -48,7 +51,7 @@ class Cluster:
     """Three nodes, and one open client per party."""
 
     def __init__(self, clusters, authority, label):
-        self.certs, self.clients, self.former_names = authority.certs, {}, {}
+        self.certs, self.clients, self.former_names, self.garbage = authority.certs, {}, {}, {}
         self.nodes = {name: clusters.member(label + name, "127.0.0.1:%d" % port, certs=self.certs[name],
                                             options=NODE_OPTIONS).start(serving=False)
                       for name, port in zip(NODES, free_ports(len(NODES)))}
@@ -106,8 +109,15 @@ class Cluster:
         return next((name for name in self.names if name.startswith("kho.hold.%s." % target)), target)
 
     def records(self, name, party=ADMIN):
-        return {record.key.decode(): record.value.decode()
-                for page in self.client(party).list(name, values=True) for record in page}
+        """Returns the values, or the tags of the objects. It notes the records that no head names."""
+        records = {record.key: record.value for page in self.client(party).list(name, values=True) for record in page}
+        self.garbage[name] = set()
+        if not any(b"\xff" in key or value.startswith(b"khoO") for key, value in records.items()):
+            return {key.decode(): value.decode() for key, value in records.items()}
+        for key in (key for key in records if b"\xff" in key):
+            UPLOAD_KEYS[key] = UPLOAD_KEYS[key[:key.index(b"\xff") + 17]] = key[:key.index(b"\xff") - 1].decode()
+        tags, self.garbage[name] = raw_objects.tags(records)
+        return tags
 
     def allows(self, party, name, function):
         outcome = self.call(party, function)
@@ -202,8 +212,11 @@ def compare_access(cluster, site):
 
 def compare_ledgers(cluster, site):
     """The ledgers have every erasure, and no key that was not erased (proto/erasure.h has the hash)."""
-    subjects = {hashlib.sha256(b"kho erased" + struct.pack("<H", ord("/") if subject in GROUPS else 0xFFFF) +
-                               subject.encode()).digest(): subject for subject in KEYS + GROUPS}
+    entries = [*((ord("/"), group.encode(), group) for group in GROUPS),
+               *((separator, key.encode(), key) for key in KEYS for separator in (0x100, 0xFFFF)),
+               *((0xFFFF, key, name) for key, name in UPLOAD_KEYS.items())]
+    subjects = {hashlib.sha256(b"kho erased" + struct.pack("<H", separator) + key).digest(): subject
+                for separator, key, subject in entries}
     found = {subjects[record.key[:32]] for name in cluster.names if name.startswith("kho.erased.")
              for page in cluster.client(ADMIN).list(name) for record in page}
     expected = {subject for _, subject, _ in site.ledger}
@@ -233,13 +246,14 @@ class World:
         grant = "grant = %s purpose=%s rights=%s until=" + UNTIL + "\n"
         policy = "[collection kho.health]\n" + "".join(grant % (job, job, "write") for job in JOBS)
         for name in NAMES:
-            policy += "[collection %s]\nseparator = /\n" % name
+            policy += "[collection %s]\nseparator = /\nobjects = %s\n" % (name, "on" if name == OBJECTS else "off")
             policy += "".join(grant % (service, purpose(service), rights) for service, rights in GRANTS.items())
         with open(path("policy.conf"), "w") as file:
             file.write(policy + "[end]\n")
         self.main.kho("policy", "apply", "policy.conf")
         for name in NAMES:
-            self.main.client("registry").put_batch(name, values(self.model.main.collections[name]))
+            for number, (key, value) in enumerate(values(self.model.main.collections[name]).items()):
+                put(self.main.client("registry"), name, key, value, number)
         self.written_at = time.monotonic()
         compare(self.main, self.model.main)
 
@@ -252,12 +266,25 @@ class World:
         try:
             same("the outcome", outcome, expected)
             compare(self.main, self.model.main)
-            if self.spare and step[0] in ("mirror", "promote", "expire", "stop", "start"):
+            if self.spare and step[0] in ("mirror", "promote", "expire", "sweep", "stop", "start"):
                 role = "spare"
                 compare(self.spare, self.model.spare)
+            if outcome in ("OK", 0, PARTIAL):
+                same("the chunks that must be gone", self.leftovers(*step), [])
         except AssertionError as error:
             say("the %s site differs in %s\nThe step has printed:\n%s" % (role, error, self.output))
             raise
+
+    def leftovers(self, kind, *words):
+        """Returns the chunks that no head names, in the collections from which this step removes them."""
+        main = self.main
+        if kind == "erase" and words[1] == OBJECTS:
+            names = [OBJECTS, *(entry for entry, former in main.former_names.items() if former == OBJECTS)]
+            return [key for name in names if name in main.names for key in main.garbage[name]
+                    if covers(words[2], UPLOAD_KEYS[key])]
+        if kind == "sweep" or kind in ("restore", "take_over") and words[0] == OBJECTS:
+            return sorted(main.garbage[OBJECTS])
+        return sorted(self.spare.garbage[OBJECTS]) if kind == "mirror" and OBJECTS in self.spare.names else []
 
     def command(self, *args, site=None, party=ADMIN):
         result = (site or self.main).kho(*args, party=party, expect=None, within=120)
@@ -269,7 +296,8 @@ class World:
         return name if self.model.main.serves(name) else ADMIN
 
     def write(self, party, name, key):
-        outcome = self.main.call(party, lambda client: client.put(name, key, "step-%d" % (self.model.now + 1)))
+        number = self.model.now + 1
+        outcome = self.main.call(party, lambda client: put(client, name, key, "step-%d" % number, number))
         self.written_at = time.monotonic()
         return outcome
 
@@ -284,6 +312,9 @@ class World:
         time.sleep(max(0, self.written_at + NUMBERS[SHORT_RETENTION] + 1.1 - time.monotonic()))
         return max(self.command("expire", "--max-rate", "unlimited", site=site)
                    for site in (self.main, self.spare) if site)
+
+    def sweep(self):
+        return max(self.command("sweep", "--grace", "0s", site=site) for site in (self.main, self.spare) if site)
 
     def grant(self, service, target, rights):
         return self.command("grant", "add", service, self.main.name_of(target), rights,
@@ -358,6 +389,15 @@ class World:
         self.main.destroy()
         self.main = Cluster(self.clusters, self.authority, "step-%d-" % (self.model.now + 1))
         return 0
+
+
+def put(client, name, key, value, number):
+    """Writes a record, or an object whose shape depends on `number`."""
+    size, parts = SHAPES[number % len(SHAPES)]
+    if name == OBJECTS:
+        raw_objects.put(client, name, key, raw_objects.content(value, size), parts)
+    else:
+        client.put(name, key, value)
 
 
 def selection(subject):
