@@ -50,7 +50,7 @@ class Site:
     def other_keys(self):
         """Returns the keys of all markers, part records and chunks."""
         with self.connect() as client:
-            return [record.key for page in client.list("scans") for record in page if b"\xff" in record.key]
+            return [record.key for page in client.scan("scans") for record in page if b"\xff" in record.key]
 
     def sweep(self, *options, **keywords):
         return self.kho("sweep", "--json", *options, **keywords).json()
@@ -158,7 +158,7 @@ def test_the_repair_daemon_sweeps_and_reports(clusters):
     wait_for("the old chunk is swept", lambda: len(site.other_keys()) == 2)
     with site.connect() as client:
         client.delete("scans", site.other_keys()[0])
-        client.put("scans", "scan", client.get("scans", "scan").value)
+        client.put("scans", "scan", client.get("scans", "scan"))
     wait_for("the broken object", lambda: reported("objects_broken") == 1)
     log = daemon.stop().out.decode()
     events = [event for event in map(json.loads, log.splitlines()) if event["event"] == "sweep_ended"]
