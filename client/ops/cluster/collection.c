@@ -32,6 +32,10 @@ int collection_create(struct connection *connection, const struct kho_collection
     int rc = kho_collection_create_with(connection->client, settings, connection->deadline_ms,
                                         waited_status_cb, &waited);
     rc = connection_await(connection, rc, &waited);
+    const struct kho_collection_info *existing = connection_collection(connection, settings->name);
+    if (rc == KHO_ECOLLECTIONEXISTS && if_missing && settings->objects && existing != NULL &&
+        !existing->objects)
+        return describe(settings->name, -EMEDIUMTYPE, error);
     if (rc == KHO_ECOLLECTIONEXISTS && if_missing &&
         (connection->refresh_error == 0 || majority_responded(connection->client)))
         return 0;

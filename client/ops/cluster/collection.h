@@ -7,7 +7,8 @@
 
 #include "client/ops/cluster/connection.h"
 
-/* Creates a collection. If `if_missing` is set, a collection that already exists is no error. */
+/* Creates a collection. If `if_missing` is set, a collection that already exists is no error,
+ * unless it holds records and objects are wanted. */
 int collection_create(struct connection *connection, const struct kho_collection_info *settings,
                       bool if_missing, struct ops_error *error);
 /* Changes the settings of a collection that `which` selects, as in kho_collection_set(). */

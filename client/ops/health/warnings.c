@@ -14,7 +14,7 @@ enum {
      * which becomes a lapse in the last twentieth. */
     CERTIFICATE_LIFE_PARTS = 5,
     CERTIFICATE_LAPSE_PARTS = 20,
-    EXPIRY_FAILURES = 3,
+    PASS_FAILURES = 3, /* of the expiry or the sweep, in a row */
     GRANT_NOTICE_MS = 14 * 86400 * 1000,
     QUOTA_PERCENT = 90,
     AUDIT_BACKLOG_PERCENT = 25
@@ -409,7 +409,7 @@ static void warn_jobs(struct snapshot *snapshot)
         finding_warn(
             snapshot, "reports_unread", NULL,
             ops_format("The jobs' reports could not be read, so a backup may have lapsed unseen."));
-    if (snapshot->repair.expiry_failures >= EXPIRY_FAILURES && !snapshot->repair_stale) {
+    if (snapshot->repair.expiry_failures >= PASS_FAILURES && !snapshot->repair_stale) {
         warning =
             finding_warn(snapshot, "expiry_failing", NULL,
                          ops_format("The repair daemon keeps failing to delete expired records."));
@@ -418,6 +418,13 @@ static void warn_jobs(struct snapshot *snapshot)
             warning, "run_expiry",
             "Delete the expired records now, or see why that fails. The daemon tries every hour.");
         finding_command(warning, "kho expire");
+    }
+    if (snapshot->repair.sweep_failures >= PASS_FAILURES && !snapshot->repair_stale) {
+        warning = finding_warn(
+            snapshot, "sweep_failing", NULL,
+            ops_format("The sweep of objects keeps failing, or finds a broken object."));
+        finding_advise(warning, "run_sweep", "Sweep now, to see the object and the cause.");
+        finding_command(warning, "kho sweep");
     }
 }
 

@@ -235,9 +235,11 @@ static int match_copy(struct track *track, const struct view *view)
     const struct kho_collection_info *to = view->owned ? view->current : NULL;
     if (view->current != NULL && view->named != view->current)
         return match_name(track, view);
+    /* The source can have changed its kind only by a drop, which the mirror may have missed. */
     if (view->named != NULL && view->named->objects != view->source->objects)
-        return ops_fail(track->mirror->error, -EMEDIUMTYPE, "in the target cluster: %s",
-                        ops_strerror(-EMEDIUMTYPE));
+        return view->owned ? match_drop(track, view)
+                           : ops_fail(track->mirror->error, -EMEDIUMTYPE,
+                                      "in the target cluster: %s", ops_strerror(-EMEDIUMTYPE));
     if (state->staging_id != 0)
         to = view->staging != NULL && view->staging->id == state->staging_id ? view->staging : NULL;
     if (to == NULL || track->cursor_lost || state->source_id != view->source->id ||

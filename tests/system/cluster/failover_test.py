@@ -241,6 +241,27 @@ def test_the_whole_policy_survives_a_mirror_and_a_promotion(main, spare, certs):
     assert sorted(policy(spare)) == sorted(exported)
 
 
+def test_a_mirror_never_puts_objects_in_the_place_of_records(main, spare, certs):
+    def create(*options):
+        main.kho("collection", "create", "files", *options)
+        main.grant("mirror", "files", "list")
+
+    create("--objects")
+    spare.kho("collection", "create", "files")
+    result = main.kho(*as_mirror(main, spare, certs), "--once", "--take-over", "--yes", expect=None)
+    assert result.code != 0 and "objects cannot replace records" in result.text
+    spare.kho("collection", "drop", "files", "--yes")
+    mirror_once(main, spare, certs)
+    assert collections(spare)["files"]["objects"]
+
+    say("the mirror repeats a drop that it has missed")
+    main.kho("collection", "drop", "files", "--yes")
+    create()
+    main.kho("put", "files", "key", "value")
+    mirror_once(main, spare, certs)
+    assert not collections(spare)["files"]["objects"] and records(spare, "files") == records(main, "files")
+
+
 def test_a_promotion_leaves_alone_what_the_target_hosts(main, spare, certs):
     spare.kho("collection", "create", "local")
     spare.grant("tax", "local", "write")

@@ -173,6 +173,8 @@ def test_objects_and_records_never_replace_each_other(clusters):
     assert [(row["objects"], row["separator"]) for row in collections(cluster).values()] == \
         [(False, None), (True, "\0")]
     assert "byte FF" in cluster.kho("collection", "create", "x", "--objects", "--separator", "%FF", expect=None).text
+    refused(cluster.kho("collection", "create", "notes", "--objects", "--if-missing", "--json", expect=None),
+            "EMEDIUMTYPE")
     assert "holds records" in cluster.kho("sweep", "notes", expect=2).text
     refused(cluster.kho("collection", "rename", "scans", "notes", "--take-over", "--yes", "--json", expect=None),
             "EMEDIUMTYPE", "objects cannot replace records")

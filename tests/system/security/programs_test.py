@@ -93,7 +93,7 @@ def metrics(cluster, watcher):
 def test_program_that_needs_another_role_says_which(cluster, tax, watcher):
     for command in ("status",), ("monitor",), ("node", "ok-to-stop", "a"):
         refused(cluster, tax, command, "a monitor, an auditor or an admin", "service tax")
-    for command in ("repair",), ("repair", "--watch"), ("expire",), ("restore", path("b"), "records"):
+    for command in ("repair",), ("repair", "--watch"), ("expire",), ("sweep",), ("restore", path("b"), "records"):
         refused(cluster, watcher, command, "certificate of an admin", "monitor watcher")
     result = run(KHO, "--cluster", cluster.seeds(), "status", "--json", expect=DENIED)
     assert result.json()["next"]["advice"] == "check_certificate", "plaintext is explained: %s" % result

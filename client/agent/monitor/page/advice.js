@@ -102,4 +102,5 @@ const ADVICE = {
   repeat_restore: "Nếu việc khôi phục đã dừng, hãy chạy lại lệnh. Để hủy, hãy xóa các bộ dữ liệu" +
     " đang nạp dở.",
   run_expiry: "Xóa ngay các bản ghi hết hạn, hoặc xem vì sao thất bại. Dịch vụ thử lại mỗi giờ.",
+  run_sweep: "Chạy dọn dẹp ngay để xem đối tượng và nguyên nhân.",
 };

@@ -158,6 +158,8 @@ const TEXT = {
   "warning.restore_incomplete": ["A restore is incomplete.", "Việc khôi phục chưa hoàn tất."],
   "warning.expiry_failing": ["Expired records are not being deleted.",
     "Các bản ghi hết hạn không được xóa."],
+  "warning.sweep_failing": ["The sweep of objects keeps failing, or finds a broken object.",
+    "Việc dọn dẹp đối tượng liên tục thất bại, hoặc phát hiện đối tượng bị hỏng."],
   "warning.reports_unread": ["The jobs' reports could not be read.",
     "Không đọc được báo cáo của các tác vụ."],
   "warning.other_nodes": ["The same applies to {n} more node.|The same applies to {n} more nodes.",

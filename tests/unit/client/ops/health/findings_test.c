@@ -375,6 +375,9 @@ static void test_lapses(void **state)
     snapshot->repair.expiry_failures = 3;
     expect(snapshot, "degraded", "expiry_failing", "kho expire");
     snapshot = healthy();
+    snapshot->repair.sweep_failures = 3;
+    expect(snapshot, "healthy", "sweep_failing", "kho sweep");
+    snapshot = healthy();
     snapshot->restoring = true;
     expect(snapshot, "degraded", "restore_incomplete", "kho collection ls --all");
     expect(fail_node(with_run(PROTECTION_BACKUP, 60001, ""), "b", KHO_EINCARNATION), "degraded",

@@ -1,4 +1,4 @@
-/* fuzz_head.c: checks the decoders of an object's head and keys, which any writer can craft. An
+/* fuzz_s3_head.c: checks the decoders of an object's head and keys, which any writer can craft. An
  * accepted head must survive a round trip, and its chunks must add up to its size, have distinct
  * keys, and be recognised as its own.
  *
