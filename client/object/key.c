@@ -16,21 +16,15 @@ bool object_name_valid(struct object_name name)
            memchr(name.bytes, NAME_END, name.len) == NULL;
 }
 
-void object_key_prefix(struct object_name name, int separator, struct object_key *ret_key)
+void object_key_marker(struct object_name name, int separator, const struct kho_id *upload,
+                       struct object_key *ret_key)
 {
     KHO_ASSERT(name.len <= OBJECT_NAME_MAX && separator >= 0);
     memcpy(ret_key->bytes, name.bytes, name.len);
     ret_key->bytes[name.len] = (uint8_t)separator;
     ret_key->bytes[name.len + 1] = NAME_END;
-    ret_key->len = name.len + 2;
-}
-
-void object_key_marker(struct object_name name, int separator, const struct kho_id *upload,
-                       struct object_key *ret_key)
-{
-    object_key_prefix(name, separator, ret_key);
-    memcpy(ret_key->bytes + ret_key->len, upload->bytes, sizeof upload->bytes);
-    ret_key->len += MARKER_SUFFIX;
+    memcpy(ret_key->bytes + name.len + 2, upload->bytes, sizeof upload->bytes);
+    ret_key->len = name.len + 2 + MARKER_SUFFIX;
 }
 
 void object_key_part(struct object_name name, int separator, const struct kho_id *upload,

@@ -56,8 +56,7 @@ static inline bool object_id_is_multipart(const struct kho_id *upload)
     return (upload->bytes[0] & 1) != 0;
 }
 
-/* These build keys for a valid name. All keys of a name but its head begin with the prefix. */
-void object_key_prefix(struct object_name name, int separator, struct object_key *ret_key);
+/* These build keys for a valid name. */
 void object_key_marker(struct object_name name, int separator, const struct kho_id *upload,
                        struct object_key *ret_key);
 void object_key_part(struct object_name name, int separator, const struct kho_id *upload,

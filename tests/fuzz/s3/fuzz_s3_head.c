@@ -60,11 +60,11 @@ int LLVMFuzzerTestOneInput(const uint8_t *bytes, size_t len)
     KHO_ASSERT(encoded != NULL && object_head_encode(&head, encoded) == len);
     KHO_ASSERT(object_head_decode(encoded, len, &again) == 0 && again.info.size == head.info.size);
     KHO_ASSERT(memcmp(encoded + 72, bytes + 72, len - 72) == 0); /* all after the checksum */
-    free(encoded);
     KHO_ASSERT(strlen(object_etag(&head.info, etag)) >= 32);
     while (object_metadata_next(&again.metadata, &name, &value))
         KHO_ASSERT(strpbrk(name, "\r\n: ") == NULL && strpbrk(value, "\r\n") == NULL);
     KHO_ASSERT(again.metadata.len == 0);
+    free(encoded);
     check_chunks(&head);
     return 0;
 }
