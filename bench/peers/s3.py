@@ -20,7 +20,7 @@ import time
 from pathlib import Path
 
 from measure import describe_machine, progress
-from results import factor, number
+from results import capitalise, factor, number
 from script import ignore_configuration, local_nodes, run, run_main, scratch_directory, selection
 from servers import Etcd, Servers, free_ports, start, wait_until
 
@@ -57,12 +57,12 @@ class MinIO(Peer):
     """Two data shards and one parity shard. MinIO always syncs."""
 
     def launch(self):
-        ports = free_ports(3)
-        drives = [f"http://127.0.0.1:{port}{self.directory}/{port}" for port in ports]
+        ports, host = free_ports(3), os.environ.get("KHO_BENCH_ADDRESS", "127.0.0.1")  # see bench/compare
+        drives = [f"http://{host}:{port}{self.directory}/{port}" for port in ports]
         for port in ports:  # Without MINIO_CI_CD, it refuses drives on the root file system.
             self.start("env", "MINIO_CI_CD=1", "MINIO_BROWSER=off", "MINIO_UPDATE=off", f"MINIO_ROOT_USER={KEY}",
                        f"MINIO_ROOT_PASSWORD={SECRET}", "minio", "server", "--certs-dir", self.directory + "/certs",
-                       "--address", f"127.0.0.1:{port}", *drives)
+                       "--address", f"{host if host == '127.0.0.1' else ''}:{port}", *drives)
         return ports[0]
 
 
@@ -142,9 +142,9 @@ def measure(options, port):
     for part in now[:8], "us-east-1", "s3", "aws4_request":
         key = hmac.digest(key, part.encode(), "sha256")
     load = (f"{options.bin}/s3_load", port, os.environ["AWS_ACCESS_KEY_ID"], now, key.hex())
+    wait_until(lambda: succeeds(*load, "put", 1000, 0.5, *[0] * 8), "the warm-up", [])
     for label, (size, connections) in LOADS.items():
         counts = [0] * connections
-        wait_until(lambda: succeeds(*load, "put", size + 1, 0, *counts), "the warm-up with " + label, [])
         for operation in "put", "get":
             os.sync()  # The dirty pages of earlier runs must not be written during this one.
             before = resource.getrusage(resource.RUSAGE_CHILDREN)
@@ -157,7 +157,7 @@ def measure(options, port):
 def print_table(report):
     ratios, medians = report["result"], report["medians"]
     cases = list(next(iter(medians.values())))
-    lines = [["System", *(case.capitalize() for case in cases)], ["---", *["---:"] * len(cases)]]
+    lines = [["System", *map(capitalise, cases)], ["---", *["---:"] * len(cases)]]
     lines += [[SYSTEMS[name][0], *map(number, rates.values())] for name, rates in medians.items()]
     lines += [["kho-s3 over the best peer", *map(factor, ratios.values())]] if ratios else []
     print("".join(f"| {' | '.join(line)} |\n" for line in lines))
