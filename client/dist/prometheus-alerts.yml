@@ -1,6 +1,6 @@
-# Prometheus alert rules for the metrics of `kho monitor`. They expect a scrape job whose name starts
-# with "kho". Each runbook_url points into the installed documentation; if you publish that on a web
-# server, replace the prefix.
+# Prometheus alert rules for the metrics of `kho monitor` and kho-s3. They expect scrape jobs whose names
+# start with "kho" and "kho-s3". Each runbook_url points into the installed documentation; if you publish
+# that on a web server, replace the prefix.
 groups:
   - name: kho
     rules:
@@ -116,9 +116,29 @@ groups:
           runbook_url: file:///usr/share/doc/kho-tools/node/doc/runbook.md#khoerasureoverdue
 
       - alert: KhoMonitorDown
-        expr: up{job=~"kho.*"} == 0 or kho_monitor_stale == 1
+        expr: up{job=~"kho.*", job!~"kho-s3.*"} == 0 or kho_monitor_stale == 1
         for: 2m
         labels: {severity: critical}
         annotations:
           summary: The monitor at {{ $labels.instance }} has no current data, so no other alert works.
           runbook_url: file:///usr/share/doc/kho-tools/node/doc/runbook.md#khomonitordown
+
+      - alert: KhoGatewayDown
+        expr: up{job=~"kho-s3.*"} == 0 or kho_s3_healthy == 0
+        for: 2m
+        labels: {severity: critical}
+        annotations:
+          summary: The S3 gateway at {{ $labels.instance }} is down, or reaches no node.
+          runbook_url: file:///usr/share/doc/kho-tools/node/doc/runbook.md#khogatewaydown
+
+      # Clients probe for features, so the status 501 is no failure.
+      - alert: KhoGatewayErrors
+        expr: >-
+          sum by (instance) (rate(kho_s3_requests_total{status="5xx"}[5m]))
+          - sum by (instance) (rate(kho_s3_errors_total{code="NotImplemented"}[5m]))
+          > 0.05 * sum by (instance) (rate(kho_s3_requests_total[5m]))
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: The S3 gateway at {{ $labels.instance }} fails over 5 % of its requests.
+          runbook_url: file:///usr/share/doc/kho-tools/node/doc/runbook.md#khogatewayerrors

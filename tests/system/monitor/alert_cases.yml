@@ -244,3 +244,41 @@ tests:
             exp_annotations:
               summary: The monitor at m has no current data, so no other alert works.
               runbook_url: file:///usr/share/doc/kho-tools/node/doc/runbook.md#khomonitordown
+
+  - name: KhoGatewayDown fires for a gateway that is down or reaches no node, and KhoMonitorDown does not
+    interval: 1m
+    input_series:
+      - {series: 'up{job="kho-s3", instance="g"}', values: 1+0x9 0+0x10}
+      - {series: 'kho_s3_healthy{instance="h"}', values: 1+0x9 0+0x10}
+    alert_rule_test:
+      - {alertname: KhoGatewayDown, eval_time: 9m}
+      - {alertname: KhoMonitorDown, eval_time: 12m}
+      - alertname: KhoGatewayDown
+        eval_time: 12m
+        exp_alerts:
+          - exp_labels: {severity: critical, job: kho-s3, instance: g}
+            exp_annotations:
+              summary: The S3 gateway at g is down, or reaches no node.
+              runbook_url: file:///usr/share/doc/kho-tools/node/doc/runbook.md#khogatewaydown
+          - exp_labels: {severity: critical, instance: h}
+            exp_annotations:
+              summary: The S3 gateway at h is down, or reaches no node.
+              runbook_url: file:///usr/share/doc/kho-tools/node/doc/runbook.md#khogatewaydown
+
+  - name: KhoGatewayErrors fires for failures, but not for unsupported features
+    interval: 1m
+    input_series:
+      - {series: 'kho_s3_requests_total{instance="g", status="2xx"}', values: 0+90x20}
+      - {series: 'kho_s3_requests_total{instance="g", status="5xx"}', values: 0+10x20}
+      - {series: 'kho_s3_errors_total{instance="g", code="NotImplemented"}', values: 0+0x20}
+      - {series: 'kho_s3_requests_total{instance="h", status="5xx"}', values: 0+10x20}
+      - {series: 'kho_s3_errors_total{instance="h", code="NotImplemented"}', values: 0+10x20}
+    alert_rule_test:
+      - {alertname: KhoGatewayErrors, eval_time: 9m}
+      - alertname: KhoGatewayErrors
+        eval_time: 15m
+        exp_alerts:
+          - exp_labels: {severity: warning, instance: g}
+            exp_annotations:
+              summary: The S3 gateway at g fails over 5 % of its requests.
+              runbook_url: file:///usr/share/doc/kho-tools/node/doc/runbook.md#khogatewayerrors
