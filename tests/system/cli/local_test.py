@@ -34,6 +34,25 @@ def nodes_running(cluster):
                if b"kho-node\0run\0" in line and cluster.dir.encode() in line)
 
 
+def test_gateway_is_started_stopped_and_keeps_its_access_key(cluster):
+    printed = cluster.kho("local", "up", "--s3").text
+    variables = cluster.kho("local", "status", "--json").json()["s3"]
+    assert variables["AWS_ENDPOINT_URL"] == "http://127.0.0.1:%d" % cluster.port("s3")
+    assert [line for line in printed.splitlines() if line.startswith("export ")] == [
+        "export %s=%s" % pair for pair in variables.items()]
+    assert "grant add s3 scans" in printed
+    assert os.stat(os.path.join(cluster.dir, "s3", "access-keys")).st_mode & 0o777 == 0o600
+    cluster.kill("s3")
+    cluster.kho("local", "status", expect=3)
+    cluster.start("s3")
+    cluster.kho("local", "down")
+    assert not any(process["running"] for process in cluster.local_status().values())
+    assert cluster.kho("local", "up", "--json").json()["s3"] == variables
+    assert cluster.local_status()["s3"]["running"]
+    cluster.kho("local", "down", "--destroy")
+    assert not os.path.exists(cluster.dir) and not any(cluster.dir.encode() in line for line in command_lines())
+
+
 @pytest.mark.quick
 def test_up_does_nothing_if_all_nodes_are_running(cluster):
     pids = {name: cluster.pid(name) for name in cluster.names}

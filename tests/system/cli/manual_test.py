@@ -10,7 +10,7 @@ import shutil
 
 import pytest
 
-from harness import AGENT, KHO, NODE, ROOT, path, run
+from harness import AGENT, BIN, KHO, NODE, ROOT, path, run
 
 KHO_COMPLETION = ("client/dist/kho.bash-completion", "_kho", KHO)
 NODE_COMPLETION = ("node/dist/kho-node.bash-completion", "_kho_node", NODE)
@@ -97,6 +97,17 @@ def test_page_and_completion_of_kho_agent_have_every_job_and_option():
         assert max(map(len, text.splitlines())) <= 80, "the help fits in 80 columns: " + text
         check_page(page, text, "kho-agent(8)")
         assert complete(*completion, job, "--") == options_in(text), "bash completes the options of " + job
+
+
+def test_page_and_completion_of_kho_s3_have_every_command_and_option():
+    program = os.path.join(BIN, "kho-s3")
+    page = man_page("client/dist/man/kho-s3.8.scd", program)
+    completion = ("client/dist/kho-agent.bash-completion", "_kho_agent", program)
+    assert complete(*completion, "") == {"serve", "add-key", "help", "version"}
+    for command in "serve", "add-key":
+        text = run(program, "help", command).text + run(program, "help", "options").text
+        check_page(page, text, "kho-s3(8)")
+        assert complete(*completion, command, "--") == options_in(text)
 
 
 def test_page_of_kho_node_has_its_whole_help():

@@ -98,6 +98,25 @@ def prepare_root(cache, packages, installed=()):
     return root
 
 
+def create_https_certificate(directory, address):
+    """Writes a self-signed https.pem for an IP address, and its https.key."""
+    os.makedirs(directory, exist_ok=True)
+    host("openssl", "req", "-x509", "-newkey", "rsa:2048", "-noenc", "-subj", "/CN=gateway", "-addext",
+         "subjectAltName=IP:" + address, "-keyout", "https.key", "-out", "https.pem", cwd=directory)
+
+
+def check_gateway(client, address, access_key, certificate):
+    """Stores, lists and fetches a file with s3cmd on the machine `client`. `access_key` is the output of
+    `kho-s3 add-key`."""
+    s3 = "s3cmd --config=/dev/null --host=%s:7790 --host-bucket= --ca-certs=%s" % (address, certificate)
+    client.run(f"""{access_key}
+        head -c 2000000 /dev/urandom >/tmp/scan
+        {s3} put /tmp/scan s3://scans/1/scan
+        {s3} ls s3://scans/1/ | grep ' 2000000 .*/1/scan$'
+        {s3} get --force s3://scans/1/scan /tmp/fetched
+        cmp /tmp/scan /tmp/fetched""")
+
+
 def isolate():
     clone_newns, clone_newnet = 0x20000, 0x40000000
     check(ctypes.CDLL(None).unshare(clone_newns | clone_newnet) == 0, "namespaces can be created")
