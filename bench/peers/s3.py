@@ -1,6 +1,4 @@
-"""Compares kho-s3 with MinIO, SeaweedFS and Garage. `bench/compare --s3` calls this script:
-
-    s3.py BIN [OPTION...]
+"""Compares kho-s3 with MinIO, SeaweedFS and Garage. `bench/compare --s3` runs `s3.py BIN [OPTION...]`.
 
 Each system has three nodes without TLS, syncs an object before it acknowledges it, and survives the
 loss of a node. One node serves all requests. Each round starts every system anew.
@@ -11,7 +9,6 @@ import contextlib
 import hmac
 import json
 import os
-import resource
 import secrets
 import shutil
 import statistics
@@ -28,9 +25,10 @@ LOADS = {"4 KiB": (4 << 10, 32), "64 MiB": (64 << 20, 4)}  # the size of an obje
 KEY, SECRET = "GK" + secrets.token_hex(12), secrets.token_hex(32)  # Garage requires this form.
 
 
-def succeeds(*argv, stdin=""):
-    return subprocess.run([str(arg) for arg in argv], input=stdin.encode(), capture_output=True,
-                          timeout=60, check=False).returncode == 0
+def retry(*argv):
+    """Runs a program until it succeeds."""
+    argv = [str(arg) for arg in argv]
+    wait_until(lambda: subprocess.run(argv, capture_output=True, check=False).returncode == 0, " ".join(argv), [])
 
 
 class Peer(Servers):
@@ -39,17 +37,14 @@ class Peer(Servers):
     def start(self, *argv):
         self.processes.append(start([str(arg) for arg in argv], f"{self.directory}/log"))
 
-    def wait(self, *argv, stdin=""):
-        wait_until(lambda: succeeds(*argv, stdin=stdin), " ".join(map(str, argv[:4])), self.processes)
-
     @classmethod
     @contextlib.contextmanager
     def serve(cls, _programs):
         with scratch_directory() as directory, contextlib.closing(cls(directory)) as peer:
             os.environ.update(AWS_ACCESS_KEY_ID=KEY, AWS_SECRET_ACCESS_KEY=SECRET)
             port = peer.launch()
-            peer.wait("s3cmd", "--config=/dev/null", "--no-ssl", "--region=us-east-1", "--host-bucket=",
-                      f"--host=127.0.0.1:{port}", "mb", "s3://bench")
+            retry("s3cmd", "--config=/dev/null", "--no-ssl", "--region=us-east-1", "--host-bucket=",
+                  f"--host=127.0.0.1:{port}", "mb", "s3://bench")
             yield port
 
 
@@ -67,7 +62,8 @@ class MinIO(Peer):
 
 
 class SeaweedFS(Peer):
-    """Two copies, with fsync. The names are in etcd, because the default store has only one copy."""
+    """Two copies. Its option fsync has no effect on S3 puts, so the file system syncs each write to a
+    volume. The names are in etcd, because the default store has only one copy."""
 
     def launch(self):
         etcd = Etcd(self.directory)
@@ -80,14 +76,14 @@ class SeaweedFS(Peer):
         gateway = ["-filer", f"-filer.port={next(ports)}", f"-filer.port.grpc={next(ports)}", "-s3",
                    f"-s3.port={s3_port}", f"-s3.port.grpc={next(ports)}", "-s3.port.iceberg=0"]
         for i, (port, grpc_port) in enumerate(masters):
-            os.mkdir(data := f"{self.directory}/weed{i}")
-            self.start("env", "-C", self.directory, "weed", "server", f"-dir={data}", "-ip=127.0.0.1",
+            os.makedirs(volumes := f"{self.directory}/weed{i}/volumes")
+            run("chattr", "+S", volumes)
+            self.start("env", "-C", self.directory, "weed", "server", f"-dir={volumes}", "-ip=127.0.0.1",
+                       f"-master.dir=weed{i}", f"-volume.dir.idx=weed{i}", "-volume.preStopSeconds=0",
                        f"-master.port={port}", f"-master.port.grpc={grpc_port}", f"-master.peers={peers}",
                        "-master.electionTimeout=1s", "-master.defaultReplication=001", "-volume.max=100",
-                       f"-volume.port={next(ports)}", f"-volume.port.grpc={next(ports)}",
-                       "-volume.preStopSeconds=0", *(gateway if i == 0 else []))
-        self.wait("sh", "-c", f"weed shell -master={peers} | grep '\"fsync\": *true'",
-                  stdin="fs.configure -locationPrefix=/buckets/ -fsync -apply\n")
+                       f"-volume.port={next(ports)}", f"-volume.port.grpc={next(ports)}", *gateway)
+            gateway = []
         return s3_port
 
 
@@ -109,16 +105,16 @@ class Garage(Peer):
                 rpc_secret = "{SECRET}"
                 s3_api = {{ s3_region = "us-east-1", api_bind_addr = "127.0.0.1:{ports[i]}" }}""")
             self.start("env", "RUST_LOG=warn", "garage", "-c", config, "server")
-            self.wait("garage", "-c", config, "status")
+            retry("garage", "-c", config, "status")
             nodes.append(run("garage", "-c", config, "node", "id", "-q").decode().strip())
         garage = ("garage", "-c", config)
         for node in nodes[:2]:
-            self.wait(*garage, "node", "connect", node)
+            retry(*garage, "node", "connect", node)
         for i, node in enumerate(nodes):
-            self.wait(*garage, "layout", "assign", "-z", i, "-c", "100G", node.split("@")[0])
-        self.wait(*garage, "layout", "apply", "--version", 1)
-        self.wait(*garage, "key", "import", "--yes", KEY, SECRET)
-        self.wait(*garage, "key", "allow", "--create-bucket", KEY)
+            retry(*garage, "layout", "assign", "-z", i, "-c", "100G", node.split("@")[0])
+        retry(*garage, "layout", "apply", "--version", 1)
+        retry(*garage, "key", "import", "--yes", KEY, SECRET)
+        retry(*garage, "key", "allow", "--create-bucket", KEY)
         return ports[2]
 
 
@@ -142,27 +138,26 @@ def measure(options, port):
     for part in now[:8], "us-east-1", "s3", "aws4_request":
         key = hmac.digest(key, part.encode(), "sha256")
     load = (f"{options.bin}/s3_load", port, os.environ["AWS_ACCESS_KEY_ID"], now, key.hex())
-    wait_until(lambda: succeeds(*load, "put", 1000, 0.5, *[0] * 8), "the warm-up", [])
+    retry(*load, "put", 1000, 0.5, *[0] * 8)  # the warm-up
     for label, (size, connections) in LOADS.items():
         counts = [0] * connections
         for operation in "put", "get":
             os.sync()  # The dirty pages of earlier runs must not be written during this one.
-            before = resource.getrusage(resource.RUSAGE_CHILDREN)
+            before = sum(os.times()[2:4])  # the CPU time of the children that have exited
             *counts, seconds = run(*load, operation, size, options.seconds, *counts).decode().split()
-            after = resource.getrusage(resource.RUSAGE_CHILDREN)
-            cpu = after.ru_utime + after.ru_stime - before.ru_utime - before.ru_stime
+            cpu = sum(os.times()[2:4]) - before
             yield f"{operation} {label}", sum(map(int, counts)) / float(seconds), cpu / float(seconds)
 
 
-def print_table(report):
+def to_markdown(report):
     ratios, medians = report["result"], report["medians"]
     cases = list(next(iter(medians.values())))
     lines = [["System", *map(capitalise, cases)], ["---", *["---:"] * len(cases)]]
     lines += [[SYSTEMS[name][0], *map(number, rates.values())] for name, rates in medians.items()]
     lines += [["kho-s3 over the best peer", *map(factor, ratios.values())]] if ratios else []
-    print("".join(f"| {' | '.join(line)} |\n" for line in lines))
-    print(f"Rates are in objects per second, and are the medians of {report['rounds']} rounds. The load generator "
-          f"used at most {report['generator_cores']:.2f} cores. The machine had {report['machine']}.")
+    return ("".join(f"| {' | '.join(line)} |\n" for line in lines) +
+            f"\nRates are in objects per second, and are the medians of {report['rounds']} rounds. The load generator\n"
+            f"used at most {report['generator_cores']:.2f} cores. The machine had {report['machine']}.")
 
 
 def main():
@@ -171,11 +166,8 @@ def main():
     parser.add_argument("--rounds", type=int, default=3)
     parser.add_argument("--seconds", type=float, default=3)
     parser.add_argument("--only", type=selection(SYSTEMS), default=list(SYSTEMS))
-    parser.add_argument("--quick", action="store_true")
     parser.add_argument("--json", action="store_true")
     options = parser.parse_args()
-    if options.quick:
-        options.rounds, options.seconds = 1, 1
     if options.rounds < 1 or options.seconds <= 0:
         parser.error("--rounds and --seconds must be above 0")
     for name in options.only:
@@ -193,15 +185,11 @@ def main():
                              f"{number(rate):>7} objects/s, generator {cores:.2f} cores")
     medians = {name: {case: statistics.median(rates[name][case]) for case in rates[name]} for name in rates}
     peers = [medians[name] for name in medians if name != "kho"]
+    ratios = {case: rate / max(peer[case] for peer in peers) for case, rate in medians.get("kho", {}).items() if peers}
     with scratch_directory() as directory:
         report = {"machine": describe_machine(directory), "rounds": options.rounds, "rates": rates,
-                  "medians": medians, "generator_cores": cores_max,
-                  "result": {case: rate / max(peer[case] for peer in peers)
-                             for case, rate in medians.get("kho", {}).items() if peers}}
-    if options.json:
-        print(json.dumps(report, indent=1))
-    else:
-        print_table(report)
+                  "medians": medians, "generator_cores": cores_max, "result": ratios}
+    print(json.dumps(report, indent=1) if options.json else to_markdown(report))
 
 
 run_main("compare", main)

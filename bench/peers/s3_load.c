@@ -6,10 +6,9 @@
  * objects, or gets random ones among the COUNT that it has put before, and checks every byte. Every
  * piece of every object is different, so a server can neither compress nor deduplicate them.
  * Requests have a Signature V4 for TIME. It does not cover their bodies, as is usual over HTTPS.
- *
- * The program prints the requests that each thread has completed, and the time until the last
- * response. Any failure ends it with the exit code 1. */
+ * The output is each thread's number of requests, and the seconds until the last response. */
 #include <arpa/inet.h>
+#include <err.h>
 #include <netinet/tcp.h>
 #include <pthread.h>
 #include <stdio.h>
@@ -46,10 +45,8 @@ struct worker {
 
 static void require(bool condition, const char *failure)
 {
-    if (condition)
-        return;
-    fprintf(stderr, "s3_load: %s\n", failure);
-    exit(1);
+    if (!condition)
+        errx(1, "%s", failure);
 }
 
 static void send_header(const struct worker *worker, uint64_t object)
