@@ -23,6 +23,7 @@
     X(command_collection_undrop, NULL)                                                             \
     X(command_trash_ls, NULL)                                                                      \
     X(command_trash_empty, NULL)                                                                   \
+    X(command_sweep, NULL)                                                                         \
     X(command_backup, "Backup and mirror")                                                         \
     X(command_restore, NULL)                                                                       \
     X(command_mirror, NULL)                                                                        \
@@ -32,7 +33,6 @@
     X(command_verify, NULL)                                                                        \
     X(command_repair, NULL)                                                                        \
     X(command_expire, NULL)                                                                        \
-    X(command_sweep, NULL)                                                                         \
     X(command_debug_bundle, NULL)                                                                  \
     X(command_cluster_init, "Cluster")                                                             \
     X(command_cluster_map, NULL)                                                                   \
