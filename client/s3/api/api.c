@@ -84,6 +84,7 @@ static const struct feature {
     {"x-amz-storage-class", "STANDARD"},
     {"x-amz-website-redirect-location", NULL},
     {"x-amz-write-offset-bytes", NULL},
+    {"content-range", NULL},
     {"x-amz-if-match-initiated-time", NULL},
 };
 

@@ -160,7 +160,7 @@ static bool copy(struct call *call)
 {
     struct bucket *from = s3_allocate(call->request, sizeof *from);
     enum s3_algorithm algorithm = S3_NO_CHECKSUM;
-    bool onto_itself;
+    bool onto_itself = false;
     if (!source_open(call, from, &onto_itself))
         return false;
     struct range range = {0, call->source.head.info.size};

@@ -2,13 +2,14 @@
 The state of the cluster reaches an S3 client as the right error."""
 
 import concurrent.futures
+import contextlib
 import os
 import signal
 
 import pytest
 
 from gateway import ACCESS_KEY, SECRET, Gateway, error_of
-from harness import KHO, run
+from harness import KHO, run, wait_for
 
 DENIED = 403, "AccessDenied"
 
@@ -83,27 +84,33 @@ def test_only_an_empty_bucket_is_deleted(cluster):
     assert error_of(s3.put_object, Bucket="scans", Key="k") == (404, "NoSuchBucket")
 
 
-def test_deleting_a_bucket_loses_no_concurrent_write(cluster):
-    """A put begins at various points of the deletion. They never both succeed."""
-    deleter, writer = (Gateway(cluster, certs=cluster.admin).s3 for _ in range(2))
+def test_deleting_a_bucket_loses_no_concurrent_write(cluster, gateway):
+    """The map authority is paused, so a put succeeds between the first check and the drop."""
+    deleter = Gateway(cluster, "--deadline", "60s", certs=cluster.admin)
+    before, authority = collections(cluster), cluster.pid("a")
+    epoch = cluster.kho("cluster", "map", "--json").json()["epoch"]
+    descriptors = "/proc/%d/fd" % deleter.process.pid
 
-    def attempt(call, **arguments):
-        try:
-            return call(**arguments)["ResponseMetadata"]["HTTPStatusCode"]
-        except deleter.exceptions.ClientError as error:
-            return error.response["ResponseMetadata"]["HTTPStatusCode"]
+    def event_loops():
+        count = 0
+        for name in os.listdir(descriptors):
+            with contextlib.suppress(FileNotFoundError):
+                count += "eventpoll" in os.readlink(os.path.join(descriptors, name))
+        return count
 
+    idle = event_loops()
     with concurrent.futures.ThreadPoolExecutor(1) as pool:
-        for number in range(20):
-            name = "bucket-%d" % number
-            writer.create_bucket(Bucket=name)
-            deletion = pool.submit(attempt, deleter.delete_bucket, Bucket=name)
-            concurrent.futures.wait([deletion], timeout=number * 0.004)
-            if attempt(writer.put_object, Bucket=name, Key="k", Body=b"v") == 200:
-                assert deletion.result() == 409
-                assert deleter.get_object(Bucket=name, Key="k")["Body"].read() == b"v"
-            assert deletion.result() in (204, 409)
-    assert not [name for name in collections(cluster) if name.startswith("kho.trash.")]
+        os.kill(authority, signal.SIGSTOP)
+        try:
+            deletion = pool.submit(error_of, deleter.s3.delete_bucket, Bucket="records")
+            wait_for("the connection for the drop", lambda: event_loops() > idle)
+            gateway.s3.put_object(Bucket="records", Key="k", Body=b"v")
+        finally:
+            os.kill(authority, signal.SIGCONT)
+        assert deletion.result() == (409, "BucketNotEmpty")
+    assert cluster.kho("cluster", "map", "--json").json()["epoch"] == epoch + 2
+    assert collections(cluster) == before
+    assert gateway.s3.get_object(Bucket="records", Key="k")["Body"].read() == b"v"
 
 
 def test_audit_log_names_the_access_key(cluster):

@@ -222,6 +222,7 @@ def test_unsupported_features_are_refused(site, s3, objects):
         for method, query in ("PUT", ""), ("POST", "?uploads"):
             target = "/%s/k%s" % (objects, query)
             assert send(site, method, target, b"v", **{"x-amz-" + name: value}) == (501, "NotImplemented"), name
+    assert send(site, "PUT", "/%s/k" % objects, b"v", content_range="bytes 1-1/2") == (501, "NotImplemented")
     for query in "acl", "tagging", "retention", "legal-hold", "partNumber=1", "unheard-of":
         assert send(site, "PUT", "/%s/k?%s" % (objects, query), b"v") == (501, "NotImplemented"), query
     for method, query in itertools.product(("PUT", "DELETE"), ("versioning", "policy", "lifecycle", "encryption")):
