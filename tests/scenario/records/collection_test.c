@@ -349,6 +349,7 @@ static void test_late_copy_is_refused(void **state)
     assert_true(client_map(mirror->client)->epoch < client_map(s->client->client)->epoch);
     assert_int_equal(copy_record(mirror, "late"), KHO_ECOLLECTIONGONE);
     assert_int_equal(copy_record(mirror, "later"), KHO_ECOLLECTIONGONE);
+    story_run_ms(s, 1000);
     expect_records(s, 1);
     story_end(s);
 }

@@ -140,6 +140,9 @@ REGRESSIONS = {
     "a failback brings back no grant that either site has withdrawn":
         "mirror; revoke_grant tax people; grant registry people list; promote; revoke_grant dpo people;"
         "revoke_grant mirror orders; grant tax orders write; mirror; promote",
+    "a grant that was withdrawn on a hold stays withdrawn through two failovers":
+        "hold case people 1; grant tax case read; mirror; revoke_grant tax case; promote; hold appeal orders 2;"
+        "grant tax appeal read; mirror; promote; mirror; promote",
     "a wider grant is no withdrawal": "stop main b; grant tax people write",
     "a mirror withdraws a narrowed grant and keeps a widened one":
         "mirror; promote; mirror; grant tax people list; grant registry people list; mirror",

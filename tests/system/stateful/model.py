@@ -381,11 +381,13 @@ class Model:
             copy.records, copy.settings = dict(original.records), dict(original.settings)
             if spare.offered and name in spare.offered.collections:
                 copy.repeat_withdrawals(spare.offered.collections[name], original)
+        # A hold is not replaced, so the policy from before the spare site's own promotion still counts for it.
+        previous = spare.offered or (spare.shared if spare.shared and spare.shared.identity == main.identity else None)
         for case, hold in main.holds.items():
             if case not in spare.holds:
                 spare.holds[case] = dataclasses.replace(hold, grants={}, withdrawn=set())
-            elif spare.offered and case in spare.offered.holds:
-                spare.holds[case].repeat_withdrawals(spare.offered.holds[case], hold)
+            elif previous and case in previous.holds:
+                spare.holds[case].repeat_withdrawals(previous.holds[case], hold)
             if hold.name in shared:
                 spare.holds[case].note_withdrawals(shared[hold.name].holds.get(case), hold)
         for case in main.released.keys() & spare.holds.keys():
