@@ -197,6 +197,34 @@ static void test_order_with_damage(void **state)
     story_end(s);
 }
 
+/* A page in key order is never empty before the end, even if the only key that it has selected is
+ * deleted before the page reads it. The listing starts at each moment of the delete in turn. */
+static void test_order_with_concurrent_delete(void **state)
+{
+    (void)state;
+    struct story *s = begin('/');
+    const struct kho_item first = {.key = "4/a", .key_len = 3};
+    story_put(s, "4/b", "2");
+    for (uint64_t delay_ns = 0; delay_ns < 2 * SIM_MS; delay_ns += SIM_MS / 50) {
+        struct call_result deleted = {0}, page = {0};
+        story_put(s, "4/a", "1");
+        assert_int_equal(submit_records(&deleted, s->client, CLIENT_DEL, "records", &first, 1, 0),
+                         0);
+        sim_run(&s->sim, s->sim.now_ns + delay_ns, NULL);
+        assert_int_equal(submit_list_group(&page, s->client, "records", "4", &(struct kho_range){0},
+                                           NULL, 1, 0, 0),
+                         0);
+        assert_true(call_result_wait(&page, s->client, 60 * SIM_S));
+        assert_true(call_result_wait(&deleted, s->client, 60 * SIM_S));
+        assert_int_equal(page.status, 0);
+        assert_int_equal(page.count, 1);
+        assert_int_equal(page.list_done, memcmp(page.results[0].key, "4/b", 3) == 0);
+        call_result_fini(&page);
+        call_result_fini(&deleted);
+    }
+    story_end(s);
+}
+
 /* A page ends at about 4 MiB of values, and the next one continues behind it. */
 static void test_order_with_large_values(void **state)
 {
@@ -230,8 +258,11 @@ static void test_no_separator(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(test_complete),          cmocka_unit_test(test_reads_little),
-        cmocka_unit_test(test_order_with_damage), cmocka_unit_test(test_order_with_large_values),
+        cmocka_unit_test(test_complete),
+        cmocka_unit_test(test_reads_little),
+        cmocka_unit_test(test_order_with_damage),
+        cmocka_unit_test(test_order_with_concurrent_delete),
+        cmocka_unit_test(test_order_with_large_values),
         cmocka_unit_test(test_no_separator),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);

@@ -403,6 +403,29 @@ static void test_out_of_memory(void **state)
     assert_true(failed > 0);
 }
 
+/* The same holds for a page in key order. Without a separator, the group is one record. */
+static void test_out_of_memory_in_key_order(void **state)
+{
+    (void)state;
+    struct story *s = story_begin(NULL, 7);
+    story_put(s, "late", "1");
+    story_flush(s);
+    s->client->client->heap.allocate = failing_allocate;
+    s->client->client->heap.release = failing_release;
+    for (unsigned n = 1; failing.left == 0; n++) {
+        struct call_result a = {0};
+        failing.left = n;
+        int rc = submit_list_group(&a, s->client, "records", "late", &(struct kho_range){0}, NULL,
+                                   100, KHO_LIST_WITH_VALUES, 10000);
+        assert_true(rc == -ENOMEM || call_result_wait(&a, s->client, 60 * SIM_S));
+        assert_true(rc == -ENOMEM || a.status == -ENOMEM ||
+                    (a.status == 0 && a.count == 1 && a.list_done));
+        call_result_fini(&a);
+    }
+    failing.left = 0;
+    story_end(s);
+}
+
 /* On a slow link, a page that has only passed empty partitions by its deadline is no failure. */
 static void test_empty_partitions_on_slow_link(void **state)
 {
@@ -441,6 +464,7 @@ int main(void)
         cmocka_unit_test(test_lost_value),
         cmocka_unit_test(test_rebalancing),
         cmocka_unit_test(test_out_of_memory),
+        cmocka_unit_test(test_out_of_memory_in_key_order),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }
