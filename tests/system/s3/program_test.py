@@ -147,7 +147,7 @@ def test_audit_log_names_the_access_key_of_each_request(cluster, gateway):
         rows = run(KHO, "audit", "who", path("audit"), "records", "audited", "--json").json()["accesses"]
         return {(row["service"], row["actor"], row["action"]) for row in rows}
 
-    expected = {(cluster.SERVICE, "scanner", "write"), (cluster.SERVICE, ACCESS_KEY, "read")}
+    expected = {(cluster.SERVICE, "scanner", "wrote"), (cluster.SERVICE, ACCESS_KEY, "read")}
     wait_for("the accesses %s" % expected, lambda: accesses() == expected)
 
 
