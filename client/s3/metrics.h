@@ -1,5 +1,5 @@
 /* metrics.h: the gateway's metrics, in Prometheus's text format. Anybody who reaches the gateway
- * can read them, so they name no bucket, key or access key. */
+ * can read them, so they name no key and no access key. */
 #ifndef KHO_CLIENT_S3_METRICS_H
 #define KHO_CLIENT_S3_METRICS_H
 

@@ -25,10 +25,11 @@ struct s3_allocation {
 
 void *s3_allocate(struct s3_request *request, size_t size)
 {
-    struct s3_allocation *allocation = abort_if_null(calloc(1, sizeof *allocation + size));
+    /* glibc's calloc() bypasses the thread's cache, and takes a lock that all threads share. */
+    struct s3_allocation *allocation = abort_if_null(malloc(sizeof *allocation + size));
     allocation->next = request->allocations;
     request->allocations = allocation;
-    return allocation->bytes;
+    return memset(allocation->bytes, 0, size);
 }
 
 /* Returns the index of the field with this name, or `count`. */

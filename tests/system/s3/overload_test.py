@@ -47,6 +47,7 @@ def await_active(gateway, count):
     wait_for("%d active requests" % count, lambda: gateway.metrics()["kho_s3_active_requests"] == count)
 
 
+@pytest.mark.alone
 @pytest.mark.unsanitized
 @pytest.mark.parametrize("https", [False, True])
 @pytest.mark.parametrize("kind", ["headers", "idle", "uploads", "downloads"])
@@ -57,14 +58,19 @@ def test_thousand_stalled_connections_need_little_memory(cluster, kind, https):
             "idle": Request("GET", "/records/absent", {"padding": "a" * 12000}).head(),
             "uploads": put("stalled", 32000) + bytes(31999),
             "downloads": Request("GET", "/files/large").head()}[kind]
-    for _ in range(1000):
+
+    def stall(_):
         connection = connect(gateway, context)
         connection.sendall(data)
         if kind == "idle":
             assert response_on(connection) == (404, "NoSuchKey")
+
+    with concurrent.futures.ThreadPoolExecutor(50) as pool:
+        list(pool.map(stall, range(1000)))
     assert send(gateway, put("other", 1) + b"1", context) == (200, b"")
     _, metrics = send(gateway, b"GET /-/metrics HTTP/1.1\r\n\r\n", context)
-    say(re.search(r"\nkho_s3_connections \d+", metrics.decode())[0])
+    count = int(re.search(rb"\nkho_s3_connections (\d+)", metrics)[1])
+    assert count >= 1000 or kind == "downloads", "only stalled downloads hold memory that others need"
     time.sleep(8 if kind == "downloads" else 1)  # The first downloads are replaced by others.
     check_memory(gateway)
 
