@@ -47,7 +47,6 @@ def await_active(gateway, count):
     wait_for("%d active requests" % count, lambda: gateway.metrics()["kho_s3_active_requests"] == count)
 
 
-@pytest.mark.alone
 @pytest.mark.unsanitized
 @pytest.mark.parametrize("https", [False, True])
 @pytest.mark.parametrize("kind", ["headers", "idle", "uploads", "downloads"])
@@ -55,15 +54,16 @@ def test_thousand_stalled_connections_need_little_memory(cluster, kind, https):
     gateway, context = https_gateway(cluster) if https else (Gateway(cluster), None)
     assert send(gateway, put("large", 8 * MIB, "files") + os.urandom(8 * MIB), context) == (200, b"")
     data = {"headers": b"GET / HTTP/1.1\r\nPadding: " + b"a" * 30000,
-            "idle": Request("GET", "/records/absent", {"padding": "a" * 12000}).head(),
+            "idle": b"",
             "uploads": put("stalled", 32000) + bytes(31999),
             "downloads": Request("GET", "/files/large").head()}[kind]
 
     def stall(_):
         connection = connect(gateway, context)
+        # A signed request extends the deadline for the next one, which a busy machine needs.
+        connection.sendall(Request("GET", "/records/absent", {"padding": "a" * 12000}).head())
+        assert response_on(connection) == (404, "NoSuchKey")
         connection.sendall(data)
-        if kind == "idle":
-            assert response_on(connection) == (404, "NoSuchKey")
 
     with concurrent.futures.ThreadPoolExecutor(50) as pool:
         list(pool.map(stall, range(1000)))
