@@ -156,7 +156,10 @@ static int target_find(struct call *call)
     /* These operations ask no node, which would reveal an outdated map. */
     bool fresh = route->finish == bucket_head || route->finish == bucket_describe;
     int status = bucket_find(call, call->request->bucket, fresh, &call->bucket);
-    /* The nodes would let an admin change a mirror's copy, which would then differ for good. */
+    /* The nodes would let an admin change a mirror's copy, which would then differ for good. Only a
+     * fresh map shows whether the copy has been promoted. */
+    if (status == 0 && !is_read(route) && call->bucket.info.state == KHO_COLLECTION_MIRRORED)
+        status = bucket_find(call, call->request->bucket, true, &call->bucket);
     if (status == 0 && !is_read(route) && call->bucket.info.state == KHO_COLLECTION_MIRRORED)
         status = -EROFS;
     if (status == 0 && route->scope == KEY)
