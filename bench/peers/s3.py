@@ -78,7 +78,7 @@ class SeaweedFS(Peer):
         for i, (port, grpc_port) in enumerate(masters):
             os.makedirs(volumes := f"{self.directory}/weed{i}/volumes")
             run("chattr", "+S", volumes)
-            self.start("env", "-C", self.directory, "weed", "server", f"-dir={volumes}", "-ip=127.0.0.1",
+            self.start("env", "-C", self.directory, "TMPDIR=.", "weed", "server", f"-dir={volumes}", "-ip=127.0.0.1",
                        f"-master.dir=weed{i}", f"-volume.dir.idx=weed{i}", "-volume.preStopSeconds=0",
                        f"-master.port={port}", f"-master.port.grpc={grpc_port}", f"-master.peers={peers}",
                        "-master.electionTimeout=1s", "-master.defaultReplication=001", "-volume.max=100",

@@ -23,6 +23,7 @@ struct transfer {
     struct ops_progress progress;
     struct kho_version found; /* the version that the condition has seen, or zero */
     const char *failed_file;  /* the local file that has caused the failure, or NULL */
+    bool to_terminal;         /* a progress line would overwrite the output */
 };
 
 static volatile sig_atomic_t interrupted;
@@ -60,7 +61,8 @@ static int transfer_begin(struct transfer *transfer, const struct args *args,
 static int transfer_advance(struct transfer *transfer, size_t len)
 {
     transfer->progress.bytes = transfer->progress.done += len;
-    ops_progress(&terminal_observer, &transfer->progress);
+    if (!transfer->to_terminal && transfer->progress.bytes > OBJECT_CHUNK_SIZE)
+        ops_progress(&terminal_observer, &transfer->progress);
     return interrupted ? KHO_ECANCELED : 0;
 }
 
@@ -113,21 +115,31 @@ static int check_condition(const struct object *current, void *arg)
                : KHO_ECHANGED;
 }
 
+static int send_bytes(struct transfer *transfer, struct object_writer *writer, const char *bytes,
+                      size_t len)
+{
+    int rc = transfer_advance(transfer, 0);
+    for (size_t at = 0; rc == 0 && at < len; at += OBJECT_CHUNK_SIZE) {
+        size_t piece = kho_min(len - at, OBJECT_CHUNK_SIZE);
+        rc = object_writer_write(writer, bytes + at, piece);
+        rc = rc != 0 ? rc : transfer_advance(transfer, piece);
+    }
+    return rc;
+}
+
 /* Sends the bytes of `value`, and then the rest of its file. A signal may also have ended the
  * program that writes to standard input, so the end of the input counts only without one. */
 static int send_value(struct transfer *transfer, struct object_writer *writer,
                       const struct input *value)
 {
-    int rc = object_writer_write(writer, value->bytes, value->len);
-    rc = rc != 0 ? rc : transfer_advance(transfer, value->len);
+    int rc = send_bytes(transfer, writer, value->bytes, value->len);
     for (ssize_t got = value->unfinished; rc == 0 && got > 0;) {
         got = read(value->fd, value->owned, OBJECT_CHUNK_SIZE);
         if (got < 0) {
             transfer->failed_file = value->name;
             return interrupted ? KHO_ECANCELED : -errno;
         }
-        rc = object_writer_write(writer, value->owned, (size_t)got);
-        rc = rc != 0 ? rc : transfer_advance(transfer, (size_t)got);
+        rc = send_bytes(transfer, writer, value->owned, (size_t)got);
     }
     return rc;
 }
@@ -142,7 +154,9 @@ int object_transfer_put(const struct args *args, struct connection *connection,
     struct object_writer *writer = NULL;
     struct object_info info;
     struct stat file;
-    if (value->unfinished && fstat(value->fd, &file) == 0 && S_ISREG(file.st_mode))
+    if (!value->unfinished)
+        transfer.progress.total = value->len;
+    else if (fstat(value->fd, &file) == 0 && S_ISREG(file.st_mode))
         transfer.progress.total = (uint64_t)file.st_size;
     int rc = transfer_begin(&transfer, args, connection);
     if (rc == 0 && transfer.progress.total > OBJECT_SIZE_MAX)
@@ -204,6 +218,7 @@ static int receive_to_stdout(struct transfer *transfer, const struct object *obj
 {
     struct stat before;
     bool is_file = fstat(STDOUT_FILENO, &before) == 0 && S_ISREG(before.st_mode);
+    transfer->to_terminal = isatty(STDOUT_FILENO);
     setvbuf(stdout, NULL, _IONBF, 0); /* No buffered bytes may follow the truncation. */
     int rc = receive(transfer, object, stdout, "standard output");
     if (rc == -EPIPE)

@@ -111,6 +111,10 @@ def test_a_failed_get_leaves_no_short_file(cluster):
 
 def test_an_interrupted_put_shows_progress_and_stores_nothing(cluster):
     screen, terminal = pty.openpty()
+    cluster.kho("put", "scans", "note", "text")
+    subprocess.run([KHO, "--dir", cluster.dir, "get", "scans", "note"], stdout=terminal, stderr=terminal, check=True)
+    assert os.read(screen, 1000) == b"text", "no progress line overwrites the output"
+    cluster.kho("del", "scans", "note")
     put = start_subprocess(put_command(cluster, "scan"), stdin=subprocess.PIPE, stderr=terminal)
     put.stdin.write(content(20 * MIB))
     put.stdin.flush()
