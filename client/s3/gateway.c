@@ -201,7 +201,7 @@ const struct job_type gateway_job = {
                     "10 seconds, is idle for a minute, or transfers less than 1 KB per second. "
                     "During an overload, it also ends transfers below 64 KB per second.",
                 .examples = "kho-s3 serve --access-keys keys --certs pki/service/tax\n"
-                            "kho-s3 serve --config /etc/kho/kho-s3.conf",
+                            "kho-s3 serve --config /etc/kho/kho-s3-tax.conf",
                 .options = gateway_options},
     .state_size = sizeof(struct gateway),
     .configure = configure,
