@@ -106,12 +106,13 @@ static int current_read(struct collector *collector, struct object_name name, st
     return ret->exists ? object_head_decode(record->value, record->value_len, &ret->head) : 0;
 }
 
-/* Step 3. */
+/* Step 3. The head keeps its age, because this cluster may have missed an erasure that must still
+ * reach it. */
 static int current_rewrite(struct collector *collector, const struct current *current)
 {
     const struct kho_result *record = current->completion.records;
     struct kho_item item = {.key = record->key, .key_len = record->key_len};
-    item.condition = current->exists ? KHO_IF_VERSION : KHO_IF_ABSENT;
+    item.condition = current->exists ? KHO_IF_VERSION_KEEP_AGE : KHO_IF_ABSENT;
     if (current->exists) {
         item.version = record->version;
         item.value = record->value;

@@ -92,7 +92,10 @@ enum kho_condition {
     /* For copying another collection. The put or delete is stored with the item's version, and only
      * if that is higher than the key's current version. Such writes may be repeated in any order.
      * Do not mix them with other writes to the same collection. */
-    KHO_IF_NEWER = 3
+    KHO_IF_NEWER = 3,
+    /* For writing a value back unchanged. Like KHO_IF_VERSION, but the record gets only the next
+     * higher version. It thus keeps its age for the retention and for the ledger of erasures. */
+    KHO_IF_VERSION_KEEP_AGE = 4
 };
 
 /* One record of a call. get, stat and del use no value. For append, set key_len to 0 to generate a

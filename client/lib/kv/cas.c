@@ -92,6 +92,15 @@ void cas_applied(struct client *client, struct key_op *key_op, struct kho_now no
 
 /* --- Conditions ------------------------------------------------------------------------------- */
 
+/* Returns the condition that the key's present record must meet. */
+static struct key_condition cas_required(const struct key_op *key_op)
+{
+    struct key_condition condition = key_op_condition(key_op);
+    if (version_is_zero(condition.previous))
+        return condition;
+    return (struct key_condition){.kind = KHO_IF_VERSION, .version = condition.previous};
+}
+
 /* Returns true if the promises prove the condition, so that the record need not be read. They
  * report the record's ballot, whereas a condition is about its origin, which is the ballot that
  * first proposed its value. An origin is never above the ballot, so a ballot below the condition's
@@ -100,7 +109,7 @@ void cas_applied(struct client *client, struct key_op *key_op, struct kho_now no
 static bool cas_condition_proven(const struct key_op *key_op)
 {
     const struct proposer *proposer = proposer_of(key_op);
-    struct key_condition condition = key_op_condition(key_op);
+    struct key_condition condition = cas_required(key_op);
     int order = version_compare(proposer->promised_version, condition.version);
     switch (condition.kind) {
     case KHO_IF_VERSION:
@@ -111,6 +120,7 @@ static bool cas_condition_proven(const struct key_op *key_op)
     case KHO_IF_NEWER:
         return order < 0;
     case KHO_ALWAYS:
+    case KHO_IF_VERSION_KEEP_AGE: /* no key op has this kind */
         break;
     }
     return true;
@@ -119,7 +129,7 @@ static bool cas_condition_proven(const struct key_op *key_op)
 /* Returns true if the record that the key op has read meets the condition. */
 static bool cas_condition_holds(const struct key_op *key_op)
 {
-    struct key_condition condition = key_op_condition(key_op);
+    struct key_condition condition = cas_required(key_op);
     int order = version_compare(key_op_origin(key_op), condition.version);
     switch (condition.kind) {
     case KHO_IF_VERSION:
@@ -129,6 +139,7 @@ static bool cas_condition_holds(const struct key_op *key_op)
     case KHO_IF_NEWER:
         return order < 0;
     case KHO_ALWAYS:
+    case KHO_IF_VERSION_KEEP_AGE: /* no key op has this kind */
         break;
     }
     return true;
@@ -399,7 +410,7 @@ bool cas_copy_is_late(const struct client *client, const struct kv_call *call,
     if (client->copy_into_live || collection->state != KHO_COLLECTION_LIVE || call->all_ended)
         return false;
     for (uint32_t i = 0; i < call->count && kv_call_is_write(call); i++)
-        if (key_op_condition(&call->key_ops[i]).kind == KHO_IF_NEWER)
+        if (cas_required(&call->key_ops[i]).kind == KHO_IF_NEWER)
             return true;
     return false;
 }

@@ -94,11 +94,23 @@ static bool kv_call_terms_valid(enum client_verb verb, const struct kho_item *it
         return !has_version;
     case KHO_IF_VERSION:
         return item->version.counter >= 1 && item->version.counter <= KHO_COUNTER_MAX;
+    case KHO_IF_VERSION_KEEP_AGE:
+        return item->version.counter >= 1 && item->version.counter < KHO_COUNTER_CEILING - 1;
     case KHO_IF_NEWER:
         return (item->version.counter >= 1 || !has_version) &&
                item->version.counter < KHO_COUNTER_CEILING;
     }
     return false;
+}
+
+static struct key_condition kv_call_condition_of(const struct kho_item *item)
+{
+    const struct version version = {item->version.counter, item->version.writer};
+    const struct version next = {version.counter + (version.writer == UINT32_MAX),
+                                 version.writer + 1};
+    if (item->condition == KHO_IF_VERSION_KEEP_AGE)
+        return (struct key_condition){.kind = KHO_IF_NEWER, .version = next, .previous = version};
+    return (struct key_condition){.kind = item->condition, .version = version};
 }
 
 int client_records_check(enum client_verb verb, const char *collection,
@@ -187,8 +199,7 @@ int kv_call_set_item(struct client *client, struct kv_call *call, uint32_t index
     key_op->expires_s = from->expires_s;
     call->has_expiry |= from->expires_s != 0;
     if (call->conditions != NULL)
-        call->conditions[index] =
-            (struct key_condition){from->condition, {from->version.counter, from->version.writer}};
+        call->conditions[index] = kv_call_condition_of(from);
     if (from->token == NULL || !kv_call_is_write(call))
         return 0;
     key_op->has_token = !KHO_MUTATION(token_gets_new_version);

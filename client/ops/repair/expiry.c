@@ -73,7 +73,7 @@ static bool is_expired(const struct kho_collection_info *settings, bool objects,
 {
     uint64_t written_ms = record->version.counter >> COUNTER_TIME_SHIFT;
     struct object_head head;
-    /* The sweep gives a head a new version, but does not change the time in it. */
+    /* The time in a head is the writer's claim, so it cannot prolong the retention. */
     if (objects && object_head_decode(record->value, record->value_len, &head) == 0)
         written_ms = kho_min(written_ms, head.info.time_ms);
     if (settings->expiry && record->expires_s != 0 && record->expires_s * UINT64_C(1000) < time_ms)

@@ -91,6 +91,28 @@ static void test_if_newer(void **state)
     story_end(s);
 }
 
+/* A record that is written back gets the next version, and only if nothing else has changed it. */
+static void test_keep_age(void **state)
+{
+    (void)state;
+    struct story *s = cas_begin(3, 1);
+    struct kho_version one = expect_applied(write_item(s, 0, item_if_absent("one")));
+    struct kho_version two = {one.counter, one.writer + 1}, three = {one.counter, one.writer + 2};
+    expect_version(expect_applied(write_item(s, 0, item_if("one", KHO_IF_VERSION_KEEP_AGE, one))),
+                   two);
+    expect_changed(write_item(s, 0, item_if("x", KHO_IF_VERSION, one)), two);
+    expect_changed(write_item(s, 0, item_if("x", KHO_IF_VERSION_KEEP_AGE, one)), two);
+    expect_changed(write_item(s, 0, item_if("x", KHO_IF_VERSION_KEEP_AGE, three)), two);
+    expect_version(expect_applied(write_item(s, 0, item_if("one", KHO_IF_VERSION_KEEP_AGE, two))),
+                   three);
+    expect_version(expect_get(s, 0, ALL_NODES, "one"), three);
+    struct kho_version gone =
+        expect_applied(write_item(s, 0, item_if(NULL, KHO_IF_VERSION, three)));
+    expect_changed(write_item(s, 0, item_if("x", KHO_IF_VERSION_KEEP_AGE, gone)), no_version);
+    expect_get(s, 0, ALL_NODES, NULL);
+    story_end(s);
+}
+
 /* Each record of a batch has its own condition and result, and equal keys keep their order. */
 static void test_batch(void **state)
 {
@@ -186,7 +208,7 @@ static void test_nonsense(void **state)
         enum client_verb verb;
         struct kho_item item;
     } cases[] = {
-        {CLIENT_PUT, {.condition = (enum kho_condition)4}},
+        {CLIENT_PUT, {.condition = (enum kho_condition)5}},
         {CLIENT_PUT, {.condition = KHO_IF_VERSION}},
         {CLIENT_PUT, {.condition = KHO_IF_ABSENT, .version.counter = 1}},
         {CLIENT_PUT, {.version.counter = 1}},
@@ -211,6 +233,7 @@ int main(void)
         cmocka_unit_test(test_if_version_and_if_absent),
         cmocka_unit_test(test_no_read),
         cmocka_unit_test(test_if_newer),
+        cmocka_unit_test(test_keep_age),
         cmocka_unit_test(test_batch),
         cmocka_unit_test(test_append),
         cmocka_unit_test(test_wrong_collection),

@@ -9,7 +9,6 @@ import random
 import re
 import signal
 import threading
-import time
 
 import pytest
 
@@ -107,31 +106,17 @@ def test_a_chain_restores_each_point_without_replaced_or_unfinished_uploads(main
     assert collections(main)["later"]["objects"] and found(main, "later") == (FIRST, set())
 
 
-def test_a_killed_restore_continues_within_an_object(main, clusters):
+def test_a_killed_restore_continues_within_an_object(main):
     back_up(main)
-    store(main.s3, "scans", "1/chunked", "large", 60 << 20)
+    store(main.s3, "scans", "1/chunked", "large", 30 << 20)
     back_up(main)
-    spare = clusters.local(None, "spare")
-    spare.raw = connect(spare)
-    words = "restore", "backups", *KEY, "--without-rules", "--yes"
-
-    def count():
-        result = spare.kho("collection", "ls", "--json").json()["collections"]
-        spare.raw.collections()
-        return sum(len(page) for row in result if row["name"] == "scans" for page in spare.raw.list("scans"))
-
-    program = spare.kho_background(*words)
-    wait_for("the first chunks of the large object", lambda: count() > 10)
-    program.process.send_signal(signal.SIGSTOP)
-    time.sleep(2)  # A checkpoint is then due.
-    stored = count()
-    program.process.send_signal(signal.SIGCONT)
-    wait_for("further chunks", lambda: count() > stored or not program.running())
+    program = main.kho_background("restore", "backups", "scans", "--as", "copy", *KEY, "--yes", "--max-rate", "100K")
+    wait_for("a checkpoint", lambda: main.kho("get", "kho.health", "restore/copy", expect=None).code == 0, 60)
     program.process.kill()
-    if program.wait(expect=None).code != 0:
-        say("the restore was killed with %d records" % count())
-        spare.kho(*words)
-    assert found(spare, "scans") == ({**FIRST, "1/chunked": "large"}, set())
+    program.wait(expect=-signal.SIGKILL)
+    result, = restore(main, "--as", "copy", "--json").json()["collections"]
+    assert result["records"] < 41, "some of the 4 heads and 37 chunks are not written again"
+    assert found(main, "copy") == ({**FIRST, "1/chunked": "large"}, set())
 
 
 def test_single_objects_and_groups_are_restored(main):

@@ -143,6 +143,8 @@ REGRESSIONS = {
     "a grant that was withdrawn on a hold stays withdrawn through two failovers":
         "hold case people 1; grant tax case read; mirror; revoke_grant tax case; promote; hold appeal orders 2;"
         "grant tax appeal read; mirror; promote; mirror; promote",
+    "a sweep does not make an object newer than its erasure in the other site":
+        "write registry orders 1/a; mirror; promote; erase dpo orders 1/a; sweep; mirror",
     "a wider grant is no withdrawal": "stop main b; grant tax people write",
     "a mirror withdraws a narrowed grant and keeps a widened one":
         "mirror; promote; mirror; grant tax people list; grant registry people list; mirror",

@@ -76,8 +76,8 @@ int token_check(const struct kho_token *token, struct key_op *key_op)
         .ballot_scope = kho_load32(from + 36),
     };
     if ((from[5] & TOKEN_ORIGIN) != 0)
-        fields.condition =
-            (struct key_condition){KHO_IF_NEWER, {kho_load64(from + 44), kho_load32(from + 52)}};
+        fields.condition = (struct key_condition){
+            .kind = KHO_IF_NEWER, .version = {kho_load64(from + 44), kho_load32(from + 52)}};
     struct kho_token expected;
     token_encode(key_op, &fields, expected.bytes);
     if (fields.version.counter < 1 || fields.version.counter > KHO_COUNTER_CEILING ||

@@ -138,6 +138,9 @@ struct key_op {
 struct key_condition {
     enum kho_condition kind;
     struct version version;
+    /* KHO_IF_VERSION_KEEP_AGE is a KHO_IF_NEWER with the next version, which also requires that the
+     * record has this one. Otherwise this is zero. */
+    struct version previous;
 };
 
 struct kv_call {
