@@ -20,7 +20,7 @@
  * HELLO from the client (64 bytes)
  *   off len field
  *     0   4 magic "khoH"
- *     4   2 protocol     4. A node refuses any other version with KHO_EVERSION
+ *     4   2 protocol     5. A node refuses any other version with KHO_EVERSION
  *     6   2 reserved
  *     8  16 cluster      zero if the client does not know it yet
  *    24   4 shard
@@ -32,7 +32,7 @@
  *
  * HELLO from the node (128 bytes)
  *     0   4 magic "khoH"
- *     4   2 protocol     4
+ *     4   2 protocol     5
  *     6   2 flags        KHO_HELLO_*
  *     8   4 status       0, or a code of error.h, after which the node closes the connection
  *    12   4 shard_count
@@ -378,7 +378,7 @@
 #include <kho/limits.h>
 #include <kho/security.h>
 
-#define KHO_PROTOCOL               4u
+#define KHO_PROTOCOL               5u
 #define KHO_HELLO_MAGIC            0x486F686Bu /* "khoH" */
 #define KHO_HELLO_CLIENT_SIZE      64u
 #define KHO_HELLO_NODE_SIZE        128u
