@@ -4,12 +4,13 @@
  * head again, so it cannot mix two versions of an object. */
 #include "client/object/read.h"
 
-int object_get(struct object_store *store, struct object_name name, struct object *ret_object)
+int object_get_within(struct object_store *store, struct object_name name, size_t len_max,
+                      struct object *ret_object)
 {
     struct object object;
     if (!object_name_valid(name))
         return OBJECT_ENAME;
-    int status = object_record_read(store, KHO_OP_GET, name.bytes, name.len, &object.completion);
+    int status = object_record_get(store, name.bytes, name.len, len_max, &object.completion);
     const struct kho_result *record = object.completion.records;
     if (status == 0)
         status = object_head_decode(record->value, record->value_len, &object.head);
@@ -24,6 +25,12 @@ int object_get(struct object_store *store, struct object_name name, struct objec
     return 0;
 }
 
+int object_get(struct object_store *store, struct object_name name, struct object *ret_object)
+{
+    int status = object_get_within(store, name, OBJECT_HEAD_MAX, ret_object);
+    return status == KHO_EVALUESIZE ? OBJECT_EHEAD : status;
+}
+
 void object_fini(struct object *object)
 {
     kho_completions_release(&object->completion, 1);
@@ -32,7 +39,8 @@ void object_fini(struct object *object)
 /* Returns the status of a get of a chunk, whose value must have `len` bytes. */
 static int chunk_status(int status, const struct kho_completion *chunk, size_t len)
 {
-    bool missing = status == KHO_ENOTFOUND || (status == 0 && chunk->records->value_len != len);
+    bool missing = status == KHO_ENOTFOUND || status == KHO_EVALUESIZE ||
+                   (status == 0 && chunk->records->value_len != len);
     return missing ? OBJECT_ECHUNK : status;
 }
 
@@ -47,7 +55,7 @@ int object_part_checksums(struct object_store *store, const struct object *objec
     if (run.size == 0)
         return 0;
     object_key_chunk(object->name, store->separator, &object->head.upload, &run, 0, &key);
-    int status = object_record_read(store, KHO_OP_GET, key.bytes, key.len, &chunk);
+    int status = object_record_get(store, key.bytes, key.len, run.size, &chunk);
     status = chunk_status(status, &chunk, run.size);
     for (size_t i = 0, len = info->checksum.len; status == 0 && i < info->parts; i++) {
         ret_checksums[i].algorithm = info->checksum.algorithm;
@@ -68,12 +76,14 @@ void object_reader_init(struct object_reader *reader, struct object_store *store
     KHO_ASSERT(offset <= head->info.size && len <= head->info.size - offset);
     while (run < head->run_count && offset >= object_head_run(head, run).size)
         offset -= object_head_run(head, run++).size;
+    /* A record has no chunks, and may be longer than one. */
+    size_t skip = head->run_count > 0 ? offset % OBJECT_CHUNK_SIZE : offset;
     *reader = (struct object_reader){.store = store,
                                      .object = object,
                                      .cursor = {run, (uint32_t)(offset / OBJECT_CHUNK_SIZE)},
-                                     .skip = offset % OBJECT_CHUNK_SIZE,
+                                     .skip = skip,
                                      .left = len,
-                                     .unrequested = offset % OBJECT_CHUNK_SIZE + len};
+                                     .unrequested = skip + len};
 }
 
 static void window_fill(struct object_reader *reader)
@@ -87,7 +97,7 @@ static void window_fill(struct object_reader *reader)
         KHO_ASSERT(len > 0);
         reader->lens[slot] = len;
         reader->unrequested -= kho_min(len, reader->unrequested);
-        const struct kho_item item = {.key = key.bytes, .key_len = key.len};
+        const struct kho_item item = {.key = key.bytes, .key_len = key.len, .value_len = len};
         object_call_start(
             store, &reader->calls[slot],
             (struct kho_request){.operation = KHO_OP_GET, .items = &item, .count = 1});

@@ -110,6 +110,14 @@ int object_record_read(struct object_store *store, enum kho_operation operation,
         store, (struct kho_request){.operation = operation, .items = &item, .count = 1}, ret);
 }
 
+int object_record_get(struct object_store *store, const void *key, size_t key_len, size_t len_max,
+                      struct kho_completion *ret)
+{
+    const struct kho_item item = {.key = key, .key_len = key_len, .value_len = len_max};
+    return object_call(
+        store, (struct kho_request){.operation = KHO_OP_GET, .items = &item, .count = 1}, ret);
+}
+
 int object_record_write(struct object_store *store, enum kho_operation operation,
                         const struct kho_item *item, struct kho_result *ret_result)
 {

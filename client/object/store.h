@@ -79,6 +79,10 @@ int object_call(struct object_store *store, struct kho_request request, struct k
 /* Performs KHO_OP_GET or KHO_OP_STAT for one key, and returns like object_call_wait(). */
 int object_record_read(struct object_store *store, enum kho_operation operation, const void *key,
                        size_t key_len, struct kho_completion *ret);
+/* Gets one record likewise. A writer can store any value under any key, so this fails with
+ * KHO_EVALUESIZE, and uses no memory, if the value is longer than `len_max`, which is not 0. */
+int object_record_get(struct object_store *store, const void *key, size_t key_len, size_t len_max,
+                      struct kho_completion *ret);
 /* Performs KHO_OP_PUT or KHO_OP_DEL for one record, also in a collection of records. If the write
  * is in doubt, the function resolves it with its token, and repeats it if it was not applied. It
  * returns KHO_EINDOUBT if that fails. After success, *ret_result has the version and the hash, and

@@ -13,7 +13,7 @@
 #include "client/object/commit.h"
 #include "client/object/quota.h"
 
-enum { LOOKUP_BATCH = 250 };
+enum { PART_RECORD_MAX = 256 };
 
 int object_upload_create(struct object_store *store, struct object_name name,
                          struct object_metadata metadata, const struct object_checksum *checksum,
@@ -36,7 +36,8 @@ int object_upload_open(struct object_store *store, struct object_name name, cons
     if (!object_name_valid(name) || !object_id_is_multipart(id))
         return OBJECT_ENOUPLOAD;
     object_key_marker(name, store->separator, id, &key);
-    int status = object_record_read(store, KHO_OP_GET, key.bytes, key.len, &upload.completion);
+    int status =
+        object_record_get(store, key.bytes, key.len, OBJECT_INLINE_MAX, &upload.completion);
     const struct kho_result *record = upload.completion.records;
     if (status == 0)
         status = object_head_decode(record->value, record->value_len, &upload.marker);
@@ -44,7 +45,7 @@ int object_upload_open(struct object_store *store, struct object_name name, cons
         *ret_upload = upload;
     else
         object_upload_fini(&upload);
-    return status == KHO_ENOTFOUND ? OBJECT_ENOUPLOAD : status;
+    return status == KHO_ENOTFOUND || status == KHO_EVALUESIZE ? OBJECT_ENOUPLOAD : status;
 }
 
 void object_upload_fini(struct object_upload *upload)
@@ -65,7 +66,8 @@ static int part_decode(const struct kho_result *record, struct object_part *part
     struct object_head head;
     *part = (struct object_part){.number = part->number};
     if (record->status != 0)
-        return record->status == KHO_ENOTFOUND ? 0 : record->status;
+        return record->status == KHO_ENOTFOUND || record->status == KHO_EVALUESIZE ? 0
+                                                                                   : record->status;
     if (object_head_decode(record->value, record->value_len, &head) != 0 || head.run_count != 1)
         return 0;
     part->present = true;
@@ -78,20 +80,21 @@ static int part_decode(const struct kho_result *record, struct object_part *part
 int object_parts_get(const struct object_upload *upload, struct object_part *parts, size_t count)
 {
     struct {
-        struct object_key keys[LOOKUP_BATCH];
-        struct kho_item items[LOOKUP_BATCH];
+        struct object_key keys[OBJECT_LOOKUP_BATCH];
+        struct kho_item items[OBJECT_LOOKUP_BATCH];
     } *batch = malloc(sizeof *batch);
     int status = batch != NULL ? 0 : -ENOMEM;
-    for (size_t done = 0; status == 0 && done < count; done += LOOKUP_BATCH) {
+    for (size_t done = 0; status == 0 && done < count; done += OBJECT_LOOKUP_BATCH) {
         const struct kho_request request = {.operation = KHO_OP_GET,
                                             .items = batch->items,
-                                            .count = kho_min(count - done, LOOKUP_BATCH)};
+                                            .count = kho_min(count - done, OBJECT_LOOKUP_BATCH)};
         struct kho_completion found;
         for (size_t i = 0; i < request.count; i++) {
             struct object_key *key = &batch->keys[i];
             object_key_part(upload->name, upload->store->separator, &upload->id,
                             parts[done + i].number, key);
-            batch->items[i] = (struct kho_item){.key = key->bytes, .key_len = key->len};
+            batch->items[i] = (struct kho_item){
+                .key = key->bytes, .key_len = key->len, .value_len = PART_RECORD_MAX};
         }
         (void)object_call(upload->store, request, &found);
         status = found.status < 0 ? found.status : 0;
@@ -106,10 +109,10 @@ int object_parts_get(const struct object_upload *upload, struct object_part *par
 int object_parts_list(const struct object_upload *upload, unsigned after,
                       struct object_part *ret_parts, size_t capacity)
 {
-    struct object_part batch[LOOKUP_BATCH];
+    struct object_part batch[OBJECT_LOOKUP_BATCH];
     size_t found = 0;
     while (after < OBJECT_PARTS_MAX && found < capacity) {
-        size_t count = kho_min(OBJECT_PARTS_MAX - after, LOOKUP_BATCH);
+        size_t count = kho_min(OBJECT_PARTS_MAX - after, OBJECT_LOOKUP_BATCH);
         for (size_t i = 0; i < count; i++)
             batch[i].number = (uint16_t)++after;
         int status = object_parts_get(upload, batch, count);

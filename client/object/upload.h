@@ -7,6 +7,8 @@
 
 #include "client/object/write.h"
 
+enum { OBJECT_LOOKUP_BATCH = 250 }; /* the most parts that are looked up at once */
+
 /* An upload that existed when it was opened. */
 struct object_upload {
     struct object_store *store;

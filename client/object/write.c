@@ -102,8 +102,8 @@ static int chunk_send(struct object_writer *writer)
 static int buffer_append(struct buffer *buffer, const void *bytes, size_t len)
 {
     if (buffer->len + len > buffer->capacity) {
-        size_t capacity =
-            buffer->len + len <= OBJECT_INLINE_MAX ? OBJECT_INLINE_MAX : OBJECT_CHUNK_SIZE;
+        /* A server reserves memory by the object's size, so a small one must not take a chunk's. */
+        size_t capacity = kho_min(2 * (buffer->len + len), OBJECT_CHUNK_SIZE);
         uint8_t *grown = realloc(buffer->bytes, capacity);
         if (grown == NULL)
             return -ENOMEM;

@@ -164,7 +164,10 @@ static void prepare_response(struct session *session)
     exchange->error = request->response.error;
     exchange->response = abort_if_null(create_body(session, id));
     MHD_add_response_header(exchange->response, "x-amz-request-id", id);
-    if (!exchange->is_admitted || server->is_stopping)
+    /* With both headers, a proxy in front of the gateway may see the next request elsewhere. */
+    if (!exchange->is_admitted || server->is_stopping ||
+        (s3_header(request, "transfer-encoding") != NULL &&
+         s3_header(request, "content-length") != NULL))
         MHD_add_response_header(exchange->response, "Connection", "close");
     /* libmicrohttpd refuses an empty value, but clients strip the space. */
     for (const struct s3_response_header *at = request->response.headers; at != NULL; at = at->next)
@@ -241,8 +244,6 @@ static bool check_framing(struct s3_request *request)
     uint64_t len;
     if (encoding != NULL && strcasecmp(encoding, "chunked") != 0)
         return s3_fail_with(request, S3_NOT_IMPLEMENTED, "Transfer-Encoding must be chunked.");
-    if (encoding != NULL && length != NULL)
-        s3_add_header(request, "Connection", "close");
     return length == NULL || s3_parse_number(length, &len) ||
            s3_fail_with(request, S3_INVALID_ARGUMENT, "Content-Length must be one number.");
 }

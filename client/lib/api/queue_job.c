@@ -191,6 +191,8 @@ static uint8_t *items_copy(const struct kho_request *request, struct kho_item *i
         items[i] = *from;
         items[i].key = bytes_copy(&at, from->key, from->key_len);
         items[i].value = has_values(request) ? bytes_copy(&at, from->value, from->value_len) : NULL;
+        if (items[i].value == NULL && from->value != NULL)
+            items[i].value_len = 0; /* a get must not take this length for a limit */
         items[i].token = bytes_copy(&at, from->token, sizeof *from->token);
     }
     return at;

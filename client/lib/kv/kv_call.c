@@ -192,6 +192,8 @@ int kv_call_set_item(struct client *client, struct kv_call *call, uint32_t index
     if (values) {
         key_op->value_len = (uint32_t)from->value_len;
         *to += kv_call_copy_value(client, key_op, (const uint8_t *)from->value, *to);
+    } else if (call->verb == CLIENT_GET && from->value == NULL) {
+        key_op->value_len_max = (uint32_t)kho_min(from->value_len, KHO_VALUE_MAX);
     }
     key_op->tombstone = call->verb == CLIENT_DEL;
     call->results[index].key = key_op->key;

@@ -22,7 +22,10 @@ int client_records(struct client *client, enum client_verb verb, const char *col
  * Every item must then be set in order. `with_conditions` is required for conditions and tokens. */
 struct kv_call *kv_call_create(struct client *client, enum client_verb verb, size_t count,
                                uint64_t bytes, bool with_conditions);
-/* Initialises one key op from an item, whose key and value it copies. Returns 0 or KHO_ETOKEN. */
+/* Initialises one key op from an item, whose key and value it copies. Returns 0 or KHO_ETOKEN.
+ * If an item of a get has a `value_len` but no `value`, that length is a limit. A longer value is
+ * never held in memory. The get then fails with KHO_EVALUESIZE and reports the value's length, even
+ * if only a lagging replica has that value. */
 int kv_call_set_item(struct client *client, struct kv_call *call, uint32_t index,
                      const struct kho_item *from);
 /* Starts a call for the client's own use, in a collection of the current map. The application sees

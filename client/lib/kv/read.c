@@ -553,8 +553,8 @@ void reader_read_response(struct client *client, struct replica_op *replica_op, 
     }
     if (key_op->phase != KEY_OP_READ)
         return;
-    if (status == -ENOMEM) {
-        key_op_abort(client, key_op, -ENOMEM, now);
+    if (status == -ENOMEM || (status == KHO_EVALUESIZE && key_op->value_len_max != 0)) {
+        key_op_abort(client, key_op, status, now);
         return;
     }
     if (status != 0) {

@@ -424,11 +424,18 @@ static bool request_frame_write_response(struct client *client, struct request_f
     return true;
 }
 
-/* Returns true if the record has the collection and the key that were requested. */
-static bool request_frame_record_matches(const struct key_op *key_op, const struct record *record)
+/* Returns 0, or KHO_EDAMAGED if the record is not the one that was requested. If the read would
+ * keep a value above its limit, this returns KHO_EVALUESIZE and puts the length in its result. */
+static int request_frame_check_header(const struct key_op *key_op, const struct record *record)
 {
-    return record->collection == key_op->call->collection && record->key_len == key_op->key_len &&
-           memcmp(record->key, key_op->key, key_op->key_len) == 0;
+    if (record->collection != key_op->call->collection || record->key_len != key_op->key_len ||
+        memcmp(record->key, key_op->key, key_op->key_len) != 0)
+        return KHO_EDAMAGED;
+    if (key_op->value_len_max == 0 || record->raw_len <= key_op->value_len_max ||
+        key_op->phase != KEY_OP_READ || !reader_needs_version(key_op, record->version))
+        return 0;
+    key_op->call->results[key_op->index].value_len = record->raw_len;
+    return KHO_EVALUESIZE;
 }
 
 /* Checks a record's value against its content hash. `wanted` is true if the read will keep this
@@ -462,7 +469,7 @@ static void request_frame_record(struct client *client, struct replica_op *repli
     struct record *record = &read->record;
     bool wanted = key_op->want_value && record->value != NULL && !record_is_tombstone(record) &&
                   reader_needs_version(key_op, record->version);
-    int status = request_frame_record_matches(key_op, record) ? 0 : KHO_EDAMAGED;
+    int status = request_frame_check_header(key_op, record);
     /* Check the hash only if the value was requested. A header-only read still gets an empty value,
      * but may get no hash (wire.h). */
     if (status == 0 && record->value != NULL && key_op->want_value)
@@ -557,12 +564,10 @@ static bool request_frame_large_begin(struct client *client, struct request_fram
     if (replica_op == NULL)
         return true;
     /* An error that makes the value unusable is reported to the key op after the last frame. */
-    frame->large_status = 0;
-    if (!request_frame_record_matches(replica_op->key_op, record))
-        frame->large_status = KHO_EDAMAGED;
-    else if (!replica_op->key_op->want_value)
+    frame->large_status = request_frame_check_header(replica_op->key_op, record);
+    if (frame->large_status == 0 && !replica_op->key_op->want_value)
         return false; /* a protocol error, because only the header was requested */
-    else if (reader_needs_version(replica_op->key_op, record->version))
+    if (frame->large_status == 0 && reader_needs_version(replica_op->key_op, record->version))
         request_frame_large_allocate(client, frame);
     memcpy(frame->large_lineage, record->lineage, KHO_LINEAGE_SIZE);
     record->lineage = frame->large_lineage;

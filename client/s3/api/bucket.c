@@ -16,6 +16,7 @@
 #include "client/ops/collection/rename.h"
 #include "client/s3/api/document.h"
 #include "client/s3/listing/key_tables.h"
+#include "client/s3/protocol/budget.h"
 
 enum { BUCKETS_PER_PAGE_MAX = 10000 };
 
@@ -167,7 +168,8 @@ bool bucket_delete(struct call *call)
     struct api *api = call->api;
     struct connection *connection = NULL;
     struct ops_error error;
-    if (!call_check(call, check_empty(api, &call->bucket.info)))
+    if (!s3_reserve(call->request, CALL_FEED_BYTES) ||
+        !call_check(call, check_empty(api, &call->bucket.info)))
         return false;
     /* The blocking client cannot drop a collection, and connections are not for several threads. */
     pthread_mutex_lock(&api->deleting);

@@ -86,6 +86,8 @@ bool call_number(struct call *call, const char *name, const char *text, unsigned
                  unsigned *number);
 /* Returns 0 if a version's id is NULL or "null", which is the only version, or else a status. */
 int call_check_version(const char *version);
+/* What an operation reserves before it reads a bucket's whole feed. */
+enum { CALL_FEED_BYTES = 8 << 20 };
 /* Reserves and allocates zeroed memory until the request ends. Returns NULL after an error. */
 void *call_allocate(struct call *call, size_t size);
 /* Reserves the memory for reading or writing `len` bytes of an object, and sets the window of the

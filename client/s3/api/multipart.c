@@ -10,10 +10,12 @@
 #include "client/s3/api/document.h"
 #include "client/s3/api/properties.h"
 #include "client/s3/api/record.h"
+#include "client/s3/protocol/budget.h"
 
 enum {
     PART_SIZE_MIN = 5 << 20,
     PARTS_PER_PAGE_MAX = 1000,
+    LOOKUP_BYTES = 4 << 10,    /* the memory per part, while a batch of parts is being looked up */
     PART_ELEMENT_SIZE_MIN = 40 /* no <Part> with both of its fields is shorter */
 };
 
@@ -96,6 +98,7 @@ bool multipart_list_parts(struct call *call)
     unsigned after = 0, max = PARTS_PER_PAGE_MAX;
     if (!call_number(call, marker, call_parameter(call, marker), OBJECT_PARTS_MAX, &after) ||
         !call_number(call, limit, call_parameter(call, limit), PARTS_PER_PAGE_MAX, &max) ||
+        !s3_reserve(call->request, OBJECT_LOOKUP_BATCH * LOOKUP_BYTES) ||
         !call_check(call, multipart_open(call)))
         return false;
     struct object_part *parts = call_allocate(call, (max + 1) * sizeof *parts);
@@ -288,7 +291,8 @@ bool multipart_complete(struct call *call)
     struct kho_id id;
     if (!id_parse(call, &id))
         return s3_fail(call->request, S3_NO_SUCH_UPLOAD);
-    if (!list_parse(call, &list))
+    if (!list_parse(call, &list) ||
+        !s3_reserve(call->request, kho_min(list.count, OBJECT_LOOKUP_BATCH) * LOOKUP_BYTES))
         return false;
     int status = multipart_open(call);
     if (status == 0)

@@ -2,7 +2,7 @@
  *
  * Memory must be reserved before a value is read, but a look-up of its length would double the cost
  * of a small get. So a few gets at a time go ahead without one, as long as no large record has been
- * seen in their collection. */
+ * seen in their collection. Every get is limited to the length that it has room for. */
 #include "client/s3/api/record.h"
 
 #include "client/s3/protocol/budget.h"
@@ -17,13 +17,16 @@ static struct object_info info_of(const struct kho_result *record)
     return info;
 }
 
-/* Performs KHO_OP_GET or KHO_OP_STAT, and replaces *object with the result. Returns a status. */
-static int record_read(struct bucket *bucket, enum kho_operation operation, struct object_name key,
+/* Gets a record of up to `len_max` bytes, or only examines it if that is 0. It replaces *object
+ * with the result, and returns a status. */
+static int record_read(struct bucket *bucket, struct object_name key, size_t len_max,
                        struct object *object)
 {
+    struct kho_completion *done = &object->completion;
     object_fini(object);
-    int status =
-        object_record_read(&bucket->store, operation, key.bytes, key.len, &object->completion);
+    int status = len_max > 0
+                     ? object_record_get(&bucket->store, key.bytes, key.len, len_max, done)
+                     : object_record_read(&bucket->store, KHO_OP_STAT, key.bytes, key.len, done);
     if (status == 0) {
         const struct kho_result *record = object->completion.records;
         object->head = (struct object_head){.info = info_of(record), .body = record->value};
@@ -36,34 +39,38 @@ static bool record_get(struct call *call, struct bucket *bucket, struct object_n
 {
     struct api *api = call->api;
     atomic_bool *has_large = &api->has_large[bucket->info.id % KHO_COUNT_OF(api->has_large)];
-    const uint64_t *size = &call->source.head.info.size;
-    uint64_t reserved = 0;
+    struct object *source = &call->source;
     bool unsized = ++api->unsized_gets <= UNSIZED_GETS_MAX && !*has_large;
-    if (!unsized) {
-        api->unsized_gets--;
-        if (!call_check(call, record_read(bucket, KHO_OP_STAT, key, &call->source)) ||
-            !s3_reserve(call->request, reserved = *size))
-            return false;
-    }
-    int status = record_read(bucket, KHO_OP_GET, key, &call->source);
-    if (status == 0 && *size > LARGE_RECORD_SIZE)
+    int status = record_read(bucket, key, unsized ? LARGE_RECORD_SIZE : 0, source);
+    if (status == KHO_EVALUESIZE)
         *has_large = true;
-    bool ok =
-        call_check(call, status) && s3_reserve(call->request, *size - kho_min(*size, reserved));
-    if (!ok)
-        object_fini(&call->source);
-    api->unsized_gets -= unsized;
-    return ok;
+    bool has_value = unsized && status == 0;
+    size_t size =
+        status == 0 || status == KHO_EVALUESIZE ? source->completion.records->value_len : 0;
+    api->unsized_gets -= !has_value;
+    bool reserved = s3_reserve(call->request, size);
+    api->unsized_gets -= has_value;
+    if (!reserved || has_value || (status != 0 && status != KHO_EVALUESIZE))
+        return reserved && call_check(call, status);
+    status = record_read(bucket, key, kho_max(size, S3_UNCHARGED_BYTES), source);
+    if (status != KHO_EVALUESIZE)
+        return call_check(call, status);
+    /* The record has changed meanwhile. */
+    return s3_reserve(call->request, KHO_VALUE_MAX - size) &&
+           call_check(call, record_read(bucket, key, KHO_VALUE_MAX, source));
 }
 
 bool record_open(struct call *call, struct bucket *bucket, struct object_name key, bool with_data)
 {
-    if (bucket->info.objects)
-        return call_check(call, object_get(&bucket->store, key, &call->source)) &&
-               s3_reserve(call->request, object_head_encode(&call->source.head, NULL));
-    if (with_data)
-        return record_get(call, bucket, key);
-    return call_check(call, record_read(bucket, KHO_OP_STAT, key, &call->source));
+    if (!bucket->info.objects)
+        return with_data ? record_get(call, bucket, key)
+                         : call_check(call, record_read(bucket, key, 0, &call->source));
+    int status = object_get_within(&bucket->store, key, S3_UNCHARGED_BYTES, &call->source);
+    if (status == KHO_EVALUESIZE)
+        return s3_reserve(call->request, OBJECT_HEAD_MAX) &&
+               call_check(call, object_get(&bucket->store, key, &call->source));
+    return call_check(call, status) &&
+           s3_reserve(call->request, object_head_encode(&call->source.head, NULL));
 }
 
 static int condition_check(const struct object *current, void *condition)
@@ -86,8 +93,7 @@ static int item_make_conditional(struct bucket *bucket, struct condition *condit
                                  struct kho_item *item)
 {
     struct object current = {0};
-    int status =
-        record_read(bucket, KHO_OP_STAT, (struct object_name){item->key, item->key_len}, &current);
+    int status = record_read(bucket, (struct object_name){item->key, item->key_len}, 0, &current);
     item->condition = status == 0 ? KHO_IF_VERSION : KHO_IF_ABSENT;
     item->version = current.version;
     if (status == 0 || status == KHO_ENOTFOUND)

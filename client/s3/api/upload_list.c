@@ -114,7 +114,8 @@ bool upload_list(struct call *call)
 {
     unsigned max = UPLOADS_PER_PAGE_MAX;
     if (!call_number(call, "max-uploads", call_parameter(call, "max-uploads"), max, &max) ||
-        !s3_reserve(call->request, (max + 1) * (sizeof(struct entry) + OBJECT_NAME_MAX)))
+        !s3_reserve(call->request,
+                    CALL_FEED_BYTES + (max + 1) * (sizeof(struct entry) + OBJECT_NAME_MAX)))
         return false;
     struct page *page = s3_allocate(call->request, sizeof *page + (max + 1) * sizeof(struct entry));
     *page = (struct page){.bucket = &call->bucket,

@@ -195,7 +195,21 @@ static int entry_read_head(struct entry *entry, const struct kho_result *record)
         entry->kind = ENTRY_DELETED;
     if (record->status == 0 && object_head_decode(record->value, record->value_len, &head) == 0)
         entry->info = head.info;
-    return record->status == KHO_ENOTFOUND ? 0 : record->status;
+    return record->status == KHO_ENOTFOUND || record->status == KHO_EVALUESIZE ? 0 : record->status;
+}
+
+/* Reads a head that has become longer than the key table says. Returns 0 or the error of the get.
+ */
+static int entry_read_grown(struct entry *entry, struct kho_blocking *client, const char *bucket)
+{
+    const struct kho_item item = {
+        .key = entry->key, .key_len = entry->key_len, .value_len = OBJECT_HEAD_MAX};
+    struct kho_completion head = {0};
+    int error = kho_blocking_batch(client, KHO_OP_GET, bucket, &item, 1, 0, &head);
+    if (head.count == 1)
+        error = entry_read_head(entry, head.records);
+    kho_completions_release(&head, 1);
+    return error;
 }
 
 static int page_read_heads(struct listing *listing, struct kho_blocking *client, const char *bucket)
@@ -209,7 +223,9 @@ static int page_read_heads(struct listing *listing, struct kho_blocking *client,
              next < listing->count && count < HEADS_PER_GET && bytes < HEAD_BYTES_PER_GET; next++) {
             struct entry *entry = entries[count] = &listing->entries[next];
             if (entry->kind == ENTRY_KEY)
-                items[count++] = (struct kho_item){.key = entry->key, .key_len = entry->key_len};
+                items[count++] = (struct kho_item){.key = entry->key,
+                                                   .key_len = entry->key_len,
+                                                   .value_len = kho_max(entry->info.size, 1)};
             bytes += entry->info.size;
         }
         struct kho_completion heads = {0};
@@ -217,7 +233,9 @@ static int page_read_heads(struct listing *listing, struct kho_blocking *client,
             (void)kho_blocking_batch(client, KHO_OP_GET, bucket, items, count, 0, &heads);
         error = heads.status < 0 ? heads.status : 0;
         for (size_t i = 0; i < heads.count && error == 0; i++)
-            error = entry_read_head(entries[i], &heads.records[i]);
+            error = heads.records[i].status == KHO_EVALUESIZE
+                        ? entry_read_grown(entries[i], client, bucket)
+                        : entry_read_head(entries[i], &heads.records[i]);
         kho_completions_release(&heads, 1);
     }
     return error;

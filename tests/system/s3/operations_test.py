@@ -246,6 +246,17 @@ def test_keys_cannot_name_the_records_of_an_upload(site, s3, objects):
     s3.abort_multipart_upload(Bucket=objects, Key="k", UploadId=upload)
 
 
+def test_range_of_a_large_source_is_copied_exactly(s3, bucket, objects):
+    body, first = os.urandom(3 * MIB), 2 * MIB + 5
+    s3.put_object(Bucket=bucket, Key="source", Body=body)
+    upload = {"Bucket": objects, "Key": "k"}
+    upload["UploadId"] = s3.create_multipart_upload(**upload)["UploadId"]
+    etag = s3.upload_part_copy(**upload, PartNumber=1, CopySource=bucket + "/source",
+                               CopySourceRange="bytes=%d-%d" % (first, first + 9))["CopyPartResult"]["ETag"]
+    s3.complete_multipart_upload(**upload, MultipartUpload={"Parts": [{"PartNumber": 1, "ETag": etag}]})
+    assert read(s3, objects, "k") == body[first:first + 10]
+
+
 def test_multipart_upload(site, s3, objects):
     first, last = os.urandom(5 * MIB), os.urandom(100)
     s3.put_object(Bucket=objects, Key="source", Body=b"-" + last)

@@ -98,6 +98,7 @@ struct key_op {
     struct proof *proof; /* a rewrite's attestations, in the call's memory; NULL until needed */
     uint32_t value_len;  /* uncompressed length */
     uint32_t stored_len;
+    uint32_t value_len_max; /* get: the limit from its item (kv_call.h), or 0 */
     uint32_t expires_s;
     uint32_t ballot_epoch; /* write: the epoch of its proposal (R8), or 0 if it has made none */
     uint32_t ballot_scope; /* write: identifies its proposal's cluster and collection */
