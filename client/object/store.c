@@ -42,7 +42,8 @@ void object_store_init(struct object_store *store, struct kho_queue *queue,
     *store = (struct object_store){.queue = queue,
                                    .collection = collection->name,
                                    .separator = collection->separator,
-                                   .quota_bytes = collection->quota_bytes};
+                                   .quota_bytes = collection->quota_bytes,
+                                   .objects = collection->objects};
 }
 
 /* --- Requests --------------------------------------------------------------------------------- */
@@ -54,8 +55,6 @@ void object_call_start(struct object_store *store, struct object_call *call,
     request.flags |= KHO_REQUEST_BLOCK | KHO_REQUEST_PRIVATE;
     request.collection = store->collection;
     request.actor = store->actor;
-    if (request.deadline_ms == 0)
-        request.deadline_ms = store->deadline_ms;
     *call = (struct object_call){.started = true};
     call->status = kho_queue_submit(store->queue, &request);
 }
@@ -154,7 +153,7 @@ int object_feed_round(struct object_store *store, struct kho_feed_cursor *cursor
     /* The top bit keeps the id apart from those that the queue's other users count up from 1. */
     const struct kho_request request = {.operation = KHO_OP_FEED,
                                         .flags = KHO_REQUEST_HEADERS_ONLY,
-                                        .count = OBJECT_HEAD_MAX,
+                                        .count = store->objects ? OBJECT_HEAD_MAX : 0,
                                         .scan = UINT64_C(1) << 63 | ++feeds_opened,
                                         .feed_cursor = cursor};
     int status = 0;

@@ -36,10 +36,10 @@ struct object_store {
     const char *collection;
     int separator;
     uint64_t quota_bytes;
+    bool objects; /* false in a collection of records, which only the functions of this file take */
 
-    /* The caller may set these three after object_store_init(). */
-    const char *actor;    /* as in struct kho_request; kho_blocking_set_actor() does not apply */
-    uint32_t deadline_ms; /* of each request; 0 selects the client's option */
+    /* The caller may set these two after object_store_init(). */
+    const char *actor; /* as in struct kho_request; kho_blocking_set_actor() does not apply */
     /* How many chunks a transfer has in flight; 0 selects OBJECT_WINDOW_MAX, which is the limit. A
      * transfer needs memory for one chunk more than that. */
     unsigned window;
@@ -64,7 +64,7 @@ struct object_call {
     int status; /* the error with which it could not be submitted, or 0 */
 };
 
-/* Submits a request with the store's collection, actor and deadline. The queue copies it. */
+/* Submits a request with the store's collection and actor. The queue copies it. */
 void object_call_start(struct object_store *store, struct object_call *call,
                        struct kho_request request);
 /* Waits for a request that was started. Returns the error of the request, or the status of its
@@ -91,8 +91,8 @@ int object_record_write(struct object_store *store, enum kho_operation operation
                         const struct kho_item *item, struct kho_result *ret_result);
 
 /* Reads a feed from `cursor` to the end of a round, and advances the cursor. It passes each change
- * to `visit`, without its value, and skips the values that are too long for a head. If `visit`
- * returns an error, the function stops and returns it. */
+ * to `visit`, without its value. Of objects, it skips the values that are too long for a head. If
+ * `visit` returns an error, the function stops and returns it. */
 int object_feed_round(struct object_store *store, struct kho_feed_cursor *cursor,
                       int (*visit)(const struct kho_result *change, void *arg), void *arg);
 

@@ -29,11 +29,6 @@ enum {
     MALLOC_TRIM_BYTES_MIN = 16 << 20
 };
 
-struct gateway {
-    struct s3_server server;
-    struct kho_blocking *client;
-};
-
 static bool configure(struct job *job, const struct args *args)
 {
     (void)job;
@@ -103,9 +98,8 @@ static bool probe(struct kho_blocking *client)
     return 2 * unreachable < nodes;
 }
 
-static void serve(struct job *job, struct gateway *gateway)
+static void serve(struct job *job, struct s3_server *server)
 {
-    struct s3_server *server = &gateway->server;
     const char *url = server->listener.url;
     uint64_t probed_ms = clock_ms();
     job_ready(job);
@@ -114,9 +108,9 @@ static void serve(struct job *job, struct gateway *gateway)
         access_keys_reload(&server->access_keys, job->reloads != reloads);
         https_reload(server->listener.https);
         s3_server_tick(server);
-        log_client_events(gateway->client);
+        log_client_events(server->api.client);
         if (clock_ms() - probed_ms >= PROBE_INTERVAL_MS) {
-            server->is_healthy = probe(gateway->client);
+            server->is_healthy = probe(server->api.client);
             probed_ms = clock_ms();
         }
     }
@@ -126,32 +120,27 @@ static void serve(struct job *job, struct gateway *gateway)
 /* Connects and serves. The caller releases whatever this has created. */
 static int start(struct job *job, const struct target *target, struct ops_error *error)
 {
-    struct gateway *gateway = job->state;
-    struct s3_server *server = &gateway->server;
+    struct s3_server *server = job->state;
     const struct args *args = &job->started;
-    int rc = connect_client(job, target, &gateway->client, error);
+    int rc = connect_client(job, target, &server->api.client, error);
     if (rc != 0)
         return rc == KHO_ECANCELED ? 0 : rc;
-    const struct api_options options = {
-        .client = gateway->client,
-        .target = target,
-        .table_dir = args_flag(args, "table-dir") ? args_text(args, "table-dir")
-                                                  : args_environment("RUNTIME_DIRECTORY"),
-    };
+    const char *table_dir = args_flag(args, "table-dir") ? args_text(args, "table-dir")
+                                                         : args_environment("RUNTIME_DIRECTORY");
+    server->api.target = target;
     server->domain = args_flag(args, "domain") ? args_text(args, "domain") : "localhost";
     server->is_healthy = true;
-    rc = api_create(&options, &server->api, error);
+    rc = key_tables_create(server->api.client, table_dir, &server->api.tables, error);
     if (rc == 0)
         rc = s3_server_start(server, error);
     if (rc == 0)
-        serve(job, gateway);
+        serve(job, server);
     return rc;
 }
 
 static int run(struct job *job, struct ops_error *error)
 {
-    struct gateway *gateway = job->state;
-    struct s3_server *server = &gateway->server;
+    struct s3_server *server = job->state;
     const struct args *args = &job->started;
     struct target target;
     tune_allocator();
@@ -164,9 +153,8 @@ static int run(struct job *job, struct ops_error *error)
         rc = start(job, &target, error);
         listener_close(&server->listener);
     }
-    if (server->api != NULL)
-        api_destroy(server->api);
-    kho_blocking_close(gateway->client);
+    key_tables_destroy(server->api.tables);
+    kho_blocking_close(server->api.client);
     access_keys_fini(&server->access_keys);
     target_fini(&target);
     if (rc == 0)
@@ -179,8 +167,8 @@ static const struct option_spec gateway_options[] = {
     LISTENER_OPTIONS(LISTEN_DEFAULT),
     {"domain", "NAME", "Accept BUCKET.NAME as the host of a bucket (default: localhost)."},
     {"table-dir", "DIR",
-     "Directory of the key tables for listings, which contain keys unencrypted (default: in "
-     "memory)."},
+     "Directory of the key tables for listings, which contain keys unencrypted (default: "
+     "$RUNTIME_DIRECTORY if it is set, or else in memory)."},
     JOB_OPTIONS,
     {NULL, NULL, NULL},
 };
@@ -203,7 +191,7 @@ const struct job_type gateway_job = {
                 .examples = "kho-s3 serve --access-keys keys --certs pki/service/tax\n"
                             "kho-s3 serve --config /etc/kho/kho-s3-tax.conf",
                 .options = gateway_options},
-    .state_size = sizeof(struct gateway),
+    .state_size = sizeof(struct s3_server),
     .configure = configure,
     .run = run,
 };

@@ -27,10 +27,9 @@ static void describe(FILE *out, const char *name, const char *type, const char *
     fprintf(out, "# HELP kho_s3_%s %s\n# TYPE kho_s3_%s %s\n", name, help, name, type);
 }
 
-static void write_single(FILE *out, const char *name, const char *type, uint64_t value,
-                         const char *help)
+static void write_single(FILE *out, const char *name, uint64_t value, const char *help)
 {
-    describe(out, name, type, help);
+    describe(out, name, strstr(name, "_total") != NULL ? "counter" : "gauge", help);
     fprintf(out, "kho_s3_%s %" PRIu64 "\n", name, value);
 }
 
@@ -67,21 +66,32 @@ void s3_metrics_write(FILE *out, const struct s3_metrics *metrics, const struct 
                                                        [EVICTION_SLOW] = "slow",
                                                        [EVICTION_REPLACED] = "replaced",
                                                        [EVICTION_OVERLOAD] = "overload"};
-    write_single(out, "healthy", "gauge", is_healthy, "1 if the gateway reaches most nodes.");
+    write_single(out, "healthy", is_healthy, "1 if the gateway reaches most nodes.");
     write_requests(out, metrics);
-    write_single(out, "received_bytes_total", "counter", metrics->received_bytes,
+    write_single(out, "received_bytes_total", metrics->received_bytes,
                  "The bytes in the bodies of requests.");
-    write_single(out, "sent_bytes_total", "counter", metrics->sent_bytes,
+    write_single(out, "sent_bytes_total", metrics->sent_bytes,
                  "The bytes in the bodies of responses that have begun.");
-    write_single(out, "connections", "gauge", peers->count, "Open connections.");
-    write_single(out, "connections_limit", "gauge", peers->count_max, "The most connections.");
-    write_single(out, "active_requests", "gauge", peers->active_count,
+    write_single(out, "connections", peers->count, "Open connections.");
+    write_single(out, "connections_limit", peers->count_max, "The most connections.");
+    write_single(out, "active_requests", peers->active_count,
                  "Authenticated requests in progress.");
-    write_single(out, "buffer_bytes", "gauge", budget->used, "The memory that requests hold.");
-    write_single(out, "buffer_limit_bytes", "gauge", S3_BUDGET_BYTES,
+    write_single(out, "buffer_bytes", budget->used, "The memory that requests hold.");
+    write_single(out, "buffer_limit_bytes", S3_BUDGET_BYTES,
                  "The memory beyond which large requests wait.");
     describe(out, "evictions_total", "counter", "Connections that the gateway has closed.");
     for (size_t cause = EVICTION_NONE + 1; cause < EVICTION_COUNT; cause++)
         fprintf(out, "kho_s3_evictions_total{cause=\"%s\"} %" PRIu64 "\n", causes[cause],
                 peers->evictions[cause]);
+}
+
+void s3_metrics_write_tables(FILE *out, struct key_tables_stats tables)
+{
+    write_single(out, "key_tables", tables.count, "Buckets that have a key table.");
+    write_single(out, "key_table_bytes", tables.bytes, "Size of all key tables.");
+    write_single(out, "key_table_fills_total", tables.fills, "Key tables that were begun empty.");
+    write_single(out, "catch_ups_total", tables.catch_ups, "Catch-ups of key tables.");
+    write_single(out, "catch_up_failures_total", tables.failures, "Catch-ups that have failed.");
+    write_single(out, "keys_not_utf8_total", tables.not_utf8,
+                 "Times that a key was left out of a key table because it is not UTF-8.");
 }

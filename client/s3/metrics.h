@@ -5,6 +5,7 @@
 
 #include <stdio.h>
 
+#include "client/s3/listing/key_tables.h"
 #include "client/s3/peers.h"
 #include "client/s3/protocol/budget.h"
 
@@ -23,5 +24,6 @@ void s3_metrics_count(struct s3_metrics *metrics, const struct s3_request *reque
                       uint64_t duration_us);
 void s3_metrics_write(FILE *out, const struct s3_metrics *metrics, const struct peers *peers,
                       const struct s3_budget *budget, bool is_healthy);
+void s3_metrics_write_tables(FILE *out, struct key_tables_stats tables);
 
 #endif

@@ -220,7 +220,7 @@ static bool serve_page(struct s3_server *server, struct s3_request *request, con
         fputs(is_healthy ? "healthy\n" : "the gateway cannot reach the cluster\n", out);
     } else {
         s3_metrics_write(out, &server->metrics, &server->peers, &server->budget, is_healthy);
-        api_write_metrics(server->api, out);
+        s3_metrics_write_tables(out, key_tables_stats(server->api.tables));
     }
     fclose(out);
     s3_add_header(request, "Content-Type", "text/plain; version=0.0.4; charset=utf-8");
@@ -267,7 +267,7 @@ static void begin_request(struct session *session, const char *method)
     s3_budget_enter(request, &server->budget);
     KHO_ASSERT(kho_blocking_set_actor(request->access_key) == 0);
     if (s3_body_begin(request, &session->signer))
-        api_begin(server->api, request);
+        api_begin(&server->api, request);
 }
 
 /* Returns true if the client is sending a body that is worth discarding, or has none. */
@@ -311,7 +311,7 @@ static enum MHD_Result take_end(struct session *session)
 {
     if (session->exchange.phase == PHASE_BODY) {
         if (s3_body_end(&session->request))
-            api_finish(session->server->api, &session->request);
+            api_finish(&session->request);
         prepare_response(session);
     }
     return queue_response(session);

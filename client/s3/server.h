@@ -12,7 +12,7 @@ struct s3_server {
     /* The caller sets these before s3_server_start(), and opens the listener. */
     struct listener listener;
     struct access_keys access_keys;
-    struct api *api;
+    struct api api;
     const char *domain;      /* of virtual hosts */
     _Atomic bool is_healthy; /* what the health check reports; it may change at any time */
     /* The rest is private, and starts zeroed. */

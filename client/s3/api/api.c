@@ -8,20 +8,10 @@
 
 #include <internal/base/clock.h>
 
-#include "client/ops/base/memory.h"
 #include "client/s3/api/operations.h"
-#include "client/s3/listing/listing.h"
 
 /* After a body has taken this long, the bucket is looked up again. */
 #define BUCKET_RECHECK_NS 100000000u
-
-static bool list_keys(struct call *call)
-{
-    enum listing_kind kind = call_parameter(call, "versions") != NULL    ? LISTING_VERSIONS
-                             : call_parameter(call, "list-type") != NULL ? LISTING_OBJECTS_V2
-                                                                         : LISTING_OBJECTS;
-    return listing_respond(call->api->tables, &call->bucket.info, kind, call->request);
-}
 
 enum scope { SERVICE, BUCKET, KEY };
 
@@ -201,37 +191,10 @@ static int bucket_recheck(struct call *call)
     return status == 0 && now.info.id != call->bucket.info.id ? KHO_ECOLLECTIONGONE : status;
 }
 
-void api_finish(struct api *api, struct s3_request *request)
+void api_finish(struct s3_request *request)
 {
     struct call *call = request->state;
-    KHO_ASSERT(call->api == api);
     if (call_check(call, bucket_recheck(call)))
         call->route->finish(call);
     KHO_ASSERT(request->response.status != 0);
-}
-
-int api_create(const struct api_options *options, struct api **ret_api, struct ops_error *error)
-{
-    struct key_tables *tables;
-    int status = key_tables_create(options->client, options->table_dir, &tables, error);
-    if (status != 0)
-        return status;
-    struct api *api = abort_if_null(malloc(sizeof *api));
-    *api = (struct api){.client = options->client,
-                        .target = options->target,
-                        .tables = tables,
-                        .deleting = PTHREAD_MUTEX_INITIALIZER};
-    *ret_api = api;
-    return 0;
-}
-
-void api_destroy(struct api *api)
-{
-    key_tables_destroy(api->tables);
-    free(api);
-}
-
-void api_write_metrics(struct api *api, FILE *out)
-{
-    key_tables_write_metrics(api->tables, out);
 }

@@ -5,34 +5,27 @@
 #ifndef KHO_CLIENT_S3_API_API_H
 #define KHO_CLIENT_S3_API_API_H
 
-#include <stdio.h>
+#include <stdatomic.h>
 
 #include <kho/blocking.h>
 
 #include "client/ops/cluster/target.h"
 #include "client/s3/protocol/request.h"
 
-struct api;
-
-/* The members are borrowed until api_destroy(). */
-struct api_options {
+/* What the requests of a gateway share. Its owner zeroes it, and lends the first three members. */
+struct api {
     struct kho_blocking *client;
     const struct target *target; /* the same cluster, for the calls that `client` lacks */
-    const char *table_dir; /* the directory of the key tables; NULL for the default, on tmpfs */
+    struct key_tables *tables;
+    atomic_uint wide_transfers;  /* the transfers that have the largest window */
+    atomic_uint unsized_gets;    /* the gets in flight of records whose length is unknown */
+    atomic_bool has_large[1024]; /* a large record was seen in a collection; indexed by its id */
 };
-
-/* Returns 0, or a negative status with `error` filled in. */
-int api_create(const struct api_options *options, struct api **ret_api, struct ops_error *error);
-/* No request may be in progress. */
-void api_destroy(struct api *api);
 
 /* Checks the request's headers, and chooses where its body goes (protocol/body.h). It may call
  * s3_fail(), but must not respond otherwise, or make a change visible. */
 void api_begin(struct api *api, struct s3_request *request);
 /* Performs the operation, and responds. The whole body has arrived, and has been verified. */
-void api_finish(struct api *api, struct s3_request *request);
-
-/* Appends metrics in Prometheus's text format. They must not contain keys. */
-void api_write_metrics(struct api *api, FILE *out);
+void api_finish(struct s3_request *request);
 
 #endif

@@ -7,7 +7,7 @@
 #include "client/s3/api/operations.h"
 
 #include <arpa/inet.h>
-#include <errno.h>
+#include <pthread.h>
 
 #include <internal/program/logger.h>
 
@@ -15,7 +15,6 @@
 #include "client/ops/cluster/reserved.h"
 #include "client/ops/collection/rename.h"
 #include "client/s3/api/document.h"
-#include "client/s3/listing/key_tables.h"
 #include "client/s3/protocol/budget.h"
 
 enum { BUCKETS_PER_PAGE_MAX = 10000 };
@@ -32,7 +31,7 @@ bool bucket_list(struct call *call)
     unsigned max = BUCKETS_PER_PAGE_MAX;
     struct kho_completion granted;
     (void)kho_blocking_collections(call->api->client, MAP_REFRESH_MS, NULL);
-    if (!call_number(call, "max-buckets", call_parameter(call, "max-buckets"), max, &max) ||
+    if (!call_number(call, "max-buckets", max, &max) ||
         !call_check(call, kho_blocking_collections_granted(call->api->client, NULL, &granted)))
         return false;
     const char **names = s3_allocate(call->request, granted.count * sizeof *names);
@@ -79,8 +78,7 @@ bool bucket_describe(struct call *call)
 
 /* --- Creating --------------------------------------------------------------------------------- */
 
-/* S3's rules are stricter than those for a collection, because a name may be part of a host name.
- */
+/* S3's rules are stricter than kho's, because a bucket's name may be part of a host name. */
 static bool name_valid(const char *name)
 {
     size_t len = strspn(name, "abcdefghijklmnopqrstuvwxyz0123456789.-");
@@ -130,30 +128,38 @@ bool bucket_create(struct call *call)
 
 /* --- Deleting --------------------------------------------------------------------------------- */
 
-/* Returns 0 if the collection is empty, and otherwise a status. */
-static int check_empty(struct api *api, const struct kho_collection_info *info)
+/* Keys that are not UTF-8 count as records, but uploads and garbage do not count as objects. */
+static int refuse_content(const struct kho_result *change, void *arg)
 {
-    int empty = key_tables_bucket_is_empty(api->tables, info);
-    return empty == 1 ? 0 : empty == 0 ? CALL_STATUS(S3_BUCKET_NOT_EMPTY) : empty;
+    const struct object_store *store = arg;
+    return change->deleted || (store->objects && !object_key_is_head(change->key, change->key_len))
+               ? 0
+               : CALL_STATUS(S3_BUCKET_NOT_EMPTY);
+}
+
+/* Returns 0 if the collection is empty, and otherwise a status. It reads no value. */
+static int check_empty(struct object_store store)
+{
+    return object_feed_round(&store, &(struct kho_feed_cursor){{0}}, refuse_content, &store);
 }
 
 static int delete_through_trash(struct api *api, struct connection *connection,
-                                const struct kho_collection_info *bucket)
+                                const struct bucket *bucket)
 {
     char trash_name[sizeof KHO_TRASH_PREFIX + 10];
-    struct kho_collection_info trashed = *bucket;
+    struct object_store trashed = bucket->store;
     struct ops_error error;
-    snprintf(trash_name, sizeof trash_name, KHO_TRASH_PREFIX "%u", bucket->id);
-    trashed.name = trash_name;
+    snprintf(trash_name, sizeof trash_name, KHO_TRASH_PREFIX "%u", bucket->info.id);
+    trashed.collection = trash_name;
     connection_refresh(connection);
-    if (connection_collection_id(connection, bucket->name) != bucket->id)
+    if (connection_collection_id(connection, bucket->name) != bucket->info.id)
         return KHO_ENOCOLLECTION;
     int status = collection_drop(connection, bucket->name, false, &error);
     if (status != 0)
         return kho_error_is_retryable(status) ? KHO_EINDOUBT : status;
     status = kho_blocking_collections(api->client, 0, NULL);
     if (status == 0)
-        status = check_empty(api, &trashed);
+        status = check_empty(trashed);
     const struct rename back = {.from = trash_name, .to = bucket->name};
     if ((status == 0 ? collection_drop(connection, trash_name, true, &error)
                      : rename_run(connection, &back, &error)) == 0)
@@ -165,18 +171,19 @@ static int delete_through_trash(struct api *api, struct connection *connection,
 
 bool bucket_delete(struct call *call)
 {
+    static pthread_mutex_t deleting = PTHREAD_MUTEX_INITIALIZER;
     struct api *api = call->api;
     struct connection *connection = NULL;
     struct ops_error error;
     if (!s3_reserve(call->request, CALL_FEED_BYTES) ||
-        !call_check(call, check_empty(api, &call->bucket.info)))
+        !call_check(call, check_empty(call->bucket.store)))
         return false;
     /* The blocking client cannot drop a collection, and connections are not for several threads. */
-    pthread_mutex_lock(&api->deleting);
+    pthread_mutex_lock(&deleting);
     int status = connection_create(api->target, &connection, &error);
     if (status == 0)
-        status = delete_through_trash(api, connection, &call->bucket.info);
+        status = delete_through_trash(api, connection, &call->bucket);
     connection_close(connection);
-    pthread_mutex_unlock(&api->deleting);
+    pthread_mutex_unlock(&deleting);
     return call_check(call, status) && s3_respond(call->request, 204);
 }

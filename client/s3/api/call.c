@@ -158,13 +158,23 @@ int bucket_check_key(const struct bucket *bucket, struct object_name key)
 
 const char *call_parameter(const struct call *call, const char *name)
 {
-    const struct s3_field *parameter = s3_parameter(call->request, name);
-    return parameter != NULL ? parameter->value : NULL;
+    return s3_parameter_or(call->request, name, NULL);
 }
 
-bool call_number(struct call *call, const char *name, const char *text, unsigned max,
-                 unsigned *number)
+bool call_key_parameter(struct call *call, const char *name, struct object_name *ret_key)
 {
+    const struct s3_field *field = s3_parameter(call->request, name);
+    *ret_key = field != NULL ? (struct object_name){field->value, field->value_len}
+                             : (struct object_name){"", 0};
+    return (ret_key->len <= KHO_KEY_MAX && xml_is_utf8(ret_key->bytes, ret_key->len)) ||
+           s3_fail_with(call->request, S3_INVALID_ARGUMENT,
+                        "%s must be at most 1,024 bytes of UTF-8.", name);
+}
+
+bool call_number(struct call *call, const char *name, unsigned max, unsigned *number)
+{
+    const char *text = strncmp(name, "x-amz-", 6) == 0 ? s3_header(call->request, name)
+                                                       : call_parameter(call, name);
     uint64_t value = *number;
     if (text != NULL && !s3_parse_number(text, &value))
         return s3_fail_with(call->request, S3_INVALID_ARGUMENT, "%s must be a number.", name);

@@ -5,23 +5,9 @@
 #ifndef KHO_CLIENT_S3_API_CALL_H
 #define KHO_CLIENT_S3_API_CALL_H
 
-#include <pthread.h>
-#include <stdatomic.h>
-
 #include "client/object/upload.h"
 #include "client/s3/api/api.h"
 #include "client/s3/api/condition.h"
-
-/* What the requests of a gateway share. */
-struct api {
-    struct kho_blocking *client;
-    const struct target *target;
-    struct key_tables *tables;
-    pthread_mutex_t deleting;    /* held while a bucket is being deleted */
-    atomic_uint wide_transfers;  /* the transfers that have the largest window */
-    atomic_uint unsized_gets;    /* the gets in flight of records whose length is unknown */
-    atomic_bool has_large[1024]; /* a large record was seen in a collection; indexed by its id */
-};
 
 struct bucket {
     struct kho_collection_info info;
@@ -78,12 +64,15 @@ int bucket_check_key(const struct bucket *bucket, struct object_name key);
 
 /* --- Inputs and memory ------------------------------------------------------------------------ */
 
+enum { PAGE_ENTRIES_MAX = 1000 }; /* the keys, uploads or parts in one response */
+
 /* Returns the value of a query parameter, or NULL. */
 const char *call_parameter(const struct call *call, const char *name);
-/* Parses `text`, which is the value of the header or parameter `name`. A larger number becomes
- * `max`. If `text` is NULL, *number stays as it is. */
-bool call_number(struct call *call, const char *name, const char *text, unsigned max,
-                 unsigned *number);
+/* Gets a parameter that is compared with keys, and ends with a zero byte. It is empty if absent. */
+bool call_key_parameter(struct call *call, const char *name, struct object_name *ret_key);
+/* Parses the header `name` if that begins with "x-amz-", and otherwise the parameter. A larger
+ * number becomes `max`. If the request lacks it, *number stays as it is. */
+bool call_number(struct call *call, const char *name, unsigned max, unsigned *number);
 /* Returns 0 if a version's id is NULL or "null", which is the only version, or else a status. */
 int call_check_version(const char *version);
 /* What an operation reserves before it reads a bucket's whole feed. */

@@ -63,7 +63,7 @@ static bool on_element(const char *item, const char *field, const char *text, vo
                                                                   : NULL;
     if (value == NULL || *value != NULL)
         return false;
-    *value = memcpy(s3_allocate(batch->call->request, strlen(text) + 1), text, strlen(text));
+    *value = s3_copy(batch->call->request, text, strlen(text));
     return true;
 }
 

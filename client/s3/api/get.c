@@ -11,8 +11,6 @@
 #include "client/s3/api/properties.h"
 #include "client/s3/api/record.h"
 
-enum { PARTS_PER_PAGE_MAX = 1000 };
-
 /* Returns the number of parts, which is 0 unless the object is from a multipart upload. */
 static unsigned parts_count(const struct object_head *head)
 {
@@ -63,7 +61,7 @@ static bool select_part(struct call *call, struct range *range)
 {
     const struct object_head *head = &call->source.head;
     unsigned number = 0, count = parts_count(head);
-    if (!call_number(call, "partNumber", call_parameter(call, "partNumber"), UINT16_MAX, &number))
+    if (!call_number(call, "partNumber", UINT16_MAX, &number))
         return false;
     if (s3_header(call->request, "range") != NULL)
         return s3_fail_with(call->request, S3_INVALID_REQUEST, "Use either Range or partNumber.");
@@ -186,12 +184,11 @@ bool get_attributes(struct call *call)
     struct s3_request *request = call->request;
     const struct object_head *head = &call->source.head;
     const char *wanted = s3_header(request, "x-amz-object-attributes");
-    const char *marker = "x-amz-part-number-marker", *limit = "x-amz-max-parts";
-    unsigned after = 0, max = PARTS_PER_PAGE_MAX;
+    unsigned after = 0, max = PAGE_ENTRIES_MAX;
     if (wanted == NULL)
         return s3_fail_with(request, S3_INVALID_REQUEST, "x-amz-object-attributes is missing.");
-    if (!call_number(call, marker, s3_header(request, marker), OBJECT_PARTS_MAX, &after) ||
-        !call_number(call, limit, s3_header(request, limit), PARTS_PER_PAGE_MAX, &max) ||
+    if (!call_number(call, "x-amz-part-number-marker", OBJECT_PARTS_MAX, &after) ||
+        !call_number(call, "x-amz-max-parts", PAGE_ENTRIES_MAX, &max) ||
         !open_if_modified(call, false))
         return false;
     const struct object_checksum *checksums = NULL;

@@ -1,4 +1,4 @@
-/* multipart.c: the operations on a multipart upload, except those that write a part (put.h). An
+/* multipart.c: the operations on a multipart upload, except those that write a part (put.c). An
  * upload's id is 32 hex digits. Its steps may go through different gateways.
  *
  * An upload's creation may choose an algorithm, which every part then has. The object's checksum
@@ -14,7 +14,6 @@
 
 enum {
     PART_SIZE_MIN = 5 << 20,
-    PARTS_PER_PAGE_MAX = 1000,
     LOOKUP_BYTES = 4 << 10,    /* the memory per part, while a batch of parts is being looked up */
     PART_ELEMENT_SIZE_MIN = 40 /* no <Part> with both of its fields is shorter */
 };
@@ -94,10 +93,9 @@ bool multipart_abort(struct call *call)
 
 bool multipart_list_parts(struct call *call)
 {
-    const char *marker = "part-number-marker", *limit = "max-parts";
-    unsigned after = 0, max = PARTS_PER_PAGE_MAX;
-    if (!call_number(call, marker, call_parameter(call, marker), OBJECT_PARTS_MAX, &after) ||
-        !call_number(call, limit, call_parameter(call, limit), PARTS_PER_PAGE_MAX, &max) ||
+    unsigned after = 0, max = PAGE_ENTRIES_MAX;
+    if (!call_number(call, "part-number-marker", OBJECT_PARTS_MAX, &after) ||
+        !call_number(call, "max-parts", PAGE_ENTRIES_MAX, &max) ||
         !s3_reserve(call->request, OBJECT_LOOKUP_BATCH * LOOKUP_BYTES) ||
         !call_check(call, multipart_open(call)))
         return false;

@@ -1,4 +1,4 @@
-/* operations.h: the operations to which api.c routes a request, except the listings of keys.
+/* operations.h: the operations to which api.c routes a request.
  *
  * Each responds to the request. Its bucket has been found, and its key has been checked. */
 #ifndef KHO_CLIENT_S3_API_OPERATIONS_H
@@ -19,6 +19,13 @@ bool bucket_delete(struct call *call);
 bool bucket_head(struct call *call);
 /* GetBucketLocation and GetBucketVersioning. A gateway has no region, and keeps no versions. */
 bool bucket_describe(struct call *call);
+
+/* --- list.c ----------------------------------------------------------------------------------- */
+
+/* ListObjects, ListObjectsV2 and ListObjectVersions, in which each key has the one version "null".
+ * Each key in the range, present or absent, is as a get would have found it at some moment of the
+ * request. A listing is not a snapshot. */
+bool list_keys(struct call *call);
 
 /* --- get.c ------------------------------------------------------------------------------------ */
 

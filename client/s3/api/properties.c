@@ -55,7 +55,7 @@ bool metadata_from_headers(struct call *call, struct object_metadata *ret_metada
         return s3_fail_with(request, S3_METADATA_TOO_LARGE, "The metadata exceeds 8 KiB.");
     if (status != 0)
         return s3_fail_with(request, S3_INVALID_ARGUMENT, "The metadata has control characters.");
-    *ret_metadata = (struct object_metadata){memcpy(s3_allocate(request, len), bytes, len), len};
+    *ret_metadata = (struct object_metadata){s3_copy(request, bytes, len), len};
     return true;
 }
 

@@ -23,7 +23,7 @@ static bool is_part(const struct call *call)
 static bool part_writer_create(struct call *call, bool md5_by_caller, enum s3_algorithm *algorithm)
 {
     unsigned number = 0;
-    if (!call_number(call, "partNumber", call_parameter(call, "partNumber"), UINT16_MAX, &number))
+    if (!call_number(call, "partNumber", UINT16_MAX, &number))
         return false;
     if (number < 1 || number > OBJECT_PARTS_MAX)
         return s3_fail_with(call->request, S3_INVALID_ARGUMENT, "partNumber must be 1 to 10000.");
@@ -78,7 +78,7 @@ static bool source_open(struct call *call, struct bucket *ret_bucket, bool *ret_
     const char *header = s3_header(request, COPY_SOURCE);
     header += header[0] == '/';
     size_t escaped_len = strcspn(header, "?");
-    char *escaped = memcpy(s3_allocate(request, escaped_len + 1), header, escaped_len);
+    char *escaped = s3_copy(request, header, escaped_len);
     char *path = s3_allocate(request, escaped_len + 1);
     int len = key_unescape(escaped, (uint8_t *)path, escaped_len);
     char *slash = len > 0 ? strchr(path, '/') : NULL;

@@ -6,8 +6,6 @@
 #include "client/ops/base/memory.h"
 #include "client/s3/protocol/budget.h"
 
-enum { UPLOADS_PER_PAGE_MAX = 1000 };
-
 /* An upload, or a common prefix if `id` is empty. */
 struct entry {
     char *key;
@@ -104,26 +102,21 @@ static bool page_respond(struct call *call, const struct page *page)
     return s3_respond_xml(call->request, &xml);
 }
 
-static const char *parameter_or_empty(const struct call *call, const char *name)
-{
-    const char *value = call_parameter(call, name);
-    return value != NULL ? value : "";
-}
-
 bool upload_list(struct call *call)
 {
-    unsigned max = UPLOADS_PER_PAGE_MAX;
-    if (!call_number(call, "max-uploads", call_parameter(call, "max-uploads"), max, &max) ||
+    unsigned max = PAGE_ENTRIES_MAX;
+    struct object_name prefix, delimiter, key_marker, id_marker;
+    if (!call_key_parameter(call, "prefix", &prefix) ||
+        !call_key_parameter(call, "delimiter", &delimiter) ||
+        !call_key_parameter(call, "key-marker", &key_marker) ||
+        !call_key_parameter(call, "upload-id-marker", &id_marker) ||
+        !call_number(call, "max-uploads", max, &max) ||
         !s3_reserve(call->request,
                     CALL_FEED_BYTES + (max + 1) * (sizeof(struct entry) + OBJECT_NAME_MAX)))
         return false;
     struct page *page = s3_allocate(call->request, sizeof *page + (max + 1) * sizeof(struct entry));
-    *page = (struct page){.bucket = &call->bucket,
-                          .prefix = parameter_or_empty(call, "prefix"),
-                          .delimiter = parameter_or_empty(call, "delimiter"),
-                          .key_marker = parameter_or_empty(call, "key-marker"),
-                          .id_marker = parameter_or_empty(call, "upload-id-marker"),
-                          .max = max};
+    *page = (struct page){&call->bucket,    prefix.bytes,    delimiter.bytes,
+                          key_marker.bytes, id_marker.bytes, .max = max};
     int status =
         call->bucket.info.objects ? object_uploads_each(&call->bucket.store, on_upload, page) : 0;
     bool responded = call_check(call, status) && page_respond(call, page);

@@ -82,39 +82,6 @@ static bool wait_until(struct key_tables *tables, pthread_cond_t *cond, uint64_t
     return pthread_cond_clockwait(cond, &tables->lock, CLOCK_MONOTONIC, &until) != ETIMEDOUT;
 }
 
-/* --- The feed --------------------------------------------------------------------------------- */
-
-static int feed_open(struct key_tables *tables, const char *name, bool objects,
-                     const struct kho_feed_cursor *cursor, struct kho_blocking_feed **ret_feed)
-{
-    const struct kho_feed_options options = {.headers_only = 1,
-                                             .value_len_max = objects ? OBJECT_HEAD_MAX : 0};
-    return kho_blocking_feed_open_with(tables->client, name, cursor, &options, ret_feed);
-}
-
-/* Returns true if the change has stored a record, or the head of an object. */
-static bool is_content(const struct kho_result *change, bool objects)
-{
-    return !change->deleted && (!objects || object_key_is_head(change->key, change->key_len));
-}
-
-int key_tables_bucket_is_empty(struct key_tables *tables, const struct kho_collection_info *bucket)
-{
-    struct kho_blocking_feed *feed = NULL;
-    bool empty = true, done = false;
-    int error = feed_open(tables, bucket->name, bucket->objects, NULL, &feed);
-    while (error == 0 && empty && !done) {
-        struct kho_completion page;
-        error = kho_blocking_feed_next(feed, 0, &page);
-        for (size_t i = 0; i < page.count; i++)
-            empty &= !is_content(&page.records[i], bucket->objects);
-        done = page.done;
-        kho_completions_release(&page, 1);
-    }
-    kho_blocking_feed_close(feed);
-    return error != 0 ? error : empty;
-}
-
 /* --- Catching up ------------------------------------------------------------------------------ */
 
 /* The caller holds `table_lock`. */
@@ -160,8 +127,8 @@ static int table_store(struct key_slot *slot, const struct kho_completion *page)
         const struct kho_result *change = &page->records[i];
         if (xml_is_utf8(change->key, change->key_len))
             error = key_table_update(slot->table, change);
-        else
-            slot->tables->not_utf8 += is_content(change, slot->objects);
+        else if (!slot->objects || object_key_is_head(change->key, change->key_len))
+            slot->tables->not_utf8 += !change->deleted;
     }
     if (error == 0)
         error = key_table_commit(slot->table, page->feed_cursor);
@@ -184,10 +151,13 @@ static bool table_outdated(const struct key_slot *slot)
 /* Returns 0, an error of the feed or the table, or KHO_ECURSOR if the table is no longer wanted. */
 static int catch_up(struct key_slot *slot)
 {
+    const struct kho_feed_options options = {.headers_only = 1,
+                                             .value_len_max = slot->objects ? OBJECT_HEAD_MAX : 0};
     struct kho_blocking_feed *feed = NULL;
     int error = slot->table == NULL ? table_open(slot) : 0;
     if (error == 0)
-        error = feed_open(slot->tables, slot->name, slot->objects, &slot->cursor, &feed);
+        error = kho_blocking_feed_open_with(slot->tables->client, slot->name, &slot->cursor,
+                                            &options, &feed);
     for (bool done = false; error == 0 && !done;) {
         struct kho_completion page = {0};
         if (slot->discard || slot->tables->stopping)
@@ -434,32 +404,15 @@ void key_tables_destroy(struct key_tables *tables)
     free(tables);
 }
 
-struct kho_blocking *key_tables_client(const struct key_tables *tables)
+struct key_tables_stats key_tables_stats(struct key_tables *tables)
 {
-    return tables->client;
-}
-
-static void metric_write(FILE *out, const char *name, const char *help, uint64_t value)
-{
-    fprintf(out, "# HELP %s %s\n# TYPE %s %s\n%s %llu\n", name, help, name,
-            strstr(name, "_total") != NULL ? "counter" : "gauge", name, (unsigned long long)value);
-}
-
-void key_tables_write_metrics(struct key_tables *tables, FILE *out)
-{
-    uint64_t count = 0, bytes = 0;
+    struct key_tables_stats stats = {.fills = tables->fills,
+                                     .catch_ups = tables->catch_ups,
+                                     .failures = tables->failures,
+                                     .not_utf8 = tables->not_utf8};
     for (struct key_slot *slot = tables->slots; slot < tables->slots + SLOTS_MAX; slot++) {
-        count += slot->bytes > 0;
-        bytes += slot->bytes;
+        stats.count += slot->bytes > 0;
+        stats.bytes += slot->bytes;
     }
-    metric_write(out, "kho_s3_key_tables", "Buckets that have a key table.", count);
-    metric_write(out, "kho_s3_key_table_bytes", "Size of all key tables.", bytes);
-    metric_write(out, "kho_s3_key_table_fills_total", "Key tables that were begun empty.",
-                 tables->fills);
-    metric_write(out, "kho_s3_catch_ups_total", "Catch-ups of key tables.", tables->catch_ups);
-    metric_write(out, "kho_s3_catch_up_failures_total", "Catch-ups that have failed.",
-                 tables->failures);
-    metric_write(out, "kho_s3_keys_not_utf8_total",
-                 "Times that a key was left out of a key table because it is not UTF-8.",
-                 tables->not_utf8);
+    return stats;
 }

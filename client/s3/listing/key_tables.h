@@ -3,8 +3,6 @@
 #ifndef KHO_CLIENT_S3_LISTING_KEY_TABLES_H
 #define KHO_CLIENT_S3_LISTING_KEY_TABLES_H
 
-#include <stdio.h>
-
 #include <kho/blocking.h>
 
 #include "client/ops/base/error.h"
@@ -22,8 +20,6 @@ int key_tables_create(struct kho_blocking *client, const char *dir, struct key_t
 /* Waits for the feeds' pages in flight. No slot may be acquired. NULL is allowed. */
 void key_tables_destroy(struct key_tables *tables);
 
-struct kho_blocking *key_tables_client(const struct key_tables *tables);
-
 /* Waits until the bucket's table has every write that was acknowledged before this call. After
  * success, the caller may scan *ret_slot, and then calls key_slot_release().
  *
@@ -38,12 +34,10 @@ int key_slot_scan(struct key_slot *slot, const uint8_t *from, size_t from_len,
                   bool (*visit)(const struct key_row *row, void *arg), void *arg);
 void key_slot_release(struct key_slot *slot);
 
-/* Appends metrics in Prometheus's text format. */
-void key_tables_write_metrics(struct key_tables *tables, FILE *out);
-
-/* Returns 1 if the bucket has no record or object, 0 if it has one, or an error of the feed. Keys
- * that are not UTF-8 count as records, but unfinished uploads and garbage do not count as objects.
- * It needs no table, and reads no value. */
-int key_tables_bucket_is_empty(struct key_tables *tables, const struct kho_collection_info *bucket);
+/* metrics.c describes these. */
+struct key_tables_stats {
+    uint64_t count, bytes, fills, catch_ups, failures, not_utf8;
+};
+struct key_tables_stats key_tables_stats(struct key_tables *tables);
 
 #endif

@@ -32,6 +32,11 @@ void *s3_allocate(struct s3_request *request, size_t size)
     return memset(allocation->bytes, 0, size);
 }
 
+char *s3_copy(struct s3_request *request, const void *bytes, size_t len)
+{
+    return memcpy(s3_allocate(request, len + 1), bytes, len);
+}
+
 /* Returns the index of the field with this name, or `count`. */
 static size_t find(const struct s3_field *fields, size_t count, const char *name)
 {
@@ -51,6 +56,13 @@ const struct s3_field *s3_parameter(const struct s3_request *request, const char
 {
     size_t i = find(request->parameters, request->parameter_count, name);
     return i < request->parameter_count ? &request->parameters[i] : NULL;
+}
+
+const char *s3_parameter_or(const struct s3_request *request, const char *name,
+                            const char *otherwise)
+{
+    const struct s3_field *field = s3_parameter(request, name);
+    return field != NULL ? field->value : otherwise;
 }
 
 bool s3_parse_number(const char *text, uint64_t *ret_number)
@@ -173,7 +185,7 @@ static bool split_path(struct s3_request *request, const char *domain)
         if (bucket_len == 0 || (key < end && *key++ != '/'))
             return s3_fail(request, S3_INVALID_URI);
     }
-    request->bucket = memcpy(s3_allocate(request, bucket_len + 1), bucket, bucket_len);
+    request->bucket = s3_copy(request, bucket, bucket_len);
     request->key = key < end ? key : NULL;
     request->key_len = (size_t)(end - key);
     return true;
@@ -192,8 +204,8 @@ bool s3_request_parse(struct s3_request *request, const char *method, const char
     request->method = (enum s3_method)i;
     if (len > TARGET_LEN_MAX)
         return s3_fail_with(request, S3_INVALID_URI, "The path and the query exceed 12 KiB.");
-    request->raw_path = memcpy(s3_allocate(request, path_len + 1), target, path_len);
-    char *query = memcpy(s3_allocate(request, len + 1), target, len), *path = strsep(&query, "?");
+    request->raw_path = s3_copy(request, target, path_len);
+    char *query = s3_copy(request, target, len), *path = strsep(&query, "?");
     request->path = path;
     if (path[0] != '/' || !unescape(path, false, &request->path_len))
         return s3_fail(request, S3_INVALID_URI);

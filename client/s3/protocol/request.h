@@ -12,8 +12,7 @@
 
 enum s3_method { S3_GET, S3_HEAD, S3_PUT, S3_POST, S3_DELETE };
 
-/* A header or a query parameter. A decoded value may contain zero bytes, and always ends with one.
- */
+/* A header or a query parameter. A decoded value may contain zero bytes, and ends with one. */
 struct s3_field {
     const char *name, *value;
     size_t value_len;
@@ -55,11 +54,16 @@ struct s3_request {
 const char *s3_header(const struct s3_request *request, const char *name);
 /* Returns a query parameter, or NULL. */
 const struct s3_field *s3_parameter(const struct s3_request *request, const char *name);
+/* Returns the value of a query parameter, or `otherwise` if the request lacks it. */
+const char *s3_parameter_or(const struct s3_request *request, const char *name,
+                            const char *otherwise);
 /* Returns false unless `text` consists of 1 to 18 decimal digits. */
 bool s3_parse_number(const char *text, uint64_t *ret_number);
 /* Returns `size` zeroed bytes that are freed when the request ends, after `release` has run. It
  * cannot fail. For more than a few KiB, call s3_reserve() first. */
 void *s3_allocate(struct s3_request *request, size_t size);
+/* Returns such an allocation with a copy of the bytes, followed by a zero byte. */
+char *s3_copy(struct s3_request *request, const void *bytes, size_t len);
 
 /* --- For the server --------------------------------------------------------------------------- */
 

@@ -33,17 +33,6 @@ struct claim {
     const char *signed_headers, *signature, *time, *payload_hash;
 };
 
-static const char *parameter(const struct s3_request *request, const char *name)
-{
-    const struct s3_field *field = s3_parameter(request, name);
-    return field != NULL ? field->value : NULL;
-}
-
-static char *copy(struct s3_request *request, const char *text, size_t len)
-{
-    return memcpy(s3_allocate(request, len + 1), text, len);
-}
-
 static bool is_amz(const char *name)
 {
     return strncasecmp(name, "x-amz-", strlen("x-amz-")) == 0;
@@ -152,7 +141,7 @@ static struct s3_checksum hash_request(struct s3_request *request, const struct 
         separator = "&";
     }
     hash_text(&hasher, "\n");
-    char *names = copy(request, claim->signed_headers, strlen(claim->signed_headers));
+    char *names = s3_copy(request, claim->signed_headers, strlen(claim->signed_headers));
     for (const char *name; (name = strsep(&names, ";")) != NULL;) {
         const char *value = s3_header(request, name);
         hash_text(&hasher, name);
@@ -226,7 +215,7 @@ static bool check_signed_headers(struct s3_request *request, const struct claim 
 {
     const char *names[S3_HEADERS_MAX];
     size_t count = 0;
-    for (char *rest = copy(request, claim->signed_headers, strlen(claim->signed_headers));
+    for (char *rest = s3_copy(request, claim->signed_headers, strlen(claim->signed_headers));
          rest != NULL; count++) {
         const char *name = strsep(&rest, ";");
         if (count == S3_HEADERS_MAX || (count > 0 && strcmp(names[count - 1], name) >= 0))
@@ -253,7 +242,7 @@ static bool check_time(struct s3_request *request, const struct claim *claim,
 {
     static const char *const formats[] = {ISO_TIME, "%a, %d %b %Y %T GMT", "%a, %d %b %Y %T -0000"};
     struct tm parts = {0};
-    const char *end = NULL, *lifetime = parameter(request, "X-Amz-Expires");
+    const char *end = NULL, *lifetime = s3_parameter_or(request, "X-Amz-Expires", NULL);
     for (size_t i = 0; claim->time != NULL && end == NULL && i < KHO_COUNT_OF(formats); i++)
         end = strptime(claim->time, formats[i], &parts);
     if (end == NULL || *end != '\0' ||
@@ -294,7 +283,7 @@ static bool verify_claim(struct s3_request *request, const struct claim *claim,
         return fail_malformed(request, claim,
                               "the credential must be NAME/DATE/REGION/s3/aws4_request, with the "
                               "date of the request");
-    const char *name = copy(request, claim->credential, (size_t)(slash - claim->credential));
+    const char *name = s3_copy(request, claim->credential, (size_t)(slash - claim->credential));
     if (!signer->find_secret(name, secret, signer->arg))
         return s3_fail(request, S3_INVALID_ACCESS_KEY_ID);
     derive_key(signer, secret, slash + 1);
@@ -311,7 +300,7 @@ static struct claim claim_from_header(struct s3_request *request, const char *fi
     const char *time = s3_header(request, "x-amz-date");
     struct claim claim = {.time = time != NULL ? time : s3_header(request, "date"),
                           .payload_hash = s3_header(request, "x-amz-content-sha256")};
-    for (char *value, *rest = copy(request, fields, strlen(fields));
+    for (char *value, *rest = s3_copy(request, fields, strlen(fields));
          (value = strsep(&rest, ", ")) != NULL;) {
         const char *name = strsep(&value, "=");
         if (strcmp(name, "Credential") == 0)
@@ -326,13 +315,13 @@ static struct claim claim_from_header(struct s3_request *request, const char *fi
 
 static struct claim claim_from_url(const struct s3_request *request)
 {
-    const char *payload_hash = parameter(request, "X-Amz-Content-Sha256");
     return (struct claim){.presigned = true,
-                          .credential = parameter(request, "X-Amz-Credential"),
-                          .signed_headers = parameter(request, "X-Amz-SignedHeaders"),
-                          .signature = parameter(request, "X-Amz-Signature"),
-                          .time = parameter(request, "X-Amz-Date"),
-                          .payload_hash = payload_hash != NULL ? payload_hash : "UNSIGNED-PAYLOAD"};
+                          .credential = s3_parameter_or(request, "X-Amz-Credential", NULL),
+                          .signed_headers = s3_parameter_or(request, "X-Amz-SignedHeaders", NULL),
+                          .signature = s3_parameter_or(request, "X-Amz-Signature", NULL),
+                          .time = s3_parameter_or(request, "X-Amz-Date", NULL),
+                          .payload_hash =
+                              s3_parameter_or(request, "X-Amz-Content-Sha256", "UNSIGNED-PAYLOAD")};
 }
 
 /* --- Version 2 -------------------------------------------------------------------------------- */
@@ -364,8 +353,9 @@ static char *version2_text(struct s3_request *request, const char *expires, size
 
 static bool verify_version2(struct s3_request *request, struct s3_signer *signer, int64_t now_s)
 {
-    const char *name = parameter(request, "AWSAccessKeyId");
-    const char *expires = parameter(request, "Expires"), *given = parameter(request, "Signature");
+    const char *name = s3_parameter_or(request, "AWSAccessKeyId", NULL);
+    const char *expires = s3_parameter_or(request, "Expires", NULL),
+               *given = s3_parameter_or(request, "Signature", NULL);
     char secret[S3_SECRET_MAX + 1], expected[S3_CHECKSUM_TEXT_SIZE];
     struct s3_checksum mac = {.algorithm = S3_SHA1};
     uint64_t end_s;
@@ -397,8 +387,8 @@ static bool verify_version2(struct s3_request *request, struct s3_signer *signer
 bool s3_authenticate(struct s3_request *request, struct s3_signer *signer, int64_t now_s)
 {
     const char *header = s3_header(request, "authorization");
-    const char *algorithm = parameter(request, "X-Amz-Algorithm");
-    bool is_version2 = parameter(request, "AWSAccessKeyId") != NULL;
+    const char *algorithm = s3_parameter_or(request, "X-Amz-Algorithm", NULL);
+    bool is_version2 = s3_parameter_or(request, "AWSAccessKeyId", NULL) != NULL;
     struct claim claim;
     signer->previous[0] = '\0';
     if ((header != NULL) + (algorithm != NULL) + is_version2 > 1)

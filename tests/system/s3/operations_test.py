@@ -311,7 +311,7 @@ def test_checksums_of_a_multipart_upload(site, s3, objects):
     assert attributes["ObjectParts"]["Parts"][1]["ChecksumSHA256"] == b64(hashlib.sha256(b"last").digest())
 
 
-def test_uploads_are_listed_in_order(s3, objects):
+def test_uploads_are_listed_in_order(site, s3, objects):
     uploads = sorted((key, s3.create_multipart_upload(Bucket=objects, Key=key)["UploadId"])
                      for key in ("z", "b/2", "a", "b/1", "a", "a", "c"))
     key, upload = uploads.pop()
@@ -324,4 +324,5 @@ def test_uploads_are_listed_in_order(s3, objects):
 
     assert listed() == [uploads[:2], uploads[2:4], uploads[4:]]
     assert listed(Prefix="b/") == [uploads[3:5]]
+    assert send(site, "GET", "/%s?uploads&prefix=%%FF" % objects) == (400, "InvalidArgument")
     assert listed(Delimiter="/") == [uploads[:2], [uploads[2], "b/"], uploads[5:]]

@@ -1,43 +1,38 @@
-/* listing.c: the three listings of S3. They differ only in the names of parameters and elements.
+/* list.c: the three listings of S3. They differ only in the names of parameters and elements.
  *
  * A listing parses its parameters, selects a page from the bucket's key table, and writes it as
  * XML. In a bucket of objects, it reads the heads of the page in between. A page continues after a
  * key or a common prefix, so any gateway can serve the next one.
  *
  * If the table cannot catch up or a head cannot be read, the listing fails. It is never stale. */
-#include "client/s3/listing/listing.h"
+#include "client/s3/api/operations.h"
 
-#include "client/object/head.h"
 #include "client/ops/base/escape.h"
+#include "client/s3/api/properties.h"
+#include "client/s3/listing/key_tables.h"
 #include "client/s3/protocol/budget.h"
 
 enum {
-    PAGE_ENTRIES_MAX = 1000,
     ENTRY_XML_MAX = 400, /* without its key, each byte of which can become five */
     HEADS_PER_GET = 128,
     HEAD_BYTES_PER_GET = 512 << 10
 };
 
-struct text {
-    const uint8_t *bytes; /* never NULL */
-    size_t len;
-};
-
 /* A key or a common prefix. */
 struct entry {
     enum { ENTRY_KEY, ENTRY_PREFIX, ENTRY_DELETED } kind;
-    uint8_t *key;
-    size_t key_len;
+    struct object_name key;
     struct object_info info;
 };
 
 struct listing {
     struct s3_request *request;
-    enum listing_kind kind;
-    struct text prefix, delimiter;
-    struct text marker; /* the parameter marker, start-after or key-marker */
-    struct text after;  /* the page has only entries above this; it is `marker` or from a token */
-    uint64_t entries_max;
+    enum { LISTING_OBJECTS, LISTING_OBJECTS_V2, LISTING_VERSIONS } kind;
+    struct object_name prefix, delimiter;
+    struct object_name marker; /* the parameter marker, start-after or key-marker */
+    struct object_name
+        after; /* the page has only entries above this; it is `marker` or from a token */
+    unsigned entries_max;
     bool url_encoded, with_owner;
 
     struct entry *entries;
@@ -49,7 +44,7 @@ struct listing {
     bool scan_again;
 };
 
-static int text_compare(struct text a, struct text b)
+static int text_compare(struct object_name a, struct object_name b)
 {
     int order = memcmp(a.bytes, b.bytes, kho_min(a.len, b.len));
     return order != 0 ? order : (a.len > b.len) - (a.len < b.len);
@@ -57,78 +52,56 @@ static int text_compare(struct text a, struct text b)
 
 /* --- Parameters ------------------------------------------------------------------------------- */
 
-/* Returns the value of a parameter, or `otherwise` if it is absent. */
-static const char *parameter(const struct listing *listing, const char *name, const char *otherwise)
-{
-    const struct s3_field *field = s3_parameter(listing->request, name);
-    return field != NULL ? field->value : otherwise;
-}
-
 static bool refuse(struct listing *listing, const char *name, const char *rule)
 {
     return s3_fail_with(listing->request, S3_INVALID_ARGUMENT, "The parameter %s must be %s.", name,
                         rule);
 }
 
-/* Parses a parameter that is compared with keys. If it is absent, it is empty. */
-static bool parse_text(struct listing *listing, const char *name, struct text *ret_text)
-{
-    const struct s3_field *field = s3_parameter(listing->request, name);
-    *ret_text = (struct text){(const uint8_t *)parameter(listing, name, ""),
-                              field != NULL ? field->value_len : 0};
-    if (ret_text->len > KHO_KEY_MAX || !xml_is_utf8(ret_text->bytes, ret_text->len))
-        return refuse(listing, name, "at most 1,024 bytes of UTF-8");
-    return true;
-}
-
 /* A continuation token is the last entry of the previous page, in hex digits. */
 static bool parse_token(struct listing *listing)
 {
-    const char *token = parameter(listing, "continuation-token", "");
+    const char *token = s3_parameter_or(listing->request, "continuation-token", "");
     size_t len = kho_min(strlen(token) / 2, KHO_KEY_MAX);
     if (token[0] == '\0')
         return true;
     uint8_t *bytes = s3_allocate(listing->request, KHO_KEY_MAX);
-    listing->after = (struct text){bytes, len};
+    listing->after = (struct object_name){bytes, len};
     return hex_decode(token, bytes, len) ||
            refuse(listing, "continuation-token", "a token from an earlier page");
 }
 
-static bool parse(struct listing *listing)
+static bool parse(struct call *call, struct listing *listing)
 {
     static const char *const markers[] = {[LISTING_OBJECTS] = "marker",
                                           [LISTING_OBJECTS_V2] = "start-after",
                                           [LISTING_VERSIONS] = "key-marker"};
-    const char *encoding = parameter(listing, "encoding-type", NULL);
-    const char *version = parameter(listing, "version-id-marker", "");
-    if (!parse_text(listing, "prefix", &listing->prefix) ||
-        !parse_text(listing, "delimiter", &listing->delimiter) ||
-        !parse_text(listing, markers[listing->kind], &listing->marker))
+    const char *encoding = s3_parameter_or(listing->request, "encoding-type", NULL);
+    const char *version = s3_parameter_or(listing->request, "version-id-marker", "");
+    if (!call_key_parameter(call, "prefix", &listing->prefix) ||
+        !call_key_parameter(call, "delimiter", &listing->delimiter) ||
+        !call_key_parameter(call, markers[listing->kind], &listing->marker) ||
+        !call_number(call, "max-keys", PAGE_ENTRIES_MAX, &listing->entries_max))
         return false;
-    if (!s3_parse_number(parameter(listing, "max-keys", "1000"), &listing->entries_max))
-        return refuse(listing, "max-keys", "a number that is not negative");
     if (encoding != NULL && strcmp(encoding, "url") != 0)
         return refuse(listing, "encoding-type", "'url'");
     if (listing->kind == LISTING_VERSIONS && version[0] != '\0' &&
         (strcmp(version, "null") != 0 || listing->marker.len == 0))
         return refuse(listing, "version-id-marker", "'null', and needs a key-marker");
-    listing->entries_max = kho_min(listing->entries_max, PAGE_ENTRIES_MAX);
     listing->url_encoded = encoding != NULL;
     listing->with_owner = listing->kind != LISTING_OBJECTS_V2 ||
-                          strcmp(parameter(listing, "fetch-owner", ""), "true") == 0;
+                          strcmp(s3_parameter_or(listing->request, "fetch-owner", ""), "true") == 0;
     listing->after = listing->marker;
     return listing->kind != LISTING_OBJECTS_V2 || parse_token(listing);
 }
 
 /* --- Selecting a page ------------------------------------------------------------------------- */
 
-static void page_add(struct listing *listing, struct text name, const struct key_row *row)
+static void page_add(struct listing *listing, struct object_name name, const struct key_row *row)
 {
     struct entry *entry = &listing->entries[listing->count++];
-    *entry =
-        (struct entry){.kind = row != NULL ? ENTRY_KEY : ENTRY_PREFIX,
-                       .key = memcpy(s3_allocate(listing->request, name.len), name.bytes, name.len),
-                       .key_len = name.len};
+    entry->kind = row != NULL ? ENTRY_KEY : ENTRY_PREFIX;
+    entry->key = (struct object_name){s3_copy(listing->request, name.bytes, name.len), name.len};
     listing->key_bytes += name.len;
     if (row == NULL)
         return;
@@ -137,7 +110,7 @@ static void page_add(struct listing *listing, struct text name, const struct key
     memcpy(entry->info.md5, row->hash, sizeof row->hash);
 }
 
-static void seek(struct listing *listing, struct text from)
+static void seek(struct listing *listing, struct object_name from)
 {
     memcpy(listing->from, from.bytes, from.len);
     listing->from_len = from.len;
@@ -148,16 +121,15 @@ static void seek(struct listing *listing, struct text from)
 static bool page_visit(const struct key_row *row, void *arg)
 {
     struct listing *listing = arg;
-    struct text name = {row->key, row->key_len}, prefix = listing->prefix,
-                delimiter = listing->delimiter;
+    struct object_name name = {row->key, row->key_len}, prefix = listing->prefix,
+                       delimiter = listing->delimiter;
     if (name.len < prefix.len || memcmp(name.bytes, prefix.bytes, prefix.len) != 0)
         return false;
-    const uint8_t *found = delimiter.len == 0
-                               ? NULL
-                               : memmem(name.bytes + prefix.len, name.len - prefix.len,
-                                        delimiter.bytes, delimiter.len);
+    const uint8_t *found = delimiter.len == 0 ? NULL
+                                              : memmem(row->key + prefix.len, name.len - prefix.len,
+                                                       delimiter.bytes, delimiter.len);
     if (found != NULL)
-        name.len = (size_t)(found - name.bytes) + delimiter.len;
+        name.len = (size_t)(found - row->key) + delimiter.len;
     if (text_compare(name, listing->after) > 0) {
         listing->truncated = listing->count == listing->entries_max;
         if (listing->truncated)
@@ -203,7 +175,7 @@ static int entry_read_head(struct entry *entry, const struct kho_result *record)
 static int entry_read_grown(struct entry *entry, struct kho_blocking *client, const char *bucket)
 {
     const struct kho_item item = {
-        .key = entry->key, .key_len = entry->key_len, .value_len = OBJECT_HEAD_MAX};
+        .key = entry->key.bytes, .key_len = entry->key.len, .value_len = OBJECT_HEAD_MAX};
     struct kho_completion head = {0};
     int error = kho_blocking_batch(client, KHO_OP_GET, bucket, &item, 1, 0, &head);
     if (head.count == 1)
@@ -223,8 +195,8 @@ static int page_read_heads(struct listing *listing, struct kho_blocking *client,
              next < listing->count && count < HEADS_PER_GET && bytes < HEAD_BYTES_PER_GET; next++) {
             struct entry *entry = entries[count] = &listing->entries[next];
             if (entry->kind == ENTRY_KEY)
-                items[count++] = (struct kho_item){.key = entry->key,
-                                                   .key_len = entry->key_len,
+                items[count++] = (struct kho_item){.key = entry->key.bytes,
+                                                   .key_len = entry->key.len,
                                                    .value_len = kho_max(entry->info.size, 1)};
             bytes += entry->info.size;
         }
@@ -244,14 +216,9 @@ static int page_read_heads(struct listing *listing, struct kho_blocking *client,
 /* --- The response ----------------------------------------------------------------------------- */
 
 static void write_key(const struct listing *listing, struct xml *xml, const char *name,
-                      struct text key)
+                      struct object_name key)
 {
     xml_key(xml, name, key.bytes, key.len, listing->url_encoded);
-}
-
-static struct text entry_key(const struct entry *entry)
-{
-    return (struct text){entry->key, entry->key_len};
 }
 
 /* Writes the elements that say where this page has begun, and where the next one begins. */
@@ -261,12 +228,13 @@ static void write_markers(const struct listing *listing, struct xml *xml)
     if (listing->kind == LISTING_OBJECTS) {
         write_key(listing, xml, "Marker", listing->marker);
         if (last != NULL)
-            write_key(listing, xml, "NextMarker", entry_key(last));
+            write_key(listing, xml, "NextMarker", last->key);
     } else if (listing->kind == LISTING_VERSIONS) {
         write_key(listing, xml, "KeyMarker", listing->marker);
-        xml_text(xml, "VersionIdMarker", parameter(listing, "version-id-marker", ""));
+        xml_text(xml, "VersionIdMarker",
+                 s3_parameter_or(listing->request, "version-id-marker", ""));
         if (last != NULL) {
-            write_key(listing, xml, "NextKeyMarker", entry_key(last));
+            write_key(listing, xml, "NextKeyMarker", last->key);
             xml_text(xml, "NextVersionIdMarker", "null");
         }
     } else {
@@ -277,9 +245,10 @@ static void write_markers(const struct listing *listing, struct xml *xml)
         xml_number(xml, "KeyCount", count);
         if (listing->marker.len > 0)
             write_key(listing, xml, "StartAfter", listing->marker);
-        xml_text(xml, "ContinuationToken", parameter(listing, "continuation-token", NULL));
+        xml_text(xml, "ContinuationToken",
+                 s3_parameter_or(listing->request, "continuation-token", NULL));
         if (last != NULL) {
-            hex_encode(last->key, last->key_len, token);
+            hex_encode(last->key.bytes, last->key.len, token);
             xml_text(xml, "NextContinuationToken", token);
         }
     }
@@ -287,16 +256,14 @@ static void write_markers(const struct listing *listing, struct xml *xml)
 
 static void write_content(const struct listing *listing, struct xml *xml, const struct entry *entry)
 {
-    char etag[OBJECT_ETAG_SIZE], quoted[OBJECT_ETAG_SIZE + 2];
-    snprintf(quoted, sizeof quoted, "\"%s\"", object_etag(&entry->info, etag));
     xml_open(xml, listing->kind == LISTING_VERSIONS ? "Version" : "Contents");
-    write_key(listing, xml, "Key", entry_key(entry));
+    write_key(listing, xml, "Key", entry->key);
     if (listing->kind == LISTING_VERSIONS) {
         xml_text(xml, "VersionId", "null");
         xml_bool(xml, "IsLatest", true);
     }
     xml_time(xml, "LastModified", entry->info.time_ms);
-    xml_text(xml, "ETag", quoted);
+    etag_add_element(xml, &entry->info);
     xml_number(xml, "Size", entry->info.size);
     xml_text(xml, "StorageClass", "STANDARD");
     if (listing->with_owner)
@@ -324,7 +291,7 @@ static void write_page(const struct listing *listing, const char *bucket, struct
         if (listing->entries[i].kind != ENTRY_PREFIX)
             continue;
         xml_open(xml, "CommonPrefixes");
-        write_key(listing, xml, "Prefix", entry_key(&listing->entries[i]));
+        write_key(listing, xml, "Prefix", listing->entries[i].key);
         xml_close(xml);
     }
 }
@@ -352,7 +319,7 @@ static bool page_collect(struct listing *listing, struct key_tables *tables,
     int error = key_tables_acquire(tables, bucket, &slot);
     if (error != 0)
         return fail(listing->request, error);
-    size_t keys_max = listing->entries_max * KHO_KEY_MAX;
+    size_t keys_max = (size_t)listing->entries_max * KHO_KEY_MAX;
     bool reserved =
         s3_reserve(listing->request, keys_max + listing->entries_max * sizeof(struct entry));
     if (reserved) {
@@ -363,20 +330,25 @@ static bool page_collect(struct listing *listing, struct key_tables *tables,
     return error != 0 ? fail(listing->request, error) : reserved;
 }
 
-bool listing_respond(struct key_tables *tables, const struct kho_collection_info *bucket,
-                     enum listing_kind kind, struct s3_request *request)
+bool list_keys(struct call *call)
 {
-    struct listing listing = {.request = request, .kind = kind};
+    struct s3_request *request = call->request;
+    const struct kho_collection_info *bucket = &call->bucket.info;
+    struct listing listing = {.request = request,
+                              .kind = call_parameter(call, "versions") != NULL ? LISTING_VERSIONS
+                                      : call_parameter(call, "list-type") != NULL
+                                          ? LISTING_OBJECTS_V2
+                                          : LISTING_OBJECTS,
+                              .entries_max = PAGE_ENTRIES_MAX};
     struct xml xml;
-    if (!parse(&listing) || !page_collect(&listing, tables, bucket))
+    if (!parse(call, &listing) || !page_collect(&listing, call->api->tables, bucket))
         return false;
     /* The heads are freed before the document is written, so they share one reservation. */
     size_t bytes = kho_max(listing.count * ENTRY_XML_MAX + 5 * listing.key_bytes,
                            bucket->objects ? 2 * (HEAD_BYTES_PER_GET + OBJECT_HEAD_MAX) : 0);
     if (!s3_reserve(request, bytes))
         return false;
-    int error =
-        bucket->objects ? page_read_heads(&listing, key_tables_client(tables), bucket->name) : 0;
+    int error = bucket->objects ? page_read_heads(&listing, call->api->client, bucket->name) : 0;
     if (error != 0)
         return fail(request, error);
     write_page(&listing, bucket->name, &xml);
