@@ -6,7 +6,8 @@
  * page, so that an admin can stop a mistaken retention. Legal holds are skipped.
  *
  * Of objects, only the heads expire, and the sweep then deletes the chunks. The pass reads them
- * through a feed, which unlike a scan can skip the chunks.
+ * through a feed, which unlike a scan can skip the chunks. The age of a head is that of its
+ * version, because the time inside it comes from the writer's clock.
  *
  * Failure: a record that cannot be read or deleted is counted, and is left for the next pass. If a
  * page fails, the pass continues with the next collection. */
@@ -68,14 +69,10 @@ static const struct kho_collection_info *find_collection(struct expiry *expiry, 
     return NULL;
 }
 
-static bool is_expired(const struct kho_collection_info *settings, bool objects,
-                       const struct kho_result *record, uint64_t time_ms)
+static bool is_expired(const struct kho_collection_info *settings, const struct kho_result *record,
+                       uint64_t time_ms)
 {
     uint64_t written_ms = record->version.counter >> COUNTER_TIME_SHIFT;
-    struct object_head head;
-    /* The time in a head is the writer's claim, so it cannot prolong the retention. */
-    if (objects && object_head_decode(record->value, record->value_len, &head) == 0)
-        written_ms = kho_min(written_ms, head.info.time_ms);
     if (settings->expiry && record->expires_s != 0 && record->expires_s * UINT64_C(1000) < time_ms)
         return true;
     return settings->retention_s != 0 &&
@@ -147,8 +144,8 @@ static void delete_expired(struct expiry *expiry, const struct kho_collection_in
         expiry->result.records++;
         if (record->status != 0)
             count_failure(expiry, record->status);
-        else if (is_expired(expiry->assumed != NULL ? expiry->assumed : settings, settings->objects,
-                            record, expiry->time_ms))
+        else if (is_expired(expiry->assumed != NULL ? expiry->assumed : settings, record,
+                            expiry->time_ms))
             items[expired++] = (struct kho_item){.key = record->key,
                                                  .key_len = record->key_len,
                                                  .condition = KHO_IF_VERSION,

@@ -188,16 +188,21 @@ def test_a_hold_preserves_whole_objects_and_refuses_only_their_erasure(main):
         "name": ({"1/scan": "current"}, set()), "group": ({"2/scan": "other"}, set())}
 
 
-def test_the_retention_deletes_heads_by_their_own_time(main):
+def test_the_retention_deletes_heads_whatever_time_they_claim(main):
     head = main.raw.get("scans", "2/scan")
     main.raw.put("scans", "2/scan", head[:16] + struct.pack("<Q", int(time.time() - 2 * 86400) * 1000) + head[24:])
     main.kho("collection", "set", "scans", "--retention", "1d", "--yes")
-    _, garbage = found(main)
+    objects, garbage = found(main)
     result = main.kho("expire", "--json").json()
-    assert (result["records"], result["deleted"]) == (4, 1)
-    objects, after = found(main)
-    assert objects == {"1/scan/": "folder", "1/scan2": "sibling", "1/scan": "current"}
-    assert [key[:8] for key in after - garbage] == [b"2/scan/\xff"]
+    assert (result["records"], result["deleted"]) == (4, 0), "a writer whose clock is behind loses nothing"
+    assert found(main) == (objects, garbage)
+
+    say("only the head expires, and its chunks become garbage")
+    main.kho("collection", "set", "scans", "--expiry", "on")
+    main.kho("put", "scans", "3/scan", "x" * 20000, "--expires", "1s")
+    wait_for("the expiry of the object", lambda: main.kho("expire") and "3/scan" not in found(main)[0])
+    assert found(main)[0] == objects
+    assert [key[:8] for key in found(main)[1] - garbage] == [b"3/scan/\xff"]
 
     say("a time in the future does not keep an object, and an unfinished upload is left to the sweep")
     main.raw.put("scans", "2/scan", head[:16] + struct.pack("<Q", int(time.time() + 86400) * 1000) + head[24:])
