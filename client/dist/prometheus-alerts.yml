@@ -128,7 +128,7 @@ groups:
         for: 2m
         labels: {severity: critical}
         annotations:
-          summary: The S3 gateway at {{ $labels.instance }} is down, or reaches no node.
+          summary: The S3 gateway at {{ $labels.instance }} is down, or cannot reach most nodes.
           runbook_url: file:///usr/share/doc/kho-tools/node/doc/runbook.md#khogatewaydown
 
       # Clients probe for features, so the status 501 is no failure.

@@ -1,5 +1,5 @@
-/* commit.h: the steps on upload markers and heads that all writers share. Only this directory uses
- * them. tests/model/objects.c checks the protocol.
+/* commit.h: the steps on upload markers and heads that all writers share. Only this directory and
+ * the restore of single objects use them. tests/model/objects.c checks the protocol.
  *
  * 1. Write the upload marker, and only then the chunks.
  * 2. Read the head, and check the caller's condition.
@@ -8,8 +8,8 @@
  * 5. Check the marker again, and succeed only if it exists. Then delete it.
  *
  * The sweep deletes an upload's chunks only after it has found the marker gone, and has then given
- * the head a new version (sweep.c). A writer that passed step 3 earlier therefore fails in step 4,
- * unless the name was free both times. Step 5 covers that case, in which the writer deletes its
+ * the head a new version (garbage.c). A writer that passed step 3 earlier therefore fails in step
+ * 4, unless the name was free both times. Step 5 covers that case, in which the writer deletes its
  * head again. */
 #ifndef KHO_CLIENT_OBJECT_COMMIT_H
 #define KHO_CLIENT_OBJECT_COMMIT_H

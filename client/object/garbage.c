@@ -82,8 +82,7 @@ static int uploads_examine(struct collector *collector, struct found *const *rec
     return 0;
 }
 
-/* The result of step 2. If the name is free, `head` is zero and `version` is that of a tombstone.
- */
+/* The result of step 2. For a free name, `head` is zero and `version` is the tombstone's. */
 struct current {
     struct kho_completion completion;
     struct object_head head;

@@ -11,8 +11,7 @@
 enum {
     USAGES_MAX = 64,
     RENEW_MS = 1000,
-    RENEW_FULL_MS =
-        100, /* a full quota is measured more often, so that free space is soon usable */
+    RENEW_FULL_MS = 100, /* for a full quota, so that freed space is soon usable */
     MEASURE_DEADLINE_MS = 2000,
     SLOW_MS = 1000,
     SLOW_PAUSE_MS = 15000

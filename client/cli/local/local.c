@@ -410,9 +410,7 @@ const struct command command_local_down = {
     .arguments = "",
     .summary = "Stop the local cluster.",
     .details = "Stops all nodes, etcd, the monitor and the S3 gateway. The data is kept for the "
-               "next 'kho local "
-               "up', unless --destroy "
-               "is given.",
+               "next 'kho local up', unless --destroy is given.",
     .examples = "kho local down\n"
                 "kho local down --destroy",
     .options = down_options,

@@ -219,8 +219,8 @@ const struct command command_ls = {
     .arguments = "[COLLECTION]",
     .summary = "List the records of a collection, or the collections.",
     .details = "Prints each record's length, write time and key, in the order of the key hashes. A "
-               "group is listed in key order. A "
-               "record that was acknowledged before the listing began, and is not deleted, appears "
+               "group is listed in key order. A record that was acknowledged before the listing "
+               "began, and is not deleted, appears "
                "exactly once. With --json, each record is one object on its own line.\n\n"
                "Objects are listed by name, once all names are known. With --limit but without "
                "--group, they may be any of the collection's objects.",

@@ -42,13 +42,8 @@ static void add_page(struct search *search, int status, const struct kho_result 
             status = result->status; /* The record is damaged, and may be a head. */
         if (result->deleted || !is_wanted(&search->range, result->key, result->key_len))
             continue;
-        if (names->count == names->capacity) {
-            names->capacity = 2 * names->capacity + 64;
-            names->items =
-                abort_if_null(reallocarray(names->items, names->capacity, sizeof *names->items));
-        }
-        void *key = memcpy(abort_if_null(malloc(result->key_len)), result->key, result->key_len);
-        names->items[names->count++] = (struct kho_item){.key = key, .key_len = result->key_len};
+        *ARRAY_PUSH(names->items, names->count) = (struct kho_item){
+            .key = ops_copy(result->key, result->key_len), .key_len = result->key_len};
     }
     search->done = done != 0;
     waited_status_cb(NULL, status, &search->page);
@@ -78,21 +73,6 @@ static int item_compare(const void *a, const void *b, void *range)
     return ((const struct kho_range *)range)->reverse ? -order : order;
 }
 
-/* A feed may deliver a key more than once. */
-static void sort_distinct(struct object_names *names, struct kho_range *range)
-{
-    size_t kept = 0;
-    if (names->count > 0)
-        qsort_r(names->items, names->count, sizeof *names->items, item_compare, range);
-    for (size_t i = 0; i < names->count; i++) {
-        if (kept > 0 && item_compare(&names->items[kept - 1], &names->items[i], range) == 0)
-            free((void *)names->items[i].key);
-        else
-            names->items[kept++] = names->items[i];
-    }
-    names->count = kept;
-}
-
 int object_names_find(struct object_names *names, struct connection *connection,
                       const char *collection, const struct input *group,
                       const struct kho_range *range, uint64_t enough)
@@ -112,7 +92,8 @@ int object_names_find(struct object_names *names, struct connection *connection,
         rc = connection_await(connection, rc, &search.page);
     }
     kho_feed_close(client, feed);
-    sort_distinct(names, &search.range);
+    if (names->count > 0)
+        qsort_r(names->items, names->count, sizeof *names->items, item_compare, &search.range);
     return rc;
 }
 

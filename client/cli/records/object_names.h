@@ -8,7 +8,7 @@
 /* Each item has only a key, which the struct owns. */
 struct object_names {
     struct kho_item *items;
-    size_t count, capacity;
+    size_t count;
 };
 
 /* Fills the zeroed `names` with those of `group`, or with all if group->bytes is NULL. They are

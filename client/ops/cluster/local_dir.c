@@ -362,14 +362,10 @@ void local_add_etcd(struct local *local)
     local->etcd_peer = next_port(local);
 }
 
-void local_add_monitor(struct local *local)
+void local_add_client(struct local *local, struct local_node *client, const char *name)
 {
-    local->monitor = (struct local_node){.name = "monitor", .port = next_port(local)};
-}
-
-void local_add_gateway(struct local *local)
-{
-    local->gateway = (struct local_node){.name = LOCAL_GATEWAY, .port = next_port(local)};
+    client->port = next_port(local);
+    copy_text(client->name, sizeof client->name, name);
 }
 
 static void write_description(const struct local *local, FILE *out)

@@ -35,8 +35,8 @@
 /* The name of the S3 gateway's process, and of its service in a secured cluster. */
 #define LOCAL_GATEWAY       "s3"
 #define LOCAL_GATEWAY_CERTS LOCAL_CA "/service/" LOCAL_GATEWAY
-#define LOCAL_ACCESS_KEYS                                                                          \
-    "access-keys" /* in the gateway's directory; it has one key, LOCAL_PRINCIPAL */
+/* A file in the gateway's directory, with the one key LOCAL_PRINCIPAL. */
+#define LOCAL_ACCESS_KEYS "access-keys"
 
 #define LOCAL_SEGMENT_SIZE "32M"        /* the default */
 #define LOCAL_KEY_FILE     "master-key" /* in the directory of each node */
@@ -91,10 +91,8 @@ int local_create(const char *dir, size_t count, struct local *ret_local, struct 
 void local_add_node(struct local *local);
 /* Picks free ports for an etcd. The caller then calls local_save(). */
 void local_add_etcd(struct local *local);
-/* Picks a free port for a monitor. The caller then calls local_save(). */
-void local_add_monitor(struct local *local);
-/* Picks a free port for an S3 gateway. The caller then calls local_save(). */
-void local_add_gateway(struct local *local);
+/* Adds `client`, which is the monitor or the gateway, likewise. */
+void local_add_client(struct local *local, struct local_node *client, const char *name);
 /* Writes DIR/cluster. */
 int local_save(const struct local *local, struct ops_error *error);
 void local_fini(struct local *local);

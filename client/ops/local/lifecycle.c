@@ -166,13 +166,13 @@ int local_up(struct local *local, struct local_extras extras, const struct ops_o
     if (rc == 0)
         rc = start_nodes(local, &target, observer, error);
     if (rc == 0 && extras.gateway && local->gateway.port == 0) {
-        local_add_gateway(local);
+        local_add_client(local, &local->gateway, LOCAL_GATEWAY);
         rc = local_save(local, error);
     }
     if (rc == 0 && local->gateway.port != 0)
         rc = start_gateway(local, observer, error);
     if (rc == 0 && extras.monitor && local->monitor.port == 0) {
-        local_add_monitor(local);
+        local_add_client(local, &local->monitor, "monitor");
         rc = local_save(local, error);
     }
     /* The monitor starts last, so that it does not report the start as an outage. */

@@ -245,7 +245,7 @@ tests:
               summary: The monitor at m has no current data, so no other alert works.
               runbook_url: file:///usr/share/doc/kho-tools/node/doc/runbook.md#khomonitordown
 
-  - name: KhoGatewayDown fires for a gateway that is down or reaches no node, and KhoMonitorDown does not
+  - name: KhoGatewayDown fires for a gateway that is down or cannot reach most nodes, and KhoMonitorDown does not
     interval: 1m
     input_series:
       - {series: 'up{job="kho-s3", instance="g"}', values: 1+0x9 0+0x10}
@@ -258,11 +258,11 @@ tests:
         exp_alerts:
           - exp_labels: {severity: critical, job: kho-s3, instance: g}
             exp_annotations:
-              summary: The S3 gateway at g is down, or reaches no node.
+              summary: The S3 gateway at g is down, or cannot reach most nodes.
               runbook_url: file:///usr/share/doc/kho-tools/node/doc/runbook.md#khogatewaydown
           - exp_labels: {severity: critical, instance: h}
             exp_annotations:
-              summary: The S3 gateway at h is down, or reaches no node.
+              summary: The S3 gateway at h is down, or cannot reach most nodes.
               runbook_url: file:///usr/share/doc/kho-tools/node/doc/runbook.md#khogatewaydown
 
   - name: KhoGatewayErrors fires for failures, but not for unsupported features

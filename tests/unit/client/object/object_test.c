@@ -10,6 +10,7 @@
 #include <cmocka.h>
 
 #include <internal/base/clock.h>
+#include <internal/proto/key.h>
 #include <kho/repair.h>
 
 #include "client/object/sweep.h"
@@ -541,6 +542,21 @@ static void test_broken_objects(void **state)
     assert_int_equal(pass(NULL, 0, 0).deleted, 1);
 }
 
+/* Nodes and erasures know the layout of the keys from another header. */
+static void test_the_protocol_agrees_on_the_keys(void **state)
+{
+    const struct object_name name = {"a/b", 3};
+    const struct kho_id upload = {{0xFF}};
+    struct object_key key;
+    (void)state;
+    object_key_marker(name, '/', &upload, &key);
+    assert_int_equal(key.len, name.len + OBJECT_KEY_MARKER_SUFFIX);
+    object_key_part(name, '/', &upload, 1, &key);
+    assert_int_equal(key.len, name.len + OBJECT_KEY_PART_SUFFIX);
+    object_key_chunk(name, '/', &upload, &(struct object_run){1, 1, 1}, 0, &key);
+    assert_int_equal(object_key_name_len(key.bytes, key.len), name.len);
+}
+
 int main(void)
 {
     uint64_t seed = 1;
@@ -556,6 +572,7 @@ int main(void)
                                        TEST(test_grace_periods),
                                        TEST(test_a_busy_name),
                                        TEST(test_copies_are_not_swept),
-                                       TEST(test_broken_objects)};
+                                       TEST(test_broken_objects),
+                                       TEST(test_the_protocol_agrees_on_the_keys)};
     return cmocka_run_group_tests(tests, NULL, NULL);
 }
