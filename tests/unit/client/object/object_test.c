@@ -94,14 +94,17 @@ static struct kho_result write_perform(int operation, const struct kho_item *ite
                                                  : KHO_EUNDECIDABLE,
                                    .version = {record->counter, 0}};
     if ((item->condition == KHO_IF_ABSENT && record->value != NULL) ||
-        (item->condition == KHO_IF_VERSION &&
+        ((item->condition == KHO_IF_VERSION || item->condition == KHO_IF_VERSION_KEEP_AGE) &&
          (record->value == NULL || record->counter != item->version.counter)))
         return (struct kho_result){.status = KHO_ECHANGED, .outcome = KHO_NOT_APPLIED};
     if (fault != FAULT_DOUBT_LOST) {
         free(record->value);
         record->value = operation == KHO_OP_PUT ? copy_of(item->value, item->value_len) : NULL;
         record->len = item->value_len;
-        record->counter = (wall_clock_ms() - cluster.age_ms) << 20 | ++cluster.counter;
+        uint64_t at_ms = item->condition == KHO_IF_VERSION_KEEP_AGE
+                             ? record->counter >> 20
+                             : wall_clock_ms() - cluster.age_ms;
+        record->counter = at_ms << 20 | ++cluster.counter;
     }
     if (fault != FAULT_NONE)
         return (struct kho_result){
