@@ -246,7 +246,7 @@ enum { CREATE_ONLY_OPTIONS = 4 };
 static const struct option_spec create_options[] = {
     {"if-missing", NULL, "Succeed if the collection already exists."},
     {"objects", NULL,
-     "Store objects of up to 64 GiB instead of records. The default separator is then the byte 0."},
+     "Store objects of up to 64 GiB instead of records. Add --separator / to erase by folder."},
     {"replicas", "R", "Nodes that hold each record (default: the cluster's replica count)."},
     {"separator", "BYTE",
      "Keys with the same prefix before this character, such as '/', share a partition."},

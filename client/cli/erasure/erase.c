@@ -118,7 +118,7 @@ static int erase_run(const struct args *args)
 
 static const struct option_spec erase_options[] = {
     {"receipt", "DIR", "Store the receipt in this directory, which may hold others (required)."},
-    {"group", NULL, "Erase the whole group of each key, such as all records of one person."},
+    {"group", NULL, "Each KEY is the name of a group, such as all records of one person."},
     {"keys", "FILE", "Read keys from FILE, one per line; '-' is standard input."},
     {"now", NULL, "Start the nodes' rewrites at once, instead of within a day (admins only)."},
     {"escaped", NULL, "In keys, %XX stands for one byte."},

@@ -72,16 +72,18 @@ static int dataset_resolve(const struct map *map, struct erasure_call *call,
     return 0;
 }
 
-/* Returns true if each item is the name of a group, with or without the separator after it. */
-static bool groups_are_exact(const struct key_list *items, uint16_t separator)
+/* Returns true if each item is the name of a group, with or without the separator after it.
+ * Objects with the default separator have no groups. */
+static bool groups_are_exact(const struct key_list *items, const struct map_collection *collection)
 {
+    uint16_t separator = collection->separator;
     for (uint32_t i = 0; i < items->count; i++) {
         const struct kho_receipt_key *item = &items->entries[i];
         size_t len = key_placement_len(separator, item->key, item->key_len);
         if (len == 0 || len + 1 < item->key_len)
             return false;
     }
-    return separator != KHO_NO_SEPARATOR;
+    return separator != KHO_NO_SEPARATOR && !(collection->objects && separator == 0);
 }
 
 int erasure_resolve(const struct map *map, struct erasure_call *call)
@@ -103,8 +105,7 @@ int erasure_resolve(const struct map *map, struct erasure_call *call)
         return KHO_ENOCOLLECTION;
     if (collection.kind != KHO_COLLECTION_ORDINARY)
         return collection.kind == KHO_COLLECTION_HOLD ? KHO_EHELD : KHO_EDENIED;
-    if ((call->flags & KHO_ERASE_EXACT) != 0 &&
-        !groups_are_exact(&call->items, collection.separator))
+    if ((call->flags & KHO_ERASE_EXACT) != 0 && !groups_are_exact(&call->items, &collection))
         return -EINVAL;
     claim->scheme = map_key_scheme(map, collection.id);
     return dataset_resolve(map, call, &collection);

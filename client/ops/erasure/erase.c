@@ -154,8 +154,28 @@ static int prepare(struct erase *erase, struct kho_collection_info *ret_collecti
     return status;
 }
 
-/* Refuses --group for a collection without groups, and warns if --group seems to be missing. Both
- * mistakes would erase less than the user expects. */
+/* Refuses groups that would erase less or more than the user expects. Objects with the default
+ * separator have no groups, and a key such as a folder's name would select its whole group. */
+static int check_groups(const struct erase *erase, const struct kho_collection_info *collection)
+{
+    if (collection->separator < 0 || (collection->objects && collection->separator == 0))
+        return ops_fail(erase->error, OPS_EUSAGE,
+                        "the collection '%s' has no separator, so it has no groups; name each key "
+                        "without --group, or see 'Replace a whole collection' in backup.md",
+                        erase->collection);
+    for (size_t i = 0; i < erase->count; i++) {
+        const char *key = erase->items[i].key;
+        size_t len = erase->items[i].key_len;
+        const char *separator = memchr(key, collection->separator, len);
+        if (separator != NULL && separator + 1 < key + len)
+            return ops_fail(erase->error, OPS_EUSAGE,
+                            "nothing was deleted, because '%.*s' is only a part of the group "
+                            "'%.*s'; name that group, or name each key without --group",
+                            (int)len, key, (int)(separator - key), key);
+    }
+    return 0;
+}
+
 int erase_keys(struct erase *erase, bool groups, bool uuids, struct ops_error *error)
 {
     struct kho_collection_info collection;
@@ -163,14 +183,10 @@ int erase_keys(struct erase *erase, bool groups, bool uuids, struct ops_error *e
     int status = reserved_check(erase->collection, error);
     if (status == 0)
         status = prepare(erase, &collection, error);
+    if (status == 0 && groups && collection.id != 0)
+        status = check_groups(erase, &collection);
     if (status != 0)
         return status;
-    bool has_groups = collection.separator >= 0;
-    if (collection.id != 0 && groups && !has_groups)
-        return ops_fail(erase->error, OPS_EUSAGE,
-                        "the collection '%s' has no separator, so it has no groups; name each key "
-                        "without --group, or see 'Replace a whole collection' in backup.md",
-                        erase->collection);
     const struct kho_item *first = &erase->items[0];
     if (collection.id != 0 && !groups && collection.separator > 0 &&
         memchr(first->key, collection.separator, first->key_len) == NULL)

@@ -318,7 +318,7 @@ static int source_find(struct adding *adding)
         return ops_fail(adding->error, OPS_EUSAGE,
                         "'%s' is a ledger or is still being filled; name a complete collection",
                         options->collection);
-    if (options->groups && source->separator < 0)
+    if (options->groups && (source->separator < 0 || (source->objects && source->separator == 0)))
         return ops_fail(adding->error, OPS_EUSAGE,
                         "the collection '%s' has no separator, so it has no groups; name each key "
                         "without --group",

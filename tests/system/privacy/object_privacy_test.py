@@ -75,6 +75,28 @@ def test_erasing_a_group_reaches_all_of_its_uploads(main):
     assert found(main) == ({"2/scan": "other"}, set())
 
 
+def test_erasing_a_folder_does_not_erase_its_whole_group(main):
+    text = " ".join(erase(main, "2", "1/scan/", "--group", expect=2).text.split())
+    assert "'1/scan/' is only a part of the group '1'" in text, text
+    assert found(main)[0] == {**OTHERS, "1/scan": "current"}
+    erase(main, "1/", "--group")
+    assert found(main) == ({"2/scan": "other"}, set())
+
+
+def test_a_bucket_with_the_default_separator_has_no_groups(main):
+    """A receipt or an audit answer for the group 1 would ignore the object 1/scan."""
+    main.kho("collection", "create", "flat", "--objects")
+    main.kho("put", "flat", "1/scan", "value")
+    main.grant("dpo", "flat", "erase")
+    main.kho("audit", "collect", "audit", "--once", "--certs", main.issue("auditor", "main"))
+    for words in (("erase", "flat", "--receipt", "receipts"), ("hold", "add", "case", "flat"),
+                  ("audit", "who", "audit", "flat")):
+        assert "has no separator" in main.kho(*words, "--group", "1", expect=2).text
+    with pytest.raises(Exception, match="has no separator"):
+        connect(main, main.officer).erase_groups("flat", ["1"])
+    assert "--group" not in main.kho("audit", "who", "audit", "flat", "1/scan").text
+
+
 def test_a_binding_erases_in_parts_and_leaves_no_hole(main):
     officer = connect(main, main.officer)
     for part in range(4):

@@ -27,7 +27,8 @@ struct maps {
         char name[KHO_NAME_MAX + 1];
         struct key_scheme scheme;
         uint64_t dataset;
-        uint8_t kind; /* enum kho_collection_kind */
+        uint8_t kind;    /* enum kho_collection_kind */
+        bool has_groups; /* false also for objects with the default separator */
     } * collections;
     size_t collection_count;
     struct unaudited_period *unaudited;

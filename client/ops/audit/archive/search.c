@@ -105,11 +105,11 @@ int search_add(struct search *search, const char *collection, struct crypto_byte
         const struct known_collection *known = &search->maps.collections[i];
         if (!is_related(&search->maps, known, collection))
             continue;
-        if (group && known->scheme.separator == KHO_NO_SEPARATOR) {
+        if (group && !known->has_groups) {
             status = status == 0 ? 0 : -EINVAL;
             continue;
         }
-        if (!group && known->scheme.separator != KHO_NO_SEPARATOR &&
+        if (!group && known->has_groups &&
             memchr(key.data, known->scheme.separator, key.len) == NULL)
             search->key_names_group = true;
         size_t at = first;
