@@ -178,7 +178,8 @@ static bool on_element(const char *item, const char *field, const char *text, vo
                list_refuse(list, S3_INVALID_PART_ORDER);
     }
     uint64_t number = 0;
-    enum s3_algorithm algorithm = checksum_element_algorithm(field);
+    enum s3_algorithm algorithm =
+        strncmp(field, "Checksum", 8) == 0 ? s3_algorithm_find(field + 8) : S3_NO_CHECKSUM;
     bool valid = true;
     if (strcmp(field, "PartNumber") == 0) {
         valid = s3_parse_number(text, &number) && number >= 1 && number <= OBJECT_PARTS_MAX;

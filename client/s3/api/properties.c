@@ -101,12 +101,6 @@ void etag_add_element(struct xml *xml, const struct object_info *info)
 
 /* --- Checksums -------------------------------------------------------------------------------- */
 
-static const char *const ELEMENTS[] = {[S3_CRC32] = "ChecksumCRC32",
-                                       [S3_CRC32C] = "ChecksumCRC32C",
-                                       [S3_CRC64NVME] = "ChecksumCRC64NVME",
-                                       [S3_SHA1] = "ChecksumSHA1",
-                                       [S3_SHA256] = "ChecksumSHA256"};
-
 bool checksum_requested(struct call *call, enum s3_algorithm *algorithm)
 {
     const char *name = s3_header(call->request, "x-amz-checksum-algorithm");
@@ -114,14 +108,6 @@ bool checksum_requested(struct call *call, enum s3_algorithm *algorithm)
         return s3_fail_with(call->request, S3_NOT_IMPLEMENTED,
                             "The checksum must be CRC32, CRC32C, CRC64NVME, SHA1 or SHA256.");
     return true;
-}
-
-enum s3_algorithm checksum_element_algorithm(const char *element)
-{
-    for (enum s3_algorithm algorithm = S3_CRC32; algorithm <= S3_SHA256; algorithm++)
-        if (strcmp(element, ELEMENTS[algorithm]) == 0)
-            return algorithm;
-    return S3_NO_CHECKSUM;
 }
 
 struct object_checksum checksum_store(const struct s3_checksum *checksum, bool composite)
@@ -175,6 +161,6 @@ void checksum_add_elements(struct xml *xml, const struct object_info *info, cons
     enum s3_algorithm algorithm = checksum_load(&info->checksum).algorithm;
     if (algorithm == S3_NO_CHECKSUM)
         return;
-    xml_text(xml, ELEMENTS[algorithm], checksum_format(info, text));
+    xml_text(xml, s3_algorithms[algorithm].element, checksum_format(info, text));
     xml_text(xml, "ChecksumType", type);
 }

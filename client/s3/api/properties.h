@@ -15,8 +15,6 @@ void etag_add_element(struct xml *xml, const struct object_info *info);
 /* Gets the algorithm that the header x-amz-checksum-algorithm names. If there is no such header,
  * *algorithm stays as it is. */
 bool checksum_requested(struct call *call, enum s3_algorithm *algorithm);
-/* Returns the algorithm of an element such as "ChecksumCRC32", or S3_NO_CHECKSUM. */
-enum s3_algorithm checksum_element_algorithm(const char *element);
 
 /* These two convert a checksum to and from its stored form. A stored checksum whose algorithm is
  * unknown counts as none. */

@@ -13,12 +13,12 @@
 #include "client/ops/base/memory.h"
 
 const struct s3_algorithm_info s3_algorithms[S3_MD5 + 1] = {
-    [S3_CRC32] = {"CRC32", "x-amz-checksum-crc32", 4},
-    [S3_CRC32C] = {"CRC32C", "x-amz-checksum-crc32c", 4},
-    [S3_CRC64NVME] = {"CRC64NVME", "x-amz-checksum-crc64nvme", 8},
-    [S3_SHA1] = {"SHA1", "x-amz-checksum-sha1", 20},
-    [S3_SHA256] = {"SHA256", "x-amz-checksum-sha256", 32},
-    [S3_MD5] = {"MD5", NULL, 16},
+    [S3_CRC32] = {"CRC32", "x-amz-checksum-crc32", "ChecksumCRC32", 4},
+    [S3_CRC32C] = {"CRC32C", "x-amz-checksum-crc32c", "ChecksumCRC32C", 4},
+    [S3_CRC64NVME] = {"CRC64NVME", "x-amz-checksum-crc64nvme", "ChecksumCRC64NVME", 8},
+    [S3_SHA1] = {"SHA1", "x-amz-checksum-sha1", "ChecksumSHA1", 20},
+    [S3_SHA256] = {"SHA256", "x-amz-checksum-sha256", "ChecksumSHA256", 32},
+    [S3_MD5] = {"MD5", NULL, NULL, 16},
 };
 
 /* The polynomials of the CRCs in reflected form: the highest bit is the coefficient of x^0. */

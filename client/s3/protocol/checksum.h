@@ -14,13 +14,14 @@ enum s3_algorithm {
     S3_CRC64NVME,
     S3_SHA1,
     S3_SHA256,
-    S3_MD5, /* only for Content-MD5 and ETags; it has no `header` */
+    S3_MD5, /* only for Content-MD5 and ETags; it has no header or element */
 };
 
 struct s3_algorithm_info {
-    const char *name;   /* such as "CRC32" */
-    const char *header; /* such as "x-amz-checksum-crc32" */
-    size_t size;        /* the bytes of a checksum */
+    const char *name;    /* such as "CRC32" */
+    const char *header;  /* such as "x-amz-checksum-crc32" */
+    const char *element; /* such as "ChecksumCRC32" */
+    size_t size;         /* the bytes of a checksum */
 };
 extern const struct s3_algorithm_info s3_algorithms[S3_MD5 + 1];
 
