@@ -92,7 +92,7 @@ int object_record_write(struct object_store *store, enum kho_operation operation
 
 /* Reads a feed from `cursor` to the end of a round, and advances the cursor. It passes each change
  * to `visit`, without its value. Of objects, it skips the values that are too long for a head. If
- * `visit` returns an error, the function stops and returns it. */
+ * `visit` does not return 0, the function stops and returns its result. */
 int object_feed_round(struct object_store *store, struct kho_feed_cursor *cursor,
                       int (*visit)(const struct kho_result *change, void *arg), void *arg);
 

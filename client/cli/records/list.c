@@ -1,7 +1,11 @@
 /* list.c: `kho ls` prints the records of a collection, page by page as they arrive.
  *
  * If a record's header cannot be read, the error is printed and determines the exit code. The
- * listing continues with the next record. */
+ * listing continues with the next record.
+ *
+ * A listing of objects would make the nodes read every chunk for its key. The names of a whole
+ * collection therefore come from one round of the feed, which skips long values. */
+#include <stdlib.h>
 #include <string.h>
 
 #include "client/cli/common/commands.h"
@@ -9,8 +13,9 @@
 #include "client/cli/common/input.h"
 #include "client/cli/output/print.h"
 #include "client/cli/output/record_json.h"
-#include "client/cli/records/object_names.h"
 #include "client/object/head.h"
+#include "client/object/store.h"
+#include "client/ops/base/memory.h"
 
 enum { PAGE_RECORDS = 1000, PAGE_HEADS = 256 };
 
@@ -27,6 +32,8 @@ struct listing {
     int status;
     struct waited_status page;
     bool ended;
+    struct kho_item *names; /* of objects; each owns its key */
+    size_t name_count;
 };
 
 /* Prints one record, or with `object` the object whose head it is. */
@@ -85,45 +92,110 @@ static int request_page(struct listing *listing, const struct connection *connec
                     connection->deadline_ms, page_cb, listing, NULL);
 }
 
-static void heads_cb(struct kho *client, const struct kho_result *results, size_t count, void *arg)
+/* --- Objects ---------------------------------------------------------------------------------- */
+
+static int key_order(const void *a, size_t a_len, const void *b, size_t b_len)
+{
+    int order = memcmp(a, b, kho_min(a_len, b_len));
+    return order != 0 ? (order > 0) - (order < 0) : (a_len > b_len) - (a_len < b_len);
+}
+
+static int name_compare(const void *a, const void *b, void *range)
+{
+    const struct kho_item *x = a, *y = b;
+    int order = key_order(x->key, x->key_len, y->key, y->key_len);
+    return ((const struct kho_range *)range)->reverse ? -order : order;
+}
+
+/* Keeps the key of a head in the range. Returns an error, 0, or 1 if no further name is needed. */
+static int name_add(const struct kho_result *record, void *arg)
 {
     struct listing *listing = arg;
-    for (size_t i = 0; i < count && listing->records_left > 0; i++) {
+    const struct kho_range *range = &listing->range;
+    const void *key = record->key;
+    size_t len = record->key_len;
+    if (len == 0)
+        return record->status; /* The record is damaged, and may be a head. */
+    if (!record->deleted && object_key_is_head(key, len) &&
+        (range->start_len == 0 || key_order(key, len, range->start, range->start_len) >= 0) &&
+        (range->end_len == 0 || key_order(key, len, range->end, range->end_len) < 0))
+        *ARRAY_PUSH(listing->names, listing->name_count) =
+            (struct kho_item){.key = ops_copy(key, len), .key_len = len};
+    return listing->group.bytes == NULL && listing->name_count >= listing->records_left;
+}
+
+/* Collects the names. Returns a negative code if that fails. */
+static int names_find(struct listing *listing, struct object_store *store)
+{
+    const struct kho_item group = {.key = listing->group.bytes, .key_len = listing->group.len};
+    struct kho_request request = {
+        .operation = KHO_OP_LIST_GROUP, .items = &group, .count = PAGE_HEADS};
+    if (group.key == NULL)
+        return object_feed_round(store, &(struct kho_feed_cursor){{0}}, name_add, listing);
+    int rc = 0;
+    for (bool done = false; rc == 0 && !done;) {
+        struct kho_completion page;
+        (void)object_call(store, request, &page);
+        rc = page.status < 0 ? page.status : 0;
+        for (size_t i = 0; rc == 0 && i < page.count; i++)
+            rc = name_add(&page.records[i], listing);
+        request.cursor = page.next;
+        done = page.done != 0;
+        kho_completions_release(&page, 1);
+    }
+    return rc;
+}
+
+/* Prints `count` objects. Their sizes are in their heads, which --keys does not read. */
+static int objects_print(struct listing *listing, struct object_store *store,
+                         const struct kho_item *names, size_t count)
+{
+    struct kho_completion heads;
+    if (args_flag(listing->args, "keys") && !args_flag(listing->args, "json")) {
+        for (const struct kho_item *name = names; name < names + count; name++)
+            print_result(listing, &(struct kho_result){.key = name->key, .key_len = name->key_len},
+                         NULL);
+        return 0;
+    }
+    (void)object_call(store,
+                      (struct kho_request){.operation = KHO_OP_GET, .items = names, .count = count},
+                      &heads);
+    for (size_t i = 0; i < heads.count; i++) {
         struct object_info info;
-        const struct kho_result head = head_decode(&results[i], &info);
+        const struct kho_result head = head_decode(&heads.records[i], &info);
         if (head.status != KHO_ENOTFOUND)
             print_result(listing, &head, &info);
     }
-    waited_status_cb(client, 0, &listing->page);
+    int rc = heads.status;
+    kho_completions_release(&heads, 1);
+    return rc;
 }
 
-/* Lists a collection of objects. Their sizes are in their heads, which --keys does not read. */
 static void list_objects(struct listing *listing, struct connection *connection)
 {
-    const char *collection = listing->args->words[0];
-    bool only_names = args_flag(listing->args, "keys") && !args_flag(listing->args, "json");
-    struct object_names names = {0};
-    int rc = object_names_find(&names, connection, collection, &listing->group, &listing->range,
-                               listing->group.bytes == NULL ? listing->records_left : UINT64_MAX);
+    struct kho_queue *queue = NULL;
+    struct object_store store;
+    int rc = connection_open_queue(connection, &queue);
+    object_store_init(&store, queue, connection_collection(connection, listing->args->words[0]));
+    if (rc == 0)
+        rc = names_find(listing, &store);
+    if (listing->name_count > 0)
+        qsort_r(listing->names, listing->name_count, sizeof *listing->names, name_compare,
+                &listing->range);
     for (size_t at = 0, count;
-         rc == 0 && at < names.count && listing->records_left > 0 && print_flush(); at += count) {
-        const struct kho_item *items = &names.items[at];
-        count = kho_min(kho_min(names.count - at, listing->records_left), PAGE_HEADS);
-        for (size_t i = 0; only_names && i < count; i++)
-            print_result(listing,
-                         &(struct kho_result){.key = items[i].key, .key_len = items[i].key_len},
-                         NULL);
-        if (!only_names)
-            rc = connection_await(connection,
-                                  kho_get(connection->client, collection, items, count,
-                                          connection->deadline_ms, heads_cb, listing, NULL),
-                                  &listing->page);
+         rc >= 0 && at < listing->name_count && listing->records_left > 0 && print_flush();
+         at += count) {
+        count = kho_min(kho_min(listing->name_count - at, listing->records_left), PAGE_HEADS);
+        rc = objects_print(listing, &store, &listing->names[at], count);
     }
-    object_names_fini(&names);
-    listing->status = rc;
+    print_set_denial(rc == KHO_EDENIED ? store.detail : NULL);
+    kho_queue_destroy(queue);
+    listing->status = rc < 0 ? rc : 0;
     listing->ended = true;
     listing->ordered = false; /* --unordered is no remedy for a failure. */
 }
+
+/* --- The command ------------------------------------------------------------------------------ */
 
 /* Parses the key of an option. Returns 0, or an exit code after printing an error. A group is the
  * prefix of longer keys, so a UUID is not converted to its 16 bytes. */
@@ -158,6 +230,9 @@ static void listing_fini(struct listing *listing)
     input_fini(&listing->group);
     input_fini(&listing->start);
     input_fini(&listing->end);
+    for (size_t i = 0; i < listing->name_count; i++)
+        free((void *)listing->names[i].key);
+    free(listing->names);
 }
 
 static int ls_run(const struct args *args)

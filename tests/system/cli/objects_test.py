@@ -86,6 +86,12 @@ def test_conditions_names_and_expiry(cluster):
     assert cluster.kho("ls", "scans", "--group", UUID, "--keys").text == UUID.replace("-", "%2D", 1) + "\n"
 
 
+def test_a_denied_listing_names_the_right(cluster):
+    cluster.kho("collection", "create", "closed", "--objects")
+    for options in (), ("--group", "1"):
+        assert "'list'" in cluster.kho("ls", "closed", *options, "--certs", cluster.service, expect=10).text
+
+
 def test_what_would_damage_objects_is_refused(cluster):
     Path(path("rows.jsonl")).write_text('{"id": "1"}\n')
     for remedy, *command in (("use 'kho get'", "export", "scans", "out.kho"),
