@@ -296,7 +296,12 @@ bool multipart_complete(struct call *call)
     int status = multipart_open(call);
     if (status == 0)
         status = object_parts_get(&call->upload, list.parts, list.count);
-    if (status == 0) {
+    /* A completion deletes the part records, so a repetition may find the marker without them. */
+    bool lacks_part = false;
+    for (size_t i = 0; status == 0 && i < list.count; i++)
+        lacks_part |= !list.parts[i].present;
+    if (status == 0 && (!lacks_part || object_upload_completed(&call->bucket.store, call->name, &id,
+                                                               &info) != 0)) {
         if (!list_check(call, &list) || !checksum_settle(call, &list, &checksum))
             return false;
         status = object_upload_complete(&call->upload, list.parts, list.count, &checksum,

@@ -17,6 +17,7 @@ import botocore.awsrequest
 import botocore.credentials
 import pytest
 
+import raw_objects
 from gateway import ACCESS_KEY, SECRET, Gateway, error_of
 
 MIB = 1 << 20
@@ -285,6 +286,18 @@ def test_multipart_upload(site, s3, objects):
     part = s3.get_object(Bucket=objects, Key="k", PartNumber=2)
     assert (part["Body"].read(), part["PartsCount"], part["ContentType"]) == (last, 2, "a/b")
     assert error_of(s3.upload_part, **upload, PartNumber=1) == (404, "NoSuchUpload")
+
+
+def test_completion_can_be_repeated_while_its_marker_remains(site, s3, objects):
+    """A repetition may overlap the first completion, or that may have failed to delete the marker."""
+    upload = {"Bucket": objects, "Key": "k", "UploadId": s3.create_multipart_upload(Bucket=objects, Key="k")["UploadId"]}
+    parts = {"Parts": [{"PartNumber": 1, "ETag": s3.upload_part(**upload, PartNumber=1, Body=b"data")["ETag"]}]}
+    raw, key = raw_objects.connect(site.cluster), b"k\0\xff" + bytes.fromhex(upload["UploadId"])
+    marker = raw.get(objects, key)
+    etag = s3.complete_multipart_upload(**upload, MultipartUpload=parts)["ETag"]
+    raw.put(objects, key, marker)
+    assert s3.complete_multipart_upload(**upload, MultipartUpload=parts)["ETag"] == etag
+    assert read(s3, objects, "k") == b"data"
 
 
 def test_checksums_of_a_multipart_upload(site, s3, objects):
