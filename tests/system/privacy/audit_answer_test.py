@@ -2,6 +2,7 @@
 for the citizen is safe to open and to hand out. `--set screenshots=DIR` saves images of the page."""
 
 import os
+import re
 import struct
 
 import pytest
@@ -94,6 +95,43 @@ def test_hostile_client_hides_nothing(site):
     assert answer["bulk"] == answer["maintenance"] == []
     text = run(KHO, "audit", "who", "audit", "people", KEY).text
     assert "read (5 times)" in text and "read (from 3 servers)" in text
+
+
+def test_a_read_that_poses_as_a_feed_needs_list_and_is_on_the_page(site):
+    service(site, "civil", "put", "people", KEY, VALUE)
+    assert VALUE.encode() not in Replica(site, site.nodes[0], "reader").read(key=b"", call=1)
+    spy = Replica(site, site.nodes[0], "civil")
+    partitions, = struct.unpack_from("<I", spy.map, 56)
+    for partition in range(partitions):
+        spy.send(LIST, 1, struct.pack("<IIIBB2xQI4x", spy.collection, partition, partition + 1, 0, 0, 0, 9), call=2)
+    assert VALUE.encode() in spy.read(key=b"", call=2)
+    collect(site)
+    answer = who()
+    assert [(row["service"], row["action"]) for row in answer["accesses"]] == [("civil", "wrote"), ("reader", "refused_read")]
+    assert [(row["service"], row["action"]) for row in answer["bulk"]] == [("civil", "read")]
+    page = run(KHO, "audit", "who", "audit", "people", KEY, "--html", "--lang", "en").out.decode()
+    assert re.search(r"may still have been aimed at it.*<tr><td>\d{4}-\d\d-\d\d \d\d:\d\d:\d\d<td>civil<td>[^\n]*<td>read",
+                     page, re.DOTALL), page
+
+
+def test_a_chunk_that_is_read_without_its_key_appears_under_its_object(site):
+    site.kho("collection", "create", "scans", "--objects", "--separator", "/")
+    site.kho("grant", "add", "civil", "scans", "write,list", "--purpose", "civil-work", "--until", "1d")
+    scans, = (row["id"] for row in site.kho("collection", "ls", "--json").json()["collections"] if row["name"] == "scans")
+    data, sibling = os.urandom(20000), (CITIZEN + "/small").encode()
+    service(site, "civil", "put", "scans", KEY, "-", stdin=data)
+    service(site, "civil", "put", "scans", sibling.decode(), VALUE)
+    head = b"khoO" + Replica(site, site.nodes[0], "civil", collection=scans).read(actor=b"head").split(b"khoO")[1]
+    chunk = KEY.encode() + b"/\xff" + head[72:88] + head[100:110] + bytes(4)
+    spy = Replica(site, site.nodes[0], "civil", chunk, scans)
+    assert data in spy.read(key=b"", call=1, actor=b"by fingerprint")
+    from_chunk = struct.pack("<IIIBB2x8sI4x", scans, spy.partition, spy.partition + 1, 0, 1, spy.hash[8:], 1)
+    assert data in spy.send(LIST, 1, from_chunk, call=2, actor=b"by range")[1]
+    assert VALUE.encode() in Replica(site, site.nodes[0], "civil", sibling, scans).read(key=b"", actor=b"sibling")
+    collect(site)
+    assert [(row["actor"], row["action"], row["uncertain"]) for row in who(collection="scans")["accesses"][1:3]] == [
+        ("head", "read", False), ("by fingerprint", "read", True)]
+    assert [(row["actor"], row["action"]) for row in who(collection="scans")["accesses"][3:]] == [("by range", "scanned")]
 
 
 def test_blocking_calls_keep_their_actors_and_their_order(site):

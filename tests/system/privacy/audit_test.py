@@ -30,17 +30,17 @@ xxh64.restype, xxh64.argtypes = ctypes.c_uint64, [ctypes.c_char_p, ctypes.c_size
 
 
 class Replica:
-    """Sends requests about KEY to one node, as a service that ignores the quorum protocol."""
+    """Sends requests about one key to one node, as a service that ignores the quorum protocol."""
 
-    def __init__(self, site, node, service):
+    def __init__(self, site, node, service, key=KEY.encode(), collection=None):
         site.kho("cluster", "map", "--export", path("current.map"), "--yes")
         with open(path("current.map"), "rb") as file:
             self.map = file.read()
         os.remove(path("current.map"))
         seed, partitions, nodes = struct.unpack_from("<QI4xH", self.map, 48)
-        self.collection = struct.unpack_from("<I", self.map, 128 + 192 * nodes + 64)[0]
-        whole, group = (hashlib.sha256(struct.pack("<QI", seed, self.collection) + key).digest()
-                        for key in (KEY.encode(), KEY.split("/")[0].encode()))
+        self.collection = collection or struct.unpack_from("<I", self.map, 128 + 192 * nodes + 64)[0]
+        whole, group = (hashlib.sha256(struct.pack("<QI", seed, self.collection) + part).digest()
+                        for part in (key, key.split(b"/")[0]))
         self.partition = int.from_bytes(group[:8], "little") % partitions
         self.hash = whole[:2] + group[2:6] + whole[6:14] + group[14:16]
         self.socket = tls_context(path("pki", "service", service)).wrap_socket(connect(node.port))

@@ -283,6 +283,7 @@ static struct access call_merge(struct access *entries, size_t length)
             continue;
         entry_absorb(&access, entry);
         access.records += entry->kind == AUDIT_KEYS &&
+                          !(entry->uncertain && (entry->flags & AUDIT_ENTRY_CHUNK) != 0) &&
                           (access.records == 0 ||
                            key_fingerprint_compare(entry[-1].fingerprint, entry->fingerprint) != 0);
         count = step_count(entry, previous, count);

@@ -84,6 +84,7 @@ bool maps_add(struct maps *maps, const struct map *map)
         known->scheme = map_key_scheme(map, collection.id);
         known->dataset = collection.dataset;
         known->kind = collection.kind;
+        known->objects = collection.objects;
         known->has_groups = collection.separator != KHO_NO_SEPARATOR &&
                             !(collection.objects && collection.separator == 0);
     }

@@ -29,6 +29,7 @@ struct maps {
         uint64_t dataset;
         uint8_t kind;    /* enum kho_collection_kind */
         bool has_groups; /* false also for objects with the default separator */
+        bool objects;
     } * collections;
     size_t collection_count;
     struct unaudited_period *unaudited;

@@ -7,7 +7,8 @@
  * A group tag is a hash that identifies the group of a key (audit_group_tag()). An entry has no
  * tag if its request contained only the fingerprint. In the search for a group, such an entry is
  * attributed through the tagged entries with the same fingerprint. It is uncertain if there are
- * none.
+ * none. The nodes log a chunk under its object's name only if the request had its key. The search
+ * for an object therefore also has such uncertain reads in its group, and the ranges in that.
  *
  * The search also reads the ranges that cover a witness (access.h). The witnesses derive from the
  * hash of the archive, which depends on the nodes' signatures, so a service cannot aim at them.
@@ -30,12 +31,12 @@
 enum { DAMAGED_VOLUMES_MAX = 1000 };
 
 /* A key or a group that is searched for, in one collection. Its keys have fingerprints from `first`
- * to `last`. */
+ * to `last`. An object's chunks may have any from `from` to `to`, which are otherwise the same. */
 struct search_target {
     const struct known_collection *known;
     uint32_t collection, tag;
     uint16_t partition;
-    struct key_fingerprint first, last;
+    struct key_fingerprint first, last, from, to;
     bool is_group;
 };
 
@@ -53,20 +54,23 @@ int search_open(struct search *search, const char *dir)
     return status == 0 ? archive_read_maps(dir, &search->head, NULL, &search->maps) : status;
 }
 
-static struct search_target target_make(const struct key_scheme *scheme, struct crypto_bytes key,
-                                        bool group)
+static struct search_target target_make(const struct known_collection *known,
+                                        struct crypto_bytes key, bool group)
 {
+    const struct key_scheme *scheme = &known->scheme;
     struct key_hash hash;
     struct search_target target = {.collection = scheme->collection,
                                    .partition =
                                        (uint16_t)key_locate(scheme, key.data, key.len, &hash),
                                    .is_group = group};
     target.tag = audit_group_tag(scheme, hash);
-    target.first = target.last = key_fingerprint(hash);
-    if (group) {
-        target.first = (struct key_fingerprint){hash.high & KHO_GROUP_MASK, 0};
-        target.last = (struct key_fingerprint){hash.high | ~KHO_GROUP_MASK, UINT8_MAX};
+    target.from = target.to = key_fingerprint(hash);
+    if (group || known->objects) {
+        target.from = (struct key_fingerprint){hash.high & KHO_GROUP_MASK, 0};
+        target.to = (struct key_fingerprint){hash.high | ~KHO_GROUP_MASK, UINT8_MAX};
     }
+    target.first = group ? target.from : key_fingerprint(hash);
+    target.last = group ? target.to : key_fingerprint(hash);
     return target;
 }
 
@@ -117,8 +121,7 @@ int search_add(struct search *search, const char *collection, struct crypto_byte
                search->targets[at].collection != known->scheme.collection)
             at++;
         if (at == search->target_count)
-            *ARRAY_PUSH(search->targets, search->target_count) =
-                target_make(&known->scheme, key, group);
+            *ARRAY_PUSH(search->targets, search->target_count) = target_make(known, key, group);
         struct search_target *target = &search->targets[at];
         if (target->known == NULL || strcmp(target->known->name, collection) != 0)
             target->known = known;
@@ -178,15 +181,15 @@ static bool row_matches(const struct search *search, const struct index_row *row
         row->owner == index_owner(target->collection, 0) || row->owner == index_owner(KHO_ALL, 0);
     if (!row->is_range) /* other_groups_drop() needs other groups' rows too. */
         return row->bucket == target->partition &&
-               (target->is_group ? tagged || in_collection
-                                 : row->key == (uint32_t)target->first.high);
+               (target->from.high != target->to.high ? tagged || in_collection
+                                                     : row->key == (uint32_t)target->first.high);
     if (tagged ? row->owner != index_owner(target->collection, target->tag) : !in_collection)
         return false;
     for (const struct audit_key *w = search->witnesses; w < search->witnesses + ACCESS_WITNESSES;
          w++)
         if (row_covers(row, w->partition, w->fingerprint.high, w->fingerprint.high))
             return true;
-    return row_covers(row, target->partition, target->first.high, target->last.high);
+    return row_covers(row, target->partition, target->from.high, target->to.high);
 }
 
 static void candidate_add(struct search *search, const struct index_row *row, size_t target)
@@ -280,10 +283,13 @@ static void other_groups_drop(struct search *search)
     for (size_t start = 0, end; start < search->candidate_count; start = end) {
         const struct search_target *target =
             is_key(&all[start]) ? &search->targets[all[start].target] : NULL;
-        bool own = target == NULL || !target->is_group, other = false;
+        bool other = false,
+             own = target == NULL ||
+                   (!target->is_group && all[start].row.key == (uint32_t)target->first.high);
         for (end = start; end < search->candidate_count && by_key(&all[start], &all[end]) == 0;
              end++) {
-            own = own || all[end].row.owner == index_owner(target->collection, target->tag);
+            own = own || (target->is_group &&
+                          all[end].row.owner == index_owner(target->collection, target->tag));
             other = other || (all[end].row.owner & 1) != 0;
         }
         for (size_t i = start; i < end && (own || !other); i++)
@@ -328,16 +334,20 @@ static void keys_read(struct search *search, const struct candidate *candidate,
     for (uint32_t at = 0; at < entry->body_len; at += stride, access.place += stride) {
         const uint8_t *from = entry->body + at;
         struct audit_key key = audit_key_decode(from);
+        bool other_key =
+            !target->is_group && key_fingerprint_compare(key.fingerprint, target->first) != 0;
         if ((uint32_t)key.fingerprint.high != candidate->row.key ||
             entry->collection != target->collection || key.partition != target->partition ||
-            key_fingerprint_compare(key.fingerprint, target->first) < 0 ||
-            key_fingerprint_compare(key.fingerprint, target->last) > 0 ||
+            key_fingerprint_compare(key.fingerprint, target->from) < 0 ||
+            key_fingerprint_compare(key.fingerprint, target->to) > 0 ||
+            (other_key && (entry->action != AUDIT_ACTION_READ || key.group != 0)) ||
             (target->is_group && key.group != 0 && key.group != target->tag))
             continue;
         access.fingerprint = key.fingerprint;
         access.outcome = key.outcome;
         access.call = key.call;
-        access.uncertain = target->is_group && key.group == 0;
+        access.uncertain = other_key || (target->is_group && key.group == 0);
+        access.flags = entry->flags | (other_key ? AUDIT_ENTRY_CHUNK : 0);
         if (action_stores(entry->action))
             access.version = (struct kho_version){.counter = kho_load64(from + AUDIT_KEY_SIZE),
                                                   .writer = kho_load32(from + AUDIT_KEY_SIZE + 8)};
@@ -369,8 +379,8 @@ static void range_read(struct search *search, const struct search_target *target
             position_compare(last, witness->partition, witness->fingerprint) >= 0)
             access.witnesses |= (uint8_t)(1u << i);
     }
-    access.elsewhere = position_compare(first, target->partition, target->last) > 0 ||
-                       position_compare(last, target->partition, target->first) < 0;
+    access.elsewhere = position_compare(first, target->partition, target->to) > 0 ||
+                       position_compare(last, target->partition, target->from) < 0;
     access.of_group = first.group != 0;
     access.outcome = first.outcome;
     access.call = first.call;
