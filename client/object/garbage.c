@@ -28,19 +28,6 @@ static bool has_passed(uint64_t since_ms, uint64_t period_ms)
     return period_ms == 0 || since_ms + period_ms <= wall_clock_ms();
 }
 
-/* Returns 0 if the store's name still belongs to the same collection, and that may be swept. */
-static int collection_check(struct collector *collector)
-{
-    struct kho_completion found;
-    int status = object_call(&collector->store,
-                             (struct kho_request){.operation = KHO_OP_COLLECTIONS_GRANTED}, &found);
-    if (status == 0 && (found.count != 1 || found.collections->id != collector->id ||
-                        !sweep_applies(found.collections)))
-        status = KHO_ECOLLECTIONGONE;
-    kho_completions_release(&found, 1);
-    return status;
-}
-
 /* Step 1 for the upload of `record`, which is aborted if it is too old. Returns 0 if it continues,
  * OBJECT_ENOUPLOAD with the time of its end, or another error. */
 static int upload_examine(struct collector *collector, const struct found *record,
@@ -118,7 +105,7 @@ static int current_rewrite(struct collector *collector, const struct current *cu
         item.value_len = record->value_len;
         item.expires_s = record->expires_s;
     }
-    int status = collection_check(collector);
+    int status = object_store_check(&collector->store);
     if (status != 0 || collector->options->dry_run)
         return status;
     return object_record_write(&collector->store, current->exists ? KHO_OP_PUT : KHO_OP_DEL, &item,
@@ -148,7 +135,7 @@ static int batch_delete(struct collector *collector, const struct kho_item *item
 {
     const struct kho_request request = {.operation = KHO_OP_DEL, .items = items, .count = count};
     struct kho_completion done = {0};
-    int status = collection_check(collector);
+    int status = object_store_check(&collector->store);
     if (status == 0 && !collector->options->dry_run) {
         (void)object_call(&collector->store, request, &done);
         status = done.status < 0 ? done.status : 0;
@@ -211,11 +198,7 @@ static int current_verify(struct collector *collector, struct found *const *reco
     while (complete &&
            object_head_next_chunk(&current->head, name, store->separator, &cursor, &key) > 0)
         complete = listed-- > 0;
-    int status = 0;
-    cursor = (struct object_chunk_cursor){0};
-    while (!complete && status == 0 &&
-           object_head_next_chunk(&current->head, name, store->separator, &cursor, &key) > 0)
-        status = object_record_read(store, KHO_OP_STAT, key.bytes, key.len, NULL);
+    int status = complete ? 0 : object_chunks_find(store, name, &current->head);
     if (status != KHO_ENOTFOUND)
         return status;
     status = current_read(collector, name, current); /* an erasure deletes the head first */

@@ -18,7 +18,6 @@ struct found {
 /* The sweep of one collection. The pointers are borrowed. */
 struct collector {
     struct object_store store;
-    uint32_t id; /* of the collection */
     const struct sweep_options *options;
     struct sweep_result *result;
     /* Asks for another visit of the record's name at `due_ms`. If `abandoned` is set, all of the

@@ -36,6 +36,17 @@ void object_fini(struct object *object)
     kho_completions_release(&object->completion, 1);
 }
 
+int object_chunks_find(struct object_store *store, struct object_name name,
+                       const struct object_head *head)
+{
+    struct object_chunk_cursor cursor = {0};
+    struct object_key key;
+    int status = 0;
+    while (status == 0 && object_head_next_chunk(head, name, store->separator, &cursor, &key) > 0)
+        status = object_record_read(store, KHO_OP_STAT, key.bytes, key.len, NULL);
+    return status;
+}
+
 /* Returns the status of a get of a chunk, whose value must have `len` bytes. */
 static int chunk_status(int status, const struct kho_completion *chunk, size_t len)
 {

@@ -23,6 +23,10 @@ int object_get_within(struct object_store *store, struct object_name name, size_
 /* Frees an object. A zeroed struct is allowed. */
 void object_fini(struct object *object);
 
+/* Looks up each chunk of a head. Returns 0, KHO_ENOTFOUND if one is missing, or another error. */
+int object_chunks_find(struct object_store *store, struct object_name name,
+                       const struct object_head *head);
+
 /* Gets the checksums of an object's parts. The caller provides head.info.parts elements. If the
  * parts have no checksums, the elements are zeroed. object_head_run() has their sizes. */
 int object_part_checksums(struct object_store *store, const struct object *object,

@@ -41,9 +41,22 @@ void object_store_init(struct object_store *store, struct kho_queue *queue,
 {
     *store = (struct object_store){.queue = queue,
                                    .collection = collection->name,
+                                   .id = collection->id,
                                    .separator = collection->separator,
                                    .quota_bytes = collection->quota_bytes,
                                    .objects = collection->objects};
+}
+
+int object_store_check(struct object_store *store)
+{
+    struct kho_completion found;
+    int status =
+        object_call(store, (struct kho_request){.operation = KHO_OP_COLLECTIONS_GRANTED}, &found);
+    if (status == 0 && (found.count != 1 || found.collections->id != store->id ||
+                        !object_collection_is_live(found.collections)))
+        status = KHO_ECOLLECTIONGONE;
+    kho_completions_release(&found, 1);
+    return status;
 }
 
 /* --- Requests --------------------------------------------------------------------------------- */

@@ -34,6 +34,7 @@ enum { OBJECT_WINDOW_MAX = 4 };
 struct object_store {
     struct kho_queue *queue;
     const char *collection;
+    uint32_t id; /* of the collection */
     int separator;
     uint64_t quota_bytes;
     bool objects; /* false in a collection of records, which only the functions of this file take */
@@ -50,6 +51,16 @@ struct object_store {
  * kho_blocking_queue(). */
 void object_store_init(struct object_store *store, struct kho_queue *queue,
                        const struct kho_collection_info *collection);
+
+/* Returns true if uploads and the sweep may work in this collection. */
+static inline bool object_collection_is_live(const struct kho_collection_info *collection)
+{
+    return collection->objects && collection->kind == KHO_COLLECTION_ORDINARY &&
+           collection->state == KHO_COLLECTION_LIVE;
+}
+/* Returns 0 if the name still belongs to the store's collection, and that is live. Otherwise it
+ * returns KHO_ECOLLECTIONGONE or another error. It does no I/O. */
+int object_store_check(struct object_store *store);
 
 /* Returns the number of chunks that a transfer has in flight. */
 static inline unsigned object_window(const struct object_store *store)

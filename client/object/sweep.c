@@ -355,11 +355,10 @@ int sweep_pass(struct sweep *sweep, struct kho_queue *queue, const struct sweep_
         before.collections = NULL;
     for (size_t i = 0; records != NULL && i < map.count; i++) {
         const struct kho_collection_info *info = &map.collections[i];
-        if (!sweep_applies(info) ||
+        if (!object_collection_is_live(info) ||
             (options->only != NULL && strcmp(options->only, info->name) != 0))
             continue;
-        struct pass pass = {.collector = {.id = info->id,
-                                          .options = options,
+        struct pass pass = {.collector = {.options = options,
                                           .result = ret_result,
                                           .postpone = postpone,
                                           .is_overdue = is_overdue},

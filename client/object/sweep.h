@@ -48,11 +48,4 @@ int sweep_pass(struct sweep *sweep, struct kho_queue *queue, const struct sweep_
                struct sweep_result *ret_result);
 void sweep_fini(struct sweep *sweep);
 
-/* Returns true if the sweep works on this collection. */
-static inline bool sweep_applies(const struct kho_collection_info *collection)
-{
-    return collection->objects && collection->kind == KHO_COLLECTION_ORDINARY &&
-           collection->state == KHO_COLLECTION_LIVE;
-}
-
 #endif

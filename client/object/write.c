@@ -5,7 +5,11 @@
  * the writer sends nothing before the commit.
  *
  * Failure: no head or part record names a run before its commit, so its writer may delete it. That
- * frees the quota at once, and removes what an upload has written after its erasure. */
+ * frees the quota at once, and removes what an upload has written after its erasure.
+ *
+ * Each put follows a check of the collection's id. Otherwise, a take-over that is undone could
+ * leave some chunks in the other collection. The marker is checked once per second, so that an
+ * erased upload stops. */
 #include "client/object/write.h"
 
 #include <errno.h>
@@ -17,6 +21,8 @@
 #include "client/object/commit.h"
 #include "client/object/quota.h"
 #include "client/object/upload.h"
+
+enum { MARKER_CHECK_MS = 1000 };
 
 struct buffer {
     uint8_t *bytes;
@@ -31,6 +37,7 @@ struct object_writer {
     struct kho_id upload; /* zero until an object needs an upload marker */
     struct object_run run;
     EVP_MD_CTX *md5;       /* NULL if the caller computes it */
+    uint64_t checked_ms;   /* when the marker was last checked, or the writer was created */
     uint32_t sent;         /* the number of chunks whose puts have begun */
     uint32_t confirmed;    /* the number of chunks whose puts have succeeded */
     int status;            /* 0, or the error that has ended the write */
@@ -70,7 +77,9 @@ static int chunks_confirm(struct object_writer *writer, uint32_t in_flight)
         if (kho_error_is_retryable(status) || status == KHO_EUNDECIDABLE) {
             struct object_key key;
             const struct kho_item item = chunk_item(writer, writer->confirmed, &key);
-            status = object_record_write(writer->store, KHO_OP_PUT, &item, NULL);
+            status = object_store_check(writer->store);
+            if (status == 0)
+                status = object_record_write(writer->store, KHO_OP_PUT, &item, NULL);
         }
         if (status != 0)
             return status == KHO_EINDOUBT ? KHO_EUNAVAILABLE : status;
@@ -90,6 +99,13 @@ static int chunk_send(struct object_writer *writer)
         status = quota_admit(store, buffer->len);
     if (status == 0 && kho_id_is_zero(&writer->upload))
         status = marker_create(store, writer->name, false, &marker, &writer->upload);
+    if (status == 0 && clock_ms() >= writer->checked_ms + MARKER_CHECK_MS) {
+        writer->checked_ms = clock_ms();
+        if (marker_check(store, writer->name, &writer->upload) == OBJECT_ENOUPLOAD)
+            return OBJECT_ENOUPLOAD;
+    }
+    if (status == 0)
+        status = object_store_check(store);
     if (status != 0)
         return status;
     struct object_key key;
@@ -126,7 +142,8 @@ int object_writer_create(struct object_store *store, struct object_name name,
     struct object_writer *writer = malloc(sizeof *writer);
     if (writer == NULL)
         return -ENOMEM;
-    *writer = (struct object_writer){.store = store, .name = name, .run = {1, run_id_draw(), 0}};
+    *writer = (struct object_writer){
+        .store = store, .name = name, .run = {1, run_id_draw(), 0}, .checked_ms = clock_ms()};
     if (options != NULL)
         writer->options = *options;
     if (!writer->options.md5_by_caller) {

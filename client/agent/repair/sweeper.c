@@ -78,7 +78,7 @@ static int pass_start(struct sweeper *sweeper, const struct connection *connecti
     bool needed = false;
     int status = kho_cluster(connection->client, &info);
     for (size_t i = 0; status == 0 && i < info.collection_count; i++)
-        needed |= sweep_applies(&info.collections[i]);
+        needed |= object_collection_is_live(&info.collections[i]);
     if (!needed)
         return 0;
     sweeper->begun_ms = clock_ms();

@@ -40,7 +40,7 @@ static int check_collection(const struct connection *connection, const char *nam
     const struct kho_collection_info *info = connection_collection(connection, name);
     if (info == NULL)
         return report_no_collection(name);
-    if (sweep_applies(info))
+    if (object_collection_is_live(info))
         return EXIT_OK;
     report_message(info->objects ? "%s is a copy or is in the trash; only a collection that "
                                    "services can write to is swept"

@@ -143,8 +143,12 @@ static int call(const struct restore_keys *keys, int operation, const struct res
     return fail(key, remote_call(&keys->plan->remote, request, ret_completion), error);
 }
 
-static int compare(const struct restore_keys *keys, struct restored_key *key,
-                   struct ops_error *error)
+static struct object_name name_of(const struct restored_key *key)
+{
+    return (struct object_name){key->saved.key, key->saved.key_len};
+}
+
+static int compare(struct restore_keys *keys, struct restored_key *key, struct ops_error *error)
 {
     const struct kho_result *saved = &key->saved;
     struct kho_completion got;
@@ -161,7 +165,8 @@ static int compare(const struct restore_keys *keys, struct restored_key *key,
             key->live_size = head.info.size;
             same = memcmp(head.info.md5, key->head.info.md5, sizeof head.info.md5) == 0 &&
                    kho_bytes_equal(head.metadata.bytes, head.metadata.len, key->head.metadata.bytes,
-                                   key->head.metadata.len);
+                                   key->head.metadata.len) &&
+                   object_chunks_find(&keys->store, name_of(key), &head) == 0;
         }
         key->action = same ? KEY_SAME : KEY_OVERWRITE;
         key->live_version = live->version;
@@ -200,6 +205,8 @@ int restore_keys_plan(struct restore_keys *keys, struct ops_error *error)
 {
     const struct restore_item *item = item_of(keys);
     int rc = catalog_read_chain(&item->chain, block_cb, keys, keys->plan->options->observer, error);
+    object_store_init(&keys->store, keys->plan->remote.queue, &item->settings);
+    keys->store.collection = item->name;
     list_absent(keys);
     for (size_t i = 0; rc == 0 && i < keys->count && keys->keys[i].action != KEY_ABSENT; i++) {
         struct restored_key *key = &keys->keys[i];
@@ -218,11 +225,6 @@ int restore_keys_plan(struct restore_keys *keys, struct ops_error *error)
 }
 
 /* --- Objects ---------------------------------------------------------------------------------- */
-
-static struct object_name name_of(const struct restored_key *key)
-{
-    return (struct object_name){key->saved.key, key->saved.key_len};
-}
 
 /* Writes each record of the block that is a chunk of an object to restore, to its new upload. */
 static bool upload_cb(void *arg, const struct point_block *block)
@@ -248,7 +250,9 @@ static bool upload_cb(void *arg, const struct point_block *block)
                                       .value = one->value,
                                       .value_len = one->value_len,
                                       .condition = KHO_IF_ABSENT};
-        int rc = object_record_write(&keys->store, KHO_OP_PUT, &item, NULL);
+        int rc = marker_check(&keys->store, chunk.name, &key->upload); /* an erasure deletes it */
+        if (rc == 0)
+            rc = object_record_write(&keys->store, KHO_OP_PUT, &item, NULL);
         key->uploaded += rc == 0 ? one->value_len : 0;
         key->upload_status = rc == KHO_ECHANGED ? 0 : rc;
     }
@@ -262,8 +266,6 @@ static int upload_all(struct restore_keys *keys, struct ops_error *error)
     struct restore_item *item = item_of(keys);
     bool any = false;
     int rc = 0;
-    object_store_init(&keys->store, keys->plan->remote.queue, &item->settings);
-    keys->store.collection = item->name;
     for (struct restored_key *key = keys->keys; rc == 0 && key < keys->keys + keys->count; key++) {
         if (key->action > KEY_OVERWRITE || key->head.run_count == 0)
             continue;
@@ -302,15 +304,15 @@ static int write_object(struct restore_keys *keys, struct restored_key *key,
                                                  .expires_s = key->saved.expires_s};
     struct object_head *head = &key->head;
     struct key_text text;
-    if (key->upload_status != 0)
-        return fail(key, key->upload_status, error);
-    if (head->run_count > 0 && key->uploaded != head->info.size + object_head_checksums(head).size)
+    int rc = key->upload_status;
+    if (rc == 0 && head->run_count > 0 &&
+        key->uploaded != head->info.size + object_head_checksums(head).size)
         return ops_fail(error, KHO_EDAMAGED,
                         "%s is not whole in this backup; restore it from another point",
                         bytes_escape(key->saved.key, key->saved.key_len, &text));
     head->upload = key->upload;
     head->info.time_ms = wall_clock_ms();
-    int rc = head_commit(&keys->store, name_of(key), head, &options);
+    rc = rc != 0 ? rc : head_commit(&keys->store, name_of(key), head, &options);
     key->committed = rc == 0;
     if (rc == -ESTALE || rc == OBJECT_ENOUPLOAD)
         key->action = KEY_CHANGED;
@@ -361,15 +363,16 @@ static int honour_erasures(struct restore_keys *keys, struct ops_error *error)
     for (size_t i = 0; rc == 0 && i < keys->count; i++) {
         struct restored_key *key = &keys->keys[i];
         struct key_text text;
-        if (key->action > KEY_OVERWRITE || !is_erased(keys, key))
+        if ((key->action > KEY_OVERWRITE && key->action != KEY_CHANGED) || !is_erased(keys, key))
             continue;
         key->action = KEY_ERASED;
-        if (key->written.counter == 0 && !key->committed)
+        bool written = key->written.counter != 0 || key->committed;
+        if (!written && key->uploaded == 0)
             continue;
         ops_warn(keys->plan->options->observer,
                  "warning: %s was erased while it was being restored; erase it again",
                  key_escape(key->saved.key, key->saved.key_len, &text));
-        rc = take_back(keys, key, error);
+        rc = written ? take_back(keys, key, error) : 0;
     }
     return rc;
 }

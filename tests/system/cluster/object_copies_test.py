@@ -152,6 +152,33 @@ def test_a_broken_object_is_reported_and_stops_nothing(main):
     assert found(main, "scans")[0] == {**FIRST, "2/short": "second"}
 
 
+def test_an_object_that_has_lost_a_chunk_is_restored(main):
+    back_up(main)
+    main.raw.delete("scans", next(record.key for page in main.raw.list("scans") for record in page
+                                  if record.key.startswith(b"1/chunked/\xff")))
+    rows = restore(main, "1", "--group", "--json").json()["keys"]
+    assert {row["key"]: row["action"] for row in rows} == {"1/small": "same", "1/chunked": "overwrite", "1/multipart": "same"}
+    assert found(main, "scans")[0] == FIRST
+
+
+def test_an_upload_fails_if_a_take_over_is_undone_while_it_runs(main):
+    back_up(main)
+    data = content("torn", 40 << 20)
+    put = main.kho_background("put", "scans", "3/slow", "-", "--certs", main.service)
+
+    def send(start, end):
+        with contextlib.suppress(BrokenPipeError):
+            put.process.stdin.write(data[start << 20:end << 20])
+            put.process.stdin.flush()
+
+    send(0, 20)
+    restore(main, "--take-over")
+    send(20, 30)
+    main.kho("collection", "undrop", "scans", "--take-over", "--yes")
+    result = put.wait(expect=None, stdin=data[30 << 20:])
+    assert (result.code != 0, found(main, "scans")[0]) == (True, FIRST), result
+
+
 def test_a_mirror_deletes_replaced_chunks_and_copies_others_once(main, clusters):
     spare = clusters.local(None, "spare")
     spare.raw = connect(spare)

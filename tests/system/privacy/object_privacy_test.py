@@ -3,6 +3,7 @@ its uploads."""
 
 import glob
 import re
+import signal
 import struct
 import threading
 import time
@@ -153,6 +154,37 @@ def test_an_upload_that_meets_an_erasure_leaves_no_hole(main):
         writer.join()
         assert found(main)[0].get("3/raced", "raced") == "raced"
     say("%d of %d uploads have failed" % (outcomes.count(False), len(outcomes)))
+
+
+def test_a_slow_upload_stores_nothing_after_its_erasure(main):
+    put = main.kho_background("put", "scans", "3/slow", "-", "--certs", main.service)
+    put.process.stdin.write(content("before", 20 << 20))
+    put.process.stdin.flush()
+    wait_for("all chunks that were sent", lambda: sum(key.startswith(b"3/slow") for key in found(main)[1]) == 21)
+    erase(main, "3/slow")
+    complete(main)
+    time.sleep(1)  # The writer's next check is then due.
+    assert "erased" in put.wait(expect=None, stdin=content("after", 3 << 20)).text
+    assert not {"before", "after"} & on_disk(main)
+
+
+def test_the_restore_of_an_object_stops_at_its_erasure(main):
+    store(main.s3, "scans", "3/large", "large", 60 << 20)
+    run(KHO, "key", "add", "backup.keys")
+    main.kho("backup", "backups", *KEY)
+    main.s3.delete_object(Bucket="scans", Key="3/large")
+    main.kho(*SWEEP)
+
+    def stored():
+        return sum(record.key.startswith(b"3/large") for page in main.raw.list("scans") for record in page)
+
+    restore = main.kho_background("restore", "backups", "scans", "3/large", *KEY, "--yes")
+    wait_for("the first chunk", lambda: stored() > 1)
+    restore.process.send_signal(signal.SIGSTOP)
+    erase(main, "3/large")
+    restore.process.send_signal(signal.SIGCONT)
+    assert "3/large was erased while it was being restored; erase it again" in restore.wait(expect=None).text
+    assert stored() <= 1  # One put may have been in flight.
 
 
 def test_erased_chunks_return_with_no_restore_undrop_or_mirror(main, clusters):

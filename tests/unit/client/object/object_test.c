@@ -409,7 +409,7 @@ static void test_the_most_parts_keep_their_checksums(void **state)
 static void test_each_request_fails(void **state)
 {
     for (enum fault fault = FAULT_REFUSED; fault <= FAULT_UNDECIDABLE; fault++)
-        for (unsigned n = 1; n <= 8; n++) {
+        for (unsigned n = 1; n <= 10; n++) {
             reset(state);
             assert_int_equal(put(20000), 0);
             cluster.at = cluster.requests + n;
@@ -435,7 +435,7 @@ static void delete_and_sweep(void)
 static void test_a_sweep_precedes_each_request(void **state)
 {
     for (unsigned variant = 0; variant < 4; variant++)
-        for (unsigned n = 1; n <= 8; n++) {
+        for (unsigned n = 1; n <= 10; n++) {
             reset(state);
             if (variant % 2 == 0)
                 assert_int_equal(put(20000), 0);
