@@ -64,7 +64,7 @@ static const char *parse_line(char *line, struct access_keys *keys)
     return NULL;
 }
 
-/* Fills in the keys and their count, which start empty. The caller frees them, also on failure. */
+/* Fills in the keys of the valid lines, and reports the first invalid one. `keys` starts empty. */
 static int read_keys(FILE *file, const char *path, struct access_keys *keys,
                      struct ops_error *error)
 {
@@ -75,29 +75,35 @@ static int read_keys(FILE *file, const char *path, struct access_keys *keys,
             "%s: the access keys are open to other users (mode %03o); run 'chmod 600 %s'", path,
             status.st_mode & 0777, path);
     char *line = NULL;
-    const char *problem = NULL;
-    size_t size, number = 0;
-    for (; problem == NULL && getline(&line, &size, file) >= 0; number++)
-        problem = parse_line(line, keys);
-    int rc = ferror(file) ? ops_fail(error, OPS_EUSAGE, "%s: %s", path, strerror(errno)) : 0;
+    int rc = 0;
+    for (size_t size, number = 1; getline(&line, &size, file) >= 0; number++) {
+        const char *problem = parse_line(line, keys);
+        if (problem != NULL && rc == 0)
+            rc = ops_fail(error, OPS_EUSAGE, "%s, line %zu: %s", path, number, problem);
+    }
+    if (ferror(file))
+        rc = ops_fail(error, OPS_EUSAGE, "%s: %s", path, strerror(errno));
     free(line);
     if (keys->count > 0)
         qsort(keys->keys, keys->count, sizeof *keys->keys, compare);
-    return problem != NULL ? ops_fail(error, OPS_EUSAGE, "%s, line %zu: %s", path, number, problem)
-                           : rc;
+    return rc;
 }
 
 static int load(struct access_keys *keys, struct ops_error *error)
 {
     struct access_keys fresh = {.keys = NULL};
     FILE *file = fopen(keys->path, "re");
-    if (file == NULL)
-        return ops_fail(error, OPS_EUSAGE, "%s: %s%s", keys->path, strerror(errno),
-                        errno == ENOENT ? "; 'kho-s3 add-key FILE NAME' creates the file" : "");
-    int rc = read_keys(file, keys->path, &fresh, error);
-    fclose(file);
-    if (rc != 0) {
-        free(fresh.keys);
+    int rc, cause = errno;
+    if (file != NULL) {
+        rc = read_keys(file, keys->path, &fresh, error);
+        fclose(file);
+    } else {
+        rc = ops_fail(error, OPS_EUSAGE, "%s: %s%s", keys->path, strerror(cause),
+                      cause == ENOENT ? "; 'kho-s3 add-key FILE NAME' creates the file" : "");
+    }
+    /* A lack of descriptors or memory says nothing about the file, so it is read again later. */
+    if (file == NULL && (cause == EMFILE || cause == ENFILE || cause == ENOMEM)) {
+        keys->stamp = (struct file_stamp){0};
         return rc;
     }
     pthread_mutex_lock(&keys->lock);
@@ -105,19 +111,23 @@ static int load(struct access_keys *keys, struct ops_error *error)
     keys->keys = fresh.keys;
     keys->count = fresh.count;
     pthread_mutex_unlock(&keys->lock);
-    return 0;
+    return rc;
 }
 
 int access_keys_init(struct access_keys *keys, const char *path, struct ops_error *error)
 {
     *keys = (struct access_keys){.path = path, .lock = PTHREAD_MUTEX_INITIALIZER};
     file_stamp_update(&keys->stamp, path);
-    return load(keys, error);
+    int rc = load(keys, error);
+    if (rc != 0)
+        access_keys_fini(keys);
+    return rc;
 }
 
 void access_keys_fini(struct access_keys *keys)
 {
     free(keys->keys);
+    keys->keys = NULL;
 }
 
 void access_keys_reload(struct access_keys *keys, bool always)
@@ -130,7 +140,8 @@ void access_keys_reload(struct access_keys *keys, bool always)
                      keys->count, plural(keys->count));
     else
         logger_event(LEVEL_ERROR, "access_keys_reload_failed", error.status, NULL,
-                     "the old access keys stay in use: %s", error.message);
+                     "%s; only %zu access key%s in use", error.message, keys->count,
+                     keys->count == 1 ? " is" : "s are");
 }
 
 bool access_keys_find(const char *name, char ret_secret[S3_SECRET_MAX + 1], void *arg)

@@ -29,8 +29,9 @@ struct access_keys {
 /* Reads the file, whose path is borrowed. Returns 0 or OPS_EUSAGE. */
 int access_keys_init(struct access_keys *keys, const char *path, struct ops_error *error);
 void access_keys_fini(struct access_keys *keys);
-/* Reads the file again if it has changed or `always` is set, and logs the result. If it is invalid,
- * the old keys stay in use. Only the thread that has called access_keys_init() may call this. */
+/* Reads the file again if it has changed or `always` is set, and logs the result. Only the keys of
+ * its valid lines stay in use, so that a mistake cannot defeat a revocation. Only the thread that
+ * has called access_keys_init() may call this. */
 void access_keys_reload(struct access_keys *keys, bool always);
 /* An s3_secret_cb for any thread. `arg` is the struct access_keys. */
 bool access_keys_find(const char *name, char ret_secret[S3_SECRET_MAX + 1], void *arg);

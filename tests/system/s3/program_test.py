@@ -66,11 +66,15 @@ def test_access_keys_are_added_and_revoked_while_the_gateway_runs(cluster, gatew
     open_connection.sendall(put("a", 0))
     assert response_on(open_connection) == (403, "InvalidAccessKeyId")
 
-    gateway.write_keys({ACCESS_KEY: "short"})
-    await_log("the old access keys stay in use")
+    gateway.write_keys({ACCESS_KEY: "short", "scanner": key["secret_access_key"]})
+    await_log("only 1 access key is in use")
     gateway.process.send_signal(signal.SIGHUP)
-    wait_for("SIGHUP reads the file", lambda: gateway.log().count("the old access keys stay in use") == 2)
+    wait_for("SIGHUP reads the file", lambda: gateway.log().count("only 1 access key is in use") == 2)
     assert scanner.get_object(Bucket="records", Key="scanned")["Body"].read() == b"1"
+
+    gateway.write_keys({ACCESS_KEY: "short"})
+    await_log("only 0 access keys are in use")
+    assert error_of(scanner.get_object, Bucket="records", Key="scanned") == (403, "InvalidAccessKeyId")
 
 
 def test_add_key_creates_a_private_file():
