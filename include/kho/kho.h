@@ -98,8 +98,9 @@ enum kho_condition {
     KHO_IF_VERSION_KEEP_AGE = 4
 };
 
-/* One record of a call. get, stat and del use no value. For append, set key_len to 0 to generate a
- * key, or pass a 16-byte key that an earlier append returned. */
+/* One record of a call. get, stat and del use no value. If `value` is NULL and `value_len` is not
+ * 0, a get fails with KHO_EVALUESIZE instead of fetching a longer value. For append, set key_len to
+ * 0 to generate a key, or pass a 16-byte key that an earlier append returned. */
 struct kho_item {
     const void *key;
     size_t key_len;                /* 1 to KHO_KEY_MAX */
@@ -221,7 +222,8 @@ KHO_API int kho_set_actor(struct kho *client, const char *actor);
  * The usual errors in a result: KHO_ENOCOLLECTION, KHO_EUNAVAILABLE, KHO_EDEADLINE, KHO_ECANCELED,
  * KHO_EINDOUBT, KHO_EFULL, KHO_ECOLLECTIONGONE, KHO_ENOSPACE, KHO_EREADONLY, KHO_ECONFLICT,
  * KHO_EDAMAGED, KHO_EDENIED, KHO_EAUDIT, -ENOMEM. A write can also report KHO_ECHANGED,
- * KHO_ENOEXPIRY, KHO_EQUOTA, KHO_EHELD, KHO_ETOOFAR and, even without a token, KHO_EUNDECIDABLE.
+ * KHO_ENOEXPIRY, KHO_EOBJECTS, KHO_EQUOTA, KHO_EHELD, KHO_ETOOFAR and, even without a token,
+ * KHO_EUNDECIDABLE.
  * get and stat can also report KHO_ENOTFOUND and KHO_ECOLLISION, and a write with a token
  * KHO_ENOTAPPLIED. */
 KHO_API int kho_put(struct kho *client, const char *collection, const struct kho_item *items,

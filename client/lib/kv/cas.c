@@ -419,6 +419,8 @@ int cas_bind(struct client *client, struct kv_call *call, const struct map_colle
 {
     if (!collection->expiry && cas_sets_expiry(call))
         return KHO_ENOEXPIRY;
+    if (collection->objects && call->has_non_object)
+        return KHO_EOBJECTS;
     if (kv_call_is_write(call) && map_collection_is_sealed(collection))
         return KHO_EHELD;
     if (cas_copy_is_late(client, call, collection))

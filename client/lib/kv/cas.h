@@ -8,7 +8,8 @@
 bool cas_copy_is_late(const struct client *client, const struct kv_call *call,
                       const struct map_collection *collection);
 /* Checks that the collection can do what the call's items ask for, and sets up the call's
- * `proposers`. Returns 0, KHO_ENOEXPIRY, KHO_EHELD, KHO_ECOLLECTIONGONE or -ENOMEM. */
+ * `proposers`. Returns 0, KHO_ENOEXPIRY, KHO_EOBJECTS, KHO_EHELD, KHO_ECOLLECTIONGONE or -ENOMEM.
+ */
 int cas_bind(struct client *client, struct kv_call *call, const struct map_collection *collection);
 /* Starts a key op, or restarts it under a new map. Its replica ops must be newly initialised. */
 void cas_start(struct client *client, struct key_op *key_op, struct kho_now now);

@@ -192,6 +192,10 @@ int kv_call_set_item(struct client *client, struct kv_call *call, uint32_t index
     if (values) {
         key_op->value_len = (uint32_t)from->value_len;
         *to += kv_call_copy_value(client, key_op, (const uint8_t *)from->value, *to);
+        call->has_non_object =
+            call->has_non_object || call->verb == CLIENT_APPEND ||
+            (from->condition != KHO_IF_NEWER &&
+             object_rejects(from->key, from->key_len, from->value, from->value_len));
     } else if (call->verb == CLIENT_GET && from->value == NULL) {
         key_op->value_len_max = (uint32_t)kho_min(from->value_len, KHO_VALUE_MAX);
     }

@@ -99,6 +99,14 @@ static inline size_t object_key_name_len(const void *key, size_t key_len)
     return len < key_len && len > 1 ? len - 1 : key_len;
 }
 
+/* Returns true if such a record would replace an object with a value that cannot be a head, because
+ * it lacks the magic of client/object/head.h. */
+static inline bool object_rejects(const void *key, size_t key_len, const void *value, size_t len)
+{
+    return (len < 4 || memcmp(value, "khoO", 4) != 0) &&
+           object_key_name_len(key, key_len) == key_len;
+}
+
 /* Returns the partition of a key, and stores the hash under which nodes know the key. This works
  * for every collection, whereas key_hash() is right only for one without a separator. */
 static inline uint32_t key_locate(const struct key_scheme *scheme, const void *key, size_t key_len,

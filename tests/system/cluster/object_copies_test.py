@@ -142,7 +142,7 @@ def test_single_objects_and_groups_are_restored(main):
 def test_a_broken_object_is_reported_and_stops_nothing(main):
     main.raw.delete("scans", next(record.key for page in main.raw.list("scans") for record in page
                                   if record.key.startswith(b"2/short/\xff")))
-    main.raw.put("scans", "2/foreign", "no head")
+    main.raw.put("scans", "2/foreign", "khoO, but no head")
     text = back_up(main).text
     assert [name for name in (*SIZES, "2/foreign") if "object %s in scans is not whole" % name in text] == [
         "2/short", "2/foreign"]

@@ -12,7 +12,7 @@ from harness import raise_file_limit, say
 from raw_client import Request, connect, put, response_on, send
 
 MIB = 1 << 20
-HUGE = bytes(16 * MIB)  # It is compressed, so it costs its writer almost nothing.
+HUGE = b"khoO".ljust(16 * MIB, b"\0")  # It is compressed, so it costs its writer almost nothing.
 pytestmark = pytest.mark.unsanitized
 
 
@@ -89,7 +89,7 @@ def test_first_gets_of_a_large_record_stay_within_the_budget(cluster, gateway):
 def test_listings_of_uploads_stay_within_the_budget(cluster, gateway):
     client = raw_objects.connect(cluster, cluster.service)
     for number in range(1000):
-        client.put("files", b"%0900d" % number, b"")
+        client.put("files", b"%0900d" % number, b"khoO")
     assert at_once(gateway, "/files?max-uploads=1&uploads=", 300) <= {200, 503}
     check_memory(gateway)
 

@@ -288,6 +288,17 @@ def test_multipart_upload(site, s3, objects):
     assert error_of(s3.upload_part, **upload, PartNumber=1) == (404, "NoSuchUpload")
 
 
+def test_a_record_cannot_replace_an_object(site, s3, objects):
+    import kho
+    s3.put_object(Bucket=objects, Key="k", Body=b"data")
+    raw = raw_objects.connect(site.cluster)
+    for write in lambda: raw.put(objects, "k", "a record"), lambda: raw.append(objects, "khoO"):
+        with pytest.raises(kho.Error, match="holds objects, not records") as refusal:
+            write()
+        assert refusal.value.code == "EOBJECTS"
+    assert read(s3, objects, "k") == b"data"
+
+
 def test_completion_can_be_repeated_while_its_marker_remains(site, s3, objects):
     """A repetition may overlap the first completion, or that may have failed to delete the marker."""
     upload = {"Bucket": objects, "Key": "k", "UploadId": s3.create_multipart_upload(Bucket=objects, Key="k")["UploadId"]}

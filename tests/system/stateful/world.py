@@ -187,7 +187,7 @@ def compare_rights(cluster, service, name, rights, keys):
     if keys or "erase" not in rights:  # An eraser may learn that a key has no record.
         calls["get"] = {"read"}, lambda client: client.get(name, min(keys or KEYS))
     if "write" not in rights:
-        calls["put"] = {"write"}, lambda client: client.put(name, PROBE, "forbidden")
+        calls["put"] = {"write"}, lambda client: client.put(name, PROBE, "khoO is how a head begins")
     same("the calls of %s on '%s'" % (service, name),
          [verb for verb, (_, function) in calls.items() if cluster.allows(service, name, function)],
          [verb for verb, (sufficient, _) in calls.items() if sufficient & rights])

@@ -168,6 +168,7 @@ struct kv_call {
     bool in_retained_list; /* in client->retained */
     bool is_catch_up;      /* the call brings writes to replicas that refused them (catch_up.c) */
     bool has_expiry;       /* some item has an expiry time */
+    bool has_non_object;   /* some item does not fit into a collection of objects */
     bool has_backed_off;   /* a key op has backed off, so writes are not deferred (send.c) */
     int unresolved_error;  /* why the current map does not let the call start */
     uint32_t collection;
