@@ -17,7 +17,7 @@
  *
  * The implementation is in include/internal/proto/attestation.h, node/server/data/attested.c and
  * node/store/store_promise.c. */
-#include "tests/model/models.h"
+#include "tests/model/engine/models.h"
 
 #include <internal/base/base.h>
 

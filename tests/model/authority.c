@@ -30,7 +30,7 @@
  * a forced change), client/lib/map/map_push.c and client/lib/map/map_force.c (the new authority
  * gets a forced map last, and seals it), and node/server/admin/handle_admin.c (the check of a
  * relayed map). */
-#include "tests/model/models.h"
+#include "tests/model/engine/models.h"
 
 #include <internal/base/base.h>
 

@@ -3,7 +3,7 @@
 #ifndef KHO_TESTS_MODEL_BALLOTS_H
 #define KHO_TESTS_MODEL_BALLOTS_H
 
-#include "tests/model/models.h"
+#include "tests/model/engine/models.h"
 
 #include <internal/base/base.h>
 

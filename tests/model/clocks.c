@@ -7,7 +7,7 @@
  * unchanged.
  *
  * The implementation is in node/store/store_promise.c and client/lib/rpc/clock_relay.c. */
-#include "tests/model/models.h"
+#include "tests/model/engine/models.h"
 
 #include <internal/base/base.h>
 

@@ -26,7 +26,7 @@
  * - node/store/store_write.c: decides when a write can be acknowledged without storing it;
  * - node/server/data/handle_write.c: chooses the sequence that a response waits for;
  * - node/store/recovery/recovery.c: flushes the log before the node serves. */
-#include "tests/model/models.h"
+#include "tests/model/engine/models.h"
 
 #include <internal/base/base.h>
 

@@ -36,7 +36,7 @@
  *
  * As in the implementation, repair may list a suspect replica. With three replicas, it always needs
  * both others. */
-#include "tests/model/models.h"
+#include "tests/model/engine/models.h"
 
 #include <internal/base/base.h>
 

@@ -17,7 +17,7 @@
  * The implementation is in include/internal/proto/version.h and node/store/store_write.c (the
  * limits of a counter), client/lib/kv/ballot.c (`insist`, which gives a ballot the limits of a
  * copy), and node/store/store_purge.c (the age of a tombstone). */
-#include "tests/model/models.h"
+#include "tests/model/engine/models.h"
 
 #include <internal/base/base.h>
 

@@ -11,7 +11,7 @@
  * clause disabled, the search must find a violation. The exception is a "known gap": a clause whose
  * `known_gap` field explains why no scenario needs it. The exit code is 0 if all results are as
  * expected, 1 if not, and 2 for a usage error. */
-#include "tests/model/models.h"
+#include "tests/model/engine/models.h"
 
 #include <internal/base/base.h>
 

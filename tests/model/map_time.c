@@ -8,7 +8,7 @@
  *
  * The implementation is in include/internal/proto/map_signature.h (what a node accepts) and
  * client/lib/map/signing.c (the renewal). */
-#include "tests/model/models.h"
+#include "tests/model/engine/models.h"
 
 #include <internal/base/base.h>
 

@@ -2,7 +2,7 @@
 #ifndef KHO_TESTS_MODEL_MAPCHANGE_H
 #define KHO_TESTS_MODEL_MAPCHANGE_H
 
-#include "tests/model/models.h"
+#include "tests/model/engine/models.h"
 
 #include <internal/base/base.h>
 

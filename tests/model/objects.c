@@ -12,7 +12,7 @@
  *
  * The implementation is in client/object/commit.c and client/object/garbage.c, and in erase_keys.c
  * and erase_records.c of client/lib/erasure. */
-#include "tests/model/models.h"
+#include "tests/model/engine/models.h"
 
 #include <internal/base/base.h>
 

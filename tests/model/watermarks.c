@@ -32,7 +32,7 @@
  * - node/store/store_purge.c: purges, and purges again at startup;
  * - node/store/store_map.c and node/store/recovery/index_load.c: discard a former replica's
  *   data. */
-#include "tests/model/models.h"
+#include "tests/model/engine/models.h"
 
 #include <internal/base/base.h>
 

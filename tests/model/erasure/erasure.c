@@ -17,7 +17,7 @@
  *
  * The implementation is in node/store/store_erase.c, node/store/store_write.c and
  * client/lib/erasure/. */
-#include "tests/model/models.h"
+#include "tests/model/engine/models.h"
 
 #include <internal/base/base.h>
 

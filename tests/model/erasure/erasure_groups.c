@@ -10,7 +10,7 @@
  * destroyed.
  *
  * The implementation is in client/lib/erasure/erase.c. */
-#include "tests/model/models.h"
+#include "tests/model/engine/models.h"
 
 #include <internal/base/base.h>
 

@@ -7,7 +7,7 @@
  * write is one step, because ballots.c covers the replicas.
  *
  * The implementation is in client/lib/erasure/ and client/ops/erasure/ledger.c. */
-#include "tests/model/models.h"
+#include "tests/model/engine/models.h"
 
 #include <internal/base/base.h>
 

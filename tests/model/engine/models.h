@@ -1,7 +1,7 @@
 /* models.h: the models. Each contains exactly the rules behind one guarantee. Most model a single
  * key on three nodes, with three replicas and quorums of two. */
-#ifndef KHO_TESTS_MODEL_MODELS_H
-#define KHO_TESTS_MODEL_MODELS_H
+#ifndef KHO_TESTS_MODEL_ENGINE_MODELS_H
+#define KHO_TESTS_MODEL_ENGINE_MODELS_H
 
 #include "tests/model/engine/engine.h"
 
