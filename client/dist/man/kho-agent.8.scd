@@ -35,8 +35,9 @@ An instance can write only to its own directory, _/var/lib/kho-INSTANCE_.
 _/etc/kho/kho-INSTANCE.conf_
 	The settings of *kho-agent@INSTANCE.service*.
 
-_/var/lib/kho-backup_, _/var/lib/kho-audit_
-	The backups and the audit archive.
+_/var/lib/private/kho-backup_, _/var/lib/private/kho-audit_
+	The backups and the audit archive. The jobs reach them through symbolic
+	links in _/var/lib_.
 
 # SEE ALSO
 

@@ -5,6 +5,10 @@
   environment: {KHO_CONFIG: /dev/null}
   check_mode: false
   tasks:
+    - name: Check that Ansible has read an inventory
+      fail: {msg: "No machine is listed. Change to the directory with inventory.yml, or correct its syntax."}
+      when: groups.all | length == 0
+
     - name: Check the settings
       fail: {msg: "{{ problems }}"}
       when: problems | length > 0
