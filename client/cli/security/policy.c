@@ -66,6 +66,9 @@ static bool accept_effects(const struct args *args, struct connection *connectio
             !accept_effect(args, harm))
             return false;
     }
+    if (plan->current.auditor_count > 0 && plan->result.auditor_count == 0 &&
+        !accept_effect(args, "the file has no auditor, so nobody would collect the audit log"))
+        return false;
     return plan->current.grant_count == 0 || plan->result.grant_count > 0 ||
            accept_effect(args, "the file has no grants, so every service would lose its access");
 }

@@ -295,7 +295,7 @@ def test_a_record_cannot_replace_an_object(site, s3, objects):
     for write in lambda: raw.put(objects, "k", "a record"), lambda: raw.append(objects, "khoO"):
         with pytest.raises(kho.Error, match="holds objects, not records") as refusal:
             write()
-        assert refusal.value.code == "EOBJECTS"
+        assert refusal.value.name == "EOBJECTS"
     assert read(s3, objects, "k") == b"data"
 
 

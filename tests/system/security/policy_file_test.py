@@ -132,6 +132,15 @@ def test_destructive_file_needs_confirmation(cluster):
     assert "change records: retention off -> 1s" in apply(cluster, expiring, "--yes").text
 
 
+def test_removing_the_last_auditor_needs_confirmation(cluster):
+    without = export(cluster)
+    cluster.kho("auditor", "add", "main")
+    assert "nobody would collect the audit log" in apply(cluster, without, expect=2).text
+    assert "auditor = main" in export(cluster)
+    apply(cluster, without, "--yes")
+    assert export(cluster) == without
+
+
 def test_grant_that_has_ended_is_applied_with_a_warning(cluster):
     text = "[collection records]\n%s[end]" % GRANT.replace("2090", "2009")
     for changes in 1, 0:
