@@ -138,7 +138,8 @@ def measure(options, port):
     for part in now[:8], "us-east-1", "s3", "aws4_request":
         key = hmac.digest(key, part.encode(), "sha256")
     load = (f"{options.bin}/s3_load", port, os.environ["AWS_ACCESS_KEY_ID"], now, key.hex())
-    retry(*load, "put", 1000, 0.5, *[0] * 8)  # the warm-up
+    for _ in range(2):  # The warm-up. SeaweedFS fails some puts until it has created its volumes.
+        retry(*load, "put", 1000, 0.5, *[0] * 32)
     for label, (size, connections) in LOADS.items():
         counts = [0] * connections
         for operation in "put", "get":
