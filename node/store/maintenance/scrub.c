@@ -6,6 +6,7 @@
 #include "node/store/state/damage.h"
 
 static const uint64_t POLL_NS = 1000000000ull;
+static const double OVERDUE_NS_PER_BYTE = 1e9 / (16 << 20);
 
 void scrub_init(struct scrub *scrub, struct store_state *shared, const struct log *log,
                 struct cache **cache)
@@ -189,6 +190,17 @@ static void finish_segment(struct scrub *scrub, struct segment *s, struct kho_no
                 : "it will not be rewritten, because --compact-rate 0 disables compaction");
 }
 
+/* Returns how long to wait after a slice of this many bytes. */
+static uint64_t pause_ns(const struct scrub *scrub, uint64_t bytes)
+{
+    uint64_t total, pass_ms = scrub->shared->options.scrub_ms;
+    least_recently_checked(scrub->shared, scrub->now_ms, &total);
+    double ns_per_byte = total > 0 ? (double)pass_ms * 1e6 / (double)total : 0;
+    if (scrub_age(scrub) * 1000 > pass_ms + pass_ms / 2 && ns_per_byte > OVERDUE_NS_PER_BYTE)
+        ns_per_byte = OVERDUE_NS_PER_BYTE;
+    return (uint64_t)(ns_per_byte * (double)bytes);
+}
+
 void scrub_set_period(struct scrub *scrub, uint64_t scrub_ms)
 {
     if (scrub_ms != scrub->shared->options.scrub_ms)
@@ -199,6 +211,8 @@ void scrub_set_period(struct scrub *scrub, uint64_t scrub_ms)
 void scrub_step(struct scrub *scrub, struct kho_now now)
 {
     struct store_state *shared = scrub->shared;
+    if (now.wall_ms > scrub->now_ms + shared->options.scrub_ms)
+        scrub->next_ns = 0; /* the clock has jumped, so segments may be overdue */
     scrub->now_ms = now.wall_ms;
     if (shared->options.scrub_ms == 0 || shared->index == NULL || scrub->read_in_flight ||
         now.mono_ns < scrub->next_ns)
@@ -213,7 +227,7 @@ void scrub_step(struct scrub *scrub, struct kho_now now)
         scrub->next_ns = now.mono_ns + POLL_NS;
         return;
     }
-    uint64_t from = scrub->position, total;
+    uint64_t from = scrub->position;
     int result = 1;
     while (result == 1 && scrub->position < scrub->end && scrub->position - from < SCRUB_SLICE)
         result = verify_next(scrub, s, now);
@@ -224,10 +238,7 @@ void scrub_step(struct scrub *scrub, struct kho_now now)
     }
     if (scrub->position >= scrub->end)
         finish_segment(scrub, s, now);
-    least_recently_checked(shared, now.wall_ms, &total);
-    double pass_ns = (double)shared->options.scrub_ms * 1e6;
-    double share = total > 0 ? (double)(scrub->position - from) / (double)total : 0;
-    scrub->next_ns = now.mono_ns + (result < 0 ? POLL_NS : (uint64_t)(pass_ns * share));
+    scrub->next_ns = now.mono_ns + (result < 0 ? POLL_NS : pause_ns(scrub, scrub->position - from));
     /* The next slice is not due for a while, so free the buffer until then. */
     read_window_fini(&scrub->read_window);
     read_window_init(&scrub->read_window, shared);

@@ -196,6 +196,22 @@ static void clock_goes_back(void **state)
     assert_in_range(rig_stat(rig, STAT_scrub_age), 0, PASS_MS / 1000);
 }
 
+/* Overdue segments are checked at once, even if the scrub was in a long pause. */
+static void overdue(void **state)
+{
+    struct rig *rig = *state;
+    const uint64_t year = UINT64_C(365) * 24 * 3600 * 1000;
+    store_tune(rig->store, &(struct shard_tuning){.scrub_ms = year / 12});
+    rig->now.wall_ms -= year;
+    for (uint32_t i = 0; i < 30; i++)
+        rig_pass(rig, 100);
+    assert_in_range(rig_stat(rig, STAT_scrubbed_bytes), 1, 1u << 20);
+    rig->now.wall_ms += 2 * year;
+    for (uint32_t i = 0; i < 30; i++)
+        rig_pass(rig, 100);
+    assert_in_range(rig_stat(rig, STAT_scrub_age), 0, 3);
+}
+
 static bool first_commit(const struct op *op)
 {
     return op->kind == OP_WRITE && (op->flags & OP_WRITE_DURABLE) != 0 && op->offset == 4096;
@@ -271,6 +287,7 @@ int main(void)
         SCRUB_TEST(failed_write),
         SCRUB_TEST(transient_failure),
         SCRUB_TEST(unsealed_header),
+        SCRUB_TEST(overdue),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }
