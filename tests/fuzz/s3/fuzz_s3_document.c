@@ -44,8 +44,8 @@ size_t fuzz_seed(unsigned n, uint8_t *to, size_t max)
 {
     static const char *const seeds[] = {
         "<?xml version='1.0'?><Delete xmlns='n'><Object><Key>a&amp;&#13;</Key></Object></Delete>",
-        "<s:Delete xmlns:s='n'>\n<s:Quiet>true</s:Quiet><Object><Key/><!-- "
-        "-->x</Object></s:Delete>",
+        ("<s:Delete xmlns:s='n'>\n<s:Quiet>true</s:Quiet><Object><Key/><!-- "
+         "-->x</Object></s:Delete>"),
         "<Delete><Object><Key><![CDATA[H\xc3\xa0]]></Key><ETag>refuse</ETag></Object><a/></Delete>",
         "<!DOCTYPE Delete [<!ENTITY a 'aa'><!ENTITY b '&a;&a;'>]><Delete><Key>&b;</Key></Delete>",
         "<Delete><a><b><c/></b></a></Delete>",
