@@ -334,7 +334,8 @@ static bool transfer_continues(const struct access *line, const struct access *c
 static size_t transfers_merge(struct access *accesses, size_t count)
 {
     size_t kept = 0;
-    for (const struct access *call = accesses; call < accesses + count; call++) {
+    for (size_t at = 0; at < count; at++) {
+        const struct access *call = &accesses[at];
         struct access *line = NULL;
         for (size_t i = kept; line == NULL && i > 0 && kept - i < TRANSFER_LINES_MAX; i--)
             if (transfer_continues(&accesses[i - 1], call))
