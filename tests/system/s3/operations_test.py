@@ -288,6 +288,7 @@ def test_multipart_upload(site, s3, objects):
     assert error_of(s3.upload_part, **upload, PartNumber=1) == (404, "NoSuchUpload")
 
 
+@pytest.mark.unsanitized
 def test_a_record_cannot_replace_an_object(site, s3, objects):
     import kho
     s3.put_object(Bucket=objects, Key="k", Body=b"data")
@@ -299,6 +300,7 @@ def test_a_record_cannot_replace_an_object(site, s3, objects):
     assert read(s3, objects, "k") == b"data"
 
 
+@pytest.mark.unsanitized
 def test_completion_can_be_repeated_while_its_marker_remains(site, s3, objects):
     """A repetition may overlap the first completion, or that may have failed to delete the marker."""
     upload = {"Bucket": objects, "Key": "k", "UploadId": s3.create_multipart_upload(Bucket=objects, Key="k")["UploadId"]}
