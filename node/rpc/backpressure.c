@@ -126,7 +126,7 @@ bool backpressure_check(struct server *server, struct conn *conn, const struct w
     uint64_t bytes = RESPONSE_BUFFER_SMALL;
     if (header->type == WIRE_PROBE)
         bytes += (uint64_t)header->count * WIRE_PROBE_RESPONSE;
-    else if (header->type == WIRE_READ || header->type == WIRE_PREPARE)
+    else if (header->type == WIRE_READ || header->type == WIRE_PREPARE || header->type == WIRE_LIST)
         bytes += header->length;
     bool may_use_reserve = (header->type > WIRE_READ && header->type != WIRE_PREPARE) ||
                            (header->flags & KHO_FRAME_COPY) != 0;

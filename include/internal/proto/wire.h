@@ -20,7 +20,7 @@
  * HELLO from the client (64 bytes)
  *   off len field
  *     0   4 magic "khoH"
- *     4   2 protocol     5. A node refuses any other version with KHO_EVERSION
+ *     4   2 protocol     6. A node refuses any other version with KHO_EVERSION
  *     6   2 reserved
  *     8  16 cluster      zero if the client does not know it yet
  *    24   4 shard
@@ -32,7 +32,7 @@
  *
  * HELLO from the node (128 bytes)
  *     0   4 magic "khoH"
- *     4   2 protocol     5
+ *     4   2 protocol     6
  *     6   2 flags        KHO_HELLO_*
  *     8   4 status       0, or a code of error.h, after which the node closes the connection
  *    12   4 shard_count
@@ -196,6 +196,10 @@
  * record_len 0, and must be fetched with READ. The `next` fields of the last frame say where to
  * continue, and `done` is 1 if the range is exhausted. KHO_FRAME_DAMAGED means that a partition in
  * the range has a damage marker.
+ *
+ * The shard skips the partitions that it does not hold. With mode 0 or KHO_LIST_RECORDS, the
+ * request may end with one byte per partition of the range (enum wire_listed), which limits the
+ * mode there.
  *
  * Mode KHO_LIST_FROM_DISK is like KHO_LIST_RECORDS, but the shard first
  * evicts each listed record's block if it was cached before the listing began. A listing begins
@@ -378,7 +382,7 @@
 #include <kho/limits.h>
 #include <kho/security.h>
 
-#define KHO_PROTOCOL               5u
+#define KHO_PROTOCOL               6u
 #define KHO_HELLO_MAGIC            0x486F686Bu /* "khoH" */
 #define KHO_HELLO_CLIENT_SIZE      64u
 #define KHO_HELLO_NODE_SIZE        128u
@@ -468,6 +472,9 @@ enum wire_state {
     WIRE_UNKNOWN = 4,       /* not a vote: the partition is damaged and may have lost versions */
     WIRE_DENIED = 5         /* PROBE and PREPARE: access is denied, as with KHO_EDENIED */
 };
+
+/* What a LIST returns of one partition. */
+enum wire_listed { WIRE_LISTED_NOTHING, WIRE_LISTED_INDEX, WIRE_LISTED_RECORDS };
 
 /* Why a PREPARE got no promise. */
 enum wire_refusal {

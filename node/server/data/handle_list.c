@@ -8,8 +8,9 @@
  * page. A page ends at its limit of entries or bytes, or at the end of the range. Its last frame
  * has the next cursor.
  *
- * Partitions of which this node is not a replica are skipped. An unreadable record is listed with
- * its version and WIRE_VALUE_UNKNOWN, so that the client reads it from another replica. */
+ * Partitions that this shard does not hold, or that the request excludes, are skipped. An
+ * unreadable record is listed with its version and WIRE_VALUE_UNKNOWN, so that the client reads it
+ * from another replica. */
 #include "node/server/data/handle_list.h"
 
 #include "node/rpc/access.h"
@@ -22,10 +23,14 @@ enum frame_result handle_list(struct conn *conn, const struct wire_header *heade
 {
     struct wire_list_request query;
     struct access_policy policy = {0};
-    if (len != WIRE_LIST_REQUEST || body[13] > KHO_LIST_FROM_DISK || kho_load16(body + 14) != 0 ||
+    if (len < WIRE_LIST_REQUEST || body[13] > KHO_LIST_FROM_DISK || kho_load16(body + 14) != 0 ||
         kho_load32(body + 28) != 0)
         return FRAME_MALFORMED;
     wire_list_request_decode(body, &query);
+    uint32_t limits_len = len - WIRE_LIST_REQUEST;
+    if (limits_len > 0 && (query.mode == KHO_LIST_FROM_DISK ||
+                           limits_len != query.partition_to - query.partition_from))
+        return FRAME_MALFORMED;
     int status = access_policy_load(server_of(conn), &policy, query.collection);
     if (status == 0 && (query.partition_from > query.partition_to ||
                         query.partition_to > store_map(conn->shared->store)->partitions))
@@ -37,6 +42,13 @@ enum frame_result handle_list(struct conn *conn, const struct wire_header *heade
     struct request *request = request_begin(conn, header);
     if (request == NULL)
         return backpressure_wait(conn, CONN_WAIT_POOL);
+    if (limits_len > 0 && !request_body_allocate_admitted(request, limits_len)) {
+        job_stop(request, -ENOMEM);
+        return FRAME_DONE;
+    }
+    if (limits_len > 0)
+        memcpy(request->body, body + WIRE_LIST_REQUEST, limits_len);
+    request->body_len = limits_len;
     struct server *server = server_of(conn);
     if (query.mode == KHO_LIST_FROM_DISK && query.partition_from == 0 &&
         key_fingerprint_compare(query.fingerprint, (struct key_fingerprint){0}) == 0)
@@ -47,6 +59,14 @@ enum frame_result handle_list(struct conn *conn, const struct wire_header *heade
         request->query.limit = KHO_FRAME_ENTRIES_MAX;
     job_begin(request);
     return FRAME_DONE;
+}
+
+/* Returns true if the request's byte for a partition of its range allows `what`, or if the request
+ * has no such bytes. */
+static bool list_allows(const struct request *request, uint32_t partition, enum wire_listed what)
+{
+    return request->body_len == 0 ||
+           request->body[request->body_len - (request->query.partition_to - partition)] >= what;
 }
 
 /* Returns the cursor that follows an entry. After the highest fingerprint, that is the start of the
@@ -169,7 +189,8 @@ static bool list_next(struct request *request, struct wire_list_request *cursor,
                       struct wire_list_entry *ret_entry)
 {
     struct server *server = server_of(request->conn);
-    bool replica = access_is_replica(server, cursor->partition_from, request->replicas);
+    bool replica = list_allows(request, cursor->partition_from, WIRE_LISTED_INDEX) &&
+                   access_is_replica(server, cursor->partition_from, request->replicas);
     if (replica && store_unknown_marker(server->store, cursor->partition_from) != 0)
         request->flags |= KHO_FRAME_DAMAGED;
     if (replica && store_next(server->store, cursor->collection, cursor->partition_from,
@@ -197,7 +218,9 @@ static bool list_issue(struct request *request, const struct wire_list_entry *en
 {
     struct server *server = server_of(request->conn);
     bool readable = entry->state == WIRE_PRESENT || entry->state == WIRE_TOMBSTONE;
-    bool wanted = request->query.mode != 0 && readable && entry->record_len <= KHO_LIST_RECORD_MAX;
+    bool wanted = request->query.mode != 0 && readable &&
+                  entry->record_len <= KHO_LIST_RECORD_MAX &&
+                  list_allows(request, entry->partition, WIRE_LISTED_RECORDS);
     /* Evict the record from the cache even if it is too large to list: the client READs it next. */
     if (request->query.mode == KHO_LIST_FROM_DISK)
         store_evict(server->store, request->query.collection, entry, server->disk_listing_ns);
@@ -267,6 +290,8 @@ static bool list_write_cached(struct request *request)
         server->work_units_left--;
         if (!list_next(request, &cursor, &entries[count]))
             continue;
+        if (!list_allows(request, cursor.partition_from, WIRE_LISTED_RECORDS))
+            break;
         list_cursor_after(&entries[count], &cursor.partition_from, &cursor.fingerprint);
         list_prepare_read(request, &entries[count], &reads[count]);
         count++;
@@ -286,7 +311,7 @@ static bool list_write_cached(struct request *request)
         request->query.partition_from = entries[0].partition;
         request->query.fingerprint = entries[0].fingerprint;
     }
-    return written > 0 || count == 0;
+    return written > 0 || request->query.partition_from == cursor.partition_to;
 }
 
 enum job_result handle_list_run(struct request *request)
@@ -304,6 +329,7 @@ enum job_result handle_list_run(struct request *request)
         if (server->work_units_left == 0)
             return JOB_YIELD;
         if (request->query.mode == KHO_LIST_RECORDS && queue_empty(&request->queued_slots) &&
+            list_allows(request, request->query.partition_from, WIRE_LISTED_RECORDS) &&
             list_write_cached(request))
             continue;
         /* list_write_cached() may have used up the work units without advancing the cursor. One
