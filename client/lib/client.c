@@ -57,6 +57,7 @@ static void client_apply_options(struct client *client, const struct client_opti
         options->retained_bytes_max != 0 ? options->retained_bytes_max : CLIENT_BYTES_MAX;
     client->linger_ms = options->linger_ms;
     client->copy_into_live = options->copy_into_live != UINT32_MAX;
+    client->refuse_objects = options->refuse_objects != UINT32_MAX;
     client->bulk.rate = options->bulk_rate;
     client->bulk.stall_ns = client->default_deadline_ms * CLIENT_MS_NS;
     if (options->zone != NULL)

@@ -251,7 +251,7 @@ enum kho_error_class {
       "a replica does not have the deletion of an erased key yet; run 'kho repair', or wait for "  \
       "the repair daemon")                                                                         \
     X(EOBJECTS, -1097, INVALID,                                                                    \
-      "the collection holds objects, not records; write them through kho-s3 or with 'kho put'")    \
+      "the collection holds objects, not records; use kho-s3, 'kho get' or 'kho put'")             \
     X(ERECEIPT, -1110, DAMAGED,                                                                    \
       "the receipt is damaged, edited or forged; use another copy, or run 'kho erase' again")      \
     X(EFORKED, -1140, INVALID,                                                                     \

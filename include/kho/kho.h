@@ -241,7 +241,8 @@ KHO_API int kho_append(struct kho *client, const char *collection, const struct 
                        kho_call_id *ret_call);
 /* Reads the newest value of each key, and verifies it against the content hash that its writer
  * computed. If the replicas disagree, the call first rewrites the record (R8.7), so it can fail if
- * they refuse writes. After KHO_ENOTFOUND, the result may have the version of a tombstone. */
+ * they refuse writes. After KHO_ENOTFOUND, the result may have the version of a tombstone. A
+ * collection of objects gives KHO_EOBJECTS. */
 KHO_API int kho_get(struct kho *client, const char *collection, const struct kho_item *items,
                     size_t count, uint32_t deadline_ms, kho_records_cb cb, void *arg,
                     kho_call_id *ret_call);

@@ -167,6 +167,7 @@ static const struct option {
     OPTION(linger_ms, parse_ms),
     OPTION(bulk_rate, parse_rate),
     OPTION(copy_into_live, parse_on_or_off),
+    OPTION(refuse_objects, parse_on_or_off),
     OPTION(compress_min, parse_value_size_or_off),
     OPTION(zone, parse_zone),
     OPTION(etcd, parse_etcd),

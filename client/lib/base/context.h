@@ -134,7 +134,7 @@ struct client {
     uint64_t retained_bytes_max;
     uint32_t linger_ms; /* how long closing waits for lagging replicas; 0 means no limit */
     uint32_t compress_min;
-    bool copy_into_live;
+    bool copy_into_live, refuse_objects;
     struct bulk bulk;
     /* KHO_CHUNK_MAX bytes, into which values are decompressed to verify them. */
     uint8_t *chunk_scratch;

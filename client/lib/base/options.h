@@ -27,8 +27,8 @@ struct client_options {
     uint64_t inflight_bytes_max;
     uint64_t retained_bytes_max;
     uint32_t linger_ms;
-    uint64_t bulk_rate;      /* UINT64_MAX means "unlimited" */
-    uint32_t copy_into_live; /* UINT32_MAX means "off" */
+    uint64_t bulk_rate;                      /* UINT64_MAX means "unlimited" */
+    uint32_t copy_into_live, refuse_objects; /* UINT32_MAX means "off" */
     const char *zone;
     const struct certs *certs; /* for the driver; NULL if the client has no certificate */
     /* The client's keys, or NULL. They are borrowed until client_set_crypto() replaces them. */

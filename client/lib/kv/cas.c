@@ -419,7 +419,8 @@ int cas_bind(struct client *client, struct kv_call *call, const struct map_colle
 {
     if (!collection->expiry && cas_sets_expiry(call))
         return KHO_ENOEXPIRY;
-    if (collection->objects && call->has_non_object)
+    if (collection->objects &&
+        (call->verb == CLIENT_GET ? client->refuse_objects : call->has_non_object))
         return KHO_EOBJECTS;
     if (kv_call_is_write(call) && map_collection_is_sealed(collection))
         return KHO_EHELD;

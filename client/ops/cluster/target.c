@@ -57,6 +57,7 @@ int target_options(const struct target *target, struct kho_options **ret_options
     set_etcd(target, options);
     kho_options_set(options, "bulk_rate", target->bulk_rate);
     kho_options_set(options, "cluster", target->seeds);
+    kho_options_set(options, "refuse_objects", "off");
     if (target->deadline_ms != 0) {
         snprintf(text, sizeof text, "%u",
                  (unsigned)kho_min(target->deadline_ms, KHO_DEADLINE_MAX_MS));

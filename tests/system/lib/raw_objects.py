@@ -19,10 +19,11 @@ SMALL, CHUNKED, MULTIPART = 100, CHUNK + 70000, 5 * CHUNK + 20000
 PART = 5 * CHUNK
 
 
-def connect(cluster, certs=None):
+def connect(cluster, certs=None, refuse_objects="off"):
     os.environ["KHO_LIBRARY"] = os.path.join(os.path.dirname(BIN), "lib", "libkho.so.1")
     import kho
-    client = kho.connect(cluster.seeds(), certs=certs or cluster.admin, deadline_ms=30000)
+    client = kho.connect(cluster.seeds(), certs=certs or cluster.admin, deadline_ms=30000,
+                         refuse_objects=refuse_objects)
     add_cleanup(client.close, before_processes=True)
     return client
 

@@ -45,7 +45,8 @@ class Site:
     def connect(self):
         os.environ["KHO_LIBRARY"] = os.path.join(os.path.dirname(BIN), "lib", "libkho.so.1")
         import kho
-        return kho.connect(self.cluster.seeds(), certs=self.cluster.admin, deadline_ms=30000)
+        return kho.connect(self.cluster.seeds(), certs=self.cluster.admin, deadline_ms=30000,
+                           refuse_objects="off")
 
     def other_keys(self):
         """Returns the keys of all markers, part records and chunks."""

@@ -79,7 +79,8 @@ class Cluster:
     def client(self, party):
         import kho
         if party not in self.clients:
-            self.clients[party] = kho.connect(self.seeds, certs=self.certs[party], deadline_ms=30000)
+            self.clients[party] = kho.connect(self.seeds, certs=self.certs[party], deadline_ms=30000,
+                                              refuse_objects="off")
         return self.clients[party]
 
     def disconnect(self):

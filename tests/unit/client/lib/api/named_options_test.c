@@ -66,6 +66,7 @@ static void numbers_parsed(void **state)
     assert_int_equal(set("retained_bytes_max", "3K").retained_bytes_max, 3072);
     assert_int_equal(set("copy_into_live", "on").copy_into_live, 0);
     assert_int_equal(set("copy_into_live", "off").copy_into_live, UINT32_MAX);
+    assert_int_equal(set("refuse_objects", "off").refuse_objects, UINT32_MAX);
     assert_int_equal(set("compress_min", "1").compress_min, 1);
     assert_int_equal(set("compress_min", "16M").compress_min, 16 << 20);
     assert_int_equal(set("compress_min", "off").compress_min, UINT32_MAX);
