@@ -49,11 +49,16 @@ KHO_API uint64_t kho_feed_cursor_time_ms(const struct kho_feed_cursor *cursor);
 KHO_API int kho_feed_open(struct kho *client, const char *collection,
                           const struct kho_feed_cursor *from, struct kho_feed **ret_feed);
 
-/* What a feed leaves out. Zero selects the default of each member. */
+/* How a feed reads. Zero selects the default of each member. */
 struct kho_feed_options {
     /* If this is 1, results have no `value`, like those of kho_stat. The audit log then records
      * "stat" instead of "read", except for a record that the feed must rewrite (R8.7). */
     int headers_only;
+    /* If this is 1, a first round with many small values reads them like kho_scan_open, with the
+     * same speed and memory. It may omit a key that is deleted meanwhile. The cursor advances only
+     * once per pass of the scan, so a resume repeats more. A feed that keeps being resumed before
+     * its first pass has ended goes on without this option. Parts and `headers_only` ignore it. */
+    int disk_order;
     /* If this is not 0, the feed skips a key whose newest value is longer, and does not read it.
      * That value may still be in doubt, and the consumer keeps what it had for the key. So use this
      * only where each key has either short or long values. All deletions are delivered. */

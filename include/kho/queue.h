@@ -79,7 +79,7 @@ enum kho_operation {
      * latest 256 events that have not been taken. */
     KHO_OP_EVENT = 13,
     /* The next page of a feed (feed.h): `scan`, `collection`, `feed_cursor`, `count` as the option
-     * value_len_max, and the flag KHO_REQUEST_HEADERS_ONLY. A feed is opened and freed like a scan,
+     * value_len_max, and the flags for the other options. A feed is opened and freed like a scan,
      * and keeps the cursor and the options of its first request. The completion has `records` and
      * `feed_cursor`, and `done` is set if the feed has caught up. */
     KHO_OP_FEED = 14,
@@ -117,6 +117,7 @@ enum kho_request_flag {
     /* The items' expiry times were read from existing records, so they may have passed. */
     KHO_REQUEST_KEPT_EXPIRY = 8,
     KHO_REQUEST_HEADERS_ONLY = 16, /* the option headers_only of a feed */
+    KHO_REQUEST_DISK_ORDER = 32,   /* the option disk_order of a feed */
     KHO_REQUEST_ORDERED = 64,      /* see KHO_OP_LIST_GROUP */
     KHO_REQUEST_REVERSE = 128,
     KHO_REQUEST_OBJECTS = 256 /* the new collection holds objects */

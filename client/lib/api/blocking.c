@@ -326,6 +326,7 @@ int kho_blocking_feed_open_with(struct kho_blocking *client, const char *collect
     scan->request.feed_cursor = &scan->from;
     if (options != NULL) {
         scan->request.flags = options->headers_only ? KHO_REQUEST_HEADERS_ONLY : 0;
+        scan->request.flags |= options->disk_order ? KHO_REQUEST_DISK_ORDER : 0;
         scan->request.count = options->value_len_max;
     }
     *ret_feed = (struct kho_blocking_feed *)(void *)scan;

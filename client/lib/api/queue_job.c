@@ -19,7 +19,7 @@ enum {
     RECORD_COST = 400, /* the bytes counted per record in flight, besides its key and value */
     FLAGS_KNOWN = KHO_REQUEST_WITH_VALUES | KHO_REQUEST_BLOCK | KHO_REQUEST_PRIVATE |
                   KHO_REQUEST_KEPT_EXPIRY | KHO_REQUEST_ORDERED | KHO_REQUEST_REVERSE |
-                  KHO_REQUEST_OBJECTS | KHO_REQUEST_HEADERS_ONLY,
+                  KHO_REQUEST_OBJECTS | KHO_REQUEST_HEADERS_ONLY | KHO_REQUEST_DISK_ORDER,
     EXPIRY_LATE_MAX_S = 60,
     /* A period in a larger unit than seconds, or a small number of nanoseconds, is below this. */
     PERIOD_MIN_S = 86400

@@ -153,6 +153,7 @@ static int scan_open(struct kho_queue *q, const struct kho_request *request,
     if (feed && request->feed_cursor != NULL)
         open->cursor = *request->feed_cursor;
     open->options.headers_only = (request->flags & KHO_REQUEST_HEADERS_ONLY) != 0;
+    open->options.disk_order = (request->flags & KHO_REQUEST_DISK_ORDER) != 0;
     open->options.value_len_max = request->count;
     int error = feed ? kho_feed_open_with(client, request->collection, &open->cursor,
                                           &open->options, &open->feed)

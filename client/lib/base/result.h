@@ -78,7 +78,7 @@ struct client_done {
             const struct kho_result *results;
             size_t count;
             struct kho_cursor next;
-            const struct kho_feed_cursor *feed_cursor;
+            struct kho_feed_cursor feed_cursor; /* valid only if `status` is 0 */
             int done;
         } records;
         struct {

@@ -49,7 +49,6 @@ struct feed_call {
     struct call call;
     struct kho_feed *feed; /* valid until the call ends */
     struct page page;
-    struct kho_feed_cursor cursor;
 };
 
 /* The results of feed_step(), other than errors. */
@@ -249,9 +248,8 @@ static void feed_deliver(struct client *client, struct kho_feed *feed, struct kh
     feed->phase = round_ended || error != 0 ? FEED_IDLE : FEED_LISTING;
     if (error != 0 || (round_ended && feed->resumed))
         feed->start_ns = now.mono_ns;
-    cursor_encode(&feed->cursor, &call->cursor);
+    cursor_encode(&feed->cursor, &done->records.feed_cursor);
     done->records.results = page_results(&call->page, complete, &done->records.count);
-    done->records.feed_cursor = &call->cursor;
     done->records.done = round_ended && !feed->resumed;
     client->observed.feed.changes += done->records.count;
     if (round_ended) {
@@ -364,7 +362,7 @@ int client_feed_open(struct client *client, const char *collection,
 
 bool feed_options_valid(const struct kho_feed_options *options)
 {
-    return options == NULL || ((options->headers_only == 0 || options->headers_only == 1) &&
+    return options == NULL || (((options->headers_only | options->disk_order) & ~1) == 0 &&
                                (options->reserved[0] | options->reserved[1]) == 0);
 }
 

@@ -77,8 +77,8 @@ static void copy_records(struct call_result *result, const struct client_done *d
     result->results = alloc_array(result->count, sizeof *result->results);
     result->next_cursor = done->records.next;
     result->list_done = done->records.done;
-    if (done->verb == CLIENT_FEED && done->records.feed_cursor != NULL)
-        result->feed_cursor = *done->records.feed_cursor;
+    if (done->verb == CLIENT_FEED && done->status == 0)
+        result->feed_cursor = done->records.feed_cursor;
     for (size_t i = 0; i < result->count; i++) {
         result->results[i] = done->records.results[i];
         const struct kho_result *r = &done->records.results[i];
