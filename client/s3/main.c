@@ -39,8 +39,6 @@ static const struct command add_key_command = {
         "seconds. It refuses a file that other users can access, or that the group can "
         "write.",
     .examples = "eval \"$(kho-s3 add-key keys scanner)\"",
-    .words_min = 2,
-    .words_max = 2,
     .run = add_key,
 };
 

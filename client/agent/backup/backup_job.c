@@ -304,9 +304,7 @@ const struct job_type backup_job = {
              "that are due. It retries a failure after 5s, and then with growing pauses. If its "
              "check finds a collection's latest chain damaged, it starts a new one.",
          .examples = "kho-agent backup /srv/backup --key-file backup.keys --every 1h",
-         .options = job_options,
-         .words_min = 1,
-         .words_max = -1},
+         .options = job_options},
     .state_size = sizeof(struct schedule),
     .reloadable = (const char *const[]){"every", "full-every", "check-every", "keep", NULL},
     .configure = configure,

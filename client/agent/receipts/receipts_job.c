@@ -104,9 +104,7 @@ const struct job_type receipts_job = {
                            "'erase' on the receipts' collections, and 'write' on kho.health. 'kho "
                            "status' shows if a receipt is invalid, or still open after 4 days.",
                 .examples = "kho-agent receipts /var/lib/kho-receipts --certs pki/service/privacy",
-                .options = job_options,
-                .words_min = 1,
-                .words_max = 1},
+                .options = job_options},
     .state_size = sizeof(uint64_t),
     .configure = configure,
     .run = run,

@@ -689,8 +689,7 @@ const struct job_type repair_job = {
                            "or, if there is none, to the other nodes. Its timer restarts when the "
                            "job starts, and whenever the job cannot reach a majority of the nodes.",
                 .examples = "kho-agent repair --auto-replace 2h --standby 10.0.0.4:7700",
-                .options = options,
-                .words_max = 1},
+                .options = options},
     .roles = ROLES_ADMIN,
     .state_size = sizeof(struct repaird),
     .reloadable = (const char *const[]){"max-rate", "interval", "auto-replace", "standby",

@@ -30,6 +30,5 @@ const struct command command_audit_collect = {
     .examples = "kho audit collect /var/lib/kho-audit --certs pki/auditor/main --retention 5y\n"
                 "kho audit collect audit --once --certs pki/auditor/main",
     .options = audit_options,
-    .words_max = 1,
     .run = collect_run,
 };

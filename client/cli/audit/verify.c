@@ -116,7 +116,5 @@ const struct command command_audit_verify = {
         "An older copy of the whole archive is valid too, so check the time that is printed.",
     .examples = "kho audit verify /var/lib/kho-audit --ca pki/ca.pem",
     .options = verify_options,
-    .words_min = 1,
-    .words_max = 1,
     .run = verify_run,
 };

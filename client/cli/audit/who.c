@@ -380,8 +380,6 @@ const struct command command_audit_who = {
     .examples = "kho audit who /var/lib/kho-audit people 001099012345/id\n"
                 "kho audit who /var/lib/kho-audit people --group 001099012345 --html >page.html",
     .options = who_options,
-    .words_min = 2,
-    .words_max = 3,
     .run = who_run,
 };
 
@@ -401,7 +399,5 @@ const struct command command_audit_events = {
         "note\tSomething has happened to the log itself, such as a restart.",
     .examples = "kho audit events /var/lib/kho-audit --since 2026-01-01 --until 2026-01-31",
     .options = events_options,
-    .words_min = 1,
-    .words_max = 1,
     .run = events_run,
 };

@@ -130,7 +130,5 @@ const struct command command_backup = {
                 "kho backup /srv/backup people orders --key-file backup.keys --full-every 7d\n"
                 "kho backup /srv/backup --key-file backup.keys --prune 30d",
     .options = backup_options,
-    .words_min = 1,
-    .words_max = -1,
     .run = backup_command,
 };

@@ -142,6 +142,5 @@ const struct command command_mirror = {
     .examples = "kho mirror --to 10.1.0.1:7700,10.1.0.2:7700\n"
                 "kho mirror people --promote --plan --cluster 10.1.0.1:7700",
     .options = mirror_options,
-    .words_max = -1,
     .run = mirror_command,
 };

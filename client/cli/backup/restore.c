@@ -213,7 +213,5 @@ const struct command command_restore = {
                 "kho restore /srv/backup people --point 12 --as people-monday\n"
                 "kho restore /srv/backup people --group 001099012345",
     .options = restore_options,
-    .words_min = 1,
-    .words_max = -1,
     .run = restore_command,
 };

@@ -105,7 +105,5 @@ const struct command command_cluster_set_authority = {
                 "kho cluster set-authority etcd --etcd http://10.0.0.9:2379\n"
                 "kho cluster set-authority b --force",
     .options = set_authority_options,
-    .words_min = 1,
-    .words_max = 1,
     .run = set_authority_run,
 };

@@ -278,8 +278,6 @@ const struct command command_collection_create = {
                 "kho collection create scans --objects\n"
                 "kho collection create orders --separator / --if-missing",
     .options = create_options,
-    .words_min = 1,
-    .words_max = 1,
     .run = create_run,
 };
 
@@ -299,8 +297,6 @@ const struct command command_collection_set = {
                 "kho collection set sessions --expiry on --keep-deletes 7d\n"
                 "kho collection set notes --quota 20G",
     .options = create_options + CREATE_ONLY_OPTIONS,
-    .words_min = 1,
-    .words_max = 1,
     .run = set_run,
 };
 

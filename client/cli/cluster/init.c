@@ -204,7 +204,5 @@ const struct command command_cluster_init = {
                 "kho cluster init db1 db2 db3 --names a,b,c --zones rack1,rack2,rack3\n"
                 "kho cluster init db1 db2 db3 db4 db5 --zones x,x,y,y,z --plan",
     .options = init_options,
-    .words_min = 1,
-    .words_max = -1,
     .run = init_run,
 };

@@ -289,6 +289,5 @@ const struct command command_cluster_map = {
                 "kho cluster map --export saved.map\n"
                 "kho cluster map saved.map",
     .options = map_options,
-    .words_max = 1,
     .run = map_run,
 };

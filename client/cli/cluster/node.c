@@ -281,8 +281,6 @@ const struct command command_node_add = {
     .examples = "kho node add d 10.0.0.4:7700 --zone rack1 --plan\n"
                 "kho node add d1 10.0.0.4:7700 d2 10.0.0.4:7701 --zone rack1",
     .options = join_options,
-    .words_min = 2,
-    .words_max = -1,
     .run = add_run,
 };
 const struct command command_node_replace = {
@@ -297,8 +295,6 @@ const struct command command_node_replace = {
     .examples = "kho node replace b d 10.0.0.4:7700\n"
                 "kho node replace b b 10.0.0.2:7700 --plan",
     .options = join_options,
-    .words_min = 3,
-    .words_max = 3,
     .run = replace_run,
 };
 const struct command command_node_drain = {
@@ -310,8 +306,6 @@ const struct command command_node_drain = {
                 "kho node drain d1 d2 --max-rate 200M\n"
                 "kho node drain --machine 10.0.0.4 --force",
     .options = leave_options,
-    .words_min = 1,
-    .words_max = -1,
     .run = drain_run,
 };
 const struct command command_node_undrain = {
@@ -321,8 +315,6 @@ const struct command command_node_undrain = {
     .details = RESUMABLE,
     .examples = "kho node undrain d",
     .options = select_options,
-    .words_min = 1,
-    .words_max = -1,
     .run = undrain_run,
 };
 const struct command command_node_remove = {
@@ -336,8 +328,6 @@ const struct command command_node_remove = {
         "receipt open; see 'kho help node destroyed'.",
     .examples = "kho node remove d",
     .options = leave_options,
-    .words_min = 1,
-    .words_max = -1,
     .run = remove_run,
 };
 const struct command command_node_reweight = {
@@ -348,8 +338,6 @@ const struct command command_node_reweight = {
         "Each node holds data in proportion to its weight, which is 100 by default.\n\n" RESUMABLE,
     .examples = "kho node reweight d 200",
     .options = plan_options,
-    .words_min = 2,
-    .words_max = 2,
     .run = reweight_run,
 };
 const struct command command_node_set_zone = {
@@ -360,8 +348,6 @@ const struct command command_node_set_zone = {
                "enough zones.\n\n" RESUMABLE,
     .examples = "kho node set-zone d rack2",
     .options = plan_options,
-    .words_min = 2,
-    .words_max = 2,
     .run = set_zone_run,
 };
 
@@ -380,7 +366,6 @@ const struct command command_node_set_address = {
     .examples = "kho node set-address b 10.0.1.2:7700\n"
                 "kho node set-address --all --cluster 10.0.1.1,10.0.1.2,10.0.1.3",
     .options = set_address_options,
-    .words_max = 2,
     .run = set_address_run,
 };
 const struct command command_cluster_rebalance = {
@@ -404,8 +389,6 @@ const struct command command_cluster_set_replicas = {
     .examples = "kho cluster set-replicas 5 --plan\n"
                 "kho cluster set-replicas 5",
     .options = plan_options,
-    .words_min = 1,
-    .words_max = 1,
     .run = set_replicas_run,
 };
 const struct command command_node_readmit = {
@@ -420,7 +403,5 @@ const struct command command_node_readmit = {
         "The old data directory must then not be running anywhere.",
     .examples = "kho node readmit b\n"
                 "kho repair",
-    .words_min = 1,
-    .words_max = 1,
     .run = readmit_run,
 };

@@ -298,8 +298,6 @@ const struct command command_collection_rename = {
     .examples = "kho collection rename drafts notes\n"
                 "kho collection rename notes-v2 notes --take-over",
     .options = undrop_options + 1, /* all but --as */
-    .words_min = 2,
-    .words_max = 2,
     .run = rename_command,
 };
 
@@ -322,8 +320,6 @@ const struct command command_collection_drop = {
     .examples = "kho collection drop drafts --plan\n"
                 "kho collection drop drafts --yes",
     .options = drop_options,
-    .words_min = 1,
-    .words_max = 1,
     .run = drop_command,
 };
 
@@ -338,8 +334,6 @@ const struct command command_collection_undrop = {
                 "kho collection undrop notes --take-over\n"
                 "kho collection undrop kho.trash.17 --as notes-old",
     .options = undrop_options,
-    .words_min = 1,
-    .words_max = 1,
     .run = undrop_command,
 };
 
@@ -364,6 +358,5 @@ const struct command command_trash_empty = {
     .examples = "kho trash empty\n"
                 "kho trash empty drafts --yes",
     .options = empty_options,
-    .words_max = 1,
     .run = empty_command,
 };

@@ -108,7 +108,5 @@ const struct command command_receipt_check = {
     .examples = "kho receipt check receipts --online\n"
                 "kho receipt check receipts --ca ca.pem --show-keys",
     .options = check_options,
-    .words_min = 1,
-    .words_max = -1,
     .run = check_run,
 };

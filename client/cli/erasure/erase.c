@@ -145,7 +145,5 @@ const struct command command_erase = {
     .examples = "kho erase citizens 001099012345 --group --receipt receipts\n"
                 "kho erase citizens --keys keys.txt --receipt receipts --now",
     .options = erase_options,
-    .words_min = 1,
-    .words_max = -1,
     .run = erase_run,
 };

@@ -237,8 +237,6 @@ const struct command command_hold_add = {
     .examples = "kho hold add 2026-117 citizens --group 001099012345\n"
                 "kho hold add 2026-117 permits",
     .options = add_options,
-    .words_min = 2,
-    .words_max = -1,
     .run = add_run,
 };
 
@@ -247,7 +245,6 @@ const struct command command_hold_list = {
     .arguments = "[CASE]",
     .summary = "List the legal holds.",
     .examples = "kho hold list",
-    .words_max = 1,
     .run = list_run,
 };
 
@@ -266,7 +263,5 @@ const struct command command_hold_release = {
         "there, 'kho hold add CASE kho.trash.ID' makes a new hold of what is left.",
     .examples = "kho hold release 2026-117",
     .options = release_options,
-    .words_min = 1,
-    .words_max = 2,
     .run = release_run,
 };

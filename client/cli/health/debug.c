@@ -202,6 +202,5 @@ const struct command command_debug_bundle = {
     .examples = "kho debug bundle\n"
                 "kho debug bundle report.json --deadline 2s",
     .options = bundle_options,
-    .words_max = 1,
     .run = bundle_run,
 };

@@ -125,7 +125,5 @@ const struct command command_node_ok_to_stop = {
     .examples = "kho node ok-to-stop b && sudo systemctl restart kho-node@b\n"
                 "kho node ok-to-stop --machine 10.0.0.2 --json",
     .options = ok_to_stop_options,
-    .words_min = 1,
-    .words_max = -1,
     .run = ok_to_stop_run,
 };

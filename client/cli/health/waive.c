@@ -77,7 +77,5 @@ const struct command command_waive = {
     .examples = "kho waive backup/sessions\n"
                 "kho waive mirror",
     .options = waive_options,
-    .words_min = 1,
-    .words_max = 1,
     .run = waive_run,
 };

@@ -429,8 +429,6 @@ const struct command command_local_stop = {
     .arguments = "NODE",
     .summary = "Stop one node (SIGTERM) and wait until it exits.",
     .examples = "kho local stop b",
-    .words_min = 1,
-    .words_max = 1,
     .run = stop_run,
 };
 const struct command command_local_kill = {
@@ -438,8 +436,6 @@ const struct command command_local_kill = {
     .arguments = "NODE",
     .summary = "Kill one node (SIGKILL) to simulate a crash.",
     .examples = "kho local kill b",
-    .words_min = 1,
-    .words_max = 1,
     .run = kill_run,
 };
 const struct command command_local_start = {
@@ -447,7 +443,5 @@ const struct command command_local_start = {
     .arguments = "NODE",
     .summary = "Start one node and send it the current map.",
     .examples = "kho local start b",
-    .words_min = 1,
-    .words_max = 1,
     .run = start_run,
 };

@@ -303,6 +303,5 @@ const struct command command_ls = {
                 "kho ls notes --keys --limit 10\n"
                 "kho ls dossiers --group 001090012345 --reverse --limit 1",
     .options = ls_options,
-    .words_max = 1,
     .run = ls_run,
 };

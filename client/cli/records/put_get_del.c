@@ -404,6 +404,8 @@ static int run_for_keys(const struct args *args, records_call call,
                         void (*print)(struct request *, const struct kho_result *), bool writes)
 {
     size_t count = args->word_count - 1, parsed = 0;
+    if (count > KHO_BATCH_MAX)
+        return report_error(OPS_EUSAGE, "too many keys; the limit is %u", KHO_BATCH_MAX);
     struct input *keys = abort_if_null(calloc(count, sizeof *keys));
     struct kho_item *items = abort_if_null(calloc(count, sizeof *items));
     struct kho_token token;
@@ -606,8 +608,6 @@ const struct command command_put = {
                 "date | kho put notes today -\n"
                 "kho put permits 17 granted --if-version 1876543210987654321-1a2b3c4d",
     .options = put_options,
-    .words_min = 3,
-    .words_max = 3,
     .run = put_run,
 };
 const struct command command_get = {
@@ -621,8 +621,6 @@ const struct command command_get = {
                 "kho get photos cat.jpg cat.jpg\n"
                 "kho get events 3f2b8c1e-9a47-0d65-b1c0-5e7a92d4f803",
     .options = get_options,
-    .words_min = 2,
-    .words_max = 3,
     .run = get_run,
 };
 const struct command command_stat = {
@@ -634,8 +632,6 @@ const struct command command_stat = {
                "ETag instead of the hash, and its writer's time.\n\n" KEY_RULE,
     .examples = "kho stat notes greeting today",
     .options = key_options,
-    .words_min = 2,
-    .words_max = KHO_BATCH_MAX,
     .run = stat_run,
 };
 const struct command command_del = {
@@ -646,8 +642,6 @@ const struct command command_del = {
                "the key does not exist.\n\n" CONDITION_RULE KEY_RULE,
     .examples = "kho del notes greeting today",
     .options = del_options,
-    .words_min = 2,
-    .words_max = KHO_BATCH_MAX,
     .run = del_run,
 };
 const struct command command_append = {
@@ -659,7 +653,5 @@ const struct command command_append = {
     .examples = "kho append events 'user 17 logged in'\n"
                 "kho append photos @cat.jpg",
     .options = append_options,
-    .words_min = 2,
-    .words_max = 2,
     .run = append_run,
 };

@@ -90,7 +90,6 @@ const struct command command_repair = {
                 "kho repair notes --max-rate 20M\n"
                 "kho repair --watch --auto-replace 2h --standby 10.0.0.4:7700",
     .options = repair_options,
-    .words_max = 1,
     .run = repair_command,
 };
 
@@ -172,6 +171,5 @@ const struct command command_expire = {
     .examples = "kho expire\n"
                 "kho expire permits --dry-run",
     .options = expire_options,
-    .words_max = 1,
     .run = expire_command,
 };

@@ -114,6 +114,5 @@ const struct command command_sweep = {
     .examples = "kho sweep\n"
                 "kho sweep scans --grace 0s --upload-grace 1d",
     .options = sweep_options,
-    .words_max = 1,
     .run = sweep_run,
 };

@@ -389,6 +389,5 @@ const struct command command_verify = {
                 "kho verify --deep --max-rate 200M\n"
                 "kho verify notes --values",
     .options = verify_options,
-    .words_max = 1,
     .run = verify_run,
 };

@@ -89,8 +89,6 @@ const struct command command_auditor_add = {
         "requests. Without a listed auditor, a node drops its oldest blocks instead. The "
         "map lists up to 8 auditors.",
     .examples = "kho auditor add inspectorate",
-    .words_min = 1,
-    .words_max = 1,
     .run = auditor_add_run,
 };
 
@@ -103,8 +101,6 @@ const struct command command_auditor_rm = {
         "that an admin cannot hide an access by removing it. Its certificate can still read "
         "the logs until it expires or is revoked.",
     .examples = "kho auditor rm inspectorate",
-    .words_min = 1,
-    .words_max = 1,
     .run = auditor_rm_run,
 };
 

@@ -253,8 +253,6 @@ const struct command command_cert_ca = {
                 "kho cert ca pki --rotate\n"
                 "kho cert ca pki --drop-old",
     .options = ca_options,
-    .words_min = 1,
-    .words_max = 1,
     .run = ca_run,
 };
 
@@ -287,7 +285,5 @@ const struct command command_cert_issue = {
                 "kho cert issue node a b c --ca pki --renew --lifetime 90d\n"
                 "kho cert issue admin minh --ca pki --csr minh.csr --out for-minh",
     .options = issue_options,
-    .words_min = 2,
-    .words_max = -1,
     .run = issue_run,
 };

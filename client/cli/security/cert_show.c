@@ -162,7 +162,5 @@ const struct command command_cert_show = {
                "It contacts no cluster, so it does not know whether a certificate is revoked.",
     .examples = "kho cert show /etc/kho/certs\n"
                 "kho cert show pki/issued/service.tax-office.*",
-    .words_min = 1,
-    .words_max = -1,
     .run = show_run,
 };

@@ -96,7 +96,5 @@ const struct command command_node_destroyed = {
     .examples = "kho node destroyed c\n"
                 "kho node destroyed 5f2c9a1e --yes",
     .options = destroyed_options,
-    .words_min = 1,
-    .words_max = 1,
     .run = destroyed_run,
 };

@@ -292,8 +292,6 @@ const struct command command_grant_add = {
     .examples = "kho grant add registry people list,write --purpose registration --until 5y\n"
                 "kho grant add tax people read --purpose assessment --until 2030-12-31",
     .options = grant_add_options,
-    .words_min = 3,
-    .words_max = 3,
     .run = grant_add_run,
 };
 
@@ -312,8 +310,6 @@ const struct command command_grant_rm = {
     .examples = "kho grant rm tax people\n"
                 "kho grant rm tax people --purpose assessment",
     .options = grant_rm_options,
-    .words_min = 2,
-    .words_max = 2,
     .run = grant_rm_run,
 };
 
@@ -324,7 +320,6 @@ const struct command command_grant_ls = {
     .details = "An expired grant gives no rights, but stays listed until it is removed.",
     .examples = "kho grant ls\n"
                 "kho grant ls tax",
-    .words_max = 1,
     .run = grant_ls_run,
 };
 
@@ -345,6 +340,5 @@ const struct command command_limit = {
                 "kho limit tax --ops 0 --bytes 0\n"
                 "kho limit",
     .options = limit_options,
-    .words_max = 1,
     .run = limit_run,
 };

@@ -131,8 +131,6 @@ const struct command command_key_add = {
         "A running node rotates to the new key when it is reloaded. Keep a copy of the file "
         "on another disk than the data, because a lost key cannot be recovered.",
     .examples = "kho key add /etc/kho/master-key",
-    .words_min = 1,
-    .words_max = 1,
     .run = add_run,
 };
 const struct command command_key_ls = {
@@ -143,8 +141,6 @@ const struct command command_key_ls = {
         "An id reveals nothing about its key. 'kho status --details' and the logs show the same "
         "ids. The command fails if a node would refuse the file.",
     .examples = "kho key ls /etc/kho/master-key",
-    .words_min = 1,
-    .words_max = 1,
     .run = ls_run,
 };
 const struct command command_key_rm = {
@@ -156,7 +152,5 @@ const struct command command_key_rm = {
                "it was written. The current key cannot be removed.",
     .examples = "kho key rm /etc/kho/master-key 5f0c91ab",
     .options = rm_options,
-    .words_min = 2,
-    .words_max = 2,
     .run = rm_run,
 };

@@ -185,7 +185,5 @@ const struct command command_policy_apply = {
     .examples = "kho policy apply policy.conf --plan\n"
                 "kho policy apply policy.conf",
     .options = apply_options,
-    .words_min = 1,
-    .words_max = 1,
     .run = apply_run,
 };

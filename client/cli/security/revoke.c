@@ -124,7 +124,5 @@ const struct command command_cert_revoke = {
     .examples = "kho cert revoke pki/service/tax --certs pki/admin/lan\n"
                 "kho cert revoke pki/issued/service.tax.*.pem --certs pki/admin/lan",
     .options = revoke_options,
-    .words_min = 1,
-    .words_max = -1,
     .run = revoke_run,
 };

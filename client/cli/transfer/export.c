@@ -126,7 +126,5 @@ const struct command command_export = {
     .examples = "kho export notes notes.kho\n"
                 "kho export people - --format csv | gzip > people.csv.gz",
     .options = export_options,
-    .words_min = 1,
-    .words_max = 2,
     .run = export_command,
 };

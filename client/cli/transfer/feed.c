@@ -283,7 +283,5 @@ const struct command command_feed = {
                 "kho feed citizens --from now --follow\n"
                 "kho feed citizens --part 2/8 --cursor part2.cursor --follow",
     .options = feed_options,
-    .words_min = 1,
-    .words_max = 1,
     .run = feed_run,
 };

@@ -332,7 +332,5 @@ const struct command command_import = {
                 "kho import people people.csv --key id --create\n"
                 "kho import notes notes.kho",
     .options = import_options_table,
-    .words_min = 2,
-    .words_max = 2,
     .run = import_command,
 };

@@ -133,8 +133,15 @@ bool args_parse_argv(struct args *args, int argc, char **argv, int at)
 
 bool args_check_words(const struct args *args, const struct command *command)
 {
-    bool too_few = args->word_count < (size_t)command->words_min;
-    bool too_many = command->words_max >= 0 && args->word_count > (size_t)command->words_max;
+    const char *usage = command->arguments, *other_form = strstr(usage, " | ");
+    size_t required = 0, listed = 0;
+    for (const char *at = usage; *at != '\0' && at != other_form; at += strcspn(at, " ")) {
+        at += *at == ' ';
+        required += *at != '[' && other_form == NULL;
+        listed++;
+    }
+    bool too_few = args->word_count < required;
+    bool too_many = args->word_count > listed && strstr(usage, "...") == NULL;
     if (too_few || too_many)
         return args_fail(args, "too %s arguments: %s %s %s", too_few ? "few" : "many",
                          args->program->name, args->command->words, args->command->arguments);

@@ -18,15 +18,15 @@ struct option_spec {
 };
 
 struct command {
-    const char *words;     /* the name, such as "put" or "collection create" */
-    const char *arguments; /* for the usage line, such as "COLLECTION KEY" */
-    const char *summary;   /* one sentence for the list of commands */
+    const char *words; /* the name, such as "put" or "collection create" */
+    /* The usage line, such as "COLLECTION [KEY...]", which also limits the number of arguments.
+     * Brackets enclose optional words, "..." allows more, and " | " precedes a form without any. */
+    const char *arguments;
+    const char *summary; /* one sentence for the list of commands */
     /* The command's help, in the format of help_print_text(), or NULL. */
     const char *details;
     const char *examples; /* command lines of up to 78 characters, separated by newlines, or NULL */
     const struct option_spec *options;   /* its own options, or NULL */
-    int words_min;                       /* the minimum number of arguments */
-    int words_max;                       /* the maximum number of arguments; -1 for no limit */
     int (*run)(const struct args *args); /* prints any error and returns an exit code */
 };
 
@@ -74,7 +74,7 @@ bool args_parse_option(struct args *args, int argc, char **argv, int *at);
 bool args_parse_argv(struct args *args, int argc, char **argv, int at);
 /* Appends a positional argument. `word` is not copied, so it must outlive `args`. */
 bool args_add_word(struct args *args, const char *word);
-/* Fails if the number of positional arguments is outside the limits of `command`. */
+/* Fails if the number of positional arguments does not match the usage line of `command`. */
 bool args_check_words(const struct args *args, const struct command *command);
 void args_fini(struct args *args);
 /* Returns true if argv contains `flag`, such as "--json". It works even if argv cannot be parsed,
