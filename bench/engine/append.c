@@ -1,5 +1,5 @@
-/* append.c: the 'append' and 'overwrite' rows, which compare durable writes with the limits of the
- * disk and the CPU.
+/* append.c: the 'append' rows, which compare durable writes with the limits of the disk and the
+ * CPU.
  *
  * Each row has its own data directory and baseline file. A round writes to one and then to the
  * other for the same time. The baseline's writes have the mean size of the engine's commits in that
@@ -19,8 +19,6 @@ static const uint64_t ROUND_BYTES = (uint64_t)1 << 30; /* maximum bytes of value
 struct testbed {
     struct engine *engine;
     char node_path[ENGINE_PATH_MAX], baseline_path[ENGINE_PATH_MAX];
-    uint64_t new_files; /* number of new baseline files created */
-    uint64_t baseline_bytes;
     struct shard_rig node;
     struct baseline *baseline;
 };
@@ -36,12 +34,10 @@ static int testbed_open(struct testbed *testbed, struct engine *engine)
     uint64_t bytes = (uint64_t)(round_scale(engine) * 1024) * MIB;
     testbed->engine = engine;
     testbed->baseline = NULL;
-    testbed->baseline_bytes = kho_max(bytes, BASELINE_MIN);
-    testbed->new_files = 0;
     engine_path(engine, "node", testbed->node_path);
     engine_path(engine, "baseline", testbed->baseline_path);
-    if (baseline_create(testbed->baseline_path, testbed->baseline_bytes, BASELINE_PREWRITTEN,
-                        &testbed->baseline) != 0)
+    if (baseline_create(testbed->baseline_path, kho_max(bytes, BASELINE_MIN), &testbed->baseline) !=
+        0)
         return -1;
     if (shard_rig_init(testbed->node_path, 256) != 0 ||
         shard_rig_open(&testbed->node, testbed->node_path, NODE_MEMORY, NULL) != 0) {
@@ -51,27 +47,12 @@ static int testbed_open(struct testbed *testbed, struct engine *engine)
     return 0;
 }
 
-/* Writes the path of the new baseline file `number` into `to`. Like the log's segments, the files
- * of all rounds are kept until the end. Otherwise a new file could reuse disk blocks that were just
- * written. */
-static void new_file_path(const struct testbed *testbed, uint64_t number, char *to)
-{
-    char name[32];
-    snprintf(name, sizeof name, "new-%llu", (unsigned long long)number);
-    engine_path(testbed->engine, name, to);
-}
-
 static int testbed_close(struct testbed *testbed)
 {
-    char path[ENGINE_PATH_MAX];
     int error = shard_rig_close(&testbed->node);
     baseline_close(testbed->baseline);
     scratch_remove(testbed->node_path);
     scratch_remove(testbed->baseline_path);
-    while (testbed->new_files > 0) {
-        new_file_path(testbed, --testbed->new_files, path);
-        scratch_remove(path);
-    }
     return error;
 }
 
@@ -80,35 +61,24 @@ static double records_per_commit(const struct writer_figures *writer)
     return (double)writer->records / (double)kho_max(writer->commits, 1);
 }
 
-/* Measures the raw disk with synced writes to `baseline_file`. The writes have the same size and
- * concurrency as the engine's commits in the last round. `writer` holds the results of that round,
- * and `in_flight` is how many records it kept in flight. With `once`, no part of the file is
- * written twice. */
-static int commits_baseline(const struct testbed *testbed, struct baseline *baseline_file,
-                            const struct writer_figures *writer, uint32_t in_flight, bool once,
-                            struct baseline_figures *ret_baseline)
+/* Measures the raw disk with synced writes. They have the same size and concurrency as the engine's
+ * commits in the last round. `writer` holds the results of that round, and `in_flight` is how many
+ * records it kept in flight. */
+static int commits_baseline(const struct testbed *testbed, const struct writer_figures *writer,
+                            uint32_t in_flight, struct baseline_figures *ret_baseline)
 {
     uint64_t mean = writer->commit_bytes / kho_max(writer->commits, 1);
     uint64_t depth = (uint64_t)((double)in_flight / records_per_commit(writer) + 0.5);
     struct baseline_plan plan = {
         .write = true,
-        .once = once,
         .bytes = (uint32_t)kho_round_up(mean, BASELINE_ALIGNMENT),
         .depth = (uint32_t)kho_min(kho_max(depth, 1), testbed->node.options.commits_max),
         .seed = 2,
         .seconds = testbed->engine->options->seconds};
-    return baseline_run(baseline_file, &plan, ret_baseline);
+    return baseline_run(testbed->baseline, &plan, ret_baseline);
 }
 
 /* --- Incompressible values -------------------------------------------------------------------- */
-
-/* The two result rows for one value size. `old_files` compares kho with raw writes to an existing
- * file, and `new_files` with raw writes to a new file. With `overwrite`, each round writes the same
- * keys, so the log reuses its segment files. */
-struct values {
-    bool overwrite;
-    struct engine_row old_files, new_files;
-};
 
 static double baseline_rate(const struct writer_figures *writer,
                             const struct baseline_figures *baseline)
@@ -118,119 +88,52 @@ static double baseline_rate(const struct writer_figures *writer,
     return (double)(baseline->requests * mean) / baseline->seconds / 1e6;
 }
 
-static int new_files_round(struct testbed *testbed, const struct writer_figures *writer,
-                           uint32_t depth, struct values *values)
-{
-    struct baseline *baseline;
-    struct baseline_figures figures;
-    char path[ENGINE_PATH_MAX];
-    new_file_path(testbed, testbed->new_files++, path);
-    if (baseline_create(path, testbed->baseline_bytes, BASELINE_UNWRITTEN, &baseline) != 0)
-        return -1;
-    int error = commits_baseline(testbed, baseline, writer, depth, true, &figures);
-    baseline_close(baseline);
-    if (error == 0)
-        row_add_with_baseline(&values->new_files,
-                              (double)writer->value_bytes / writer->seconds / 1e6,
-                              baseline_rate(writer, &figures));
-    return error;
-}
-
 static int values_round(struct testbed *testbed, struct record_set *record_set,
-                        struct values *values)
+                        struct engine_row *row)
 {
     struct writer_figures writer;
     struct baseline_figures baseline;
-    struct engine_row *row = &values->old_files;
     size_t next = 0;
     double seconds = testbed->engine->options->seconds;
     uint32_t depth =
         (uint32_t)kho_min(WRITER_DEPTH_MAX, kho_max(8 * MIB / record_set->value_bytes, 8));
-    if (values->overwrite)
-        record_set->next = 0;
     record_set_fill(record_set, record_set->capacity, wall_clock_ms());
     if (writer_run(&testbed->node, record_set, &next, depth, seconds, &writer) != 0 ||
-        commits_baseline(testbed, testbed->baseline, &writer, depth, false, &baseline) != 0)
+        commits_baseline(testbed, &writer, depth, &baseline) != 0)
         return -1;
     row_add_with_baseline(row, (double)writer.value_bytes / writer.seconds / 1e6,
                           baseline_rate(&writer, &baseline));
-    int len = snprintf(row->note, sizeof row->note, "commits of %llu KiB, CPU %.0f %%",
-                       (unsigned long long)(writer.commit_bytes / kho_max(writer.commits, 1)) >> 10,
-                       writer.cpu_seconds / writer.seconds * 100);
-    if (!values->overwrite)
-        return new_files_round(testbed, &writer, depth, values);
-    snprintf(row->note + len, sizeof row->note - (size_t)len,
-             ", %llu of %llu compacted segments reused",
-             (unsigned long long)shard_rig_stat(&testbed->node, STAT_recycled_segments),
-             (unsigned long long)shard_rig_stat(&testbed->node, STAT_compacted_segments));
+    snprintf(row->note, sizeof row->note, "commits of %llu KiB, CPU %.0f %%",
+             (unsigned long long)(writer.commit_bytes / kho_max(writer.commits, 1)) >> 10,
+             writer.cpu_seconds / writer.seconds * 100);
     return 0;
 }
 
-static int values_run(struct engine *engine, struct testbed *testbed, struct record_set *record_set,
-                      struct values *values)
+/* Measures one value size, and reports it as the row `name`. */
+static int value_row_measure(struct engine *engine, const char *name, uint32_t value_bytes)
 {
-    int error = 0;
-    if (values->overwrite) { /* Write the keys that the first round overwrites. */
-        struct values discarded = *values;
-        error = values_round(testbed, record_set, &discarded);
-    }
-    for (uint64_t i = 0; error == 0 && i < engine->options->rounds; i++) {
-        engine_progress(engine, "%s: round %llu", values->old_files.name,
-                        (unsigned long long)i + 1);
-        error = values_round(testbed, record_set, values);
-    }
-    return error;
-}
-
-/* Measures one value size. The result row `name` compares kho with raw writes to an existing file,
- * and `new_name` with raw writes to new files. If `new_name` is NULL, there is only the first row,
- * and each round overwrites the same keys. */
-static int value_rows_measure(struct engine *engine, const char *name, const char *new_name,
-                              uint32_t value_bytes)
-{
-    bool overwrite = new_name == NULL;
     static struct testbed testbed;
-    struct values values = {
-        .overwrite = overwrite, .old_files = {.unit = "MB/s"}, .new_files = {.unit = "MB/s"}};
+    struct engine_row row = {.unit = "MB/s"};
     struct record_set record_set;
     size_t capacity = (size_t)((double)ROUND_BYTES / value_bytes * round_scale(engine));
-    snprintf(values.old_files.name, sizeof values.old_files.name, "%s", name);
-    snprintf(values.new_files.name, sizeof values.new_files.name, "%s", overwrite ? "" : new_name);
-    if (!engine_row_selected(engine->options, values.old_files.name) &&
-        (overwrite || !engine_row_selected(engine->options, values.new_files.name)))
+    if (!engine_row_selected(engine->options, name))
         return 0;
+    snprintf(row.name, sizeof row.name, "%s", name);
     if (record_set_init_random(&record_set, 1, value_bytes, 64 * MIB / value_bytes,
                                kho_max(capacity, 16)) != 0)
         return fail("%s: cannot allocate memory for the test values", name);
     int error = testbed_open(&testbed, engine);
     if (error == 0) {
-        error = values_run(engine, &testbed, &record_set, &values);
+        for (uint64_t i = 0; error == 0 && i < engine->options->rounds; i++) {
+            engine_progress(engine, "%s: round %llu", name, (unsigned long long)i + 1);
+            error = values_round(&testbed, &record_set, &row);
+        }
         if (testbed_close(&testbed) != 0)
             error = -1;
     }
     record_set_fini(&record_set);
-    if (error != 0)
-        return error;
-    engine_row_done(engine, &values.old_files);
-    if (!overwrite)
-        engine_row_done(engine, &values.new_files);
-    return 0;
-}
-
-static int value_rows_measure_all(struct engine *engine)
-{
-    static const struct {
-        const char *name, *new_name;
-        uint32_t bytes;
-    } rows[] = {{"append.1m", "append.new.1m", MIB},
-                {"append.64k", "append.new.64k", 64 << 10},
-                {"append.16k", "append.new.16k", 16 << 10},
-                {"append.1k", "append.new.1k", 1 << 10},
-                {"overwrite.1m", NULL, MIB},
-                {"overwrite.64k", NULL, 64 << 10}};
-    int error = 0;
-    for (size_t i = 0; error == 0 && i < KHO_COUNT_OF(rows); i++)
-        error = value_rows_measure(engine, rows[i].name, rows[i].new_name, rows[i].bytes);
+    if (error == 0)
+        engine_row_done(engine, &row);
     return error;
 }
 
@@ -262,7 +165,7 @@ static int disk_bound_round(struct testbed *testbed, const struct writer_figures
                             struct citizens *c)
 {
     struct baseline_figures baseline;
-    if (commits_baseline(testbed, testbed->baseline, writer, c->depth, false, &baseline) != 0)
+    if (commits_baseline(testbed, writer, c->depth, &baseline) != 0)
         return -1;
     double per_commit = records_per_commit(writer);
     row_add_with_baseline(&c->rate, (double)writer->records / writer->seconds,
@@ -340,10 +243,12 @@ int engine_append(struct engine *engine)
     struct citizens high_depth = {.depth = 4096,
                                   .rate = {.name = "append.300.qd4096", .unit = "records/s"},
                                   .core = {.name = "append.300.core", .unit = "records/s core"}};
-    int error = value_rows_measure_all(engine);
-    if (error == 0)
-        error = citizen_rows_measure(engine, &single);
-    if (error == 0)
-        error = citizen_rows_measure(engine, &medium_depth);
-    return error == 0 ? citizen_rows_measure(engine, &high_depth) : error;
+    if (value_row_measure(engine, "append.1m", MIB) != 0 ||
+        value_row_measure(engine, "append.64k", 64 << 10) != 0 ||
+        value_row_measure(engine, "append.16k", 16 << 10) != 0 ||
+        value_row_measure(engine, "append.1k", 1 << 10) != 0 ||
+        citizen_rows_measure(engine, &single) != 0 ||
+        citizen_rows_measure(engine, &medium_depth) != 0)
+        return -1;
+    return citizen_rows_measure(engine, &high_depth);
 }

@@ -20,14 +20,13 @@ void engine_path(const struct engine *engine, const char *name, char *to)
     KHO_ASSERT(len > 0 && len < ENGINE_PATH_MAX);
 }
 
-/* Checks that there is disk space for the largest measurement. Appending needs 2 GiB per round,
- * half for kho and half for the raw disk's new files, plus 3 GiB of fixed files. The stored data
- * set needs less than 320 bytes per record. */
+/* Checks that there is disk space for the largest measurement. Appending needs 1 GiB per round,
+ * plus 3 GiB of fixed files. The stored data set needs less than 320 bytes per record. */
 static int disk_space_check(const struct engine *engine)
 {
     const struct engine_options *o = engine->options;
     double gib = 1024.0 * 1024 * 1024;
-    double values = 2 * (double)o->rounds * (o->seconds < 1 ? o->seconds : 1) + 3;
+    double values = (double)o->rounds * (o->seconds < 1 ? o->seconds : 1) + 3;
     double record_set = (double)o->records * 320 / gib + 3;
     double need = values > record_set ? values : record_set;
     double free_gib = (double)scratch_free_bytes(engine->dir) / gib;

@@ -38,9 +38,6 @@ const struct command engine_command = {
         "Rows:\n"
         "append.1m .64k .16k .1k\tWrites incompressible values of that size. Baseline: synced "
         "writes of the same size and queue depth as kho's commits, to a prewritten file.\n"
-        "append.new.1m .64k .16k .1k\tThe same, but the baseline writes to a new file.\n"
-        "overwrite.1m .64k\tLike append, but with existing keys, so the log reuses its segment "
-        "files.\n"
         "append.300.qd1\tMedian time until one citizen is durable. Baseline: a synced 4 KiB "
         "write.\n"
         "append.300.qd64\tCitizens written per second with 64 in flight. Baseline: synced writes "
@@ -64,12 +61,10 @@ const struct command engine_command = {
 };
 
 static const char *const known_rows[] = {
-    "append.1m",         "append.64k",         "append.16k",        "append.1k",
-    "append.new.1m",     "append.new.64k",     "append.new.16k",    "append.new.1k",
-    "overwrite.1m",      "overwrite.64k",      "append.300.qd1",    "append.300.qd64",
-    "append.300.qd4096", "append.300.core",    "memory.per_record", "disk.over_lz4",
-    "disk.footers",      "restart.10m",        "read.cold.qd32",    "read.cached",
-    "compact.overwrite", "compact.foreground",
+    "append.1m",         "append.64k",      "append.16k",        "append.1k",
+    "append.300.qd1",    "append.300.qd64", "append.300.qd4096", "append.300.core",
+    "memory.per_record", "disk.over_lz4",   "disk.footers",      "restart.10m",
+    "read.cold.qd32",    "read.cached",     "compact.overwrite", "compact.foreground",
 };
 
 /* Returns true if a name in `rows` equals `row`, or is a prefix of `row` that ends before a dot. */

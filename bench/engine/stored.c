@@ -57,11 +57,9 @@ static int restart_rounds(struct stored *stored)
         uint64_t found = shard_rig_stat(&stored->node, STAT_records);
         shard_rig_crash(&stored->node);
         row_add(&row, seconds);
-        if (found == stored->records)
-            continue;
-        warnx("crash recovery found %llu records, but %llu were written", (unsigned long long)found,
-              (unsigned long long)stored->records);
-        return -1;
+        if (found != stored->records)
+            return fail("crash recovery found %llu records, but %llu were written",
+                        (unsigned long long)found, (unsigned long long)stored->records);
     }
     if (interrupt_requested())
         return -1;
@@ -103,8 +101,7 @@ static int reads_run(struct stored *stored, uint64_t bytes)
     int error = read_requests_make(stored);
     engine_path(stored->engine, "baseline", path);
     if (error == 0)
-        error = baseline_create(path, kho_max(bytes, BASELINE_BYTES_MIN), BASELINE_PREWRITTEN,
-                                &stored->baseline);
+        error = baseline_create(path, kho_max(bytes, BASELINE_BYTES_MIN), &stored->baseline);
     if (error == 0)
         error = engine_read(stored);
     baseline_close(stored->baseline);

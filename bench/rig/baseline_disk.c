@@ -41,7 +41,6 @@ struct run {
     uint8_t *memory;
     bool registered;
     uint64_t offset; /* offset of the next sequential request */
-    bool ended;      /* the file's end was reached */
 };
 
 static int report_error(const char *what, int error)
@@ -70,8 +69,7 @@ static int file_fill(int fd, uint64_t bytes, uint64_t seed)
     return error;
 }
 
-int baseline_create(const char *path, uint64_t bytes, enum baseline_blocks blocks,
-                    struct baseline **ret_baseline)
+int baseline_create(const char *path, uint64_t bytes, struct baseline **ret_baseline)
 {
     struct baseline *baseline = calloc(1, sizeof *baseline);
     if (baseline == NULL)
@@ -81,10 +79,8 @@ int baseline_create(const char *path, uint64_t bytes, enum baseline_blocks block
     int error = fd < 0 ? errno : posix_fallocate(fd, 0, (off_t)bytes);
     baseline->fd = fd;
     baseline->size = bytes;
-    if (error == 0 && blocks == BASELINE_PREWRITTEN)
+    if (error == 0)
         error = file_fill(fd, bytes, 1);
-    else if (error == 0 && fsync(fd) != 0)
-        error = errno;
     if (error != 0) {
         baseline_close(baseline);
         return report_error(path, error);
@@ -146,23 +142,19 @@ static uint64_t offset_choose(struct run *run)
     uint64_t bytes = run->plan->bytes, last = run->baseline->size - bytes;
     if (run->plan->random)
         return kho_random_below(&run->random, last / BASELINE_ALIGNMENT + 1) * BASELINE_ALIGNMENT;
-    if (run->offset > last) {
+    if (run->offset > last)
         run->offset = 0;
-        run->ended = run->plan->once;
-    }
     run->offset += bytes;
     return run->offset - bytes;
 }
 
-/* Queues a request. Returns false if plan->once is set and the end of the file is reached. */
-static bool request_begin(struct run *run, struct request *request)
+/* Queues a request. */
+static void request_begin(struct run *run, struct request *request)
 {
     uint32_t bytes = run->plan->bytes;
     int index = (int)(request - run->requests);
     const int file = 0; /* index among the registered files */
     uint64_t offset = offset_choose(run);
-    if (run->ended)
-        return false;
     struct io_uring_sqe *sqe = io_uring_get_sqe(&run->ring);
     KHO_ASSERT(sqe != NULL);
     if (run->plan->write && run->registered)
@@ -178,7 +170,6 @@ static bool request_begin(struct run *run, struct request *request)
     io_uring_sqe_set_flags(sqe, IOSQE_FIXED_FILE);
     io_uring_sqe_set_data(sqe, request);
     request->began_ns = clock_ns();
-    return true;
 }
 
 /* Processes all completions, and resubmits the requests until `end_ns`. Returns 0 or a positive
@@ -195,8 +186,10 @@ static int run_reap(struct run *run, uint64_t end_ns, uint32_t *in_flight)
         if (result != (int)run->plan->bytes)
             return result < 0 ? -result : EIO;
         histogram_add(&run->baseline->latency, now_ns - request->began_ns, 1);
-        if (now_ns < end_ns && !run->ended && request_begin(run, request))
+        if (now_ns < end_ns) {
+            request_begin(run, request);
             (*in_flight)++;
+        }
     }
     return 0;
 }
@@ -214,8 +207,8 @@ int baseline_run(struct baseline *baseline, const struct baseline_plan *plan,
         return report_error("cannot set up io_uring for the baseline", error);
     histogram_clear(&baseline->latency);
     uint64_t began_ns = clock_ns(), end_ns = began_ns + (uint64_t)(plan->seconds * 1e9);
-    while (in_flight < plan->depth && request_begin(&run, &run.requests[in_flight]))
-        in_flight++;
+    for (; in_flight < plan->depth; in_flight++)
+        request_begin(&run, &run.requests[in_flight]);
     while (error == 0 && in_flight > 0) {
         int submitted = io_uring_submit_and_wait(&run.ring, 1);
         error =
