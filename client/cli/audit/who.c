@@ -238,10 +238,10 @@ static bool time_option(const struct args *args, const char *name, bool last, ui
             return true;
         }
     }
-    report_message("--%s takes a time in UTC such as 2026-01-31 or '2026-01-31 12:00', or an age "
-                   "such as 7d, not '%s'",
-                   name, text);
-    return false;
+    return args_fail(args,
+                     "--%s takes a time in UTC such as 2026-01-31 or '2026-01-31 12:00', or an age "
+                     "such as 7d, not '%s'",
+                     name, text);
 }
 
 /* Adds the key or the group of the command line to the search. Returns an exit code. */

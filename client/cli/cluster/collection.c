@@ -33,11 +33,8 @@ static bool parse_settings(const struct args *args, struct kho_collection_info *
         const char *text = option->value != NULL ? args_text(args, option->name) : NULL;
         struct policy_entry entry = {.flag = 0};
         struct ops_error error;
-        if (text != NULL &&
-            policy_setting_parse(settings, option->name, text, &entry, &error) != 0) {
-            report_message("--%s", error.message);
-            return false;
-        }
+        if (text != NULL && policy_setting_parse(settings, option->name, text, &entry, &error) != 0)
+            return args_fail(args, "--%s", error.message);
         *ret_which |= entry.flag;
     }
     return true;

@@ -351,11 +351,9 @@ static bool parse_token(const struct args *args, struct kho_token *token, struct
     const char *text = args_text(args, "token");
     if (text == NULL)
         return true;
-    if (!hex_decode(text, token->bytes, sizeof token->bytes)) {
-        report_message("--token takes the %zu hex digits that an in-doubt write printed",
-                       2 * sizeof token->bytes);
-        return false;
-    }
+    if (!hex_decode(text, token->bytes, sizeof token->bytes))
+        return args_fail(args, "--token takes the %zu hex digits that an in-doubt write printed",
+                         2 * sizeof token->bytes);
     item->token = token;
     return true;
 }
@@ -364,14 +362,12 @@ static bool parse_condition(const struct args *args, struct kho_item *item)
 {
     const char *version = args_text(args, "if-version");
     bool absent = args_flag(args, "if-absent");
-    if (version != NULL && absent) {
-        report_message("--if-version and --if-absent contradict each other; give one of them");
-        return false;
-    }
-    if (version != NULL && !version_parse(version, &item->version)) {
-        report_message("--if-version takes a version as 'kho stat' prints it, not '%s'", version);
-        return false;
-    }
+    if (version != NULL && absent)
+        return args_fail(args,
+                         "--if-version and --if-absent contradict each other; give one of them");
+    if (version != NULL && !version_parse(version, &item->version))
+        return args_fail(args, "--if-version takes a version as 'kho stat' prints it, not '%s'",
+                         version);
     item->condition = version != NULL ? KHO_IF_VERSION : absent ? KHO_IF_ABSENT : KHO_ALWAYS;
     return true;
 }
@@ -382,11 +378,10 @@ static bool parse_expiry(const struct args *args, struct kho_item *item)
     if (!args_period(args, "expires", 1, &period_s))
         return false;
     uint64_t expires_s = period_s != 0 ? wall_clock_ms() / 1000 + period_s : 0;
-    if (expires_s > UINT32_MAX) {
-        report_message("--expires %s ends after February 2106, which is the latest expiry time",
-                       args_text(args, "expires"));
-        return false;
-    }
+    if (expires_s > UINT32_MAX)
+        return args_fail(args,
+                         "--expires %s ends after February 2106, which is the latest expiry time",
+                         args_text(args, "expires"));
     item->expires_s = (uint32_t)expires_s;
     return true;
 }

@@ -138,18 +138,16 @@ static bool confirm_loss(const struct args *args)
     char line[16] = "";
     if (args_flag(args, "yes"))
         return true;
-    if (!isatty(STDIN_FILENO) || args_flag(args, "json")) {
-        report_message(
+    if (!isatty(STDIN_FILENO) || args_flag(args, "json"))
+        return args_fail(
+            args,
             "nothing was accepted; add --yes to accept the loss and continue with the remaining "
             "data");
-        return false;
-    }
     fflush(stdout);
     fputs("Accept the loss? This cannot be undone. (yes/no) ", stderr);
     if (fgets(line, sizeof line, stdin) != NULL && strcmp(line, "yes\n") == 0)
         return true;
-    report_message("nothing was accepted");
-    return false;
+    return args_fail(args, "nothing was accepted");
 }
 
 static void report_accepted(const struct repair_run *run)

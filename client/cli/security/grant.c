@@ -31,12 +31,11 @@ static bool parse_purpose(const struct args *args, char ret_purpose[KHO_PURPOSE_
     if (!args_given(args, "purpose"))
         return true;
     const char *text = args_text(args, "purpose");
-    if (!kho_purpose_valid(text)) {
-        report_message("invalid purpose '%s': use 1 to 48 printable ASCII characters, without "
-                       "spaces",
-                       text);
-        return false;
-    }
+    if (!kho_purpose_valid(text))
+        return args_fail(args,
+                         "invalid purpose '%s': use 1 to 48 printable ASCII characters, without "
+                         "spaces",
+                         text);
     memcpy(ret_purpose, text, strlen(text) + 1);
     return true;
 }

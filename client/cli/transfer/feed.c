@@ -57,10 +57,8 @@ static bool cursor_from_options(const struct args *args, struct following *f)
 {
     const char *from = args_text(args, "from"), *text = args_text(args, "part");
     bool now = from != NULL && strcmp(from, "now") == 0;
-    if (from != NULL && !now && strcmp(from, "start") != 0) {
-        report_message("invalid --from '%s': use start or now", from);
-        return false;
-    }
+    if (from != NULL && !now && strcmp(from, "start") != 0)
+        return args_fail(args, "invalid --from '%s': use start or now", from);
     char *end;
     text = text != NULL ? text : "1/1";
     unsigned part = (unsigned)strtoul(text, &end, 10);
@@ -68,10 +66,9 @@ static bool cursor_from_options(const struct args *args, struct following *f)
     int len = snprintf(f->part, sizeof f->part, "%u/%u", part, parts);
     if (len >= PART_TEXT_SIZE || strcmp(f->part, text) != 0 ||
         kho_feed_cursor_init(now ? KHO_FEED_FROM_NOW : KHO_FEED_FROM_START, part - 1, parts,
-                             &f->cursor) != 0) {
-        report_message("invalid --part '%s': use K/N, with K from 1 to N and N up to 1024", text);
-        return false;
-    }
+                             &f->cursor) != 0)
+        return args_fail(args, "invalid --part '%s': use K/N, with K from 1 to N and N up to 1024",
+                         text);
     return true;
 }
 

@@ -53,21 +53,16 @@ static bool parse_format_options(const struct args *args, struct import_options 
     options->encoding = args_text(args, "encoding");
     if (splitter->format == NULL)
         return false;
-    if (options->encoding != NULL && !format_reader_knows_encoding(options->encoding)) {
-        report_message("unknown encoding '%s': use a name from 'iconv -l', or binary",
-                       options->encoding);
-        return false;
-    }
-    if (splitter->no_header && splitter->force_header) {
-        report_message("--header and --no-header contradict each other; give one of them");
-        return false;
-    }
+    if (options->encoding != NULL && !format_reader_knows_encoding(options->encoding))
+        return args_fail(args, "unknown encoding '%s': use a name from 'iconv -l', or binary",
+                         options->encoding);
+    if (splitter->no_header && splitter->force_header)
+        return args_fail(args, "--header and --no-header contradict each other; give one of them");
     for (size_t i = 0; i < sizeof csv_options / sizeof csv_options[0]; i++) {
-        if (args_text(args, csv_options[i]) != NULL && !format_is_csv(splitter->format)) {
-            report_message("--%s applies only to csv and tsv, but the format is %s; check --format",
-                           csv_options[i], splitter->format->name);
-            return false;
-        }
+        if (args_text(args, csv_options[i]) != NULL && !format_is_csv(splitter->format))
+            return args_fail(
+                args, "--%s applies only to csv and tsv, but the format is %s; check --format",
+                csv_options[i], splitter->format->name);
     }
     return true;
 }
