@@ -16,7 +16,6 @@
 #include <math.h>
 #include <signal.h>
 #include <stdio.h>
-#include <unistd.h>
 
 #include "bench/scenarios/churn_load.h"
 #include "bench/util/interrupt.h"

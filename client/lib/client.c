@@ -6,11 +6,9 @@
  * waiting requests into sends. Only creating a client and submitting a call can fail. */
 #include "client/lib/client.h"
 
-#include "client/lib/base/flush.h"
 #include "client/lib/base/send_buffer.h"
 #include "client/lib/kv/hedge.h"
 #include "client/lib/kv/key_op.h"
-#include "client/lib/kv/kv_call.h"
 #include "client/lib/kv/proof.h"
 #include "client/lib/kv/read.h"
 #include "client/lib/kv/state/types.h"

@@ -24,7 +24,6 @@
 #include "client/lib/kv/replica_op.h"
 #include "client/lib/kv/state/types.h"
 #include "client/lib/kv/write_block.h"
-#include "client/lib/rpc/session.h"
 
 /* The bytes of a buffer that a large value may use while other frames are waiting. */
 #define SEND_STREAM_BYTES (64u << 10)

@@ -15,7 +15,6 @@
 
 #include <internal/base/clock.h>
 #include <kho/audit.h>
-#include <kho/repair.h>
 
 #include "client/object/garbage.h"
 

@@ -1,8 +1,6 @@
 /* exit_code.c: see exit_code.h. */
 #include "client/agent/common/exit_code.h"
 
-#include <kho/kho.h>
-
 #include "client/object/store.h"
 #include "client/ops/base/error.h"
 

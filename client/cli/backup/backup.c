@@ -1,8 +1,6 @@
 /* backup.c: `kho backup` adds a point per collection to a directory, or checks the points there. */
 #include <signal.h>
 
-#include <internal/base/base.h>
-
 #include "client/agent/backup/backup_job.h"
 #include "client/cli/common/commands.h"
 #include "client/cli/output/print.h"

@@ -4,7 +4,6 @@
  * The replica count and the separator of a collection determine how its records are stored, so they
  * cannot be changed. Instead, the admin copies the records to a new collection, which then takes
  * over the name with `rename --take-over`. */
-#include <string.h>
 
 #include "client/cli/common/commands.h"
 #include "client/cli/common/connect.h"

@@ -3,8 +3,6 @@
 
 #include <internal/base/address.h>
 
-#include "client/cli/output/table.h"
-
 enum { NUMERIC_COLUMNS = 3 };
 
 enum table_mark node_mark(const struct snapshot_node *node)

@@ -10,8 +10,6 @@
 #include <string.h>
 #include <unistd.h>
 
-#include "client/agent/common/exit_code.h"
-
 /* The errno of the first failed write to stdout, saved because later calls overwrite errno. */
 static int stdout_errno;
 

@@ -1,8 +1,6 @@
 /* repair_report.c: see repair_report.h. */
 #include "client/cli/repair/repair_report.h"
 
-#include <internal/base/units.h>
-
 #include "client/cli/output/print.h"
 #include "client/cli/output/table.h"
 

@@ -5,7 +5,6 @@
 #include "client/ops/collection/rename.h"
 
 #include <errno.h>
-#include <string.h>
 
 #include <internal/base/lineage.h>
 

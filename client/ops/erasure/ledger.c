@@ -13,7 +13,6 @@
 
 #include <internal/base/clock.h>
 #include <internal/base/lineage.h>
-#include <internal/proto/erasure.h>
 
 #include "client/ops/base/memory.h"
 #include "client/ops/cluster/reserved.h"

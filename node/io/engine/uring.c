@@ -18,7 +18,6 @@
 #include <sched.h>
 #include <sys/syscall.h>
 #include <sys/uio.h>
-#include <time.h>
 #include <unistd.h>
 
 #include <internal/base/clock.h>

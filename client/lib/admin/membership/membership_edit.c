@@ -28,7 +28,6 @@
 
 #include "client/lib/admin/membership/membership_address.h"
 #include "client/lib/admin/membership/membership_rebuild.h"
-#include "client/lib/base/quorum.h"
 #include "client/lib/placement/placement.h"
 
 /* --- The desired state: nodes ----------------------------------------------------------------- */
