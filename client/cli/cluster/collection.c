@@ -5,13 +5,13 @@
  * cannot be changed. Instead, the admin copies the records to a new collection, which then takes
  * over the name with `rename --take-over`. */
 
+#include "client/ops/cluster/collection.h"
 #include "client/cli/common/commands.h"
 #include "client/cli/common/connect.h"
 #include "client/cli/common/input.h"
 #include "client/cli/output/print.h"
 #include "client/cli/output/progress.h"
 #include "client/cli/output/table.h"
-#include "client/ops/cluster/collection.h"
 #include "client/ops/cluster/reserved.h"
 #include "client/ops/policy/entries.h"
 #include "client/ops/policy/harm.h"

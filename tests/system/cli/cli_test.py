@@ -64,6 +64,12 @@ def largest_value(cluster):
     (("repair", "--watch", "--auto-replace", "1m", "--standby", "foo:"), "address 'foo:'"),
     (("import", "c", "x.bin"), "--format"),
     (("import", "c", "-", "--format", "xml"), "one of deb822"),
+    (("get", "c"), "too few arguments: kho get COLLECTION KEY [FILE]"),
+    (("get", "c", "k", "f", "x"), "too many arguments: kho get COLLECTION KEY [FILE]"),
+    (("del", "c"), "too few arguments: kho del COLLECTION KEY..."),
+    (("status", "x"), "too many arguments: kho status"),
+    (("audit", "collect"), "too few arguments: kho audit collect DIR"),
+    (("node", "set-address", "a", "b", "c"), "too many arguments: kho node set-address"),
     (("import", "c", "-", "--format", "lines", "--key", "id"), "no fields"),
 ])
 def test_usage_error_names_the_remedy_without_a_cluster(args, text):
