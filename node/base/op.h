@@ -25,7 +25,7 @@ enum op_kind {
      * unlinking a leftover temporary file of that name) and OP_OPEN_DIRECT (O_DIRECT). The result
      * is 0 or -errno. */
     OP_OPEN = 1,
-    /* Allocates `len` bytes for `file` with fallocate(), so that -ENOSPC occurs before any write.
+    /* Allocates `len` bytes at `offset` with fallocate(), so that -ENOSPC occurs before any write.
      * With OP_ALLOCATE_ZEROS, the existing contents then read as zeros without being overwritten;
      * the result is -EOPNOTSUPP if the file system cannot do that. */
     OP_ALLOCATE,
@@ -37,7 +37,9 @@ enum op_kind {
     OP_RENAME, /* Renames `name` to `target`, replacing an existing file. */
     /* Syncs the shard's directory, which makes creations, renames and unlinks durable. */
     OP_SYNC_DIR,
-    OP_UNLINK,     /* Removes the file `name`. */
+    /* Removes the file `name`. With OP_UNLINK_GRADUAL, the driver first frees its blocks in small
+     * steps, so a crash may leave the file with holes. */
+    OP_UNLINK,
     OP_CLOSE_FILE, /* Closes `file`, after all its other ops have completed. */
     /* Queries the file system's free bytes and its size, and returns them in `offset` and
      * `total_bytes`. The result is 0. */
@@ -49,7 +51,13 @@ enum op_kind {
     OP_CLOSE /* Closes `conn`. Its ops in flight complete first, with -ECANCELED if cancelled. */
 };
 
-enum { OP_OPEN_CREATE = 1, OP_OPEN_DIRECT = 2, OP_WRITE_DURABLE = 4, OP_ALLOCATE_ZEROS = 8 };
+enum {
+    OP_OPEN_CREATE = 1,
+    OP_OPEN_DIRECT = 2,
+    OP_WRITE_DURABLE = 4,
+    OP_ALLOCATE_ZEROS = 8,
+    OP_UNLINK_GRADUAL = 16
+};
 
 /* The part of the core that receives an op's completion. */
 enum op_owner { OP_OWNER_STORE = 1, OP_OWNER_CONN, OP_OWNER_AUDIT };

@@ -5,6 +5,9 @@
  * Creating a file first unlinks an old file of the same name. OP_CLOSE_FILE waits for all other ops
  * of its file. OP_SPACE calls fstatvfs() directly, because that does not wait for the disk.
  *
+ * If a file system discards freed blocks, removing a whole segment stalls the disk for several
+ * hundred milliseconds. A gradual unlink therefore frees SHRINK_BYTES at a time, with pauses.
+ *
  * EINTR, EAGAIN and ENOMEM are retried RETRIES_MAX times with exponential backoff. A failed sync is
  * not retried, because the kernel may report a write error only once (R4). Every op is appended to
  * the `done` queue exactly once, with its final result, and the event loop returns it to the
@@ -24,6 +27,7 @@
 #include <unistd.h>
 
 enum { RETRIES_MAX = 10, FILES_MAX = 1 << 20, BALLAST_BYTES = 4 << 20, BALLAST_STEP = 512 << 10 };
+enum { SHRINK_BYTES = 4 << 20, SHRINK_PAUSE_NS = 20000000 };
 
 struct job {
     struct task task;
@@ -36,6 +40,9 @@ struct job {
     uint32_t transferred; /* READ, WRITE: the bytes transferred so far */
     uint32_t tries;
     bool old_file_removed; /* OPEN: an old file of the same name has been removed */
+    bool shrinking;        /* UNLINK: the file's blocks are being freed */
+    int shrink_fd;         /* UNLINK: the open file, or -1 */
+    uint64_t shrink_end;   /* UNLINK: the blocks from this offset on have been freed */
     char name[DATADIR_NAME_MAX];
     char target[DATADIR_NAME_MAX];
 };
@@ -53,7 +60,7 @@ struct disk {
     struct file *files;
     uint32_t file_count;
     struct queue pool;    /* unused jobs */
-    struct queue waiting; /* jobs that wait for a retry */
+    struct queue waiting; /* jobs that wait for a retry, or pause */
     struct kho_now now;
     int ballast_fd; /* -1 until the file exists */
     uint64_t ballast_bytes;
@@ -195,7 +202,11 @@ static struct job *job_take(struct disk *disk, struct op *op)
     struct job *job = link != NULL ? KHO_CONTAINER_OF(link, struct job, link) : malloc(sizeof *job);
     if (job == NULL)
         return NULL;
-    *job = (struct job){.task = {.ended = job_ended}, .disk = disk, .op = op};
+    *job = (struct job){.task = {.ended = job_ended},
+                        .disk = disk,
+                        .op = op,
+                        .shrinking = (op->flags & OP_UNLINK_GRADUAL) != 0,
+                        .shrink_fd = -1};
     queue_init(&job->link);
     if (op_has_file(op))
         file_of(disk, op->file)->jobs++;
@@ -243,6 +254,19 @@ static struct io_request transfer_request(const struct job *job, int fd)
     return request;
 }
 
+/* Returns the request that opens a file for a gradual unlink, or that frees its next part. */
+static struct io_request shrink_request(const struct job *job)
+{
+    if (job->shrink_fd < 0)
+        return (struct io_request){
+            .kind = IO_OPEN, .fd = job->disk->dir->fd, .name = job->name, .flags = open_flags(job)};
+    return (struct io_request){.kind = IO_ALLOCATE,
+                               .fd = job->shrink_fd,
+                               .flags = FALLOC_FL_PUNCH_HOLE | FALLOC_FL_KEEP_SIZE,
+                               .offset = job->shrink_end - SHRINK_BYTES,
+                               .len = SHRINK_BYTES};
+}
+
 static struct io_request job_next_request(const struct job *job)
 {
     const struct op *op = job->op;
@@ -256,7 +280,8 @@ static struct io_request job_next_request(const struct job *job)
             .kind = IO_OPEN, .fd = dir_fd, .name = job->name, .flags = open_flags(job)};
     case OP_ALLOCATE: {
         int mode = (op->flags & OP_ALLOCATE_ZEROS) != 0 ? FALLOC_FL_ZERO_RANGE : 0;
-        return (struct io_request){.kind = IO_ALLOCATE, .fd = fd, .len = op->len, .flags = mode};
+        return (struct io_request){
+            .kind = IO_ALLOCATE, .fd = fd, .offset = op->offset, .len = op->len, .flags = mode};
     }
     case OP_READ:
     case OP_WRITE:
@@ -270,6 +295,8 @@ static struct io_request job_next_request(const struct job *job)
             .kind = IO_RENAME, .fd = dir_fd, .name = job->name, .target = job->target};
     default:
         KHO_ASSERT(op->kind == OP_UNLINK);
+        if (job->shrinking)
+            return shrink_request(job);
         return (struct io_request){.kind = IO_UNLINK, .fd = dir_fd, .name = job->name};
     }
 }
@@ -334,10 +361,37 @@ static void open_ended(struct job *job, int result)
     job_end(job, result < 0 ? result : 0);
 }
 
+/* Handles the result of shrink_request(). After any failure, the file is unlinked at once. So is a
+ * file that has another name, whose contents must stay. */
+static void shrink_ended(struct job *job, int result)
+{
+    struct stat file;
+    if (result >= 0 && job->shrink_fd < 0) {
+        job->shrink_fd = result;
+        if (fstat(result, &file) == 0 && file.st_nlink == 1)
+            job->shrink_end = (uint64_t)file.st_size;
+    } else if (result >= 0) {
+        job->shrink_end -= SHRINK_BYTES;
+    }
+    job->shrinking = result >= 0 && job->shrink_end > SHRINK_BYTES;
+    if (job->shrinking) {
+        job->retry_ns = job->disk->now.mono_ns + SHRINK_PAUSE_NS;
+        queue_push(&job->disk->waiting, &job->link);
+        return;
+    }
+    if (job->shrink_fd >= 0)
+        close(job->shrink_fd);
+    job_submit(job);
+}
+
 static void job_ended(struct task *task, int result)
 {
     struct job *job = KHO_CONTAINER_OF(task, struct job, task);
     struct op *op = job->op;
+    if (job->shrinking) {
+        shrink_ended(job, result);
+        return;
+    }
     /* The block layer (with direct I/O) and the file systems have several error codes for
      * unreadable data. The core expects -EIO for all of them. */
     if (op->kind == OP_READ && (result == -ENODATA || result == -EILSEQ || result == -EREMOTEIO ||
@@ -354,7 +408,7 @@ static void job_ended(struct task *task, int result)
         /* The file system lacks fallocate(), so only set the file's size. The core writes zeros to
          * the file before it uses it, which allocates the blocks. */
         int fd = file_of(job->disk, op->file)->fd;
-        job_end(job, ftruncate(fd, (off_t)op->len) == 0 ? 0 : -errno);
+        job_end(job, ftruncate(fd, (off_t)(op->offset + op->len)) == 0 ? 0 : -errno);
     } else {
         job_end(job, result < 0 ? result : 0);
     }

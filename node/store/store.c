@@ -592,11 +592,10 @@ static void segment_throttle(struct store *store, struct kho_now now)
 {
     if (!prealloc_busy(&store->prealloc))
         return;
-    uint64_t wanted =
-        log_prealloc_zero_target(&store->log, store->shared.options.segment_bytes, now);
+    struct prealloc_pace pace = log_prealloc_pace(&store->log, store->prealloc.size, now);
     if (log_rewrite_waits(&store->log))
-        wanted = kho_max(wanted, prealloc_hurry(&store->prealloc, now));
-    prealloc_throttle(&store->prealloc, wanted, wanted == LOG_SEGMENT_AT_ONCE, now);
+        pace.zeroed_bytes = kho_max(pace.zeroed_bytes, prealloc_hurry(&store->prealloc, now));
+    prealloc_throttle(&store->prealloc, pace, now);
 }
 
 static void segment_created(struct store *store, const struct segment *segment, struct kho_now now)

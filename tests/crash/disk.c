@@ -230,11 +230,13 @@ static void write_begin(struct disk *disk, const struct op *op)
 static void allocate_begin(struct disk *disk, const struct op *op)
 {
     uint16_t file = file_of(disk, op);
-    resize(disk, op, file, op->len);
-    if ((op->flags & OP_ALLOCATE_ZEROS) == 0)
+    if ((op->flags & OP_ALLOCATE_ZEROS) == 0) {
+        resize(disk, op, file, op->len);
         return;
+    }
     static uint8_t nothing[IMAGE_SECTOR];
-    for (uint32_t s = 0; s < op->len / IMAGE_SECTOR; s++)
+    for (uint32_t s = (uint32_t)(op->offset / IMAGE_SECTOR);
+         s < (op->offset + op->len) / IMAGE_SECTOR; s++)
         if (!image_sector_equal(&disk->seen, file, s, zeros))
             unit_add(
                 disk, op,

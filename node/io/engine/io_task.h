@@ -10,7 +10,7 @@ enum io_kind {
     IO_UNLINK,   /* unlinkat() of `name` in the directory `fd` */
     IO_RENAME,   /* renameat() of `name` to `target`, both in the directory `fd` */
     IO_SYNC,     /* fsync() */
-    IO_ALLOCATE, /* fallocate() of the first `len` bytes, with `flags` as the mode */
+    IO_ALLOCATE, /* fallocate() of `len` bytes at `offset`, with `flags` as the mode */
     IO_READ,     /* pread() of `len` bytes at `offset` into `to` */
     /* pwritev2() of the `len` bytes of `from` at `offset`. If `flags` is RWF_DSYNC, the request
      * completes only when the bytes are on stable storage. */

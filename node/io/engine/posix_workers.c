@@ -44,7 +44,7 @@ static ssize_t request_execute(const struct io_request *request)
     case IO_SYNC:
         return fsync(request->fd);
     case IO_ALLOCATE:
-        return fallocate(request->fd, request->flags, 0, (off_t)request->len);
+        return fallocate(request->fd, request->flags, (off_t)request->offset, (off_t)request->len);
     case IO_READ:
         return pread(request->fd, request->to, request->len, (off_t)request->offset);
     default:

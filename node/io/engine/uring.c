@@ -415,7 +415,7 @@ void uring_start(struct uring *uring, struct task *task)
         io_uring_prep_fsync(sqe, fd, 0);
         break;
     case IO_ALLOCATE:
-        io_uring_prep_fallocate(sqe, fd, request->flags, 0, request->len);
+        io_uring_prep_fallocate(sqe, fd, request->flags, request->offset, request->len);
         break;
     case IO_READ:
     case IO_WRITE:

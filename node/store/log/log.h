@@ -128,7 +128,7 @@ struct log {
     uint32_t commit_bytes_mean; /* moving average of the commit size, excluding copies */
     /* Bytes of the current segment that were written while `commit_bytes_mean` was at least
      * LARGE_COMMIT_BYTES. They do not count when zero-filling is paced
-     * (log_prealloc_zero_target()). */
+     * (log_prealloc_pace()). */
     uint64_t large_commit_bytes;
     uint64_t idle_since_ns;
     uint64_t first_segment_wait_ns; /* when a write began to wait for the first segment, or 0 */

@@ -178,7 +178,7 @@ uint64_t log_idle_from_ns(const struct log *log)
     return log_idle(log) ? log->idle_since_ns + quiet_ns : UINT64_MAX;
 }
 
-uint64_t log_prealloc_zero_target(const struct log *log, uint64_t size, struct kho_now now)
+struct prealloc_pace log_prealloc_pace(const struct log *log, uint64_t size, struct kho_now now)
 {
     /* While the first segment is prepared, nothing else is written, so zero it at full speed. If a
      * write has waited FIRST_SEGMENT_WAIT_NS for it, skip the remaining zeros, because the client
@@ -186,18 +186,17 @@ uint64_t log_prealloc_zero_target(const struct log *log, uint64_t size, struct k
     if (log->current == LOG_NO_SEGMENT) {
         bool late = log->first_segment_wait_ns != 0 &&
                     now.mono_ns - log->first_segment_wait_ns >= FIRST_SEGMENT_WAIT_NS;
-        return late ? LOG_SEGMENT_AT_ONCE : size;
+        return (struct prealloc_pace){.zeroed_bytes = size, .at_once = late};
     }
-    const struct segment *segment = manifest_segment(&log->shared->manifest, log->current);
-    uint64_t begin = segment->size / 8, end = segment->size - segment->size / 8;
-    if (log->position >= end || ready_lacks_space(log))
-        return LOG_SEGMENT_AT_ONCE;
+    uint64_t eighth = manifest_segment(&log->shared->manifest, log->current)->size / 8;
+    if (log->position >= 7 * eighth || ready_lacks_space(log))
+        return (struct prealloc_pace){.at_once = true};
     if (now.mono_ns >= log_idle_from_ns(log))
-        return size;
-    /* Zero the next segment in proportion to the use of the current one. Zeroing starts when the
-     * log reaches `begin`, and finishes when small commits have filled another half of the current
-     * segment. Bytes of large commits (`large_commit_bytes`) do not count. */
-    begin += log->large_commit_bytes;
-    uint64_t used = log->position > begin ? log->position - begin : 0;
-    return kho_min(size, used * size / (segment->size / 2) + size / 64);
+        return (struct prealloc_pace){.zeroed_bytes = size};
+    /* The work is spread over the time in which the log fills the current segment from 1/8 to
+     * 13/16. Small commits advance the zeros, and large ones advance the clearing. */
+    uint64_t used = log->position - kho_min(log->position, eighth), span = eighth * 11 / 2;
+    uint64_t large = kho_min(used, log->large_commit_bytes);
+    return (struct prealloc_pace){.zeroed_bytes = (used - large) * size / span + PREALLOC_CHUNK,
+                                  .cleared_bytes = large * size / span};
 }

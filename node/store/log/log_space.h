@@ -4,17 +4,15 @@
 #define KHO_NODE_STORE_LOG_LOG_SPACE_H
 
 #include "node/store/log/log.h"
+#include "node/store/log/prealloc.h"
 
 /* Returns 0 if `records` records with a total of `bytes` bytes can be appended now, -EAGAIN if they
  * must wait, or KHO_ENOSPACE if the disk is full. */
 int log_check_capacity(const struct log *log, uint64_t bytes, uint32_t records);
 /* Returns true if another segment should be preallocated now. */
 bool log_wants_segment(const struct log *log);
-/* Paces the zero-filling of the next segment (prealloc.h). Returns how many of its `size` bytes
- * should have been zeroed by now, or LOG_SEGMENT_AT_ONCE if the log needs the segment
- * immediately. */
-uint64_t log_prealloc_zero_target(const struct log *log, uint64_t size, struct kho_now now);
-#define LOG_SEGMENT_AT_ONCE UINT64_MAX
+/* Returns how far the preparation of the next segment, which has `size` bytes, should be by now. */
+struct prealloc_pace log_prealloc_pace(const struct log *log, uint64_t size, struct kho_now now);
 /* Returns the monotonic time at which the log will have been idle for options.write_idle_ms, or
  * UINT64_MAX if it is busy. From then on, background work may use the disk. The delay is needed
  * because even a log with hundreds of commits per second is briefly idle between them. */

@@ -14,12 +14,18 @@ enum {
     STEP_OPEN,
     STEP_ALLOCATE,
     STEP_ZERO,
+    STEP_CLEAR,
     STEP_HEADER,
     STEP_SYNC,
     STEP_RENAME,
     STEP_SYNC_DIR,
     STEP_CLOSE,
     STEP_UNLINK
+};
+
+enum {
+    CLEAR_STEPS = 64,          /* a whole file is cleared in this many steps */
+    FIRST_BYTES_MIN = 32 << 20 /* the smallest segment that has room for the largest commit */
 };
 
 void prealloc_init(struct prealloc *prealloc, struct store_state *shared)
@@ -61,15 +67,25 @@ static void start_step(struct prealloc *prealloc, uint8_t step, enum op_kind kin
         op->len = PREALLOC_CHUNK;
         op->offset = prealloc->zeroed;
     }
-    if (step == STEP_ALLOCATE) {
-        uint64_t size = prealloc->shared->options.segment_bytes;
-        KHO_ASSERT(size <= UINT32_MAX);
-        op->len = (uint32_t)size;
-        op->flags = prealloc->recycled_id != 0 && !KHO_MUTATION(recycled_not_zeroed)
-                        ? OP_ALLOCATE_ZEROS
-                        : 0;
+    if (step == STEP_ALLOCATE)
+        op->len = (uint32_t)prealloc->size;
+    if (step == STEP_CLEAR) {
+        op->len = (uint32_t)kho_min(kho_round_up(prealloc->size / CLEAR_STEPS, PREALLOC_CHUNK),
+                                    prealloc->stale_end - prealloc->zeroed);
+        op->offset = prealloc->stale_end - op->len;
+        op->flags = OP_ALLOCATE_ZEROS;
     }
     state_push_op(prealloc->shared, op, kind, PURPOSE_PREALLOC, prealloc);
+}
+
+/* Returns the size of a new file. The first segment is shorter by up to a half. */
+static uint64_t choose_size(struct store_state *shared)
+{
+    uint64_t size = shared->options.segment_bytes;
+    KHO_ASSERT(size <= UINT32_MAX);
+    if (manifest_has_segments(&shared->manifest) || size / 2 < FIRST_BYTES_MIN)
+        return size;
+    return size - (kho_random_below(&shared->env->random, size / 2 >> 20) << 20);
 }
 
 void prealloc_start(struct prealloc *prealloc)
@@ -87,18 +103,20 @@ void prealloc_start(struct prealloc *prealloc)
     prealloc->id = shared->manifest.next_segment++;
     prealloc->file = state_segment_file(prealloc->slot);
     prealloc->zeroed = 0;
-    prealloc->zeros_wanted = PREALLOC_CHUNK;
+    prealloc->pace = (struct prealloc_pace){.zeroed_bytes = PREALLOC_CHUNK};
     prealloc->hurried_ns = 0;
-    prealloc->skip_zeros = false;
     prealloc->waiting = false;
     prealloc->error = 0;
     prealloc->recycled_id = state_has_spare_file(shared) ? shared->spare_segment_id : 0;
-    if (prealloc->recycled_id != 0)
-        shared->spare_segment_id = 0;
-    if (prealloc->recycled_id != 0)
-        start_step(prealloc, STEP_REUSE, OP_RENAME);
-    else
+    if (prealloc->recycled_id == 0) {
+        prealloc->size = choose_size(shared);
+        prealloc->stale_end = 0;
         start_step(prealloc, STEP_OPEN, OP_OPEN);
+        return;
+    }
+    shared->spare_segment_id = 0;
+    prealloc->size = prealloc->stale_end = shared->options.segment_bytes;
+    start_step(prealloc, STEP_REUSE, OP_RENAME);
 }
 
 /* Ends an attempt that created no segment. */
@@ -128,9 +146,9 @@ static void reuse_failed(struct prealloc *prealloc, int error)
     end_attempt(prealloc);
 }
 
-/* Returns true if an error from zeroing a reused file means that the file system lacks that
+/* Returns true if an error from clearing a reused file means that the file system lacks that
  * feature. EIO, ENOSPC and EDQUOT do not mean that, because a new file would get them too. */
-static bool zeroing_unsupported(int error)
+static bool clearing_unsupported(int error)
 {
     return error != 0 && error != -EIO && error != -ENOSPC && error != -EDQUOT;
 }
@@ -146,7 +164,7 @@ static void abandon(struct prealloc *prealloc, int error)
         reuse_failed(prealloc, error);
         return;
     }
-    if (step == STEP_ALLOCATE && prealloc->recycled_id != 0 && zeroing_unsupported(error)) {
+    if (step == STEP_CLEAR && clearing_unsupported(error)) {
         shared->recycling_fails = true;
         error = 0;
     }
@@ -155,8 +173,7 @@ static void abandon(struct prealloc *prealloc, int error)
             env_log(shared->env, EVENT_WARNING,
                     "no disk space for segment-%016llx (%llu bytes): writes are refused until "
                     "space is freed",
-                    (unsigned long long)prealloc->id,
-                    (unsigned long long)shared->options.segment_bytes);
+                    (unsigned long long)prealloc->id, (unsigned long long)prealloc->size);
         shared->no_space = true;
         shared->no_space_logged = true;
     } else if (error != 0 && !shared->read_only) {
@@ -193,7 +210,7 @@ static void header_write(struct prealloc *prealloc, struct kho_now now)
     KHO_ASSERT(prealloc->buffer != NULL);
     struct store_state *shared = prealloc->shared;
     struct segment_header header = {.segment = prealloc->id,
-                                    .size = shared->options.segment_bytes,
+                                    .size = prealloc->size,
                                     .created_ms = now.wall_ms,
                                     .alignment = shared->options.alignment};
     const struct segment segment = {.id = prealloc->id}; /* a segment header needs no data key */
@@ -203,28 +220,29 @@ static void header_write(struct prealloc *prealloc, struct kho_now now)
     start_step(prealloc, STEP_HEADER, OP_WRITE);
 }
 
-/* Writes the next chunk of zeros, writes the header, or pauses. The header contains the cluster id,
- * so it must wait for the first map. */
+/* Writes the next chunk of zeros, clears the next part, writes the header, or pauses. The header
+ * contains the cluster id, so it must wait for the first map. */
 static void continue_zeroing(struct prealloc *prealloc, struct kho_now now)
 {
-    bool zeros = !prealloc->skip_zeros &&
-                 prealloc->zeroed < prealloc->shared->options.segment_bytes &&
-                 !(KHO_MUTATION(recycled_not_zeroed) && prealloc->recycled_id != 0);
-    prealloc->waiting =
-        zeros ? prealloc->zeroed >= prealloc->zeros_wanted : prealloc->shared->map.bytes == NULL;
-    if (prealloc->waiting)
-        return;
-    if (zeros)
+    const struct prealloc_pace *pace = &prealloc->pace;
+    bool left_as_is = KHO_MUTATION(recycled_not_zeroed) && prealloc->recycled_id != 0;
+    bool unwritten = !pace->at_once && prealloc->zeroed < prealloc->size && !left_as_is;
+    bool stale = prealloc->zeroed < prealloc->stale_end && !left_as_is;
+    prealloc->waiting = false;
+    if (unwritten && prealloc->zeroed < pace->zeroed_bytes)
         start_step(prealloc, STEP_ZERO, OP_WRITE);
-    else
+    else if (stale && (pace->at_once || prealloc->size - prealloc->stale_end < pace->cleared_bytes))
+        start_step(prealloc, STEP_CLEAR, OP_ALLOCATE);
+    else if (!unwritten && prealloc->shared->map.bytes != NULL)
         header_write(prealloc, now);
+    else
+        prealloc->waiting = true;
 }
 
-void prealloc_throttle(struct prealloc *prealloc, uint64_t zeros_wanted, bool skip_zeros,
-                       struct kho_now now)
+void prealloc_throttle(struct prealloc *prealloc, struct prealloc_pace pace, struct kho_now now)
 {
-    prealloc->zeros_wanted = zeros_wanted;
-    prealloc->skip_zeros = prealloc->skip_zeros || skip_zeros;
+    pace.at_once |= prealloc->pace.at_once;
+    prealloc->pace = pace;
     if (prealloc->waiting)
         continue_zeroing(prealloc, now);
 }
@@ -261,7 +279,7 @@ static void finish_segment(struct prealloc *prealloc, struct kho_now now,
     prealloc->recycled_segments += prealloc->recycled_id != 0;
     *ret_segment = (struct segment){
         .id = prealloc->id,
-        .size = shared->options.segment_bytes,
+        .size = prealloc->size,
         .alignment = shared->options.alignment,
         .end = segment_start(shared->options.alignment),
         .checked_ms = now.wall_ms,
@@ -304,6 +322,10 @@ bool prealloc_completed(struct prealloc *prealloc, struct op *op, struct kho_now
     case STEP_ZERO:
         prealloc->zeroed += PREALLOC_CHUNK;
         prealloc->zeroed_bytes += PREALLOC_CHUNK;
+        continue_zeroing(prealloc, now);
+        return false;
+    case STEP_CLEAR:
+        prealloc->stale_end = op->offset;
         continue_zeroing(prealloc, now);
         return false;
     case STEP_HEADER:

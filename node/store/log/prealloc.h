@@ -5,10 +5,14 @@
  * manifest. When the manifest is durable, the log receives the segment.
  *
  * If the file of a reclaimed segment was kept (reclaim.h), it is renamed to segment-N.new and
- * allocated again, which makes it read as zeros while it keeps its disk blocks. From then on it is
- * treated like a new file, and gets a new data key. A crash at any step leaves a file that the
- * manifest lists as reclaimed, a temporary file, or a complete but unlisted file. Startup removes
- * all three kinds.
+ * treated like a new file, with a new data key. The part that is not overwritten with zeros is
+ * *cleared*: fallocate() makes it read as zeros. That is done in small steps from the end of the
+ * file, because clearing a whole segment can stall the disk for several hundred milliseconds. A
+ * crash at any step leaves a file that the manifest lists as reclaimed, a temporary file, or a
+ * complete but unlisted file. Startup removes all three kinds.
+ *
+ * A shard's first segment has a random size. Replicas receive the same writes, so they would
+ * otherwise prepare, seal and compact their segments at the same moments, and be slow together.
  *
  * A node that has not joined a cluster prepares its first segment except for the header, which
  * contains the cluster id. Its first writes then do not wait for the zeros.
@@ -27,6 +31,13 @@
 
 enum { PREALLOC_CHUNK = 256 << 10 };
 
+/* How far the preparation of a file should be by now. */
+struct prealloc_pace {
+    uint64_t zeroed_bytes;  /* overwritten with zeros, from the start of the file */
+    uint64_t cleared_bytes; /* cleared, from the end of a reused file */
+    bool at_once;           /* the segment is needed now, so no more zeros are written */
+};
+
 struct prealloc {
     struct store_state *shared;
     uint8_t step; /* the current STEP_* of prealloc.c; 0 if idle */
@@ -35,13 +46,14 @@ struct prealloc {
     uint64_t recycled_segments; /* number of files reused since startup */
     uint32_t slot;              /* the slot reserved for the new segment in the segment table */
     int32_t file;
+    uint64_t size;         /* of the current file */
+    uint64_t stale_end;    /* the bytes from `zeroed` to this offset may hold old records */
     uint64_t zeroed;       /* bytes zeroed in the current file */
     uint64_t zeroed_bytes; /* bytes zeroed in all files since startup */
     int error;
-    uint64_t zeros_wanted; /* bytes that should be zeroed by now */
-    uint64_t hurried_ns;   /* when prealloc_hurry() was first called for this file, or 0 */
-    bool skip_zeros;       /* finish without writing more zeros */
-    bool waiting;          /* paused until prealloc_throttle() is called */
+    struct prealloc_pace pace;
+    uint64_t hurried_ns; /* when prealloc_hurry() was first called for this file, or 0 */
+    bool waiting;        /* paused until prealloc_throttle() is called */
     bool stopping;
     bool open_error_logged; /* a failure to open the file was logged */
     uint64_t retry_ns;      /* earliest time to retry after a failure to open the file */
@@ -64,10 +76,8 @@ void prealloc_start(struct prealloc *prealloc);
  * describes it. */
 bool prealloc_completed(struct prealloc *prealloc, struct op *op, struct kho_now now,
                         struct segment *ret_segment);
-/* Allows zero-filling up to `zeros_wanted` bytes. If `skip_zeros` is true, the segment is finished
- * without more zeros. */
-void prealloc_throttle(struct prealloc *prealloc, uint64_t zeros_wanted, bool skip_zeros,
-                       struct kho_now now);
+/* Allows the work up to `pace`. Once `at_once` has been set, it holds for the rest of the file. */
+void prealloc_throttle(struct prealloc *prealloc, struct prealloc_pace pace, struct kho_now now);
 /* Returns how many bytes should be zeroed by now, for a segment that the log needs soon although it
  * writes little. The result starts at 0 with the first call, and grows by about 4 MB/s. */
 uint64_t prealloc_hurry(struct prealloc *prealloc, struct kho_now now);

@@ -43,10 +43,17 @@ void reclaim_manifest_durable(struct reclaim *reclaim, uint64_t generation)
         reclaim->durable = true;
 }
 
+/* Returns the flags of an op. Files are unlinked gradually, unless their space is needed now. */
+static uint8_t op_flags(const struct reclaim *reclaim, enum op_kind kind)
+{
+    return kind == OP_UNLINK && !state_disk_low(reclaim->shared) ? OP_UNLINK_GRADUAL : 0;
+}
+
 static void start_step(struct reclaim *reclaim, uint8_t step, enum op_kind kind)
 {
     reclaim->step = step;
-    reclaim->op = (struct op){.file = state_segment_file(reclaim->slot),
+    reclaim->op = (struct op){.flags = op_flags(reclaim, kind),
+                              .file = state_segment_file(reclaim->slot),
                               .conn = -1,
                               .name = {.kind = FILE_SEGMENT, .id = reclaim->id}};
     state_push_op(reclaim->shared, &reclaim->op, kind, PURPOSE_RECLAIM, reclaim);
@@ -79,8 +86,10 @@ static bool keep_or_unlink_file(struct reclaim *reclaim)
 static void start_spare_step(struct reclaim *reclaim, uint8_t step, enum op_kind kind)
 {
     reclaim->spare_step = step;
-    reclaim->spare_op = (struct op){
-        .file = -1, .conn = -1, .name = {.kind = FILE_SEGMENT, .id = reclaim->spare_id}};
+    reclaim->spare_op = (struct op){.flags = op_flags(reclaim, kind),
+                                    .file = -1,
+                                    .conn = -1,
+                                    .name = {.kind = FILE_SEGMENT, .id = reclaim->spare_id}};
     state_push_op(reclaim->shared, &reclaim->spare_op, kind, PURPOSE_RECLAIM, reclaim);
 }
 

@@ -150,8 +150,8 @@ static int allocate(struct memory_disk *disk, const struct op *op)
     disk->free_bytes -= more;
     file_reserve(f, op->len);
     f->size += more;
-    if ((op->flags & OP_ALLOCATE_ZEROS) != 0 && f->used > 0)
-        memset(f->data, 0, f->used);
+    if ((op->flags & OP_ALLOCATE_ZEROS) != 0 && f->used > op->offset)
+        memset(f->data + op->offset, 0, kho_min(op->len, f->used - op->offset));
     return 0;
 }
 

@@ -119,7 +119,7 @@ int32_t vdisk_run_allocate(struct vdisk *disk, const struct op *op)
     }
     inode_grow(inode, op->len, false, disk->op_clock);
     if ((op->flags & OP_ALLOCATE_ZEROS) != 0)
-        inode_zero(inode, disk->op_clock);
+        inode_zero(inode, op->offset, op->len, disk->op_clock);
     return 0;
 }
 

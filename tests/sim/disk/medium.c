@@ -87,11 +87,12 @@ void inode_write(struct inode *inode, uint64_t offset, const uint8_t *bytes, siz
     }
 }
 
-void inode_zero(struct inode *inode, uint64_t now)
+void inode_zero(struct inode *inode, uint64_t offset, uint64_t len, uint64_t now)
 {
+    KHO_ASSERT(offset % CHUNK == 0 && len % CHUNK == 0);
     inode->zeroed = true;
     static const uint8_t zeros[CHUNK];
-    for (size_t i = 0; i < inode->chunk_count; i++)
+    for (size_t i = offset / CHUNK; i < kho_min(inode->chunk_count, (offset + len) / CHUNK); i++)
         if (inode->chunks[i] != NULL && i * CHUNK < inode->size)
             inode_write(inode, i * CHUNK, zeros, (size_t)kho_min(CHUNK, inode->size - i * CHUNK),
                         false, now);

@@ -50,8 +50,8 @@ struct dir {
 void inode_grow(struct inode *inode, uint64_t size, bool stable, uint64_t now);
 void inode_write(struct inode *inode, uint64_t offset, const uint8_t *bytes, size_t len,
                  bool stable, uint64_t now);
-/* Zeroes the whole file, without making that stable. */
-void inode_zero(struct inode *inode, uint64_t now);
+/* Zeroes a range of whole chunks, without making that stable. */
+void inode_zero(struct inode *inode, uint64_t offset, uint64_t len, uint64_t now);
 size_t inode_read(const struct inode *inode, uint64_t offset, uint8_t *to, size_t len);
 /* Returns the offset just after the last non-zero byte. */
 uint64_t inode_used_length(const struct inode *inode);

@@ -228,12 +228,59 @@ static void waits_for_no_reads(void **state)
     assert_true(queue_empty(&b->done));
 }
 
+/* Starts the gradual unlink of a file of 10 MiB, and returns that file's descriptor. */
+static int start_gradual_unlink(struct fixture *b, bool other_name)
+{
+    char path[] = "/tmp/kho-disk-test.XXXXXX", other[sizeof path + 1];
+    int fd = mkstemp(path);
+    snprintf(other, sizeof other, "%s2", path);
+    assert_int_equal(ftruncate(fd, 10 << 20), 0);
+    assert_true(!other_name || link(path, other) == 0);
+    b->op = (struct op){.kind = OP_UNLINK, .flags = OP_UNLINK_GRADUAL, .file = -1, .conn = -1};
+    disk_start(b->disk, &b->op, NOW);
+    assert_int_equal(submitted.kind, OP_OPEN);
+    end(fd);
+    unlink(path);
+    unlink(other);
+    return fd;
+}
+
+static void expect_unlink(struct fixture *b, int closed_fd)
+{
+    assert_int_equal(fcntl(closed_fd, F_GETFD), -1);
+    assert_int_equal(submitted.kind, OP_UNLINK);
+    end(0);
+    expect(b, 0);
+}
+
+/* A gradual unlink frees the file from its end, with a pause before each step. It unlinks the file
+ * at once if a step fails, or if the file has another name. */
+static void unlinks_gradually(void **state)
+{
+    struct fixture *b = *state;
+    int fd = start_gradual_unlink(b, false);
+    for (uint64_t end_mib = 10; end_mib > 4; end_mib -= 4) {
+        assert_null(submitted.task);
+        disk_tick(b->disk, (struct kho_now){.mono_ns = disk_deadline(b->disk)});
+        assert_int_equal(submitted.kind, OP_ALLOCATE);
+        assert_int_equal(submitted.offset, (end_mib - 4) << 20);
+        assert_int_equal(submitted.len, 4 << 20);
+        end(0);
+    }
+    expect_unlink(b, fd);
+    fd = start_gradual_unlink(b, false);
+    disk_tick(b->disk, (struct kho_now){.mono_ns = disk_deadline(b->disk)});
+    end(-EOPNOTSUPP);
+    expect_unlink(b, fd);
+    expect_unlink(b, start_gradual_unlink(b, true));
+}
+
 int main(void)
 {
 #define DISK_TEST(name) cmocka_unit_test_setup_teardown(name, setup, teardown)
     const struct CMUnitTest tests[] = {
-        DISK_TEST(resumes_short_io), DISK_TEST(no_progress),        DISK_TEST(retries),
-        DISK_TEST(closes_last),      DISK_TEST(waits_for_no_reads),
+        DISK_TEST(unlinks_gradually), DISK_TEST(resumes_short_io), DISK_TEST(no_progress),
+        DISK_TEST(retries),           DISK_TEST(closes_last),      DISK_TEST(waits_for_no_reads),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

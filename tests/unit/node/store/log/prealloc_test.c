@@ -75,6 +75,25 @@ static void expect(struct fixture *b, enum op_kind kind)
     assert_int_equal(step(b, &op), kind);
 }
 
+static void allow(struct fixture *b, uint64_t zeroed_bytes, bool at_once)
+{
+    prealloc_throttle(&b->prealloc,
+                      (struct prealloc_pace){.zeroed_bytes = zeroed_bytes, .at_once = at_once},
+                      (struct kho_now){0});
+}
+
+/* Expects the file to be cleared in steps, from `to` down to `from`. */
+static void expect_cleared(struct fixture *b, uint64_t from, uint64_t to)
+{
+    struct op op;
+    for (uint64_t at = to; at > from; at -= PREALLOC_CHUNK) {
+        assert_int_equal(step(b, &op), OP_ALLOCATE);
+        assert_int_equal(op.flags, OP_ALLOCATE_ZEROS);
+        assert_int_equal(op.offset, at - PREALLOC_CHUNK);
+        assert_int_equal(op.len, PREALLOC_CHUNK);
+    }
+}
+
 static void expect_zeros(struct fixture *b, uint64_t from, uint64_t to)
 {
     struct op op;
@@ -108,12 +127,12 @@ static void throttled(void **state)
     expect(b, OP_ALLOCATE);
     expect_zeros(b, 0, PREALLOC_CHUNK);
     assert_int_equal(step(b, &op), 0);
-    prealloc_throttle(&b->prealloc, PREALLOC_CHUNK, false, (struct kho_now){0});
+    allow(b, PREALLOC_CHUNK, false);
     assert_int_equal(step(b, &op), 0);
-    prealloc_throttle(&b->prealloc, 3 * PREALLOC_CHUNK - 1, false, (struct kho_now){0});
+    allow(b, 3 * PREALLOC_CHUNK - 1, false);
     expect_zeros(b, PREALLOC_CHUNK, 3 * PREALLOC_CHUNK);
     assert_int_equal(step(b, &op), 0);
-    prealloc_throttle(&b->prealloc, SEGMENT, false, (struct kho_now){0});
+    allow(b, SEGMENT, false);
     expect_zeros(b, 3 * PREALLOC_CHUNK, SEGMENT);
     expect_end(b);
     assert_int_equal(b->prealloc.zeroed_bytes, SEGMENT);
@@ -127,7 +146,7 @@ static void needed_immediately(void **state)
     struct op op;
     expect(b, OP_OPEN);
     expect(b, OP_ALLOCATE);
-    prealloc_throttle(&b->prealloc, SEGMENT, true, (struct kho_now){0});
+    allow(b, SEGMENT, true);
     expect_zeros(b, 0, PREALLOC_CHUNK);
     expect_end(b);
     prealloc_start(&b->prealloc);
@@ -136,7 +155,7 @@ static void needed_immediately(void **state)
     expect_zeros(b, 0, PREALLOC_CHUNK);
     assert_int_equal(step(b, &op), 0);
     b->done = false;
-    prealloc_throttle(&b->prealloc, 0, true, (struct kho_now){0});
+    allow(b, 0, true);
     expect_end(b);
 }
 
@@ -148,13 +167,13 @@ static void before_the_map(void **state)
     b->shared.map.bytes = NULL;
     expect(b, OP_OPEN);
     expect(b, OP_ALLOCATE);
-    prealloc_throttle(&b->prealloc, SEGMENT, false, (struct kho_now){0});
+    allow(b, SEGMENT, false);
     expect_zeros(b, 0, SEGMENT);
-    prealloc_throttle(&b->prealloc, SEGMENT, false, (struct kho_now){0});
+    allow(b, SEGMENT, false);
     assert_int_equal(step(b, &op), 0);
     assert_false(manifest_has_segments(&b->shared.manifest));
     b->shared.map.bytes = (const uint8_t *)"map";
-    prealloc_throttle(&b->prealloc, SEGMENT, false, (struct kho_now){0});
+    allow(b, SEGMENT, false);
     expect_end(b);
 }
 
@@ -181,7 +200,7 @@ static void recycle(struct fixture *b, uint64_t id)
 {
     struct segment segment = {.id = id, .size = SEGMENT, .alignment = 4096, .sealed = true};
     struct op op;
-    prealloc_throttle(&b->prealloc, 0, true, (struct kho_now){0});
+    allow(b, 0, true);
     while (!b->done)
         assert_true(step(b, &op) != 0);
     b->done = false;
@@ -192,8 +211,19 @@ static void recycle(struct fixture *b, uint64_t id)
     assert_int_equal(b->shared.spare_segment_id, 0);
 }
 
-/* The file of a reclaimed segment gets the new segment's temporary name, and is zeroed before
- * anything else is written. */
+/* Reuses the file of reclaimed segment `id`, up to the first step that clears it. */
+static void recycle_until_clearing(struct fixture *b, uint64_t id)
+{
+    recycle(b, id);
+    expect(b, OP_RENAME);
+    expect(b, OP_OPEN);
+    expect(b, OP_ALLOCATE);
+    allow(b, 0, true);
+    expect_zeros(b, 0, PREALLOC_CHUNK);
+}
+
+/* The file of a reclaimed segment gets the new segment's temporary name. If it is overwritten with
+ * zeros, it needs no clearing. */
 static void recycled(void **state)
 {
     struct fixture *b = *state;
@@ -207,13 +237,63 @@ static void recycled(void **state)
     assert_int_equal(step(b, &op), OP_OPEN);
     assert_int_equal(op.flags, OP_OPEN_DIRECT);
     assert_int_equal(step(b, &op), OP_ALLOCATE);
-    assert_int_equal(op.flags, OP_ALLOCATE_ZEROS);
+    assert_int_equal(op.flags, 0);
     assert_int_equal(op.len, SEGMENT);
-    prealloc_throttle(&b->prealloc, SEGMENT, false, (struct kho_now){0});
+    allow(b, SEGMENT, false);
     expect_zeros(b, 0, SEGMENT);
     expect_end(b);
     assert_int_equal(b->prealloc.recycled_segments, 1);
     assert_false(manifest_is_reclaimed(&b->shared.manifest, 77));
+}
+
+/* Every byte of a reused file is overwritten or cleared, at the log's pace, before the header is
+ * written. */
+static void cleared_in_steps(void **state)
+{
+    struct fixture *b = *state;
+    struct op op;
+    recycle(b, 77);
+    expect(b, OP_RENAME);
+    expect(b, OP_OPEN);
+    expect(b, OP_ALLOCATE);
+    expect_zeros(b, 0, PREALLOC_CHUNK);
+    assert_int_equal(step(b, &op), 0);
+    prealloc_throttle(&b->prealloc, (struct prealloc_pace){.cleared_bytes = 1},
+                      (struct kho_now){0});
+    expect_cleared(b, SEGMENT - PREALLOC_CHUNK, SEGMENT);
+    assert_int_equal(step(b, &op), 0);
+    allow(b, 0, true);
+    expect_cleared(b, PREALLOC_CHUNK, SEGMENT - PREALLOC_CHUNK);
+    expect_end(b);
+}
+
+/* The first segments of shards differ in size, and later ones have the configured size. */
+static void first_segment_is_shorter(void **state)
+{
+    enum { SIZE = 256 << 20, SHARDS = 20 };
+    uint64_t least = SIZE, most = 0;
+    for (uint64_t seed = 1; seed <= SHARDS; seed++) {
+        struct fixture *b = *state;
+        kho_random_init(&b->env.random, seed);
+        b->shared.options.segment_bytes = SIZE;
+        for (int i = 0; i < 3; i++) { /* setup() has started the first of these. */
+            b->done = false;
+            allow(b, 0, true);
+            while (!b->done)
+                assert_true(step(b, &(struct op){0}) != 0);
+            if (i == 1) {
+                least = kho_min(least, b->made.size);
+                most = kho_max(most, b->made.size);
+                assert_int_equal(manifest_add_segment(&b->shared.manifest, &b->made), 0);
+            }
+            prealloc_start(&b->prealloc);
+        }
+        assert_int_equal(b->made.size, SIZE);
+        teardown(state);
+        setup(state);
+    }
+    assert_in_range(least, SIZE / 2, SIZE / 8 * 5);
+    assert_in_range(most, SIZE / 8 * 7, SIZE);
 }
 
 /* If the reclaimed file is missing or the file system cannot zero it, the next segment uses a new
@@ -228,9 +308,7 @@ static void not_recycled(void **state)
     assert_false(prealloc_busy(&b->prealloc));
     prealloc_start(&b->prealloc);
     expect(b, OP_OPEN);
-    recycle(b, 78);
-    expect(b, OP_RENAME);
-    expect(b, OP_OPEN);
+    recycle_until_clearing(b, 78);
     assert_int_equal(step_fail(b, -EOPNOTSUPP), OP_ALLOCATE);
     expect(b, OP_CLOSE_FILE);
     expect(b, OP_UNLINK);
@@ -249,9 +327,7 @@ static void reuse_error_is_not_fatal(void **state)
 {
     struct fixture *b = *state;
     struct op op;
-    recycle(b, 77);
-    expect(b, OP_RENAME);
-    expect(b, OP_OPEN);
+    recycle_until_clearing(b, 77);
     assert_int_equal(step_fail(b, -EINVAL), OP_ALLOCATE);
     expect(b, OP_CLOSE_FILE);
     expect(b, OP_UNLINK);
@@ -283,9 +359,7 @@ static void recycled_fails(void **state)
         teardown(state);
         setup(state);
         b = *state;
-        recycle(b, 77);
-        expect(b, OP_RENAME);
-        expect(b, OP_OPEN);
+        recycle_until_clearing(b, 77);
         assert_int_equal(step_fail(b, errors[e]), OP_ALLOCATE);
         assert_false(b->shared.recycling_fails);
         assert_int_equal(b->shared.no_space, errors[e] != -EIO);
@@ -345,7 +419,7 @@ static void fails(void **state)
             uint8_t kind = 0;
             assert_int_equal(setup(state), 0);
             b = *state;
-            prealloc_throttle(&b->prealloc, SEGMENT, false, (struct kho_now){0});
+            allow(b, SEGMENT, false);
             for (uint32_t i = 0; i < at && !b->done; i++)
                 step(b, &op);
             if (b->done) {
@@ -393,7 +467,7 @@ static void stopped_anywhere(void **state)
         struct op op = {0};
         assert_int_equal(setup(state), 0);
         b = *state;
-        prealloc_throttle(&b->prealloc, SEGMENT, false, (struct kho_now){0});
+        allow(b, SEGMENT, false);
         for (uint32_t i = 0; i < at && !b->done; i++)
             step(b, &op);
         if (b->done)
@@ -418,7 +492,7 @@ static void no_memory(void **state)
     assert_int_equal(setup(state), 0);
     b = *state;
     struct op op;
-    prealloc_throttle(&b->prealloc, SEGMENT, false, (struct kho_now){0});
+    allow(b, SEGMENT, false);
     while (!b->done)
         assert_true(step(b, &op) != 0);
     b->env.memory_max = b->env.memory_bytes;
@@ -498,6 +572,8 @@ int main(void)
         cmocka_unit_test_setup_teardown(before_the_map, setup, teardown),
         cmocka_unit_test_setup_teardown(stopped, setup, teardown),
         cmocka_unit_test_setup_teardown(recycled, setup, teardown),
+        cmocka_unit_test_setup_teardown(cleared_in_steps, setup, teardown),
+        cmocka_unit_test_setup_teardown(first_segment_is_shorter, setup, teardown),
         cmocka_unit_test_setup_teardown(not_recycled, setup, teardown),
         cmocka_unit_test_setup_teardown(reuse_error_is_not_fatal, setup, teardown),
         cmocka_unit_test_setup_teardown(recycled_fails, setup, teardown),
