@@ -642,6 +642,21 @@ static void test_conditions(void **state)
     story_check_history(&s, "not linearizable");
 }
 
+/* A write that keeps the record's age is visible only with the next version. */
+static void test_kept_age(void **state)
+{
+    (void)state;
+    struct listed_story s;
+    for (uint32_t writer = 2; writer <= 3; writer++) {
+        story_open(&s);
+        size_t op = story_begin_if(&s, 4, 10);
+        s.w.history.ops[op].keeps_age = true;
+        story_end_op(&s, op, HISTORY_IN_DOUBT, 0);
+        history_observe(&s.w.history, 0, 0, s.sim.now_ns, 4, (struct version){10, writer});
+        story_check_history(&s, writer == 2 ? NULL : "has not kept the record's age");
+    }
+}
+
 /* KHO_ECHANGED must report a current version that does not meet the condition. */
 static void test_changed(void **state)
 {
@@ -848,6 +863,7 @@ int main(void)
         cmocka_unit_test(test_map_changes),
         cmocka_unit_test(test_wrong_lineage),
         cmocka_unit_test(test_conditions),
+        cmocka_unit_test(test_kept_age),
         cmocka_unit_test(test_changed),
         cmocka_unit_test(test_verdicts),
         cmocka_unit_test(test_feeds),

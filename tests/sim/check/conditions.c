@@ -16,10 +16,13 @@ static uint64_t value_of_version(const struct history_op *ops, size_t count, str
 
 void conditions_resolve(struct history_op *ops, size_t count)
 {
-    /* The version of a copy is known even if its outcome is not. */
-    for (size_t i = 0; i < count; i++)
+    /* The versions of these writes are known even if their outcomes are not. */
+    for (size_t i = 0; i < count; i++) {
         if (ops[i].condition == KHO_IF_NEWER && version_is_zero(ops[i].version))
             ops[i].version = ops[i].if_version;
+        if (ops[i].keeps_age && ops[i].result != HISTORY_OK)
+            ops[i].version = history_kept_version(&ops[i]);
+    }
     for (size_t i = 0; i < count; i++) {
         struct history_op *op = &ops[i];
         if (op->condition == KHO_IF_VERSION)
@@ -39,6 +42,9 @@ static const char *contradiction(const struct history_op *write, const struct hi
     bool same_value = write->value != 0 && seen->value == write->value;
     if (same_value && write->result == HISTORY_NO_EFFECT)
         return "was reported as not applied, but is visible";
+    if (same_value && write->keeps_age && !version_is_zero(seen->version) &&
+        version_compare(seen->version, history_kept_version(write)) != 0)
+        return "has not kept the record's age";
     if (write->result != HISTORY_OK)
         return NULL;
     if (same_value && order != 0 && !version_is_zero(seen->version)) /* zero means unknown */

@@ -41,6 +41,10 @@ void history_end(struct history *history, size_t at, enum history_result result,
 {
     KHO_ASSERT(at < history->count);
     struct history_op *op = &history->ops[at];
+    if (op->shared && op->result == HISTORY_OK)
+        return;
+    if (op->shared && result == HISTORY_NO_EFFECT)
+        result = HISTORY_IN_DOUBT;
     KHO_ASSERT(op->result == HISTORY_IN_FLIGHT || op->result == HISTORY_IN_DOUBT);
     op->result = (uint8_t)result;
     op->version = version;

@@ -36,7 +36,20 @@ struct history_op {
     enum kho_condition condition;
     struct version if_version;
     uint64_t if_value; /* the value that has `if_version`; set by conditions_resolve() */
+    /* The condition KHO_IF_VERSION is sent as KHO_IF_VERSION_KEEP_AGE. */
+    bool keeps_age;
+    /* Several clients make this write at once. It has succeeded as soon as one of them has, and is
+     * in doubt until then. */
+    bool shared;
 };
+
+/* Returns the version that a write with `keeps_age` must get: the lowest above the expected one. */
+static inline struct version history_kept_version(const struct history_op *write)
+{
+    struct version next = write->if_version;
+    next.counter += ++next.writer == 0;
+    return next;
+}
 
 struct history {
     struct sim *sim;
@@ -99,7 +112,8 @@ void conditions_resolve(struct history_op *ops, size_t count);
 /* Fails the simulation if one key's resolved operations contradict a verdict or a condition. A
  * write that was not applied is never visible. An applied write has a version of its own, and keeps
  * it. No version lies between a conditional write and the version that it expected, and no two
- * writes replace the same version. */
+ * writes replace the same version. A write that keeps the record's age has exactly the next
+ * version, whatever its outcome. */
 void check_conditions(struct history *history, const struct history_op *ops, size_t count);
 
 /* --- linearizability.c ------------------------------------------------------------------------ */

@@ -132,6 +132,7 @@ struct injector {
     X(conditions_met, "conditional writes applied")                                                \
     X(conditions_false, "conditional writes refused")                                              \
     X(copies, "KHO_IF_NEWER writes applied")                                                       \
+    X(ages_kept, "KHO_IF_VERSION_KEEP_AGE writes applied")                                         \
     X(verdicts, "verdicts given for tokens")                                                       \
     X(undecidable, "writes permanently in doubt")                                                  \
     X(changes, "changes delivered by feeds")                                                       \

@@ -4,7 +4,12 @@
  * Some puts and deletes have conditions. Most of them expect the version that a client has seen
  * last, as in a read-modify-write. In a race, all clients make such a call at once, with the same
  * keys and conditions. In a copying run, every write to "records" instead uses KHO_IF_NEWER with a
- * version of its own. */
+ * version of its own.
+ *
+ * Some conditional puts use KHO_IF_VERSION_KEEP_AGE. Its users write the value back unchanged, but
+ * the workload writes a new one, so that a read shows whether the write was applied. All such
+ * writes on one version get the same next version, so they must have the same value. They are
+ * therefore one operation of the history, which the rivals in a race share. */
 #include "tests/sim/workload/actions/calls.h"
 
 #include <internal/proto/key.h>
@@ -235,6 +240,12 @@ static void record_cas_result(struct job *job, const struct job_item *item,
                      op->key);
         w->checked.copies++;
     }
+    if (r->status == 0 && op->keeps_age) {
+        if (version_compare(version_of(r), history_kept_version(op)) != 0)
+            sim_fail(w->sim, "key %u: a write with KHO_IF_VERSION_KEEP_AGE gets a new age",
+                     op->key);
+        w->checked.ages_kept++;
+    }
     w->checked.conditions_false += r->status == KHO_ECHANGED;
     w->checked.verdicts += item->is_retry && r->outcome != KHO_IN_DOUBT;
     w->checked.undecidable += r->status == KHO_EUNDECIDABLE;
@@ -444,7 +455,7 @@ static void job_start(struct job *job)
         if (job->verb == CLIENT_PUT || job->verb == CLIENT_APPEND)
             items[i].value = values[i] = value_make(w, item->value, &items[i].value_len);
         const struct history_op *op = &w->history.ops[item->op];
-        items[i].condition = op->condition;
+        items[i].condition = op->keeps_age ? KHO_IF_VERSION_KEEP_AGE : op->condition;
         items[i].version = (struct kho_version){op->if_version.counter, op->if_version.writer};
         items[i].expires_s = expiry_of(item->value);
         if (item->is_retry)
@@ -542,6 +553,16 @@ static void make_late_copy(struct workload *w, struct history_op *write)
     make_copy(w, write, rng_below(&w->condition_rng, 2 * w->plan.think_ns / SIM_MS));
 }
 
+/* Returns true if no other write has tried to keep the age of the version that this one expects. */
+static bool may_keep_age(const struct history *h, const struct history_op *write)
+{
+    for (const struct history_op *op = h->ops; op < h->ops + h->count; op++)
+        if (op->keeps_age && op->key == write->key &&
+            version_compare(op->if_version, write->if_version) == 0)
+            return false;
+    return write->value != 0;
+}
+
 /* Most conditions expect the state that was seen last. The others expect a stale version, which may
  * be that of a deletion, or a version that differs only in its writer, or absence. A few items have
  * no condition, so that batches are mixed. */
@@ -561,6 +582,7 @@ static void pick_condition(struct workload *w, struct history_op *write)
     write->condition = KHO_IF_VERSION;
     write->if_version = seen->version;
     write->if_version.writer ^= kind == OTHER_WRITER ? 1u << 31 : 0;
+    write->keeps_age = rng_below(&w->condition_rng, 4) == 0 && may_keep_age(&w->history, write);
 }
 
 /* Makes every other client write the job's keys under the same conditions. */
@@ -578,7 +600,13 @@ static void rivals_start(const struct job *job)
         rival->count = job->count;
         for (size_t i = 0; i < job->count; i++) {
             struct job_item *item = &rival->items[i];
+            struct history_op *first = &w->history.ops[job->items[i].op];
             *item = job->items[i];
+            if (first->keeps_age && rival->verb == CLIENT_PUT &&
+                rng_below(&w->condition_rng, 2) == 0) {
+                first->shared = true;
+                continue;
+            }
             item->value = rival->verb == CLIENT_PUT ? value_new(w) : 0;
             item->op =
                 history_begin(&w->history, item->history_key, client, HISTORY_WRITE, item->value);
