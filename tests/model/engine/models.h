@@ -15,6 +15,7 @@ extern const struct model model_ballots;
 extern const struct model model_ballots_large;
 extern const struct model model_attested_rewrite;
 extern const struct model model_erasure;
+extern const struct model model_erasure_segments;
 extern const struct model model_erasure_groups;
 extern const struct model model_erasure_ledger;
 extern const struct model model_clocks;

@@ -4,7 +4,8 @@
  * after which node 0 may leave the map. The replicas start with the value in an old segment. A
  * client deletes the key, and asks for boundaries and progress in any order and as often as it
  * likes. A node that takes no steps is absent. A node's files are reduced to two places: the
- * segments below its boundary, and those from its boundary on.
+ * segments below its boundary, and those from its boundary on. erasure_segments.c shows which of
+ * the former need no rewrite.
  *
  * The value can come back from a commit in flight, from compaction's buffer, by a restart that has
  * lost the tombstone, and by a repair from another node. It can also come from a client that still
