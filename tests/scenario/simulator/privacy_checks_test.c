@@ -1,8 +1,10 @@
 /* privacy_checks_test.c: each check of encryption, auditing and erasure fails when it should. The
  * tests share one run without faults, which passes all checks, and show the checks what they must
  * report. */
+#include "node/store/format/segment.h"
 #include "tests/sim/check/medium_check.h"
 #include "tests/sim/cluster/cluster_internal.h"
+#include "tests/sim/disk/disk_internal.h"
 #include "tests/sim/privacy/audit_check.h"
 #include "tests/sim/privacy/encryption_check.h"
 #include "tests/sim/privacy/erasure_check.h"
@@ -299,6 +301,32 @@ static void test_matching_after_hole(void **state)
 
 /* --- Erasure ---------------------------------------------------------------------------------- */
 
+/* A misdirected write is excused only in the file that it hit, and only without its own segment. */
+static void test_orphaned_write(void **state)
+{
+    (void)state;
+    static const uint8_t zeros[4096];
+    _Alignas(4096) uint8_t commit[4096] = "....the value";
+    const struct file_name first = {.kind = FILE_SEGMENT, .id = 1};
+    const struct file_name second = {.kind = FILE_SEGMENT, .id = 2};
+    struct vdisk *disk = vdisk_create(&sim, "spare", sizeof commit, NULL, NULL);
+    commit[sizeof commit - 1] = 1;
+    vdisk_put_file(disk, first, commit, sizeof commit);
+    vdisk_put_file(disk, second, zeros, sizeof zeros);
+    kho_store32(commit, COMMIT_MAGIC);
+    struct op op = {.data = commit, .len = sizeof commit};
+    const struct io io = {.op = &op, .submitted_op = op, .bytes = commit};
+    vdisk_faults(disk)->misdirected_write = 1000000;
+    for (int i = 0; i < 20; i++) /* those that hit the empty file count as lost */
+        (void)vdisk_write(disk, &io, dir_find(&disk->visible, &second)->inode);
+    assert_false(vdisk_holds_orphaned_write(disk, first, commit + 4, 8));
+    vdisk_unlink(disk, second);
+    assert_true(vdisk_holds_orphaned_write(disk, first, commit + 4, 8));
+    assert_false(vdisk_holds_orphaned_write(disk, first, (const uint8_t *)"another", 8));
+    assert_false(vdisk_holds_orphaned_write(disk, second, commit + 4, 8));
+    vdisk_destroy(disk);
+}
+
 /* A value is found although it is compressed and encrypted, and also on a disk that has left. */
 static void test_erased_values(void **state)
 {
@@ -346,6 +374,7 @@ int main(void)
         cmocka_unit_test(test_chain),
         cmocka_unit_test(test_matching),
         cmocka_unit_test(test_matching_after_hole),
+        cmocka_unit_test(test_orphaned_write),
         cmocka_unit_test(test_erased_values),
     };
     return cmocka_run_group_tests(tests, run_begin, run_end);

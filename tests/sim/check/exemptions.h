@@ -39,6 +39,8 @@
     X(purge_lags, 30,                                                                              \
       "replicas differ until a further repair, because one has not yet checked its tombstones")    \
     X(no_auditor, 100, "audit blocks are dropped in a run that never lists an auditor (R13.5)")    \
+    X(misdirected_remains, 10,                                                                     \
+      "a misdirected write has left an erased value in another file, but its data key is gone")    \
     /* clocks */                                                                                   \
     X(version_ahead, 400,                                                                          \
       "a version is far ahead, because all of a write's clocks were, or a buggy client used one")  \

@@ -175,6 +175,7 @@ struct injector {
     X(receipts, "receipts completed")                                                              \
     X(receipts_in_faults, "receipts completed during faults")                                      \
     X(erased, "erased values searched for")                                                        \
+    X(segments_skipped, "segments that outlived an erasure")                                       \
     X(destroyed, "data directories declared destroyed")                                            \
     X(window_hits, "losses excused after a crash")                                                 \
     X(excused, "operations excused")                                                               \

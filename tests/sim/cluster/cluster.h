@@ -17,11 +17,12 @@
 
 /* The workload's two collections are "records" (id 1) and "events" (id 2). Some runs also have
  * "persons", whose records are erased and are not in the history, and its predecessor in the trash.
- */
+ * Some of those have "documents" too. */
 enum {
     CLUSTER_COLLECTIONS = 2,
     CLUSTER_PERSONS = 3,
     CLUSTER_PERSONS_TRASHED = 4,
+    CLUSTER_DOCUMENTS = 5,
     CLUSTER_BALLAST_MAX = 256,
     NODE_SHARDS_MAX = 3
 };
@@ -67,6 +68,7 @@ struct cluster_options {
     /* Adds the collection "persons", with the separator. It cannot be combined with filler
      * collections. */
     bool has_persons;
+    bool has_documents; /* adds "documents", with the separator; it needs `has_persons` */
     bool events_unaudited;
     bool zstd; /* all collections of the first map, except fillers, are compressed with zstd */
     uint8_t replicas;

@@ -40,13 +40,20 @@ bool cluster_has_separator(const struct cluster_options *o, uint32_t collection)
 {
     if (collection == CLUSTER_PERSONS || collection == CLUSTER_PERSONS_TRASHED)
         return o->has_persons;
+    if (collection == CLUSTER_DOCUMENTS)
+        return o->has_documents;
     return collection == 1 && o->has_separator;
+}
+
+static uint32_t first_collection_count(const struct cluster_options *o)
+{
+    return CLUSTER_COLLECTIONS + o->filler_collections + 2u * o->has_persons + o->has_documents;
 }
 
 uint64_t cluster_first_epoch(const struct cluster_options *options)
 {
-    uint32_t more = options->filler_collections + 2u * options->has_persons;
-    return more > 0 ? CLUSTER_COLLECTIONS + more : 1;
+    uint32_t count = first_collection_count(options);
+    return count > CLUSTER_COLLECTIONS ? count : 1;
 }
 
 uint8_t *cluster_map_make(struct cluster *cluster, uint64_t epoch, size_t *ret_len)
@@ -54,7 +61,7 @@ uint8_t *cluster_map_make(struct cluster *cluster, uint64_t epoch, size_t *ret_l
     const struct cluster_options *o = &cluster->options;
     struct map_node nodes[VNET_NODES_MAX] = {0};
     struct map_collection collections[CLUSTER_COLLECTIONS + CLUSTER_BALLAST_MAX] = {0};
-    uint32_t collection_count = CLUSTER_COLLECTIONS + o->filler_collections + 2u * o->has_persons;
+    uint32_t collection_count = first_collection_count(o);
     size_t entry_count = (size_t)o->partitions * o->replicas;
     uint16_t *table = malloc(entry_count * sizeof *table);
     uint32_t *since = malloc(entry_count * sizeof *since);
@@ -76,7 +83,7 @@ uint8_t *cluster_map_make(struct cluster *cluster, uint64_t epoch, size_t *ret_l
         nodes[i].state = MAP_NODE_UP;
         nodes[i].since = cluster_first_epoch(o);
     }
-    static const char *const names[] = {"records", "events", "persons", "persons"};
+    static const char *const names[] = {"records", "events", "persons", "persons", "documents"};
     KHO_ASSERT(o->filler_collections <= (o->has_persons ? 0 : CLUSTER_BALLAST_MAX));
     for (uint32_t i = 0; i < collection_count; i++) {
         if (i < CLUSTER_COLLECTIONS || o->has_persons)

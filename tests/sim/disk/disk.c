@@ -345,6 +345,11 @@ void vdisk_wipe(struct vdisk *disk)
         disk->inodes = inode->next;
         inode_free(inode);
     }
+    while (disk->misdirected_writes != NULL) {
+        struct misdirected_write *write = disk->misdirected_writes;
+        disk->misdirected_writes = write->next;
+        free(write);
+    }
     disk->ever_damaged = false;
     disk->recently_damaged = true; /* all its data is lost */
     ledger_clear(&disk->ledger);

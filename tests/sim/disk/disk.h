@@ -82,6 +82,10 @@ void vdisk_unlink(struct vdisk *disk, struct file_name name);
 void vdisk_visit(const struct vdisk *disk,
                  void (*visit)(void *arg, struct file_name name, const uint8_t *bytes, size_t len),
                  void *arg);
+/* Returns true if a misdirected write has put these bytes into the file, and no file remains of the
+ * segment that the write was meant for. */
+bool vdisk_holds_orphaned_write(const struct vdisk *disk, struct file_name name,
+                                const uint8_t *bytes, size_t len);
 uint64_t vdisk_space_used(const struct vdisk *disk);
 /* Returns the offset just after the last non-zero byte of the file. */
 uint64_t vdisk_used_length(const struct vdisk *disk, struct file_name name);

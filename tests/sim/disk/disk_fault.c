@@ -7,13 +7,19 @@
 
 #include "node/store/format/segment.h"
 
-static bool is_segment(const struct vdisk *disk, const struct inode *inode)
+/* Returns the name of a file, or NULL if it has been unlinked. */
+static const struct file_name *name_of(const struct vdisk *disk, const struct inode *inode)
 {
     for (size_t i = 0; i < disk->visible.count; i++)
         if (disk->visible.entries[i].inode == inode)
-            return disk->visible.entries[i].name.kind == FILE_SEGMENT &&
-                   !disk->visible.entries[i].name.temporary;
-    return false;
+            return &disk->visible.entries[i].name;
+    return NULL;
+}
+
+static bool is_segment(const struct vdisk *disk, const struct inode *inode)
+{
+    const struct file_name *name = name_of(disk, inode);
+    return name != NULL && name->kind == FILE_SEGMENT && !name->temporary;
 }
 
 static bool is_commit(const struct vdisk *disk, const struct io *io, const struct inode *inode)
@@ -38,7 +44,7 @@ static struct inode *pick_segment(const struct vdisk *disk, struct kho_random *r
 /* --- Writes ----------------------------------------------------------------------------------- */
 
 /* Writes the bytes to a wrong location. Returns false if there is no such location yet. */
-static bool misdirect(struct vdisk *disk, const struct io *io)
+static bool misdirect(struct vdisk *disk, const struct io *io, const struct inode *meant_for)
 {
     struct kho_random *rng = &disk->rng[SIM_FAULT_misdirected_write];
     struct inode *inode = pick_segment(disk, rng);
@@ -49,7 +55,36 @@ static bool misdirect(struct vdisk *disk, const struct io *io)
     size_t len = (size_t)kho_min(io->submitted_op.len, inode->size - at);
     inode_write(inode, at, io->bytes, len, true, disk->op_clock);
     sim_fault(disk->sim, SIM_FAULT_misdirected_write);
+    struct misdirected_write *write = malloc(sizeof *write + len);
+    KHO_ASSERT(write != NULL);
+    *write = (struct misdirected_write){.next = disk->misdirected_writes,
+                                        .meant_for = name_of(disk, meant_for)->id,
+                                        .written_to = name_of(disk, inode)->id,
+                                        .len = len};
+    memcpy(write->bytes, io->bytes, len);
+    disk->misdirected_writes = write;
     return true;
+}
+
+static bool has_segment(const struct dir *dir, uint64_t id)
+{
+    for (size_t i = 0; i < dir->count; i++)
+        if (dir->entries[i].name.kind == FILE_SEGMENT && dir->entries[i].name.id == id)
+            return true;
+    return false;
+}
+
+bool vdisk_holds_orphaned_write(const struct vdisk *disk, struct file_name name,
+                                const uint8_t *bytes, size_t len)
+{
+    for (const struct misdirected_write *write = disk->misdirected_writes; write != NULL;
+         write = write->next)
+        if (name.kind == FILE_SEGMENT && name.id == write->written_to &&
+            !has_segment(&disk->visible, write->meant_for) &&
+            !has_segment(&disk->stable, write->meant_for) &&
+            memmem(write->bytes, write->len, bytes, len) != NULL)
+            return true;
+    return false;
 }
 
 /* Fails a write. Any prefix of it may have reached the disk. */
@@ -82,7 +117,7 @@ int32_t vdisk_write(struct vdisk *disk, const struct io *io, struct inode *inode
         sim_trace(disk->sim, "%s: the commit at %llu is %s", disk->name,
                   (unsigned long long)op->offset, lost ? "lost" : "misdirected");
         vdisk_mark_damaged(disk);
-        if (lost || !misdirect(disk, io))
+        if (lost || !misdirect(disk, io, inode))
             sim_fault(disk->sim, SIM_FAULT_lost_write);
         return (int32_t)op->len;
     }

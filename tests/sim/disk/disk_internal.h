@@ -23,6 +23,13 @@ struct io {
     uint64_t guard_pattern; /* the pattern in the buffer of a read in flight */
 };
 
+struct misdirected_write {
+    struct misdirected_write *next;
+    uint64_t meant_for, written_to; /* segment ids */
+    size_t len;
+    uint8_t bytes[];
+};
+
 struct vdisk {
     struct sim *sim;
     char name[16];
@@ -41,6 +48,7 @@ struct vdisk {
     struct handle *handles;
     size_t handle_count;
     struct io *ios;
+    struct misdirected_write *misdirected_writes;
     struct ledger ledger;
     uint64_t last_io_id, op_clock;
 };

@@ -10,6 +10,7 @@
 
 #include <internal/proto/erasure.h>
 
+#include "tests/sim/privacy/documents.h"
 #include "tests/sim/privacy/erasure_check.h"
 #include "tests/sim/workload/actions/faults_node.h"
 #include "tests/sim/workload/actions/grants.h"
@@ -40,9 +41,17 @@ struct receipt_state {
     enum kho_erasure_wait wait; /* the highest of all nodes */
     char waits_for[KHO_PRINCIPAL_NAME_MAX + 1];
     int cause;
+    struct erasure_start start;
 };
 
-enum action { ACTION_PUT, ACTION_HOLD_PUT, ACTION_RECEIPT, ACTION_MAP_CHANGE, ACTION_OTHER };
+enum action {
+    ACTION_PUT,
+    ACTION_DOCUMENT_PUT,
+    ACTION_HOLD_PUT,
+    ACTION_RECEIPT,
+    ACTION_MAP_CHANGE,
+    ACTION_OTHER
+};
 
 struct eraser {
     struct call_result result;
@@ -56,11 +65,12 @@ struct eraser {
     uint32_t person_count, put_count, receipt_count;
     uint32_t calls_left, receipts_left; /* in this round */
     uint32_t filled_hold;               /* the id of the legal hold, once it has its record */
+    uint64_t documents;                 /* a bit per document that was stored */
     /* The call in flight, or the last one. */
     bool in_flight;
     enum action action;
     struct receipt_state *receipt;
-    uint32_t first_put, filling_hold;
+    uint32_t first_put, filling_hold, document;
     int status;
 };
 
@@ -132,6 +142,7 @@ static void receipt_completed(struct eraser *e, const struct receipt_state *stat
             erasure_marker_erased(w, marker);
     }
     erasure_check_disks(w);
+    erasure_count_skipped(w, &state->start);
 }
 
 static void receipt_take(struct eraser *e, struct call_result *result)
@@ -171,6 +182,8 @@ static void call_done(struct call_result *result, void *arg)
         e->puts[e->first_put + i].outcome = result->results[i].outcome;
         e->puts[e->first_put + i].version = result->results[i].version;
     }
+    if (e->action == ACTION_DOCUMENT_PUT && result->count == 1 && result->results[0].status == 0)
+        e->documents |= UINT64_C(1) << e->document;
     if (e->action == ACTION_HOLD_PUT && result->count == 1 && result->results[0].status == 0)
         e->filled_hold = e->filling_hold;
     if (e->action == ACTION_RECEIPT && result->receipt != NULL && !e->w->sim->failed)
@@ -242,6 +255,14 @@ static void person_put(struct eraser *e, uint32_t person)
     free(values);
 }
 
+static void document_write(struct eraser *e, uint32_t number)
+{
+    e->document = number;
+    sim_trace(e->w->sim, "eraser: puts document %u", number);
+    call_started(
+        e, document_put(call_prepare(e, ACTION_DOCUMENT_PUT), e->admin, number, deadline_ms(e)));
+}
+
 static void erasure_submit(struct eraser *e, struct kho_erasure *erasure,
                            struct receipt_state *state)
 {
@@ -280,6 +301,7 @@ static void person_erase(struct eraser *e, uint32_t person)
         (group ? (1u << PERSON_KEYS) - 1 : (uint32_t)rng_below(&e->rng, 1u << PERSON_KEYS)) | 1;
     *state = (struct receipt_state){.person = person, .keys = mask, .group = group};
     e->persons[person].targeted |= mask;
+    erasure_note_start(e->w, &state->start);
     person_submit(e, state);
 }
 
@@ -420,6 +442,8 @@ static void call_choose(struct eraser *e, const struct map *map)
         drained_node_erase(e, map);
     } else if (may_erase && e->persons[person].erased == 0 && one_in(e, 2)) {
         person_erase(e, person);
+    } else if (w->cluster->options.has_documents && one_in(e, 3)) {
+        document_write(e, (uint32_t)rng_below(&e->rng, DOCUMENTS));
     } else if (e->person_count > 0 && e->persons[person].targeted == 0) {
         person_put(e, person);
     } else if (e->person_count < PERSONS_MAX && one_in(e, 2)) {
@@ -443,9 +467,24 @@ static void call_next(void *owner, uint64_t round)
               call_next, e, round);
 }
 
+/* Writes all documents, with a few persons among them. Some segments then hold only documents. */
+static void documents_fill(struct eraser *e)
+{
+    for (uint32_t number = 0; number < DOCUMENTS && !e->w->sim->failed; number++) {
+        document_write(e, number);
+        (void)call_wait(e);
+        if (e->person_count < PERSONS_AT_START && one_in(e, DOCUMENTS / 2)) {
+            person_put(e, e->person_count++);
+            (void)call_wait(e);
+        }
+    }
+}
+
 void eraser_round_begin(struct workload *w)
 {
     struct eraser *e = w->eraser;
+    if (w->cluster->options.has_documents && w->round == 0 && workload_newest_map(w) != NULL)
+        documents_fill(e);
     for (int i = 0;
          i < PERSONS_AT_START && e->person_count < PERSONS_MAX && workload_newest_map(w) != NULL;
          i++) {
@@ -620,6 +659,8 @@ void eraser_verdict(struct workload *w)
         hold_check(e);
     if (w->checked.window_hits == 0 && !w->sim->failed)
         ledger_check(e);
+    if (w->checked.window_hits == 0 && !w->sim->failed && e->documents != 0)
+        documents_check(w, e->admin, e->documents, CALM_DEADLINE_MS);
 }
 
 void eraser_create(struct workload *w)

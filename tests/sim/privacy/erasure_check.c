@@ -7,7 +7,7 @@
 #include "tests/sim/privacy/word_table.h"
 
 /* A match of LZ4 may reach into the first or the last few bytes of a marker by chance. */
-enum { STRIDE = 32, MARGIN = 4 };
+enum { STRIDE = 32, MARGIN = 4, FILES_MAX = 256 };
 _Static_assert(MARGIN + STRIDE + 8 + MARGIN == MARKER_BYTES, "the words must fit into a marker");
 
 /* A data directory, and the markers that were last found in it. */
@@ -112,6 +112,8 @@ struct search {
     struct workload *w;
     struct directory *directory;
     uint32_t shard;
+    const struct vdisk *disk;
+    bool excuses; /* the remains of misdirected writes do not count */
 };
 
 static void search_piece(void *arg, struct file_name name, const uint8_t *bytes, size_t len)
@@ -122,6 +124,10 @@ static void search_piece(void *arg, struct file_name name, const uint8_t *bytes,
     for (size_t at = 0; (tag = word_table_search(&check->words, bytes, len, STRIDE, &at)) != 0;
          at += STRIDE) {
         uint32_t marker = (tag - 1) / STRIDE;
+        if (s->excuses && vdisk_holds_orphaned_write(s->disk, name, bytes + at, 8)) {
+            (void)workload_exempts(s->w, EXEMPT_misdirected_remains, check->erased[marker]);
+            continue;
+        }
         s->directory->holds[marker] = true;
         if (check->erased[marker])
             sim_trace(s->w->sim,
@@ -131,17 +137,17 @@ static void search_piece(void *arg, struct file_name name, const uint8_t *bytes,
 }
 
 /* Searches the node's own data directory. A copy that an admin has made is out of kho's reach. */
-static const struct directory *directory_search(struct workload *w, const struct node *node)
+static const struct directory *directory_search(struct workload *w, const struct node *node,
+                                                bool excuses)
 {
-    struct search s = {w,
-                       directory_of(w->erasure, node->cloned ? &node->own_identity.incarnation
-                                                             : &node->incarnation),
-                       0};
+    const struct kho_id *own = node->cloned ? &node->own_identity.incarnation : &node->incarnation;
+    struct search s = {.w = w, .directory = directory_of(w->erasure, own), .excuses = excuses};
     s.directory->node = node->name;
     memset(s.directory->holds, 0, sizeof s.directory->holds);
-    for (; s.shard < node->shard_count; s.shard++)
-        vdisk_visit(node->cloned ? node->own_disks[s.shard] : node->shards[s.shard].disk,
-                    search_piece, &s);
+    for (; s.shard < node->shard_count; s.shard++) {
+        s.disk = node->cloned ? node->own_disks[s.shard] : node->shards[s.shard].disk;
+        vdisk_visit(s.disk, search_piece, &s);
+    }
     return s.directory;
 }
 
@@ -152,14 +158,14 @@ void erasure_declare_destroyed(struct workload *w, const struct kho_id *incarnat
 
 void erasure_check_wiping(struct workload *w, const struct node *node)
 {
-    (void)directory_search(w, node);
+    (void)directory_search(w, node, true);
 }
 
 void erasure_check_disks(struct workload *w)
 {
     const struct erasure_check *check = w->erasure;
     for (uint32_t i = 0; i < w->cluster->options.nodes; i++)
-        (void)directory_search(w, &w->cluster->nodes[i]);
+        (void)directory_search(w, &w->cluster->nodes[i], true);
     for (size_t i = 0; i < check->directory_count; i++) {
         const struct directory *directory = &check->directories[i];
         for (uint32_t marker = 0; marker < check->marker_count && !directory->destroyed; marker++)
@@ -173,7 +179,7 @@ void erasure_check_disks(struct workload *w)
 
 void erasure_check_empty(struct workload *w, const struct node *node)
 {
-    const struct directory *directory = directory_search(w, node);
+    const struct directory *directory = directory_search(w, node, false);
     for (uint32_t marker = 0; marker < w->erasure->marker_count; marker++)
         if (directory->holds[marker])
             sim_fail(w->sim,
@@ -195,4 +201,48 @@ void erasure_check_writing(struct workload *w, const struct node_shard *s, const
             sim_fail(w->sim,
                      "a receipt is complete, but %s.%u writes the erased value %u to its disk",
                      s->node->name, s->number, (tag - 1) / STRIDE);
+}
+
+/* --- Skipped segments ------------------------------------------------------------------------- */
+
+/* Counts the segment files whose ids are below `below`. Sets *ret_newest to the highest id among
+ * them, or to 0. */
+static uint64_t segments_below(const struct vdisk *disk, uint64_t below, uint64_t *ret_newest)
+{
+    struct file_found files[FILES_MAX];
+    size_t file_count = kho_min(vdisk_list(disk, files, FILES_MAX), FILES_MAX);
+    uint64_t count = 0;
+    *ret_newest = 0;
+    for (size_t i = 0; i < file_count; i++) {
+        struct file_name name = files[i].name;
+        if (name.kind != FILE_SEGMENT || name.temporary || name.id >= below)
+            continue;
+        *ret_newest = kho_max(*ret_newest, name.id);
+        count++;
+    }
+    return count;
+}
+
+/* Only a shard's newest segment can be unwritten, so all others are below the erasure boundary. */
+void erasure_note_start(const struct workload *w, struct erasure_start *ret_start)
+{
+    for (uint32_t i = 0; i < w->cluster->options.nodes; i++) {
+        const struct node *node = &w->cluster->nodes[i];
+        ret_start->incarnations[i] = node->incarnation;
+        for (uint32_t k = 0; k < node->shard_count; k++)
+            (void)segments_below(node->shards[k].disk, UINT64_MAX, &ret_start->below[i][k]);
+    }
+}
+
+void erasure_count_skipped(struct workload *w, const struct erasure_start *start)
+{
+    for (uint32_t i = 0; i < w->cluster->options.nodes; i++) {
+        const struct node *node = &w->cluster->nodes[i];
+        if (node->cloned || !kho_id_equal(&node->incarnation, &start->incarnations[i]) ||
+            workload_map_index(w, workload_newest_map(w), node) < 0)
+            continue;
+        for (uint32_t k = 0; k < node->shard_count; k++)
+            w->checked.segments_skipped +=
+                segments_below(node->shards[k].disk, start->below[i][k], &(uint64_t){0});
+    }
 }

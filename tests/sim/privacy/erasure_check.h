@@ -2,7 +2,11 @@
  *
  * Each value of "persons" contains a marker of random bytes. Compression leaves those as they are.
  * If a node encrypts a marker, the check notes the encrypted bytes as another form of it. It can
- * then search raw files, including corrupt blocks and files whose data key is gone. */
+ * then search raw files, including corrupt blocks and files whose data key is gone.
+ *
+ * It excuses one case. A misdirected write may have put the encrypted marker into a segment that
+ * the erasure skips. The segment for which it was encrypted must then be gone, with its data key.
+ */
 #ifndef KHO_TESTS_SIM_PRIVACY_ERASURE_CHECK_H
 #define KHO_TESTS_SIM_PRIVACY_ERASURE_CHECK_H
 
@@ -26,6 +30,16 @@ void erasure_declare_destroyed(struct workload *workload, const struct kho_id *i
 void erasure_check_disks(struct workload *workload);
 /* Fails the run if the node's data directory holds any marker at all. */
 void erasure_check_empty(struct workload *workload, const struct node *node);
+
+/* The segments that had been written to when an erasure began. */
+struct erasure_start {
+    struct kho_id incarnations[VNET_NODES_MAX];
+    uint64_t below[VNET_NODES_MAX][NODE_SHARDS_MAX]; /* their ids are below this one */
+};
+
+void erasure_note_start(const struct workload *workload, struct erasure_start *ret_start);
+/* Counts those segments that still exist. Call it when the erasure's receipt is complete. */
+void erasure_count_skipped(struct workload *workload, const struct erasure_start *start);
 
 /* These follow the nodes; see struct cluster_observer. */
 void erasure_check_encrypting(struct workload *workload, const struct cipher_text *text);

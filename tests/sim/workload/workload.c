@@ -2,6 +2,7 @@
 #include "tests/sim/workload/workload.h"
 
 #include "tests/sim/check/access_check.h"
+#include "tests/sim/privacy/documents.h"
 #include "tests/sim/privacy/privacy.h"
 #include "tests/sim/workload/actions/authority.h"
 #include "tests/sim/workload/actions/calls.h"
@@ -225,6 +226,8 @@ static void privacy_plan(const struct sim *sim, struct plan *p, struct cluster_o
     o->audit_bytes_max = one_in(sim, "small audit log", 2) ? 1 << 20 : 0;
     o->events_unaudited = one_in(sim, "unaudited", 6);
     o->has_persons = !p->unsurvivable && !p->at_memory_limit && !one_in(sim, "no erasure", 3);
+    o->has_documents = o->has_persons && o->segment_bytes == DOCUMENTS_SEGMENT_BYTES &&
+                       one_in(sim, "documents", 2);
     o->erasure_period_ms = one_of(sim, "erasure period", 1, 300, 5000);
 }
 
@@ -343,6 +346,8 @@ void workload_run_limited(struct workload *w, struct sim *sim, const struct limi
               w->plan.calls);
     if (w->plan.replicas_goal != 0)
         sim_trace(sim, "plan: from %u to %u replicas", options.replicas, w->plan.replicas_goal);
+    if (options.has_documents)
+        sim_trace(sim, "plan: a large collection of documents");
     privacy_observe(w, &options);
     w->cluster = cluster_create(sim, &options);
     if (!sim->failed && w->plan.security != RUN_SECURITY_OFF) {
