@@ -98,19 +98,26 @@ class Nodes:
     def kho(self, *args):
         return run(f"{self.programs}/kho", "--dir", f"{self.scratch}/nodes", *args)
 
+    def status(self):
+        return self.kho("status", "--json", "--no-probe", "--deadline", "10s")["nodes"]
+
     def stats(self):
         """Returns the statistics of each node."""
-        status = self.kho("status", "--json", "--no-probe", "--deadline", "10s")
-        return [node["stats"] for node in status["nodes"]]
+        return [node["stats"] for node in self.status()]
+
+    def disk_bytes(self, direction):
+        """Returns the kernel's count of each node's disk I/O. `direction` is "read" or "write"."""
+        return [int(Path(f"/proc/{node['pid']}/io").read_text().split(f"\n{direction}_bytes:")[1].split()[0])
+                for node in self.kho("local", "status", "--json")["nodes"]]
 
     def compacted_stats(self):
-        """Waits until compaction has ended on the first node, and returns that node's statistics."""
+        """Waits until compaction has ended on all nodes, and returns the first one's statistics."""
         previous, deadline = None, time.monotonic() + 3600
         while time.monotonic() < deadline:
-            stats = self.stats()[0]
-            copied = stats["compaction_copied_bytes"]
-            if stats["unclustered_bytes"] + stats["loose_bytes"] == 0 and copied == previous:
-                return stats
+            stats = self.stats()
+            copied = [node["compaction_copied_bytes"] for node in stats]
+            if copied == previous and not any(node["unclustered_bytes"] + node["loose_bytes"] for node in stats):
+                return stats[0]
             previous = copied
             time.sleep(2)
         raise RuntimeError(f"compaction has not ended within an hour in {self.scratch}")
