@@ -101,6 +101,7 @@ int client_create_unseeded(const struct client_options *options, uint64_t seed, 
     queue_init(&client->internal_calls);
     queue_init(&client->internal_ended);
     queue_init(&client->ready_key_ops);
+    write_window_init(&client->write_window);
     queue_init(&client->scans);
     queue_init(&client->feeds);
     queue_init(&client->retained);
@@ -304,7 +305,7 @@ void client_step_end(struct client *client, struct kho_now now)
         key_ops_run_ready(client, now);
         kv_calls_limit_retained(client);
         sessions_flush(client, now);
-    } while (!queue_empty(&client->ready_key_ops) || !queue_empty(&client->internal_ended));
+    } while (key_ops_are_ready(client) || !queue_empty(&client->internal_ended));
     readers_rotate(client);
     flushes_end(client);
     client_capacity_check(client);
@@ -320,6 +321,7 @@ uint64_t client_deadline(const struct client *client)
     uint64_t at = kho_min(call_timers_next(client), etcd_watch_deadline(client));
     at = kho_min(at, kho_min(client->trust_due_ns, client->writes_due_ns));
     at = kho_min(at, kho_min(epoch_deadline(client), relay_deadline(client)));
+    at = kho_min(at, write_window_deadline(&client->write_window));
     if (client->bulk.paused)
         at = kho_min(at, client->bulk.resume_ns);
     QUEUE_FOREACH (link, &client->sessions) {

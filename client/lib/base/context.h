@@ -28,6 +28,7 @@
 #include "client/lib/base/label.h"
 #include "client/lib/base/observations.h"
 #include "client/lib/base/op.h"
+#include "client/lib/base/write_window.h"
 
 #define CLIENT_NEVER UINT64_MAX
 
@@ -203,6 +204,7 @@ struct client {
 
     /* Calls on records. */
     struct key_queue_table key_queues;
+    struct write_window write_window;
     struct send_buffer_pool send_buffer_pool;
     struct call_pool call_pool;
     /* Deferred writes (send.c) are sent at `writes_due_ns`, or earlier if `writes_due` is set. A

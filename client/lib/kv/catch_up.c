@@ -8,12 +8,12 @@
  * so it may get a catch-up of its own.
  *
  * The write is abandoned if the stat fails, or if a replica cannot answer or promise. */
-#include "client/lib/base/flush.h"
 #include "client/lib/kv/key_op.h"
 #include "client/lib/kv/kv_call.h"
 #include "client/lib/kv/proof.h"
 #include "client/lib/kv/proposer.h"
 #include "client/lib/kv/read.h"
+#include "client/lib/kv/state/flush.h"
 #include "client/lib/kv/state/key_queue.h"
 
 bool catch_up_schedule(struct client *client, struct key_op *key_op, struct kho_now now)
@@ -66,7 +66,6 @@ static struct kv_call *catch_up_create(struct client *client, const struct kv_ca
         return NULL;
     stat->is_catch_up = true;
     stat->label = call->label;
-    stat->window = KEY_OP_WINDOW_MIN;
     stat->serial = call->serial;
     client->unsettled_writes++;
     flush_extend(client, call->serial);

@@ -21,6 +21,8 @@
 
 #define KEY_OP_SILENCE_NS (10000 * CLIENT_MS_NS)
 
+enum { KEY_OPS_PER_TURN = 256 };
+
 /* --- Starting --------------------------------------------------------------------------------- */
 
 static void replica_op_reset(struct replica_op *replica_op, struct key_op *key_op,
@@ -76,21 +78,59 @@ void key_op_start(struct client *client, struct key_op *key_op, struct kho_now n
     }
 }
 
+static void key_op_start_in_window(struct client *client, struct key_op *key_op, struct kho_now now)
+{
+    key_op->window_period = write_window_enter(&client->write_window);
+    key_op_start(client, key_op, now);
+}
+
 void key_op_admit(struct client *client, struct key_op *key_op, struct kho_now now)
 {
     struct kv_call *call = key_op->call;
+    struct write_window *window = &client->write_window;
     KHO_ASSERT(key_op->phase == KEY_OP_QUEUED);
-    if (call->running_count >= call->window && kv_call_stores(call))
-        queue_push(&call->waiters, &key_op->link);
-    else
+    if (!kv_call_stores(call)) {
         key_op_start(client, key_op, now);
+    } else if (!write_window_full(window) && queue_empty(&window->calls)) {
+        key_op_start_in_window(client, key_op, now);
+    } else {
+        queue_push(&call->waiters, &key_op->link);
+        if (queue_empty(&call->window_link))
+            queue_push(&window->calls, &call->window_link);
+    }
+}
+
+/* Starts some waiting key ops of the call whose turn it is. Calls take turns, so that a large batch
+ * does not delay the small calls behind it. A turn may overfill the window, because the records of
+ * a call are sent and compressed best together. */
+static void key_ops_take_turn(struct client *client, struct kho_now now)
+{
+    struct write_window *window = &client->write_window;
+    struct kv_call *call = KHO_CONTAINER_OF(queue_pop(&window->calls), struct kv_call, window_link);
+    struct queue *link;
+    for (int i = 0; i < KEY_OPS_PER_TURN && (link = queue_pop(&call->waiters)) != NULL; i++)
+        key_op_start_in_window(client, KHO_CONTAINER_OF(link, struct key_op, link), now);
+    if (!queue_empty(&call->waiters))
+        queue_push(&window->calls, &call->window_link);
+}
+
+bool key_ops_are_ready(const struct client *client)
+{
+    const struct write_window *window = &client->write_window;
+    return !queue_empty(&client->ready_key_ops) ||
+           (!queue_empty(&window->calls) && !write_window_full(window));
 }
 
 void key_ops_run_ready(struct client *client, struct kho_now now)
 {
-    struct queue *link;
-    while ((link = queue_pop(&client->ready_key_ops)) != NULL)
-        key_op_admit(client, KHO_CONTAINER_OF(link, struct key_op, link), now);
+    write_window_tick(&client->write_window, now.mono_ns);
+    while (key_ops_are_ready(client)) {
+        struct queue *link = queue_pop(&client->ready_key_ops);
+        if (link != NULL)
+            key_op_admit(client, KHO_CONTAINER_OF(link, struct key_op, link), now);
+        else
+            key_ops_take_turn(client, now);
+    }
 }
 
 /* --- Ending ----------------------------------------------------------------------------------- */
@@ -149,7 +189,7 @@ void key_op_applied(struct client *client, struct key_op *key_op, struct kho_now
     key_op_report_version(key_op, result);
     result->value_len = key_op->value_len;
     memcpy(result->hash, key_op->content_hash.bytes, 16);
-    key_op->call->window += key_op->call->window < KEY_OP_WINDOW_MAX;
+    write_window_grow(&client->write_window);
     if (key_op_pending_replicas(key_op) > 0 || catch_up_schedule(client, key_op, now)) {
         key_op->retained = true;
         key_op->call->retained_count++;
@@ -363,9 +403,6 @@ static void key_op_refused(struct replica_op *replica_op, int status)
 {
     struct key_op *key_op = replica_op->key_op;
     replica_op->refused = true;
-    if (status == KHO_EPROMISED)
-        key_op->call->window =
-            (uint32_t)kho_max(key_op->call->window - KEY_OP_WINDOW_STEP, KEY_OP_WINDOW_MIN);
     if (key_op_refusal_is_certain(status) && !replica_op->sent_twice)
         replica_op->maybe_stored = false;
     /* Keep an earlier KHO_ECONFLICT (two values have the same version, which violates R6). Do not
@@ -385,6 +422,9 @@ bool key_op_note_write(struct client *client, struct replica_op *replica_op, int
         replica_op_submit(client, replica_op, (enum replica_op_kind)replica_op->kind, now);
         return false;
     } else {
+        /* A lagging replica's refusal says little about the load of the others. */
+        if (status == KHO_EPROMISED && !replica_op->key_op->retained)
+            write_window_shrink(&client->write_window);
         key_op_refused(replica_op, status);
     }
     return true;

@@ -4,22 +4,19 @@
 
 #include "client/lib/kv/state/types.h"
 
-/* A call that stores records runs a limited number of key ops at a time (its window). Otherwise the
- * ballots of a large batch would evict each other from the nodes' tables of promises. The client
- * does not know the size of those tables, so the window shrinks by KEY_OP_WINDOW_STEP if a promise
- * makes a replica refuse a write, and grows by one with each applied write. */
-enum { KEY_OP_WINDOW_MIN = 256, KEY_OP_WINDOW_MAX = 4096, KEY_OP_WINDOW_STEP = 16 };
-
 /* Notes that a session has become unavailable (session_unavailable()). Each key op that uses it
  * continues with its other replicas, or ends if they cannot form a quorum. */
 void key_ops_session_unavailable(struct client *client, struct session *session,
                                  struct kho_now now);
 /* Starts a key op that is at the front of its key queue, or restarts it under a new map. */
 void key_op_start(struct client *client, struct key_op *key_op, struct kho_now now);
-/* Starts a queued key op, or makes it wait if its call already runs `call->window` key ops. */
+/* Starts a queued key op, or makes it wait for its turn in the client's write window. */
 void key_op_admit(struct client *client, struct key_op *key_op, struct kho_now now);
-/* Starts the key ops that reached the front of their key queue in this step. */
+/* Starts the key ops that reached the front of their key queue in this step, and the waiting ones
+ * for which the write window has room. */
 void key_ops_run_ready(struct client *client, struct kho_now now);
+/* Returns true if key_ops_run_ready() has something to do. */
+bool key_ops_are_ready(const struct client *client);
 /* Withdraws the key op's requests, and forgets what its replicas have reported. */
 void key_op_reset_replicas(struct client *client, struct key_op *key_op);
 /* Ends a write whose record has reached the replicas in `acks`. The write continues in the
@@ -52,23 +49,19 @@ static inline bool key_op_running(const struct key_op *key_op)
 {
     return key_op->phase >= KEY_OP_QUERY && key_op->phase < KEY_OP_ENDED;
 }
-/* Sets the phase, and updates the call's `running_count` and `querying_count`. */
+/* Sets the phase, and updates the call's `querying_count`. */
 static inline void key_op_set_phase(struct client *client, struct key_op *key_op,
                                     enum key_op_phase phase)
 {
     struct kv_call *call = key_op->call;
-    bool was_running = key_op_running(key_op);
     call->querying_count += phase == KEY_OP_QUERY;
     if (key_op->phase == KEY_OP_QUERY && --call->querying_count == 0)
         client->writes_due = true;
     key_op->phase = (uint8_t)phase;
-    call->running_count += key_op_running(key_op);
-    call->running_count -= was_running;
-    if (!was_running || key_op_running(key_op))
+    if (key_op_running(key_op))
         return;
-    /* Wake two waiting key ops: one takes this one's place, and `call->window` may have grown. */
-    for (int i = 0; i < 2 && !queue_empty(&call->waiters); i++)
-        queue_push(&client->ready_key_ops, queue_pop(&call->waiters));
+    write_window_leave(&client->write_window, key_op->window_period);
+    key_op->window_period = 0;
 }
 /* Returns true if a replica may have stored an earlier attempt of the write. */
 static inline bool key_op_in_doubt(const struct key_op *key_op)

@@ -13,11 +13,11 @@
  * them. */
 #include "client/lib/kv/kv_call.h"
 
-#include "client/lib/base/flush.h"
 #include "client/lib/kv/cas.h"
 #include "client/lib/kv/key_op.h"
 #include "client/lib/kv/proposer.h"
 #include "client/lib/kv/replica_op.h"
+#include "client/lib/kv/state/flush.h"
 #include "client/lib/kv/state/key_queue.h"
 #include "client/lib/kv/state/token.h"
 #include "client/lib/kv/state/types.h"
@@ -239,7 +239,7 @@ struct kv_call *kv_call_create(struct client *client, enum client_verb verb, siz
     memset(call, 0, sizeof *call);
     queue_init(&call->retained_link);
     queue_init(&call->waiters);
-    call->window = KEY_OP_WINDOW_MAX;
+    queue_init(&call->window_link);
     call->catch_up_ns = CLIENT_NEVER;
     call->verb = verb;
     call->label.sent = client->label.sent;
@@ -677,6 +677,7 @@ void kv_call_key_op_ended(struct client *client, struct kv_call *call)
     if (++call->ended_count < call->count)
         return;
     call->all_ended = true;
+    queue_remove(&call->window_link);
     KHO_ASSERT(client->inflight_bytes >= call->bytes);
     client->inflight_bytes -= call->bytes;
     call_end(client, &call->call, 0);

@@ -1,7 +1,7 @@
 /* overload_test.c: overload slows calls down and does not fail them. */
 #include "tests/scenario/lib/story.h"
 
-#include "client/lib/rpc/session.h"
+#include "client/lib/kv/state/types.h"
 
 enum { CLIENTS = 12 };
 
@@ -141,6 +141,98 @@ static void test_connections_taken(void **state)
     story_end(s);
 }
 
+/* Submits one call that puts the keys from `first` on. */
+static void put_range(struct story *s, struct call_result *call, uint32_t first, uint32_t count)
+{
+    uint32_t *keys = calloc(count, sizeof *keys);
+    struct kho_item *items = calloc(count, sizeof *items);
+    assert_true(keys != NULL && items != NULL);
+    for (uint32_t i = 0; i < count; i++) {
+        keys[i] = first + i;
+        items[i] = (struct kho_item){.key = &keys[i], .key_len = 4, .value = "v", .value_len = 1};
+    }
+    assert_int_equal(submit_records(call, s->client, CLIENT_PUT, "records", items, count, 120000),
+                     0);
+    free(items);
+    free(keys);
+}
+
+static void expect_applied(struct call_result *call, uint32_t count)
+{
+    for (uint32_t i = 0; i < count; i++)
+        assert_int_equal(call->results[i].status, 0);
+    call_result_fini(call);
+}
+
+static uint32_t writes_running(const struct story *s)
+{
+    uint32_t count = 0;
+    QUEUE_FOREACH (link, &s->client->client->calls)
+        count += KHO_CONTAINER_OF(link, struct kv_call, call.link)->querying_count;
+    return count;
+}
+
+/* A client submits ten windows of single puts at once. Only one window draws ballots, so that few
+ * of them are lost. */
+static void test_backlog_of_single_puts(void **state)
+{
+    (void)state;
+    enum { PUTS = 10 * WRITE_WINDOW_MAX };
+    struct story *s = begin(0, 5);
+    struct call_result *calls = calloc(PUTS, sizeof *calls);
+    assert_non_null(calls);
+    story_put(s, "k", "connect");
+    for (uint32_t i = 0; i < PUTS; i++)
+        put_range(s, &calls[i], i, 1);
+    assert_in_range(writes_running(s), 0, WRITE_WINDOW_MAX);
+    assert_true(call_results_wait_all(s->cluster, 121 * SIM_S));
+    for (uint32_t i = 0; i < PUTS; i++)
+        expect_applied(&calls[i], 1);
+    assert_in_range(s->client->client->observed.cas_retries, 0, PUTS / 100);
+    free(calls);
+    story_end(s);
+}
+
+/* A single put overtakes most of a large batch that was submitted before it. */
+static void test_small_call_behind_a_batch(void **state)
+{
+    (void)state;
+    enum { BATCH = 4 * WRITE_WINDOW_MAX };
+    struct story *s = begin(0, 6);
+    struct call_result batch = {0};
+    story_put(s, "k", "connect");
+    put_range(s, &batch, 0, BATCH);
+    const struct kv_call *call =
+        KHO_CONTAINER_OF(s->client->client->calls.prev, struct kv_call, call.link);
+    story_put(s, "k", "small");
+    assert_in_range(call->ended_count, 1, BATCH / 4 * 3);
+    assert_true(call_results_wait_all(s->cluster, 121 * SIM_S));
+    expect_applied(&batch, BATCH);
+    story_end(s);
+}
+
+/* Writes that wait for stalled disks fill the window, but the next ones start after two periods. */
+static void test_stalled_writes_leave_the_window(void **state)
+{
+    (void)state;
+    struct story *s = begin(0, 7);
+    struct call_result stalled = {0}, next = {0};
+    story_put(s, "k", "connect");
+    set_disk_times(s, 1500 * SIM_MS);
+    put_range(s, &stalled, 0, WRITE_WINDOW_MAX);
+    put_range(s, &next, WRITE_WINDOW_MAX, 1);
+    const struct kv_call *call =
+        KHO_CONTAINER_OF(s->client->client->calls.prev, struct kv_call, call.link);
+    story_run_ms(s, 100);
+    assert_int_equal(call->key_ops[0].phase, KEY_OP_QUEUED);
+    story_run_ms(s, 2 * WRITE_WINDOW_PERIOD_NS / SIM_MS);
+    assert_in_range(call->key_ops[0].phase, KEY_OP_QUERY, KEY_OP_WRITE);
+    assert_true(call_results_wait_all(s->cluster, 121 * SIM_S));
+    expect_applied(&stalled, WRITE_WINDOW_MAX);
+    expect_applied(&next, 1);
+    story_end(s);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -148,6 +240,9 @@ int main(void)
         cmocka_unit_test(test_large_values),
         cmocka_unit_test(test_more_clients_than_connections),
         cmocka_unit_test(test_connections_taken),
+        cmocka_unit_test(test_backlog_of_single_puts),
+        cmocka_unit_test(test_small_call_behind_a_batch),
+        cmocka_unit_test(test_stalled_writes_leave_the_window),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -100,8 +100,9 @@ struct key_op {
     uint32_t stored_len;
     uint32_t value_len_max; /* get: the limit from its item (kv_call.h), or 0 */
     uint32_t expires_s;
-    uint32_t ballot_epoch; /* write: the epoch of its proposal (R8), or 0 if it has made none */
-    uint32_t ballot_scope; /* write: identifies its proposal's cluster and collection */
+    uint32_t ballot_epoch;  /* write: the epoch of its proposal (R8), or 0 if it has made none */
+    uint32_t ballot_scope;  /* write: identifies its proposal's cluster and collection */
+    uint32_t window_period; /* when it entered the write window, or 0 if it is not in it */
     uint16_t key_len;
     uint8_t codec;
     uint8_t phase;
@@ -153,11 +154,10 @@ struct kv_call {
     enum client_verb verb;
     uint64_t serial; /* order of submission, for flush */
     uint32_t count;
-    uint32_t querying_count; /* key ops in the phase QUERY */
-    uint32_t running_count;  /* key ops in the phases QUERY, WRITE and READ */
-    uint32_t window;         /* the limit of `running_count` (key_op.h) */
-    struct queue waiters;    /* key ops that wait until `running_count` is below `window` */
-    uint64_t catch_up_ns;    /* when a catch-up is due, or CLIENT_NEVER */
+    uint32_t querying_count;  /* key ops in the phase QUERY */
+    struct queue waiters;     /* key ops that wait for room in the client's write window */
+    struct queue window_link; /* in the write window's `calls`, or in no list */
+    uint64_t catch_up_ns;     /* when a catch-up is due, or CLIENT_NEVER */
     uint32_t ended_count;
     uint32_t retained_count;      /* key ops that continue in the background */
     uint32_t replica_ops_per_key; /* replica ops allocated per key op */

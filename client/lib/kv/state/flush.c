@@ -6,7 +6,7 @@
  *
  * It ends with KHO_EUNAVAILABLE if the client abandoned a write that no earlier flush has
  * reported, and with KHO_EDEADLINE if writes are still unsettled at its deadline. */
-#include "client/lib/base/flush.h"
+#include "client/lib/kv/state/flush.h"
 
 #include "client/lib/base/context.h"
 

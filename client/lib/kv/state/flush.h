@@ -1,6 +1,6 @@
 /* flush.h: the call that waits until earlier writes have reached all of their replicas. */
-#ifndef KHO_CLIENT_LIB_BASE_FLUSH_H
-#define KHO_CLIENT_LIB_BASE_FLUSH_H
+#ifndef KHO_CLIENT_LIB_KV_STATE_FLUSH_H
+#define KHO_CLIENT_LIB_KV_STATE_FLUSH_H
 
 #include "client/lib/base/result.h"
 
