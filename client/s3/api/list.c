@@ -1,8 +1,8 @@
 /* list.c: the three listings of S3. They differ only in the names of parameters and elements.
  *
  * A listing parses its parameters, selects a page from the bucket's key table, and writes it as
- * XML. In a bucket of objects, it reads the heads of the page in between. A page continues after a
- * key or a common prefix, so any gateway can serve the next one.
+ * XML. In between, it reads the heads of objects, and audits the other entries. A page continues
+ * after a key or a common prefix, so any gateway can serve the next one.
  *
  * If the table cannot catch up or a head cannot be read, the listing fails. It is never stale. */
 #include "client/s3/api/operations.h"
@@ -22,6 +22,7 @@ enum {
 struct entry {
     enum { ENTRY_KEY, ENTRY_PREFIX, ENTRY_DELETED } kind;
     struct object_name key;
+    size_t row_len; /* `key` is the start of a key of the table that has this length */
     struct object_info info;
 };
 
@@ -97,14 +98,15 @@ static bool parse(struct call *call, struct listing *listing)
 
 /* --- Selecting a page ------------------------------------------------------------------------- */
 
-static void page_add(struct listing *listing, struct object_name name, const struct key_row *row)
+/* Adds a row, or its common prefix unless `prefix_len` is 0. */
+static void page_add(struct listing *listing, const struct key_row *row, size_t prefix_len)
 {
     struct entry *entry = &listing->entries[listing->count++];
-    entry->kind = row != NULL ? ENTRY_KEY : ENTRY_PREFIX;
-    entry->key = (struct object_name){s3_copy(listing->request, name.bytes, name.len), name.len};
-    listing->key_bytes += name.len;
-    if (row == NULL)
-        return;
+    entry->kind = prefix_len == 0 ? ENTRY_KEY : ENTRY_PREFIX;
+    entry->key = (struct object_name){s3_copy(listing->request, row->key, row->key_len),
+                                      prefix_len == 0 ? row->key_len : prefix_len};
+    entry->row_len = row->key_len;
+    listing->key_bytes += row->key_len;
     /* A record's ETag has the form of a multipart upload's, so no client takes it for an MD5. */
     entry->info = (struct object_info){.size = row->value_len, .time_ms = row->time_ms, .parts = 1};
     memcpy(entry->info.md5, row->hash, sizeof row->hash);
@@ -134,7 +136,7 @@ static bool page_visit(const struct key_row *row, void *arg)
         listing->truncated = listing->count == listing->entries_max;
         if (listing->truncated)
             return false;
-        page_add(listing, name, found == NULL ? row : NULL);
+        page_add(listing, row, found == NULL ? 0 : name.len);
     }
     if (found == NULL)
         return true;
@@ -210,6 +212,28 @@ static int page_read_heads(struct listing *listing, struct kho_blocking *client,
                         : entry_read_head(entries[i], &heads.records[i]);
         kho_completions_release(&heads, 1);
     }
+    return error;
+}
+
+/* All callers share the key table, so the nodes do not see who lists what. This looks up the
+ * entries that no get has read, to give each an audit entry with the caller as its actor. Returns
+ * 0, or an error if one may be missing. */
+static int page_audit(struct listing *listing, struct kho_blocking *client,
+                      const struct kho_collection_info *bucket)
+{
+    struct kho_item *items = s3_allocate(listing->request, listing->count * sizeof *items);
+    struct kho_completion stats = {0};
+    size_t count = 0;
+    for (const struct entry *e = listing->entries; e < listing->entries + listing->count; e++)
+        if (!bucket->objects || e->kind == ENTRY_PREFIX)
+            items[count++] = (struct kho_item){.key = e->key.bytes, .key_len = e->row_len};
+    if (count > 0)
+        (void)kho_blocking_batch(client, KHO_OP_STAT, bucket->name, items, count, 0, &stats);
+    int error = stats.status < 0 ? stats.status : 0;
+    for (size_t i = 0; i < stats.count && error == 0; i++)
+        if (stats.records[i].status != KHO_ENOTFOUND && stats.records[i].status != KHO_EDAMAGED)
+            error = stats.records[i].status;
+    kho_completions_release(&stats, 1);
     return error;
 }
 
@@ -349,6 +373,8 @@ bool list_keys(struct call *call)
     if (!s3_reserve(request, bytes))
         return false;
     int error = bucket->objects ? page_read_heads(&listing, call->api->client, bucket->name) : 0;
+    if (error == 0 && !bucket->unaudited && target_certs(call->api->target) != NULL)
+        error = page_audit(&listing, call->api->client, bucket);
     if (error != 0)
         return fail(request, error);
     write_page(&listing, bucket->name, &xml);

@@ -134,6 +134,32 @@ def test_audit_log_names_the_access_key(cluster):
             (cluster.SERVICE, ACCESS_KEY, "wrote"), (cluster.SERVICE, "minh", "read"), *more]
 
 
+def test_audit_log_names_who_has_listed(cluster):
+    """The key table is shared, but each key and common prefix of a page is logged for the page's caller."""
+    cluster.kho("collection", "create", "scans", "--objects")
+    cluster.admit("scans")
+    auditor = cluster.issue("auditor", "main")
+    cluster.kho("auditor", "add", "main")
+    gateway = Gateway(cluster)
+    gateway.stop()
+    gateway.write_keys({ACCESS_KEY: SECRET, "minh": SECRET})
+    gateway.start()
+    for bucket in "records", "scans":
+        for key in "a", "b/1", "c":
+            gateway.s3.put_object(Bucket=bucket, Key=key, Body=b"v")
+        gateway.s3.list_objects_v2(Bucket=bucket, Prefix="none")
+        page = gateway.client("minh").list_objects_v2(Bucket=bucket, Delimiter="/", MaxKeys=2)
+        assert ([entry["Key"] for entry in page["Contents"]], page["CommonPrefixes"]) == (["a"], [{"Prefix": "b/"}])
+    cluster.kho("audit", "collect", "audit", "--once", "--certs", auditor)
+
+    def actions(bucket, key):
+        accesses = run(KHO, "audit", "who", "audit", bucket, key, "--json").json()["accesses"]
+        return [row["action"] for row in accesses if row["actor"] == "minh"]
+
+    assert [actions("records", key) for key in ("a", "b/1", "c")] == [["looked_up"], ["looked_up"], []]
+    assert [actions("scans", key) for key in ("a", "b/1", "c")] == [["read"], ["looked_up"], []]
+
+
 def test_full_quota_and_outage(cluster, gateway):
     s3 = gateway.s3
     cluster.kho("collection", "set", "records", "--quota", "1M")
