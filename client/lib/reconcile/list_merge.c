@@ -1,43 +1,55 @@
 /* list_merge.c: sends the LIST requests for one page, and merges the responses.
  *
- * All replicas are queried for the same range. Each returns its entries in (partition, fingerprint)
- * order, up to a position `next` of its own choice. The page ends at the smallest `next`, because
- * beyond it a missing entry does not prove that the replica lacks the key. Up to that position, the
- * responses are merged like sorted files.
+ * All shards are queried for the same range. Each returns the entries that it holds in (partition,
+ * fingerprint) order, up to a position `next` of its own choice. The page ends at the smallest
+ * `next`, because beyond it a missing entry does not prove that the replica lacks the key. Up to
+ * that position, the responses are merged like sorted files.
  *
- * A listing needs a quorum of votes. It queries only as many replicas as needed, reachable
- * ones first. It queries one more whenever a replica fails, has a suspect tail (R3), or has a
- * damage marker in the range (R2). A suspect or damaged replica does not vote, but its entries are
- * merged, because they can only raise a version. Responses from all R replicas count as a quorum
- * even if some are suspect. A repair needs no votes: it queries all replicas, and learns which of
- * them responded.
+ * A listing needs a quorum of votes in each run, and its page ends before a run without one. It
+ * queries only as many replicas as needed, reachable ones first. It queries one more whenever a
+ * replica fails, has a suspect tail (R3), or has a damage marker in the range (R2). A suspect or
+ * damaged replica does not vote, but its entries are merged, because they can only raise a version.
+ * Responses from all R replicas count as a quorum even if some are suspect. A repair needs no
+ * votes: it queries all replicas, and learns which of them responded.
  *
  * If a response is out of order or makes no progress, that replica fails with KHO_EMALFORMED. */
 #include "client/lib/reconcile/list_merge.h"
 
-#define MERGE_SILENCE_NS (100 * CLIENT_MS_NS)
+enum { MERGE_ENTRIES_MAX = 1 << 16, MERGE_LIMIT_MIN = 16 }; /* of all shards, and of each */
+
+struct merge_run {
+    uint32_t from, to; /* the partitions; `to` is exclusive */
+    struct placements placements;
+    uint8_t replicas;
+    uint32_t shards[REPLICA_INDEXES_MAX]; /* per replica index, an index into `per_replica` */
+    bool with_records;
+    const struct merge_replica *source; /* the replica that was asked for the records, or NULL */
+};
 
 void merge_stop(struct client *client, struct merge *merge)
 {
-    for (uint32_t k = 0; k < REPLICA_INDEXES_MAX; k++) {
+    for (uint32_t k = 0; k < merge->shard_count; k++) {
         struct merge_replica *replica = &merge->per_replica[k];
-        if (replica->requested && !replica->ended)
-            request_drop(client, &replica->request);
+        request_drop(client, &replica->request);
         client_release(client, replica->body);
         client_release(client, replica->items);
         client_release(client, replica->records);
-        memset(replica, 0, sizeof *replica);
     }
+    client_release(client, merge->per_replica);
+    client_release(client, merge->runs);
     client_release(client, merge->entries);
+    merge->per_replica = NULL;
+    merge->runs = NULL;
     merge->entries = NULL;
-    merge->count = merge->capacity = 0;
+    merge->count = merge->shard_count = merge->shard_capacity = merge->run_count = 0;
+    merge->record_bytes = 0;
     merge->responded = merge->suspects = merge->damaged = 0;
-    merge->active = merge->key_unreadable = false;
+    merge->active = merge->hedged = merge->key_unreadable = false;
 }
 
-static void merge_cancel_requests(struct client *client, struct merge *merge)
+static void merge_end(struct client *client, struct merge *merge, int status, struct kho_now now)
 {
-    for (uint32_t k = 0; k < merge->replicas; k++) {
+    for (uint32_t k = 0; k < merge->shard_count; k++) {
         struct merge_replica *replica = &merge->per_replica[k];
         if (replica->requested && !replica->ended) {
             request_drop(client, &replica->request);
@@ -46,24 +58,84 @@ static void merge_cancel_requests(struct client *client, struct merge *merge)
         }
     }
     merge->active = false;
-}
-
-static void merge_end(struct client *client, struct merge *merge, int status, struct kho_now now)
-{
-    merge_cancel_requests(client, merge);
     merge->end(client, merge, status, now);
 }
 
-/* --- Merging ---------------------------------------------------------------------------------- */
+/* --- Runs ------------------------------------------------------------------------------------- */
 
-static bool merge_reserve(struct client *client, struct merge *merge, uint32_t count)
+/* Stores the index in `per_replica` of the node's shard for a partition, and adds the shard if it
+ * is new. Returns false if memory runs out. */
+static bool merge_add_shard(struct client *client, struct merge *merge, uint32_t node,
+                            uint32_t partition, uint32_t *ret_index)
 {
-    if (count == 0)
-        return true;
-    merge->entries = client_allocate(client, (size_t)count * sizeof *merge->entries);
-    merge->capacity = merge->entries != NULL ? count : 0;
-    return merge->entries != NULL;
+    uint32_t shard = routing_shard(client, node, partition), i = 0;
+    while (i < merge->shard_count &&
+           (merge->per_replica[i].node != node || merge->per_replica[i].shard != shard))
+        i++;
+    if (i == merge->shard_capacity) {
+        struct merge_replica *grown = client_grow(client, merge->per_replica, i * sizeof *grown,
+                                                  (2 * i + merge->replicas) * sizeof *grown);
+        if (grown == NULL)
+            return false;
+        merge->per_replica = grown;
+        merge->shard_capacity = 2 * i + merge->replicas;
+    }
+    if (i == merge->shard_count)
+        merge->per_replica[merge->shard_count++] =
+            (struct merge_replica){.merge = merge, .node = node, .shard = shard};
+    *ret_index = i;
+    return true;
 }
+
+/* Returns true if `next` can be part of `run`. A partition that is being rebalanced never can. */
+static bool merge_run_continues(const struct merge_run *run, const struct merge_run *next)
+{
+    uint32_t shared = 0;
+    for (uint32_t k = 0; k < run->replicas; k++)
+        for (uint32_t j = 0; j < next->replicas; j++)
+            shared += run->shards[k] == next->shards[j];
+    return shared == next->replicas && run->to == next->from &&
+           run->with_records == next->with_records && !placements_joint(run->placements) &&
+           !placements_joint(next->placements);
+}
+
+/* Divides the range into runs. Returns false if memory runs out. */
+static bool merge_plan(struct client *client, struct merge *merge)
+{
+    uint32_t first = merge->from.partition;
+    uint32_t end = merge->span > 0 ? merge->partition_to : first + 1;
+    uint32_t span = (uint32_t)kho_min(kho_max(merge->span, 1), end - first);
+    if ((merge->runs = client_allocate(client, span * sizeof *merge->runs)) == NULL)
+        return false;
+    for (uint32_t p = first; p < end; p++) {
+        uint8_t mode = merge->modes != NULL ? merge->modes[p] : WIRE_LISTED_RECORDS;
+        if (mode == WIRE_LISTED_NOTHING)
+            continue;
+        struct merge_run run = {.from = p,
+                                .to = merge->span > 0 ? p + 1 : merge->partition_to,
+                                .placements = merge->placements,
+                                .replicas = merge->replicas,
+                                .with_records = merge->with_records && mode == WIRE_LISTED_RECORDS};
+        uint16_t nodes[REPLICA_INDEXES_MAX];
+        memcpy(nodes, merge->nodes, sizeof nodes);
+        if (merge->span > 0)
+            run.replicas =
+                (uint8_t)placements_nodes(&client->map, p, merge->replicas, nodes, &run.placements);
+        for (uint32_t k = 0; k < run.replicas; k++)
+            if (!merge_add_shard(client, merge, nodes[k], p, &run.shards[k]))
+                return false;
+        if (p > first && merge_run_continues(&merge->runs[merge->run_count - 1], &run))
+            merge->runs[merge->run_count - 1].to++;
+        else if (p - first < span)
+            merge->runs[merge->run_count++] = run;
+        else
+            break;
+    }
+    merge->partition_to = merge->runs[merge->run_count - 1].to;
+    return true;
+}
+
+/* --- Merging ---------------------------------------------------------------------------------- */
 
 static struct position merge_item_position(const struct merge_item *item)
 {
@@ -79,16 +151,12 @@ static bool record_too_large_to_list(const uint8_t *bytes, uint32_t len)
            record.raw_len > KHO_LIST_RECORD_MAX;
 }
 
-static bool merge_replica_sends_records(const struct merge *merge, uint32_t k)
-{
-    return merge->group != NULL || (merge->with_records && k == merge->records_replica);
-}
-
 /* Merges the item that replica `k` listed for a key into that key's entry. */
 static void merge_add(const struct merge *merge, struct merge_entry *entry, uint32_t k,
                       const struct merge_item *item)
 {
-    const struct merge_replica *replica = &merge->per_replica[k];
+    const struct merge_run *run = &merge->runs[entry->run];
+    const struct merge_replica *replica = &merge->per_replica[run->shards[k]];
     int order = version_compare(item->entry.version, entry->version);
     if (item->entry.state == WIRE_VALUE_UNKNOWN)
         entry->lost_value |= replica_bit(k);
@@ -107,7 +175,7 @@ static void merge_add(const struct merge *merge, struct merge_entry *entry, uint
         return;
     entry->have_value |= replica_bit(k);
     entry->state = item->entry.state;
-    if (merge_replica_sends_records(merge, k)) {
+    if (merge->group != NULL || replica == run->source) {
         entry->record_len = item->entry.record_len;
         entry->record = entry->record_len > 0 ? replica->records + item->record_offset : NULL;
         entry->large = entry->state == WIRE_PRESENT &&
@@ -115,35 +183,59 @@ static void merge_add(const struct merge *merge, struct merge_entry *entry, uint
     }
 }
 
-/* Finds the smallest position before `next` that has not been merged yet. Returns false if there is
- * none. */
-static bool merge_next_position(const struct merge *merge, struct position *ret_position)
+/* Returns the replica's first item of the run that has not been merged yet. Returns NULL if there
+ * is none before the end of the page. Items of partitions that the replica was not asked for are
+ * skipped. */
+static const struct merge_item *merge_peek(const struct merge *merge, const struct merge_run *run,
+                                           uint32_t k)
 {
-    bool found = false;
-    for (uint32_t k = 0; k < merge->replicas; k++) {
-        const struct merge_replica *replica = &merge->per_replica[k];
-        if ((merge->responded & (1u << k)) == 0 || replica->next_item == replica->count)
-            continue;
-        struct position position = merge_item_position(&replica->items[replica->next_item]);
-        if (position_compare(position, merge->next) < 0 &&
-            (!found || position_compare(position, *ret_position) < 0)) {
-            *ret_position = position;
-            found = true;
-        }
+    struct merge_replica *replica = &merge->per_replica[run->shards[k]];
+    for (; replica->ended && replica->status == 0 && replica->next_item < replica->count;
+         replica->next_item++) {
+        const struct merge_item *item = &replica->items[replica->next_item];
+        if (item->entry.partition >= run->to ||
+            position_compare(merge_item_position(item), merge->next) >= 0)
+            break;
+        if (item->entry.partition >= run->from)
+            return item;
     }
-    return found;
+    return NULL;
 }
 
-static int merge_responses(struct client *client, struct merge *merge)
+/* Appends the entry of the run's next key. Returns false if there is none. */
+static bool merge_next_key(struct merge *merge, const struct merge_run *run)
+{
+    const struct merge_item *heads[REPLICA_INDEXES_MAX];
+    struct position position = merge->next;
+    for (uint32_t k = 0; k < run->replicas; k++) {
+        heads[k] = merge_peek(merge, run, k);
+        if (heads[k] != NULL && position_compare(merge_item_position(heads[k]), position) < 0)
+            position = merge_item_position(heads[k]);
+    }
+    if (position_compare(position, merge->next) == 0)
+        return false;
+    struct merge_entry *entry = &merge->entries[merge->count++];
+    *entry = (struct merge_entry){.position = position, .run = (uint16_t)(run - merge->runs)};
+    for (uint32_t k = 0; k < run->replicas; k++) {
+        if (heads[k] == NULL || position_compare(merge_item_position(heads[k]), position) != 0)
+            continue;
+        merge_add(merge, entry, k, heads[k]);
+        merge->per_replica[run->shards[k]].next_item++;
+    }
+    entry->chosen = placements_have_quorum(run->placements, entry->have);
+    return true;
+}
+
+/* Merges the responses for the first `runs` runs. Returns 0 or -ENOMEM. */
+static int merge_responses(struct client *client, struct merge *merge, uint32_t runs)
 {
     uint32_t max_entries = 0;
-    merge->next = (struct position){merge->partition_to, {0}};
-    merge->responded = merge->suspects = merge->damaged = 0;
-    for (uint32_t k = 0; k < merge->replicas; k++) {
+    merge->next = (struct position){merge->runs[runs - 1].to, {0}};
+    for (uint32_t k = 0; k < merge->shard_count; k++) {
         const struct merge_replica *replica = &merge->per_replica[k];
-        if (!replica->requested || !replica->ended || replica->status != 0)
+        if (!replica->ended || replica->status != 0)
             continue;
-        replica_mask_t bit = replica_bit(k);
+        replica_mask_t bit = k < merge->replicas ? replica_bit(k) : 0;
         merge->responded |= bit;
         merge->suspects |= replica->suspect ? bit : 0;
         merge->damaged |= replica->damaged ? bit : 0;
@@ -151,43 +243,38 @@ static int merge_responses(struct client *client, struct merge *merge)
         if (position_compare(replica->next, merge->next) < 0)
             merge->next = replica->next;
     }
-    if (!merge_reserve(client, merge, max_entries))
+    /* Each entry consumes at least one item, so they all fit. */
+    if (max_entries > 0 &&
+        (merge->entries = client_allocate(client, max_entries * sizeof *merge->entries)) == NULL)
         return -ENOMEM;
-    struct position position;
-    while (merge_next_position(merge, &position)) {
-        KHO_ASSERT(merge->count < merge->capacity);
-        struct merge_entry *entry = &merge->entries[merge->count++];
-        *entry = (struct merge_entry){.position = position};
-        for (uint32_t k = 0; k < merge->replicas; k++) {
-            struct merge_replica *replica = &merge->per_replica[k];
-            if ((merge->responded & (1u << k)) == 0 || replica->next_item == replica->count ||
-                position_compare(merge_item_position(&replica->items[replica->next_item]),
-                                 position) != 0)
-                continue;
-            merge_add(merge, entry, k, &replica->items[replica->next_item++]);
-        }
-    }
+    for (uint32_t r = 0; r < runs; r++)
+        while (merge_next_key(merge, &merge->runs[r]))
+            ;
     return 0;
 }
 
 /* --- Votes ------------------------------------------------------------------------------------ */
 
-static uint32_t merge_count_requests(const struct merge *merge, bool only_in_flight)
+/* Returns the number of requests in flight, or of those among them that ask for records. */
+static uint32_t merge_count_in_flight(const struct merge *merge, bool only_with_records)
 {
     uint32_t count = 0;
-    for (uint32_t k = 0; k < merge->replicas; k++)
-        count +=
-            merge->per_replica[k].requested && !(only_in_flight && merge->per_replica[k].ended);
+    for (uint32_t k = 0; k < merge->shard_count; k++) {
+        const struct merge_replica *replica = &merge->per_replica[k];
+        count += replica->requested && !replica->ended &&
+                 (!only_with_records || (replica->sends_records && merge->group == NULL));
+    }
     return count;
 }
 
-/* Returns true if there are enough votes. If `count_in_flight` is set, it assumes that every
+/* Returns true if the run has enough votes. If `count_in_flight` is set, it assumes that every
  * request in flight will succeed. */
-static bool merge_has_quorum(const struct merge *merge, bool count_in_flight)
+static bool merge_has_quorum(const struct merge *merge, const struct merge_run *run,
+                             bool count_in_flight)
 {
     replica_mask_t votes = 0, reported = 0;
-    for (uint32_t k = 0; k < merge->replicas; k++) {
-        const struct merge_replica *replica = &merge->per_replica[k];
+    for (uint32_t k = 0; k < run->replicas; k++) {
+        const struct merge_replica *replica = &merge->per_replica[run->shards[k]];
         if (!(count_in_flight ? replica->requested : replica->ended) || replica->status != 0 ||
             replica->damaged)
             continue;
@@ -195,7 +282,16 @@ static bool merge_has_quorum(const struct merge *merge, bool count_in_flight)
         if (!replica->suspect)
             votes |= replica_bit(k);
     }
-    return placements_voted(merge->placements, votes, reported);
+    return placements_voted(run->placements, votes, reported);
+}
+
+/* Returns the number of runs before the first for which merge_has_quorum() is false. */
+static uint32_t merge_count_voted(const struct merge *merge, bool count_in_flight)
+{
+    uint32_t r = 0;
+    while (r < merge->run_count && merge_has_quorum(merge, &merge->runs[r], count_in_flight))
+        r++;
+    return r;
 }
 
 /* Returns the reason why there are too few votes. Damage takes priority over an unreachable
@@ -204,7 +300,7 @@ static int merge_quorum_error(const struct merge *merge)
 {
     int status = KHO_EUNKNOWN;
     bool damaged = false;
-    for (uint32_t k = 0; k < merge->replicas; k++) {
+    for (uint32_t k = 0; k < merge->shard_count; k++) {
         const struct merge_replica *replica = &merge->per_replica[k];
         damaged |= replica->damaged;
         if (!replica->ended || replica->status == 0)
@@ -220,7 +316,7 @@ static int merge_quorum_error(const struct merge *merge)
 
 bool merge_has_silent_replica(const struct merge *merge)
 {
-    for (uint32_t k = 0; k < merge->replicas; k++) {
+    for (uint32_t k = 0; k < merge->shard_count; k++) {
         const struct merge_replica *replica = &merge->per_replica[k];
         if (replica->requested && !replica->ended && replica->count == 0)
             return true;
@@ -230,7 +326,7 @@ bool merge_has_silent_replica(const struct merge *merge)
 
 bool merge_failed_temporarily(const struct merge *merge)
 {
-    for (uint32_t k = 0; k < merge->replicas; k++) {
+    for (uint32_t k = 0; k < merge->shard_count; k++) {
         const struct merge_replica *replica = &merge->per_replica[k];
         if (replica->ended && (replica->status == KHO_EDEADLINE || replica->status == KHO_EBUSY ||
                                replica->status == KHO_ESTOPPING))
@@ -239,55 +335,56 @@ bool merge_failed_temporarily(const struct merge *merge)
     return false;
 }
 
-static int merge_send(struct client *client, struct merge *merge, uint32_t k, struct kho_now now);
+static void merge_send(struct client *client, struct merge *merge, uint32_t index,
+                       struct kho_now now);
 
-/* Queries one more replica, preferring reachable ones. Returns false if no request could be
- * sent. */
-static bool merge_send_next(struct client *client, struct merge *merge, struct kho_now now)
+static bool merge_reachable(struct client *client, const struct merge_replica *replica,
+                            struct kho_now now)
+{
+    struct session *session = routing_session(client, replica->node, replica->shard, now);
+    uint64_t since = session != NULL ? session_not_serving_since(session) : 0;
+    return since == CLIENT_NEVER || now.mono_ns < since + MERGE_SILENCE_NS;
+}
+
+/* Queries further replicas, reachable ones first, until the requests can supply enough votes in
+ * every run. A repair, a hedge and a run that is being rebalanced query all replicas. */
+static void merge_query(struct client *client, struct merge *merge, struct kho_now now)
 {
     for (int pass = 0; pass < 2; pass++)
-        for (uint32_t k = 0; k < merge->replicas; k++) {
-            if (merge->per_replica[k].requested || (merge->skip & (1u << k)) != 0)
-                continue;
-            uint32_t shard = routing_shard(client, merge->nodes[k], merge->from.partition);
-            struct session *session = routing_session(client, merge->nodes[k], shard, now);
-            uint64_t since = session != NULL ? session_not_serving_since(session) : 0;
-            /* A replica that stopped serving less than MERGE_SILENCE_NS ago still counts as
-             * reachable. */
-            bool reachable = since == CLIENT_NEVER || now.mono_ns < since + MERGE_SILENCE_NS;
-            if (!reachable && pass == 0)
-                continue;
-            if (merge_send(client, merge, k, now) == 0)
-                return true;
+        for (const struct merge_run *run = merge->runs; run < merge->runs + merge->run_count;
+             run++) {
+            bool all = !merge->by_quorum || merge->hedged || placements_joint(run->placements);
+            for (uint32_t k = 0; k < run->replicas && (all || !merge_has_quorum(merge, run, true));
+                 k++) {
+                const struct merge_replica *replica = &merge->per_replica[run->shards[k]];
+                if (!replica->requested && (merge->skip & replica_bit(k)) == 0 &&
+                    (pass == 1 || merge_reachable(client, replica, now)))
+                    merge_send(client, merge, run->shards[k], now);
+            }
         }
-    return false;
 }
 
 /* Runs after a replica's response has completed or failed. Ends the merge if the page is complete
  * or cannot be completed. */
 static void merge_advance(struct client *client, struct merge *merge, struct kho_now now)
 {
-    int rc;
-    if (merge->by_quorum && !merge_has_quorum(merge, false)) {
-        uint32_t waiting = merge_count_requests(merge, true);
-        /* If the requests in flight can supply enough votes, no further replica is queried. An
-         * extra replica sends only index entries, so it would respond before the one that is
-         * reading records. It would complete the quorum, and the page would have no records. */
-        if (merge_has_quorum(merge, true) || merge_send_next(client, merge, now) || waiting > 0)
-            return;
-        merge_end(client, merge, merge_quorum_error(merge), now);
+    uint32_t runs = merge->by_quorum ? merge_count_voted(merge, false) : merge->run_count;
+    bool voted = merge->by_quorum && runs == merge->run_count;
+    if (merge->by_quorum && !voted)
+        merge_query(client, merge, now);
+    /* A replica that reads records responds last. Without it, they would have to be read by key. */
+    if (!(voted && merge->hedged) && merge_count_in_flight(merge, voted) > 0)
         return;
-    }
-    if (!merge->by_quorum && merge_count_requests(merge, true) > 0)
-        return;
-    rc = merge_responses(client, merge);
-    merge_end(client, merge, rc, now);
+    int status = runs > 0 ? merge_responses(client, merge, runs) : merge_quorum_error(merge);
+    merge_end(client, merge, status, now);
 }
 
 void merge_hedge(struct client *client, struct merge *merge, struct kho_now now)
 {
-    while (merge->active && merge_send_next(client, merge, now))
-        ;
+    if (!merge->active)
+        return;
+    merge->hedged = true;
+    merge_advance(client, merge, now);
 }
 
 /* --- The response of one replica -------------------------------------------------------------- */
@@ -312,7 +409,7 @@ static int merge_store_record(struct client *client, struct merge_replica *repli
                               struct merge_item *item, const uint8_t *bytes)
 {
     size_t len = item->entry.record_len;
-    if (replica->records_len + len > MERGE_RECORD_BYTES_MAX) {
+    if (replica->merge->record_bytes + len > MERGE_RECORD_BYTES_MAX) {
         item->entry.record_len = 0;
         return 0;
     }
@@ -327,6 +424,7 @@ static int merge_store_record(struct client *client, struct merge_replica *repli
     memcpy(replica->records + replica->records_len, bytes, len);
     item->record_offset = replica->records_len;
     replica->records_len += len;
+    replica->merge->record_bytes += len;
     return 0;
 }
 
@@ -349,7 +447,6 @@ static int merge_decode_entries(struct client *client, struct merge_replica *rep
                                 uint32_t count, const uint8_t *body, size_t len)
 {
     struct merge *merge = replica->merge;
-    bool records = merge_replica_sends_records(merge, (uint32_t)(replica - merge->per_replica));
     /* Limit the memory used by a node that sends more entries than requested. */
     if (replica->count + count > merge->limit + KHO_FRAME_ENTRIES_MAX)
         return KHO_EMALFORMED;
@@ -367,7 +464,7 @@ static int merge_decode_entries(struct client *client, struct merge_replica *rep
             merge->key_unreadable = true;
             return KHO_EDAMAGED;
         }
-        if (record_len > len || (record_len > 0 && !records) ||
+        if (record_len > len || (record_len > 0 && !replica->sends_records) ||
             !merge_item_valid(merge, replica, &item))
             return KHO_EMALFORMED;
         if (record_len > 0) {
@@ -441,66 +538,83 @@ static void merge_ended(struct client *client, struct request *request, int stat
         merge_advance(client, replica->merge, now);
 }
 
-static int merge_send(struct client *client, struct merge *merge, uint32_t k, struct kho_now now)
+/* Returns true if the shard holds the run, and should send its records when it is queried now. A
+ * replica that is joining may lack them. */
+static bool merge_takes_records(const struct merge *merge, const struct merge_run *run,
+                                uint32_t index)
 {
-    struct merge_replica *replica = &merge->per_replica[k];
-    KHO_ASSERT(k < merge->replicas && !replica->requested);
-    bool is_record_source =
-        merge->by_quorum ? merge_count_requests(merge, false) == 0 : k == merge->source;
-    bool records = merge->with_records && is_record_source;
-    uint32_t body_len = WIRE_LIST_REQUEST + (merge->group != NULL ? merge->group_len : 0);
-    if (replica->body == NULL && (replica->body = client_allocate(client, body_len)) == NULL)
-        return -ENOMEM;
+    for (uint32_t k = 0; run->with_records && run->source == NULL && k < run->replicas; k++)
+        if (run->shards[k] == index)
+            return merge->by_quorum ? (run->placements.previous & replica_bit(k)) != 0
+                                    : k == merge->source;
+    return false;
+}
+
+/* Queries a shard, unless memory runs out. Its runs then have no source of records. */
+static void merge_send(struct client *client, struct merge *merge, uint32_t index,
+                       struct kho_now now)
+{
+    struct merge_replica *replica = &merge->per_replica[index];
+    uint32_t first = merge->from.partition;
+    uint32_t suffix_len = merge->run_count > 1   ? merge->partition_to - first
+                          : merge->group != NULL ? merge->group_len
+                                                 : 0;
+    if (replica->body == NULL &&
+        (replica->body = client_allocate_zeroed(client, WIRE_LIST_REQUEST + suffix_len)) == NULL)
+        return;
+    uint8_t *suffix = replica->body + WIRE_LIST_REQUEST;
+    for (struct merge_run *run = merge->runs; run < merge->runs + merge->run_count; run++) {
+        if (merge_takes_records(merge, run, index))
+            run->source = replica;
+        replica->sends_records |= run->source == replica || merge->group != NULL;
+        if (merge->run_count > 1)
+            memset(suffix + (run->from - first),
+                   run->source == replica ? WIRE_LISTED_RECORDS : WIRE_LISTED_INDEX,
+                   run->to - run->from);
+    }
     struct wire_list_request query = {
         .collection = merge->collection,
-        .partition_from = merge->from.partition,
+        .partition_from = first,
         .partition_to = merge->partition_to,
         .fingerprint = merge->from.fingerprint,
-        .mode = merge->group != NULL ? KHO_LIST_GROUP
-                : records            ? KHO_LIST_RECORDS
-                                     : 0,
+        .mode = merge->group != NULL     ? KHO_LIST_GROUP
+                : replica->sends_records ? KHO_LIST_RECORDS
+                                         : 0,
         .limit = merge->limit,
     };
     wire_list_request_encode(&query, replica->body);
     if (merge->group != NULL)
-        memcpy(replica->body + WIRE_LIST_REQUEST, merge->group, merge->group_len);
-    replica->merge = merge;
+        memcpy(suffix, merge->group, merge->group_len);
     replica->request = (struct request){
         .type = WIRE_LIST,
         .label = merge->label,
         .count = 1,
         .body = replica->body,
-        .body_len = body_len,
+        .body_len = WIRE_LIST_REQUEST + suffix_len,
         .deadline_ns = merge->deadline_ns,
         .stall_ns = merge->stall_ns,
         .frame = merge_frame,
         .end = merge_ended,
         .owner = replica,
     };
-    uint32_t shard = routing_shard(client, merge->nodes[k], merge->from.partition);
-    int rc = request_send(client, &replica->request, merge->nodes[k], shard, now);
-    if (rc != 0)
-        return rc;
-    if (records)
-        merge->records_replica = (uint8_t)k;
-    replica->requested = true;
-    return 0;
+    replica->requested =
+        request_send(client, &replica->request, replica->node, replica->shard, now) == 0;
 }
 
 int merge_start(struct client *client, struct merge *merge, struct kho_now now)
 {
     KHO_ASSERT(!merge->active && merge->replicas <= REPLICA_INDEXES_MAX);
+    KHO_ASSERT(merge->by_quorum ? merge->skip == 0 : merge->span == 0);
     merge_stop(client, merge);
-    uint32_t all = merge->replicas - replica_mask_count(merge->skip);
-    bool quorum_only = merge->by_quorum && !placements_joint(merge->placements);
-    uint32_t request_count =
-        quorum_only ? (uint32_t)kho_min(placement_quorum(merge->placements.current), all) : all;
-    KHO_ASSERT(request_count > 0);
-    for (uint32_t i = 0; i < request_count; i++)
-        if (!merge_send_next(client, merge, now)) {
-            merge_stop(client, merge);
-            return -ENOMEM;
-        }
-    merge->active = true;
-    return 0;
+    if (merge_plan(client, merge)) {
+        uint64_t share = kho_max(MERGE_ENTRIES_MAX / merge->shard_count, MERGE_LIMIT_MIN);
+        merge->limit = (uint32_t)kho_min(merge->limit, share);
+        merge_query(client, merge, now);
+        merge->active = merge->by_quorum ? merge_count_voted(merge, true) == merge->run_count
+                                         : merge_count_in_flight(merge, false) ==
+                                               merge->replicas - replica_mask_count(merge->skip);
+    }
+    if (!merge->active)
+        merge_stop(client, merge);
+    return merge->active ? 0 : -ENOMEM;
 }

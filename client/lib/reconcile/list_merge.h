@@ -1,16 +1,21 @@
 /* list_merge.h: lists one page (a limited batch of consecutive index entries) from several
  * replicas, and merges the responses. For each fingerprint, the result gives the highest version
- * and the replicas that have it. Listing and repair are both built on it. */
+ * and the replicas that have it. Listing and repair are both built on it.
+ *
+ * A run is a sequence of adjacent partitions that the same shards hold. The range of a listing may
+ * have many runs, and still takes at most one request per shard. */
 #ifndef KHO_CLIENT_LIB_RECONCILE_LIST_MERGE_H
 #define KHO_CLIENT_LIB_RECONCILE_LIST_MERGE_H
 
 #include "client/lib/base/quorum.h"
 #include "client/lib/rpc/session.h"
 
-/* The client keeps at most this many bytes in total of the records that one LIST response includes.
+/* The client keeps at most this many bytes in total of the records that a page's responses include.
  * Further records must be fetched by fingerprint. */
-#define MERGE_RECORD_BYTES_MAX (4u << 20)
+#define MERGE_RECORD_BYTES_MAX (8u << 20)
 #define MERGE_LIMIT_MAX        4096u
+/* A shard that has not served requests for this long is queried only if a quorum needs it. */
+#define MERGE_SILENCE_NS (100 * CLIENT_MS_NS)
 
 /* A position in listing order: by partition, then by fingerprint. */
 struct position {
@@ -34,7 +39,9 @@ struct merge_entry {
     replica_mask_t have_value; /* replicas that have this version and its value */
     /* Replicas that listed a version without its value. That version may be below `version`. */
     replica_mask_t lost_value;
-    bool large; /* the replica that sends records omitted this one because of its size */
+    bool large;   /* the replica that sends records omitted this one because of its size */
+    bool chosen;  /* `have` is a quorum */
+    uint16_t run; /* the number of the key's run within the range */
     /* The encoded record, or NULL if it was not included. With `group`, it lacks the value. */
     const uint8_t *record;
     uint32_t record_len;
@@ -45,10 +52,13 @@ struct merge_item {
     size_t record_offset;
 };
 
+/* The request to one shard, and its response. */
 struct merge_replica {
     struct request request;
     uint8_t *body;
     struct merge *merge;
+    uint32_t node, shard;
+    bool sends_records;
     bool requested, ended; /* `status` is valid once `ended` is set */
     int status;
     bool suspect, damaged;
@@ -61,6 +71,7 @@ struct merge_replica {
 };
 
 struct merge;
+struct merge_run;
 /* Called once when the merge ends, unless it was stopped. If `status` is 0, `entries`, `count` and
  * `next` are valid. The status can also be -ENOMEM. If `by_quorum` is set, it can also be the
  * status of a failed request, or KHO_EUNKNOWN if damage markers leave too few votes. With
@@ -73,18 +84,25 @@ struct merge {
     uint32_t collection;
     struct position from;  /* the first position to list */
     uint32_t partition_to; /* end of the partition range, exclusive */
-    uint32_t limit;        /* number of entries requested from each replica */
+    uint32_t limit;        /* number of entries requested from each shard; the start may lower it */
     uint8_t replicas;      /* number of replicas in `nodes`, over both placements */
     uint16_t nodes[REPLICA_INDEXES_MAX];
     struct placements placements;
-    replica_mask_t skip; /* replicas that are not queried */
+    replica_mask_t skip; /* replicas that are not queried; only without `by_quorum` */
+    /* If `span` is 0, the range is one run on `nodes`. Otherwise `by_quorum` must be set, and
+     * `replicas` is the collection's replica count. The start then finds the runs in the map, and
+     * lowers `partition_to` to the end of the last one that begins within `span` partitions. */
+    uint32_t span;
+    /* NULL, or a borrowed enum wire_listed per partition of the map, which limits what is listed.
+     * The first partition must be listed. */
+    const uint8_t *modes;
     /* A listing sets this, because it needs a quorum of valid responses (votes, R3). The merge then
      * queries a quorum (all replicas during a rebalance), and another replica whenever one fails.
      * For a repair, the merge queries all replicas, waits for all, and fails only if memory runs
      * out. */
     bool by_quorum;
-    /* If set, one replica sends its records along with its index entries. That is the first replica
-     * queried, or replica `source` without `by_quorum`. */
+    /* If set, one replica per run sends its records along with its index entries. That is the first
+     * one queried, or replica `source` without `by_quorum`. */
     bool with_records;
     uint8_t source; /* the replica index for `with_records`; unused with `by_quorum` */
     /* NULL, or a borrowed placement key. The replicas then list only that group, and each sends the
@@ -102,25 +120,28 @@ struct merge {
     /* The result, valid until the next start or stop. */
     struct merge_entry *entries;
     uint32_t count;
-    uint32_t capacity;
     /* Where the next page begins; its partition is partition_to if nothing is left. */
     struct position next;
-    replica_mask_t responded; /* replicas whose responses were merged */
+    uint32_t run_count;
+    struct merge_replica *per_replica; /* one per shard; the masks below cover those of `nodes` */
+    replica_mask_t responded;          /* replicas whose responses were merged */
     /* The merged replicas that may have lost the end of their log (R3). */
     replica_mask_t suspects;
     replica_mask_t damaged; /* merged replicas that have a damage marker in the range */
 
     /* Private state. */
-    bool active;
+    bool active, hedged;
     bool key_unreadable; /* with `group`: a replica has failed because it cannot read a key */
-    struct merge_replica per_replica[REPLICA_INDEXES_MAX];
-    uint8_t records_replica;
+    struct merge_run *runs;
+    uint32_t shard_count, shard_capacity; /* of `per_replica` */
+    size_t record_bytes;
 };
 
 /* Frees the previous page and requests the next. Returns 0, or -ENOMEM with no request in
  * flight. */
 int merge_start(struct client *client, struct merge *merge, struct kho_now now);
-/* Queries all remaining replicas. The owner calls this when a replica is slow. */
+/* Queries all remaining replicas. The owner calls this when a replica is slow. If a quorum has
+ * already responded, the merge ends within the call. */
 void merge_hedge(struct client *client, struct merge *merge, struct kho_now now);
 /* Returns true if a replica with a request in flight has not sent any entry yet. */
 bool merge_has_silent_replica(const struct merge *merge);

@@ -1,12 +1,13 @@
 /* list.c: implements CLIENT_LIST, which returns one page of a collection in (partition,
  * fingerprint) order.
  *
- * Starting at the cursor, consecutive partitions with the same replicas form a range. Q replicas
- * list their index for the range, and one of them includes the records (list_merge.c). An entry
- * becomes a result at once if Q replicas have its newest version and its record was included. Other
- * entries are too large, newer on another replica, or on too few replicas. They are read by
- * fingerprint, and returned once Q replicas have them (reconcile.c). Tombstones are skipped once Q
- * replicas have them. Ranges are listed until the page is full or the collection ends.
+ * A range of partitions starts at the cursor, and is as wide as the page needs at the density of
+ * the previous range. Q replicas of each partition list their index, and one of them includes the
+ * records (list_merge.c). A range takes at most one request per shard. An entry becomes a result at
+ * once if Q replicas have its newest version and its record was included. Other entries are too
+ * large, newer on another replica, or on too few replicas. They are read by fingerprint, and
+ * returned once Q replicas have them (reconcile.c). Tombstones are skipped once Q replicas have
+ * them. Ranges are listed until the page is full or the collection ends.
  *
  * A listing of one group covers only that group's range, and omits other keys (list_group.c).
  *
@@ -50,6 +51,7 @@
 #define LIST_SKIPPED_MAX           65536u /* a page ends after this many skipped entries */
 #define LIST_PART_LIMIT            4096u  /* maximum number of results in a page for a scan */
 #define LIST_GROUP_ENTRIES         16u    /* entries in the first request for a group */
+#define LIST_SPAN_ENTRIES_MIN      16u /* a range is wide enough for at least this many entries */
 #define LIST_PAUSE_NS              (100 * CLIENT_MS_NS)
 #define LIST_HEDGE_NS              (500 * CLIENT_MS_NS)
 #define LIST_TIMEOUT_DOUBLINGS_MAX 10u
@@ -103,6 +105,7 @@ struct list {
      * replica. */
     uint32_t range_partitions;
     uint32_t range_entries;
+    uint64_t entry_distance; /* the mean of the latest range, in the unit of list_offset() */
     /* The time at which the remaining replicas are queried too, even if the first ones are still
      * sending entries. */
     uint64_t hedge_ns;
@@ -275,10 +278,11 @@ static void list_give_up(struct client *client, struct list *list, int status)
     list_end(client, list, advanced ? 0 : status);
 }
 
-/* Returns true if a quorum of the current partition's replicas may still respond
- * (session_lost()). */
+/* Returns true if a quorum of the current partition's replicas may still respond (session_lost()).
+ * Sets *ret_returning if one of them may be able to vote soon: it is disconnected or has an
+ * outdated map, but the client has not given up on it. */
 static bool list_quorum_reachable(struct client *client, const struct list *list,
-                                  struct kho_now now)
+                                  struct kho_now now, bool *ret_returning)
 {
     replica_mask_t reachable = 0;
     uint16_t nodes[REPLICA_INDEXES_MAX];
@@ -288,30 +292,12 @@ static bool list_quorum_reachable(struct client *client, const struct list *list
     for (uint32_t k = 0; k < count; k++) {
         uint32_t shard = routing_shard(client, nodes[k], list->cursor.partition);
         struct session *session = routing_session(client, nodes[k], shard, now);
-        if (session != NULL && !session_lost(client, session, now))
-            reachable |= replica_bit(k);
+        if (session == NULL || session_lost(client, session, now))
+            continue;
+        reachable |= replica_bit(k);
+        *ret_returning |= session->state != SESSION_UP || session->epoch_refused_since_ns != 0;
     }
     return placements_have_quorum(placements, reachable);
-}
-
-/* Returns true if a replica of the current partition may be able to vote soon: it is disconnected
- * or has an outdated map, but the client has not given up on it (session_lost()). */
-static bool list_replica_may_return(struct client *client, const struct list *list,
-                                    struct kho_now now)
-{
-    uint16_t nodes[REPLICA_INDEXES_MAX];
-    struct placements placements;
-    uint32_t count =
-        placements_nodes(&client->map, list->cursor.partition, list->replicas, nodes, &placements);
-    for (uint32_t k = 0; k < count; k++) {
-        uint32_t shard = routing_shard(client, nodes[k], list->cursor.partition);
-        struct session *session = routing_session(client, nodes[k], shard, now);
-        bool not_ready = session != NULL &&
-                         (session->state != SESSION_UP || session->epoch_refused_since_ns != 0);
-        if (not_ready && !session_lost(client, session, now))
-            return true;
-    }
-    return false;
 }
 
 /* Handles a failed range. Schedules a retry if that can help, and otherwise ends the page. */
@@ -325,13 +311,13 @@ static void list_retry(struct client *client, struct list *list, int status, str
     list_rewind(client, list);
     bool refused = status == KHO_EFULL || status == KHO_ENOSPACE || status == KHO_EREADONLY;
     list->refusal = refused ? status : 0;
-    bool fresh_map = status == KHO_EEPOCHOLD;
+    bool fresh_map = status == KHO_EEPOCHOLD, returning = false;
     if (status == -ENOMEM) {
         list_end(client, list, status);
-    } else if (status == KHO_EDENIED || (!fresh_map && !list_quorum_reachable(client, list, now))) {
+    } else if (status == KHO_EDENIED ||
+               (!fresh_map && !list_quorum_reachable(client, list, now, &returning))) {
         list_give_up(client, list, status == KHO_EDENIED ? status : KHO_EUNAVAILABLE);
-    } else if (status == KHO_EUNKNOWN && list->range_partitions == 1 && !late &&
-               !list_replica_may_return(client, list, now)) {
+    } else if (status == KHO_EUNKNOWN && list->range_partitions == 1 && !late && !returning) {
         list_give_up(client, list, status);
     } else {
         bool narrower = status == KHO_EUNKNOWN && list->range_partitions > 1;
@@ -419,9 +405,9 @@ static void list_reconcile(struct client *client, struct list *list, struct kho_
     struct reconcile *reconcile = &list->reconcile;
     list_set_phase(list, LIST_RECONCILE);
     reconcile->collection = list->collection;
-    reconcile->replicas = list->merge.replicas;
-    reconcile->placements = list->merge.placements;
-    memcpy(reconcile->nodes, list->merge.nodes, sizeof reconcile->nodes);
+    reconcile->replicas =
+        (uint8_t)placements_nodes(&client->map, list->batch[0].position.partition, list->replicas,
+                                  reconcile->nodes, &reconcile->placements);
     reconcile->by_quorum = true;
     reconcile->headers_only = !list->with_values || list->selecting;
     reconcile->entries = list->batch;
@@ -455,8 +441,7 @@ static enum list_verdict list_process_entry(struct client *client, struct list *
 {
     struct record record = {0};
     uint32_t index = 0;
-    bool enough = placements_have_quorum(list->merge.placements, entry->have) ||
-                  KHO_MUTATION(list_returns_unchosen);
+    bool enough = entry->chosen || KHO_MUTATION(list_returns_unchosen);
     bool settled = enough && entry->state == WIRE_PRESENT;
     if ((enough && entry->state == WIRE_TOMBSTONE) ||
         (list->part != NULL && list->part->should_skip(client, list->part, entry, settled))) {
@@ -508,8 +493,10 @@ static void list_process_entries(struct client *client, struct list *list, struc
         const struct merge_entry *entry = &merge->entries[list->next_entry];
         if (list_full(list))
             break;
-        if (entry->large && list->batch_count > 0)
-            break; /* a large value is reconciled on its own, to limit memory use */
+        /* A large value is reconciled on its own, to limit memory use. The keys of a batch must
+         * have the same replicas. */
+        if (list->batch_count > 0 && (entry->large || entry->run != entry[-1].run))
+            break;
         if (list_process_entry(client, list, entry) == LIST_NO_MEMORY) {
             list_end(client, list, -ENOMEM);
             return;
@@ -566,6 +553,12 @@ static void list_read_selected(struct client *client, struct list *list, struct 
     }
 }
 
+/* Returns how far a position is from the start, in units of 2^-32 partitions. */
+static uint64_t list_offset(struct position position)
+{
+    return (uint64_t)position.partition << 32 | position.fingerprint.high >> 32;
+}
+
 static void list_merged(struct client *client, struct merge *merge, int status, struct kho_now now)
 {
     struct list *list = merge->owner;
@@ -581,6 +574,8 @@ static void list_merged(struct client *client, struct merge *merge, int status, 
         list->part->collection = list->collection;
         list->part->collection_fixed = true;
     }
+    list->entry_distance =
+        (list_offset(merge->next) - list_offset(merge->from)) / (merge->count + 1);
     /* Derive the entry limit of the next range from the mean record size of this one. */
     uint64_t bytes = 0;
     for (uint32_t i = 0; i < merge->count; i++)
@@ -603,53 +598,6 @@ static void list_merged(struct client *client, struct merge *merge, int status, 
 }
 
 /* --- Ranges ----------------------------------------------------------------------------------- */
-
-static uint8_t list_mode(const struct list *list, uint32_t partition)
-{
-    return list->part != NULL ? list->part->modes[partition] : LIST_MODE_RECORDS;
-}
-
-/* Returns true if the partition has the same replicas as the first partition of the range. */
-static bool list_same_replicas(const struct list *list, const struct map *map, uint32_t partition)
-{
-    const struct merge *merge = &list->merge;
-    uint16_t nodes[REPLICA_INDEXES_MAX];
-    struct placements placements;
-    uint32_t count = placements_nodes(map, partition, list->replicas, nodes, &placements);
-    /* A partition that is being rebalanced always forms a range of its own. */
-    if (placements_joint(placements) || placements_joint(merge->placements))
-        return false;
-    for (uint32_t k = 0; k < count; k++) {
-        bool found = false;
-        for (uint32_t j = 0; j < count; j++)
-            found |= merge->nodes[j] == nodes[k];
-        if (!found)
-            return false;
-    }
-    return true;
-}
-
-/* Sets the replicas and the end of the range that begins at list->cursor. */
-static void list_choose_range(struct list *list, const struct map *map)
-{
-    struct merge *merge = &list->merge;
-    bool single_shard = true;
-    merge->replicas = (uint8_t)placements_nodes(map, list->cursor.partition, list->replicas,
-                                                merge->nodes, &merge->placements);
-    for (uint32_t k = 0; k < merge->replicas; k++) {
-        struct map_node node;
-        map_node(map, merge->nodes[k], &node);
-        /* On a node with several shards, adjacent partitions belong to different shards, so one
-         * request cannot list them together. */
-        single_shard &= node.shards == 1;
-    }
-    merge->partition_to = list->cursor.partition + 1;
-    while (single_shard && merge->partition_to < map->partitions &&
-           merge->partition_to - list->cursor.partition < list->range_partitions &&
-           list_mode(list, merge->partition_to) == list_mode(list, list->cursor.partition) &&
-           list_same_replicas(list, map, merge->partition_to))
-        merge->partition_to++;
-}
 
 /* Moves the cursor to the group's first position if it is before that. It also does so if no range
  * has been listed yet, because the cursor may then come from another collection of the same
@@ -675,8 +623,8 @@ static void list_start_range(struct client *client, struct list *list, struct kh
             list_give_up(client, list, KHO_ENOCOLLECTION);
         return;
     }
-    while (list->cursor.partition < map->partitions &&
-           list_mode(list, list->cursor.partition) == LIST_MODE_SKIP)
+    while (list->cursor.partition < map->partitions && list->part != NULL &&
+           list->part->modes[list->cursor.partition] == LIST_MODE_SKIP)
         list->cursor = (struct position){list->cursor.partition + 1, {0}};
     if (list->cursor.partition >= map->partitions && list->selecting) {
         list->selecting = false;
@@ -699,7 +647,6 @@ static void list_start_range(struct client *client, struct list *list, struct kh
     list_set_phase(list, LIST_MERGE);
     struct merge *merge = &list->merge;
     merge_stop(client, merge);
-    list_choose_range(list, map);
     if (list->order != NULL && !list->selecting) {
         call_timer_set(client, &list->call, list->call.deadline_ns);
         list_read_selected(client, list, now);
@@ -709,12 +656,18 @@ static void list_start_range(struct client *client, struct list *list, struct kh
     merge->group = list->selecting && !list->keys_by_read ? list->group.key : NULL;
     merge->group_len = list->group.placement_len;
     merge->from = list->cursor;
-    merge->limit = list->group.key_len > 0
-                       ? list->range_entries
-                       : (uint32_t)kho_min(list->range_entries, list->limit - list->count);
+    merge->partition_to =
+        (uint32_t)kho_min(list->cursor.partition + list->range_partitions, map->partitions);
+    merge->replicas = list->replicas;
+    merge->modes = list->part != NULL ? list->part->modes : NULL;
+    /* Without `skipped`, a short page would take a request per tombstone. */
+    uint32_t wanted =
+        list->group.key_len > 0 ? MERGE_LIMIT_MAX : list->limit - list->count + list->skipped;
+    merge->limit = (uint32_t)kho_min(list->range_entries, wanted);
+    merge->span =
+        1 + (uint32_t)(list->entry_distance * kho_max(merge->limit, LIST_SPAN_ENTRIES_MIN) >> 32);
     merge->by_quorum = true;
-    merge->with_records =
-        !list->selecting && list_mode(list, list->cursor.partition) == LIST_MODE_RECORDS;
+    merge->with_records = !list->selecting;
     merge->stall_ns = REQUEST_TIMEOUT_NS << list->timeouts;
     merge->deadline_ns = now.mono_ns + merge->stall_ns;
     merge->end = list_merged;
@@ -724,19 +677,21 @@ static void list_start_range(struct client *client, struct list *list, struct kh
         return;
     }
     list->hedge_ns = kho_min(now.mono_ns + LIST_HEDGE_NS, list->call.deadline_ns);
-    uint64_t silence_ns = kho_min(client->hedge_ns, LIST_HEDGE_NS);
+    /* One of many shards is often late, and its records would have to be read run by run. */
+    uint64_t silence_ns = kho_min(
+        kho_max(client->hedge_ns, merge->run_count > 1 ? MERGE_SILENCE_NS : 0), LIST_HEDGE_NS);
     call_timer_set(client, &list->call, kho_min(now.mono_ns + silence_ns, list->hedge_ns));
 }
 
 /* Queries the remaining replicas if the listing of a range is slow. The timer first calls this
- * after client->hedge_ns, and it then acts only if a queried replica has sent nothing. At the later
+ * after a short time, and it then acts only if a queried replica has sent nothing. At the later
  * time list->hedge_ns, it acts in any case. */
 static void list_hedge(struct client *client, struct list *list, struct kho_now now)
 {
     bool late = now.mono_ns >= list->hedge_ns;
+    call_timer_set(client, &list->call, late ? list->call.deadline_ns : list->hedge_ns);
     if (late || merge_has_silent_replica(&list->merge))
         merge_hedge(client, &list->merge, now);
-    call_timer_set(client, &list->call, late ? list->call.deadline_ns : list->hedge_ns);
 }
 
 /* --- The call --------------------------------------------------------------------------------- */

@@ -5,6 +5,7 @@
 
 #include <errno.h>
 #include <internal/proto/key.h>
+#include <internal/proto/wire_metrics.h>
 
 /* The combined results of all pages of a listing. */
 struct walk {
@@ -451,10 +452,165 @@ static void test_empty_partitions_on_slow_link(void **state)
     story_end(s);
 }
 
+/* --- Costs ------------------------------------------------------------------------------------ */
+
+struct cost {
+    uint64_t lists;   /* LIST requests */
+    uint64_t lookups; /* keys in READ requests */
+    uint64_t reads;   /* records that the nodes have read */
+};
+
+/* Returns the totals of the nodes that respond. */
+static struct cost cost_so_far(struct story *s)
+{
+    struct call_result a = {0};
+    struct cost cost = {0};
+    assert_int_equal(submit_status(&a, s->client, 1000), 0);
+    assert_true(call_result_wait(&a, s->client, 10 * SIM_S));
+    for (unsigned i = 0; i < s->cluster->options.nodes; i++) {
+        const struct kho_operation_stats *operations = a.nodes[i].operations;
+        if (a.nodes[i].status != 0)
+            continue;
+        cost.lists += operations[WIRE_OPERATION_LIST].requests[0];
+        cost.lookups += operations[WIRE_OPERATION_READ].entries;
+        cost.reads += a.nodes[i].stats[STAT_reads];
+    }
+    call_result_fini(&a);
+    return cost;
+}
+
+/* Lists the records in [from, to), and returns what that has cost. */
+static struct cost listing_cost(struct story *s, size_t limit, unsigned from, unsigned to)
+{
+    struct cost before = cost_so_far(s);
+    struct walk walk = walk_all(s, "r", limit, KHO_LIST_WITH_VALUES, 0);
+    expect_each_once(&walk, from, to);
+    struct cost after = cost_so_far(s);
+    return (struct cost){after.lists - before.lists, after.lookups - before.lookups,
+                         after.reads - before.reads};
+}
+
+static struct story *story_begin_wide(uint32_t nodes, uint32_t shards, uint32_t partitions)
+{
+    struct cluster_options options;
+    cluster_options_init(&options);
+    options.nodes = nodes;
+    options.shards = shards;
+    options.partitions = partitions;
+    options.map_seed = 1;
+    return story_begin(&options, 1);
+}
+
+/* A listing takes a few requests per shard, however many partitions there are. One replica reads
+ * each record, and none is fetched by its key. */
+static void test_requests_follow_the_records(void **state)
+{
+    static const struct {
+        uint32_t nodes, shards;
+        uint64_t few, many; /* the LIST requests for 3 records, and for 900 */
+        uint64_t reads;     /* for 900; a range that ends early reads a few records again */
+    } cases[] = {{3, 1, 2, 4, 906}, {4, 1, 8, 8, 900}, {3, 3, 14, 14, 900}, {8, 2, 30, 30, 901}};
+    (void)state;
+    for (size_t i = 0; i < KHO_COUNT_OF(cases); i++) {
+        struct story *s = story_begin_wide(cases[i].nodes, cases[i].shards, 4096);
+        story_fill(s, "r", 3);
+        story_flush(s);
+        struct cost cost = listing_cost(s, 1000, 0, 3);
+        assert_int_equal(cost.lists, cases[i].few);
+        assert_true(cost.lookups == 0 && cost.reads == 3);
+        story_fill(s, "r", 900);
+        story_flush(s);
+        cost = listing_cost(s, 1000, 0, 900);
+        assert_int_equal(cost.lists, cases[i].many);
+        assert_true(cost.lookups == 0 && cost.reads == cases[i].reads);
+        story_end(s);
+    }
+}
+
+/* If a partition fills several pages, a page queries only the replicas of its own partitions. */
+static void test_dense_pages_stay_narrow(void **state)
+{
+    (void)state;
+    struct story *s = story_begin_wide(6, 2, 16);
+    story_fill(s, "r", 1000);
+    story_flush(s);
+    struct cost cost = listing_cost(s, 20, 0, 1000);
+    assert_int_equal(cost.lists, 132);
+    assert_true(cost.lookups == 0 && cost.reads == 1021);
+    story_end(s);
+}
+
+/* A node that is down is not asked for records. If two are down, the listing returns the records
+ * before the first partition without a quorum, and then fails. */
+static void test_wide_ranges_with_nodes_down(void **state)
+{
+    (void)state;
+    struct story *s = story_begin_wide(8, 1, 512);
+    story_fill(s, "r", 900);
+    story_flush(s);
+    node_kill(&s->nodes[1]);
+    struct cost cost = listing_cost(s, 1000, 0, 900);
+    assert_int_equal(cost.lists, 15);
+    assert_int_equal(cost.lookups, 0);
+    story_start(s, 1);
+    story_run_ms(s, 5000);
+    node_pause(&s->nodes[2], 20 * SIM_S);
+    uint64_t begun_ns = s->sim.now_ns;
+    struct walk walk = walk_all(s, "r", 1000, KHO_LIST_WITH_VALUES, 0);
+    expect_each_once(&walk, 0, 900);
+    assert_true(s->sim.now_ns - begun_ns < SIM_S);
+    story_run_ms(s, 25000);
+
+    /* Find the pair of nodes whose first common partition comes last. */
+    const struct map *map = client_map(s->client->client);
+    uint32_t first = 0, pair[2] = {0};
+    for (uint32_t a = 0; a < 8; a++)
+        for (uint32_t b = 0; b < a; b++) {
+            uint32_t p = 0;
+            while (p < 512 && !(map_is_replica(map, p, 3, a) && map_is_replica(map, p, 3, b)))
+                p++;
+            if (p < 512 && p > first)
+                first = p, pair[0] = a, pair[1] = b;
+        }
+    struct key_scheme scheme = map_key_scheme(map, 1);
+    node_kill(&s->nodes[pair[0]]);
+    node_kill(&s->nodes[pair[1]]);
+    walk = walk_all(s, "r", 1000, 0, 20000);
+    assert_int_equal(walk.status, KHO_EUNAVAILABLE);
+    assert_true(walk.count > 0);
+    for (unsigned i = 0; i < 900; i++) {
+        char key[8];
+        struct key_hash hash;
+        int len = snprintf(key, sizeof key, "r%u", i);
+        assert_int_equal(walk.seen[i], key_locate(&scheme, key, (size_t)len, &hash) < first);
+    }
+    story_end(s);
+}
+
+/* A page of one record does not take a request per tombstone. */
+static void test_short_page_among_tombstones(void **state)
+{
+    (void)state;
+    struct story *s = story_begin(NULL, 1);
+    story_fill(s, "r", 500);
+    for (unsigned i = 1; i < 500; i++) {
+        char key[8];
+        snprintf(key, sizeof key, "r%u", i);
+        assert_int_equal(story_write(s, s->client, CLIENT_DEL, key, NULL, NULL, 0).status, 0);
+    }
+    story_flush(s);
+    assert_int_equal(listing_cost(s, 1, 0, 1).lists, 34);
+    story_end(s);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(test_empty_partitions_on_slow_link),
+        cmocka_unit_test(test_requests_follow_the_records),
+        cmocka_unit_test(test_dense_pages_stay_narrow),
+        cmocka_unit_test(test_wide_ranges_with_nodes_down),
+        cmocka_unit_test(test_short_page_among_tombstones),
         cmocka_unit_test(test_pages),
         cmocka_unit_test(test_refusals),
         cmocka_unit_test(test_nodes_down),

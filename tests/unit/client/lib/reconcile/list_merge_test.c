@@ -361,7 +361,6 @@ static void expect_malformed(const struct listed *listed, uint16_t count, const 
     struct client client;
     struct merge merge;
     merge_begin(&client, &merge, 0);
-    merge.per_replica[0].status = 0;
     respond(&client, 1, 0, NULL, 0, NULL);
     respond(&client, 2, 0, NULL, 0, NULL);
     respond(&client, 0, 0, listed, count, next);

@@ -382,7 +382,7 @@ static void test_large_values(void **state)
     free(big);
 }
 
-/* Adjacent partitions on different shards or replicas are listed as separate ranges. */
+/* Adjacent partitions on different shards or replicas share a range. */
 static void test_ranges(void **state)
 {
     (void)state;
@@ -410,7 +410,7 @@ static void test_ranges(void **state)
         uint32_t lists = 0;
         for (int node = 0; node < FAKE_NODES; node++)
             lists += cluster->nodes[node].lists;
-        assert_true(lists >= FAKE_PARTITIONS * (two_replicas ? 1 : 2));
+        assert_int_equal(lists, two_replicas ? 5 : 6);
         fake_destroy(cluster);
     }
 }

@@ -236,6 +236,75 @@ static void test_list_flags(void **state)
     serving_destroy(s);
 }
 
+/* Sends a LIST of partitions 1 to 7 that ends with `len` bytes, and returns its id. */
+static uint64_t send_limited(struct serving *s, uint8_t mode, const uint8_t *limits, uint32_t len)
+{
+    struct wire_list_request query = {
+        .collection = 1, .partition_from = 1, .partition_to = SERVING_PARTITIONS, .mode = mode};
+    frame_begin(&frame);
+    wire_list_request_encode(&query, frame_add(&frame, WIRE_LIST_REQUEST));
+    memcpy(frame_add(&frame, len), limits, len);
+    uint64_t request = serving_send(s, 0, &frame, WIRE_LIST, 0);
+    serving_step(s);
+    return request;
+}
+
+/* The byte of each partition limits what is listed there. It never adds records to mode 0, which is
+ * not audited as an export. */
+static void test_list_limits(void **state)
+{
+    static const uint8_t limits[SERVING_PARTITIONS - 1] = {2, 1, 0, 2, 2, 0, 1};
+    (void)state;
+    struct serving *s = serving_ready();
+    uint32_t stored[SERVING_PARTITIONS] = {0};
+    uint8_t all[sizeof limits];
+    memset(all, WIRE_LISTED_INDEX, sizeof all);
+    for (uint32_t i = 0; i < 100; i++) {
+        char key[32];
+        serving_key(s, i, true, key, sizeof key);
+        serving_put(s, 0, key, 100, "v", 1);
+    }
+    for (int round = 0; round < 3; round++) {
+        uint8_t mode = round == 2 ? KHO_LIST_RECORDS : 0;
+        uint32_t listed[SERVING_PARTITIONS] = {0};
+        struct wire_header header;
+        uint64_t request = send_limited(s, mode, round == 0 ? all : limits, sizeof limits);
+        const uint8_t *body = serving_expect(s, 0, request, 0, &header) + WIRE_LIST_HEADER;
+        assert_true(header.count > 0);
+        for (uint32_t i = 0; i < header.count; i++) {
+            struct wire_list_entry entry;
+            wire_list_entry_decode(body, &entry);
+            body += WIRE_LIST_ENTRY + entry.record_len;
+            (round == 0 ? stored : listed)[entry.partition]++;
+            assert_int_equal(entry.record_len > 0,
+                             mode != 0 && limits[entry.partition - 1] == WIRE_LISTED_RECORDS);
+        }
+        for (uint32_t p = 1; p < SERVING_PARTITIONS && round > 0; p++)
+            assert_int_equal(listed[p], limits[p - 1] == WIRE_LISTED_NOTHING ? 0 : stored[p]);
+    }
+    serving_destroy(s);
+}
+
+/* The bytes must match the range. They cannot follow the mode that only an admin may use. */
+static void test_list_limits_malformed(void **state)
+{
+    static const uint8_t limits[SERVING_PARTITIONS] = {0};
+    static const struct {
+        uint8_t mode;
+        uint32_t len;
+    } cases[] = {{0, SERVING_PARTITIONS - 2},
+                 {0, SERVING_PARTITIONS},
+                 {KHO_LIST_FROM_DISK, SERVING_PARTITIONS - 1}};
+    (void)state;
+    for (size_t i = 0; i < KHO_COUNT_OF(cases); i++) {
+        struct serving *s = serving_ready();
+        struct wire_header header;
+        serving_expect(s, 0, send_limited(s, cases[i].mode, limits, cases[i].len), KHO_EMALFORMED,
+                       &header);
+        serving_destroy(s);
+    }
+}
+
 /* A digest response covers the partitions that have records, and reports a damage marker even in an
  * empty partition. */
 static void test_digest(void **state)
@@ -305,6 +374,8 @@ int main(void)
         cmocka_unit_test(test_list_fills_connection),
         cmocka_unit_test(test_list_advances_with_few_units),
         cmocka_unit_test(test_list_flags),
+        cmocka_unit_test(test_list_limits),
+        cmocka_unit_test(test_list_limits_malformed),
         cmocka_unit_test(test_group_without_memory),
         cmocka_unit_test(test_digest),
     };
