@@ -174,23 +174,24 @@ static const struct option_spec gateway_options[] = {
 };
 
 const struct job_type gateway_job = {
-    .command = {.words = "serve",
-                .arguments = "",
-                .summary = "Serve the collections of a cluster as S3 buckets.",
-                .details =
-                    "The gateway runs until SIGTERM. It is one service: every caller with an "
-                    "access key gets the rights of --certs. The audit log records the name of the "
-                    "access key as the actor. Clients may use any region.\n\n"
-                    "Two paths need no access key:\n\n"
-                    "/-/health\tThe status 200, or 503 unless the gateway reaches most nodes.\n"
-                    "/-/metrics\tMetrics for Prometheus.\n\n"
-                    "The gateway serves 1,024 requests at once, and responds with 503 SlowDown if "
-                    "it is overloaded. It closes a connection that sends no signed request within "
-                    "10 seconds, is idle for a minute, or transfers less than 1 KB per second. "
-                    "During an overload, it also ends transfers below 64 KB per second.",
-                .examples = "kho-s3 serve --access-keys keys --certs pki/service/tax\n"
-                            "kho-s3 serve --config /etc/kho/kho-s3-tax.conf",
-                .options = gateway_options},
+    .command =
+        {.words = "serve",
+         .arguments = "",
+         .summary = "Serve the collections of a cluster as S3 buckets.",
+         .details =
+             "The gateway runs until SIGTERM. It is one service: every caller with an "
+             "access key gets the rights of --certs. The audit log records the name of the "
+             "access key as the actor. Clients may use any region.\n\n"
+             "Two paths need no access key:\n\n"
+             "/-/health\tThe status 200, or 503 unless the gateway reaches most nodes.\n"
+             "/-/metrics\tMetrics for Prometheus.\n\n"
+             "The gateway serves 1,024 requests at once, or 820 of one access key, and responds "
+             "with 503 SlowDown if it is overloaded. It closes a connection that sends no signed "
+             "request within 10 seconds, is idle for a minute, or transfers less than 1 KB per "
+             "second. During an overload, it also ends transfers below 64 KB per second.",
+         .examples = "kho-s3 serve --access-keys keys --certs pki/service/tax\n"
+                     "kho-s3 serve --config /etc/kho/kho-s3-tax.conf",
+         .options = gateway_options},
     .state_size = sizeof(struct s3_server),
     .configure = configure,
     .run = run,

@@ -76,7 +76,7 @@ void s3_metrics_write(FILE *out, const struct s3_metrics *metrics, const struct 
     write_single(out, "connections_limit", peers->count_max, "The most connections.");
     write_single(out, "active_requests", peers->active_count,
                  "Authenticated requests in progress.");
-    write_single(out, "buffer_bytes", budget->used, "The memory that requests hold.");
+    write_single(out, "buffer_bytes", budget->all.used, "The large buffers of requests.");
     write_single(out, "buffer_limit_bytes", S3_BUDGET_BYTES,
                  "The memory beyond which large requests wait.");
     describe(out, "evictions_total", "counter", "Connections that the gateway has closed.");

@@ -39,10 +39,12 @@ static void count(struct peers *peers, const struct peer *peer, int change)
     if (peer->eviction != EVICTION_NONE)
         return;
     peers->count += (unsigned)change;
-    if (peer->is_active)
+    if (peer->is_active) {
         peers->active_count += (unsigned)change;
-    else
+        peers->active_by_caller[peer->caller] += (unsigned)change;
+    } else {
         peers->waiting_by_origin[peer->origin] += (unsigned)change;
+    }
 }
 
 /* A client that is uploading can still be told why. The next tick closes the other direction. */
@@ -116,13 +118,15 @@ static bool is_slow(const struct peer *peer)
            peer->slow_ticks >= SLOW_TICKS;
 }
 
-/* Returns true if another connection may become active. It evicts a slow one if necessary. */
-static bool make_room(struct peers *peers)
+/* Returns true if the caller may have another active connection. If necessary, it evicts a slow one
+ * of a caller that has at least as many. */
+static bool make_room(struct peers *peers, unsigned caller)
 {
-    if (peers->active_count < peers->count_max - PEERS_SPARE)
+    unsigned own = peers->active_by_caller[caller];
+    if (peers->active_count + own / S3_SHARE_DIVISOR < peers->count_max - PEERS_SPARE)
         return true;
     QUEUE_FOREACH (link, &peers->all) {
-        if (is_slow(PEER_OF(link))) {
+        if (is_slow(PEER_OF(link)) && peers->active_by_caller[PEER_OF(link)->caller] >= own) {
             evict(peers, PEER_OF(link), EVICTION_OVERLOAD);
             return true;
         }
@@ -141,10 +145,11 @@ static void set_active(struct peers *peers, struct peer *peer, bool is_active)
     count(peers, peer, 1);
 }
 
-bool peers_activate(struct peers *peers, struct peer *peer)
+bool peers_activate(struct peers *peers, struct peer *peer, unsigned caller)
 {
     pthread_mutex_lock(&peers->lock);
-    bool admitted = peer->eviction == EVICTION_NONE && make_room(peers);
+    peer->caller = caller;
+    bool admitted = peer->eviction == EVICTION_NONE && make_room(peers, caller);
     if (admitted)
         set_active(peers, peer, true);
     pthread_mutex_unlock(&peers->lock);
@@ -175,7 +180,8 @@ static void measure(struct peer *peer, uint64_t elapsed_ms)
     peer->slow_ticks = bytes < waited_ms * SLOW_BYTES_PER_MS ? peer->slow_ticks + 1 : 0;
 }
 
-static void check(struct peers *peers, struct peer *peer, uint64_t elapsed_ms, bool memory_is_short)
+static void check(struct peers *peers, struct peer *peer, uint64_t elapsed_ms,
+                  const struct s3_budget *budget)
 {
     if (peer->eviction != EVICTION_NONE) {
         shutdown(peer->fd, SHUT_RDWR);
@@ -186,19 +192,19 @@ static void check(struct peers *peers, struct peer *peer, uint64_t elapsed_ms, b
         measure(peer, elapsed_ms);
         if (peer->credit_ms < 0)
             evict(peers, peer, EVICTION_SLOW);
-        else if (memory_is_short && peer->holds_memory && is_slow(peer))
+        else if (peer->holds_memory && is_slow(peer) && s3_budget_is_short(budget, peer->caller))
             evict(peers, peer, EVICTION_OVERLOAD);
     }
 }
 
-void peers_tick(struct peers *peers, bool memory_is_short)
+void peers_tick(struct peers *peers, const struct s3_budget *budget)
 {
     pthread_mutex_lock(&peers->lock);
     uint64_t elapsed_ms = clock_ms() - peers->tick_ms;
     if (elapsed_ms >= TICK_MIN_MS) {
         peers->tick_ms += elapsed_ms;
         QUEUE_FOREACH (link, &peers->all)
-            check(peers, PEER_OF(link), elapsed_ms, memory_is_short);
+            check(peers, PEER_OF(link), elapsed_ms, budget);
     }
     pthread_mutex_unlock(&peers->lock);
 }

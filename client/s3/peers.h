@@ -12,6 +12,8 @@
 
 #include <internal/base/base.h>
 
+#include "client/s3/protocol/budget.h"
+
 enum { PEERS_SPARE = 128 }; /* the places that only waiting connections can take */
 
 enum eviction {
@@ -31,7 +33,8 @@ struct peer {
     /* The rest is private. */
     struct queue link;
     int fd;
-    uint8_t origin; /* a hash of the client's address */
+    uint8_t origin;  /* a hash of the client's address */
+    unsigned caller; /* of its request, while it is active */
     bool is_active, has_authenticated;
     uint64_t waiting_since_ms;
     uint64_t moved_bytes; /* sent and received until the last tick */
@@ -47,7 +50,7 @@ struct peers {
     unsigned count_max;
     _Atomic unsigned count, active_count; /* `count` omits the evicted connections */
     _Atomic uint64_t evictions[EVICTION_COUNT];
-    unsigned waiting_by_origin[PEER_ORIGINS];
+    unsigned waiting_by_origin[PEER_ORIGINS], active_by_caller[S3_CALLERS];
     uint64_t tick_ms;
 };
 
@@ -58,13 +61,13 @@ void peers_init(struct peers *peers, unsigned count_max);
 void peers_add(struct peers *peers, struct peer *peer, int fd, const struct sockaddr *address);
 void peers_remove(struct peers *peers, struct peer *peer);
 
-/* Makes a connection active. Returns false if it has been evicted, or if too many are active. */
-bool peers_activate(struct peers *peers, struct peer *peer);
+/* Makes a connection active. Returns false if it has been evicted, or the caller gets no place. */
+bool peers_activate(struct peers *peers, struct peer *peer, unsigned caller);
 /* Makes a connection wait again, if it is active. */
 void peers_deactivate(struct peers *peers, struct peer *peer);
 
 /* Evicts the connections that are idle or slow. Call it about once per second. If memory is short,
  * it also evicts those that hold memory and move less than 64 KiB per second. */
-void peers_tick(struct peers *peers, bool memory_is_short);
+void peers_tick(struct peers *peers, const struct s3_budget *budget);
 
 #endif

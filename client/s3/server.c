@@ -11,7 +11,6 @@
 #include <inttypes.h>
 #include <netdb.h>
 #include <netinet/tcp.h>
-#include <stdatomic.h>
 #include <strings.h>
 #include <sys/resource.h>
 #include <unistd.h>
@@ -19,6 +18,7 @@
 #include <gnutls/gnutls.h>
 
 #include <internal/base/clock.h>
+#include <internal/base/hash.h>
 #include <internal/program/logger.h>
 
 #include "client/ops/base/memory.h"
@@ -259,12 +259,13 @@ static void begin_request(struct session *session, const char *method)
         serve_page(server, request, target) ||
         !s3_authenticate(request, &session->signer, time(NULL)))
         return;
-    if (!peers_activate(&server->peers, &session->peer)) {
+    request->caller = XXH3_64bits(request->access_key, strlen(request->access_key)) % S3_CALLERS;
+    if (!peers_activate(&server->peers, &session->peer, request->caller)) {
         s3_fail(request, S3_SLOW_DOWN);
         return;
     }
     session->exchange.is_admitted = true;
-    s3_budget_enter(request, &server->budget);
+    request->budget = &server->budget;
     KHO_ASSERT(kho_blocking_set_actor(request->access_key) == 0);
     if (s3_body_begin(request, &session->signer))
         api_begin(&server->api, request);
@@ -451,8 +452,7 @@ int s3_server_start(struct s3_server *server, struct ops_error *error)
 
 void s3_server_tick(struct s3_server *server)
 {
-    peers_tick(&server->peers,
-               atomic_exchange(&server->budget.refused, false) || server->budget.waiters > 0);
+    peers_tick(&server->peers, &server->budget);
 }
 
 void s3_server_drain(struct s3_server *server)

@@ -6,47 +6,58 @@
 #include <internal/base/clock.h>
 
 /* This is long enough for the server to find and evict the slow clients that hold memory. */
-enum { RESERVE_WAIT_MS = 5000 };
+enum { RESERVE_WAIT_MS = 5000, SHORTAGE_MS = 1000, WAKE_BYTES_MIN = 64 << 10 };
 
-/* Returns what a request that has reserved this much costs beyond S3_REQUEST_BYTES. */
 static size_t charge(size_t reserved)
 {
     return reserved - kho_min(reserved, S3_UNCHARGED_BYTES);
 }
 
-static bool take(struct s3_budget *budget, size_t bytes, unsigned wait_ms)
+static bool fits(const struct s3_budget *budget, const struct s3_account *own, size_t bytes)
+{
+    return budget->all.used + bytes + own->used / S3_SHARE_DIVISOR <= S3_BUDGET_BYTES;
+}
+
+static bool take(struct s3_budget *budget, struct s3_account *own, size_t bytes, unsigned wait_ms)
 {
     uint64_t end_ms = clock_ms() + wait_ms;
     const struct timespec end = {(time_t)(end_ms / 1000), (long)(end_ms % 1000) * 1000000};
     pthread_mutex_lock(&budget->lock);
-    for (int rc = 0; rc == 0 && budget->used + bytes > S3_BUDGET_BYTES;) {
-        budget->waiters++;
+    /* A caller that has most of the memory must not evict the transfers of others. */
+    struct s3_account *lacking = own->used > budget->all.used / 2 ? own : &budget->all;
+    for (int rc = 0; rc == 0 && !fits(budget, own, bytes);) {
+        lacking->waiters++;
         rc = pthread_cond_clockwait(&budget->released, &budget->lock, CLOCK_MONOTONIC, &end);
-        budget->waiters--;
+        lacking->waiters--;
     }
-    bool fits = budget->used + bytes <= S3_BUDGET_BYTES;
-    if (fits)
-        budget->used += bytes;
-    else
-        budget->refused = true;
+    bool taken = fits(budget, own, bytes);
+    if (taken) {
+        budget->all.used += bytes;
+        own->used += bytes;
+    } else {
+        lacking->refused_ms = clock_ms();
+    }
     pthread_mutex_unlock(&budget->lock);
-    return fits;
+    return taken;
 }
 
-static void give(struct s3_budget *budget, size_t bytes)
+static void give(struct s3_budget *budget, struct s3_account *own, size_t bytes)
 {
     pthread_mutex_lock(&budget->lock);
-    budget->used -= bytes;
+    budget->all.used -= bytes;
+    own->used -= bytes;
     pthread_mutex_unlock(&budget->lock);
     /* The end of each small request must not wake all waiters. Some larger one will end too. */
-    if (bytes > S3_REQUEST_BYTES)
+    if (bytes >= WAKE_BYTES_MIN)
         pthread_cond_broadcast(&budget->released);
 }
 
 bool s3_reserve_within(struct s3_request *request, size_t bytes, unsigned wait_ms)
 {
+    struct s3_budget *budget = request->budget;
     size_t more = charge(request->reserved + bytes) - charge(request->reserved);
-    if (more > 0 && request->budget != NULL && !take(request->budget, more, wait_ms))
+    if (more > 0 && budget != NULL &&
+        !take(budget, &budget->callers[request->caller], more, wait_ms))
         return s3_fail(request, S3_SLOW_DOWN);
     request->reserved += bytes;
     return true;
@@ -63,21 +74,12 @@ void s3_unreserve(struct s3_request *request, size_t bytes)
     size_t less = charge(request->reserved) - charge(request->reserved - bytes);
     request->reserved -= bytes;
     if (less > 0 && request->budget != NULL)
-        give(request->budget, less);
+        give(request->budget, &request->budget->callers[request->caller], less);
 }
 
-void s3_budget_enter(struct s3_request *request, struct s3_budget *budget)
+bool s3_budget_is_short(const struct s3_budget *budget, unsigned caller)
 {
-    KHO_ASSERT(request->reserved == 0);
-    request->budget = budget;
-    pthread_mutex_lock(&budget->lock);
-    budget->used += S3_REQUEST_BYTES;
-    pthread_mutex_unlock(&budget->lock);
-}
-
-void s3_budget_leave(struct s3_request *request)
-{
-    if (request->budget != NULL)
-        give(request->budget, S3_REQUEST_BYTES + charge(request->reserved));
-    request->budget = NULL;
+    const struct s3_account *all = &budget->all, *own = &budget->callers[caller];
+    return all->waiters + own->waiters > 0 ||
+           clock_ms() < kho_max(all->refused_ms, own->refused_ms) + SHORTAGE_MS;
 }

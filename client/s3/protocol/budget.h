@@ -1,7 +1,9 @@
-/* budget.h: bounds the memory of all requests together. Each authenticated request holds
- * S3_REQUEST_BYTES, and reserves more before it allocates a large buffer. A request that stays
- * within S3_UNCHARGED_BYTES never waits, so that large transfers cannot lock out small ones. The
- * server's limit on requests bounds their memory. */
+/* budget.h: bounds the memory of all requests together. A request reserves memory before it
+ * allocates a large buffer. One that stays within S3_UNCHARGED_BYTES never waits, so that large
+ * transfers cannot lock out small ones. The server's limit on requests bounds their memory.
+ *
+ * A *caller* is an access key. It gets more memory, or another place for a request (peers.h), only
+ * if a quarter of what it already has stays free. So one caller cannot lock out the others. */
 #ifndef KHO_CLIENT_S3_PROTOCOL_BUDGET_H
 #define KHO_CLIENT_S3_PROTOCOL_BUDGET_H
 
@@ -11,8 +13,9 @@
 
 enum {
     S3_BUDGET_BYTES = 96 << 20,
-    S3_REQUEST_BYTES = 64 << 10,
-    S3_UNCHARGED_BYTES = 32 << 10 /* the first reservations, which S3_REQUEST_BYTES includes */
+    S3_UNCHARGED_BYTES = 32 << 10,
+    S3_SHARE_DIVISOR = 4,
+    S3_CALLERS = 4096 /* access keys whose names have the same hash count as one caller */
 };
 
 /* Reserves memory until the request ends. If the budget is exhausted, it waits for a few seconds.
@@ -28,17 +31,18 @@ void s3_unreserve(struct s3_request *request, size_t bytes);
 struct s3_budget {
     pthread_mutex_t lock;
     pthread_cond_t released;
-    _Atomic size_t used; /* changes only under the lock */
-    _Atomic unsigned waiters;
-    _Atomic bool refused; /* set whenever a reservation fails */
+    struct s3_account {
+        _Atomic size_t used; /* changes only under the lock */
+        _Atomic unsigned waiters;
+        _Atomic uint64_t refused_ms; /* when a reservation has last failed */
+    } all, callers[S3_CALLERS];
 };
 #define S3_BUDGET_INIT                                                                             \
     {                                                                                              \
         .lock = PTHREAD_MUTEX_INITIALIZER, .released = PTHREAD_COND_INITIALIZER                    \
     }
 
-/* Charges a request to a budget, until s3_budget_leave(). Without this, it has no limit. */
-void s3_budget_enter(struct s3_request *request, struct s3_budget *budget);
-void s3_budget_leave(struct s3_request *request);
+/* Returns true if requests lack memory, and the slow transfers of this caller should give way. */
+bool s3_budget_is_short(const struct s3_budget *budget, unsigned caller);
 
 #endif

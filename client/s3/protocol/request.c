@@ -224,6 +224,6 @@ void s3_request_fini(struct s3_request *request)
         next = at->next;
         free(at);
     }
-    s3_budget_leave(request);
+    s3_unreserve(request, request->reserved);
     memset(request, 0, sizeof *request);
 }

@@ -46,7 +46,8 @@ struct s3_request {
     const char *raw_path; /* as the client has sent it */
     bool is_virtual_host;
     struct s3_allocation *allocations;
-    struct s3_budget *budget;
+    struct s3_budget *budget; /* NULL, or where the server lets it reserve memory as `caller` */
+    unsigned caller;
     size_t reserved;
 };
 

@@ -2,16 +2,18 @@
 256 MiB. Setting: mib=256, the size of the large transfer; a long run has 5120."""
 
 import concurrent.futures
+import contextlib
 import hashlib
 import http.client
 import os
 import re
 import signal
+import threading
 import time
 
 import pytest
 
-from gateway import Gateway
+from gateway import ACCESS_KEY, SECRET, Gateway
 from harness import raise_file_limit, say, wait_for
 from raw_client import Request, connect, https_gateway, is_closed, put, response_on, send
 
@@ -39,8 +41,21 @@ def check_memory(gateway):
     assert peak_mib < 256
 
 
+def add_callers(gateway, count, context=None):
+    """Returns the names of further access keys, once the gateway accepts them."""
+    names = ["caller-%d" % number for number in range(count)]
+    gateway.write_keys(dict.fromkeys([ACCESS_KEY, *names], SECRET))
+    wait_for("the new keys", lambda: send(gateway, put("new", 0, access_key=names[0]), context) == (200, b""))
+    return names
+
+
 def evictions(gateway, cause):
     return gateway.metrics()['kho_s3_evictions_total{cause="%s"}' % cause]
+
+
+def await_buffers(gateway, count):
+    """Waits until this many uploads of 16 MiB have their memory, of which 32 KiB each are free."""
+    wait_for("the memory is taken", lambda: gateway.metrics()["kho_s3_buffer_bytes"] == count * (16 * MIB - 32768))
 
 
 def await_active(gateway, count):
@@ -53,12 +68,14 @@ def await_active(gateway, count):
 def test_thousand_stalled_connections_need_little_memory(cluster, kind, https):
     gateway, context = https_gateway(cluster) if https else (Gateway(cluster), None)
     assert send(gateway, put("large", 8 * MIB, "files") + os.urandom(8 * MIB), context) == (200, b"")
-    data = {"headers": b"GET / HTTP/1.1\r\nPadding: " + b"a" * 30000,
-            "idle": b"",
-            "uploads": put("stalled", 32000) + bytes(31999),
-            "downloads": Request("GET", "/files/large").head()}[kind]
+    callers = add_callers(gateway, 25, context)  # One caller would get only a part of the gateway.
 
-    def stall(_):
+    def stall(number):
+        caller = callers[number % len(callers)]
+        data = {"headers": b"GET / HTTP/1.1\r\nPadding: " + b"a" * 30000,
+                "idle": b"",
+                "uploads": put("stalled", 32000, access_key=caller) + bytes(31999),
+                "downloads": Request("GET", "/files/large", access_key=caller).head()}[kind]
         connection = connect(gateway, context)
         # A signed request extends the deadline for the next one, which a busy machine needs.
         connection.sendall(Request("GET", "/records/absent", {"padding": "a" * 12000}).head())
@@ -137,7 +154,7 @@ def test_stalled_uploads_give_up_their_memory(gateway):
     stalled = [connect(gateway) for _ in range(5)]
     for connection in stalled:
         connection.sendall(put("stalled", 16 * MIB))
-    wait_for("the memory is taken", lambda: gateway.metrics()["kho_s3_buffer_bytes"] > 80 * MIB)
+    await_buffers(gateway, 5)
     assert send(gateway, put("small", 1) + b"1") == (200, b"")
     assert evictions(gateway, "overload") == 0, "a small request needs no room"
     assert send(gateway, put("urgent", 16 * MIB) + bytes(16 * MIB)) == (200, b"")
@@ -148,7 +165,7 @@ def test_request_that_finds_no_memory_gets_slow_down(gateway):
     steady = [connect(gateway) for _ in range(5)]
     for connection in steady:
         connection.sendall(put("steady", 16 * MIB))
-    wait_for("the memory is taken", lambda: gateway.metrics()["kho_s3_buffer_bytes"] > 80 * MIB)
+    await_buffers(gateway, 5)
     with concurrent.futures.ThreadPoolExecutor() as pool:
         refused, rest = pool.submit(send, gateway, put("refused", 16 * MIB) + bytes(16 * MIB)), 16 * MIB
         while not refused.done():
@@ -162,13 +179,46 @@ def test_request_that_finds_no_memory_gets_slow_down(gateway):
         assert response_on(connection) == (200, b"")
 
 
+def test_one_caller_cannot_take_all_memory(gateway):
+    other, = add_callers(gateway, 1)
+    slow = connect(gateway)
+    slow.sendall(put("slow", MIB, access_key=other))
+    await_active(gateway, 1)
+    greedy = [connect(gateway) for _ in range(60)]
+    with concurrent.futures.ThreadPoolExecutor() as pool:
+        done = threading.Event()
+
+        def feed():  # It is fast enough to be safe from eviction.
+            while not done.wait(0.1):
+                for connection in greedy:
+                    with contextlib.suppress(BlockingIOError):
+                        connection.send(bytes(10000))
+
+        for connection in greedy:
+            connection.sendall(put("greedy", 64 * MIB, "files"))
+            connection.setblocking(False)
+        feeding = pool.submit(feed)
+        try:
+            time.sleep(4)  # The greedy caller's last requests wait for memory.
+            assert 72 * MIB < gateway.metrics()["kho_s3_buffer_bytes"] < 80 * MIB
+            assert send(gateway, put("large", 16 * MIB, access_key=other) + bytes(16 * MIB)) == (200, b"")
+            slow.sendall(bytes(MIB))
+            assert response_on(slow) == (200, b""), "the greedy caller has not evicted the slow upload"
+        finally:
+            done.set()
+        feeding.result()
+    for connection in greedy:
+        connection.close()
+
+
 def test_places_for_requests_follow_the_limit_on_open_files(cluster):
     gateway = Gateway(cluster, "--deadline", "60s", wrapper=("prlimit", "--nofile=100:778"))
     assert "allows only 138 connections" in gateway.log()
-    stalled = [connect(gateway) for _ in range(10)]
+    other, = add_callers(gateway, 1)
+    stalled = [connect(gateway) for _ in range(8)]  # One caller gets 8 of the 10 places.
     for connection in stalled:
         connection.sendall(put("stalled", 2) + b"1")
-    await_active(gateway, 10)
+    await_active(gateway, 8)
     wait_for("a stalled request is replaced", lambda: send(gateway, put("urgent", 0)) == (200, b""), 15)
     assert response_on(stalled[0]) == (503, "SlowDown")
 
@@ -181,9 +231,16 @@ def test_places_for_requests_follow_the_limit_on_open_files(cluster):
             connection.sendall(b"2")
         stalled[0] = connect(gateway)
         stalled[0].sendall(put("waiting", 0))
-        await_active(gateway, 10)
+        await_active(gateway, 8)
         time.sleep(3)
         assert send(gateway, put("refused", 0)) == (503, "SlowDown")
+
+        say("another caller gets the remaining places")
+        for _ in range(2):
+            stalled.append(connect(gateway))
+            stalled[-1].sendall(put("other-%d" % len(stalled), 0, access_key=other))
+        await_active(gateway, 10)
+        assert send(gateway, put("refused", 0, access_key=other)) == (503, "SlowDown")
     finally:
         for pid in pids:
             os.kill(pid, signal.SIGCONT)

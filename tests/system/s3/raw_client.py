@@ -19,7 +19,7 @@ def sha256(data):
 class Request:
     """A request whose headers are all signed. `target` has at most one parameter, with a value."""
 
-    def __init__(self, method, target, headers=(), payload="UNSIGNED-PAYLOAD", skew_s=0):
+    def __init__(self, method, target, headers=(), payload="UNSIGNED-PAYLOAD", skew_s=0, access_key=ACCESS_KEY):
         self.line = "%s %s HTTP/1.1" % (method, target)
         self.time = time.strftime("%Y%m%dT%H%M%SZ", time.gmtime(time.time() + skew_s))
         self.scope = self.time[:8] + "/hanoi/s3/aws4_request"
@@ -28,7 +28,7 @@ class Request:
         canonical = [method, *target.partition("?")[::2], *("%s:%s" % (name, self.headers[name]) for name in names),
                      "", ";".join(names), payload]
         self.headers["authorization"] = "AWS4-HMAC-SHA256 Credential=%s/%s, SignedHeaders=%s, Signature=%s" % (
-            ACCESS_KEY, self.scope, ";".join(names), self.sign("", sha256("\n".join(canonical).encode())))
+            access_key, self.scope, ";".join(names), self.sign("", sha256("\n".join(canonical).encode())))
 
     def sign(self, kind, *lines):
         key = b"AWS4" + SECRET.encode()

@@ -316,20 +316,40 @@ static void test_appended_crcs_equal_the_crc_of_the_whole(void **state)
 static void test_exhausted_budget_refuses_only_large_requests(void **state)
 {
     static struct s3_request large, small;
-    struct s3_budget budget = S3_BUDGET_INIT;
+    static struct s3_budget budget = S3_BUDGET_INIT;
     (void)state;
-    s3_budget_enter(&large, &budget);
-    assert_true(s3_reserve(&large, S3_BUDGET_BYTES - S3_REQUEST_BYTES + S3_UNCHARGED_BYTES));
-    assert_int_equal(budget.used, S3_BUDGET_BYTES);
-    s3_budget_enter(&small, &budget);
+    large.budget = small.budget = &budget;
+    assert_true(s3_reserve(&large, S3_BUDGET_BYTES + S3_UNCHARGED_BYTES));
+    assert_int_equal(budget.all.used, S3_BUDGET_BYTES);
     assert_true(s3_reserve_within(&small, S3_UNCHARGED_BYTES, 0));
     assert_false(s3_reserve_within(&small, 1, 1));
     assert_int_equal(small.response.error, S3_SLOW_DOWN);
     s3_request_fini(&small);
     s3_unreserve(&large, 1000);
-    assert_int_equal(budget.used, S3_BUDGET_BYTES - 1000);
+    assert_int_equal(budget.all.used, S3_BUDGET_BYTES - 1000);
     s3_request_fini(&large);
-    assert_int_equal(budget.used, 0);
+    assert_int_equal(budget.all.used, 0);
+}
+
+/* A caller leaves a quarter of what it has. Only the shortage of a modest caller concerns all. */
+static void test_caller_leaves_memory_for_others(void **state)
+{
+    static struct s3_budget budget = S3_BUDGET_INIT;
+    static struct s3_request greedy = {.budget = &budget, .caller = 1};
+    static struct s3_request other = {.budget = &budget, .caller = 2};
+    (void)state;
+    assert_true(s3_reserve(&greedy, S3_UNCHARGED_BYTES + (76 << 20)));
+    assert_true(s3_reserve_within(&greedy, 1 << 20, 0));
+    assert_false(s3_budget_is_short(&budget, 1));
+    assert_false(s3_reserve_within(&greedy, 1, 0));
+    assert_true(s3_budget_is_short(&budget, 1));
+    assert_false(s3_budget_is_short(&budget, 2));
+    assert_true(s3_reserve_within(&other, S3_UNCHARGED_BYTES + (19 << 20), 0));
+    assert_false(s3_reserve_within(&other, 1, 0));
+    assert_true(s3_budget_is_short(&budget, 3));
+    s3_request_fini(&greedy);
+    s3_request_fini(&other);
+    assert_int_equal(budget.all.used + budget.callers[1].used + budget.callers[2].used, 0);
 }
 
 int main(void)
@@ -347,6 +367,7 @@ int main(void)
         cmocka_unit_test(test_checksums_have_their_standard_check_values),
         cmocka_unit_test(test_appended_crcs_equal_the_crc_of_the_whole),
         cmocka_unit_test(test_exhausted_budget_refuses_only_large_requests),
+        cmocka_unit_test(test_caller_leaves_memory_for_others),
     };
     int failures = cmocka_run_group_tests(tests, NULL, NULL);
     s3_request_fini(&g_request);
