@@ -31,6 +31,7 @@ enum {
     SEND_BLOCK_BYTES = 64 << 10,
     STACK_BYTES = 512 << 10,
     DISCARD_BYTES_MAX = 64 << 20,
+    KEEP_ALIVE_MS = 3000,
     DRAIN_MS = 10000,
     DRAIN_POLL_US = 20000,
     LOG_INTERVAL_MS = 10000
@@ -57,8 +58,9 @@ struct session {
         bool is_admitted;
         struct MHD_Response *response;
         unsigned status;
-        enum s3_error error;
-        const uint8_t *lent; /* the unsent bytes of the latest s3_next_cb */
+        char id[sizeof "0123456789ABCDEF"];
+        struct xml error; /* the response's body; it is empty unless the request has failed */
+        const char *lent; /* the unsent bytes of the latest piece of a streamed body */
         size_t lent_len;
     } exchange;
 };
@@ -99,20 +101,9 @@ static ssize_t send_cb(void *arg, uint64_t offset, char *to, size_t max)
     return (ssize_t)len;
 }
 
-static struct xml error_document(enum s3_error error, const char *message, const char *request_id)
-{
-    struct xml xml;
-    xml_begin(&xml, "Error");
-    xml_text(&xml, "Code", s3_errors[error].code);
-    xml_text(&xml, "Message", message);
-    xml_text(&xml, "RequestId", request_id);
-    xml_end(&xml);
-    return xml;
-}
-
 /* Logs refused signatures and failures of the gateway, at most once per interval and error. The
  * path is left out, because a key can be personal data. */
-static void log_error(struct session *session, const char *request_id)
+static void log_error(struct session *session)
 {
     const struct s3_request *request = &session->request;
     const struct s3_response *response = &request->response;
@@ -128,22 +119,73 @@ static void log_error(struct session *session, const char *request_id)
         MHD_get_connection_info(session->http, MHD_CONNECTION_INFO_CLIENT_ADDRESS)->client_addr,
         sizeof(struct sockaddr_in6), host, sizeof host, NULL, 0, NI_NUMERICHOST);
     logger_event(is_fault ? LEVEL_ERROR : LEVEL_WARNING, "request_failed", 0, NULL,
-                 "request %s from %s (access key %s) failed with %s%s%s", request_id, host,
-                 request->access_key != NULL ? request->access_key : "not verified",
+                 "request %s from %s (access key %s) failed with %s%s%s", session->exchange.id,
+                 host, request->access_key != NULL ? request->access_key : "not verified",
                  s3_errors[response->error].code, is_fault ? ": " : "",
                  is_fault ? response->message : "");
 }
 
-static struct MHD_Response *create_body(struct session *session, const char *request_id)
+/* Counts a request that has got its result. If that is an error, it also writes the document. */
+static void note_result(struct session *session)
+{
+    struct exchange *exchange = &session->exchange;
+    struct s3_request *request = &session->request;
+    s3_metrics_count(&session->server->metrics, request,
+                     (clock_ns() - exchange->started_ns) / 1000);
+    if (request->response.error == S3_OK)
+        return;
+    log_error(session);
+    s3_add_header(request, "Content-Type", "application/xml");
+    xml_begin(&exchange->error, "Error");
+    xml_text(&exchange->error, "Code", s3_errors[request->response.error].code);
+    xml_text(&exchange->error, "Message", request->response.message);
+    xml_text(&exchange->error, "RequestId", exchange->id);
+    xml_end(&exchange->error);
+}
+
+/* Continues the operation until it has a result, or until the client needs a sign of life. */
+static void operate(struct s3_request *request)
+{
+    uint64_t end_ms = clock_ms() + KEEP_ALIVE_MS;
+    while (request->response.status == 0 && clock_ms() < end_ms)
+        api_finish(request);
+}
+
+/* Sends the body of a long operation, whose status 200 has been sent already. As in S3, spaces keep
+ * the client waiting for the result or the error. XML allows no declaration after them. */
+static ssize_t send_late_cb(void *arg, uint64_t offset, char *to, size_t max)
+{
+    struct session *session = arg;
+    struct exchange *exchange = &session->exchange;
+    const struct s3_response *response = &session->request.response;
+    if (response->status != 0)
+        return exchange->lent_len > 0 ? send_cb(arg, offset, to, max)
+                                      : MHD_CONTENT_READER_END_OF_STREAM;
+    session->peer.is_working = true;
+    operate(&session->request);
+    stop_working(session);
+    if (response->status != 0) {
+        note_result(session);
+        bool failed = response->error != S3_OK;
+        exchange->lent =
+            (failed ? exchange->error.text : response->document) + strlen(XML_DECLARATION);
+        exchange->lent_len =
+            (failed ? exchange->error.len : response->len) - strlen(XML_DECLARATION);
+    }
+    *to = ' ';
+    return 1;
+}
+
+static struct MHD_Response *create_body(struct session *session)
 {
     struct s3_request *request = &session->request;
     const struct s3_response *response = &request->response;
-    if (response->error != S3_OK) {
-        struct xml xml = error_document(response->error, response->message, request_id);
-        log_error(session, request_id);
-        s3_add_header(request, "Content-Type", "application/xml");
-        return MHD_create_response_from_buffer(xml.len, xml.text, MHD_RESPMEM_MUST_FREE);
-    }
+    const struct xml *error = &session->exchange.error;
+    if (response->status == 0)
+        return MHD_create_response_from_callback(MHD_SIZE_UNKNOWN, 1, send_late_cb, session, NULL);
+    note_result(session);
+    if (response->error != S3_OK)
+        return MHD_create_response_from_buffer(error->len, error->text, MHD_RESPMEM_PERSISTENT);
     if (response->len == 0 || response->bytes != NULL)
         return MHD_create_response_from_buffer(response->len, (void *)response->bytes,
                                                MHD_RESPMEM_PERSISTENT);
@@ -151,19 +193,16 @@ static struct MHD_Response *create_body(struct session *session, const char *req
     return MHD_create_response_from_callback(response->len, block, send_cb, session, NULL);
 }
 
-/* Turns the request's response into libmicrohttpd's. That of an error borrows nothing. */
+/* Turns the request's response into libmicrohttpd's. That of an error borrows nothing from it. */
 static void prepare_response(struct session *session)
 {
     struct s3_server *server = session->server;
     struct exchange *exchange = &session->exchange;
     struct s3_request *request = &session->request;
-    char id[sizeof "0123456789ABCDEF"];
-    KHO_ASSERT(request->response.status != 0);
-    snprintf(id, sizeof id, "%016" PRIX64, server->next_request_id++);
-    exchange->status = request->response.status;
-    exchange->error = request->response.error;
-    exchange->response = abort_if_null(create_body(session, id));
-    MHD_add_response_header(exchange->response, "x-amz-request-id", id);
+    snprintf(exchange->id, sizeof exchange->id, "%016" PRIX64, server->next_request_id++);
+    exchange->status = request->response.status != 0 ? request->response.status : MHD_HTTP_OK;
+    exchange->response = abort_if_null(create_body(session));
+    MHD_add_response_header(exchange->response, "x-amz-request-id", exchange->id);
     /* With both headers, a proxy in front of the gateway may see the next request elsewhere. */
     if (!exchange->is_admitted || server->is_stopping ||
         (s3_header(request, "transfer-encoding") != NULL &&
@@ -172,8 +211,7 @@ static void prepare_response(struct session *session)
     /* libmicrohttpd refuses an empty value, but clients strip the space. */
     for (const struct s3_response_header *at = request->response.headers; at != NULL; at = at->next)
         MHD_add_response_header(exchange->response, at->name, *at->value != '\0' ? at->value : " ");
-    s3_metrics_count(&server->metrics, request, (clock_ns() - exchange->started_ns) / 1000);
-    if (exchange->error != S3_OK)
+    if (request->response.error != S3_OK)
         s3_request_fini(request);
     exchange->phase = PHASE_DISCARDING;
 }
@@ -186,10 +224,10 @@ static enum MHD_Result queue_response(struct session *session)
 
 /* Sends an error in the middle of a body, where libmicrohttpd cannot. The connection is about to be
  * closed and nothing else has been sent, so one attempt is enough. */
-static void send_last_error(struct session *session, enum s3_error error)
+static void send_last_error(struct session *session)
 {
-    struct xml xml = error_document(error, s3_errors[error].message, NULL);
-    unsigned status = s3_errors[error].status;
+    const struct xml xml = session->exchange.error;
+    unsigned status = session->exchange.status;
     char *text =
         ops_format("HTTP/1.1 %u %s\r\nConnection: close\r\nContent-Type: application/xml"
                    "\r\nContent-Length: %zu\r\n\r\n%.*s",
@@ -201,7 +239,6 @@ static void send_last_error(struct session *session, enum s3_error error)
     else
         (void)send(session->peer.fd, text, strlen(text), MSG_NOSIGNAL | MSG_DONTWAIT);
     free(text);
-    free(xml.text);
 }
 
 /* --- Requests --------------------------------------------------------------------------------- */
@@ -312,7 +349,7 @@ static enum MHD_Result take_end(struct session *session)
 {
     if (session->exchange.phase == PHASE_BODY) {
         if (s3_body_end(&session->request))
-            api_finish(&session->request);
+            operate(&session->request);
         prepare_response(session);
     }
     return queue_response(session);
@@ -356,6 +393,7 @@ static void end_request(struct session *session)
     if (session->exchange.response != NULL)
         MHD_destroy_response(session->exchange.response);
     free(session->exchange.target);
+    free(session->exchange.error.text);
     session->exchange = (struct exchange){.phase = PHASE_HEADERS};
 }
 
@@ -374,9 +412,9 @@ static void on_completed(void *arg, struct MHD_Connection *http, void **state,
                                                                : S3_SLOW_DOWN);
         prepare_response(session);
     }
-    if (exchange->phase == PHASE_DISCARDING && exchange->error != S3_OK &&
+    if (exchange->phase == PHASE_DISCARDING && exchange->error.len > 0 &&
         (has_stopped || exchange->discarded_bytes > DISCARD_BYTES_MAX))
-        send_last_error(session, exchange->error);
+        send_last_error(session);
     end_request(session);
 }
 

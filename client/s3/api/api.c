@@ -196,5 +196,4 @@ void api_finish(struct s3_request *request)
     struct call *call = request->state;
     if (call_check(call, bucket_recheck(call)))
         call->route->finish(call);
-    KHO_ASSERT(request->response.status != 0);
 }

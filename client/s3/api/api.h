@@ -25,7 +25,8 @@ struct api {
 /* Checks the request's headers, and chooses where its body goes (protocol/body.h). It may call
  * s3_fail(), but must not respond otherwise, or make a change visible. */
 void api_begin(struct api *api, struct s3_request *request);
-/* Performs the operation, and responds. The whole body has arrived, and has been verified. */
+/* Performs the operation, and responds. The whole body has arrived, and has been verified. A long
+ * operation performs one step per call, and finally responds with an error or an XML document. */
 void api_finish(struct s3_request *request);
 
 #endif

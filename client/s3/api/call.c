@@ -19,6 +19,7 @@ void call_release(struct s3_request *request)
     if (call->reader.object != NULL)
         object_reader_fini(&call->reader);
     object_fini(&call->source);
+    s3_hasher_fini(&call->hasher);
     call->api->wide_transfers -= call->wide;
 }
 

@@ -31,6 +31,9 @@ struct call {
     size_t fetched_len;
     struct object_upload upload;
     struct object_writer *writer;
+    struct s3_hasher hasher; /* of the bytes that a copy has read */
+    uint8_t *copied;         /* those bytes, if the copy has no writer */
+    size_t copied_len;
     bool wide; /* the call counts in `wide_transfers` */
 };
 

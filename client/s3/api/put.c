@@ -138,25 +138,7 @@ static bool copy_prepare(struct call *call, bool onto_itself, enum s3_algorithm 
     return writer_create(call, replace ? NULL : &source->metadata, false);
 }
 
-/* Passes a range of the source to the hasher, and to the call's writer or else into `buffer`.
- * Returns a status. */
-static int copy_bytes(struct call *call, struct bucket *from, struct range range,
-                      struct s3_hasher *hasher, uint8_t *buffer)
-{
-    const void *bytes;
-    int len = 0, status = 0;
-    object_reader_init(&call->reader, &from->store, &call->source, range.offset, range.len);
-    while (status == 0 && (len = object_reader_next(&call->reader, &bytes)) > 0) {
-        s3_hasher_update(hasher, bytes, (size_t)len);
-        if (call->writer != NULL)
-            status = object_writer_write(call->writer, bytes, (size_t)len);
-        else
-            buffer = mempcpy(buffer, bytes, (size_t)len);
-    }
-    return status != 0 ? status : len;
-}
-
-static bool copy(struct call *call)
+static bool copy_begin(struct call *call)
 {
     struct bucket *from = s3_allocate(call->request, sizeof *from);
     enum s3_algorithm algorithm = S3_NO_CHECKSUM;
@@ -169,19 +151,30 @@ static bool copy(struct call *call)
     if (!(is_part(call) ? part_copy_prepare(call, &range, &algorithm)
                         : copy_prepare(call, onto_itself, &algorithm)))
         return false;
-    uint8_t *buffer = NULL;
-    if (call->writer != NULL ? !call_reserve_transfer(call, &call->bucket, range.len)
-                             : (buffer = call_allocate(call, range.len)) == NULL)
-        return false;
+    s3_hasher_init(&call->hasher, algorithm);
+    object_reader_init(&call->reader, &from->store, &call->source, range.offset, range.len);
+    return call->writer != NULL ? call_reserve_transfer(call, &call->bucket, range.len)
+                                : (call->copied = call_allocate(call, range.len)) != NULL;
+}
 
-    struct s3_hasher hasher;
+/* Copies one chunk. If none is left, it commits the copy and responds. */
+static bool copy_step(struct call *call)
+{
+    const void *bytes;
     struct object_info info;
-    s3_hasher_init(&hasher, algorithm);
-    int status = copy_bytes(call, from, range, &hasher, buffer);
-    const struct s3_checksum checksum = s3_hasher_fini(&hasher);
-    if (!call_check(call, status) || !commit(call, buffer, range.len, NULL, &checksum, &info))
+    int len = object_reader_next(&call->reader, &bytes);
+    if (len > 0) {
+        s3_hasher_update(&call->hasher, bytes, (size_t)len);
+        if (call->writer != NULL)
+            return call_check(call, object_writer_write(call->writer, bytes, (size_t)len));
+        memcpy(call->copied + call->copied_len, bytes, (size_t)len);
+        call->copied_len += (size_t)len;
+        return true;
+    }
+    const struct s3_checksum checksum = s3_hasher_fini(&call->hasher);
+    if (!call_check(call, len) ||
+        !commit(call, call->copied, call->copied_len, NULL, &checksum, &info))
         return false;
-
     struct xml xml;
     xml_begin(&xml, is_part(call) ? "CopyPartResult" : "CopyObjectResult");
     etag_add_element(&xml, &info);
@@ -221,7 +214,7 @@ bool put_finish(struct call *call)
     const struct s3_body *body = &call->request->body;
     struct object_info info;
     if (s3_header(call->request, COPY_SOURCE) != NULL)
-        return copy(call);
+        return call->reader.object == NULL ? copy_begin(call) : copy_step(call);
     if (!commit(call, body->bytes, body->len, body->md5.bytes, &body->checksum, &info))
         return false;
     etag_add_header(call, &info);

@@ -36,7 +36,7 @@ bool xml_is_utf8(const void *bytes, size_t len)
 void xml_begin(struct xml *xml, const char *root)
 {
     *xml = (struct xml){.open = {root}, .depth = 1};
-    append_tag(xml, "<?xml version=\"1.0\" encoding=\"UTF-8\"?>\n<", root,
+    append_tag(xml, XML_DECLARATION "<", root,
                strcmp(root, "Error") == 0 ? ">"
                                           : " xmlns=\"http://s3.amazonaws.com/doc/2006-03-01/\">");
 }

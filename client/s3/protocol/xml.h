@@ -9,6 +9,7 @@
 #include <stddef.h>
 #include <stdint.h>
 
+#define XML_DECLARATION "<?xml version=\"1.0\" encoding=\"UTF-8\"?>\n"
 enum { XML_DEPTH_MAX = 6 };
 
 struct xml {

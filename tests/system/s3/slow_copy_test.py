@@ -1,0 +1,60 @@
+"""A copy that outlasts the client's read timeout succeeds, because the gateway sends spaces meanwhile."""
+
+import base64
+import hashlib
+import os
+import socket
+import time
+
+import pytest
+
+from gateway import error_of
+from harness import wait_for
+from raw_client import Request, connect, response_on
+
+DATA = os.urandom(24 << 20)
+
+
+@pytest.fixture(scope="module")
+def cluster(clusters):
+    cluster = clusters.local()
+    cluster.kho("collection", "create", "files", "--objects")
+    cluster.admit("files")
+    cluster.kho("put", "files", "source", "-", stdin=DATA)
+    cluster.kho("limit", cluster.SERVICE, "--bytes", "3M")
+    return cluster
+
+
+def begin_copy(gateway, key, headers=()):
+    """Returns a connection on which the status 200 has arrived, but not the result."""
+    connection = connect(gateway)
+    connection.sendall(Request("PUT", "/files/" + key, {"x-amz-copy-source": "files/source", **dict(headers)}).head())
+    assert connection.recv(12, socket.MSG_PEEK) == b"HTTP/1.1 200"
+    return connection
+
+
+def test_copy_outlasts_the_read_timeout(cluster, gateway):
+    began = time.monotonic()
+    result = gateway.client(read_timeout=6).copy_object(
+        Bucket="files", Key="copy", CopySource="files/source", ChecksumAlgorithm="SHA256")["CopyObjectResult"]
+    assert time.monotonic() - began > 6, "the limit has slowed the copy"
+    assert result["ETag"] == '"%s"' % hashlib.md5(DATA).hexdigest()
+    assert result["ChecksumSHA256"] == base64.b64encode(hashlib.sha256(DATA).digest()).decode()
+    assert cluster.kho("get", "files", "copy", "-").out == DATA
+
+
+def test_late_error_is_in_the_body(cluster, gateway):
+    assert error_of(gateway.s3.copy_object, Bucket="files", Key="k", CopySource="files/absent") == (404, "NoSuchKey")
+    connection = begin_copy(gateway, "contested", {"if-none-match": "*"})
+    cluster.kho("put", "files", "contested", "first")
+    assert response_on(connection) == (200, "PreconditionFailed")
+    assert gateway.metrics()['kho_s3_errors_total{code="PreconditionFailed"}'] == 1
+    connection.sendall(Request("GET", "/files/contested").head())
+    assert response_on(connection) == (200, b"first")
+
+
+def test_copy_ends_if_its_client_has_left(gateway):
+    begin_copy(gateway, "abandoned", {"x-amz-checksum-algorithm": "SHA256"}).close()
+    wait_for("the end of the copy", lambda: gateway.metrics()["kho_s3_active_requests"] == 0)
+    assert gateway.metrics()["kho_s3_buffer_bytes"] == 0
+    assert error_of(gateway.s3.get_object, Bucket="files", Key="abandoned") == (404, "NoSuchKey")
