@@ -13,6 +13,7 @@
 #include "client/cli/security/plan_print.h"
 #include "client/cli/security/policy_file.h"
 #include "client/cli/security/policy_print.h"
+#include "client/ops/cluster/reserved.h"
 #include "client/ops/policy/harm.h"
 
 static int export_run(const struct args *args)
@@ -51,6 +52,28 @@ static bool accept_effect(const struct args *args, const char *effect)
     return true;
 }
 
+/* Returns false if a job would lose a grant, and the user does not confirm that. A job is a service
+ * that may report. Dropped collections, holds and those that the file lacks do not count. */
+static bool accept_stopped_job(const struct args *args, const struct policy_plan *plan)
+{
+    char harm[HARM_TEXT_SIZE];
+    for (size_t i = 0; i < plan->current.grant_count; i++) {
+        const struct kho_grant *grant = &plan->current.grants[i].grant;
+        const char *name = plan->current.grants[i].collection;
+        bool counts = collection_is_reserved(name) ? strcmp(name, HEALTH_COLLECTION) == 0
+                                                   : policy_collection(plan->wanted, name) != NULL;
+        if (!counts || policy_grant(&plan->result, name, grant) != NULL ||
+            policy_grant(&plan->current, HEALTH_COLLECTION, grant) == NULL)
+            continue;
+        snprintf(harm, sizeof harm,
+                 "the job of the service %s would lose its grant on '%s' (if Ansible manages the "
+                 "cluster, run its playbook policy.yml instead)",
+                 grant->service, name);
+        return accept_effect(args, harm);
+    }
+    return true;
+}
+
 /* Returns false if the plan has a destructive effect that the user does not confirm. */
 static bool accept_effects(const struct args *args, struct connection *connection,
                            const struct policy_plan *plan)
@@ -69,8 +92,9 @@ static bool accept_effects(const struct args *args, struct connection *connectio
     if (plan->current.auditor_count > 0 && plan->result.auditor_count == 0 &&
         !accept_effect(args, "the file has no auditor, so nobody would collect the audit log"))
         return false;
-    return plan->current.grant_count == 0 || plan->result.grant_count > 0 ||
-           accept_effect(args, "the file has no grants, so every service would lose its access");
+    if (plan->current.grant_count == 0 || plan->result.grant_count > 0)
+        return accept_stopped_job(args, plan);
+    return accept_effect(args, "the file has no grants, so every service would lose its access");
 }
 
 /* Warns of each grant that has ended, because its date may be mistyped. */

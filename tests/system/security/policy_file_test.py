@@ -141,6 +141,21 @@ def test_removing_the_last_auditor_needs_confirmation(cluster):
     assert export(cluster) == without
 
 
+def test_job_loses_a_grant_only_after_a_confirmation(cluster):
+    report = "[collection kho.health]\ngrant = saver purpose=backup rights=write until=2090-12-31\n"
+    records = "[collection records]\n" + GRANT
+    listing = "grant = saver purpose=backup rights=list until=2090-12-31\n"
+    apply(cluster, report + records + listing + "[collection old]\n" + listing + "[end]")
+    before = epoch(cluster)
+    for text, name in (records + listing, "kho.health"), (report + records, "records"):
+        refusal = apply(cluster, text + "[end]", expect=2).text
+        assert "the job of the service saver would lose its grant on '%s'" % name in refusal
+    assert epoch(cluster) == before
+    assert "remove old: grant saver" in apply(cluster, report + records + listing + "[end]").text
+    apply(cluster, records + "[end]", "--yes")
+    assert "saver" not in export(cluster)
+
+
 def test_grant_that_has_ended_is_applied_with_a_warning(cluster):
     text = "[collection records]\n%s[end]" % GRANT.replace("2090", "2009")
     for changes in 1, 0:

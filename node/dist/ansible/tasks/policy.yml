@@ -6,6 +6,12 @@
     - name: Add the jobs' grants to the policy
       template: {src: policy.conf.j2, dest: "{{ cluster_dir }}/policy-applied.conf", mode: "644"}
 
+    - name: Retire the jobs that the inventory lacks, whose grants the next command would protect
+      command: "{{ kho }} grant rm kho-{{ item }} kho.health"
+      loop: "{{ job_rights | reject('in', all_jobs) | list }}"
+      changed_when: false
+      failed_when: false
+
     - name: Apply the policy
       command: "{{ kho }} policy apply {{ cluster_dir | quote }}/policy-applied.conf"
       register: policy
