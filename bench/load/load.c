@@ -41,6 +41,7 @@ void load_figures_merge(struct load_figures *sum, const struct load_figures *f)
     sum->delayed += f->delayed;
     sum->completed += f->completed;
     sum->failed += f->failed;
+    sum->undecided += f->undecided;
     sum->missing += f->missing;
     sum->wrong += f->wrong;
     sum->read_back += f->read_back;
@@ -69,6 +70,7 @@ void load_figures_latency(const struct load_figures *f, struct histogram *ret_al
 
 static void count_verdict(struct load_figures *f, enum work_verdict verdict, int status)
 {
+    f->undecided += verdict == WORK_UNDECIDED;
     f->missing += verdict == WORK_MISSING;
     f->wrong += verdict == WORK_WRONG;
     f->failed += verdict == WORK_FAILED;

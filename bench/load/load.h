@@ -26,7 +26,7 @@ struct load_figures {
     uint64_t delayed;
     struct histogram never_started;
     /* Numbers of records over all phases, including those outside the window. */
-    uint64_t completed, failed, missing, wrong, read_back;
+    uint64_t completed, failed, undecided, missing, wrong, read_back;
     int first_error; /* status of the first failed record */
     int call_error;  /* the error that stopped further calls, or 0 */
 };

@@ -115,6 +115,7 @@ void load_report_round(struct report *report, const struct load_options *o,
     report_row(report, "records", (double)records, "records");
     report_row(report, "read_back", (double)f->read_back, "records");
     report_row(report, "errors", (double)f->failed, "records");
+    report_row(report, "undecided", (double)f->undecided, "records");
     report_row(report, "missing", (double)f->missing, "records");
     report_row(report, "wrong", (double)f->wrong, "records");
     if (o->connect > 0) {

@@ -362,6 +362,8 @@ enum work_verdict workload_check(struct workload *w, const struct work *work, si
         return check_read(w, number, work->revisions[i], result);
     if (w->latest != NULL)
         w->latest[number] = (struct work_latest){.version = result->version};
+    else if (result->status == KHO_EUNDECIDABLE && (work->op == OP_UPDATE || work->writing))
+        return WORK_UNDECIDED;
     if (result->status != 0 || result->outcome != KHO_APPLIED || result->key_len != VALUE_KEY)
         return WORK_FAILED;
     if (w->phase != PHASE_RUN)

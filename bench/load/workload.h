@@ -53,9 +53,10 @@ struct work {
 
 enum work_verdict {
     WORK_CORRECT,
-    WORK_FAILED,  /* an error, or a write that was not applied */
-    WORK_MISSING, /* a stored record was not found */
-    WORK_WRONG,   /* wrong bytes, or a revision older than the acknowledged one */
+    WORK_FAILED,    /* an error, or a write that was not applied */
+    WORK_UNDECIDED, /* KHO_EUNDECIDABLE: later writes of a shared key hide the outcome */
+    WORK_MISSING,   /* a stored record was not found */
+    WORK_WRONG,     /* wrong bytes, or a revision older than the acknowledged one */
 };
 
 enum {

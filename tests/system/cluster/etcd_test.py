@@ -172,7 +172,8 @@ def test_the_cluster_serves_whatever_happens_to_etcd(clusters, etcd, settings):
     assert members.kho("repair", within=120).code == 0, "repair needs no etcd"
     assert waiting.poll() is None, "the change waits"
     report = steady.stop()
-    assert not report["statuses"], "no operation fails while etcd is down: %s" % report
+    # Competing writers hide a few outcomes without any fault. story.verify() limits their number.
+    assert set(report["statuses"]) <= {"EUNDECIDABLE"}, "no operation fails while etcd is down: %s" % report
     etcd.start()
     text = waiting.communicate(timeout=60)[0]
     assert waiting.returncode == 0, "the change completes: %s" % text

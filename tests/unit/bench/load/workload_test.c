@@ -97,6 +97,23 @@ static void revisions_rise(void **state)
     workload_fini(&w);
 }
 
+/* An overwrite whose outcome is hidden is neither a failure nor acknowledged. New keys have no
+ * competing writer that could hide one. */
+static void undecidable_overwrites(void **state)
+{
+    const struct kho_result hidden = {.status = KHO_EUNDECIDABLE, .outcome = KHO_IN_DOUBT};
+    (void)state;
+    for (uint64_t records = 0; records <= BATCH; records += BATCH) {
+        begin(LOAD_PUT, records, 0, 1);
+        workload_start_phase(&w, PHASE_RUN);
+        assert_true(workload_choose_call(&w, BATCH, &work));
+        assert_int_equal(workload_check(&w, &work, 0, &hidden),
+                         records > 0 ? WORK_UNDECIDED : WORK_FAILED);
+        assert_int_equal(w.kept_count, 0);
+        workload_fini(&w);
+    }
+}
+
 /* A conditional overwrite expects the version of the key's last put, and skips keys in flight. */
 static void conditions_follow_versions(void **state)
 {
@@ -329,6 +346,7 @@ int main(void)
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(preload_is_partitioned),
         cmocka_unit_test(revisions_rise),
+        cmocka_unit_test(undecidable_overwrites),
         cmocka_unit_test(conditions_follow_versions),
         cmocka_unit_test(sequential_keys_disjoint),
         cmocka_unit_test(operation_frequencies),
