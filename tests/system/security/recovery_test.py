@@ -44,9 +44,11 @@ def check_recovered(site, admin):
     site.kho("put", *RECORD, "An", certs=admin)
     site.kho("verify", certs=admin)
     epoch = site.kho("cluster", "map", "--json", certs=admin).json()["epoch"]
-    status = site.kho("status", "--no-probe", "--json", certs=admin, expect=None).json()
-    assert {problem["code"] for problem in status["problems"]} <= {"scrub_overdue"}, \
-        "the only problem is that the test has skipped years: %s" % status["problems"]
+    command = "status", "--no-probe", "--json"
+    wait_for("the scrub to catch up with the skipped years",
+             lambda: "scrub_overdue" not in site.kho(*command, certs=admin, expect=None).text)
+    status = site.kho(*command, certs=admin, expect=None).json()
+    assert status["problems"] == []
     rows = status["nodes"]
     assert [row["epoch"] for row in rows] == [epoch] * 3, "all nodes have the map: %s" % rows
 
