@@ -47,12 +47,17 @@ build_release() {
         -DKHO_MUTATIONS=$full -DKHO_LTO=$full
 }
 
-# Only the full tier runs the programs and the simulator with sanitizers.
+# Only the full tier runs the programs and the simulator with sanitizers. The lock makes a stage wait
+# for the build that tests/run has started ahead.
 build_asan() {
     local targets='tests/unit/all tests/fuzz/all'
     [ "$tier" != full ] || targets=''
-    build_verbosely "$asan" "$targets" -DKHO_TESTS=ON -DCMAKE_C_COMPILER=clang -DCMAKE_BUILD_TYPE=Debug \
-        -DCMAKE_C_FLAGS_DEBUG='-O1 -gline-tables-only' -DKHO_SANITIZE=address,undefined
+    mkdir -p "$asan"
+    {
+        flock 9
+        build_verbosely "$asan" "$targets" -DKHO_TESTS=ON -DCMAKE_C_COMPILER=clang -DCMAKE_BUILD_TYPE=Debug \
+            -DCMAKE_C_FLAGS_DEBUG='-O1 -gline-tables-only' -DKHO_SANITIZE=address,undefined
+    } 9>"$asan/lock"
 }
 
 # Huge pages save 20 to 30 % in tests that start a process for each seed or failure.
@@ -117,10 +122,6 @@ stage_abi() {
 
 stage_guards() {
     build_release
-    # These tests mostly wait, so the build for the next stage runs beside them, at the lowest
-    # priority. That stage reports its errors.
-    (renice -n 19 -p $BASHPID && build_asan) &>/dev/null &
-    trap wait EXIT
     run_pytest "$release" 'guard and not quick'
 }
 
