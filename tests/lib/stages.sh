@@ -180,7 +180,7 @@ stage_seeds() {
 
 stage_tsan() {
     local programs='kho_cli kho-node system_load system_queue example_service_uv example_service_blocking'
-    programs+=' example_service_epoll unit_api_test'
+    programs+=' example_service_epoll kho-s3 unit_api_test'
     programs+=' unit_completion_queue_test unit_queue_backpressure_test unit_io_engine_test'
     build_verbosely "$tsan" "$programs" -DKHO_TESTS=ON -DCMAKE_BUILD_TYPE=Debug \
         -DCMAKE_C_FLAGS_DEBUG='-O1 -g1' -DKHO_SANITIZE=thread
