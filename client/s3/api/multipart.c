@@ -36,7 +36,7 @@ static void result_begin(const struct call *call, struct xml *xml, const char *r
 {
     xml_begin(xml, root);
     xml_text(xml, "Bucket", call->bucket.name);
-    xml_bytes(xml, "Key", call->name.bytes, call->name.len);
+    xml_key(xml, "Key", call->name.bytes, call->name.len, false);
 }
 
 /* Gets the type of the checksum from the header x-amz-checksum-type, or else chooses it. */

@@ -85,15 +85,10 @@ void xml_key(struct xml *xml, const char *name, const void *key, size_t len, boo
     xml_close(xml);
 }
 
-void xml_bytes(struct xml *xml, const char *name, const void *bytes, size_t len)
-{
-    xml_key(xml, name, bytes, len, false);
-}
-
 void xml_text(struct xml *xml, const char *name, const char *text)
 {
     if (text != NULL)
-        xml_bytes(xml, name, text, strlen(text));
+        xml_key(xml, name, text, strlen(text), false);
 }
 
 void xml_number(struct xml *xml, const char *name, uint64_t number)
@@ -114,7 +109,7 @@ void xml_time(struct xml *xml, const char *name, uint64_t at_ms)
     struct tm fields = {0};
     char text[40];
     gmtime_r(&seconds, &fields);
-    xml_bytes(xml, name, text, strftime(text, sizeof text, "%Y-%m-%dT%H:%M:%S.000Z", &fields));
+    xml_key(xml, name, text, strftime(text, sizeof text, "%FT%T.000Z", &fields), false);
 }
 
 void xml_owner(struct xml *xml, const char *name)

@@ -34,11 +34,9 @@ void xml_close(struct xml *xml);
 
 /* Each of the functions below appends one element with a value. */
 
-/* `bytes` is UTF-8. Markup and control characters are escaped. */
-void xml_bytes(struct xml *xml, const char *name, const void *bytes, size_t len);
-/* Like xml_bytes(), but appends nothing if `text` is NULL. */
+/* `text` is UTF-8. Markup and control characters are escaped. NULL appends nothing. */
 void xml_text(struct xml *xml, const char *name, const char *text);
-/* Like xml_bytes(). If `url_encoded` is set, as by the parameter encoding-type=url, it writes all
+/* Like xml_text(). If `url_encoded` is set, as by the parameter encoding-type=url, it writes all
  * bytes as %XX, except '/' and the unreserved characters of RFC 3986. */
 void xml_key(struct xml *xml, const char *name, const void *key, size_t len, bool url_encoded);
 void xml_number(struct xml *xml, const char *name, uint64_t number);

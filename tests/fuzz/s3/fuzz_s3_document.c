@@ -33,7 +33,7 @@ int LLVMFuzzerTestOneInput(const uint8_t *bytes, size_t len)
     struct fuzz_input key = {bytes, len};
     struct xml xml;
     xml_begin(&xml, "Delete");
-    xml_bytes(&xml, "Key", bytes, len);
+    xml_key(&xml, "Key", bytes, len, false);
     xml_end(&xml);
     document_parse(xml.text, xml.len, "Delete", on_key, &key);
     free(xml.text);
