@@ -165,7 +165,8 @@ static void check_if_due(struct job *job)
         else if (rc != KHO_ECANCELED && rc != KHO_ENOCOLLECTION)
             failed_cb(job, &error);
         if (rc != KHO_ECANCELED && rc != KHO_ENOCOLLECTION)
-            backup_report_check(&schedule->target, schedule->failure, schedule->check_every_ms);
+            backup_report_check(&schedule->target, all.dir, schedule->failure,
+                                schedule->check_every_ms);
     }
     free(path);
 }

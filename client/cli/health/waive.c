@@ -73,7 +73,8 @@ const struct command command_waive = {
                "ends when its job next succeeds.\n\n"
                "A protection is backup/COLLECTION, mirror/COLLECTION, audit/AUDITOR, "
                "archive/AUDITOR, job/ledgers, job/holds, job/check, job/repair, job/receipts or "
-               "job/scrub. The part before the slash names all of that kind that are in use.",
+               "job/scrub. 'kho status' also names those of single targets, such as backup/to:2. "
+               "The part before the slash names all of that kind that are in use.",
     .examples = "kho waive backup/sessions\n"
                 "kho waive mirror",
     .options = waive_options,

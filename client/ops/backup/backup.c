@@ -13,6 +13,7 @@
 #include "client/ops/backup/backup.h"
 
 #include <errno.h>
+#include <unistd.h>
 
 #include <internal/base/clock.h>
 #include <internal/base/lineage.h>
@@ -23,7 +24,6 @@
 #include "client/ops/cluster/reserved.h"
 #include "client/ops/copy/copy.h"
 #include "client/ops/copy/pages.h"
-#include "client/ops/health/job_record.h"
 #include "client/ops/policy/entries.h"
 
 /* A ledger can get a point per minute, so its chains are limited in length too. */
@@ -98,30 +98,34 @@ static void report_point(struct backup *backup, const struct point *point)
  * failure itself in any case, so errors are ignored here. */
 static void report_failure(struct backup *backup, const char *name, int status)
 {
-    char key[HEALTH_KEY_SIZE];
-    const struct kho_item item = reserved_item(health_key(HEALTH_PREFIX_BACKUP, name, key), NULL);
-    const struct kho_request get = {
-        .operation = KHO_OP_GET, .collection = HEALTH_COLLECTION, .items = &item, .count = 1};
-    struct kho_completion got;
     struct run_record record;
-    int rc = remote_call(&backup->remote, get, &got);
-    if (rc != 0 || !run_record_decode(got.records->value, got.records->value_len, &record))
-        record = (struct run_record){.point = 0};
-    kho_completions_release(&got, 1);
+    if (remote_read_report(&backup->remote, HEALTH_PREFIX_BACKUP, name, &record) != 0)
+        return;
     record.failed_at_ms = wall_clock_ms();
     snprintf(record.code, sizeof record.code, "%s", status_code_name(status));
-    if (rc == 0 || rc == KHO_ENOTFOUND || rc == KHO_ENOCOLLECTION)
-        (void)report(&backup->remote, HEALTH_PREFIX_BACKUP, name, record);
+    (void)report(&backup->remote, HEALTH_PREFIX_BACKUP, name, record);
 }
 
-void backup_report_check(const struct target *target, int status, uint64_t every_ms)
+/* Returns the record of a job that works in `dir` every `every_ms`. */
+static struct run_record record_of_job(const char *dir, int status, uint64_t every_ms)
+{
+    struct run_record record = run_record_of(status, kho_max(2 * every_ms, VALID_MIN_MS));
+    char host[HOST_NAME_MAX + 1] = "";
+    gethostname(host, sizeof host - 1);
+    snprintf(record.target, sizeof record.target, "%s:%s", host, dir);
+    return record;
+}
+
+void backup_report_check(const struct target *target, const char *dir, int status,
+                         uint64_t every_ms)
 {
     struct remote remote = {.connection = NULL};
     struct ops_error ignored;
-    struct run_record record = run_record_of(status, kho_max(2 * every_ms, VALID_MIN_MS));
+    struct run_record record = record_of_job(dir, status, every_ms);
     record.started_at_ms = wall_clock_ms(); /* each check ends the waiver of the previous one */
-    if (remote_init(&remote, target, &ignored) == 0)
-        (void)report(&remote, HEALTH_KEY_CHECK, "", record);
+    if (remote_init(&remote, target, &ignored) == 0 &&
+        report(&remote, HEALTH_KEY_CHECK, "", record) == 0)
+        remote_report_target(&remote, HEALTH_TARGET_CHECK, record);
     remote_fini(&remote);
 }
 
@@ -508,6 +512,13 @@ int backup_run(const struct target *target, const struct backup_options *options
         if (collection->kind == KHO_COLLECTION_ORDINARY && is_selected(&backup, collection))
             report_failure(&backup, collection->name, rc);
     }
+    int status = rc;
+    for (size_t i = 0; status == 0 && i < KHO_COUNT_OF(backup.failures); i++)
+        status = backup.failures[i];
+    if (options->every_ms != 0 && !options->rules_only && backup.policy.collection_count > 0 &&
+        (rc == 0 || failed))
+        remote_report_target(&backup.remote, HEALTH_TARGET_BACKUP,
+                             record_of_job(options->dir, status, options->every_ms));
     policy_fini(&backup.policy);
     remote_fini(&backup.remote);
     free(backup.encoded_map.bytes);

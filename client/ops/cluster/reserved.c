@@ -4,6 +4,8 @@
 #include <stdlib.h>
 #include <string.h>
 
+const char *const health_targets[] = {"1", "2", "3", "4"};
+
 const char *health_key(const char *prefix, const char *collection, char ret_key[HEALTH_KEY_SIZE])
 {
     snprintf(ret_key, HEALTH_KEY_SIZE, "%s%s", prefix, collection);

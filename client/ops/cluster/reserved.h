@@ -6,6 +6,7 @@
  *   rewrite      present while a node has missed the rewrite for a ledger; see erasure/ledger.h
  *   job/NAME     the report of a job for the whole cluster; see health/job_record.h
  *   backup/NAME  the same for the backup of the collection NAME; also mirror/NAME
+ *   backup/to:N  the same for one of the backup jobs' targets; also backup/check:N and mirror/to:N
  *   audit/NAME   the same for the collector of the auditor NAME; also archive/NAME
  *   restore/NAME how far the restore of the collection NAME has come; see backup/restore_plan.h
  *   waived/KEY   the waiver of one of these reports; see health/protection.h
@@ -32,6 +33,11 @@
 #define HEALTH_PREFIX_BACKUP  "backup/"
 #define HEALTH_PREFIX_RESTORE "restore/"
 #define HEALTH_PREFIX_MIRROR  "mirror/"
+/* One of health_targets follows these. */
+#define HEALTH_TARGET_BACKUP "backup/to:"
+#define HEALTH_TARGET_CHECK  "backup/check:"
+#define HEALTH_TARGET_MIRROR "mirror/to:"
+extern const char *const health_targets[4];
 
 enum { HEALTH_KEY_SIZE = 80 };
 /* Writes the key `prefix` + `collection` to `ret_key`, and returns `ret_key`. */

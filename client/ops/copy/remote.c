@@ -7,6 +7,7 @@
 #include <uv.h>
 
 #include <internal/base/base.h>
+#include <internal/base/hash.h>
 
 #include "client/ops/cluster/reserved.h"
 
@@ -229,4 +230,36 @@ int remote_report(struct remote *remote, const char *prefix, const char *collect
     kho_completions_release(&written, 1);
     free(text);
     return rc;
+}
+
+int remote_read_report(struct remote *remote, const char *prefix, const char *name,
+                       struct run_record *ret_record)
+{
+    char key[HEALTH_KEY_SIZE];
+    const struct kho_item item = reserved_item(health_key(prefix, name, key), NULL);
+    const struct kho_request get = {
+        .operation = KHO_OP_GET, .collection = HEALTH_COLLECTION, .items = &item, .count = 1};
+    struct kho_completion got;
+    int rc = remote_call(remote, get, &got);
+    if (rc != 0 || !run_record_decode(got.records->value, got.records->value_len, ret_record))
+        *ret_record = (struct run_record){.point = 0};
+    kho_completions_release(&got, 1);
+    return rc == KHO_ENOTFOUND || rc == KHO_ENOCOLLECTION ? 0 : rc;
+}
+
+void remote_report_target(struct remote *remote, const char *prefix, struct run_record record)
+{
+    const char *chosen = NULL;
+    uint64_t oldest_ms = UINT64_MAX;
+    record.point = XXH3_64bits(record.target, strlen(record.target)) >> 1;
+    for (size_t i = 0; i < KHO_COUNT_OF(health_targets) && oldest_ms > 0; i++) {
+        struct run_record old;
+        if (remote_read_report(remote, prefix, health_targets[i], &old) != 0)
+            return;
+        uint64_t at_ms =
+            old.point == record.point ? 0 : kho_max(old.started_at_ms, old.failed_at_ms);
+        chosen = at_ms < oldest_ms ? health_targets[i] : chosen;
+        oldest_ms = kho_min(oldest_ms, at_ms);
+    }
+    (void)remote_report(remote, prefix, chosen, run_record_encode(&record), true);
 }

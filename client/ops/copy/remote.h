@@ -10,6 +10,7 @@
 
 #include "client/ops/cluster/connection.h"
 #include "client/ops/copy/collection_name.h"
+#include "client/ops/health/job_record.h"
 
 struct remote {
     struct connection *connection; /* NULL while the remote is closed */
@@ -64,5 +65,12 @@ int remote_prepare(struct remote *remote, const char *name);
  * outcome is ignored, so a cluster that is down does not delay the caller. */
 int remote_report(struct remote *remote, const char *prefix, const char *collection, char *text,
                   bool wait);
+/* Reads such a status. *ret_record is zero if there is no valid one. */
+int remote_read_report(struct remote *remote, const char *prefix, const char *name,
+                       struct run_record *ret_record);
+/* Tries to report about a job's target. `prefix` is a HEALTH_TARGET_*. A new target takes the
+ * number whose report is the oldest. If two take the same, the loser's next report takes another.
+ */
+void remote_report_target(struct remote *remote, const char *prefix, struct run_record record);
 
 #endif

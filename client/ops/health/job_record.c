@@ -108,17 +108,19 @@ struct run_record run_record_of(int status, uint64_t valid_ms)
 
 char *run_record_encode(const struct run_record *record)
 {
-    return encode(json_pack("{s:s}", "code", printable(record->code)), run_numbers, record);
+    return encode(json_pack("{s:s, s:s}", "code", printable(record->code), "target",
+                            printable(record->target)),
+                  run_numbers, record);
 }
 
 bool run_record_decode(const void *bytes, size_t len, struct run_record *ret_record)
 {
     json_t *json = json_loadb(bytes, len, 0, NULL);
-    const char *code;
+    const char *code = "", *target = "";
     bool valid = decode_numbers(json, run_numbers, ret_record) &&
-                 json_unpack(json, "{s:s}", "code", &code) == 0;
-    if (valid)
-        snprintf(ret_record->code, sizeof ret_record->code, "%s", printable(code));
+                 json_unpack(json, "{s:s, s?s}", "code", &code, "target", &target) == 0;
+    snprintf(ret_record->code, sizeof ret_record->code, "%s", printable(code));
+    snprintf(ret_record->target, sizeof ret_record->target, "%s", printable(target));
     json_decref(json);
     return valid;
 }

@@ -38,11 +38,12 @@ struct repair_record {
 
 /* The latest successful run of a job, such as a collection's backup, and any failure since. */
 struct run_record {
-    uint64_t point;           /* the backup's point, or the number of flaws in an audit archive */
-    uint64_t started_at_ms;   /* 0 if there is none */
-    uint64_t valid_ms;        /* the next success is overdue this long after that; 0 for never */
-    uint64_t failed_at_ms;    /* when a later run last failed, or 0 */
-    char code[JOB_TEXT_SIZE]; /* status_code_name() of that failure, or "" */
+    uint64_t point;             /* the backup's point, or the number of flaws in an audit archive */
+    uint64_t started_at_ms;     /* 0 if there is none */
+    uint64_t valid_ms;          /* the next success is overdue this long after that; 0 for never */
+    uint64_t failed_at_ms;      /* when a later run last failed, or 0 */
+    char code[JOB_TEXT_SIZE];   /* status_code_name() of that failure, or "" */
+    char target[JOB_TEXT_SIZE]; /* "", or a job's target, whose hash is then `point` */
 };
 /* Returns the record of a run that has just ended with `status`. */
 struct run_record run_record_of(int status, uint64_t valid_ms);

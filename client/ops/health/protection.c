@@ -26,6 +26,9 @@ static const struct {
     {HEALTH_KEY_REPAIR_JOB, "repair_lapsed", "The repair daemon's work", "repair"},
     {HEALTH_KEY_RECEIPTS, "receipts_lapsed", "The completion of receipts", "receipts"},
     {HEALTH_KEY_SCRUB, NULL, NULL, NULL},
+    {HEALTH_TARGET_BACKUP, "backup_lapsed", "The backup to ", "backup"},
+    {HEALTH_TARGET_CHECK, "check_lapsed", "The check of the backups in ", "backup"},
+    {HEALTH_TARGET_MIRROR, "mirror_lapsed", "The mirror to the cluster ", "mirror"},
 };
 _Static_assert(KHO_COUNT_OF(kinds) == PROTECTION_KINDS, "each kind has a row, in the enum's order");
 
@@ -80,8 +83,11 @@ void protections_list(struct snapshot *snapshot, const struct kho_map *map)
         } else if (kind <= PROTECTION_ARCHIVE) {
             LIST_EACH (auditor, snapshot->security.auditors)
                 add(snapshot, kind, auditor->name);
-        } else {
+        } else if (kind <= PROTECTION_SCRUB) {
             add(snapshot, kind, "");
+        } else {
+            for (size_t i = 0; i < KHO_COUNT_OF(health_targets); i++)
+                add(snapshot, kind, health_targets[i]);
         }
     }
     note_grants(snapshot, map);
@@ -249,9 +255,11 @@ static void judge(struct snapshot *snapshot, const struct protection *protection
         state = ops_format("has never been reported");
     if (state == NULL)
         return;
-    struct finding *finding = finding_warn(
-        snapshot, kinds[protection->kind].code, NULL,
-        ops_format("%s%s %s.", kinds[protection->kind].name, protection->subject, state));
+    const char *subject =
+        protection->kind > PROTECTION_SCRUB ? report->target : protection->subject;
+    struct finding *finding =
+        finding_warn(snapshot, kinds[protection->kind].code, NULL,
+                     ops_format("%s%s %s.", kinds[protection->kind].name, subject, state));
     free(state);
     finding->protection = protection;
     finding->lapse = severity == LAPSE;
@@ -262,7 +270,9 @@ static void judge(struct snapshot *snapshot, const struct protection *protection
 void protections_judge(struct snapshot *snapshot, bool audit_blocked)
 {
     struct reliance reliance = {.audit_blocked = audit_blocked};
+    unsigned in_use[PROTECTION_KINDS] = {0};
     LIST_EACH (one, snapshot->protections) {
+        in_use[one->kind] += protection_in_use(one);
         reliance.backups |=
             one->kind == PROTECTION_BACKUP && !one->waived && protection_in_use(one);
         reliance.mirrors |=
@@ -276,7 +286,9 @@ void protections_judge(struct snapshot *snapshot, bool audit_blocked)
         reliance.retention |= collection->expires;
     LIST_EACH (one, snapshot->protections) {
         bool part_of_backup = one->kind >= PROTECTION_LEDGERS && one->kind <= PROTECTION_CHECK;
-        if (!one->waived && one->kind != PROTECTION_SCRUB && (reliance.backups || !part_of_backup))
+        /* The other reports say everything about the only target of its kind. */
+        bool counts = one->kind < PROTECTION_SCRUB || in_use[one->kind] > 1;
+        if (!one->waived && counts && (reliance.backups || !part_of_backup))
             judge(snapshot, one, &reliance);
     }
 }

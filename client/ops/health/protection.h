@@ -30,6 +30,10 @@ enum protection_kind {
     PROTECTION_REPAIR,
     PROTECTION_RECEIPTS,
     PROTECTION_SCRUB, /* it has no report, because the nodes' statistics show its state */
+    /* Each target has one of these, because jobs overwrite each other's reports above. */
+    PROTECTION_BACKUP_TARGET,
+    PROTECTION_CHECK_TARGET,
+    PROTECTION_MIRROR_TARGET,
     PROTECTION_KINDS
 };
 

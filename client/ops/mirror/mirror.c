@@ -9,6 +9,7 @@
 
 #include <internal/base/base.h>
 
+#include "client/ops/base/escape.h"
 #include "client/ops/base/memory.h"
 #include "client/ops/cluster/reserved.h"
 #include "client/ops/copy/copy.h"
@@ -156,6 +157,25 @@ static bool step_tracks(struct mirror *mirror, struct ops_error *result)
     return ended;
 }
 
+/* Reports the largest lag of a complete copy, and any lasting failure. */
+static void report_target(struct mirror *mirror)
+{
+    int status = 0;
+    uint64_t until_ms = UINT64_MAX;
+    for (size_t i = 0; i < mirror->track_count; i++) {
+        const struct track *track = mirror->tracks[i];
+        if (track->failure.count == PAUSES_MAX)
+            status = track->failure.status;
+        else if (track->claim.state.copy_id != 0 && track->claim.state.staging_id == 0)
+            until_ms = kho_min(until_ms, track->claim.state.copied_until_ms);
+    }
+    struct run_record record = run_record_of(status, HEALTH_JOB_SILENT_MS);
+    record.started_at_ms = kho_min(record.started_at_ms, until_ms);
+    hex_encode(mirror->target.remote.cluster, sizeof mirror->target.remote.cluster, record.target);
+    remote_report_target(&mirror->source.remote, HEALTH_TARGET_MIRROR, record);
+    mirror->target_due_s = copy_now_s() + HEALTH_JOB_REFRESH_MS / 1000.0;
+}
+
 /* Returns 0 once a --once mirror has caught up, or the error that ends the mirror. */
 static int follow(struct mirror *mirror)
 {
@@ -172,6 +192,8 @@ static int follow(struct mirror *mirror)
             uv_sleep(PAUSE_MS);
         if (rc == 0 || rc == KHO_ENOCOLLECTION)
             ended = step_tracks(mirror, &result);
+        if (rc == 0 && !mirror->options->once && copy_now_s() >= mirror->target_due_s)
+            report_target(mirror);
     }
     if (mirror->stopped != 0)
         return mirror->stopped;

@@ -76,6 +76,7 @@ struct mirror {
     struct track **tracks;
     size_t track_count;
     double saved_s, reported_s; /* when the heartbeat last stored the states, and the lag */
+    double target_due_s;        /* when to report about the target as a whole */
     int stopped;                /* KHO_ECANCELED or -EBUSY once the mirror must end */
     struct ops_progress progress;
 };

@@ -167,12 +167,43 @@ def test_collection_that_the_mirror_leaves_out_gets_a_warning(clusters, cluster)
     assert findings(snapshot(cluster), "warnings") == ["no_auditor"]
 
 
+def test_working_backup_does_not_hide_another(cluster):
+    def start(name, every):
+        return job(cluster, "backup", path(name), "--unencrypted", "--every", every, "--check-every", every)
+
+    for number, name, every in (1, "daily", "1d"), (2, "monthly", "30d"):
+        backup = start(name, every)
+        await_report(cluster, "backup/check:%d" % number)
+        backup.stop()
+    cluster.kho("waive", "job/ledgers")
+    report = status_later(cluster, 8)
+    assert [finding for finding in findings(report) if "repair" not in finding] == [
+        "backup_lapsed backup/to:1", "check_lapsed backup/check:1"]
+    assert report["problems"][-2]["message"].startswith("The backup to %s:%s was last" % (os.uname()[1], path("daily")))
+
+
+def test_working_mirror_does_not_hide_another(clusters, cluster):
+    targets = [clusters.loopback(name) for name in "bc"]
+    targets[1].kho("collection", "drop", "records", "--permanent", "--yes")
+    cluster.kho("collection", "create", "permits")  # The first target refuses only the other collection.
+    mirrors = []
+    for number, target in enumerate(targets, 1):
+        mirrors.append(job(cluster, "mirror", "--to", target.cluster))
+        await_report(cluster, "mirror/to:%d" % number)
+    wait_for("the lapse", lambda: findings(snapshot(cluster)) == ["mirror_lapsed mirror/to:1"], 90)
+    assert snapshot(cluster)["problems"][0]["message"] == (
+        "The mirror to the cluster %s has failed with ECOLLECTIONEXISTS." % snapshot(targets[0])["cluster"])
+    for mirror in mirrors:
+        mirror.stop()
+
+
 def test_backup_job_reports_a_damaged_backup(cluster):
     cluster.kho("backup", path("backup"), "--unencrypted")
     with open(path("backup", "records.000001.full"), "r+b") as file:
         file.truncate(os.path.getsize(file.name) - 8)
     backup = job(cluster, "backup", path("backup"), "--unencrypted")
     await_problems(cluster, "check_lapsed job/check")
+    assert snapshot(cluster)["problems"][0]["message"].startswith("The check of the backups has failed with ")
     backup.stop()
 
 
