@@ -107,6 +107,22 @@ static int cold_steps(struct reads *reads, double seconds)
     return interrupt_requested() ? -1 : 0;
 }
 
+/* Reads until the cache is full. While it grows, each read also pays for the first use of new
+ * memory, which on a virtual machine can take longer than the read itself. */
+static int cold_fill_cache(struct reads *reads)
+{
+    struct shard_rig *node = &reads->stored->node;
+    uint64_t before;
+    do {
+        before = shard_rig_stat(node, STAT_memory_bytes);
+        reads->begun = 0;
+        shard_rig_step_begin(node);
+        if (cold_steps(reads, 0.05) != 0)
+            return -1;
+    } while (shard_rig_stat(node, STAT_memory_bytes) > before + before / 1000);
+    return 0;
+}
+
 static int cold_round(struct reads *reads, struct engine_row *row)
 {
     struct stored *stored = reads->stored;
@@ -116,6 +132,8 @@ static int cold_round(struct reads *reads, struct engine_row *row)
                                  .depth = DEPTH,
                                  .seed = kho_random_next(&reads->random),
                                  .seconds = stored->engine->options->seconds};
+    if (!stored->fits_in_cache && cold_fill_cache(reads) != 0)
+        return -1;
     uint64_t hits = shard_rig_stat(&stored->node, STAT_cache_hits);
     uint64_t cpu_ns = clock_cpu_ns(), began_ns = clock_ns();
     reads->begun = reads->ended = 0;
