@@ -16,6 +16,7 @@
  * Modelled (ballots_write.c and ballots_repair.c):
  *
  * - conditional puts, plain puts, deletes, rewrites, copies, and a backfill from one source;
+ * - puts that keep the age, whose origin is not their ballot;
  * - an append without promises, which other writers may follow with lower or higher ballots;
  * - commits in flight, and restarts;
  * - one replica that loses its record, its disk, the tail of its log or only a value, and its
@@ -151,6 +152,12 @@ static const struct clause ballots_clauses[] = {
                           "append-wipe", NULL},
     [APPEND_NOT_JOINT] = {"append-not-joint", "no write is unprepared during a rebalance",
                           "append-move", NULL},
+    [KEPT_AGE_RISES] = {"kept-age-rises", "a put that keeps the age still gets a higher origin",
+                        "keep-age", NULL},
+    [KEPT_AGE_VERDICT] =
+        {"kept-age-verdict",
+         "\"not applied\" compares the parent with the write's origin, not its ballot", "keep-age",
+         NULL},
 };
 
 #define BOUNDS(...) (&(struct ballots_bounds){__VA_ARGS__})
@@ -159,6 +166,7 @@ static const struct scenario ballots_scenarios[] = {
     {"plain", "4 ballots", BOUNDS(.ballots = 4)},
     {"commits", "3 ballots, commits in flight and restarts", BOUNDS(.ballots = 3, .commits = true)},
     {"purge", "4 ballots, deletes and a purge", BOUNDS(.ballots = 4, .deletes = true)},
+    {"keep-age", "4 ballots, puts that keep the age", BOUNDS(.ballots = 4, .keep_age = true)},
     {"backfill", "3 ballots, a backfill, commits in flight and restarts",
      BOUNDS(.ballots = 3, .backfill = true, .commits = true)},
     {"damage", "3 ballots, a replica loses the record", BOUNDS(.ballots = 3, .loss = LOSS_RECORD)},

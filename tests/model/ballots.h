@@ -55,7 +55,9 @@ enum ballots_clause {
     APPEND_PARENT,
     APPEND_FENCED,
     APPEND_UNDAMAGED,
-    APPEND_NOT_JOINT
+    APPEND_NOT_JOINT,
+    KEPT_AGE_RISES,
+    KEPT_AGE_VERDICT
 };
 
 /* What a replica can lose. */
@@ -75,6 +77,7 @@ struct ballots_bounds {
     bool commits;  /* a write is in flight before it is durable, and replicas restart */
     bool deletes;  /* a write may be a delete, and one tombstone is purged */
     bool append;   /* the first write is an append with an unprepared ballot */
+    bool keep_age; /* a write may have KHO_IF_VERSION_KEEP_AGE */
     bool backfill; /* one replica's records are streamed to the others */
     bool feed;     /* a consumer runs any number of rounds */
     bool from_now; /* it starts with the cursor "now" */
@@ -109,8 +112,15 @@ struct ballot {
     uint8_t highest_purged; /* a purged tombstone of a replica that promised; only for the checks */
     uint8_t value;          /* only for the checks */
     uint8_t predecessor;    /* the value that a new value replaces; only for the checks */
-    uint8_t origin, parent, tombstone; /* as in the record */
+    uint8_t origin, parent, tombstone; /* as in the record; see lineage_of() */
 };
+
+/* Returns ballot `b` as an origin or a parent. These have a finer scale, which leaves room for the
+ * origins of the writes that keep the age. */
+static inline uint8_t lineage_of(uint32_t b)
+{
+    return (uint8_t)(b * BALLOTS_MAX);
+}
 
 struct consumer {
     uint8_t started, cursor;

@@ -89,14 +89,28 @@ static enum verdict verdict_of(struct search *search, const struct state *s, uin
                                uint32_t version)
 {
     const struct ballot *record = &s->ballots[version];
+    uint8_t origin = s->ballots[b].origin;
     if (version < b && search_enabled(search, VERDICT_ABOVE))
         return IN_DOUBT;
-    if (record->origin == b || record->parent == b)
+    if (record->origin == origin || record->parent == origin || record->parent == lineage_of(b))
         return APPLIED;
     /* A version at or below the watermark stands for a read from before the watermark rose. */
     if (b <= s->watermark && version > s->watermark && search_enabled(search, VERDICT_WATERMARK))
         return IN_DOUBT;
-    return record->parent < b || !search_enabled(search, VERDICT_PARENT) ? NOT_APPLIED : IN_DOUBT;
+    bool overruled =
+        record->parent < (search_enabled(search, KEPT_AGE_VERDICT) ? origin : lineage_of(b));
+    return overruled || !search_enabled(search, VERDICT_PARENT) ? NOT_APPLIED : IN_DOUBT;
+}
+
+/* Returns true if `value` is write `b` or one of its successors. The writes that keep the age of
+ * one value all store it unchanged under the same origin, so any of them stands for the others. */
+static bool write_precedes(const struct state *s, uint32_t b, uint32_t value)
+{
+    const struct ballot *own = &s->ballots[b];
+    for (; value != 0; value = s->ballots[value].predecessor)
+        if (s->ballots[value].origin == own->origin && s->ballots[value].parent == own->parent)
+            return true;
+    return false;
 }
 
 /* A chosen version stays chosen, so each verdict is checked again in all later states. */
@@ -106,7 +120,7 @@ static void verdict_steps(struct search *search, const struct state *s, uint32_t
         if (s->ballots[b].value != b)
             continue;
         enum verdict verdict = verdict_of(search, s, b, version);
-        if ((verdict == APPLIED && !value_descends(s, s->ballots[version].value, b)) ||
+        if ((verdict == APPLIED && !write_precedes(s, b, s->ballots[version].value)) ||
             (verdict == NOT_APPLIED && value_descends(s, s->newest, b))) {
             struct state next = *s;
             next.violation = FALSE_VERDICT;

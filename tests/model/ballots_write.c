@@ -29,15 +29,16 @@ static void send_steps(struct search *search, const struct state *s, uint32_t b,
     uint8_t base_value = own->highest != 0 ? base->value : s->ballots[own->highest_purged].value;
     struct ballot put = {.value = (uint8_t)b,
                          .predecessor = base_value,
-                         .origin = (uint8_t)b,
+                         .origin = lineage_of(b),
                          .parent = base->origin};
-    struct ballot plain_put = put, deletion = put;
+    struct ballot plain_put = put, deletion = put, kept = put;
     struct ballot rewrite = {.value = base_value,
                              .origin = base->origin,
                              .parent = base->parent,
                              .tombstone = base->tombstone};
-    plain_put.parent = own->highest; /* it does not read the record */
+    plain_put.parent = lineage_of(own->highest); /* it does not read the record */
     deletion.tombstone = true;
+    kept.origin = (uint8_t)(base->origin + search_enabled(search, KEPT_AGE_RISES));
     if (own->highest > b && search_enabled(search, BALLOT_ABOVE))
         return;
     send_step(search, s, b, put, i, "a conditional put over");
@@ -46,6 +47,8 @@ static void send_steps(struct search *search, const struct state *s, uint32_t b,
         send_step(search, s, b, plain_put, i, "a plain put over");
     if (bounds->deletes)
         send_step(search, s, b, deletion, i, "a delete of");
+    if (bounds->keep_age && !base->tombstone)
+        send_step(search, s, b, kept, i, "a put that keeps the age of");
 }
 
 /* The append is sent without promises. Afterwards anyone may know its key, and use any ballot. */
@@ -56,10 +59,11 @@ static void append_step(struct search *search, const struct state *s, uint8_t b)
         return;
     struct state next = *s;
     next.unprepared = b;
-    next.ballots[b] = (struct ballot){.phase = SENT,
-                                      .value = b,
-                                      .origin = b,
-                                      .parent = search_enabled(search, APPEND_PARENT) ? b : 0};
+    next.ballots[b] =
+        (struct ballot){.phase = SENT,
+                        .value = b,
+                        .origin = lineage_of(b),
+                        .parent = search_enabled(search, APPEND_PARENT) ? lineage_of(b) : 0};
     search_step(search, &next, "an append is sent under ballot %d", b);
 }
 
