@@ -35,7 +35,7 @@ static void escaped_print(const char *text)
     }
 }
 
-static const char *time_text(const struct page *page, uint64_t time_ms, struct utc_text *text)
+static const char *time_text(const struct page *page, uint64_t time_ms, struct small_text *text)
 {
     time_t seconds = (time_t)(kho_min(time_ms, ARCHIVE_TIME_MAX_MS) / 1000) + page->offset_s;
     struct tm fields;
@@ -49,7 +49,7 @@ static const char *time_text(const struct page *page, uint64_t time_ms, struct u
  */
 static void period_print(const struct page *page, uint64_t from_ms, uint64_t until_ms)
 {
-    struct utc_text from, until;
+    struct small_text from, until;
     printf(SAY(page, "from %s to %s", "từ %s đến %s"),
            from_ms != 0 ? time_text(page, from_ms, &from)
                         : SAY(page, "the start of this log", "khi bắt đầu ghi nhật ký này"),
@@ -73,7 +73,7 @@ static void cell_print(const struct page *page, const char *text, bool secret)
 static void row_print(const struct page *page, const struct access *access)
 {
     struct sender sender = access_sender(access);
-    struct utc_text time, until;
+    struct small_text time, until;
     char *deeds =
         access_describe(access, page->language, time_text(page, access->until_ms, &until));
     printf("<tr><td>%s", time_text(page, access->time_ms, &time));
@@ -206,7 +206,7 @@ void citizen_page_print(const struct search *search, const char *key, enum langu
 {
     time_t now = time(NULL);
     struct tm local;
-    struct utc_text text;
+    struct small_text text;
     localtime_r(&now, &local);
     const struct page page = {search, language, local.tm_gmtoff};
     const struct chain *slowest = slowest_chain(&search->head);

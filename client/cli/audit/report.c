@@ -50,7 +50,7 @@ void coverage_json(json_t *json, const struct checkpoint *head, const struct gap
 static void recency_print(const struct checkpoint *head)
 {
     const struct chain *slowest = slowest_chain(head);
-    struct utc_text time;
+    struct small_text time;
     struct small_text period;
     if (head->first_volume > 1)
         print_wrapped(stdout, 0, 2,
@@ -72,7 +72,7 @@ static void recency_print(const struct checkpoint *head)
 
 static void chain_print(const struct checkpoint *head, const struct chain *chain)
 {
-    struct utc_text time;
+    struct small_text time;
     if (chain->breaks > 0)
         print_wrapped(stdout, 0, 2,
                       "The chain of node %s, shard %u has been broken %" PRIu32 " time%s.",

@@ -36,7 +36,7 @@ static void result_print_json(const struct verification *result)
 static void result_print(const struct verification *result)
 {
     struct small_text blocks, volumes, bytes;
-    struct utc_text time;
+    struct small_text time;
     printf("Checked %s block%s in %s volume%s (%s).\n", human_count(result->blocks, &blocks),
            plural(result->blocks), human_count(result->volumes, &volumes), plural(result->volumes),
            human_bytes(result->bytes, &bytes));

@@ -49,7 +49,7 @@ static json_t *details_json(const struct search *search, const struct access *ac
 static json_t *access_json(const struct search *search, const struct access *access)
 {
     struct sender sender = access_sender(access);
-    struct utc_text time;
+    struct small_text time;
     struct access_nodes logged = access_nodes(access, &search->head);
     json_t *nodes = abort_if_null(json_array());
     for (size_t i = 0; i < logged.count; i++)
@@ -129,7 +129,7 @@ static void access_print(const struct search *search, const struct access *acces
                          int widths[COLUMNS], bool measure)
 {
     struct sender sender = access_sender(access);
-    struct utc_text time, until;
+    struct small_text time, until;
     char *deeds = access_describe(access, LANGUAGE_ENGLISH, utc_text(access->until_ms, &until));
     const char *const cells[] = {collection_name(search, access), or_dash(sender.name.text),
                                  or_dash(sender.purpose.text), deeds};
@@ -162,7 +162,7 @@ static void section_print(const struct search *search, enum access_section secti
 static void event_print(const struct search *search, const struct access *event)
 {
     struct sender sender = access_sender(event);
-    struct utc_text time;
+    struct small_text time;
     struct key_text text;
     struct access_nodes nodes = access_nodes(event, &search->head);
     printf("%s  %-7s  ", utc_text(event->time_ms, &time), access_action_name(event));
@@ -180,7 +180,7 @@ static void event_print(const struct search *search, const struct access *event)
 
 static void unaudited_print(const struct unaudited_period *off)
 {
-    struct utc_text time;
+    struct small_text time;
     char from[48] = "the start", until[48] = "onwards";
     if (off->from_ms != 0)
         snprintf(from, sizeof from, "%s UTC", utc_text(off->from_ms, &time));

@@ -3,7 +3,6 @@
 #include "client/cli/erasure/receipt_report.h"
 
 #include <string.h>
-#include <time.h>
 
 #include "client/cli/output/print.h"
 #include "client/ops/cluster/local_dir.h"
@@ -11,12 +10,7 @@
 /* Formats a time with the suffix "UTC", because a receipt may be read in another time zone. */
 static const char *receipt_time(uint64_t time_ms, struct small_text *text)
 {
-    time_t seconds = (time_t)(time_ms / 1000);
-    struct tm fields;
-    if (gmtime_r(&seconds, &fields) == NULL ||
-        strftime(text->text, sizeof text->text, "%Y-%m-%d %H:%M:%S UTC", &fields) == 0)
-        return "?";
-    return text->text;
+    return utc_time(time_ms, "%Y-%m-%d %H:%M:%S UTC", text);
 }
 
 static const char *const wait_names[] = {

@@ -294,7 +294,8 @@ static int load_node(const struct args *args, struct local *local, const struct 
     return EXIT_NO_TARGET;
 }
 
-static int start_run(const struct args *args)
+/* Sends the signal to a node, or starts the node if `signal_number` is 0. */
+static int control_run(const struct args *args, int signal_number)
 {
     struct local local;
     const struct local_node *node;
@@ -302,26 +303,9 @@ static int start_run(const struct args *args)
     if (code != 0)
         return code;
     struct ops_error error;
-    if (local_start_one(&local, node, &terminal_observer, &error) != 0)
-        code = report_local(&error);
-    if (code == 0 && args_flag(args, "json"))
-        print_local_json(&local);
-    local_fini(&local);
-    return code;
-}
-
-/* --- Down, stop, kill ------------------------------------------------------------------------- */
-
-static int signal_run(const struct args *args, int signal_number)
-{
-    struct local local;
-    const struct local_node *node;
-    int code = load_node(args, &local, &node);
-    if (code != 0)
-        return code;
-    struct ops_error error;
-    int rc = local_signal(&local, node, signal_number, &error);
-    if (rc == -ESRCH)
+    int rc = signal_number == 0 ? local_start_one(&local, node, &terminal_observer, &error)
+                                : local_signal(&local, node, signal_number, &error);
+    if (rc == -ESRCH && signal_number != 0)
         report_message("%s", error.message);
     else if (rc != 0)
         code = report_local(&error);
@@ -331,14 +315,19 @@ static int signal_run(const struct args *args, int signal_number)
     return code;
 }
 
+static int start_run(const struct args *args)
+{
+    return control_run(args, 0);
+}
+
 static int stop_run(const struct args *args)
 {
-    return signal_run(args, SIGTERM);
+    return control_run(args, SIGTERM);
 }
 
 static int kill_run(const struct args *args)
 {
-    return signal_run(args, SIGKILL);
+    return control_run(args, SIGKILL);
 }
 
 static int down_run(const struct args *args)

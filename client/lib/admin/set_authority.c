@@ -67,6 +67,18 @@ static void handover_handle_etcd_error(struct client *client, struct handover *h
         admin_call_end(client, &handover->base, status, now);
 }
 
+static void handover_start_cas(struct client *client, struct handover *handover,
+                               struct etcd_cas cas, struct kho_now now)
+{
+    handover->cas = cas;
+    handover->cas.owner = handover;
+    int rc = etcd_cas_start(client, &handover->cas);
+    if (rc != 0)
+        admin_call_end(client, &handover->base, rc, now);
+    else
+        call_timer_set(client, &handover->base.call, handover->base.call.deadline_ns);
+}
+
 /* --- SETTLE: storing the committed map in etcd ------------------------------------------------ */
 
 static void handover_settled(struct client *client, struct etcd_cas *cas, int status,
@@ -81,16 +93,7 @@ static void handover_settled(struct client *client, struct etcd_cas *cas, int st
         handover_start_update(client, handover, true, now);
 }
 
-static void handover_settle(struct client *client, struct handover *handover, struct kho_now now)
-{
-    handover->cas =
-        (struct etcd_cas){.goal = ETCD_CAS_SYNC, .end = handover_settled, .owner = handover};
-    int rc = etcd_cas_start(client, &handover->cas);
-    if (rc != 0)
-        admin_call_end(client, &handover->base, rc, now);
-    else
-        call_timer_set(client, &handover->base.call, handover->base.call.deadline_ns);
-}
+static const struct etcd_cas SETTLE = {.goal = ETCD_CAS_SYNC, .end = handover_settled};
 
 /* --- Commit and push -------------------------------------------------------------------------- */
 
@@ -136,7 +139,7 @@ static void handover_update_ended(struct client *client, struct map_update *chan
         handover->replaces_etcd || reversed)
         admin_call_end(client, &handover->base, status, now);
     else
-        handover_settle(client, handover, now);
+        handover_start_cas(client, handover, SETTLE, now);
 }
 
 /* Runs COMMIT, or PUSH if `pushing` is set. Both are map updates. In PUSH the edit returns
@@ -172,24 +175,13 @@ static void handover_staged(struct client *client, struct etcd_cas *cas, int sta
         handover_handle_etcd_error(client, handover, status, now);
 }
 
-static void handover_stage(struct client *client, struct handover *handover, struct kho_now now)
-{
-    handover->cas = (struct etcd_cas){.goal = ETCD_CAS_STAGE,
-                                      .overwrite_etcd = handover->force,
-                                      .end = handover_staged,
-                                      .owner = handover};
-    int rc = etcd_cas_start(client, &handover->cas);
-    if (rc != 0)
-        admin_call_end(client, &handover->base, rc, now);
-    else
-        call_timer_set(client, &handover->base.call, handover->base.call.deadline_ns);
-}
-
 /* --- The call --------------------------------------------------------------------------------- */
 
 static void handover_start(struct client *client, struct admin_call *base, struct kho_now now)
 {
     struct handover *handover = handover_of(base);
+    struct etcd_cas stage = {
+        .goal = ETCD_CAS_STAGE, .overwrite_etcd = handover->force, .end = handover_staged};
     bool in_etcd = map_in_etcd(&client->map);
     handover->replaces_etcd = in_etcd && handover->force && handover->authority[0] == '\0';
     if (map_is_signed(&client->map) && !signing_is_admin(client))
@@ -197,9 +189,9 @@ static void handover_start(struct client *client, struct admin_call *base, struc
     else if (handover->authority[0] != '\0')
         handover_start_update(client, handover, false, now);
     else if (in_etcd && !handover->force)
-        handover_settle(client, handover, now);
+        handover_start_cas(client, handover, SETTLE, now);
     else
-        handover_stage(client, handover, now);
+        handover_start_cas(client, handover, stage, now);
 }
 
 static const struct admin_kind handover_kind = {

@@ -496,11 +496,10 @@ void session_fetch_map(struct client *client, struct session *session, struct kh
     struct request *request = &session->map_request;
     if (request->session != NULL)
         return;
-    memset(request, 0, sizeof *request);
-    request->type = WIRE_MAP;
-    request->deadline_ns = CLIENT_NEVER;
-    request->frame = session_map_frame;
-    request->end = session_map_end;
+    *request = (struct request){.type = WIRE_MAP,
+                                .deadline_ns = CLIENT_NEVER,
+                                .frame = session_map_frame,
+                                .end = session_map_end};
     request_send_on(client, request, session, now);
 }
 
@@ -509,10 +508,8 @@ void session_query_epoch(struct client *client, struct session *session, struct 
     struct request *request = &session->epoch_probe;
     if (request->session != NULL)
         return;
-    memset(request, 0, sizeof *request);
-    request->type = WIRE_PROBE;
-    request->deadline_ns = CLIENT_NEVER;
-    request->end = request_ignore_end;
+    *request = (struct request){
+        .type = WIRE_PROBE, .deadline_ns = CLIENT_NEVER, .end = request_ignore_end};
     request_send_on(client, request, session, now);
 }
 

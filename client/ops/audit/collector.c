@@ -425,7 +425,7 @@ static uint64_t cluster_time_ms(struct connection *connection)
 static int volumes_expire(struct collector *collector)
 {
     struct writer *writer = &collector->writer;
-    struct utc_text time;
+    struct small_text time;
     uint32_t before = writer->head.first_volume;
     uint64_t cluster_ms = collector->retention_s != 0 ? cluster_time_ms(collector->connection) : 0;
     if (collector->error != 0) /* response_cb() may have failed in cluster_time_ms() */

@@ -51,6 +51,19 @@ const char *version_time(struct kho_version version, struct small_text *text)
     return clock_time(version.counter >> 20, true, text);
 }
 
+#pragma GCC diagnostic push
+#pragma GCC diagnostic ignored "-Wformat-nonliteral" /* the callers' formats are checked */
+const char *utc_time(uint64_t at_ms, const char *format, struct small_text *text)
+{
+    time_t seconds = (time_t)(at_ms / 1000);
+    struct tm fields;
+    if (gmtime_r(&seconds, &fields) == NULL ||
+        strftime(text->text, sizeof text->text, format, &fields) == 0)
+        snprintf(text->text, sizeof text->text, "?");
+    return text->text;
+}
+#pragma GCC diagnostic pop
+
 const char *clock_time(uint64_t at_ms, bool in_full, struct small_text *text)
 {
     time_t seconds = (time_t)(at_ms / 1000);

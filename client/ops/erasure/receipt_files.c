@@ -8,12 +8,12 @@
 #include <stdlib.h>
 #include <string.h>
 #include <sys/stat.h>
-#include <time.h>
 
 #include "client/ops/base/atomic_file.h"
 #include "client/ops/base/directory.h"
 #include "client/ops/base/escape.h"
 #include "client/ops/base/memory.h"
+#include "client/ops/base/text.h"
 
 #define SUFFIX ".receipt"
 
@@ -105,13 +105,11 @@ int receipt_file_check(const struct receipt_file *file, struct ops_error *error)
 
 char *receipt_file_path(const char *directory, const struct kho_receipt *receipt)
 {
-    char when[32] = "", id[17];
-    struct tm fields;
-    time_t seconds = (time_t)(receipt->time_ms / 1000);
-    if (gmtime_r(&seconds, &fields) != NULL)
-        strftime(when, sizeof when, "%Y%m%dT%H%M%SZ", &fields);
+    struct small_text when;
+    char id[17];
     hex_encode(receipt->id, 8, id);
-    return ops_format("%s/%s-%s" SUFFIX, directory, when, id);
+    return ops_format("%s/%s-%s" SUFFIX, directory,
+                      utc_time(receipt->time_ms, "%Y%m%dT%H%M%SZ", &when), id);
 }
 
 int receipt_file_write(const char *path, const struct kho_receipt *receipt)

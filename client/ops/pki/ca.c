@@ -401,13 +401,11 @@ static int save_in(const struct ca *ca, const char *subdirectory, const char *na
 static int save_copy(const struct ca *ca, const X509 *certificate, const struct principal *party,
                      struct ops_error *error)
 {
-    char name[128], expiry[32], fingerprint[9];
-    struct tm fields;
-    strftime(expiry, sizeof expiry, "%Y%m%dT%H%M%SZ",
-             gmtime_r(&(time_t){(time_t)party->not_after_s}, &fields));
+    char name[128], fingerprint[9];
+    struct small_text expiry;
     hex_encode(party->fingerprint, sizeof fingerprint / 2, fingerprint);
-    snprintf(name, sizeof name, "%s.%s.%s.%s.pem", kho_role_name(party->role), party->name, expiry,
-             fingerprint);
+    snprintf(name, sizeof name, "%s.%s.%s.%s.pem", kho_role_name(party->role), party->name,
+             utc_time(party->not_after_s * 1000, "%Y%m%dT%H%M%SZ", &expiry), fingerprint);
     return save_in(ca, CA_ISSUED, name, certificate, error);
 }
 

@@ -36,12 +36,9 @@ static const char *size_text(uint64_t bytes, struct small_text *text)
 static const char *until_text(uint64_t until_s, struct small_text *text)
 {
     bool is_day = until_s % DAY_S == 0;
-    time_t shown = (time_t)(until_s - is_day);
-    struct tm fields;
-    if (until_s >= CALENDAR_END_S || gmtime_r(&shown, &fields) == NULL)
-        snprintf(text->text, sizeof text->text, "%llu", (unsigned long long)until_s);
-    else
-        strftime(text->text, sizeof text->text, is_day ? FORM_DAY : FORM_TIME, &fields);
+    if (until_s < CALENDAR_END_S)
+        return utc_time((until_s - is_day) * 1000, is_day ? FORM_DAY : FORM_TIME, text);
+    snprintf(text->text, sizeof text->text, "%llu", (unsigned long long)until_s);
     return text->text;
 }
 

@@ -120,15 +120,12 @@ static void note_blocked(const struct client *client, struct rebalance *rebalanc
                          uint32_t partition, enum kho_rebalance_cause cause, uint32_t node)
 {
     struct kho_rebalance_status *result = &rebalance->result;
-    struct map_node info;
     result->partitions_blocked++;
     if (result->cause != KHO_REBALANCE_NOT_BLOCKED)
         return;
-    map_node(&client->map, node, &info);
-    memcpy(rebalance->node_name, info.name, sizeof rebalance->node_name);
     result->cause = cause;
-    result->partition = partition;
-    result->node = rebalance->node_name;
+    result->node = NULL; /* the cause replaces a replica that is merely incomplete */
+    note_incomplete(client, rebalance, partition, node);
 }
 
 /* Checks whether the partition's rebalance is blocked for collections that have `replicas`

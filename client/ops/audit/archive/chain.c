@@ -7,7 +7,6 @@
 
 #include <errno.h>
 #include <inttypes.h>
-#include <time.h>
 
 /* Stores the block's hash. Returns 0, KHO_ESIGNATURE or -ENOMEM. */
 static int block_authenticate(const struct crypto *crypto, const struct kho_id *cluster,
@@ -142,7 +141,7 @@ const char *gap_kind(const struct gap *gap)
 
 const char *gap_describe(const struct gap *gap, struct gap_text *text)
 {
-    struct utc_text from, until;
+    struct small_text from, until;
     char expected[64] = "", since[64] = "before ";
     if (gap->uncollected) {
         snprintf(text->text, sizeof text->text,
@@ -161,11 +160,7 @@ const char *gap_describe(const struct gap *gap, struct gap_text *text)
     return text->text;
 }
 
-const char *utc_text(uint64_t time_ms, struct utc_text *text)
+const char *utc_text(uint64_t time_ms, struct small_text *text)
 {
-    time_t seconds = (time_t)(kho_min(time_ms, ARCHIVE_TIME_MAX_MS) / 1000);
-    struct tm fields;
-    gmtime_r(&seconds, &fields);
-    strftime(text->text, sizeof text->text, "%Y-%m-%d %H:%M:%S", &fields);
-    return text->text;
+    return utc_time(kho_min(time_ms, ARCHIVE_TIME_MAX_MS), "%Y-%m-%d %H:%M:%S", text);
 }

@@ -4,6 +4,7 @@
 #define KHO_CLIENT_OPS_AUDIT_ARCHIVE_CHAIN_H
 
 #include "client/ops/audit/archive/maps.h"
+#include "client/ops/base/text.h"
 
 /* A block with flaws, or a log that was never collected. The archive may lack entries of its shard
  * from `from_ms` to `until_ms`. */
@@ -41,10 +42,7 @@ const char *gap_kind(const struct gap *gap);
 /* Returns a sentence that names the gap's node, shard, block and most serious flaw. */
 const char *gap_describe(const struct gap *gap, struct gap_text *text);
 
-struct utc_text {
-    char text[32];
-};
 /* Formats a time of an archive in UTC: "2026-01-31 12:00:00". */
-const char *utc_text(uint64_t time_ms, struct utc_text *text);
+const char *utc_text(uint64_t time_ms, struct small_text *text);
 
 #endif
