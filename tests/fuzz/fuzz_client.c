@@ -762,7 +762,7 @@ static void follow(void)
 {
     struct kho_feed *feed;
     kho_call_id call;
-    KHO_ASSERT(client_feed_open(g_client, "fed", NULL, &feed) == 0);
+    KHO_ASSERT(client_feed_open(g_client, "fed", NULL, (struct kho_feed_options){0}, &feed) == 0);
     for (int i = 0; i < 3; i++) {
         g_ended.calls[0] = 0;
         KHO_ASSERT(client_feed_next(g_client, feed, DEADLINE_MS, g_ended.calls, g_now, &call) == 0);

@@ -54,6 +54,12 @@ size_t fuzz_seed(unsigned n, uint8_t *to, size_t max)
         {.from_now = true, .part = 1, .parts = 8},
         {.after = 1ull << 60, .part = 1023, .parts = 1024, .collection = 7, .epoch = 9},
         {.fence = 1ull << 60, .position = {5, {77, 1}}, .parts = 3, .collection = 7, .epoch = 9},
+        {.fence = 1ull << 60,
+         .position = {5, {0}},
+         .parts = 1,
+         .attempts = 2,
+         .stride = 8,
+         .collection = 7},
     };
     struct kho_feed_cursor bytes;
     if (n >= KHO_COUNT_OF(seeds) || max <= SIZE)

@@ -168,8 +168,8 @@ static void deliver_records(struct kho *client, const struct client_done *d, str
             cb.list(client, d->status, d->records.results, d->records.count, &d->records.next,
                     d->records.done, cb.arg);
     } else if (d->verb == CLIENT_FEED) {
-        cb.feed(client, d->status, d->records.results, d->records.count, d->status == 0 ? &d->records.feed_cursor : NULL,
-                d->records.done, cb.arg);
+        cb.feed(client, d->status, d->records.results, d->records.count,
+                d->status == 0 ? &d->records.feed_cursor : NULL, d->records.done, cb.arg);
     } else if (d->verb == CLIENT_SCAN) {
         cb.scan(client, d->status, d->records.results, d->records.count, d->records.done, cb.arg);
     } else if (cb.records != NULL) {

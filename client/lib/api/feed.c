@@ -31,10 +31,8 @@ int kho_feed_open_with(struct kho *client, const char *collection,
         return KHO_ECLOSED;
     if (collection == NULL || ret_feed == NULL || !feed_options_valid(options))
         return -EINVAL;
-    int error = client_feed_open(client->core, collection, from, ret_feed);
-    if (error == 0 && options != NULL)
-        feed_set_options(*ret_feed, options);
-    return error;
+    return client_feed_open(client->core, collection, from,
+                            options != NULL ? *options : (struct kho_feed_options){0}, ret_feed);
 }
 
 int kho_feed_next(struct kho *client, struct kho_feed *feed, uint32_t deadline_ms, kho_feed_cb cb,

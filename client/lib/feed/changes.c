@@ -396,8 +396,11 @@ static void merge_run(const struct client *client, struct changes *changes,
             changes->position = end;
             return;
         }
-        if (!query_skips(&changes->query, first->record_len))
+        if (!query_skips(&changes->query, first->record_len)) {
             merge_key(client, replicas, heads, first, batch);
+            changes->keys++;
+        }
+        changes->bytes += first->record_len;
         changes->position = position_after(position_of(first));
     }
 }

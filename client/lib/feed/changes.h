@@ -38,8 +38,9 @@ struct changes {
 
     struct changes_query query;
     struct position position; /* all changes before it have been pulled */
-    uint64_t fence;  /* a quorum has raised its fence to this for all keys before `position` */
-    uint64_t due_ns; /* if changes_pull() must wait: the latest time to call it again */
+    uint64_t fence;       /* a quorum has raised its fence to this for all keys before `position` */
+    uint64_t due_ns;      /* if changes_pull() must wait: the latest time to call it again */
+    uint64_t keys, bytes; /* totals over all listings; only `bytes` includes skipped values */
 
     /* Private state. */
     uint64_t epoch, map_hash;

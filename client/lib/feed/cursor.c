@@ -7,9 +7,11 @@
  *   off len field
  *     0   8 after
  *     8   8 fence
- *    16   8 position     the high part of the fingerprint
+ *    16   8 position     the high part of the fingerprint. In kind 5, this is instead attempts
+ *                        plus 65,536 times stride
  *    24   1              its low part
- *    25   1 kind         3, or 4 for a cursor that starts now. Other formats have other numbers
+ *    25   1 kind         3, 4 for a cursor that starts now, or 5 during a first round in disk
+ *                        order. Other formats have other numbers
  *    26   2              the partition of the position
  *    28   2 part         counted from 0
  *    30   2 parts        1 to 1,024
@@ -22,7 +24,7 @@
 
 #include <errno.h>
 
-enum { KIND_PLAIN = 3, KIND_FROM_NOW = 4, CHECKSUM_OFFSET = 44 };
+enum { KIND_PLAIN = 3, KIND_FROM_NOW = 4, KIND_DISK_ORDER = 5, CHECKSUM_OFFSET = 44 };
 
 static uint32_t cluster_tag(const struct map *map)
 {
@@ -32,12 +34,18 @@ static uint32_t cluster_tag(const struct map *map)
 void cursor_encode(const struct cursor *cursor, struct kho_feed_cursor *ret_bytes)
 {
     uint8_t *to = ret_bytes->bytes;
+    struct position at = cursor->position;
+    if (cursor->attempts != 0)
+        at = (struct position){cursor->stride != 0 ? at.partition : 0,
+                               {.high = cursor->attempts | (uint64_t)cursor->stride << 16}};
     kho_store64(to, cursor->after);
     kho_store64(to + 8, cursor->fence);
-    kho_store64(to + 16, cursor->position.fingerprint.high);
-    to[24] = cursor->position.fingerprint.low;
-    to[25] = cursor->from_now ? KIND_FROM_NOW : KIND_PLAIN;
-    kho_store16(to + 26, (uint16_t)cursor->position.partition);
+    kho_store64(to + 16, at.fingerprint.high);
+    to[24] = at.fingerprint.low;
+    to[25] = cursor->attempts != 0 ? KIND_DISK_ORDER
+             : cursor->from_now    ? KIND_FROM_NOW
+                                   : KIND_PLAIN;
+    kho_store16(to + 26, (uint16_t)at.partition);
     kho_store16(to + 28, cursor->part);
     kho_store16(to + 30, cursor->parts);
     kho_store32(to + 32, cursor->collection);
@@ -52,8 +60,9 @@ static bool cursor_valid(const struct cursor *c)
         c->fence > KHO_COUNTER_MAX || c->position.partition >= KHO_PARTITIONS_MAX)
         return false;
     if (c->collection != 0)
-        return !c->from_now;
-    return c->after == 0 && !cursor_in_round(c) && c->cluster_tag == 0 && c->epoch == 0;
+        return !c->from_now && (c->attempts == 0 || (c->after == 0 && c->parts == 1));
+    return c->after == 0 && !cursor_in_round(c) && c->cluster_tag == 0 && c->epoch == 0 &&
+           c->attempts == 0;
 }
 
 int cursor_decode(const struct kho_feed_cursor *bytes, struct cursor *ret_cursor)
@@ -75,8 +84,14 @@ int cursor_decode(const struct kho_feed_cursor *bytes, struct cursor *ret_cursor
         .cluster_tag = kho_load32(from + 36),
         .epoch = kho_load32(from + 40),
     };
-    if (kho_load32(from + CHECKSUM_OFFSET) != (uint32_t)XXH3_64bits(from, CHECKSUM_OFFSET) ||
-        (from[25] != KIND_PLAIN && from[25] != KIND_FROM_NOW) || !cursor_valid(&cursor))
+    if (from[25] == KIND_DISK_ORDER) {
+        cursor.attempts = kho_load16(from + 16);
+        cursor.stride = kho_load16(from + 18);
+        cursor.position.fingerprint = (struct key_fingerprint){0};
+    }
+    struct kho_feed_cursor encoded;
+    cursor_encode(&cursor, &encoded);
+    if (memcmp(&encoded, bytes, sizeof encoded) != 0 || !cursor_valid(&cursor))
         return KHO_ECURSOR;
     *ret_cursor = cursor;
     return 0;
@@ -129,10 +144,16 @@ bool cursor_advance(struct cursor *cursor, const struct map *map, uint32_t colle
     cursor->position = position;
     if (position.partition < part_start(cursor->part + 1u, cursor->parts, map->partitions))
         return false;
-    cursor->after = kho_max(cursor->after, cursor->fence);
-    cursor->position = (struct position){0};
-    cursor->fence = 0;
+    cursor_end_round(cursor);
     return true;
+}
+
+void cursor_end_round(struct cursor *cursor)
+{
+    cursor->after = kho_max(cursor->after, cursor->fence);
+    cursor->fence = 0;
+    cursor->position = (struct position){0};
+    cursor->attempts = cursor->stride = 0;
 }
 
 /* --- Cursors as the application sees them ----------------------------------------------------- */

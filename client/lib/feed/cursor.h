@@ -17,6 +17,10 @@ struct cursor {
     uint64_t fence;
     bool from_now; /* the first round delivers nothing, so that only later changes follow */
     uint16_t part, parts;
+    /* During a first round in disk order, `attempts` counts the feeds that have worked on it, up to
+     * a limit. `stride` is 0 during its survey, whose position is not encoded. After the survey,
+     * `stride` and the position's partition are the progress of its scan. */
+    uint16_t attempts, stride;
     /* The next three members are zero until the first page has been delivered. */
     uint32_t collection;
     uint32_t cluster_tag;
@@ -26,6 +30,11 @@ struct cursor {
 static inline bool cursor_in_round(const struct cursor *cursor)
 {
     return cursor->fence != 0 || position_compare(cursor->position, (struct position){0}) > 0;
+}
+
+static inline bool cursor_in_survey(const struct cursor *cursor)
+{
+    return cursor->attempts != 0 && cursor->stride == 0;
 }
 
 void cursor_encode(const struct cursor *cursor, struct kho_feed_cursor *ret_bytes);
@@ -52,5 +61,6 @@ uint64_t cursor_omits_to(const struct cursor *cursor, uint64_t fence);
  * counter `fence`. Returns true if `position` is past the last key, which ends the round. */
 bool cursor_advance(struct cursor *cursor, const struct map *map, uint32_t collection,
                     struct position position, uint64_t fence);
+void cursor_end_round(struct cursor *cursor);
 
 #endif

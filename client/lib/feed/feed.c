@@ -8,6 +8,10 @@
  * A fence lags the clocks, but a feed's first fence must be above all earlier deletes (R9.6). A new
  * feed therefore lists what is above the present fence, and waits out the lag if it finds a delete.
  *
+ * A first round in disk order has two stages (R9.7). Its survey is a round that settles the listed
+ * values, but delivers none. A scan then returns them, and its pages become those of the feed. If a
+ * scan is not worthwhile, or cannot read a record, an ordinary round follows instead.
+ *
  * Only a page that is returned moves the cursor. After an error, a cancellation or a new map, the
  * listing is abandoned and begins again at the cursor. A listing that only misses the deadline
  * continues in the next call. All work runs in the call's timer, which the responses merely set. */
@@ -17,15 +21,19 @@
 #include "client/lib/feed/page.h"
 #include "client/lib/rpc/clock_relay.h"
 #include "client/lib/rpc/clock_skew.h"
+#include "client/lib/scan/scan.h"
 
 #define FEED_ROUND_NS  (50 * CLIENT_MS_NS)    /* interval between the starts of two rounds */
 #define FEED_RELAY_NS  (10000 * CLIENT_MS_NS) /* how often the logical clocks are relayed (R15) */
 #define FEED_MARGIN_MS 10u /* allows for the error in a client's estimate of the nodes' time */
+/* Disk order is given up once this many feeds have ended before the first pass of the scan. */
+#define FEED_ATTEMPTS_MAX 3u
 
 enum feed_phase { FEED_IDLE, FEED_CLOCKS, FEED_DELETES, FEED_LISTING, FEED_READING };
 
 struct kho_feed {
     struct queue link; /* in client->feeds */
+    struct client *client;
     char name[KHO_NAME_MAX + 1];
     struct label label;
     struct cursor cursor;
@@ -41,6 +49,9 @@ struct kho_feed {
     struct changes changes;
     struct delivered delivered;
     struct feed_call *call; /* the client_feed_next() call in flight, or NULL */
+    struct kho_scan *scan;  /* NULL unless the latest page came from a scan */
+    bool scanning;          /* a page of `scan` is in flight instead of `call` */
+    struct scan_owner owner;
     kho_call_id last_call;
     struct change listed[PAGE_CHANGES_MAX];
 };
@@ -136,7 +147,8 @@ static int feed_start(struct client *client, struct kho_feed *feed, struct kho_n
      * it crashed and began again with a later fence, it would miss the deletes in between (R9.6).
      */
     bool first = feed->cursor.collection == 0 && !feed->cursor.from_now;
-    return first && phase == FEED_LISTING ? STEP_PAGE : STEP_CONTINUE;
+    /* A cursor within a scan is only checked here. The next call continues the scan. */
+    return (first || feed->cursor.stride != 0) && phase == FEED_LISTING ? STEP_PAGE : STEP_CONTINUE;
 }
 
 /* --- Listing and reading ---------------------------------------------------------------------- */
@@ -171,6 +183,7 @@ static int feed_list(struct client *client, struct kho_feed *feed, struct kho_no
         /* `error` can be ignored here, because the next changes_pull() returns it again. */
         feed->phase = FEED_READING;
         feed->call->page.omit_to = cursor_omits_to(&feed->cursor, feed->changes.fence);
+        feed->call->page.surveys = cursor_in_survey(&feed->cursor);
         error = page_start(client, &feed->call->page, &feed->changes.query, batch.changes,
                            batch.count, &feed->delivered);
         return error != 0 ? error : STEP_CONTINUE;
@@ -228,6 +241,38 @@ static int feed_step(struct client *client, struct kho_feed *feed, struct kho_no
 
 /* --- Ending a page ---------------------------------------------------------------------------- */
 
+/* Continues a first round in the order of positions, from its first key, with its fence. */
+static void feed_leave_disk_order(struct kho_feed *feed)
+{
+    feed->cursor.position = (struct position){0};
+    feed->cursor.attempts = feed->cursor.stride = 0;
+    feed->delivered.current.count = 0;
+}
+
+/* Ends a survey. A scan is worthwhile if the records are small, and outnumber the partitions. */
+static void feed_surveyed(const struct client *client, struct kho_feed *feed)
+{
+    const struct changes *changes = &feed->changes;
+    if (changes->keys > client->map.partitions &&
+        changes->bytes / SCAN_RECORD_MAX < changes->keys && cursor_in_round(&feed->cursor))
+        feed->cursor.stride = (uint16_t)client->endpoints[0]->shards;
+    else
+        feed_leave_disk_order(feed);
+}
+
+/* Completes the result of a page, which already has its records. */
+static void feed_report(struct kho_feed *feed, struct client_done *done, bool round_ended)
+{
+    cursor_encode(&feed->cursor, &done->records.feed_cursor);
+    done->records.done = round_ended && !feed->resumed;
+    feed->client->observed.feed.changes += done->records.count;
+    if (round_ended) {
+        delivered_end_round(&feed->delivered);
+        feed->resumed = false;
+        feed->client->observed.feed.rounds++;
+    }
+}
+
 /* Ends the call with the changes that have been read, and moves the cursor past them. */
 static void feed_deliver(struct client *client, struct kho_feed *feed, struct kho_now now)
 {
@@ -238,25 +283,22 @@ static void feed_deliver(struct client *client, struct kho_feed *feed, struct kh
     page_stop(client, &call->page);
     uint32_t complete = page_complete(&call->page, &error);
     struct position position = error != 0 ? feed->listed[complete].position : changes->position;
+    bool surveyed = cursor_in_survey(&feed->cursor) && position.partition >= client->map.partitions;
     bool round_ended = cursor_advance(&feed->cursor, &client->map, changes->query.collection,
-                                      position, changes->fence);
+                                      surveyed ? (struct position){0} : position, changes->fence);
     uint64_t next_after = kho_max(feed->cursor.after, feed->cursor.fence);
     for (uint32_t i = 0; i < complete; i++)
         if (feed->listed[i].version.counter > next_after)
             delivered_add(client, &feed->delivered, feed->listed[i].position,
                           feed->listed[i].version);
-    feed->phase = round_ended || error != 0 ? FEED_IDLE : FEED_LISTING;
-    if (error != 0 || (round_ended && feed->resumed))
+    if (surveyed)
+        feed_surveyed(client, feed);
+    bool abandoned = error != 0 || surveyed || feed->cursor.stride != 0;
+    feed->phase = round_ended || abandoned ? FEED_IDLE : FEED_LISTING;
+    if (abandoned || (round_ended && feed->resumed))
         feed->start_ns = now.mono_ns;
-    cursor_encode(&feed->cursor, &done->records.feed_cursor);
     done->records.results = page_results(&call->page, complete, &done->records.count);
-    done->records.done = round_ended && !feed->resumed;
-    client->observed.feed.changes += done->records.count;
-    if (round_ended) {
-        delivered_end_round(&feed->delivered);
-        feed->resumed = false;
-        client->observed.feed.rounds++;
-    }
+    feed_report(feed, done, round_ended);
     feed->call = NULL;
     call_end(client, &call->call, 0);
 }
@@ -332,10 +374,67 @@ static void feed_page_wake(struct client *client, struct page *page, struct kho_
     feed_wake(client, &KHO_CONTAINER_OF(page, struct feed_call, page)->call, now);
 }
 
+/* --- Pages in disk order ---------------------------------------------------------------------- */
+
+/* Decides whether a feed that has just been opened reads in disk order. */
+static void feed_choose_order(struct kho_feed *feed)
+{
+    struct cursor *cursor = &feed->cursor;
+    bool possible = cursor->attempts != 0 || (cursor->collection == 0 && !cursor->from_now);
+    bool stalled = cursor->attempts >= FEED_ATTEMPTS_MAX && cursor->position.partition == 0;
+    if (possible && !stalled && feed->options.disk_order && !feed->options.headers_only &&
+        cursor->parts == 1)
+        cursor->attempts = (uint16_t)kho_min(cursor->attempts + 1u, FEED_ATTEMPTS_MAX);
+    else if (cursor->attempts != 0)
+        feed_leave_disk_order(feed);
+}
+
+/* Turns a page of the scan into a page of the feed. */
+static void feed_scanned(struct scan_owner *owner, struct client_done *done)
+{
+    struct kho_feed *feed = KHO_CONTAINER_OF(owner, struct kho_feed, owner);
+    struct kho_result *results = (struct kho_result *)done->records.results;
+    size_t kept = 0, len_max = feed->options.value_len_max;
+    feed->cursor.position.partition = owner->partition;
+    for (size_t i = 0; i < done->records.count; i++) {
+        if (results[i].status != 0)
+            feed_leave_disk_order(feed); /* a feed must stop at that record, and a scan cannot */
+        else if (len_max == 0 || results[i].value_len <= len_max)
+            results[kept++] = results[i];
+    }
+    if (done->records.done)
+        cursor_end_round(&feed->cursor);
+    done->verb = CLIENT_FEED;
+    done->records.count = kept;
+    feed_report(feed, done, done->records.done);
+    feed->scanning = false;
+}
+
+/* Requests the scan's next page. If the client has other scans, this one gets less memory. */
+static int feed_scan(struct client *client, struct kho_feed *feed, uint32_t deadline_ms,
+                     void *context, struct kho_now now, kho_call_id *ret_call)
+{
+    if (feed->scan == NULL) {
+        size_t memory_max = SCAN_MEMORY_DEFAULT / (queue_empty(&client->scans) ? 1 : 4);
+        int error = client_scan_open(client, feed->name, memory_max, &feed->scan);
+        if (error != 0)
+            return error;
+        feed->owner = (struct scan_owner){&feed->label, feed->cursor.stride,
+                                          feed->cursor.position.partition, feed_scanned};
+        scan_adopt(client, feed->scan, &feed->owner);
+    }
+    int error = client_scan_next(client, feed->scan, deadline_ms, context, now, &feed->last_call);
+    feed->scanning = error == 0;
+    if (error == 0)
+        *ret_call = feed->last_call;
+    return error;
+}
+
 /* --- Interface -------------------------------------------------------------------------------- */
 
 int client_feed_open(struct client *client, const char *collection,
-                     const struct kho_feed_cursor *from, struct kho_feed **ret_feed)
+                     const struct kho_feed_cursor *from, struct kho_feed_options options,
+                     struct kho_feed **ret_feed)
 {
     struct cursor cursor;
     if (!key_name_valid(collection, strlen(collection)))
@@ -349,8 +448,11 @@ int client_feed_open(struct client *client, const char *collection,
         return -ENOMEM;
     memcpy(feed->name, collection, strlen(collection) + 1);
     client_label(client, &feed->label);
+    feed->client = client;
     feed->cursor = cursor;
+    feed->options = options;
     feed->resumed = cursor_in_round(&cursor);
+    feed_choose_order(feed);
     /* A consumer that reopens its feed for every round need not relay the clocks every time. */
     if (cursor.collection != 0 && client->clocks.next_relay_ns != 0)
         feed->relay_ns = client->clocks.next_relay_ns + FEED_RELAY_NS;
@@ -366,17 +468,19 @@ bool feed_options_valid(const struct kho_feed_options *options)
                                (options->reserved[0] | options->reserved[1]) == 0);
 }
 
-void feed_set_options(struct kho_feed *feed, const struct kho_feed_options *options)
-{
-    KHO_ASSERT(feed_options_valid(options) && feed->last_call == 0);
-    feed->options = *options;
-}
-
 int client_feed_next(struct client *client, struct kho_feed *feed, uint32_t deadline_ms,
                      void *context, struct kho_now now, kho_call_id *ret_call)
 {
-    if (feed->call != NULL || call_undelivered(client, feed->last_call) != NULL)
+    struct map_collection collection;
+    if (feed->call != NULL || feed->scanning || call_undelivered(client, feed->last_call) != NULL)
         return -EALREADY;
+    if (feed->cursor.stride != 0 && client_has_map(client) &&
+        feed_collection(client, feed, &collection) == 0 &&
+        cursor_check(&feed->cursor, &client->map, &collection) == 0)
+        return feed_scan(client, feed, deadline_ms, context, now, ret_call);
+    if (feed->scan != NULL)
+        client_scan_close(client, feed->scan, now);
+    feed->scan = NULL;
     if (feed->last_call == 0 && feed->cursor.collection == 0 && !feed->cursor.from_now)
         feed->lag_ns = now.mono_ns + (KHO_FEED_LAG_MS + FEED_MARGIN_MS) * CLIENT_MS_NS;
     struct feed_call *call = client_allocate_zeroed(client, sizeof *call);
@@ -416,6 +520,8 @@ void client_feed_close(struct client *client, struct kho_feed *feed, struct kho_
         done->status = KHO_ECANCELED;
         memset(&done->records, 0, sizeof done->records);
     }
+    if (feed->scan != NULL)
+        client_scan_close(client, feed->scan, now);
     feed_free(client, feed);
 }
 

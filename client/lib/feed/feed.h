@@ -5,12 +5,11 @@
 
 #include "client/lib/base/result.h"
 
-int client_feed_open(struct client *client, const char *collection,
-                     const struct kho_feed_cursor *from, struct kho_feed **ret_feed);
-/* Returns true if `options` is NULL or valid. */
+/* Returns true if `options` is NULL or valid. client_feed_open() needs valid ones. */
 bool feed_options_valid(const struct kho_feed_options *options);
-/* Sets valid options for a feed that has not fetched a page yet. */
-void feed_set_options(struct kho_feed *feed, const struct kho_feed_options *options);
+int client_feed_open(struct client *client, const char *collection,
+                     const struct kho_feed_cursor *from, struct kho_feed_options options,
+                     struct kho_feed **ret_feed);
 /* Starts a CLIENT_FEED call. Its result has `records.feed_cursor`, and `records.done` is set if the
  * feed has caught up. */
 int client_feed_next(struct client *client, struct kho_feed *feed, uint32_t deadline_ms,

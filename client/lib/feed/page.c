@@ -88,7 +88,7 @@ static void page_store_record(struct client *client, struct page *page, uint32_t
     page->changes[index].version = record->version;
     /* A zero origin marks a tombstone that was written for an absent key, not by a delete (R8). */
     if (version_is_zero(origin) || (deleted && record->version.counter <= page->omit_to) ||
-        too_long) {
+        too_long || (page->surveys && !deleted)) {
         entry->state = ENTRY_SKIPPED;
         return;
     }
@@ -361,13 +361,15 @@ int page_start(struct client *client, struct page *page, const struct changes_qu
     page->replicas = query->replicas;
     page->label = *query->label;
     page->options = query->options;
+    page->options.headers_only |= page->surveys;
     page->changes = changes;
     page->count = count;
     page->fetch_count = fetch_count;
     for (uint32_t i = 0; i < count; i++) {
         struct version known = delivered_find(delivered, changes[i].position);
         bool omitted =
-            changes[i].deleted && changes[i].chosen && changes[i].version.counter <= page->omit_to;
+            changes[i].chosen &&
+            (changes[i].deleted ? changes[i].version.counter <= page->omit_to : page->surveys);
         bool skip = omitted || version_compare(known, changes[i].version) >= 0;
         page->entries[i] = (struct page_entry){.state = skip ? ENTRY_SKIPPED : ENTRY_UNREAD,
                                                .error = KHO_EDAMAGED};

@@ -21,6 +21,7 @@ struct page {
     void (*wake)(struct client *client, struct page *page, struct kho_now now);
 
     uint64_t omit_to; /* tombstones with this counter or a lower one yield no result */
+    bool surveys;     /* values yield no result, and are read only if they must be settled */
 
     /* Private state. */
     uint32_t collection;

@@ -25,20 +25,10 @@
 #include "client/lib/scan/scan_plan.h"
 #include "client/lib/scan/scan_stream.h"
 
-#define SCAN_MEMORY_DEFAULT ((size_t)512 << 20)
-
-/* For each phase, a bit mask of the phases that may follow it. */
-static const uint8_t scan_transitions[] = {
-    [SCAN_PLAN] = 1u << SCAN_INDEX | 1u << SCAN_DONE,
-    [SCAN_INDEX] = 1u << SCAN_STREAM,
-    [SCAN_STREAM] = 1u << SCAN_REMAINDER,
-    [SCAN_REMAINDER] = 1u << SCAN_PLAN,
-    [SCAN_DONE] = 0,
-};
-
 void scan_set_phase(struct kho_scan *scan, enum scan_phase to)
 {
-    KHO_ASSERT((scan_transitions[scan->phase] & (1u << to)) != 0);
+    /* The phases of a pass follow each other in a cycle, which only SCAN_PLAN leaves. */
+    KHO_ASSERT(to == SCAN_DONE ? scan->phase == SCAN_PLAN : to == (scan->phase + 1) % SCAN_DONE);
     scan->phase = to;
     scan->part.cursor = (struct position){0};
 }
@@ -71,9 +61,12 @@ static bool scan_should_skip(struct client *client, struct list_part *part,
     return pending_set_add(pending_set, entry->position.fingerprint, entry->version);
 }
 
-static void scan_list_page_ended(struct list_part *part)
+static void scan_page_ended(struct list_part *part)
 {
-    KHO_CONTAINER_OF(part, struct kho_scan, part)->call = NULL;
+    struct kho_scan *scan = KHO_CONTAINER_OF(part, struct kho_scan, part);
+    if (scan->owner != NULL)
+        scan->owner->page_ended(scan->owner, &scan->call->done);
+    scan->call = NULL;
 }
 
 static void scan_begin_remainder(struct client *client, struct kho_scan *scan)
@@ -167,7 +160,7 @@ static void page_end(struct client *client, struct scan_page *page, int status)
     page->call.done.records.results = page->records.results;
     page->call.done.records.count = page->records.count;
     page->call.done.records.done = status == 0 && page->scan->phase == SCAN_DONE;
-    page->scan->call = NULL;
+    scan_page_ended(&page->scan->part);
     page->scan = NULL;
     call_end(client, &page->call, status);
 }
@@ -278,11 +271,20 @@ int client_scan_open(struct client *client, const char *collection, size_t memor
     memcpy(scan->part.name, collection, strlen(collection) + 1);
     client_label(client, &scan->part.label);
     scan->part.should_skip = scan_should_skip;
-    scan->part.ended = scan_list_page_ended;
+    scan->part.ended = scan_page_ended;
     queue_init(&scan->stream.frames);
     queue_push(&client->scans, &scan->link);
     *ret_scan = scan;
     return 0;
+}
+
+void scan_adopt(const struct client *client, struct kho_scan *scan, struct scan_owner *owner)
+{
+    KHO_ASSERT(owner->stride > 0 && owner->partition < client->map.partitions);
+    (void)scan_follow_name(client, scan);
+    scan->part.collection_fixed = true;
+    scan->part.label = *owner->label;
+    scan->owner = owner;
 }
 
 int client_scan_next(struct client *client, struct kho_scan *scan, uint32_t deadline_ms,

@@ -5,6 +5,7 @@
 
 #include "client/lib/scan/list_internal.h"
 #include "client/lib/scan/pending_set.h"
+#include "client/lib/scan/scan.h"
 
 enum scan_phase { SCAN_PLAN, SCAN_INDEX, SCAN_STREAM, SCAN_REMAINDER, SCAN_DONE };
 
@@ -37,8 +38,9 @@ struct kho_scan {
     struct queue link; /* link in client->scans */
     enum scan_phase phase;
     size_t memory_max;
-    struct call *call;     /* the client_scan_next() call in flight, or NULL */
-    kho_call_id last_call; /* id of the latest client_scan_next() call */
+    struct call *call;        /* the client_scan_next() call in flight, or NULL */
+    kho_call_id last_call;    /* id of the latest client_scan_next() call */
+    struct scan_owner *owner; /* NULL unless a feed has adopted the scan */
     struct list_part part;
     struct key_scheme keys;
     uint8_t replicas;

@@ -9,18 +9,22 @@
  * In the second case, the listing also determines the error. */
 #include "client/lib/scan/scan_plan.h"
 
-/* The log is read only if the average record is smaller than this many bytes, because reading
- * larger records one by one is just as fast. */
-#define SCAN_RECORD_MAX     4096u
 #define SCAN_WANTED_DIVISOR 32u /* the pass must need 1/N of a shard's records to read its log */
 
-/* Returns the first partition that no pass has covered, or the partition count if there is none. */
-static uint32_t plan_first_unplanned(const struct kho_scan *scan)
+/* Returns the first partition that no pass has covered, or the partition count if there is none. An
+ * owner decides the order, and may say that an earlier scan has covered the first ones. */
+static uint32_t plan_first_unplanned(struct kho_scan *scan)
 {
-    uint32_t p = 0;
-    while (p < scan->partition_count && scan->partitions[p].planned)
-        p++;
-    return p;
+    struct scan_owner none = {.stride = 1}, *owner = scan->owner != NULL ? scan->owner : &none;
+    bool covered = true;
+    for (uint32_t remainder = 0; remainder < owner->stride; remainder++)
+        for (uint32_t p = remainder; p < scan->partition_count; p += owner->stride) {
+            covered &= p != owner->partition;
+            scan->partitions[p].planned |= covered;
+            if (!scan->partitions[p].planned)
+                return owner->partition = p;
+        }
+    return scan->partition_count;
 }
 
 static void plan_add(struct kho_scan *scan, uint32_t partition)

@@ -13,6 +13,7 @@ void pages_init(struct pages *pages, struct remote *remote,
     bool follows = collection->objects && collection->kind == KHO_COLLECTION_ORDINARY;
     *pages = (struct pages){.remote = remote,
                             .request = {.operation = KHO_OP_FEED,
+                                        .flags = KHO_REQUEST_DISK_ORDER,
                                         .collection = collection->name,
                                         .count = follows ? OBJECT_HEAD_MAX : 0,
                                         .scan = ++remote->last_tag,

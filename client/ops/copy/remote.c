@@ -65,7 +65,7 @@ const char *remote_strerror(const struct remote *remote, int status)
 int remote_submit(struct remote *remote, struct kho_request request, uint64_t *ret_tag)
 {
     request.tag = ++remote->last_tag;
-    request.flags = KHO_REQUEST_PRIVATE | KHO_REQUEST_BLOCK;
+    request.flags |= KHO_REQUEST_PRIVATE | KHO_REQUEST_BLOCK;
     /* On a slow link, the wait for room can outlast the deadline. The requests that occupy the room
      * time out by themselves if they make no progress. */
     int rc;

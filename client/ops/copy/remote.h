@@ -30,7 +30,8 @@ void remote_note_denial(struct remote *remote, int status, const char *detail);
 /* Like ops_strerror(), but names the missing right if a request was denied. */
 const char *remote_strerror(const struct remote *remote, int status);
 
-/* Starts a request with a new tag and fixed flags. Stores the tag for use with kho_queue_wait(). */
+/* Starts a request with a new tag, and waits for room. Stores the tag for use with
+ * kho_queue_wait(). */
 int remote_submit(struct remote *remote, struct kho_request request, uint64_t *ret_tag);
 /* Performs a request. Returns its status, or that of its first record that failed. The caller
  * releases *ret_completion in any case. */

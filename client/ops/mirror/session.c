@@ -215,6 +215,7 @@ void stream_close(struct stream *stream)
 {
     if (stream->from_id != 0)
         pages_fini(&stream->pages);
+    kho_completions_release(&stream->unwritten.completion, 1);
     stream->from_id = 0;
 }
 
@@ -259,11 +260,11 @@ int stream_read(struct track *track, struct stream *stream,
     struct mirror *mirror = track->mirror;
     int rc = 0;
     for (double until_s = copy_now_s() + SLICE_S; rc == 0 && copy_now_s() < until_s;) {
-        struct page page;
+        struct page *page = &stream->unwritten;
         rc = session_heartbeat(mirror);
         if (rc != 0)
             return rc;
-        rc = pages_next(&stream->pages, POLL_MS, &page);
+        rc = page->completion.feed_cursor != NULL ? 1 : pages_next(&stream->pages, POLL_MS, page);
         bool in_source = follower_remote(&stream->pages.follower) == &mirror->source.remote;
         rc = session_fail(mirror, in_source ? &mirror->source : &mirror->target, rc);
         if (copy_is_transient(rc))
@@ -273,9 +274,11 @@ int stream_read(struct track *track, struct stream *stream,
             int changed = stream_check(mirror, stream);
             rc = changed != 0 ? changed : rc;
         } else if (rc > 0) {
-            rc = handle(track, &page);
-            rc = rc == 0 ? page.completion.done != 0 : rc;
-            kho_completions_release(&page.completion, 1);
+            rc = handle(track, page);
+            if (copy_is_transient(rc))
+                return rc;
+            rc = rc == 0 ? page->completion.done != 0 : rc;
+            kho_completions_release(&page->completion, 1);
         }
     }
     if (rc < 0)

@@ -29,6 +29,9 @@ struct stream {
     struct pages pages;
     char from[COLLECTION_NAME_SIZE], to[COLLECTION_NAME_SIZE];
     uint32_t from_id, to_id; /* `from_id` is 0 if the stream is closed */
+    /* A page whose write has failed temporarily, or zero. It is kept, because a feed that resumes
+     * from its cursor may repeat a whole pass of a scan. */
+    struct page unwritten;
 };
 
 /* A run of failed steps. */

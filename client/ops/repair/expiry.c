@@ -206,7 +206,7 @@ static int collection_open(struct expiry *expiry, const struct kho_collection_in
     expiry->result.collections++;
     struct kho *client = expiry->connection->client;
     kho_set_actor(client, KHO_ACTOR_EXPIRY);
-    const struct kho_feed_options heads = {.value_len_max = OBJECT_HEAD_MAX};
+    const struct kho_feed_options heads = {.disk_order = 1, .value_len_max = OBJECT_HEAD_MAX};
     int status = settings->objects
                      ? kho_feed_open_with(client, expiry->name, NULL, &heads, &expiry->feed)
                      : kho_scan_open(client, expiry->name, SCAN_MEMORY_MAX, &expiry->scan);

@@ -262,7 +262,8 @@ void story_cluster_feed(void)
     struct node *node = &t->cluster->nodes[1];
     raw_write(node, "4", NULL, version_counter_at(node_now(node).wall_ms), false);
     failure_begin();
-    int rc = client_feed_open(t->client->client, "records", NULL, &feed);
+    int rc =
+        client_feed_open(t->client->client, "records", NULL, (struct kho_feed_options){0}, &feed);
     failure_check_status(rc, "opening a feed");
     if (rc == 0)
         feed_follow(t, feed, 3, &seen);

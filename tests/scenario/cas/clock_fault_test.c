@@ -55,7 +55,9 @@ static size_t follow(void)
     struct kho_feed *feed;
     size_t changes = 0;
     sim_client_restart_as(reader, &reader_crypto.crypto);
-    assert_int_equal(client_feed_open(reader->client, "records", &cursor, &feed), 0);
+    assert_int_equal(
+        client_feed_open(reader->client, "records", &cursor, (struct kho_feed_options){0}, &feed),
+        0);
     for (bool done = false; !done;) {
         struct call_result result = {0};
         assert_int_equal(submit_feed(&result, reader, feed, 5000), 0);
@@ -460,7 +462,9 @@ static void test_only_replica_has_wrong_clock(void **state)
         sim_client_restart_as(s->client, &s->cluster->admin.crypto);
         node_pause(&s->nodes[(wrong + 1) % 3], 900 * SIM_MS);
         node_pause(&s->nodes[(wrong + 2) % 3], 900 * SIM_MS);
-        assert_int_equal(client_feed_open(s->client->client, "cache", &cursor, &feed), 0);
+        assert_int_equal(client_feed_open(s->client->client, "cache", &cursor,
+                                          (struct kho_feed_options){0}, &feed),
+                         0);
         assert_int_equal(i < 3
                              ? submit_records(&result, s->client, CLIENT_PUT, "cache", &item, 1, 0)
                              : submit_feed(&result, s->client, feed, 0),

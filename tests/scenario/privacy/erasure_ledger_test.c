@@ -387,7 +387,9 @@ static size_t feed_read(struct kho_feed_cursor *cursor, unsigned pages, size_t *
     struct kho_feed *feed;
     size_t deletions = 0;
     *live = 0;
-    assert_int_equal(client_feed_open(s->client->client, "records", cursor, &feed), 0);
+    assert_int_equal(
+        client_feed_open(s->client->client, "records", cursor, (struct kho_feed_options){0}, &feed),
+        0);
     for (bool done = false; !done && pages > 0; pages--) {
         struct call_result result = {0};
         assert_int_equal(submit_feed(&result, s->client, feed, 0), 0);

@@ -1,4 +1,4 @@
-/* feed_fixture.h: a consumer that keeps a copy of a collection, for feed_test.c. */
+/* feed_fixture.h: a consumer that keeps a copy of a collection, for the tests of the feed. */
 #ifndef KHO_TESTS_SCENARIO_RECORDS_FEED_FIXTURE_H
 #define KHO_TESTS_SCENARIO_RECORDS_FEED_FIXTURE_H
 
@@ -27,7 +27,7 @@ struct consumer {
     } keys[KEYS_MAX];
 };
 
-static struct cluster_options cas_options(void)
+static inline struct cluster_options cas_options(void)
 {
     struct cluster_options options;
     cluster_options_init(&options);
@@ -36,23 +36,23 @@ static struct cluster_options cas_options(void)
     return options;
 }
 
-static struct story *begin(uint64_t seed)
+static inline struct story *begin(uint64_t seed)
 {
     struct cluster_options options = cas_options();
     return story_begin(&options, seed);
 }
 
 /* Opens the consumer's feed again at its cursor, as after a restart of its process. */
-static void resume(struct consumer *c, const char *collection)
+static inline void resume(struct consumer *c, const char *collection)
 {
     if (c->feed != NULL)
         client_feed_close(c->client->client, c->feed, sim_client_now(c->client));
-    assert_int_equal(client_feed_open(c->client->client, collection, &c->cursor, &c->feed), 0);
-    feed_set_options(c->feed, &c->options);
+    assert_int_equal(
+        client_feed_open(c->client->client, collection, &c->cursor, c->options, &c->feed), 0);
 }
 
 /* The consumer uses the second client, which frees its feed. The caller frees the consumer. */
-static struct consumer *consumer_at(struct story *s, struct cursor from)
+static inline struct consumer *consumer_at(struct story *s, struct cursor from)
 {
     struct consumer *c = calloc(1, sizeof *c);
     assert_non_null(c);
@@ -63,19 +63,19 @@ static struct consumer *consumer_at(struct story *s, struct cursor from)
     return c;
 }
 
-static struct consumer *consumer(struct story *s)
+static inline struct consumer *consumer(struct story *s)
 {
     return consumer_at(s, (struct cursor){.parts = 1});
 }
 
-static void end(struct consumer *c)
+static inline void end(struct consumer *c)
 {
     story_end(c->story);
     free(c);
 }
 
 /* Waits for a submitted call, and returns its status. */
-static int finish(struct sim_client *client, struct call_result *call)
+static inline int finish(struct sim_client *client, struct call_result *call)
 {
     assert_true(call_result_wait(call, client, 120 * SIM_S));
     int status = call->status;
@@ -83,7 +83,7 @@ static int finish(struct sim_client *client, struct call_result *call)
     return status;
 }
 
-static void apply(struct consumer *c, const struct kho_result *result)
+static inline void apply(struct consumer *c, const struct kho_result *result)
 {
     unsigned long number = strtoul((const char *)result->key + 1, NULL, 10);
     assert_in_range(number, 0, KEYS_MAX - 1);
@@ -101,7 +101,7 @@ static void apply(struct consumer *c, const struct kho_result *result)
 }
 
 /* Fetches and applies one page. Returns its status. */
-static int any_page(struct consumer *c)
+static inline int any_page(struct consumer *c)
 {
     struct call_result call = {0};
     assert_int_equal(submit_feed(&call, c->client, c->feed, DEADLINE_MS), 0);
@@ -117,7 +117,7 @@ static int any_page(struct consumer *c)
 }
 
 /* Like any_page(), but goes past the empty page with which a feed from the start begins. */
-static int page(struct consumer *c)
+static inline int page(struct consumer *c)
 {
     struct cursor cursor;
     assert_int_equal(cursor_decode(&c->cursor, &cursor), 0);
@@ -129,7 +129,7 @@ static int page(struct consumer *c)
 }
 
 /* Fetches pages until the feed has caught up or fails. Returns the last status. */
-static int catch_up(struct consumer *c)
+static inline int catch_up(struct consumer *c)
 {
     int status;
     do
@@ -138,14 +138,15 @@ static int catch_up(struct consumer *c)
     return status;
 }
 
-static void follow_ms(struct consumer *c, uint64_t ms)
+static inline void follow_ms(struct consumer *c, uint64_t ms)
 {
     for (uint64_t until = c->story->sim.now_ns + ms * SIM_MS; c->story->sim.now_ns < until;)
         assert_int_equal(catch_up(c), 0);
 }
 
 /* Puts the keys from number `first` on in one call. Each value is `text`, padded to `len`. */
-static void put_many(struct story *s, unsigned first, unsigned count, const char *text, size_t len)
+static inline void put_many(struct story *s, unsigned first, unsigned count, const char *text,
+                            size_t len)
 {
     struct kho_item *items = calloc(count, sizeof *items);
     char(*keys)[12] = calloc(count, sizeof *keys);
@@ -168,19 +169,20 @@ static void put_many(struct story *s, unsigned first, unsigned count, const char
     free(items);
 }
 
-static void expect_all(const struct consumer *c, unsigned first, unsigned count, const char *value)
+static inline void expect_all(const struct consumer *c, unsigned first, unsigned count,
+                              const char *value)
 {
     for (unsigned i = first; i < first + count; i++)
         assert_string_equal(c->keys[i].value, value);
 }
 
 /* Returns the counter of a write that drew its ballot `ago_ms` ago. */
-static uint64_t counter_ago(const struct story *s, uint64_t ago_ms)
+static inline uint64_t counter_ago(const struct story *s, uint64_t ago_ms)
 {
     return version_counter_at(node_now(&s->nodes[0]).wall_ms - ago_ms);
 }
 
-static uint64_t counter_named(const struct consumer *c, const char *name)
+static inline uint64_t counter_named(const struct consumer *c, const char *name)
 {
     struct kho_counter counters[256];
     size_t count = client_counters(c->client->client, counters, KHO_COUNT_OF(counters),
@@ -190,6 +192,30 @@ static uint64_t counter_named(const struct consumer *c, const char *name)
             return counters[i].value;
     fail_msg("there is no counter %s", name);
     return 0;
+}
+
+static inline struct consumer *consumer_with(struct story *s, struct kho_feed_options options)
+{
+    struct consumer *c = consumer(s);
+    c->options = options;
+    resume(c, "records");
+    return c;
+}
+
+/* Gives all nodes a map of the next epoch, with a watermark unless that is 0. If `loss` is set, the
+ * map says that an admin has accepted a loss in "records". */
+static inline void change_map(struct consumer *c, uint64_t watermark, bool loss)
+{
+    struct map map = *client_map(c->client->client);
+    uint8_t *edited = raw_map_forge(&map, map.epoch, 0);
+    if (loss)
+        kho_store32(edited + (map.collections - map.bytes) + 88, (uint32_t)map.epoch + 1);
+    map.bytes = edited;
+    uint8_t *next = raw_map_forge(&map, map.epoch + 1, watermark);
+    for (unsigned n = 0; n < 3; n++)
+        assert_int_equal(raw_map_push(&c->story->nodes[n], next, map.length), 0);
+    free(next);
+    free(edited);
 }
 
 #endif

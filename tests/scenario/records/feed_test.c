@@ -276,14 +276,6 @@ static void test_no_needless_wait(void **state)
 
 /* --- Options ---------------------------------------------------------------------------------- */
 
-static struct consumer *consumer_with(struct story *s, struct kho_feed_options options)
-{
-    struct consumer *c = consumer(s);
-    c->options = options;
-    resume(c, "records");
-    return c;
-}
-
 static void expect_header(const struct consumer *c, unsigned key, const char *value)
 {
     assert_int_equal(c->keys[key].len, strlen(value));
@@ -492,22 +484,6 @@ static void test_damaged_value(void **state)
 
 /* --- Refused cursors -------------------------------------------------------------------------- */
 
-/* Gives all nodes a map of the next epoch, with a watermark unless that is 0. If `loss` is set, the
- * map says that an admin has accepted a loss in "records". */
-static void change_map(struct consumer *c, uint64_t watermark, bool loss)
-{
-    struct map map = *client_map(c->client->client);
-    uint8_t *edited = raw_map_forge(&map, map.epoch, 0);
-    if (loss)
-        kho_store32(edited + (map.collections - map.bytes) + 88, (uint32_t)map.epoch + 1);
-    map.bytes = edited;
-    uint8_t *next = raw_map_forge(&map, map.epoch + 1, watermark);
-    for (unsigned n = 0; n < 3; n++)
-        assert_int_equal(raw_map_push(&c->story->nodes[n], next, map.length), 0);
-    free(next);
-    free(edited);
-}
-
 /* A cursor is refused once the purge watermark is above it, whether the feed is open or resumes. A
  * watermark below it, or a feed from the start, is no obstacle. */
 static void test_expired_cursor(void **state)
@@ -644,7 +620,8 @@ static void test_foreign_cursor(void **state)
         struct kho_feed_cursor damaged = c->cursor;
         struct kho_feed *feed;
         damaged.bytes[bit / 8] ^= (uint8_t)(1u << bit % 8);
-        assert_int_equal(client_feed_open(c->client->client, "records", &damaged, &feed),
+        assert_int_equal(client_feed_open(c->client->client, "records", &damaged,
+                                          (struct kho_feed_options){0}, &feed),
                          KHO_ECURSOR);
     }
     end(c);

@@ -278,7 +278,9 @@ static void by_feed(void)
     struct kho_feed *feed;
     struct kho_feed_cursor cursor = {0};
     uint64_t seen = 0;
-    assert_int_equal(client_feed_open(reader->client, "records", &cursor, &feed), 0);
+    assert_int_equal(
+        client_feed_open(reader->client, "records", &cursor, (struct kho_feed_options){0}, &feed),
+        0);
     for (bool last = false; !last;) {
         struct call_result call = {0};
         assert_int_equal(submit_feed(&call, reader, feed, DEADLINE_MS), 0);

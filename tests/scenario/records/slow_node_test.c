@@ -95,7 +95,9 @@ static void test_feed_with_damaged_replica(void **state)
     struct kho_feed *feed;
     size_t count;
     starve(&s->nodes[2], 8 * SIM_S);
-    assert_int_equal(client_feed_open(s->client->client, "records", NULL, &feed), 0);
+    assert_int_equal(
+        client_feed_open(s->client->client, "records", NULL, (struct kho_feed_options){0}, &feed),
+        0);
     assert_int_equal(finish(s, &call, submit_feed(&call, s->client, feed, DEADLINE_MS), &count), 0);
     assert_int_equal(count, 0); /* the first page is empty */
     call = (struct call_result){0};

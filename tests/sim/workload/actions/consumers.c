@@ -8,7 +8,7 @@
 #include "tests/sim/check/feed_check.h"
 #include "tests/sim/workload/actions/calls.h"
 
-enum { CATCH_UP_PAGES_MAX = 1000, CATCH_UP_DEADLINE_MS = 10000 };
+enum { CATCH_UP_PAGES_MAX = 1000, CATCH_UP_DEADLINE_MS = 10000, RESTART_PPM = 30000 };
 /* All clocks but one are ahead by less than this. */
 enum { CLOCK_AHEAD_MS = 11000 };
 
@@ -22,6 +22,7 @@ struct consumer {
     struct workload *w;
     struct feed_check *check;
     uint32_t part;
+    struct kho_feed_options options;
     struct kho_random rng;
     uint32_t store_ppm, kill_ppm; /* chances per page */
     uint32_t pages_left;          /* in this round of faults */
@@ -50,7 +51,7 @@ static void feed_open(struct consumer *c, struct sim_client *sim_client)
     c->sim_client = sim_client;
     c->generation = sim_client->generation;
     int rc = client_feed_open(sim_client->client, c->check->in_events ? "events" : "records",
-                              &c->position.cursor, &c->feed);
+                              &c->position.cursor, c->options, &c->feed);
     if (rc != 0)
         sim_fail(c->w->sim, "client %u cannot open a feed: %d", sim_client->index, rc);
 }
@@ -151,6 +152,11 @@ static void page_apply(struct consumer *c)
     sim_trace(c->w->sim, "feed: part %u of collection %d is at %llu ms%s", c->part,
               c->check->in_events + 1, (unsigned long long)cursor_ms,
               page->list_done != 0 ? " and has caught up" : "");
+    struct cursor cursor;
+    if (cursor_decode(&page->feed_cursor, &cursor) != 0)
+        sim_fail(c->w->sim, "the feed returns a cursor that it would refuse");
+    else if (cursor.stride != 0)
+        sim_trace(c->w->sim, "feed: its scan is at partition %u", cursor.position.partition);
     if (cursor_ms < cursor_time_ms(&c->position.cursor))
         sim_fail(c->w->sim, "the time of a feed's cursor has gone backwards");
     c->position = (struct consumer_position){.cursor = page->feed_cursor};
@@ -205,6 +211,9 @@ static void page_request(void *owner, uint64_t arg)
     }
     if (c->feed != NULL && (!feed_is_open(c) || rng_chance(&c->rng, c->kill_ppm)))
         consumer_resume(c);
+    /* Only a feed that starts when the collection already has records reads them with a scan. */
+    if (c->options.disk_order && c->check->part_count == 1 && rng_chance(&c->rng, RESTART_PPM))
+        consumer_start(c, KHO_FEED_FROM_START);
     struct sim_client *sim_client = &w->cluster->clients[rng_below(&c->rng, w->plan.clients)];
     if (c->feed == NULL && sim_client->client != NULL)
         feed_open(c, sim_client);
@@ -349,6 +358,7 @@ static void collection_add(struct workload *w, uint32_t index)
         *c = (struct consumer){.w = w,
                                .check = check,
                                .part = part,
+                               .options = {.disk_order = (int)(w->sim->seed & 1)},
                                .store_ppm = (uint32_t)rng_between(&rng, 100000, 1000000),
                                .kill_ppm = (uint32_t)rng_between(&rng, 0, 300000)};
         sim_rng(w->sim, "consumer", w->consumers->count, &c->rng);
