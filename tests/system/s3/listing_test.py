@@ -8,7 +8,7 @@ import time
 
 import pytest
 
-from gateway import Gateway, error_of
+from gateway import ACCESS_KEY, Gateway, error_of
 from harness import KHO, path, run, wait_for
 
 KEYS = ["a", "a b+c%20", "a/1", "a/2", "a/b/3", "a0", "b//4", "hà nội/5", "z<&>", "\U0001F600"]
@@ -142,7 +142,8 @@ def test_objects_show_only_heads(cluster):
 
 
 def test_listing_reads_no_record(cluster):
-    """The right `list` suffices, and the audit log does not name the gateway as a reader."""
+    """The right `list` suffices, and the audit log does not name the gateway as a reader. Only the
+    caller's lookup is a direct access."""
     cluster.kho("put", "records", "citizen", "secret")
     cluster.grant("indexer", "records", "list")
     assert listed(Gateway(cluster, certs=cluster.issue("service", "indexer"))) == ["citizen"]
@@ -154,7 +155,10 @@ def test_listing_reads_no_record(cluster):
         return {(section, action) for section in ("accesses", "bulk") for access in answer[section]
                 if access["service"] == "indexer" for action in access["actions"]}
     assert {action for _, action in wait_for("the gateway's entries", actions)} <= {"followed", "looked_up"}
-    assert {section for section, _ in actions()} == {"bulk"}
+    assert {section for section, _ in actions()} == {"bulk", "accesses"}
+    accesses = run(KHO, "audit", "who", "audit", "records", "citizen", "--json").json()["accesses"]
+    assert [(row["actor"], row["actions"]) for row in accesses if row["service"] == "indexer"] == [
+        (ACCESS_KEY, ["looked_up"])]
 
 
 def test_erased_keys_leave_the_table(cluster, gateway):
