@@ -479,38 +479,6 @@ static int merge_decode_entries(struct client *client, struct merge_replica *rep
     return len == 0 ? 0 : KHO_EMALFORMED;
 }
 
-static void merge_fail(struct client *client, struct merge_replica *replica, int status,
-                       struct kho_now now)
-{
-    request_drop(client, &replica->request);
-    replica->ended = true;
-    replica->status = status;
-    merge_advance(client, replica->merge, now);
-}
-
-static void merge_frame(struct client *client, struct request *request,
-                        const struct wire_header *header, const uint8_t *body, size_t len,
-                        struct kho_now now)
-{
-    struct merge_replica *replica = request->owner;
-    struct wire_list_header page;
-    if (len < WIRE_LIST_HEADER) {
-        merge_fail(client, replica, KHO_EMALFORMED, now);
-        return;
-    }
-    wire_list_header_decode(body, &page);
-    replica->suspect |= (header->flags & KHO_FRAME_SUSPECT) != 0;
-    replica->damaged |= (header->flags & KHO_FRAME_DAMAGED) != 0;
-    if (page.done)
-        replica->next = (struct position){replica->merge->partition_to, {0}};
-    else
-        replica->next = (struct position){page.next_partition, page.next_fingerprint};
-    int rc = merge_decode_entries(client, replica, header->count, body + WIRE_LIST_HEADER,
-                                  len - WIRE_LIST_HEADER);
-    if (rc != 0)
-        merge_fail(client, replica, rc, now);
-}
-
 /* Returns true if the replica's `next` position is after merge->from and after its last entry. */
 static bool merge_progressed(const struct merge *merge, const struct merge_replica *replica)
 {
@@ -538,6 +506,36 @@ static void merge_ended(struct client *client, struct request *request, int stat
         merge_advance(client, replica->merge, now);
 }
 
+static void merge_fail(struct client *client, struct merge_replica *replica, int status,
+                       struct kho_now now)
+{
+    request_drop(client, &replica->request);
+    merge_ended(client, &replica->request, status, now);
+}
+
+static void merge_frame(struct client *client, struct request *request,
+                        const struct wire_header *header, const uint8_t *body, size_t len,
+                        struct kho_now now)
+{
+    struct merge_replica *replica = request->owner;
+    struct wire_list_header page;
+    if (len < WIRE_LIST_HEADER) {
+        merge_fail(client, replica, KHO_EMALFORMED, now);
+        return;
+    }
+    wire_list_header_decode(body, &page);
+    replica->suspect |= (header->flags & KHO_FRAME_SUSPECT) != 0;
+    replica->damaged |= (header->flags & KHO_FRAME_DAMAGED) != 0;
+    if (page.done)
+        replica->next = (struct position){replica->merge->partition_to, {0}};
+    else
+        replica->next = (struct position){page.next_partition, page.next_fingerprint};
+    int rc = merge_decode_entries(client, replica, header->count, body + WIRE_LIST_HEADER,
+                                  len - WIRE_LIST_HEADER);
+    if (rc != 0)
+        merge_fail(client, replica, rc, now);
+}
+
 /* Returns true if the shard holds the run, and should send its records when it is queried now. A
  * replica that is joining may lack them. */
 static bool merge_takes_records(const struct merge *merge, const struct merge_run *run,
@@ -556,9 +554,9 @@ static void merge_send(struct client *client, struct merge *merge, uint32_t inde
 {
     struct merge_replica *replica = &merge->per_replica[index];
     uint32_t first = merge->from.partition;
-    uint32_t suffix_len = merge->run_count > 1   ? merge->partition_to - first
-                          : merge->group != NULL ? merge->group_len
-                                                 : 0;
+    bool limited = merge->run_count > 1 || (merge->span > 0 && merge->runs[0].with_records);
+    uint32_t suffix_len = merge->group != NULL ? merge->group_len : 0;
+    suffix_len += limited ? merge->partition_to - first : 0;
     if (replica->body == NULL &&
         (replica->body = client_allocate_zeroed(client, WIRE_LIST_REQUEST + suffix_len)) == NULL)
         return;
@@ -567,7 +565,7 @@ static void merge_send(struct client *client, struct merge *merge, uint32_t inde
         if (merge_takes_records(merge, run, index))
             run->source = replica;
         replica->sends_records |= run->source == replica || merge->group != NULL;
-        if (merge->run_count > 1)
+        if (limited)
             memset(suffix + (run->from - first),
                    run->source == replica ? WIRE_LISTED_RECORDS : WIRE_LISTED_INDEX,
                    run->to - run->from);

@@ -71,7 +71,6 @@ struct merge_replica {
 };
 
 struct merge;
-struct merge_run;
 /* Called once when the merge ends, unless it was stopped. If `status` is 0, `entries`, `count` and
  * `next` are valid. The status can also be -ENOMEM. If `by_quorum` is set, it can also be the
  * status of a failed request, or KHO_EUNKNOWN if damage markers leave too few votes. With

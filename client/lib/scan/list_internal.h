@@ -9,8 +9,7 @@
 /* How a partition is listed. */
 enum list_mode {
     LIST_MODE_SKIP = WIRE_LISTED_NOTHING,
-    LIST_MODE_INDEX =
-        WIRE_LISTED_INDEX, /* list only the index; wanted records are read by fingerprint */
+    LIST_MODE_INDEX = WIRE_LISTED_INDEX,    /* wanted records are read by fingerprint */
     LIST_MODE_RECORDS = WIRE_LISTED_RECORDS /* one replica includes all records in its listing */
 };
 

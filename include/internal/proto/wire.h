@@ -199,7 +199,7 @@
  *
  * The shard skips the partitions that it does not hold. With mode 0 or KHO_LIST_RECORDS, the
  * request may end with one byte per partition of the range (enum wire_listed), which limits the
- * mode there.
+ * mode there. A request with these bytes gets no records of tombstones.
  *
  * Mode KHO_LIST_FROM_DISK is like KHO_LIST_RECORDS, but the shard first
  * evicts each listed record's block if it was cached before the listing began. A listing begins

@@ -61,12 +61,17 @@ enum frame_result handle_list(struct conn *conn, const struct wire_header *heade
     return FRAME_DONE;
 }
 
-/* Returns true if the request's byte for a partition of its range allows `what`, or if the request
- * has no such bytes. */
-static bool list_allows(const struct request *request, uint32_t partition, enum wire_listed what)
+/* Returns the request's enum wire_listed for a partition of its range. */
+static uint8_t list_limit(const struct request *request, uint32_t partition)
 {
-    return request->body_len == 0 ||
-           request->body[request->body_len - (request->query.partition_to - partition)] >= what;
+    uint32_t index = request->body_len - (request->query.partition_to - partition);
+    return request->body_len > 0 ? request->body[index] : WIRE_LISTED_RECORDS;
+}
+
+static bool list_wants_record(const struct request *request, const struct wire_list_entry *entry)
+{
+    return list_limit(request, entry->partition) >= WIRE_LISTED_RECORDS &&
+           (entry->state != WIRE_TOMBSTONE || request->body_len == 0);
 }
 
 /* Returns the cursor that follows an entry. After the highest fingerprint, that is the start of the
@@ -189,7 +194,7 @@ static bool list_next(struct request *request, struct wire_list_request *cursor,
                       struct wire_list_entry *ret_entry)
 {
     struct server *server = server_of(request->conn);
-    bool replica = list_allows(request, cursor->partition_from, WIRE_LISTED_INDEX) &&
+    bool replica = list_limit(request, cursor->partition_from) != WIRE_LISTED_NOTHING &&
                    access_is_replica(server, cursor->partition_from, request->replicas);
     if (replica && store_unknown_marker(server->store, cursor->partition_from) != 0)
         request->flags |= KHO_FRAME_DAMAGED;
@@ -219,8 +224,7 @@ static bool list_issue(struct request *request, const struct wire_list_entry *en
     struct server *server = server_of(request->conn);
     bool readable = entry->state == WIRE_PRESENT || entry->state == WIRE_TOMBSTONE;
     bool wanted = request->query.mode != 0 && readable &&
-                  entry->record_len <= KHO_LIST_RECORD_MAX &&
-                  list_allows(request, entry->partition, WIRE_LISTED_RECORDS);
+                  entry->record_len <= KHO_LIST_RECORD_MAX && list_wants_record(request, entry);
     /* Evict the record from the cache even if it is too large to list: the client READs it next. */
     if (request->query.mode == KHO_LIST_FROM_DISK)
         store_evict(server->store, request->query.collection, entry, server->disk_listing_ns);
@@ -290,7 +294,7 @@ static bool list_write_cached(struct request *request)
         server->work_units_left--;
         if (!list_next(request, &cursor, &entries[count]))
             continue;
-        if (!list_allows(request, cursor.partition_from, WIRE_LISTED_RECORDS))
+        if (!list_wants_record(request, &entries[count]))
             break;
         list_cursor_after(&entries[count], &cursor.partition_from, &cursor.fingerprint);
         list_prepare_read(request, &entries[count], &reads[count]);
@@ -329,7 +333,7 @@ enum job_result handle_list_run(struct request *request)
         if (server->work_units_left == 0)
             return JOB_YIELD;
         if (request->query.mode == KHO_LIST_RECORDS && queue_empty(&request->queued_slots) &&
-            list_allows(request, request->query.partition_from, WIRE_LISTED_RECORDS) &&
+            list_limit(request, request->query.partition_from) > WIRE_LISTED_INDEX &&
             list_write_cached(request))
             continue;
         /* list_write_cached() may have used up the work units without advancing the cursor. One

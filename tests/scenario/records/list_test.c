@@ -587,7 +587,7 @@ static void test_wide_ranges_with_nodes_down(void **state)
     story_end(s);
 }
 
-/* A page of one record does not take a request per tombstone. */
+/* A page of one record does not take a request per tombstone, and no tombstone is read. */
 static void test_short_page_among_tombstones(void **state)
 {
     (void)state;
@@ -599,7 +599,9 @@ static void test_short_page_among_tombstones(void **state)
         assert_int_equal(story_write(s, s->client, CLIENT_DEL, key, NULL, NULL, 0).status, 0);
     }
     story_flush(s);
-    assert_int_equal(listing_cost(s, 1, 0, 1).lists, 34);
+    struct cost cost = listing_cost(s, 1, 0, 1);
+    assert_int_equal(cost.lists, 34);
+    assert_int_equal(cost.reads, 1);
     story_end(s);
 }
 
