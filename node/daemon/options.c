@@ -151,9 +151,9 @@ static const struct spec run_specs[] = {
       "Default: 64M."},
      KIND_SIZE, FILE_RELOADED, FIELD(compact_rate), 0, 16 * GIB},
     {{"recluster-rate", "SIZE",
-      "Bytes per second that an idle node reads plus writes to sort records by partition; a "
-      "quarter under light load. Listings, repairs and rebalancing of small records then read "
-      "much less, but each record is written once more. 0 disables reclustering. Default: 8M."},
+      "Bytes per second that an idle node reads plus writes to sort records by partition and "
+      "collection; a quarter under light load. Listings, repairs and erasures then read much "
+      "less, but each record is written once more. 0 disables reclustering. Default: 8M."},
      KIND_SIZE, FILE_RELOADED, FIELD(recluster_rate), 0, 16 * GIB},
     {{"scrub-days", "N",
       "Read all data and verify its checksums every N days, 0 to 3650. 0 disables the scrub. "

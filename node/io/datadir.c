@@ -6,7 +6,7 @@
  * temporary file, and lists the files.
  *
  * DIR/node is a text file with these lines in this order, each terminated by "\n":
- *      kho-node 4                   format version
+ *      kho-node 5                   format version
  *      incarnation <32 hex digits>  random, unique to this directory, not zero
  *      shards <n>                   1 to 256
  *      segment-bytes <n>            32 MiB to 256 MiB, a multiple of 1 MiB

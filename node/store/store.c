@@ -206,9 +206,11 @@ static void log_resume(struct store *store)
     }
     for (uint32_t i = last_written == LOG_NO_SEGMENT ? 0 : last_written;
          i < shared->manifest.segments.count; i++) {
-        const struct segment *s = manifest_segment(&shared->manifest, i);
-        if (!s->sealed && !s->has_data && log->next == LOG_NO_SEGMENT)
-            log_add_segment(log, i);
+        struct segment *s = manifest_segment(&shared->manifest, i);
+        if (s->sealed || s->has_data || log->next != LOG_NO_SEGMENT)
+            continue;
+        s->recovered = false; /* the prescan has found only zeros */
+        log_add_segment(log, i);
     }
 }
 

@@ -322,13 +322,16 @@ bool store_is_deleted(struct store *store, uint32_t collection, const struct era
 struct store_boundary {
     uint64_t generation;
     uint64_t segment; /* the boundary's segment id; 0 until it is known */
+    uint32_t collection;
     /* Private to the store: the commit and the manifest generation that must become durable. */
     uint64_t sequence, manifest;
 };
 /* Starts finding an erasure boundary: a segment id from which on no segment holds an older version
- * of a key that is deleted now. The store must have a map. Returns 0, KHO_ESTOPPING, KHO_EREADONLY,
- * or KHO_EBUSY while a map is being installed. The caller may give up at any time. */
-int store_boundary_begin(struct store *store, struct store_boundary *ret_boundary);
+ * of a key that is deleted now. The rewrite covers `collection` and its family (lineage.h), or
+ * KHO_ALL. The store must have a map. Returns 0, KHO_ESTOPPING, KHO_EREADONLY, or KHO_EBUSY while a
+ * map is being installed. The caller may give up at any time. */
+int store_boundary_begin(struct store *store, uint32_t collection,
+                         struct store_boundary *ret_boundary);
 /* Returns 0 once the boundary is durable and its rewrite is scheduled, or -EAGAIN; ask again in the
  * next step. The errors are KHO_ESTOPPING, KHO_EREADONLY, KHO_ENOSPACE and -ENOMEM. */
 int store_boundary_advance(struct store *store, struct store_boundary *boundary,
@@ -338,7 +341,7 @@ void store_erasure_start(struct store *store, struct kho_now now);
 
 /* The fields of a PROGRESS statement (proto/erasure.h). */
 struct store_erasure_progress {
-    uint64_t generation, oldest, due_ms;
+    uint64_t generation, segment, due_ms;
 };
 void store_erasure_progress(struct store *store, struct kho_now now,
                             struct store_erasure_progress *ret_progress);

@@ -4,7 +4,8 @@
  * Once the index has a key's tombstone, the store accepts no older version of that key. Such a
  * version can still reach the disk in two ways: in a commit that was accepted earlier, and from
  * compaction's buffers. A boundary therefore makes compaction check its buffers again, and waits
- * for those commits. It is then the first segment that has not been written to.
+ * for those commits. It is then the first segment that has not been written to, and marks the
+ * earlier files that may hold the erased collection (rewrite.h).
  *
  * A boundary waits until a rewrite (rewrite.h) starts that covers it. One rewrite serves all
  * boundaries that have arrived by then. It starts when the previous one has ended and
@@ -44,7 +45,8 @@ bool store_is_deleted(struct store *store, uint32_t collection, const struct era
     return entry.location != LOCATION_UNKNOWN && (order > 0 || (order == 0 && entry.tombstone));
 }
 
-int store_boundary_begin(struct store *store, struct store_boundary *ret_boundary)
+int store_boundary_begin(struct store *store, uint32_t collection,
+                         struct store_boundary *ret_boundary)
 {
     struct store_state *shared = &store->shared;
     struct manifest_erasure *erasure = &shared->manifest.erasure;
@@ -59,8 +61,9 @@ int store_boundary_begin(struct store *store, struct store_boundary *ret_boundar
     erasure->generation = kho_max(erasure->generation, 1);
     erasure->gained_epoch = shared->epoch;
     compaction_drop_dead_copies(&store->compaction);
-    *ret_boundary =
-        (struct store_boundary){.generation = erasure->generation, .sequence = store->log.sequence};
+    *ret_boundary = (struct store_boundary){.generation = erasure->generation,
+                                            .collection = collection,
+                                            .sequence = store->log.sequence};
     return 0;
 }
 
@@ -82,9 +85,10 @@ static void boundary_set(struct store *store, struct store_boundary *boundary, s
     boundary->segment = first_unwritten_segment(store);
     boundary->manifest = shared->manifest.generation + 1;
     shared->manifest_dirty = true;
-    if (boundary->segment <= erasure->boundary)
+    bool marked = rewrite_mark(shared, boundary->segment, boundary->collection);
+    if (!marked && boundary->segment <= erasure->boundary)
         return;
-    erasure->boundary = boundary->segment;
+    erasure->boundary = kho_max(erasure->boundary, boundary->segment);
     if (erasure->waiting_ms == 0)
         erasure->waiting_ms = kho_max(now.wall_ms, 1);
     store->erasure.check_ns = 0;
@@ -134,26 +138,27 @@ void store_erasure_start(struct store *store, struct kho_now now)
     env_log(shared->env, EVENT_INFO,
             "shard %u: erasure started: rewriting %llu bytes below segment-%016llx",
             shared->options.shard,
-            (unsigned long long)rewrite_bytes_below(shared, erasure->boundary),
+            (unsigned long long)rewrite_marked_bytes(shared, erasure->boundary),
             (unsigned long long)erasure->boundary);
 }
 
 /* Records the end of the running rewrite. It also cancels a waiting one if compaction has already
- * removed all files below the boundary. */
+ * removed all marked files. */
 static void notice_end(struct store_state *shared)
 {
     struct manifest_erasure *erasure = &shared->manifest.erasure;
-    uint64_t oldest = rewrite_oldest_file(shared);
-    bool all_removed = oldest >= erasure->boundary;
-    if (!all_removed && (erasure->running_ms == 0 || oldest < shared->manifest.rewrite_below))
+    uint64_t progress = rewrite_progress(shared);
+    bool all_removed = progress >= erasure->boundary;
+    if (!all_removed && (erasure->running_ms == 0 || progress < shared->manifest.rewrite_below))
         return;
     erasure->running_ms = 0;
     if (all_removed)
         erasure->waiting_ms = 0;
     shared->manifest_dirty = true;
     env_log(shared->env, EVENT_INFO,
-            "shard %u: erasure finished: no file holds data from before segment-%016llx",
-            shared->options.shard, (unsigned long long)oldest);
+            "shard %u: erasure finished: no file holds values that were erased before "
+            "segment-%016llx",
+            shared->options.shard, (unsigned long long)progress);
 }
 
 /* Returns the rate needed to rewrite `bytes` in time for an erasure requested at `requested_ms`. */
@@ -165,17 +170,17 @@ static uint64_t rate_for(uint64_t bytes, uint64_t requested_ms, struct kho_now n
 }
 
 /* Returns the compaction rate that meets the deadlines of all erasures. An erasure that is still
- * waiting needs the rest of the running rewrite, and then another rewrite of all segments. */
+ * waiting needs the rest of the running rewrite, and then another one of all marked segments. */
 static uint64_t rate_needed(const struct store_state *shared, struct kho_now now)
 {
     const struct manifest_erasure *erasure = &shared->manifest.erasure;
     if (erasure->running_ms == 0)
         return 0;
-    uint64_t bytes = rewrite_bytes_below(shared, shared->manifest.rewrite_below);
+    uint64_t bytes = rewrite_marked_bytes(shared, shared->manifest.rewrite_below);
     uint64_t rate = rate_for(bytes, erasure->running_ms, now);
     if (erasure->waiting_ms == 0)
         return rate;
-    bytes += rewrite_bytes_below(shared, UINT64_MAX);
+    bytes += rewrite_marked_bytes(shared, UINT64_MAX);
     return kho_max(rate, rate_for(bytes, erasure->waiting_ms, now));
 }
 
@@ -220,8 +225,8 @@ void store_erasure_progress(struct store *store, struct kho_now now,
     const struct manifest_erasure *erasure = &shared->manifest.erasure;
     damage_record_list(shared, &store->reader.damaged);
     *ret_progress = (struct store_erasure_progress){.generation = erasure->generation,
-                                                    .oldest = rewrite_oldest_file(shared)};
-    if (ret_progress->oldest < erasure->boundary)
+                                                    .segment = rewrite_progress(shared)};
+    if (ret_progress->segment < erasure->boundary)
         ret_progress->due_ms =
             erasure->waiting_ms != 0 ? next_start_ms(shared, now) : erasure->started_ms;
 }

@@ -25,8 +25,8 @@ struct tombstone_summary {
 };
 
 /* Adds a hash of each tombstone to the sum. Replicas with the same tombstones have equal sums. */
-static void summary_add(struct tombstone_summary *summary, const struct index_entry *entries,
-                        uint32_t count)
+static void tombstone_summary_add(struct tombstone_summary *summary,
+                                  const struct index_entry *entries, uint32_t count)
 {
     struct wire_tombstones_response *response = summary->response;
     uint8_t bytes[28];
@@ -84,7 +84,7 @@ void store_tombstones(const struct store *store, uint32_t collection, uint32_t p
     while (more) {
         more =
             index_tombstones(shared->index, collection, partition, counter, &from, entries, &count);
-        summary_add(&summary, entries, count);
+        tombstone_summary_add(&summary, entries, count);
     }
     ret_response->watermark = shared->manifest.watermarks[partition].counter;
     ret_response->purgeable = summary.unknown ? 0 : purgeable_up_to(shared, partition, now);
@@ -117,7 +117,7 @@ static void table_purge(struct store *store, uint32_t collection, uint32_t parti
                 continue; /* a newer version is in flight and will replace the tombstone */
             index_remove(shared->index, collection, partition, e->fingerprint);
             if (update_usage)
-                usage_remove(&shared->manifest, e->location, e->value_bytes);
+                usage_remove(&shared->manifest, collection, e->location, e->value_bytes);
             shared->damaged_values -= e->location == LOCATION_UNKNOWN && shared->damaged_values > 0;
         }
     }

@@ -300,14 +300,16 @@ void store_stats(const struct store *store, uint64_t *stats)
     stats[STAT_compacted_segments] += store->compaction.segments;
     stats[STAT_compaction_read_bytes] += store->compaction.bytes_in;
     stats[STAT_compaction_copied_bytes] += store->compaction.bytes_out;
-    stats[STAT_unclustered_bytes] += victim_unclustered_bytes(shared);
+    stats[STAT_unclustered_bytes] +=
+        victim_unclustered_bytes(shared) +
+        separation_pending_bytes(&store->compaction.separation, shared);
     stats[STAT_loose_bytes] += victim_loose_bytes(shared);
     stats[STAT_zeroed_bytes] += store->prealloc.zeroed_bytes;
     stats[STAT_recycled_segments] += store->prealloc.recycled_segments;
     stats[STAT_footer_bytes] += store->log.footer_bytes_written;
     stats[STAT_scrubbed_bytes] += store->scrub.bytes;
     stats[STAT_scrub_age] = kho_max(stats[STAT_scrub_age], scrub_age(&store->scrub));
-    stats[STAT_erasure_pending_bytes] += rewrite_bytes_below(shared, manifest->erasure.boundary);
+    stats[STAT_erasure_pending_bytes] += rewrite_marked_bytes(shared, manifest->erasure.boundary);
     room_stats(shared, store_key_room(store), stats);
     store_health_stats(store, stats);
 }

@@ -160,6 +160,10 @@ size_t fuzz_seed(unsigned n, uint8_t *to, size_t max)
         manifest.rewrite_below = 3;
         manifest.erasure = (struct manifest_erasure){
             .generation = 2, .boundary = 8, .gained_epoch = 2, .started_ms = 9, .waiting_ms = 10};
+        manifest_segment(&manifest, 1)->erase_by = 8;
+        manifest_segment(&manifest, 2)->recovered = true;
+        for (uint32_t id = 1; id <= SUMMARY_ENTRIES; id++)
+            summary_add(&manifest_segment(&manifest, 3)->summary, id);
     }
     size_t length = manifest_length(&manifest);
     KHO_ASSERT(length <= max);

@@ -187,6 +187,9 @@
     X(stored_below_tombstone, "an old version is stored below a damaged tombstone")                \
     X(oldest_ignores_reclaimed, "a file counts as erased before its removal is durable")           \
     X(oldest_ignores_strays, "an erasure ignores files that the manifest does not list")           \
+    X(erasure_skips_dead, "an erasure skips a segment without live records of its collection")     \
+    X(erasure_skips_dropped, "an erasure skips the segments of a dropped collection")              \
+    X(erasure_skips_recovered, "an erasure trusts the summary of a recovered segment")             \
     X(erasure_period_ignored, "every erasure starts a rewrite at once")                            \
     X(erase_now_by_anyone, "a service may start a rewrite at once")                                \
     X(group_lists_others, "the listing of a group includes keys of other groups")                  \

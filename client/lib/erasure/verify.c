@@ -4,9 +4,9 @@
  * node keys, and those keys must have signed the statements. A receipt is invalid if any of these
  * checks fails, even if it would be open anyway.
  *
- * A receipt is complete if every shard has shown, in the map's epoch, that it has no file from
- * before its boundary, and if the map lists no lost data directory. The receipt for a drained node
- * needs only the shards of that node. */
+ * A receipt is complete if every shard has shown, in the map's epoch, that no file from before
+ * its boundary can hold the collection, and if the map lists no lost data directory. The receipt
+ * for a drained node needs only the shards of that node. */
 #include "client/lib/erasure/verify.h"
 
 #include <internal/proto/map_signature.h>

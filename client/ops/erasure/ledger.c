@@ -573,6 +573,7 @@ void ledger_catch_up(struct connection *connection, struct kho_version *seen)
     bool repaired = seen->counter == request.version.counter;
     *seen = request.version;
     request.condition = KHO_IF_VERSION;
+    /* An erasure in one of kho's own collections rewrites all collections (proto/erasure.h). */
     if (repaired && applying_erase(&applying, connection, HEALTH_COLLECTION) == 0 &&
         !applying.node_missing)
         (void)items_write(&(struct items){&request, 1}, connection, HEALTH_COLLECTION, true);

@@ -43,7 +43,7 @@
     X(scrubbed_bytes, "bytes of segments that the scrub read since start")                         \
     X(scrub_age, "seconds since the least recently scrubbed segment was scrubbed")                 \
     X(recycled_segments, "segment files reused since start")                                       \
-    X(unclustered_bytes, "bytes of small records that are not yet sorted by partition")            \
+    X(unclustered_bytes, "bytes of records not yet sorted by partition or collection")             \
     X(disk_full, "1 if the disk has no space for new records, even those from a repair")           \
     X(memory_full, "1 if new keys are refused, or were just refused, for lack of memory")          \
     X(disk_low, "1 if free disk space is below the reserve, so that user writes are refused")      \

@@ -16,6 +16,9 @@
  * Every shard gets all keys, and checks those of which it is a replica. During a rebalance, both
  * the old and the new placement count.
  *
+ * A boundary covers the collections of the keys, the family of `collection` (lineage.h), and all
+ * dropped collections. If `collection` is KHO_ALL, dropped or one of kho's own, it covers all.
+ *
  * The response is a statement, and then a counter of 8 bytes that is above all of the shard's
  * promises (R14.10). The signature does not cover the counter.
  *
@@ -31,7 +34,8 @@
  *                        again, because it has gained a partition or has found damage
  *    72   8 segment      BOUNDARY: no segment with this or a higher id holds an older version of
  *                        the keys, as long as the generation stays the same.
- *                        PROGRESS: no file of the shard holds data of a segment with a lower id
+ *                        PROGRESS: for each boundary up to this id that the shard has signed, no
+ *                        file below that boundary can hold a collection that it covers
  *    80   8 time_ms      the node's wall time
  *    88   8 due_ms       when the pending rewrite starts or has started; 0 if none is pending
  *    96  32 subject      the SHA-256 of the request's body from its fifth byte on

@@ -14,6 +14,7 @@
 #include "node/server/data/attested.h"
 
 #include <errno.h>
+#include <internal/base/lineage.h>
 #include <internal/proto/erasure.h>
 #include <internal/proto/map_signature.h>
 #include <stdio.h>
@@ -75,6 +76,21 @@ static int check_keys(struct conn *conn, uint32_t collection, const uint8_t *key
     return status == KHO_ENOCOLLECTION ? 0 : status;
 }
 
+/* Returns the collection whose family (lineage.h) has all keys of a request, or else KHO_ALL. A
+ * copy may have left the family since the erasure began, by taking over another collection. */
+static uint32_t common_family(const struct map *map, uint32_t collection, const uint8_t *keys,
+                              uint32_t count)
+{
+    struct map_collection named, copy;
+    if (!map_find_collection(map, collection, &named))
+        return KHO_ALL;
+    for (size_t i = 0; i < count; i++)
+        if (map_find_collection(map, erasure_key_decode(keys + i * ERASURE_KEY_SIZE).copy, &copy) &&
+            !lineage_same_family(copy.dataset, named.dataset))
+            return KHO_ALL;
+    return collection;
+}
+
 static int statement_sign(const struct request *request, uint8_t to[ERASURE_STATEMENT_SIZE])
 {
     struct server *server = server_of(request->conn);
@@ -91,7 +107,7 @@ static int statement_sign(const struct request *request, uint8_t to[ERASURE_STAT
         .epoch = map->epoch,
         .map_tag = map_signature_tag(map),
         .generation = boundary ? erase->boundary.generation : progress.generation,
-        .segment = boundary ? erase->boundary.segment : progress.oldest,
+        .segment = boundary ? erase->boundary.segment : progress.segment,
         .time_ms = server->shared.now.wall_ms,
         .due_ms = progress.due_ms};
     memcpy(statement.subject, erase->subject, sizeof statement.subject);
@@ -172,10 +188,14 @@ static int erase_begin(struct request *request, const struct erasure_request *as
         status = fence_later_writes(server, asked->collection);
     if (asked->kind != ERASURE_BOUNDARY)
         return status == -ENOMEM ? status : 0; /* a shard that cannot fence still reports */
+    const uint8_t *keys = body + ERASURE_REQUEST_SIZE;
     if (status == 0)
-        status = check_keys(request->conn, asked->collection, body + ERASURE_REQUEST_SIZE,
-                            request->count);
-    return status != 0 ? status : store_boundary_begin(server->store, &erase->boundary);
+        status = check_keys(request->conn, asked->collection, keys, request->count);
+    if (status != 0)
+        return status;
+    uint32_t covered =
+        common_family(store_map(server->store), asked->collection, keys, request->count);
+    return store_boundary_begin(server->store, covered, &erase->boundary);
 }
 
 enum frame_result handle_erase(struct conn *conn, const struct wire_header *header,

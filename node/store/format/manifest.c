@@ -21,6 +21,7 @@ enum {
     AT_ERASURE = 200,
     AT_ENCRYPTED = 248
 };
+enum { FLAG_RECOVERED = 1, FLAG_SEPARATED = 2 };
 
 static uint32_t bitmap_bytes(uint32_t partitions)
 {
@@ -84,10 +85,12 @@ void manifest_fini(struct manifest *manifest)
         return;
     for (uint32_t i = 0; i < manifest->markers.count; i++)
         env_release(env, manifest_marker(manifest, i)->bits, bitmap_bytes(manifest->partitions));
+    for (uint32_t i = 0; i < manifest->segments.count; i++)
+        summary_fini(&manifest_segment(manifest, i)->summary, env);
     list_fini(env, &manifest->segments, sizeof(struct segment));
     list_fini(env, &manifest->markers, sizeof(struct damage_marker));
     list_fini(env, &manifest->damages, sizeof(struct damage));
-    list_fini(env, &manifest->reclaimed, sizeof(uint64_t));
+    list_fini(env, &manifest->reclaimed, sizeof(struct reclaimed_file));
     env_release(env, manifest->watermarks, manifest->partitions * sizeof(struct watermark));
     manifest->watermarks = NULL;
 }
@@ -223,10 +226,10 @@ int manifest_reclaim(struct manifest *manifest, uint32_t slot)
 {
     struct segment *segment = manifest_segment(manifest, slot);
     KHO_ASSERT(segment->state == SEGMENT_LISTED && segment->sealed);
-    uint64_t *added = list_add(manifest->env, &manifest->reclaimed, sizeof *added);
+    struct reclaimed_file *added = list_add(manifest->env, &manifest->reclaimed, sizeof *added);
     if (added == NULL)
         return -ENOMEM;
-    *added = segment->id;
+    *added = (struct reclaimed_file){segment->id, segment->erase_by};
     unlist(manifest, segment);
     manifest_drop_damage(manifest, segment->id);
     segment->state = SEGMENT_RECLAIMED;
@@ -236,9 +239,8 @@ int manifest_reclaim(struct manifest *manifest, uint32_t slot)
 /* Returns the index of the id in the reclaimed list, or the list's length if it is absent. */
 static uint32_t reclaimed_find(const struct manifest *manifest, uint64_t id)
 {
-    const uint64_t *ids = manifest->reclaimed.items;
     uint32_t i = 0;
-    while (i < manifest->reclaimed.count && ids[i] != id)
+    while (i < manifest->reclaimed.count && manifest_reclaimed(manifest, i)->id != id)
         i++;
     return i;
 }
@@ -248,18 +250,24 @@ bool manifest_is_reclaimed(const struct manifest *manifest, uint64_t id)
     return reclaimed_find(manifest, id) < manifest->reclaimed.count;
 }
 
+bool manifest_may_recycle(const struct manifest *manifest, uint64_t id)
+{
+    return manifest_reclaimed(manifest, reclaimed_find(manifest, id))->erase_by == 0;
+}
+
 void manifest_reclaimed_file_gone(struct manifest *manifest, uint64_t id)
 {
-    uint64_t *ids = manifest->reclaimed.items;
+    struct reclaimed_file *files = manifest->reclaimed.items;
     uint32_t at = reclaimed_find(manifest, id);
     KHO_ASSERT(at < manifest->reclaimed.count);
-    ids[at] = ids[--manifest->reclaimed.count];
+    files[at] = files[--manifest->reclaimed.count];
 }
 
 void manifest_free_slot(struct manifest *manifest, uint32_t slot)
 {
     struct segment *segment = manifest_segment(manifest, slot);
     KHO_ASSERT(segment->state == SEGMENT_RECLAIMED || segment->state == SEGMENT_CREATING);
+    summary_fini(&segment->summary, manifest->env);
     *segment = (struct segment){.state = SEGMENT_FREE, .file = -1};
 }
 
@@ -517,6 +525,7 @@ static uint8_t *encode_lists(const struct manifest *manifest, uint8_t *p)
         p[22] = (uint8_t)(kho_min(s->loose_bytes, s->size) * 100 / s->size);
         if (s->sealed) {
             p[21] = copied_percent(s);
+            p[23] = (uint8_t)(s->recovered * FLAG_RECOVERED | s->separated * FLAG_SEPARATED);
             kho_store64(p + 24, s->end);
             kho_store64(p + 32, s->last_sequence);
             kho_store32(p + 40, s->footer);
@@ -524,8 +533,11 @@ static uint8_t *encode_lists(const struct manifest *manifest, uint8_t *p)
             memcpy(p + 48, s->last_checksum.bytes, 16);
             kho_store64(p + 64, s->stored);
             kho_store64(p + 72, s->logical_bytes);
+            for (size_t k = 0; k < s->summary.count; k++)
+                kho_store32(p + 96 + 4 * k, s->summary.entries[k].collection);
         }
         kho_store64(p + 80, s->checked_ms);
+        kho_store64(p + 88, s->erase_by);
         p += MANIFEST_SEGMENT;
     }
     for (uint32_t i = 0; i < manifest->markers.count; i++) {
@@ -555,7 +567,7 @@ static uint8_t *encode_lists(const struct manifest *manifest, uint8_t *p)
         p += MANIFEST_WATERMARK;
     }
     for (uint32_t i = 0; i < manifest->reclaimed.count; i++, p += MANIFEST_RECLAIMED)
-        kho_store64(p, ((const uint64_t *)manifest->reclaimed.items)[i]);
+        kho_store64(p, manifest_reclaimed(manifest, i)->id);
     return p;
 }
 
@@ -647,8 +659,13 @@ static int decode_segments(struct manifest *manifest, const uint8_t **p, uint32_
             .stored = kho_load64(*p + 64),
             .logical_bytes = kho_load64(*p + 72),
             .checked_ms = kho_load64(*p + 80),
+            .erase_by = kho_load64(*p + 88),
+            .recovered = ((*p)[23] & FLAG_RECOVERED) != 0 || (*p)[20] != 1,
+            .separated = ((*p)[23] & FLAG_SEPARATED) != 0,
             .file = -1,
         };
+        for (size_t k = 0; k < SUMMARY_ENTRIES && kho_load32(*p + 96 + 4 * k) != 0; k++)
+            summary_add(&s.summary, kho_load32(*p + 96 + 4 * k));
         s.copied_bytes = (s.stored * kho_min((*p)[21], 100) + 99) / 100;
         s.loose_bytes = (s.size * kho_min((*p)[22], 100) + 99) / 100;
         memcpy(s.last_checksum.bytes, *p + 48, 16);
@@ -656,6 +673,8 @@ static int decode_segments(struct manifest *manifest, const uint8_t **p, uint32_
             s.stored > UINT32_MAX || s.size > SEGMENT_BYTES_MAX || s.size < SEGMENT_UNIT ||
             s.size % SEGMENT_UNIT != 0 || s.alignment < SECTOR || s.alignment > 65536 ||
             (s.alignment & (s.alignment - 1)) != 0)
+            return KHO_EMALFORMED;
+        if (s.erase_by != 0 && (s.erase_by <= s.id || s.erase_by > manifest->erasure.boundary))
             return KHO_EMALFORMED;
         if (s.sealed &&
             (s.end < segment_start(s.alignment) || s.end > s.size || s.end % s.alignment != 0))
@@ -704,10 +723,10 @@ static int decode_reclaimed(struct manifest *manifest, const uint8_t *p, uint32_
         uint64_t id = kho_load64(p);
         if (id == 0 || id >= manifest->next_segment || manifest_is_reclaimed(manifest, id))
             return KHO_EMALFORMED;
-        uint64_t *added = list_add(manifest->env, &manifest->reclaimed, sizeof *added);
+        struct reclaimed_file *added = list_add(manifest->env, &manifest->reclaimed, sizeof *added);
         if (added == NULL)
             return -ENOMEM;
-        *added = id;
+        *added = (struct reclaimed_file){id, id < manifest->erasure.boundary ? id + 1 : 0};
     }
     return 0;
 }

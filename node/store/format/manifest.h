@@ -10,7 +10,7 @@
  * Header (256 bytes)
  *    off len field
  *      0   4 magic "khoN"
- *      4   2 format       8
+ *      4   2 format       9
  *      6   2 reserved
  *      8   8 length       of the header, the five lists and the envelope
  *     16  16 checksum     XXH3-128, canonical byte order, of the bytes from 32 to `length`,
@@ -36,7 +36,7 @@
  *                         predecessor of the first listed commit
  *    160   8 promise_mark a counter above every ballot that the shard has promised (R8)
  *    168  24 reserved
- *    192   8 rewrite_below  all segments below this id are being replaced, or have been
+ *    192   8 rewrite_below  the files whose `erase_by` is at most this boundary are being replaced
  *                         (rewrite.h); at most `next_segment`
  *    200   8 erasures     the erasure generation (R14); 0 until a boundary was requested, and the
  *                         remaining fields are then 0 too
@@ -53,7 +53,7 @@
  * chooses. They then look at bytes that clients wrote. In a secured cluster, those bytes are
  * encrypted and headers are authenticated, so a client cannot imitate a commit.
  *
- * Segment (88 bytes), sorted by id
+ * Segment (160 bytes), sorted by id
  *      0   8 id
  *      8   8 size         of the file
  *     16   4 alignment
@@ -61,7 +61,7 @@
  *     21   1 copied       percentage of `stored` that compaction wrote; 0 to 100
  *     22   1 loose        percentage of `size` that is loose (usage.h); 0 to 100. It is also valid
  *                         if the segment is not sealed, but may then be too low
- *     23   1 reserved
+ *     23   1 flags        1 recovered, 2 separated (struct segment)
  *     24   8 end          offset at which the commits end
  *     32   8 last         the last sequence that this segment accounts for, including commits
  *                         lost or dropped at its end, and reclaimed segments between it and the
@@ -73,6 +73,9 @@
  *     64   8 stored       bytes that its blocks occupy (usage.h); below 2^32
  *     72   8 logical      total logical size of its records (usage.h)
  *     80   8 checked_ms   wall time at which it was created or last scrubbed completely
+ *     88   8 erase_by     the lowest erasure boundary that needs the file removed, or 0; above `id`
+ *                         and at most `boundary`. It is also valid if the segment is not sealed
+ *     96  64 collections  its summary (summary.h)
  *
  * Damage marker (32 + P / 8 bytes, rounded up to 8)
  *      0   8 id
@@ -124,14 +127,15 @@
 #include <internal/proto/wire.h>
 
 #include "node/store/format/segment.h"
+#include "node/store/format/summary.h"
 
 struct shard_env;
 
 enum {
     MANIFEST_HEADER = 256,
-    MANIFEST_FORMAT = 8,
+    MANIFEST_FORMAT = 9,
     MANIFEST_CHECKPOINT = 4096,
-    MANIFEST_SEGMENT = 88,
+    MANIFEST_SEGMENT = 160,
     MANIFEST_MARKER = 32,
     MANIFEST_DAMAGE = 40,
     MANIFEST_WATERMARK = 24,
@@ -167,6 +171,12 @@ struct segment {
     uint64_t copied_bytes; /* the part of `stored` that compaction wrote, sorted by partition */
     uint64_t loose_bytes;  /* estimated saving from packing its records again (usage.h) */
     uint64_t checked_ms;
+    uint64_t erase_by;
+    struct summary summary;
+    /* A restart found the segment unsealed and not empty. It may hold torn commits of any
+     * collection, which its summary lacks. */
+    bool recovered;
+    bool separated;        /* separation has filled the segment, and does not copy it again */
     struct cipher_key key; /* its data key, if it is encrypted */
     /* The remaining fields are not persisted. */
     uint64_t live_logical_bytes, live_records;
@@ -187,8 +197,9 @@ struct segment {
     bool purge_unchecked;
     /* The segment holds an older version of a key whose tombstone is old enough to purge. */
     bool has_shadowed;
-    /* This segment is loosely packed or corrupt, so the log must seal it before it is full. */
+    /* This segment is loosely packed, mixed or corrupt, so the log must seal it early. */
     bool seal_early;
+    bool separating;       /* the segment belongs to the running batch of separation.h */
     uint8_t state;         /* enum segment_state */
     uint32_t older, newer; /* slots of its listed neighbours by id, or MANIFEST_NO_SLOT */
     int32_t file;
@@ -240,6 +251,11 @@ static inline uint64_t damage_end(const struct damage *damage)
                                                         : damage->offset + damage->length;
 }
 
+struct reclaimed_file {
+    uint64_t id;
+    uint64_t erase_by; /* as for a segment; a restart assumes the lowest possible value */
+};
+
 struct watermark {
     uint64_t counter;
     uint64_t purge_generation;
@@ -290,7 +306,7 @@ struct manifest {
     struct kho_id base_checksum;
     struct list markers;          /* struct damage_marker */
     struct list damages;          /* struct damage, in the order found */
-    struct list reclaimed;        /* uint64_t segment ids */
+    struct list reclaimed;        /* struct reclaimed_file */
     struct watermark *watermarks; /* one per partition, once `partitions` is known */
     /* The number of open markers whose partitions must respond "unknown" because they may have lost
      * versions (manifest_unknown_marker()). */
@@ -331,13 +347,10 @@ static inline struct identity manifest_segment_identity(const struct manifest *m
 static inline bool manifest_must_rewrite(const struct manifest *manifest,
                                          const struct segment *segment)
 {
-    return segment->id < manifest->rewrite_below;
+    return segment->erase_by != 0 && segment->erase_by <= manifest->rewrite_below;
 }
-/* Returns false if the file of the segment with this id must be removed rather than reused. */
-static inline bool manifest_may_recycle(const struct manifest *manifest, uint64_t id)
-{
-    return id >= kho_max(manifest->rewrite_below, manifest->erasure.boundary);
-}
+/* Returns false if the file of this reclaimed segment must be removed rather than reused. */
+bool manifest_may_recycle(const struct manifest *manifest, uint64_t id);
 /* Increments erasure.generation, unless no erasure was ever requested on this shard (R14). */
 void manifest_raise_erasure_generation(struct manifest *manifest);
 
@@ -373,6 +386,11 @@ static inline struct damage *manifest_damage(const struct manifest *manifest, ui
 {
     KHO_ASSERT(i < manifest->damages.count);
     return (struct damage *)manifest->damages.items + i;
+}
+static inline struct reclaimed_file *manifest_reclaimed(const struct manifest *manifest, uint32_t i)
+{
+    KHO_ASSERT(i < manifest->reclaimed.count);
+    return (struct reclaimed_file *)manifest->reclaimed.items + i;
 }
 /* Reserves a free slot for a new segment. Returns 0, -ENOMEM, or -ENOSPC if locations cannot
  * address more slots. The table may move, which invalidates all pointers to segments. */

@@ -530,11 +530,24 @@ static struct kho_id encode_blocks(struct commit *c, const struct identity *iden
     return headers_hash;
 }
 
+/* Adds the collections of a commit to a summary. This precedes the write, because a write that
+ * fails may leave its bytes in the file too (R14). */
+static void add_commit_to_summary(struct summary *summary, const struct commit *c,
+                                  struct kho_now now)
+{
+    for (uint32_t i = 0; i < c->entry_count; i++) {
+        struct summary_entry *entry = summary_add(summary, c->entries[i].collection);
+        if (!c->entries[i].copy)
+            entry->written_ns = now.mono_ns;
+    }
+}
+
 static bool commit_start(struct log *log, struct commit *c, struct kho_now now)
 {
     if (!choose_location(log, c))
         return false;
-    const struct segment *segment = manifest_segment(&log->shared->manifest, c->segment);
+    struct segment *segment = manifest_segment(&log->shared->manifest, c->segment);
+    add_commit_to_summary(&segment->summary, c, now);
     KHO_ASSERT(c->length <= c->buffer_bytes);
     memset(c->buffer + c->used, 0, c->length - c->used);
     struct commit_header header = {.sequence = c->sequence,

@@ -24,11 +24,11 @@ static void apply_copy(struct log *log, const struct commit *c, const struct pen
          old.location != LOCATION_UNKNOWN))
         return;
     index_set_location(log->index, p->collection, p->partition, p->fingerprint, location);
-    usage_remove(manifest, old.location, old.value_bytes);
+    usage_remove(manifest, p->collection, old.location, old.value_bytes);
     if (KHO_MUTATION(compact_drops_deletes) && p->tombstone &&
         index_remove(log->index, p->collection, p->partition, p->fingerprint))
         return;
-    usage_add(manifest, location, old.value_bytes);
+    usage_add(manifest, p->collection, location, old.value_bytes);
     if (old.location == LOCATION_UNKNOWN && log->shared->damaged_values > 0)
         log->shared->damaged_values--;
 }
@@ -53,8 +53,8 @@ bool log_apply_entry(struct log *log, const struct commit *c, const struct pendi
         usage_note_tombstone(&log->shared->manifest, p->partition, newest->version.counter);
     if (put == 1) {
         if (exists)
-            usage_remove(&log->shared->manifest, old.location, old.value_bytes);
-        usage_add(&log->shared->manifest, entry.location, entry.value_bytes);
+            usage_remove(&log->shared->manifest, p->collection, old.location, old.value_bytes);
+        usage_add(&log->shared->manifest, p->collection, entry.location, entry.value_bytes);
         if (exists && old.location == LOCATION_UNKNOWN && log->shared->damaged_values > 0)
             log->shared->damaged_values--;
     }

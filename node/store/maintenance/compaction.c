@@ -7,6 +7,7 @@
 #include "node/store/maintenance/victim.h"
 #include "node/store/read/liveness.h"
 #include "node/store/state/damage.h"
+#include "node/store/state/usage.h"
 
 enum phase { PHASE_IDLE, PHASE_COPY, PHASE_FLUSH, PHASE_WAIT_DURABLE, PHASE_FINISH };
 
@@ -24,6 +25,7 @@ static const uint64_t WRITE_PAUSE_NS = 30000000000ull;
 enum {
     BUSY_RECORDS_PER_S = 5000, /* above this client load, reclustering pauses */
     IDLE_RECORDS_PER_S = 100,  /* below this client load, compaction runs at the full rate */
+    QUIET_BYTES_PER_S = 65536, /* above this rate of client writes, no separation starts */
     RECLUSTER_SLOWDOWN = 4,    /* divides the recluster rate while clients are active */
     SLOWED_FACTOR = 16,        /* under load, the rate is >= compact_rate / SLOWED_FACTOR */
     DEADLINE_FACTOR = 4,       /* an erasure may raise the rate to this multiple of compact_rate */
@@ -134,6 +136,8 @@ static void sample_load(struct compaction *compaction, struct kho_now now)
     compaction->write_rate =
         (uint64_t)((double)(compaction->log->bytes_accepted - compaction->sampled_write_bytes) /
                    seconds);
+    if (compaction->write_rate > QUIET_BYTES_PER_S || compaction->sampled_ns == 0)
+        compaction->separate_ns = now.mono_ns + WRITE_PAUSE_NS;
     compaction->sampled_records = requested;
     compaction->sampled_writes = compaction->log->records_accepted;
     compaction->sampled_write_bytes = compaction->log->bytes_accepted;
@@ -171,21 +175,33 @@ static void update_purpose(struct compaction *compaction, struct kho_now now)
                          victim_is_urgent(compaction->shared, now);
 }
 
+static bool may_recluster(const struct store_state *shared)
+{
+    return !state_disk_low(shared) && shared->options.recluster_rate != 0 &&
+           shared->options.compact_rate != 0;
+}
+
 /* Returns the next segment to recluster, or MANIFEST_NO_SLOT. If only the current segment is left,
  * this function may ask the log to seal that segment early. */
 static uint32_t choose_for_reclustering(struct compaction *compaction, struct kho_now now)
 {
     const struct store_state *shared = compaction->shared;
-    if (compaction->clients_busy || state_disk_low(shared) || shared->options.recluster_rate == 0 ||
-        shared->options.compact_rate == 0)
+    struct separation *separation = &compaction->separation;
+    if (compaction->clients_busy || !may_recluster(shared))
         return MANIFEST_NO_SLOT;
+    bool quiet = now.mono_ns >= compaction->separate_ns;
+    if (quiet && separation->count == 0)
+        separation_start(separation, compaction->log, now.mono_ns - WRITE_PAUSE_NS);
+    if (separation->count > 0)
+        return separation_next_victim(separation, compaction->log);
     bool clients_write = now.mono_ns < compaction->writing_until_ns;
     uint32_t victim = victim_choose_for_reclustering(shared, clients_write, now);
     if (victim != MANIFEST_NO_SLOT || now.mono_ns < compaction->seal_ns ||
         compaction->log->current == LOG_NO_SEGMENT)
         return victim;
     struct segment *current = manifest_segment(&shared->manifest, compaction->log->current);
-    if (victim_is_loose(current, clients_write)) {
+    if (victim_is_loose(current, clients_write) ||
+        (quiet && separation_wants_seal(shared, current))) {
         current->seal_early = true;
         compaction->seal_ns = now.mono_ns + SEAL_INTERVAL_NS;
     }
@@ -198,6 +214,34 @@ static bool can_recluster(struct compaction *compaction)
 {
     return compaction->recluster.memory != NULL &&
            (!compaction->shared->map.has_zstd || encoder_get(compaction) != NULL);
+}
+
+/* Returns true if a separated segment is compacted mainly because it was sealed early. Its copies
+ * then count as separated too, or the two kinds of compaction would undo each other forever. */
+static bool stays_separated(const struct manifest *manifest, const struct segment *s)
+{
+    return s->separated && s->live_records > 0 && !manifest_must_rewrite(manifest, s) &&
+           s->size - s->end >= usage_dead_bytes(s) / 2;
+}
+
+/* Decides what to copy from the victim, and starts reading it unless it is empty. */
+static void victim_open(struct compaction *compaction)
+{
+    const struct store_state *shared = compaction->shared;
+    const struct segment *segment = manifest_segment(&shared->manifest, compaction->victim);
+    bool separates = compaction->reclustering && compaction->separation.count > 0;
+    compaction->separation.next += separates;
+    compaction->collection = separates ? compaction->separation.collection : KHO_ALL;
+    compaction->output_separated = separates || stays_separated(&shared->manifest, segment);
+    compaction->phase = PHASE_FINISH;
+    if (victim_certainly_empty(shared, segment))
+        return;
+    compaction->phase = PHASE_COPY;
+    block_iter_open(&compaction->block_iter, compaction->victim);
+    /* Skipping regions is safe only if no value can imitate a block header, and if no lost value
+     * may turn up in them. */
+    if (separates && manifest_encrypts(&shared->manifest) && shared->damaged_values == 0)
+        block_iter_select(&compaction->block_iter, compaction->collection);
 }
 
 static void begin_compaction(struct compaction *compaction, struct kho_now now)
@@ -226,12 +270,7 @@ static void begin_compaction(struct compaction *compaction, struct kho_now now)
     compaction->resume_offset = 0;
     compaction->sequence = 0;
     compaction->no_memory_since_ns = 0;
-    compaction->phase = PHASE_FINISH;
-    if (victim_certainly_empty(compaction->shared,
-                               manifest_segment(&compaction->shared->manifest, victim)))
-        return;
-    block_iter_open(&compaction->block_iter, victim);
-    compaction->phase = PHASE_COPY;
+    victim_open(compaction);
 }
 
 /* --- Copying ---------------------------------------------------------------------------------- */
@@ -350,10 +389,13 @@ static struct compaction_output *output_for_collection(struct compaction *compac
     return out;
 }
 
-/* Returns true if the index points to this record, or has its version but no value. */
+/* Returns true if the record's collection is being copied, and the index points to the record or
+ * has its version but no value. */
 static bool needs_copy(const struct compaction *compaction, const struct record_liveness *found,
                        const struct block_header *header)
 {
+    if (compaction->collection != KHO_ALL && compaction->collection != found->record.collection)
+        return false;
     return found->current && (found->copy.old_location == LOCATION_UNKNOWN ||
                               liveness_is_at(found, compaction->victim, header->offset));
 }
@@ -646,13 +688,14 @@ static void end_compaction(struct compaction *compaction)
     compaction->shared->running_compaction = 0;
 }
 
-/* Reclaims the compacted segment, unless it was postponed. Its copies are durable by now, so any
- * record that is still live in it could not be read. */
+/* Reclaims the compacted segment, unless it was postponed or waits for another pass. Its copies are
+ * durable by now, so any record that is still live in it could not be read. */
 static void reclaim_victim(struct compaction *compaction, struct kho_now now)
 {
     struct store_state *shared = compaction->shared;
     struct segment *segment = manifest_segment(&shared->manifest, compaction->victim);
-    if (segment->retry_ns != 0) {
+    if (segment->retry_ns != 0 ||
+        (compaction->collection != KHO_ALL && segment->live_records > 0)) {
         end_compaction(compaction);
         compaction->choose_ns = now.mono_ns;
         return;
@@ -711,16 +754,14 @@ static void apply_zero_rates(struct compaction *compaction)
         memory_release(compaction);
 }
 
-/* Returns false if compaction cannot work, or is turned off and has nothing to rewrite. */
+/* Returns false if compaction cannot work, or is turned off and has never had a rewrite. */
 static bool is_enabled(const struct compaction *compaction)
 {
     const struct store_state *shared = compaction->shared;
-    const struct manifest *manifest = &shared->manifest;
     if (shared->index == NULL || shared->read_only || shared->metadata_failed)
         return false;
     return shared->options.compact_rate != 0 || compaction->phase != PHASE_IDLE ||
-           (manifest->oldest != MANIFEST_NO_SLOT &&
-            manifest_must_rewrite(manifest, manifest_segment(manifest, manifest->oldest)));
+           shared->manifest.rewrite_below != 0;
 }
 
 void compaction_step(struct compaction *compaction, struct kho_now now)
@@ -740,10 +781,15 @@ void compaction_step(struct compaction *compaction, struct kho_now now)
             postpone(compaction, now.mono_ns + MEMORY_WAIT_NS);
     }
     notice_rising_load(compaction);
+    if (compaction->phase == PHASE_IDLE && !may_recluster(compaction->shared))
+        separation_stop(&compaction->separation, compaction->log);
     if (compaction->phase == PHASE_IDLE && choice_due(compaction, now))
         begin_compaction(compaction, now);
     bool due = now.mono_ns >= compaction->next_ns && may_copy(compaction);
     compaction->zstd_bytes = 0;
+    if (compaction->phase != PHASE_IDLE && compaction->output_separated &&
+        compaction->log->current != LOG_NO_SEGMENT)
+        manifest_segment(&compaction->shared->manifest, compaction->log->current)->separated = true;
     if (compaction->phase == PHASE_COPY && due)
         copy_slice(compaction, now);
     if (compaction->phase == PHASE_FLUSH && due)

@@ -17,6 +17,9 @@
  * compression. If the current segment is loose and clients are idle, it is sealed early for that,
  * at most once per hour. A very loose segment counts as space to free.
  *
+ * Separation (separation.h) is reclustering too, and comes first. It copies only one collection of
+ * a victim at a time, and the victim is reclaimed once it is empty.
+ *
  * Rewriting: the segments that a rewrite covers (rewrite.h) are compacted oldest first, however few
  * dead bytes they have, and even if options.compact_rate is 0. They alternate with the victims that
  * free space. While disk space is low, only empty ones are chosen.
@@ -55,6 +58,7 @@
 #include "node/store/log/log.h"
 #include "node/store/maintenance/reclaim.h"
 #include "node/store/maintenance/recluster.h"
+#include "node/store/maintenance/separation.h"
 #include "node/store/read/block_iter.h"
 
 enum {
@@ -90,12 +94,15 @@ struct compaction {
     bool victim_has_zstd;        /* a block read from the victim was compressed with zstd */
     uint32_t zstd_bytes;         /* raw bytes that this step has packed with zstd */
     uint32_t victim;             /* slot of the segment being compacted */
+    uint32_t collection;         /* the collection to copy from the victim, or KHO_ALL */
+    bool output_separated;       /* the segments that receive the copies count as separated */
     uint32_t resume_offset;      /* offset of the first uncopied record in the current block */
     uint64_t sequence;           /* sequence of the last commit that carries copies */
     uint64_t choose_ns;          /* when to choose the next victim */
     uint32_t newest_at_choice;   /* slot of the newest segment when `victim` was last chosen */
     uint64_t seal_ns;            /* earliest time to seal the current segment early */
     uint64_t writing_until_ns;   /* clients count as writing until this time */
+    uint64_t separate_ns;        /* earliest time to start a separation */
     uint64_t next_ns;            /* when the throttle allows the next read or copy */
     uint64_t no_memory_since_ns; /* when the current block first lacked memory, or 0 */
     bool no_memory_logged;       /* a warning about a lack of memory has been logged */
@@ -108,6 +115,7 @@ struct compaction {
     /* These set compact_rate or recluster_rate to 0 once the current victim is compacted. */
     bool disable_compaction, disable_reclustering;
     struct recluster recluster;
+    struct separation separation;
     uint8_t *memory;           /* backs `outputs` and `scratch`; NULL while there is no work */
     uint8_t *scratch;          /* holds one decompressed block */
     struct zstd_encoder *zstd; /* created when it is needed, and freed with `memory` */

@@ -1,9 +1,76 @@
-/* rewrite.c: starts a rewrite, measures its progress, and retries its failures (see rewrite.h). */
+/* rewrite.c: marks files, measures a rewrite's progress, and retries its failures (rewrite.h). */
 #include "node/store/maintenance/rewrite.h"
 
 #include "node/store/state/damage.h"
 
+#include <internal/base/lineage.h>
+
 static const uint64_t RETRY_NS = 10000000000ull;
+
+/* --- Marking ---------------------------------------------------------------------------------- */
+
+/* Returns true if an erasure in the data set covers the collection of a summary's entry. */
+static bool entry_is_covered(const struct map *map, const struct summary_entry *entry,
+                             uint64_t dataset)
+{
+    struct map_collection collection;
+    if (KHO_MUTATION(erasure_skips_dead) && entry->live_logical_bytes == 0)
+        return false;
+    if (!map_find_collection(map, entry->collection, &collection))
+        return !KHO_MUTATION(erasure_skips_dropped); /* it was dropped, or it is KHO_ALL */
+    return lineage_same_family(collection.dataset, dataset) &&
+           map_collection_is_erasable(&collection);
+}
+
+/* Returns false only if no byte of the file can belong to a collection that is covered. */
+static bool may_hold(const struct store_state *shared, const struct segment *s, uint64_t dataset)
+{
+    if (!s->sealed || (s->recovered && !KHO_MUTATION(erasure_skips_recovered)))
+        return true;
+    /* Damage may be a write that was meant for another segment. */
+    if (!s->open || s->needs_rewrite || s->partly_unread ||
+        manifest_has_damage(&shared->manifest, s->id))
+        return true;
+    for (uint32_t i = 0; i < s->summary.count; i++)
+        if (entry_is_covered(&shared->map, &s->summary.entries[i], dataset))
+            return true;
+    return false;
+}
+
+/* Returns true if the boundary concerns the file, and no earlier one has marked it. */
+static bool lacks_mark(uint64_t id, uint64_t erase_by, uint64_t boundary)
+{
+    return id < boundary && (erase_by == 0 || erase_by > boundary);
+}
+
+bool rewrite_mark(struct store_state *shared, uint64_t boundary, uint32_t collection)
+{
+    struct manifest *manifest = &shared->manifest;
+    struct map_collection named = {0};
+    bool all = !map_find_collection(&shared->map, collection, &named) ||
+               state_collection_is_reserved(&shared->map, collection);
+    bool changed = false;
+    struct segment *s;
+    for (uint32_t i = manifest->oldest; i != MANIFEST_NO_SLOT; i = s->newer) {
+        s = manifest_segment(manifest, i);
+        if (lacks_mark(s->id, s->erase_by, boundary) &&
+            (all || may_hold(shared, s, named.dataset))) {
+            s->erase_by = boundary;
+            changed = true;
+        }
+    }
+    /* A reclaimed segment has no summary any more. */
+    for (uint32_t i = 0; i < manifest->reclaimed.count; i++) {
+        struct reclaimed_file *file = manifest_reclaimed(manifest, i);
+        if (lacks_mark(file->id, file->erase_by, boundary)) {
+            file->erase_by = boundary;
+            changed = true;
+        }
+    }
+    return changed;
+}
+
+/* --- Rewriting -------------------------------------------------------------------------------- */
 
 void rewrite_extend(struct rewrite *rewrite, uint64_t id)
 {
@@ -16,19 +83,19 @@ void rewrite_extend(struct rewrite *rewrite, uint64_t id)
     rewrite->retry_ns = 0;
 }
 
-/* Returns the id of a reclaimed segment below manifest.rewrite_below whose file no other module
- * will remove or reuse. Returns 0 if there is none. */
+/* Returns the id of a marked, reclaimed segment whose file no other module will remove or reuse.
+ * Returns 0 if there is none. */
 static uint64_t abandoned_file(const struct rewrite *rewrite)
 {
     const struct manifest *manifest = &rewrite->shared->manifest;
-    const uint64_t *ids = manifest->reclaimed.items;
     for (uint32_t i = 0; i < manifest->reclaimed.count; i++) {
+        const struct reclaimed_file *file = manifest_reclaimed(manifest, i);
         bool in_use =
-            ids[i] == rewrite->shared->spare_segment_id ||
-            (reclaim_busy(rewrite->reclaim) && ids[i] == rewrite->reclaim->id) ||
-            (prealloc_busy(rewrite->prealloc) && ids[i] == rewrite->prealloc->recycled_id);
-        if (ids[i] < manifest->rewrite_below && !in_use)
-            return ids[i];
+            file->id == rewrite->shared->spare_segment_id ||
+            (reclaim_busy(rewrite->reclaim) && file->id == rewrite->reclaim->id) ||
+            (prealloc_busy(rewrite->prealloc) && file->id == rewrite->prealloc->recycled_id);
+        if (file->erase_by != 0 && !in_use)
+            return file->id;
     }
     return 0;
 }
@@ -39,9 +106,8 @@ static void retry_uncompactable(struct store_state *shared, struct kho_now now)
     struct segment *s;
     for (uint32_t i = shared->manifest.oldest; i != MANIFEST_NO_SLOT; i = s->newer) {
         s = manifest_segment(&shared->manifest, i);
-        if (!manifest_must_rewrite(&shared->manifest, s))
-            return;
-        if (s->uncompactable && damage_ensure_markers(shared, now) == 0)
+        if (s->uncompactable && manifest_must_rewrite(&shared->manifest, s) &&
+            damage_ensure_markers(shared, now) == 0)
             s->uncompactable = false;
     }
 }
@@ -49,7 +115,7 @@ static void retry_uncompactable(struct store_state *shared, struct kho_now now)
 void rewrite_step(struct rewrite *rewrite, struct kho_now now)
 {
     struct store_state *shared = rewrite->shared;
-    if (shared->manifest.rewrite_below == 0 || now.mono_ns < rewrite->retry_ns ||
+    if (shared->manifest.erasure.boundary == 0 || now.mono_ns < rewrite->retry_ns ||
         shared->read_only || shared->metadata_failed)
         return;
     rewrite->retry_ns = now.mono_ns + RETRY_NS;
@@ -59,31 +125,39 @@ void rewrite_step(struct rewrite *rewrite, struct kho_now now)
     retry_uncompactable(shared, now);
 }
 
-uint64_t rewrite_oldest_file(const struct store_state *shared)
+/* --- Progress --------------------------------------------------------------------------------- */
+
+static uint64_t progress_before(uint64_t progress, uint64_t erase_by)
 {
-    const struct manifest *manifest = &shared->manifest;
-    const uint64_t *reclaimed = manifest->reclaimed.items;
-    if (shared->stray_files > 0 && !KHO_MUTATION(oldest_ignores_strays))
-        return 0;
-    uint64_t oldest = manifest->oldest != MANIFEST_NO_SLOT
-                          ? manifest_segment(manifest, manifest->oldest)->id
-                          : manifest->next_segment;
-    /* An id leaves this list only when its file is durably removed, or zeroed for reuse. */
-    for (uint32_t i = 0; i < manifest->reclaimed.count; i++)
-        if (!KHO_MUTATION(oldest_ignores_reclaimed))
-            oldest = kho_min(oldest, reclaimed[i]);
-    return oldest;
+    return erase_by != 0 ? kho_min(progress, erase_by - 1) : progress;
 }
 
-uint64_t rewrite_bytes_below(const struct store_state *shared, uint64_t id)
+uint64_t rewrite_progress(const struct store_state *shared)
+{
+    const struct manifest *manifest = &shared->manifest;
+    uint64_t progress = manifest->erasure.boundary;
+    const struct segment *s;
+    if (shared->stray_files > 0 && !KHO_MUTATION(oldest_ignores_strays))
+        return 0;
+    for (uint32_t i = manifest->oldest; i != MANIFEST_NO_SLOT; i = s->newer) {
+        s = manifest_segment(manifest, i);
+        progress = progress_before(progress, s->erase_by);
+    }
+    /* A file leaves this list only when it is durably removed, or zeroed for reuse. */
+    for (uint32_t i = 0; i < manifest->reclaimed.count; i++)
+        if (!KHO_MUTATION(oldest_ignores_reclaimed))
+            progress = progress_before(progress, manifest_reclaimed(manifest, i)->erase_by);
+    return progress;
+}
+
+uint64_t rewrite_marked_bytes(const struct store_state *shared, uint64_t boundary)
 {
     const struct segment *s;
     uint64_t bytes = 0;
     for (uint32_t i = shared->manifest.oldest; i != MANIFEST_NO_SLOT; i = s->newer) {
         s = manifest_segment(&shared->manifest, i);
-        if (s->id >= id)
-            break;
-        bytes += s->sealed ? s->end : kho_max(s->end, s->written_end);
+        if (s->erase_by != 0 && s->erase_by <= boundary)
+            bytes += s->sealed ? s->end : kho_max(s->end, s->written_end);
     }
     return bytes;
 }

@@ -1,10 +1,14 @@
-/* rewrite.h: replaces every segment below an id, so that no file keeps any of their dead bytes. An
- * erasure (R14) uses this, because it also covers corrupt blocks, torn tails and the records of
- * former partitions, which no search could find.
+/* rewrite.h: replaces the segments that may hold an erased value, so that no file keeps any of
+ * their dead bytes (R14). That also covers corrupt blocks, torn tails and the records of former
+ * partitions, which no search could find.
  *
- * The id is manifest.rewrite_below, so a rewrite resumes after a restart. The work is shared:
+ * An erasure boundary *marks* each file below it, unless the file provably never held a collection
+ * that the erasure covers. The proof is the summary (summary.h) of a sealed segment that is neither
+ * recovered nor damaged. A mark is the boundary's id, in the field `erase_by`. A rewrite replaces
+ * the files with a mark up to manifest.rewrite_below. Both are durable, so a rewrite resumes after
+ * a restart. The work is shared:
  *
- * - The log leaves its current segment if that is below the id (log.h).
+ * - The log leaves its current segment if that must be replaced (log.h).
  * - Compaction empties these segments, oldest first, even if it is turned off (compaction.h).
  * - Their files are unlinked and never reused (reclaim.h).
  * - This module retries what has failed: it removes the files that remain on the manifest's list of
@@ -25,14 +29,20 @@ struct rewrite {
     uint64_t retry_ns; /* when rewrite_step() next retries failed work */
 };
 
-/* Starts or extends the rewrite, so that it covers all segments below `id`. The id must be at most
+/* Marks the files below `boundary` for an erasure in `collection`. That covers the collections of
+ * its family (lineage.h), and all dropped ones, whose family is unknown. If `collection` is
+ * KHO_ALL, dropped or reserved for kho itself, it covers all collections. Returns true if a mark
+ * has changed. The caller must raise erasure.boundary to `boundary`, and write the manifest. */
+bool rewrite_mark(struct store_state *shared, uint64_t boundary, uint32_t collection);
+/* Starts or extends the rewrite, so that it covers all marks up to `id`. The id must be at most
  * manifest.next_segment. */
 void rewrite_extend(struct rewrite *rewrite, uint64_t id);
 void rewrite_step(struct rewrite *rewrite, struct kho_now now);
-/* Returns the lowest segment id whose data may still be in a file, even after a power cut. Returns
- * 0 if a segment file exists that the manifest does not know, because its contents are unknown. */
-uint64_t rewrite_oldest_file(const struct store_state *shared);
-/* Returns the size of the listed segments below `id`. */
-uint64_t rewrite_bytes_below(const struct store_state *shared, uint64_t id);
+/* Returns the highest id, at most erasure.boundary, up to which no boundary has a marked file left,
+ * even after a power cut. Returns 0 if a segment file exists that the manifest does not know,
+ * because its contents are unknown. */
+uint64_t rewrite_progress(const struct store_state *shared);
+/* Returns the size of the listed segments that have a mark up to `boundary`. */
+uint64_t rewrite_marked_bytes(const struct store_state *shared, uint64_t boundary);
 
 #endif

@@ -93,6 +93,13 @@ static bool held_for_repair(const struct store_state *shared, const struct segme
            !state_disk_low(shared);
 }
 
+/* Returns true if the dead bytes of a segment wait for the running separation. Compacting it for
+ * space would mix its remaining records into the pass of another collection. */
+static bool held_for_separation(const struct store_state *shared, const struct segment *s)
+{
+    return s->separating && !segment_must_compact(s) && !state_disk_low(shared);
+}
+
 bool victim_certainly_empty(const struct store_state *shared, const struct segment *s)
 {
     bool readable = s->open && !s->foreign;
@@ -111,7 +118,7 @@ static double dead_percent(const struct store_state *shared, struct kho_now now)
         s = manifest_segment(manifest, i);
         if (!s->sealed || now.mono_ns < s->retry_ns || held_for_repair(shared, s))
             continue;
-        dead += reclaimable_bytes(s);
+        dead += held_for_separation(shared, s) ? 0 : reclaimable_bytes(s);
         total += shrinkable_bytes(s);
     }
     return total > 0 ? (double)dead * 100 / (double)total : 0;
@@ -154,7 +161,7 @@ uint32_t victim_choose_for_space(const struct store_state *shared, struct kho_no
         s = manifest_segment(manifest, i);
         if (!s->sealed || s->uncompactable || held_for_repair(shared, s))
             continue;
-        if (now.mono_ns < s->retry_ns)
+        if (now.mono_ns < s->retry_ns || held_for_separation(shared, s))
             continue;
         if (segment_must_compact(s) && s->open)
             return i;
@@ -179,7 +186,7 @@ uint32_t victim_choose_for_rewrite(const struct store_state *shared, struct kho_
     for (uint32_t i = shared->manifest.oldest; i != MANIFEST_NO_SLOT; i = s->newer) {
         s = manifest_segment(&shared->manifest, i);
         if (!manifest_must_rewrite(&shared->manifest, s))
-            break;
+            continue;
         if (s->sealed && !s->uncompactable && !held_for_repair(shared, s) &&
             now.mono_ns >= s->retry_ns && (s->live_records == 0 || !state_disk_low(shared)))
             return i;
@@ -187,8 +194,7 @@ uint32_t victim_choose_for_rewrite(const struct store_state *shared, struct kho_
     return MANIFEST_NO_SLOT;
 }
 
-/* Returns true if a segment holds small records that are mostly still in write order. */
-static bool is_unclustered(const struct segment *s)
+bool victim_is_unclustered(const struct segment *s)
 {
     return s->sealed && has_small_records(s) && !mostly_written_by_compaction(s);
 }
@@ -200,7 +206,7 @@ uint64_t victim_unclustered_bytes(const struct store_state *shared)
     uint64_t bytes = 0;
     for (uint32_t i = manifest->oldest; i != MANIFEST_NO_SLOT; i = s->newer) {
         s = manifest_segment(manifest, i);
-        bytes += is_unclustered(s) ? usage_live_bytes(s) : 0;
+        bytes += victim_is_unclustered(s) ? usage_live_bytes(s) : 0;
     }
     return bytes;
 }
@@ -212,7 +218,7 @@ uint32_t victim_choose_for_reclustering(const struct store_state *shared, bool c
     const struct segment *s;
     for (uint32_t i = manifest->oldest; i != MANIFEST_NO_SLOT; i = s->newer) {
         s = manifest_segment(manifest, i);
-        if (s->sealed && (is_unclustered(s) || victim_is_loose(s, clients_write)) &&
+        if (s->sealed && (victim_is_unclustered(s) || victim_is_loose(s, clients_write)) &&
             !held_for_repair(shared, s) && now.mono_ns >= s->retry_ns)
             return i;
     }

@@ -22,6 +22,8 @@ uint32_t victim_choose_for_space(const struct store_state *shared, struct kho_no
 /* Returns the oldest segment that a rewrite covers and that can be compacted now, or
  * MANIFEST_NO_SLOT. If disk space is low, only empty segments qualify, since copies need space. */
 uint32_t victim_choose_for_rewrite(const struct store_state *shared, struct kho_now now);
+/* Returns true if a segment holds small records that are mostly still in write order. */
+bool victim_is_unclustered(const struct segment *s);
 /* Returns the bytes of small live records that compaction has not yet sorted by partition. */
 uint64_t victim_unclustered_bytes(const struct store_state *shared);
 /* Returns the oldest segment whose records should be sorted or repacked, or MANIFEST_NO_SLOT. If

@@ -32,7 +32,14 @@ void block_iter_open(struct block_iter *iter, uint32_t slot)
     iter->end = segment->sealed ? segment->end : segment->written_end;
     iter->opened = 0;
     iter->bytes_traversed = 0;
-    iter->failed = false;
+    iter->selected = 0;
+    iter->failed = iter->jumped = false;
+}
+
+void block_iter_select(struct block_iter *iter, uint32_t collection)
+{
+    iter->selected = collection;
+    iter->range_end = 0;
 }
 
 void block_iter_close(struct block_iter *iter)
@@ -84,6 +91,30 @@ static uint64_t distance_to_next(const struct block_iter *iter, const uint8_t *b
     return kho_min(footer.length, iter->end - iter->position);
 }
 
+/* Moves on to the next selected range if necessary. Returns false at the end of the segment. */
+static bool seek_selected(struct block_iter *iter)
+{
+    if (iter->selected != 0 && iter->position >= iter->range_end && iter->position < iter->end) {
+        const struct segment *segment = manifest_segment(&iter->shared->manifest, iter->slot);
+        uint64_t start = summary_next_range(&segment->summary, iter->selected, iter->position,
+                                            iter->end, &iter->range_end);
+        iter->jumped |= start != iter->position;
+        iter->position = start;
+        iter->read_window.ahead_end = iter->range_end;
+    }
+    return iter->position + BLOCK_HEADER < iter->end;
+}
+
+/* Returns false if the header shows that a block has no live record that is selected. */
+static bool may_be_selected(const struct block_iter *iter, const struct block_header *header)
+{
+    const struct segment *segment = manifest_segment(&iter->shared->manifest, iter->slot);
+    if (iter->selected == 0 || header->collection == 0)
+        return true;
+    return iter->selected == KHO_ALL ? summary_has_live(&segment->summary, header->collection)
+                                     : iter->selected == header->collection;
+}
+
 enum block_iter_status block_iter_peek(struct block_iter *iter, uint64_t *budget,
                                        struct block_iter_item *ret_block)
 {
@@ -93,7 +124,7 @@ enum block_iter_status block_iter_peek(struct block_iter *iter, uint64_t *budget
         return BLOCK_ITER_WAITING;
     if (iter->failed)
         return BLOCK_ITER_FAILED;
-    while (iter->position + BLOCK_HEADER < iter->end) {
+    while (seek_selected(iter)) {
         if (*budget == 0)
             return BLOCK_ITER_PAUSED;
         found = request_bytes(iter, BLOCK_HEADER, &bytes);
@@ -101,6 +132,12 @@ enum block_iter_status block_iter_peek(struct block_iter *iter, uint64_t *budget
             return found;
         if (!header_at(iter, bytes, &ret_block->header)) {
             skip_bytes(iter, distance_to_next(iter, bytes), budget);
+            continue;
+        }
+        if (!may_be_selected(iter, &ret_block->header)) {
+            uint64_t span = block_span(ret_block->header.stored_len);
+            iter->jumped |= span > iter->range_end - iter->position;
+            skip_bytes(iter, kho_min(span, iter->range_end - iter->position), budget);
             continue;
         }
         found = request_bytes(iter, BLOCK_HEADER + (size_t)ret_block->header.stored_len, &bytes);

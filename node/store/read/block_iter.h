@@ -34,6 +34,9 @@ struct block_iter {
     uint64_t segment;         /* segment id */
     struct identity identity; /* the identity that the segment's headers must have */
     uint64_t position, end;
+    uint32_t selected;        /* the argument of block_iter_select(), or 0 */
+    uint64_t range_end;       /* end of the selected range that holds `position` */
+    bool jumped;              /* set when regions are skipped; the caller may clear it */
     uint64_t bytes_traversed; /* bytes advanced since block_iter_open() */
     uint64_t opened;          /* offset of the last block passed to block_open(), or 0 */
     bool opened_intact;
@@ -50,6 +53,10 @@ void block_iter_init(struct block_iter *iter, struct store_state *shared);
 void block_iter_fini(struct block_iter *iter);
 /* Starts iterating over the segment in `slot`. No read may be in flight. */
 void block_iter_open(struct block_iter *iter, uint32_t slot);
+/* Lets the iterator skip what holds no live record of a collection (or of KHO_ALL), until it is
+ * opened again. Skipped regions (summary.h) are not read, and do not count as traversed. After
+ * them, the iterator may look for a header among bytes that a client has chosen. */
+void block_iter_select(struct block_iter *iter, uint32_t collection);
 /* Releases the read buffer. No read may be in flight. */
 void block_iter_close(struct block_iter *iter);
 /* Finds the first block at or after the current position. `*budget` is the number of bytes that may

@@ -17,7 +17,7 @@ void read_window_fini(struct read_window *window)
 void read_window_open(struct read_window *window, int32_t file, uint64_t size)
 {
     window->file = file;
-    window->size = size;
+    window->size = window->ahead_end = size;
     window->offset = 0;
     window->length = 0;
     window->read_by_unit = false;
@@ -64,8 +64,8 @@ int read_window_need(struct read_window *window, uint64_t offset, size_t length,
     }
     /* Slide the window to the requested offset, and keep any buffered bytes from there on. */
     uint64_t start = offset & ~(alignment - 1);
-    uint64_t stop = kho_max(kho_round_up(end, alignment), start + READ_WINDOW_BYTES);
-    stop = kho_min(stop, kho_round_up(window->size, alignment));
+    uint64_t ahead = kho_min(start + READ_WINDOW_BYTES, window->ahead_end);
+    uint64_t stop = kho_round_up(kho_max(end, ahead), alignment);
     if (start >= window->offset && start < window->offset + window->length) {
         size_t kept = (size_t)(window->offset + window->length - start);
         memmove(window->buffer, window->buffer + (start - window->offset), kept);

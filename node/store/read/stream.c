@@ -64,7 +64,8 @@ int stream_begin(struct stream *stream, void *owner, const uint8_t *wanted,
         return -ENOMEM;
     /* If this request continues the previous one, the read buffer may hold the next blocks. */
     if (request->from.segment != stream->position.segment ||
-        request->from.offset != stream->position.offset)
+        request->from.offset != stream->position.offset ||
+        request->collection != stream->collection)
         stream->open = false;
     stream->position = request->from;
     stream->owner = owner;
@@ -129,18 +130,21 @@ uint64_t stream_deadline(const struct stream *stream)
 
 /* --- Segments --------------------------------------------------------------------------------- */
 
-/* Opens the first readable segment whose id is at least `position.segment`. Returns false if there
- * is none. */
+/* Opens the first readable segment whose id is at least `position.segment`, and that may have
+ * wanted records. Returns false if there is none. */
 static bool segment_open(struct stream *stream)
 {
     const struct manifest *manifest = &stream->shared->manifest;
+    uint32_t collection = stream->collection != 0 ? stream->collection : KHO_ALL;
     const struct segment *s;
     for (uint32_t i = manifest->oldest; i != MANIFEST_NO_SLOT; i = s->newer) {
         s = manifest_segment(manifest, i);
-        if (s->id < stream->position.segment || !s->open)
+        if (s->id < stream->position.segment || !s->open ||
+            !summary_has_live(&s->summary, collection))
             continue;
         uint64_t start = segment_start(s->alignment);
         block_iter_open(&stream->block_iter, i);
+        block_iter_select(&stream->block_iter, collection);
         /* The offset comes from the client, so it must be validated. */
         bool inside = s->id == stream->position.segment && stream->position.offset > start &&
                       stream->position.offset <= stream->block_iter.end &&
@@ -188,11 +192,10 @@ static uint32_t replicas_of(const struct map *map, uint32_t collection)
     return c.replicas;
 }
 
-/* Returns false if the requester did not ask for this collection. `collection` is 0 for a block
- * that holds several collections. */
+/* Returns false if the requester did not ask for this collection. */
 static bool may_want(const struct stream *stream, uint32_t collection)
 {
-    return stream->collection == 0 || collection == 0 || collection == stream->collection;
+    return stream->collection == 0 || collection == stream->collection;
 }
 
 /* Keeps in `found` only the records that the requester selected, without consulting the index.
@@ -257,7 +260,7 @@ static bool process_block(struct stream *stream, const struct block_iter_item *b
     const uint8_t *raw = block->body;
     uint32_t before = stream->staged_bytes;
     *ret_cost = UNOPENED_BLOCK_COST;
-    if (!block->intact || header->raw_len > BLOCK_RAW_MAX || !may_want(stream, header->collection))
+    if (!block->intact || header->raw_len > BLOCK_RAW_MAX)
         return false;
     if (header->codec == KHO_CODEC_LZ4 && whole_block_wanted(stream, header))
         return true;
@@ -306,6 +309,8 @@ static enum store_stream_result next_block(struct stream *stream, uint32_t *reco
     uint64_t budget = UINT64_MAX, before = stream->block_iter.bytes_traversed;
     enum block_iter_status found = block_iter_peek(&stream->block_iter, &budget, &block);
     bool forward_as_stored = false;
+    stream->aligned &= !stream->block_iter.jumped;
+    stream->block_iter.jumped = false;
     /* Sequences increase along the log, so all later blocks are beyond `until` too. */
     stream->done = found == BLOCK_ITER_FOUND && block.header.sequence > stream->position.until;
     if (found == BLOCK_ITER_FOUND && !stream->done) {

@@ -2,8 +2,9 @@
  * use streams to backfill a replica that lacks most records, and for scans.
  *
  * Reading records one by one costs a block read per record, or a traversal of the index. A stream
- * reads every block once, with large reads. A record is wanted if the index points to it and the
- * requester selected its partition and collection. A block whose records are all wanted is
+ * reads each block once, with large reads, and skips the segments and regions that hold nothing of
+ * its collection (summary.h). A record is wanted if the index points to it and the requester
+ * selected its partition and collection. A block whose records are all wanted is
  * forwarded as stored, still compressed. The wanted records of other blocks are packed into new
  * blocks.
  *
@@ -43,8 +44,9 @@ struct stream {
     uint64_t limit, scanned_bytes;
     struct wire_stream_position position;
     bool open; /* the iterator is open on the segment `position.segment` */
-    /* The iterator is known to be at a real block. An offset from a client may point into a value
-     * that imitates a block header, so it is trusted only once the index has confirmed a block. */
+    /* The iterator is known to be at a real block. An offset from a client, or the start of a
+     * region, may point into a value that imitates a block header. It is therefore trusted only
+     * once the index has confirmed a block. */
     bool aligned;
     uint32_t slot;
     bool read_completed; /* a read that the owner was waiting for has completed */

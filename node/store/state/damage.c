@@ -43,7 +43,6 @@ static bool mark_entry_if_damaged(void *arg, uint32_t collection, uint32_t parti
 {
     struct damage_scan *scan = arg;
     struct store_state *shared = scan->shared;
-    (void)collection;
     struct damage_found *found =
         entry->location != LOCATION_UNKNOWN ? range_containing(scan, entry->location) : NULL;
     if (found == NULL)
@@ -57,7 +56,7 @@ static bool mark_entry_if_damaged(void *arg, uint32_t collection, uint32_t parti
         scan->marker_failed = true;
     found->entries++;
     shared->damaged_values++;
-    usage_remove(&shared->manifest, entry->location, entry->value_bytes);
+    usage_remove(&shared->manifest, collection, entry->location, entry->value_bytes);
     entry->location = LOCATION_UNKNOWN;
     return true;
 }

@@ -133,6 +133,13 @@ bool state_handle_empty_directory(struct store_state *shared, const struct map *
     return marker != NULL;
 }
 
+bool state_collection_is_reserved(const struct map *map, uint32_t id)
+{
+    struct map_collection c;
+    return map_find_collection(map, id, &c) &&
+           strncmp(c.state == KHO_COLLECTION_TRASHED ? c.former_name : c.name, "kho.", 4) == 0;
+}
+
 uint32_t state_locate(const struct store_state *shared, const struct record *record,
                       struct key_hash *ret_hash)
 {

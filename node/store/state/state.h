@@ -144,7 +144,7 @@ bool state_handle_readmission(struct store_state *shared, const struct map *map,
 bool state_handle_empty_directory(struct store_state *shared, const struct map *map,
                                   struct kho_now now, int *ret_error);
 /* If the new `map` changes the compression of an existing collection, marks all segments for
- * repacking (usage.h), because it is not known which of them hold that collection. */
+ * repacking (usage.h). */
 void state_handle_compression(struct store_state *shared, const struct map *map);
 /* Increments the erasure generation if the map gives this shard a new partition since
  * erasure.gained_epoch. The manifest must be durable before the shard serves that map (R14). */
@@ -167,6 +167,9 @@ bool state_holds_partition(const struct store_state *shared, const struct map *m
  * obsolete. Returns 0 if the node is not in the map. */
 uint64_t state_replica_since(const struct store_state *shared, const struct map *map,
                              uint32_t partition);
+/* Returns true if the map has this collection, and its name is reserved for kho itself. A
+ * collection in the trash counts with its former name. */
+bool state_collection_is_reserved(const struct map *map, uint32_t id);
 /* Returns the partition of a record, and stores the hash of its key (proto/key.h). */
 uint32_t state_locate(const struct store_state *shared, const struct record *record,
                       struct key_hash *ret_hash);

@@ -5,10 +5,9 @@ static bool count_entry(void *arg, uint32_t collection, uint32_t partition,
                         struct index_entry *entry)
 {
     struct store_state *shared = arg;
-    (void)collection;
     (void)partition;
     shared->damaged_values += entry->location == LOCATION_UNKNOWN;
-    usage_add(&shared->manifest, entry->location, entry->value_bytes);
+    usage_add(&shared->manifest, collection, entry->location, entry->value_bytes);
     return false;
 }
 
@@ -19,6 +18,8 @@ void usage_recount(struct store_state *shared)
         struct segment *segment = manifest_segment(manifest, i);
         segment->live_logical_bytes = 0;
         segment->live_records = 0;
+        for (uint32_t k = 0; k < segment->summary.count; k++)
+            segment->summary.entries[k].live_logical_bytes = 0;
     }
     shared->damaged_values = 0;
     index_scan(shared->index, KHO_ALL, KHO_ALL, count_entry, shared);
@@ -35,10 +36,9 @@ static bool drop_entry(void *arg, uint32_t collection, uint32_t partition,
                        struct index_entry *entry)
 {
     struct store_state *shared = arg;
-    (void)collection;
     (void)partition;
     shared->damaged_values -= entry->location == LOCATION_UNKNOWN;
-    usage_remove(&shared->manifest, entry->location, entry->value_bytes);
+    usage_remove(&shared->manifest, collection, entry->location, entry->value_bytes);
     return false;
 }
 
@@ -58,11 +58,11 @@ void usage_mark_all_loose(struct manifest *manifest)
     }
 }
 
-uint64_t usage_live_bytes(const struct segment *segment)
+uint64_t usage_stored_bytes(const struct segment *segment, uint64_t logical_bytes)
 {
-    if (segment->live_records == 0)
+    if (logical_bytes == 0)
         return 0;
     KHO_ASSERT(segment->logical_bytes > 0);
-    double share = (double)segment->live_logical_bytes / (double)segment->logical_bytes;
+    double share = (double)logical_bytes / (double)segment->logical_bytes;
     return (uint64_t)((double)segment->stored * share);
 }

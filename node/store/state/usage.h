@@ -38,16 +38,20 @@ static inline uint64_t usage_logical_size(uint32_t value_bytes)
     return (uint64_t)KHO_RECORD_HEADER + kho_min(value_bytes, KHO_VALUE_MAX - 1);
 }
 /* Counts a record at `location` as live. Does nothing for LOCATION_UNKNOWN. */
-static inline void usage_add(struct manifest *manifest, uint64_t location, uint32_t value_bytes)
+static inline void usage_add(struct manifest *manifest, uint32_t collection, uint64_t location,
+                             uint32_t value_bytes)
 {
     if (location == LOCATION_UNKNOWN)
         return;
     struct segment *segment = manifest_segment(manifest, location_slot(location));
     segment->live_logical_bytes += usage_logical_size(value_bytes);
     segment->live_records++;
+    summary_entry_add_live(summary_add(&segment->summary, collection), manifest->env, segment->size,
+                           location, usage_logical_size(value_bytes));
 }
 /* Counts a record at `location` as no longer live. Does nothing for LOCATION_UNKNOWN. */
-static inline void usage_remove(struct manifest *manifest, uint64_t location, uint32_t value_bytes)
+static inline void usage_remove(struct manifest *manifest, uint32_t collection, uint64_t location,
+                                uint32_t value_bytes)
 {
     if (location == LOCATION_UNKNOWN)
         return;
@@ -55,6 +59,8 @@ static inline void usage_remove(struct manifest *manifest, uint64_t location, ui
     KHO_ASSERT(segment->live_records > 0);
     segment->live_logical_bytes -= usage_logical_size(value_bytes);
     segment->live_records--;
+    summary_add(&segment->summary, collection)->live_logical_bytes -=
+        usage_logical_size(value_bytes);
 }
 /* Adds a record that recovery found, live or not, to the total of an unsealed segment. */
 static inline void usage_count_recovered(struct manifest *manifest, uint64_t location,
@@ -73,8 +79,13 @@ void usage_drop(struct store_state *shared, uint32_t collection, uint32_t partit
 /* Raises `loose_bytes` of every segment that has records, so that compaction repacks it even while
  * clients write. */
 void usage_mark_all_loose(struct manifest *manifest);
+/* Estimates the stored bytes of some records of a segment, from their logical size. */
+uint64_t usage_stored_bytes(const struct segment *segment, uint64_t logical_bytes);
 /* Estimates the stored bytes of a segment's live records. */
-uint64_t usage_live_bytes(const struct segment *segment);
+static inline uint64_t usage_live_bytes(const struct segment *segment)
+{
+    return usage_stored_bytes(segment, segment->live_logical_bytes);
+}
 /* Estimates the disk space that compacting the segment would free. */
 static inline uint64_t usage_dead_bytes(const struct segment *segment)
 {

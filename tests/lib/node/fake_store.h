@@ -727,8 +727,10 @@ bool store_is_deleted(struct store *store, uint32_t collection, const struct era
     (void)key;
     return false;
 }
-int store_boundary_begin(struct store *store, struct store_boundary *ret_boundary)
+int store_boundary_begin(struct store *store, uint32_t collection,
+                         struct store_boundary *ret_boundary)
 {
+    (void)collection;
     (void)store;
     (void)ret_boundary;
     return KHO_EREADONLY;

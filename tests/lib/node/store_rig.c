@@ -183,6 +183,10 @@ void rig_map_build(struct rig *rig, uint64_t epoch, uint64_t readmitted, uint32_
         {.name = "two", .id = 2, .replicas = 1, .separator = '/', .since = 1},
         {.name = "three", .id = RIG_CAS, .replicas = 1, .separator = KHO_NO_SEPARATOR, .since = 1}};
     collections[0].zstd = rig->zstd;
+    collections[0].dataset = rig->datasets[0];
+    collections[1].dataset = rig->datasets[1];
+    if (rig->first_name != NULL)
+        snprintf(collections[0].name, sizeof collections[0].name, "%s", rig->first_name);
     uint32_t count = rig->one_collection ? 1 : 2u + rig->third_collection;
     for (uint32_t id = RIG_CAS + 1; rig->many_collections && id <= RIG_COLLECTIONS_MANY; id++) {
         struct map_collection *collection = &collections[count++];

@@ -37,7 +37,9 @@ struct rig {
     bool many_collections;
     /* If set, those maps also contain the collection RIG_CAS. */
     bool third_collection;
-    struct version parent; /* of each record, whose origin is its version */
+    uint64_t datasets[2];   /* of the first two collections in those maps; 0 means the default */
+    const char *first_name; /* if not NULL, the name of their first collection */
+    struct version parent;  /* of each record, whose origin is its version */
     uint8_t map[16384];
     size_t map_bytes;
     char last_event[320]; /* The last warning or error message. */

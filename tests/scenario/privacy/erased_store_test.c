@@ -1,10 +1,11 @@
-/* erased_store_test.c: a store's oldest file never reaches an erasure boundary while any file holds
- * the erased value, unless its generation has changed (R14). The store runs on an in-memory disk.
- */
+/* erased_store_test.c: a store's progress never reaches an erasure boundary while any file holds
+ * the erased value, unless its generation has changed (R14). It rewrites only the segments that may
+ * hold the value's collection. The store runs on an in-memory disk. */
 #include "node/store/format/location.h"
 #include "tests/lib/node/overwrite_rig.h"
 
 #include <errno.h>
+#include <internal/base/lineage.h>
 #include <internal/proto/erasure.h>
 
 enum { SECRET_SEED = 4242, SECRET_BYTES = 300, HOUR_MS = 3600 * 1000 };
@@ -65,10 +66,10 @@ static struct store_erasure_progress progress_of(struct rig *rig)
     return progress;
 }
 
-static struct store_boundary boundary_begin(struct rig *rig)
+static struct store_boundary boundary_begin(struct rig *rig, uint32_t collection)
 {
     struct store_boundary boundary;
-    assert_int_equal(store_boundary_begin(rig->store, &boundary), 0);
+    assert_int_equal(store_boundary_begin(rig->store, collection, &boundary), 0);
     return boundary;
 }
 
@@ -85,16 +86,21 @@ static struct store_boundary boundary_await(struct rig *rig, struct store_bounda
     return boundary;
 }
 
+static struct store_boundary boundary_in(struct rig *rig, uint32_t collection)
+{
+    return boundary_await(rig, boundary_begin(rig, collection));
+}
+
 static struct store_boundary boundary_of(struct rig *rig)
 {
-    return boundary_await(rig, boundary_begin(rig));
+    return boundary_in(rig, secret_key().collection);
 }
 
 /* Returns true if the store's progress completes the erasure, and then checks that it is right. */
 static bool is_erased(struct rig *rig, struct store_boundary boundary)
 {
     struct store_erasure_progress progress = progress_of(rig);
-    if (progress.generation != boundary.generation || progress.oldest < boundary.segment)
+    if (progress.generation != boundary.generation || progress.segment < boundary.segment)
         return false;
     assert_false(disk_has_secret(rig, 0));
     return true;
@@ -223,7 +229,7 @@ static void it_waits_for_commits(void **state)
     assert_int_equal(put_secret(rig, 600000, false), 0);
     rig->one_collection = true;
     enter_epoch(rig, 2);
-    struct store_boundary boundary = boundary_begin(rig);
+    struct store_boundary boundary = boundary_begin(rig, secret_key().collection);
     assert_int_equal(store_boundary_advance(rig->store, &boundary, rig->now), -EAGAIN);
     release(rig);
     boundary = boundary_await(rig, boundary);
@@ -243,6 +249,8 @@ static void buffered_copies_are_dropped(void **state)
     rig->store->shared.options.compact_rate = 256 << 10;
     rig->store->shared.options.compact_dead_percent = 99;
     settle(rig);
+    manifest_segment(&rig->store->shared.manifest, 0)->erase_by = 2;
+    rig->store->shared.manifest.erasure = (struct manifest_erasure){.generation = 1, .boundary = 2};
     rewrite_extend(&rig->store->rewrite, 2);
     for (int i = 0; rig->store->compaction.recluster.used == 0; i++) {
         assert_true(i < 100);
@@ -358,6 +366,167 @@ static void a_stray_file_keeps_it_open(void **state)
     assert_int_equal(rig_stat(rig, STAT_erasure_overdue), 0);
 }
 
+/* --- Skipped segments ------------------------------------------------------------------------- */
+
+/* Writes large records of a collection until the log has left `count` segments. */
+static void fill_segments(struct rig *rig, uint32_t collection, uint64_t count)
+{
+    const struct manifest *manifest = &rig->store->shared.manifest;
+    uint64_t last = manifest_segment(manifest, rig->store->log.current)->id + count;
+    while (manifest_segment(manifest, rig->store->log.current)->id < last) {
+        struct rig_key key = rig_key(collection, 2000 + (uint32_t)rig->store->log.sequence);
+        assert_int_equal(rig_put(rig, &key, T0, 1, 200000, false, NULL), 0);
+        rig_run(rig);
+    }
+    rig_pass(rig, 1000);
+}
+
+/* Leaves the dead secret in segment 1, and its tombstone in the unsealed segment 4. Everything else
+ * in those four segments belongs to the collection 1. */
+static void bury_secret(struct rig *rig)
+{
+    assert_int_equal(put_secret(rig, SECRET_BYTES, false), 0);
+    rig_run(rig);
+    fill_segments(rig, 1, 3);
+    write_newer(rig, T0 + 1, RIG_TOMBSTONE);
+}
+
+/* Returns the segments from 1 to 4 that are still listed, as the digits of a number. */
+static uint64_t kept_segments(const struct rig *rig)
+{
+    const struct manifest *manifest = &rig->store->shared.manifest;
+    uint64_t digits = 0;
+    const struct segment *s;
+    for (uint32_t i = manifest->oldest; i != MANIFEST_NO_SLOT; i = s->newer) {
+        s = manifest_segment(manifest, i);
+        digits = s->id <= 4 ? digits * 10 + s->id : digits;
+    }
+    return digits;
+}
+
+/* The segments of another collection stay, wherever the power fails. A dead record counts. */
+static void other_collections_are_skipped(void **state)
+{
+    bool crashed = true;
+    for (uint64_t at = 0; crashed; at += 1 + at / 4) {
+        teardown(state);
+        setup(state);
+        struct rig *rig = *state;
+        rig_ready(rig);
+        bury_secret(rig);
+        rig_crash(rig);
+        struct store_boundary boundary = boundary_of(rig);
+        rig->crash_at = rig->disk.executed + at;
+        await_erased(rig, boundary);
+        crashed = rig->crashed;
+        rig_crash(rig);
+        await_erased(rig, boundary);
+        assert_int_equal(kept_segments(rig), 23);
+    }
+}
+
+/* A segment that was unsealed at a restart is rewritten. Its summary lacks the dead secret. */
+static void a_recovered_segment_is_rewritten(void **state)
+{
+    struct rig *rig = *state;
+    rig_ready(rig);
+    assert_int_equal(put_secret(rig, SECRET_BYTES, false), 0);
+    rig_run(rig);
+    rig_map_build(rig, 3, 0, 3);
+    assert_int_equal(rig_map_set(rig), 0);
+    rig_crash(rig);
+    fill_segments(rig, 1, 3);
+    rig_crash(rig);
+    await_erased(rig, boundary_of(rig));
+    assert_int_equal(kept_segments(rig), 23);
+}
+
+static void a_damaged_segment_is_rewritten(void **state)
+{
+    struct rig *rig = *state;
+    rig_ready(rig);
+    bury_secret(rig);
+    manifest_add_damage(&rig->store->shared.manifest,
+                        &(struct damage){.segment = 3, .offset = 1000000, .length = 4096});
+    await_erased(rig, boundary_of(rig));
+    assert_int_equal(kept_segments(rig), 2);
+}
+
+/* A dropped collection may have been a predecessor, so an erasure in any collection covers it. */
+static void a_dropped_collection_is_erased(void **state)
+{
+    struct rig *rig = *state;
+    rig->third_collection = true;
+    rig_ready(rig);
+    struct rig_key key = rig_key(RIG_CAS, 0);
+    assert_int_equal(rig_put(rig, &key, T0, SECRET_SEED, SECRET_BYTES, false, NULL), 0);
+    rig_run(rig);
+    fill_segments(rig, 1, 3);
+    rig->third_collection = false;
+    enter_epoch(rig, 2);
+    await_erased(rig, boundary_of(rig));
+    assert_int_equal(kept_segments(rig), 23);
+}
+
+/* A segment with more collections than its summary can name may hold any. */
+static void a_full_summary_proves_nothing(void **state)
+{
+    struct rig *rig = *state;
+    rig->many_collections = true;
+    rig_ready(rig);
+    for (uint32_t i = 1; i <= SUMMARY_ENTRIES; i++) {
+        struct rig_key key = rig_key(RIG_CAS + i, 0);
+        assert_int_equal(rig_put(rig, &key, T0, 1, 100, false, NULL), 0);
+    }
+    bury_secret(rig);
+    rig_crash(rig);
+    await_erased(rig, boundary_of(rig));
+    assert_int_equal(kept_segments(rig), 23);
+}
+
+/* An erasure reaches the copies of its data set. One in kho's own collections, in a dropped one or
+ * in KHO_ALL reaches every collection. */
+static void wider_erasures_skip_nothing(void **state)
+{
+    static const uint64_t DATASET = UINT64_C(0x1234567800000001);
+    static const uint32_t named[] = {1, 1, 77, KHO_ALL};
+    for (size_t i = 0; i < KHO_COUNT_OF(named); i++) {
+        teardown(state);
+        setup(state);
+        struct rig *rig = *state;
+        rig->datasets[0] = DATASET;
+        rig->datasets[1] = i == 0 ? lineage_copy_id(DATASET, 2) : 0;
+        rig->first_name = i == 1 ? "kho.health" : NULL;
+        rig_ready(rig);
+        assert_int_equal(put_secret(rig, SECRET_BYTES, false), 0);
+        rig_run(rig);
+        fill_segments(rig, 2, 3);
+        write_newer(rig, T0 + 1, RIG_TOMBSTONE);
+        await_erased(rig, boundary_in(rig, named[i]));
+        assert_int_equal(kept_segments(rig), 0);
+    }
+}
+
+/* A later erasure that needs older segments waits for its period, and reopens no earlier one. */
+static void erasures_are_independent(void **state)
+{
+    struct rig *rig = *state;
+    rig->options.erasure_period_ms = 24 * HOUR_MS;
+    rig_ready(rig);
+    bury_secret(rig);
+    struct store_boundary first = boundary_of(rig);
+    await_erased(rig, first);
+    struct store_boundary second = boundary_in(rig, 1);
+    rig_crash(rig);
+    settle(rig);
+    assert_true(is_erased(rig, first));
+    assert_false(is_erased(rig, second));
+    assert_int_equal(kept_segments(rig), 23);
+    rig_pass(rig, 24 * HOUR_MS);
+    await_erased(rig, second);
+    assert_int_equal(kept_segments(rig), 0);
+}
+
 /* --- The generation --------------------------------------------------------------------------- */
 
 /* A replayed value is not stored below its tombstone, whether or not that is intact. */
@@ -416,7 +585,7 @@ static void a_new_partition_raises_it(void **state)
     rig_map_build(rig, 4, 0, 4);
     assert_int_equal(store_map_set(rig->store, rig->map, rig->map_bytes, rig, 0, rig->now, &done),
                      0);
-    assert_int_equal(store_boundary_begin(rig->store, &refused), KHO_EBUSY);
+    assert_int_equal(store_boundary_begin(rig->store, KHO_ALL, &refused), KHO_EBUSY);
     rig_run(rig);
     assert_int_equal(put_secret(rig, SECRET_BYTES, true), 0);
     rig_run(rig);
@@ -479,7 +648,7 @@ static void the_deadline_sets_the_pace(void **state)
     }
     rig->store->shared.options.compact_rate = RATE;
     read_under_load(rig);
-    boundary_of(rig);
+    boundary_in(rig, 1);
     assert_in_range(read_under_load(rig), 1, 100 * RATE / 4);
     rig->now.wall_ms += 60 * HOUR_MS;
     assert_in_range(read_under_load(rig), 100 * RATE, 100 * RATE * 5);
@@ -504,14 +673,28 @@ int main(void)
 {
 #define ERASED_TEST(name) cmocka_unit_test_setup_teardown(name, setup, teardown)
     const struct CMUnitTest tests[] = {
-        ERASED_TEST(a_key_needs_its_tombstone),   ERASED_TEST(a_purged_key_is_deleted),
-        ERASED_TEST(damage_prevents_a_boundary),  ERASED_TEST(it_waits_for_commits),
-        ERASED_TEST(buffered_copies_are_dropped), ERASED_TEST(crashes_do_not_lose_it),
-        ERASED_TEST(it_waits_for_the_directory),  ERASED_TEST(unreachable_bytes_are_erased),
-        ERASED_TEST(a_stray_file_keeps_it_open),  ERASED_TEST(a_replay_is_never_stored),
-        ERASED_TEST(damage_raises_it_first),      ERASED_TEST(a_new_partition_raises_it),
-        ERASED_TEST(one_rewrite_per_period),      ERASED_TEST(a_corrected_clock_delays_nothing),
+        ERASED_TEST(a_key_needs_its_tombstone),
+        ERASED_TEST(a_purged_key_is_deleted),
+        ERASED_TEST(damage_prevents_a_boundary),
+        ERASED_TEST(it_waits_for_commits),
+        ERASED_TEST(buffered_copies_are_dropped),
+        ERASED_TEST(crashes_do_not_lose_it),
+        ERASED_TEST(it_waits_for_the_directory),
+        ERASED_TEST(unreachable_bytes_are_erased),
+        ERASED_TEST(a_stray_file_keeps_it_open),
+        ERASED_TEST(a_replay_is_never_stored),
+        ERASED_TEST(damage_raises_it_first),
+        ERASED_TEST(a_new_partition_raises_it),
+        ERASED_TEST(one_rewrite_per_period),
+        ERASED_TEST(a_corrected_clock_delays_nothing),
         ERASED_TEST(the_deadline_sets_the_pace),
+        ERASED_TEST(other_collections_are_skipped),
+        ERASED_TEST(a_recovered_segment_is_rewritten),
+        ERASED_TEST(a_damaged_segment_is_rewritten),
+        ERASED_TEST(a_dropped_collection_is_erased),
+        ERASED_TEST(a_full_summary_proves_nothing),
+        ERASED_TEST(wider_erasures_skip_nothing),
+        ERASED_TEST(erasures_are_independent),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -18,7 +18,7 @@ enum {
     M_SHARD = 64,
     M_SEGMENTS = 116,
     M_HEADER = 256,
-    M_SEGMENT_SIZE = 88,
+    M_SEGMENT_SIZE = 160,
     M_CHECKPOINT_SIZE = 4096,
     S_ID = 0,
     S_SIZE = 8,

@@ -82,7 +82,7 @@ class Decoder:
                         manifest[at + 64:length])
         check(keys, "the master key opens the manifest of " + self.directory)
         for i in range(segments):
-            segment, = struct.unpack_from("<Q", manifest, 256 + 88 * i)
+            segment, = struct.unpack_from("<Q", manifest, 256 + 160 * i)
             self.data_keys[shard, segment] = keys[72 + 32 * i:104 + 32 * i]
 
     def _block(self, content, at):

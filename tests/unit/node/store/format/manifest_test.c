@@ -171,6 +171,45 @@ static void erasure_state(void **state)
     assert_int_equal(decode(&encoded), KHO_EMALFORMED);
 }
 
+/* A sealed segment keeps its summary, its flags and its mark. An unsealed one counts as recovered.
+ * A mark must lie between the segment's id and the highest boundary. */
+static void summaries_and_marks(void **state)
+{
+    static struct encoded encoded;
+    struct manifest manifest;
+    (void)state;
+    make(&encoded, 0, (const uint64_t[]){10, 20, 20, 30});
+    manifest_init(&manifest, &encoded.env);
+    assert_int_equal(manifest_decode(&manifest, encoded.bytes, encoded.length), 0);
+    manifest.erasure = (struct manifest_erasure){.generation = 1, .boundary = 4};
+    for (uint32_t id = 101; id < 140; id++)
+        summary_add(&manifest_segment(&manifest, 0)->summary, id);
+    manifest_segment(&manifest, 0)->separated = true;
+    manifest_segment(&manifest, 1)->erase_by = 3;
+    manifest_segment(&manifest, 2)->recovered = true;
+    manifest_segment(&manifest, 3)->sealed = false;
+    manifest_encode(&manifest, encoded.bytes);
+    manifest_fini(&manifest);
+    manifest_init(&manifest, &encoded.env);
+    assert_int_equal(manifest_decode(&manifest, encoded.bytes, encoded.length), 0);
+    for (uint32_t i = 0; i < SEGMENTS; i++) {
+        const struct segment *s = manifest_segment(&manifest, i);
+        assert_int_equal(s->summary.count, i == 0 ? SUMMARY_ENTRIES : 0);
+        assert_int_equal(s->separated, i == 0);
+        assert_int_equal(s->erase_by, i == 1 ? 3 : 0);
+        assert_int_equal(s->recovered, i >= 2);
+    }
+    for (uint32_t i = 0; i < SUMMARY_ENTRIES; i++)
+        assert_int_equal(manifest_segment(&manifest, 0)->summary.entries[i].collection,
+                         i < SUMMARY_ENTRIES - 1 ? 101 + i : KHO_ALL);
+    manifest_fini(&manifest);
+    for (uint64_t mark = 1; mark <= 5; mark++) {
+        kho_store64(encoded.bytes + MANIFEST_HEADER + MANIFEST_SEGMENT + 88, mark);
+        reseal(&encoded);
+        assert_int_equal(decode(&encoded), mark == 3 || mark == 4 ? 0 : KHO_EMALFORMED);
+    }
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -179,6 +218,7 @@ int main(void)
         cmocka_unit_test(copied_percent_is_stable),
         cmocka_unit_test(promise_mark_and_format),
         cmocka_unit_test(erasure_state),
+        cmocka_unit_test(summaries_and_marks),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

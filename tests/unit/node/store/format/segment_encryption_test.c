@@ -156,7 +156,7 @@ static int manifest_read(struct shard_env *env, const struct keyring *keyring, c
 /* Damage is never taken for a missing key, and no change with a new checksum is accepted. */
 static void every_byte_of_a_manifest_is_authenticated(void **state)
 {
-    uint8_t bytes[512];
+    uint8_t bytes[1024];
     struct shard_env env;
     struct manifest manifest;
     struct keyring keyring = {0};
@@ -177,7 +177,7 @@ static void every_byte_of_a_manifest_is_authenticated(void **state)
     assert_int_equal(manifest_set_partitions(&manifest, 16), 0);
     assert_int_equal(manifest_add_segment(&manifest, &segment), 0);
     size_t len = manifest_length(&manifest);
-    assert_int_equal(len, 256 + 88 + 64 + 72 + 32);
+    assert_int_equal(len, 256 + 160 + 64 + 72 + 32);
     manifest_encode(&manifest, bytes);
     assert_int_equal(manifest_read(&env, &keyring, bytes, len, &key), 0);
     assert_memory_equal(&key, &segment.key, sizeof key);

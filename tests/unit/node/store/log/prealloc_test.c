@@ -372,6 +372,9 @@ static void recycled_fails(void **state)
     setup(state);
     b = *state;
     recycle(b, 77);
+    struct segment other = {.id = 99, .sealed = true};
+    assert_int_equal(manifest_add_segment(&b->shared.manifest, &other), 0);
+    assert_int_equal(manifest_reclaim(&b->shared.manifest, b->shared.manifest.newest), 0);
     b->shared.spare_segment_id = 99;
     assert_int_equal(step_fail(b, -EIO), OP_RENAME);
     assert_int_equal(b->shared.spare_segment_id, 99);
@@ -510,7 +513,7 @@ static void no_memory_for_a_slot(void **state)
     struct fixture *b = *state;
     uint32_t begun = 0, slots = 0;
     teardown(state);
-    for (size_t headroom = 0; headroom < 4096; headroom += 64) {
+    for (size_t headroom = 0; headroom < 16384; headroom += 256) {
         assert_int_equal(setup(state), 0);
         b = *state;
         prealloc_stop(&b->prealloc);

@@ -6,7 +6,11 @@
 
 static uint64_t rewrite_all(struct rig *rig)
 {
-    uint64_t id = rig->store->shared.manifest.next_segment;
+    struct manifest *manifest = &rig->store->shared.manifest;
+    const struct prealloc *prealloc = &rig->store->prealloc;
+    uint64_t id = prealloc_busy(prealloc) ? prealloc->id : manifest->next_segment;
+    rewrite_mark(&rig->store->shared, id, KHO_ALL);
+    manifest->erasure = (struct manifest_erasure){.generation = 1, .boundary = id};
     rewrite_extend(&rig->store->rewrite, id);
     return id;
 }
@@ -26,11 +30,11 @@ static uint64_t oldest_on_disk(const struct rig *rig)
 
 static void await_rewrite(struct rig *rig, uint64_t id)
 {
-    for (uint32_t i = 0; !rig->crashed && rewrite_oldest_file(&rig->store->shared) < id; i++) {
+    for (uint32_t i = 0; !rig->crashed && rewrite_progress(&rig->store->shared) < id; i++) {
         assert_true(i < 2000);
         rig_pass(rig, 100);
     }
-    assert_true(rewrite_oldest_file(&rig->store->shared) <= oldest_on_disk(rig));
+    assert_true(rewrite_progress(&rig->store->shared) < id || oldest_on_disk(rig) >= id);
 }
 
 /* Compaction is off, and does no other work afterwards. No old file is reused. */
@@ -41,9 +45,9 @@ static void without_compaction(void **state)
     rig_ready(rig);
     fill(rig, &model, 8);
     uint64_t id = rewrite_all(rig);
-    assert_true(rewrite_bytes_below(&rig->store->shared, id) > 2u << 20);
+    assert_true(rewrite_marked_bytes(&rig->store->shared, id) > 2u << 20);
     await_rewrite(rig, id);
-    assert_int_equal(rewrite_bytes_below(&rig->store->shared, id), 0);
+    assert_int_equal(rewrite_marked_bytes(&rig->store->shared, id), 0);
     assert_int_equal(rig_stat(rig, STAT_recycled_segments), 0);
     uint64_t compacted = rig_stat(rig, STAT_compacted_segments);
     fill(rig, &model, 12);
@@ -120,8 +124,8 @@ static void unlink_fails(void **state)
     rig->disk.fail_error = -EIO;
     uint64_t id = rewrite_all(rig);
     settle(rig);
-    assert_int_equal(rewrite_bytes_below(&rig->store->shared, id), 0);
-    assert_int_equal(rewrite_oldest_file(&rig->store->shared), 1);
+    assert_int_equal(rewrite_marked_bytes(&rig->store->shared, id), 0);
+    assert_int_equal(rewrite_progress(&rig->store->shared), id - 1);
     await_rewrite(rig, id);
 }
 
@@ -151,7 +155,7 @@ static void under_load(void **state)
     rig->store->shared.options.compact_dead_percent = 1;
     rig->store->shared.options.compact_rate = 2u << 20;
     uint64_t id = rewrite_all(rig);
-    for (uint32_t i = 0; rewrite_oldest_file(&rig->store->shared) < id; i++) {
+    for (uint32_t i = 0; rewrite_progress(&rig->store->shared) < id; i++) {
         assert_true(i < 1000);
         put(rig, &model, 1, i % 8, 30000);
         rig_pass(rig, 20);

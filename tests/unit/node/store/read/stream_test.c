@@ -331,6 +331,58 @@ static void imitated_block(void **state)
     store_stream_end(rig->store, rig, rig->now);
 }
 
+/* Returns the bytes that a scan of the collection 2 reads from the disk. */
+static uint64_t scan_cost(struct rig *rig)
+{
+    static struct received received;
+    uint64_t before = rig->store->stream.block_iter.read_window.bytes_read;
+    want(0, RIG_PARTITIONS);
+    scanned = 2;
+    assert_int_equal(stream_all(rig, &received, 0), 0);
+    scanned = 0;
+    assert_int_equal(received.records, KEYS);
+    return rig->store->stream.block_iter.read_window.bytes_read - before;
+}
+
+/* Writes `bytes` to the collection 1, in records of `len` bytes. */
+static void write_other(struct rig *rig, uint32_t bytes, uint32_t len)
+{
+    static uint32_t number;
+    for (uint32_t i = 0; i < bytes / len; i++) {
+        struct rig_key key = rig_key(1, number++);
+        assert_int_equal(rig_put(rig, &key, T0 + 1, number, len, false, NULL), 0);
+    }
+    rig_run(rig);
+}
+
+/* A scan reads at most twice as much beside a far larger collection as it does alone. That holds
+ * in sealed and open segments, for large and small records, and after a restart. */
+static void other_collections_are_not_read(void **state)
+{
+    static const uint32_t other_lens[] = {0, 500, 200000};
+    uint64_t alone = 0;
+    for (size_t k = 0; k < KHO_COUNT_OF(other_lens); k++) {
+        teardown(state);
+        setup(state);
+        struct rig *rig = *state;
+        rig_ready(rig);
+        for (uint32_t i = 0; i < KEYS; i++) {
+            struct rig_key key = rig_key(2, i);
+            if (i % 50 == 0 && other_lens[k] != 0)
+                write_other(rig, 800000, other_lens[k]);
+            assert_int_equal(rig_put(rig, &key, T0 + 1, i, 1000, false, NULL), 0);
+            if (i % 50 == 49)
+                rig_run(rig);
+        }
+        for (int i = 0; i < 12 && other_lens[k] != 0; i++)
+            write_other(rig, 800000, other_lens[k]);
+        alone = k == 0 ? scan_cost(rig) : alone;
+        assert_in_range(scan_cost(rig), alone / 2, 2 * alone);
+        rig_crash(rig);
+        assert_in_range(scan_cost(rig), alone / 2, 2 * alone);
+    }
+}
+
 int main(void)
 {
 #define STREAM_TEST(name) cmocka_unit_test_setup_teardown(name, setup, teardown)
@@ -339,11 +391,17 @@ int main(void)
 #name "_encrypted", name, setup_encrypted, teardown, NULL                                  \
     }
     const struct CMUnitTest tests[] = {
-        STREAM_TEST(every_record_once), STREAM_TEST(one_collection),
-        STREAM_TEST(as_stored),         STREAM_TEST(beside_compaction),
-        STREAM_TEST(failing_reads),     STREAM_TEST(arbitrary_position),
-        STREAM_TEST(imitated_block),    ENCRYPTED_TEST(every_record_once),
-        ENCRYPTED_TEST(as_stored),      ENCRYPTED_TEST(arbitrary_position),
+        STREAM_TEST(every_record_once),
+        STREAM_TEST(one_collection),
+        STREAM_TEST(as_stored),
+        STREAM_TEST(beside_compaction),
+        STREAM_TEST(failing_reads),
+        STREAM_TEST(arbitrary_position),
+        STREAM_TEST(imitated_block),
+        ENCRYPTED_TEST(every_record_once),
+        ENCRYPTED_TEST(as_stored),
+        ENCRYPTED_TEST(arbitrary_position),
+        STREAM_TEST(other_collections_are_not_read),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }
