@@ -69,6 +69,13 @@ def measure(cluster, *args):
     return result, read
 
 
+def bulk_reads(cluster, collection, key):
+    """Returns the bulk reads that the audit log shows for a key."""
+    cluster.kho("auditor", "add", "inspector")
+    cluster.kho("audit", "collect", "audit", "--once", "--certs", issue("auditor", "inspector"), within=300)
+    return run(KHO, "audit", "who", "audit", collection, key, "--json", expect=None).json()["bulk"]
+
+
 def test_every_copy_reads_about_as_much_as_an_export(main, spare, count):
     commands = [("backup", "backup", "people", "--unencrypted", *job(main, "backup")),
                 ("mirror", "people", *to(spare), "--once", *job(main, "mirror")),
@@ -91,10 +98,7 @@ def test_every_copy_reads_about_as_much_as_an_export(main, spare, count):
     spare.kho("restore", "backup", "people", "--as", "restored", "--without-rules", "--yes", within=300)
     check_equal(records(spare, "restored"), expected, "the restored backup equals the source")
 
-    main.kho("auditor", "add", "inspector")
-    main.kho("audit", "collect", "audit", "--once", "--certs", issue("auditor", "inspector"), within=300)
-    answer = run(KHO, "audit", "who", "audit", "people", "%012d" % 7, "--json", expect=None).json()
-    assert {"backup", "mirror", "search"} <= {row["service"] for row in answer["bulk"]}, answer
+    assert {"backup", "mirror", "search"} <= {row["service"] for row in bulk_reads(main, "people", "%012d" % 7)}
 
 
 def test_a_first_copy_does_not_begin_again_when_the_target_is_away(main, spare, count):
@@ -115,3 +119,18 @@ def test_a_first_copy_does_not_begin_again_when_the_target_is_away(main, spare, 
     mirror.wait(within=300)
     assert bytes_read(main) - before <= 1.2 * export
     check_equal(records(spare, "people"), records(main, "people"), "the mirror's copy equals the source")
+
+
+def test_objects_stay_whole_if_their_heads_come_from_a_scan(clusters):
+    main = clusters.of([clusters.member(name, shards=2) for name in "abc"], partitions=16)
+    spare = clusters.loopback("d")
+    main.kho("collection", "create", "scans", "--objects")
+    objects = {"object-%d" % i: os.urandom(100 if i else 20000) for i in range(24)}
+    for name, data in objects.items():
+        main.kho("put", "scans", name, "-", stdin=data)
+    main.kho("backup", "backup", "scans", "--unencrypted")
+    assert ["scanned" in row["actions"] for row in bulk_reads(main, "scans", "object-7")] == [True]
+    main.kho("mirror", "scans", *to(spare), "--once")
+    spare.kho("restore", "backup", "scans", "--as", "restored", "--without-rules", "--yes")
+    for copy in "scans", "restored":
+        assert {name: spare.kho("get", copy, name).out for name in objects} == objects
