@@ -72,7 +72,8 @@ class Decoder:
         with open(key_file, encoding="ascii") as file:
             self.master_key = bytes.fromhex(next(line for line in file if line[0] not in "#\n"))
 
-    def _read_manifest(self, shard):
+    def read_manifest(self, shard):
+        """Learns the current data keys, so that their files can be decoded once they are reclaimed."""
         with open(os.path.join(self.directory, "shard-%03d" % shard, "manifest"), "rb") as file:
             manifest = file.read()
         length, segments = struct.unpack_from("<8xQ100xI", manifest)
@@ -89,7 +90,7 @@ class Decoder:
         """Returns the records of a block, or None if it is still being written."""
         shard, segment, offset, size, stored, codec = struct.unpack_from("<48xI4xQQII4xB", content, at)
         if (shard, segment) not in self.data_keys:
-            self._read_manifest(shard)
+            self.read_manifest(shard)
         if (shard, segment) not in self.data_keys:
             raise KeyError(segment)
         body = _decrypt(self.data_keys[shard, segment],

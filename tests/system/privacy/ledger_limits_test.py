@@ -2,6 +2,7 @@
 name that is used again."""
 
 import json
+import os
 import pathlib
 import re
 
@@ -115,6 +116,11 @@ def test_a_node_that_misses_a_take_over_erases_its_values_later(clusters):
         cluster.kho("put", "older", key, "marker-" + key)
     cluster.kho("erase", "people", "1", "--receipt", "receipts")
     wait_for("the receipt", lambda: cluster.kho("receipt", "check", "receipts", "--now", expect=None).code == 0)
+    # The later request names no collection of the data set, but must not skip this sealed segment.
+    cluster.kho("collection", "create", "filler")
+    for key in "12345":
+        cluster.kho("put", "filler", key, "-", stdin=os.urandom(8 << 20))
+    wait_for("a sealed segment", lambda: cluster.status()["c"]["stats"]["sealed_bytes"])
     nodes[2].kill()
     text = cluster.kho("collection", "rename", "older", "people", "--take-over", expect=8).text
     assert "until the repair daemon has reached it" in text
