@@ -7,8 +7,7 @@
 void summary_fini(struct summary *summary, struct shard_env *env)
 {
     for (uint32_t i = 0; i < summary->count; i++)
-        if (summary->entries[i].regions != NULL)
-            env_release(env, summary->entries[i].regions, summary->entries[i].regions_bytes);
+        env_release(env, summary->entries[i].regions, summary->entries[i].regions_bytes);
     summary->count = 0;
 }
 

@@ -26,9 +26,11 @@ enum {
     BUSY_RECORDS_PER_S = 5000, /* above this client load, reclustering pauses */
     IDLE_RECORDS_PER_S = 100,  /* below this client load, compaction runs at the full rate */
     QUIET_BYTES_PER_S = 65536, /* above this rate of client writes, no separation starts */
-    RECLUSTER_SLOWDOWN = 4,    /* divides the recluster rate while clients are active */
-    SLOWED_FACTOR = 16,        /* under load, the rate is >= compact_rate / SLOWED_FACTOR */
-    DEADLINE_FACTOR = 4,       /* an erasure may raise the rate to this multiple of compact_rate */
+    BULK_BYTES_PER_S =
+        2 << 20,            /* above this rate, clients fill segments faster than reclustering */
+    RECLUSTER_SLOWDOWN = 4, /* divides the recluster rate while clients are active */
+    SLOWED_FACTOR = 16,     /* under load, the rate is >= compact_rate / SLOWED_FACTOR */
+    DEADLINE_FACTOR = 4,    /* an erasure may raise the rate to this multiple of compact_rate */
     /* Under load, compaction runs at this multiple of the rate that would free space just as fast
      * as clients write. The factor covers the costs of reading and packing, and a margin. */
     KEEP_UP_FACTOR = 4,
@@ -114,8 +116,13 @@ static uint64_t records_requested(const struct compaction *compaction)
 
 /* Raises the load estimate as soon as the requests since the last sample exceed a threshold.
  * Otherwise compaction would keep its full rate during a burst, until the next sample. */
-static void notice_rising_load(struct compaction *compaction)
+static void notice_rising_load(struct compaction *compaction, struct kho_now now)
 {
+    uint64_t written = compaction->log->bytes_accepted - compaction->sampled_write_bytes;
+    if (written > QUIET_BYTES_PER_S || compaction->separate_ns == 0)
+        compaction->separate_ns = now.mono_ns + WRITE_PAUSE_NS;
+    if (written > BULK_BYTES_PER_S)
+        compaction->bulk_until_ns = now.mono_ns + WRITE_PAUSE_NS;
     uint64_t requested = records_requested(compaction) - compaction->sampled_records;
     compaction->clients_busy |= requested > BUSY_RECORDS_PER_S;
     compaction->clients_idle &= requested < IDLE_RECORDS_PER_S;
@@ -136,8 +143,6 @@ static void sample_load(struct compaction *compaction, struct kho_now now)
     compaction->write_rate =
         (uint64_t)((double)(compaction->log->bytes_accepted - compaction->sampled_write_bytes) /
                    seconds);
-    if (compaction->write_rate > QUIET_BYTES_PER_S || compaction->sampled_ns == 0)
-        compaction->separate_ns = now.mono_ns + WRITE_PAUSE_NS;
     compaction->sampled_records = requested;
     compaction->sampled_writes = compaction->log->records_accepted;
     compaction->sampled_write_bytes = compaction->log->bytes_accepted;
@@ -194,6 +199,9 @@ static uint32_t choose_for_reclustering(struct compaction *compaction, struct kh
         separation_start(separation, compaction->log, now.mono_ns - WRITE_PAUSE_NS);
     if (separation->count > 0)
         return separation_next_victim(separation, compaction->log);
+    /* The copies would spread over all segments that a bulk load of another collection fills. */
+    if (now.mono_ns < compaction->bulk_until_ns && separation_applies(&shared->map))
+        return MANIFEST_NO_SLOT;
     bool clients_write = now.mono_ns < compaction->writing_until_ns;
     uint32_t victim = victim_choose_for_reclustering(shared, clients_write, now);
     if (victim != MANIFEST_NO_SLOT || now.mono_ns < compaction->seal_ns ||
@@ -780,7 +788,7 @@ void compaction_step(struct compaction *compaction, struct kho_now now)
         if (should_yield(compaction, now))
             postpone(compaction, now.mono_ns + MEMORY_WAIT_NS);
     }
-    notice_rising_load(compaction);
+    notice_rising_load(compaction, now);
     if (compaction->phase == PHASE_IDLE && !may_recluster(compaction->shared))
         separation_stop(&compaction->separation, compaction->log);
     if (compaction->phase == PHASE_IDLE && choice_due(compaction, now))

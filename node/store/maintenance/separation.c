@@ -7,19 +7,17 @@
 #include "node/store/maintenance/victim.h"
 #include "node/store/state/usage.h"
 
-/* The parts of a segment's size that a collection needs to make the segment mixed, to have it
- * sealed early, and to be large. */
-enum { MIXED_DIVISOR = 8, SEAL_DIVISOR = 4, LARGE_DIVISOR = 2 };
 enum {
-    NEWEST_SEGMENTS = 4,
-    /* A batch needs space for this many segments. Smaller ones would leave too many half empty. */
-    BATCH_SPACE_MIN = 4
+    MIXED_DIVISOR = 8,   /* a collection with this part of a segment can make it mixed */
+    SEAL_DIVISOR = 4,    /* one with this part of the current segment has it sealed early */
+    LARGE_DIVISOR = 2,   /* one with this part of a segment's size in a batch is large */
+    NEWEST_SEGMENTS = 4, /* the segments that are searched for recent writes */
+    BATCH_SPACE_MIN = 4  /* batches with space for fewer segments would leave too many half empty */
 };
 
 /* --- Mixed segments --------------------------------------------------------------------------- */
 
-/* Returns true if the map has more than one collection of users. */
-static bool has_several_collections(const struct map *map)
+bool separation_applies(const struct map *map)
 {
     uint32_t count = 0;
     for (uint32_t i = 0; i < map->collection_count && count < 2; i++) {
@@ -30,12 +28,6 @@ static bool has_several_collections(const struct map *map)
     return count > 1;
 }
 
-/* Estimates the stored bytes of a collection's live records in a segment. */
-static uint64_t entry_bytes(const struct segment *s, const struct summary_entry *entry)
-{
-    return usage_stored_bytes(s, entry->live_logical_bytes);
-}
-
 /* Returns the collection with the most live bytes if they reach size / `divisor`, or else 0. */
 static uint32_t main_collection(const struct segment *s, uint32_t divisor)
 {
@@ -43,11 +35,11 @@ static uint32_t main_collection(const struct segment *s, uint32_t divisor)
     for (uint32_t i = 1; i < s->summary.count; i++)
         if (s->summary.entries[i].live_logical_bytes > most->live_logical_bytes)
             most = &s->summary.entries[i];
-    return entry_bytes(s, most) >= s->size / divisor ? most->collection : 0;
+    return usage_stored_bytes(s, most->live_logical_bytes) >= s->size / divisor ? most->collection
+                                                                                : 0;
 }
 
-/* Returns true if clients have written the collection after `written_ns`. They write little while
- * a batch can start, so only the newest segments are searched. */
+/* Returns true if clients have written the collection after `written_ns`. */
 static bool is_being_written(const struct manifest *manifest, uint32_t collection,
                              uint64_t written_ns)
 {
@@ -81,18 +73,10 @@ bool separation_wants_seal(const struct store_state *shared, const struct segmen
 {
     /* Only a secured node erases. */
     return manifest_encrypts(&shared->manifest) && current->copied_bytes < current->stored / 2 &&
-           main_collection(current, SEAL_DIVISOR) != 0 && has_several_collections(&shared->map);
+           main_collection(current, SEAL_DIVISOR) != 0 && separation_applies(&shared->map);
 }
 
 /* --- Batches ---------------------------------------------------------------------------------- */
-
-/* Returns the batch's segment with this index, or NULL if it has been reclaimed. */
-static struct segment *batch_segment(const struct separation *separation,
-                                     const struct store_state *shared, uint32_t index)
-{
-    struct segment *s = manifest_segment(&shared->manifest, separation->slots[index]);
-    return s->state == SEGMENT_LISTED && s->separating ? s : NULL;
-}
 
 static bool is_large(const struct separation *separation, const struct store_state *shared,
                      uint32_t collection)
@@ -102,7 +86,7 @@ static bool is_large(const struct separation *separation, const struct store_sta
         const struct segment *s = manifest_segment(&shared->manifest, separation->slots[k]);
         for (uint32_t i = 0; i < s->summary.count; i++)
             if (s->summary.entries[i].collection == collection)
-                bytes += entry_bytes(s, &s->summary.entries[i]);
+                bytes += usage_stored_bytes(s, s->summary.entries[i].live_logical_bytes);
     }
     return bytes >= shared->options.segment_bytes / LARGE_DIVISOR;
 }
@@ -132,7 +116,7 @@ static struct separation batch_plan(const struct store_state *shared, uint64_t w
         kho_min(space / 2 / options->shard_count / options->segment_bytes, SEPARATION_BATCH);
     struct separation batch = {0};
     const struct segment *s;
-    if (count_max < BATCH_SPACE_MIN || !has_several_collections(&shared->map))
+    if (count_max < BATCH_SPACE_MIN || !separation_applies(&shared->map))
         return batch;
     for (uint32_t i = shared->manifest.oldest; i != MANIFEST_NO_SLOT && batch.count < count_max;
          i = s->newer) {
@@ -169,28 +153,23 @@ void separation_start(struct separation *separation, struct log *log, uint64_t w
         pass_begin(separation, log);
 }
 
-/* Ends the batch after its last pass. A segment that could not be emptied is not tried again. */
-static void batch_end(struct separation *separation, struct log *log)
-{
-    for (uint32_t k = 0; k < separation->count; k++)
-        if (batch_segment(separation, log->shared, k) != NULL)
-            batch_segment(separation, log->shared, k)->separated = true;
-    separation_stop(separation, log);
-}
-
 uint32_t separation_next_victim(struct separation *separation, struct log *log)
 {
     while (separation->count > 0 &&
            (current_segment(log) == NULL || !current_segment(log)->seal_early)) {
         for (; separation->next < separation->count; separation->next++) {
-            const struct segment *s = batch_segment(separation, log->shared, separation->next);
-            if (s != NULL && summary_has_live(&s->summary, separation->collection))
-                return s->sealed ? separation->slots[separation->next] : MANIFEST_NO_SLOT;
+            uint32_t slot = separation->slots[separation->next];
+            struct segment *s = manifest_segment(&log->shared->manifest, slot);
+            if (!s->separating || !summary_has_live(&s->summary, separation->collection))
+                continue;
+            /* If the last pass fails to empty the segment, no later batch tries again. */
+            s->separated = separation->collection == KHO_ALL;
+            return s->sealed ? slot : MANIFEST_NO_SLOT;
         }
         if (separation->collection != KHO_ALL)
             pass_begin(separation, log);
         else
-            batch_end(separation, log);
+            separation_stop(separation, log);
     }
     return MANIFEST_NO_SLOT;
 }

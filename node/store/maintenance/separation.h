@@ -32,13 +32,15 @@ struct separation {
     uint32_t next; /* index in `slots` of the next victim; compaction increments it */
 };
 
+/* Returns true if the map has several collections, not counting those of kho itself. */
+bool separation_applies(const struct map *map);
 /* Starts a batch if there is one. No batch may be running. Collections that clients have written
  * after `written_ns` are not worth separating from others. */
 void separation_start(struct separation *separation, struct log *log, uint64_t written_ns);
 /* Returns the segment from which compaction must copy `separation->collection` next. Returns
  * MANIFEST_NO_SLOT if no batch is running any more, or if the log has yet to change segments. */
 uint32_t separation_next_victim(struct separation *separation, struct log *log);
-/* Abandons the running batch, if there is one. */
+/* Ends the running batch, if there is one. */
 void separation_stop(struct separation *separation, struct log *log);
 /* Returns true if the current segment should be sealed early, because clients have written much of
  * it, and an erasure in any other collection would have to rewrite that. */

@@ -192,12 +192,6 @@ static uint32_t replicas_of(const struct map *map, uint32_t collection)
     return c.replicas;
 }
 
-/* Returns false if the requester did not ask for this collection. */
-static bool may_want(const struct stream *stream, uint32_t collection)
-{
-    return stream->collection == 0 || collection == stream->collection;
-}
-
 /* Keeps in `found` only the records that the requester selected, without consulting the index.
  * Returns their number. */
 static uint32_t keep_wanted(const struct stream *stream, struct record_liveness *found,
@@ -209,7 +203,8 @@ static uint32_t keep_wanted(const struct stream *stream, struct record_liveness 
         const struct record *record = &found[i].record;
         if (record->collection != collection) {
             collection = record->collection;
-            replicas = may_want(stream, collection) ? replicas_of(map, collection) : 0;
+            bool asked = stream->collection == 0 || stream->collection == collection;
+            replicas = asked ? replicas_of(map, collection) : 0;
         }
         if (record->codec == KHO_CODEC_NONE && stream->wanted[found[i].copy.partition] < replicas)
             found[kept_count++] = found[i];

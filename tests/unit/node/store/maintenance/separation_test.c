@@ -141,6 +141,25 @@ static void one_after_the_other(void **state)
     assert_in_range(erasure_cost(rig), 8 * 20000, 8 * 20100);
 }
 
+/* Reclustering waits for the end of a bulk load. Otherwise it would spread the small collection
+ * over the new segments, which would all have to be separated. */
+static void bulk_loads_stay_unmixed(void **state)
+{
+    struct rig *rig = *state;
+    rig->options.segment_bytes = 4 * SEGMENT;
+    start(rig);
+    rig->store->shared.options.recluster_rate = 2 * SEGMENT;
+    for (uint32_t i = 0; i < 3000; i++)
+        write_record(rig, SMALL, i, 300);
+    for (uint32_t i = 0; i < 400; i++) {
+        write_record(rig, LARGE, i, LARGE_BYTES);
+        rig_pass(rig, 5);
+    }
+    assert_int_equal(copied(rig), 0);
+    settle_for_good(rig);
+    assert_in_range(copied(rig), 2 * SEGMENT, 5 * SEGMENT);
+}
+
 /* The open segment of a large collection is sealed, although nothing is mixed. */
 static void open_segment_is_sealed(void **state)
 {
@@ -264,6 +283,7 @@ int main(void)
         SEPARATION_TEST(interleaved_collections),
         SEPARATION_TEST(two_large_collections),
         SEPARATION_TEST(one_after_the_other),
+        SEPARATION_TEST(bulk_loads_stay_unmixed),
         SEPARATION_TEST(open_segment_is_sealed),
         SEPARATION_TEST(many_small_collections_stay),
         SEPARATION_TEST(it_does_not_fight_for_space),
