@@ -28,17 +28,22 @@ static int run_end(void **state)
     return 0;
 }
 
-/* Takes the first seed of three nodes that erases something, and whose map lists the auditor. */
-static int run_begin(void **state)
+static void run_without_faults(uint64_t seed)
 {
     struct limits limits = {
         .calls_max = 100, .rounds_max = 1, .security = RUN_SECURITY_ON, .keep_running = true};
     for (int i = 0; i < SIM_FAULT_COUNT; i++)
         limits.fault_disabled[i] = true;
+    sim_init(&sim, seed, false);
+    workload_run_limited(w, &sim, &limits);
+    assert_string_equal(sim.failure, "");
+}
+
+/* Takes the first seed of three nodes that erases something, and whose map lists the auditor. */
+static int run_begin(void **state)
+{
     for (uint64_t seed = 1; seed < 50; seed++) {
-        sim_init(&sim, seed, false);
-        workload_run_limited(w, &sim, &limits);
-        assert_string_equal(sim.failure, "");
+        run_without_faults(seed);
         node = &w->cluster->nodes[0];
         if (w->checked.erased > 0 && w->plan.lists_auditor && w->cluster->options.nodes == 3)
             return 0;
@@ -362,6 +367,17 @@ static void test_erased_values(void **state)
     assert_string_equal(sim.failure, "");
 }
 
+/* The workload makes erasures skip segments, so the search of the disks covers that. This test
+ * replaces the shared run. */
+static void test_segments_are_skipped(void **state)
+{
+    for (uint64_t seed = 1; seed < 50 && w->checked.segments_skipped == 0; seed++) {
+        (void)run_end(state);
+        run_without_faults(seed);
+    }
+    assert_true(w->checked.segments_skipped > 0 && w->checked.erased > 0);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -376,6 +392,7 @@ int main(void)
         cmocka_unit_test(test_matching_after_hole),
         cmocka_unit_test(test_orphaned_write),
         cmocka_unit_test(test_erased_values),
+        cmocka_unit_test(test_segments_are_skipped),
     };
     return cmocka_run_group_tests(tests, run_begin, run_end);
 }
