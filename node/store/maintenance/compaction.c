@@ -795,9 +795,8 @@ void compaction_step(struct compaction *compaction, struct kho_now now)
         begin_compaction(compaction, now);
     bool due = now.mono_ns >= compaction->next_ns && may_copy(compaction);
     compaction->zstd_bytes = 0;
-    if (compaction->phase != PHASE_IDLE && compaction->output_separated &&
-        compaction->log->current != LOG_NO_SEGMENT)
-        manifest_segment(&compaction->shared->manifest, compaction->log->current)->separated = true;
+    if (compaction->phase != PHASE_IDLE && compaction->output_separated)
+        separation_flag_output(compaction->log);
     if (compaction->phase == PHASE_COPY && due)
         copy_slice(compaction, now);
     if (compaction->phase == PHASE_FLUSH && due)

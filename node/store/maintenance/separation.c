@@ -174,6 +174,13 @@ uint32_t separation_next_victim(struct separation *separation, struct log *log)
     return MANIFEST_NO_SLOT;
 }
 
+void separation_flag_output(struct log *log)
+{
+    struct segment *current = current_segment(log);
+    if (current != NULL)
+        current->separated = current->copied_bytes >= current->stored / 2;
+}
+
 void separation_stop(struct separation *separation, struct log *log)
 {
     /* The current segment will receive other records too, so it may become mixed. */

@@ -40,6 +40,9 @@ void separation_start(struct separation *separation, struct log *log, uint64_t w
 /* Returns the segment from which compaction must copy `separation->collection` next. Returns
  * MANIFEST_NO_SLOT if no batch is running any more, or if the log has yet to change segments. */
 uint32_t separation_next_victim(struct separation *separation, struct log *log);
+/* Flags the current segment as separated, unless clients have written most of it. They may fill
+ * many segments while a pass is slowed or paused. */
+void separation_flag_output(struct log *log);
 /* Ends the running batch, if there is one. */
 void separation_stop(struct separation *separation, struct log *log);
 /* Returns true if the current segment should be sealed early, because clients have written much of

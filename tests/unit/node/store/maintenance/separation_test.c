@@ -214,6 +214,26 @@ static void it_waits_for_writers(void **state)
     assert_int_equal(mixed_segments(rig), 0);
 }
 
+/* The segments that clients fill while a batch is running are separated by a later one. */
+static void writes_during_a_batch(void **state)
+{
+    struct rig *rig = *state;
+    start(rig);
+    write_interleaved(rig, COUNT / 4, SMALL_BYTES);
+    rig->store->shared.options.recluster_rate = SEGMENT / 16;
+    while (rig->store->shared.running_compaction == 0)
+        rig_pass(rig, 10);
+    for (uint32_t i = COUNT / 4; i < COUNT; i++) {
+        write_record(rig, LARGE, i, LARGE_BYTES);
+        write_record(rig, SMALL, i, SMALL_BYTES);
+        rig_pass(rig, 1);
+    }
+    rig->store->shared.options.recluster_rate = 64u << 20;
+    settle_for_good(rig);
+    assert_in_range(erasure_cost(rig), COUNT * SMALL_BYTES, COUNT * SMALL_BYTES + SEGMENT);
+    check_interleaved(rig, COUNT, SMALL_BYTES);
+}
+
 /* Records of kho's own collections are never erased, and are no reason to copy anything. */
 static void reserved_collections_do_not_count(void **state)
 {
@@ -288,6 +308,7 @@ int main(void)
         SEPARATION_TEST(many_small_collections_stay),
         SEPARATION_TEST(it_does_not_fight_for_space),
         SEPARATION_TEST(it_waits_for_writers),
+        SEPARATION_TEST(writes_during_a_batch),
         SEPARATION_TEST(reserved_collections_do_not_count),
         SEPARATION_TEST(low_disk_space),
         SEPARATION_TEST(crashes),
