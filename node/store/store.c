@@ -302,7 +302,11 @@ static void handle_recovery_result(struct store *store, int state, struct kho_no
     store_encryption_start(store);
     if (shared->map.bytes != NULL) {
         store_purge_after_recovery(store);
+        /* The summaries' bitmaps are optional, so they must fit into the normal limit. */
+        uint64_t recovery_memory_max = shared->env->memory_max;
+        shared->env->memory_max = store->memory_max;
         usage_recount(shared);
+        shared->env->memory_max = recovery_memory_max;
         log_resume(store);
         store_share_index(store);
         if (store->recovery.replay.new_losses > 0)

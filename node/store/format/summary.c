@@ -25,8 +25,10 @@ struct summary_entry *summary_add(struct summary *summary, uint32_t collection)
 void summary_entry_add_live(struct summary_entry *entry, struct shard_env *env, uint64_t size,
                             uint64_t location, uint64_t logical_bytes)
 {
-    /* A bitmap that began later would lack the earlier records. */
-    if (entry->regions == NULL && entry->live_logical_bytes == 0) {
+    /* A bitmap that began later would lack the earlier records. The last sixteenth of the memory is
+     * kept for work that must go on, such as compaction. */
+    if (entry->regions == NULL && entry->live_logical_bytes == 0 &&
+        env->memory_bytes < env->memory_max - env->memory_max / 16) {
         entry->regions_bytes = (uint32_t)(size / SUMMARY_REGION / 8);
         entry->regions = env_allocate(env, entry->regions_bytes, 0);
         if (entry->regions != NULL)

@@ -259,13 +259,24 @@ static int rewrite(struct rig *rig, uint32_t number, uint64_t version, uint32_t 
     return status;
 }
 
+static uint32_t bitmap_count(const struct rig *rig)
+{
+    const struct manifest *manifest = &rig->store->shared.manifest;
+    uint32_t count = 0;
+    for (uint32_t i = 0; i < manifest->segments.count; i++)
+        for (uint32_t k = 0; k < manifest_segment(manifest, i)->summary.count; k++)
+            count += manifest_segment(manifest, i)->summary.entries[k].regions != NULL;
+    return count;
+}
+
 /* A shard whose index fills its memory can restart with the same limit. With less memory it either
- * fails with an explanation, or accepts a new map and more than a segment of updates. */
+ * fails with an explanation, or accepts a new map and more than a segment of updates. The bitmaps
+ * of the summaries take nothing from the last sixteenth of its memory. */
 static void full_of_keys(void **state)
 {
     enum { STEP = 256 << 10, UPDATES = 30, UPDATE_LEN = 100000 };
     struct rig *rig = *state;
-    uint32_t keys = 0, served = 0, ended = 0;
+    uint32_t keys = 0, served = 0, ended = 0, tight = 0;
     uint64_t epoch = 1;
     int status = 0;
     rig->options.commits_max = 1;
@@ -294,6 +305,10 @@ static void full_of_keys(void **state)
         }
         assert_int_equal(ended, 0);
         served++;
+        if (rig->env.memory_bytes > memory - memory / 16) {
+            assert_int_equal(bitmap_count(rig), 0);
+            tight++;
+        }
         rig_map_build(rig, ++epoch, 0, 1);
         assert_int_equal(rig_map_set(rig), 0);
         for (uint32_t i = 0; i < UPDATES; i++)
@@ -302,7 +317,7 @@ static void full_of_keys(void **state)
         end(rig);
     }
     print_message("%u keys, %u memory limits were sufficient\n", keys, served);
-    assert_true(served > 0);
+    assert_true(served > 0 && tight > 0);
 }
 
 /* If the index cannot allocate memory for durable commits, their records stay unacknowledged and
