@@ -22,6 +22,8 @@ static const uint64_t SEAL_IDLE_NS = 30000000000ull;
 static const uint64_t SEAL_INTERVAL_NS = 3600000000000ull;
 /* Clients have stopped writing if their last write was this long ago. */
 static const uint64_t WRITE_PAUSE_NS = 30000000000ull;
+/* Reclustering waits at most this long for a bulk load, because some loads never end. */
+static const uint64_t BULK_WAIT_NS = 3600000000000ull;
 enum {
     BUSY_RECORDS_PER_S = 5000, /* above this client load, reclustering pauses */
     IDLE_RECORDS_PER_S = 100,  /* below this client load, compaction runs at the full rate */
@@ -121,6 +123,8 @@ static void notice_rising_load(struct compaction *compaction, struct kho_now now
     uint64_t written = compaction->log->bytes_accepted - compaction->sampled_write_bytes;
     if (written > QUIET_BYTES_PER_S || compaction->separate_ns == 0)
         compaction->separate_ns = now.mono_ns + WRITE_PAUSE_NS;
+    if (now.mono_ns >= compaction->bulk_until_ns)
+        compaction->bulk_since_ns = now.mono_ns;
     if (written > BULK_BYTES_PER_S)
         compaction->bulk_until_ns = now.mono_ns + WRITE_PAUSE_NS;
     uint64_t requested = records_requested(compaction) - compaction->sampled_records;
@@ -200,7 +204,9 @@ static uint32_t choose_for_reclustering(struct compaction *compaction, struct kh
     if (separation->count > 0)
         return separation_next_victim(separation, compaction->log);
     /* The copies would spread over all segments that a bulk load of another collection fills. */
-    if (now.mono_ns < compaction->bulk_until_ns && separation_applies(&shared->map))
+    if (now.mono_ns <
+            kho_min(compaction->bulk_until_ns, compaction->bulk_since_ns + BULK_WAIT_NS) &&
+        separation_applies(&shared->map))
         return MANIFEST_NO_SLOT;
     bool clients_write = now.mono_ns < compaction->writing_until_ns;
     uint32_t victim = victim_choose_for_reclustering(shared, clients_write, now);

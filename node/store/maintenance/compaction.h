@@ -103,6 +103,7 @@ struct compaction {
     uint64_t seal_ns;            /* earliest time to seal the current segment early */
     uint64_t writing_until_ns;   /* clients count as writing until this time */
     uint64_t separate_ns;        /* earliest time to start a separation */
+    uint64_t bulk_since_ns;      /* when the current bulk load began */
     uint64_t bulk_until_ns;      /* clients count as loading in bulk until this time */
     uint64_t next_ns;            /* when the throttle allows the next read or copy */
     uint64_t no_memory_since_ns; /* when the current block first lacked memory, or 0 */

@@ -1,5 +1,6 @@
 /* separation_test.c: tests that compaction gives large collections segments of their own, copies
  * each record once for that, and then ends. Erasures and scans of a small collection get cheap. */
+#include "node/store/maintenance/victim.h"
 #include "tests/lib/node/overwrite_rig.h"
 
 enum { LARGE = 1, SMALL = 2, LARGE_BYTES = 50000, SMALL_BYTES = 1000, COUNT = 160 };
@@ -160,6 +161,30 @@ static void bulk_loads_stay_unmixed(void **state)
     assert_in_range(copied(rig), 2 * SEGMENT, 5 * SEGMENT);
 }
 
+/* A bucket that receives an object every 20 s delays reclustering for only an hour. */
+static void steady_loads_are_not_awaited(void **state)
+{
+    enum { PER_HOUR = 180 };
+    struct rig *rig = *state;
+    start(rig);
+    for (uint32_t i = 0; i < 8000; i++) {
+        write_record(rig, SMALL, i, 300);
+        if (i % 500 == 499)
+            rig_run(rig);
+    }
+    for (uint32_t object = 0; object < PER_HOUR + 10; object++) {
+        if (object == PER_HOUR - 10)
+            assert_true(victim_unclustered_bytes(&rig->store->shared) > SEGMENT);
+        for (uint32_t i = 0; i < 12; i++) {
+            struct rig_key key = rig_key(LARGE, i);
+            assert_int_equal(rig_put(rig, &key, T0 + object, i, 200000, false, NULL), 0);
+            rig_run(rig);
+        }
+        pass_seconds(rig, 20);
+    }
+    assert_int_equal(victim_unclustered_bytes(&rig->store->shared), 0);
+}
+
 /* The open segment of a large collection is sealed, although nothing is mixed. */
 static void open_segment_is_sealed(void **state)
 {
@@ -304,6 +329,7 @@ int main(void)
         SEPARATION_TEST(two_large_collections),
         SEPARATION_TEST(one_after_the_other),
         SEPARATION_TEST(bulk_loads_stay_unmixed),
+        SEPARATION_TEST(steady_loads_are_not_awaited),
         SEPARATION_TEST(open_segment_is_sealed),
         SEPARATION_TEST(many_small_collections_stay),
         SEPARATION_TEST(it_does_not_fight_for_space),
