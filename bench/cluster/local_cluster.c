@@ -17,6 +17,7 @@
  * cache takes an eighth of the limit. */
 enum { MEMORY_MB = 384, MEMORY_PER_RECORD = 64, MEMORY_MAX_MB = 4096, CACHE_PART = 8 };
 enum { SHARD_MIN_MB = 72, REPLICAS = 3 };
+#define SEGMENT_SIZE "256M" /* the default of kho-node, whereas that of 'kho local' is smaller */
 
 int local_cluster_size_memory(struct local_cluster *local, uint64_t records, uint64_t cached_bytes)
 {
@@ -60,7 +61,7 @@ int local_cluster_up(struct local_cluster *local, const char *parent)
     layout->shards = (unsigned)local->shards;
     layout->secure = local->secure;
     snprintf(layout->memory, sizeof layout->memory, "%" PRIu64, local->memory_bytes);
-    snprintf(layout->segment_size, sizeof layout->segment_size, LOCAL_SEGMENT_SIZE);
+    snprintf(layout->segment_size, sizeof layout->segment_size, SEGMENT_SIZE);
     local_seeds(layout, local->cluster);
     local_path(layout, NULL, LOCAL_CA, ca);
     local_path(layout, NULL, LOCAL_ADMIN_CERTS, local->admin_certs);

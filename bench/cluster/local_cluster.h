@@ -1,6 +1,7 @@
 /* local_cluster.h: a private cluster on this machine. It is started and stopped as by 'kho local',
- * using the kho-node in kho-bench's own directory or else in PATH. The functions that return an int
- * return 0, or -1 after a message on stderr. */
+ * using the kho-node in kho-bench's own directory or else in PATH. Its segments have the default
+ * size of production. The functions that return an int return 0, or -1 after a message on stderr.
+ */
 #ifndef KHO_BENCH_CLUSTER_LOCAL_CLUSTER_H
 #define KHO_BENCH_CLUSTER_LOCAL_CLUSTER_H
 

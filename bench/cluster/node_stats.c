@@ -16,6 +16,7 @@ static void node_add(struct node_stats *sum, const struct kho_node_status *node)
 {
 #define ADD(name) (sum->name += (double)node_stat(node, STAT_##name))
     ADD(records);
+    ADD(segments);
     ADD(segment_bytes);
     ADD(index_bytes);
     ADD(memory_max);

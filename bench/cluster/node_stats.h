@@ -10,7 +10,7 @@ struct node_stats {
     bool complete;
     char failed_name[64]; /* the first node that has not responded, or empty */
     /* Each member is the sum of the statistic that has its name. */
-    double records, segment_bytes, index_bytes, memory_max, disk_free, resident_bytes;
+    double records, segments, segment_bytes, index_bytes, memory_max, disk_free, resident_bytes;
     double cpu_us, reads, disk_reads, compacted_segments, compaction_read_bytes;
 };
 

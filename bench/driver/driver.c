@@ -110,6 +110,10 @@ bool driver_connect_admin(struct driver *d)
 
 void driver_read_nodes(struct driver *d, uint32_t cluster_ms, struct node_stats *ret_stats)
 {
+    if (d->node_killed) {
+        *ret_stats = (struct node_stats){.complete = false};
+        return;
+    }
     int error = node_stats_read(d->admin, d->local.up ? LOCAL_STATS_MS : cluster_ms, ret_stats);
     if (!driver_running(d))
         return;
@@ -120,6 +124,13 @@ void driver_read_nodes(struct driver *d, uint32_t cluster_ms, struct node_stats 
     else if (!ret_stats->complete)
         driver_check(d, error != 0 ? error : KHO_EUNAVAILABLE,
                      "cannot read the status of every local node");
+}
+
+void driver_kill_node(struct driver *d)
+{
+    if (driver_running(d) && !d->node_killed)
+        d->failures += local_cluster_kill(&d->local, d->local.node_count - 1) != 0;
+    d->node_killed = true;
 }
 
 int driver_finish(struct driver *d)

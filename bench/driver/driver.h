@@ -20,6 +20,7 @@ struct driver {
     const char *seeds;
     const char *load_certs;   /* the certificates of the measured clients, or NULL */
     struct connection *admin; /* the admin's client; NULL until driver_connect_admin() */
+    bool node_killed;
     int failures;
 };
 
@@ -42,6 +43,9 @@ bool driver_connect_admin(struct driver *driver);
  * and fails the run if that has used too much free capacity. With local nodes, it uses a fixed
  * deadline, and fails the run if a node does not respond. */
 void driver_read_nodes(struct driver *driver, uint32_t cluster_ms, struct node_stats *ret_stats);
+/* Kills the last local node with SIGKILL, unless it has done so before. From then on,
+ * driver_read_nodes() returns an empty, incomplete reading. */
+void driver_kill_node(struct driver *driver);
 
 /* Counts a failure with this message. */
 bool driver_fail(struct driver *driver, const char *format, ...)

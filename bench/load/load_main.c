@@ -30,7 +30,7 @@ enum { START_DELAY_NS = 20000000, PHASE_BATCH = 256, PHASE_CALLS = 8, PHASE_BYTE
 /* How long to wait for the nodes' statistics at the ends of a measurement window, and within it.
  * The second wait is shorter, so that a node that is down does not stall the progress lines. */
 enum { END_STATS_MS = 3000, PROGRESS_STATS_MS = 500 };
-enum { CAPACITY_SECONDS_MAX = 30, TRIAL_CALLS_MIN = 100, PROGRESS_S = 2 };
+enum { CAPACITY_SECONDS_MAX = 30, TRIAL_CALLS_MIN = 100, PROGRESS_S = 2, SEGMENTS_WAIT_S = 30 };
 #define NEW_RECORDS 24000000 /* except in `get`, nodes get memory for at least this many */
 #define RATE_MAX    1e9
 
@@ -172,6 +172,7 @@ static int client_main(struct workers *workers, size_t index, void *arg)
         if (error == 0)
             error = client_work(&c, workers);
         workload_fini(&c.workload);
+        c.connection->target.lingers = !b->options->kill; /* A killed node never catches up. */
         connection_close(c.connection);
     }
     driver_check(&b->driver, error, "a client process failed");
@@ -280,6 +281,8 @@ static bool round_run(struct bench *b, struct worker_order order, double seconds
     driver_read_nodes(&b->driver, END_STATS_MS, &round->before);
     timeline_start(&b->timeline, &round->before);
     b->steal_at_start = machine_steal_seconds();
+    if (charted && b->options->kill)
+        driver_kill_node(&b->driver);
     if (charted && driver_running(&b->driver))
         intervals_watch(b, order.window);
     wait_until(b, order.window.end_ns);
@@ -421,6 +424,20 @@ static void clients_finish(struct bench *b)
     load_figures_merge(&b->reported.figures, &b->round.figures);
 }
 
+/* Connects to every node before the load starts. New nodes then need a second or more to fill their
+ * first segments with zeros, which would stall the first writes. */
+static void nodes_await(struct bench *b)
+{
+    const struct driver_options *o = &b->options->driver;
+    const uint64_t deadline_ns = uv_hrtime() + SEGMENTS_WAIT_S * 1000000000ull;
+    driver_read_nodes(&b->driver, END_STATS_MS, &b->round.before);
+    while (b->round.before.segments < (double)(o->local * o->shards) &&
+           driver_running(&b->driver) && uv_hrtime() < deadline_ns) {
+        wait_until(b, uv_hrtime() + START_DELAY_NS);
+        driver_read_nodes(&b->driver, END_STATS_MS, &b->round.before);
+    }
+}
+
 static void clients_run(struct bench *b)
 {
     const struct load_options *o = b->options;
@@ -432,8 +449,7 @@ static void clients_run(struct bench *b)
     preload_await(b);
     if (!driver_running(&b->driver) || !driver_connect_admin(&b->driver))
         return;
-    /* This connects to every node before the load starts. */
-    driver_read_nodes(&b->driver, END_STATS_MS, &b->round.before);
+    nodes_await(b);
     if (o->target.name != NULL)
         rate_find(b);
     else

@@ -63,6 +63,9 @@ static const struct option_spec common_options[] = {
     {"connect", "N",
      "Throughout the measurement, let bursts of N further clients connect at once, get one key and "
      "close. They use only idle CPU time, and their latency is not measured."},
+    {"kill", NULL,
+     "Kill one local node when the measurement begins. The longest latency then shows the pause. "
+     "The nodes' CPU time and memory are not reported."},
     {"value", "SIZE",
      "Value size from 40 B to 16 MiB, or a uniformly distributed range such as 100..4K. Default: "
      "300."},
@@ -190,6 +193,9 @@ static bool options_check(const struct args *args, const struct load_options *o)
             o->collection);
     if (o->loaded && o->driver.cluster == NULL)
         return args_fail(args, "--loaded needs --cluster, because new local nodes have no records");
+    if (o->kill && o->driver.local < 3)
+        return args_fail(args, "--kill needs at least 3 local nodes, and never kills a node of "
+                               "a running cluster; pass --local 3");
     if (o->first_key > 0 && o->records > 0)
         return args_fail(args, "--first-key numbers new keys, so omit --records");
     if (o->loaded && o->records == 0 && o->first_key == 0)
@@ -287,6 +293,7 @@ bool load_options_read(const struct args *args, struct load_options *ret_options
                              .fixed_intervals = args_flag(args, "fixed"),
                              .loaded = args_flag(args, "loaded"),
                              .conditional = args_flag(args, "conditional"),
+                             .kill = args_flag(args, "kill"),
                              .incompressible = args_flag(args, "incompressible"),
                              .rows = args_flag(args, "rows")};
     o.records = load_reads_records(&o) ? 100000 : 0;

@@ -39,6 +39,7 @@ struct load_options {
     bool loaded;
     /* Each put requires the version that the key's previous put wrote, or else an absent key. */
     bool conditional;
+    bool kill; /* Kill a local node when the measurement begins. */
     enum key_choice_kind distribution;
     const struct ycsb_mix *mix;    /* the YCSB workload; only mixed uses it */
     uint64_t value_min, value_max; /* range of value sizes, in bytes */

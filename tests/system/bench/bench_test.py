@@ -4,10 +4,11 @@ results and leaves nothing behind."""
 import json
 import os
 import re
+from pathlib import Path
 
 import pytest
 
-from harness import BIN, ROOT, path, run
+from harness import BIN, KHO, ROOT, Program, path, run, wait_for
 
 BENCH = os.path.join(BIN, "kho-bench")
 # A shorter run could complete no record if the disk stalls for half a second.
@@ -46,6 +47,25 @@ def load(*args):
             len(re.findall(r"^ +\d\.\d ", text, re.M)) == len(root["series"])), \
         "the text has a heading, a line per interval and a summary: %s" % result
     return rows
+
+
+def test_puts_continue_after_a_node_is_killed():
+    def running_nodes():
+        directories = list(Path(path("tmp")).glob("*/c/data"))
+        status = directories and run(KHO, "--dir", str(directories[0].parents[1]), "local", "status", "--json", expect=None)
+        return status and [node["name"] for node in status.json().get("nodes", []) if node["pid"]]
+
+    bench = Program(BENCH, "put", "--kill", "--batch", "1", "--inflight", "1", "--warmup", "3", "--seconds", "2",
+                    "--json", path("kill.json"))
+    wait_for("all nodes run", lambda: running_nodes() == ["a", "b", "c"])
+    wait_for("node c is killed", lambda: running_nodes() == ["a", "b"])
+    bench.wait(within=120)
+    report = json.loads(Path(path("kill.json")).read_bytes())
+    assert report["ok"] and report["series"][-1]["rate"] > 0, "two nodes serve the puts: %s" % report
+
+
+def test_kill_spares_a_running_cluster():
+    assert "never kills a node of a running cluster" in run(BENCH, "put", "--kill", "--cluster", "127.0.0.1:1", expect=2).text
 
 
 def test_put_reads_acknowledged_records_back():
