@@ -66,12 +66,12 @@ def scratch_directory():
         prefix="kho-bench-", dir=os.path.realpath(os.environ.get("TMPDIR") or "/var/tmp"))
 
 
-def run(*args, progress=False):
+def run(*args, progress=False, **options):
     """Runs a program and returns its output, which is parsed if --json is among the arguments. With
-    `progress`, the program's standard error is shown."""
+    `progress`, the program's standard error is shown. The `options` are for Popen."""
     args = [str(arg) for arg in args]
     with subprocess.Popen(args, stdin=subprocess.DEVNULL, stdout=subprocess.PIPE,
-                          stderr=None if progress else subprocess.PIPE) as process:
+                          stderr=None if progress else subprocess.PIPE, **options) as process:
         try:
             out, err = process.communicate()
         except BaseException:

@@ -4,13 +4,15 @@
  * failure. */
 #include <stdio.h>
 
-#include "bench/peers/peer.h"
+#include "bench/data/value.h"
+
+enum { VALUE_BYTES = 300 };
 
 int main(void)
 {
     struct values values;
-    char record[VALUE_KEY + PEER_VALUE_BYTES];
-    if (values_init(&values, PEER_VALUE_BYTES, PEER_VALUE_BYTES, true, 1) != 0) {
+    char record[VALUE_KEY + VALUE_BYTES];
+    if (values_init(&values, VALUE_BYTES, VALUE_BYTES, true, 1) != 0) {
         fprintf(stderr, "dump_records: out of memory\n");
         return 1;
     }

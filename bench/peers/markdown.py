@@ -3,54 +3,59 @@
 import textwrap
 
 from results import NOISE_FACTOR, capitalise, factor, number
-from systems import CASES, SATURATED
+from systems import APPEND, CASES, KILLS, PROMOTION_NOTE
 
 BEGIN = "<!-- bench/compare --update-docs writes the text from here to the next comment. -->\n"
 END = "<!-- End of the results of bench/compare. -->\n"
-BRIEF_CASES = ("put.1", "put.64", SATURATED, "get.64")
-BRIEF_SYSTEMS = ("kho", "kho-secured", "kafka", "bookkeeper", "redis", "etcd")
-CPU, DISK = ("CPU when saturated, µs per record", "cpu"), ("Disk, bytes per record", "disk")
 
 
 def _wrap(text, indent=""):
-    return textwrap.fill(text, 110, subsequent_indent=indent, break_on_hyphens=False) + "\n"
+    return textwrap.fill(" ".join(text.split()), 110, subsequent_indent=indent, break_on_hyphens=False) + "\n"
 
 
-def _summary(results):
-    return "".join(_wrap(f"- {one.title}: **{factor(one.ratio)}** {one.claim}. {one.evidence}", "  ")
-                   for one in results.comparisons())
+def _summary(introduction, comparisons):
+    lines = [_wrap(f"- {one.title}: **{factor(one.ratio)}** {one.claim}. {one.evidence}", "  ") for one in comparisons]
+    return [_wrap(introduction), "".join(lines)] if lines else []
 
 
-def _table(results, systems, cases, costs):
-    """Returns a table with a line per system. It has a column with the rate of each case, and one
-    for each (heading, row) in `costs`, which come from the saturated case."""
-    columns = [(capitalise(CASES[case]), case, "rate") for case in cases]
-    columns += [(heading, SATURATED, row) for heading, row in costs]
-    columns = [column for column in columns if column[1] in results.cases]
-    lines = [["System", "Durable on", *(heading for heading, _, _ in columns)],
-             ["---", "---", *["---:"] * len(columns)]]
-    for system in systems:
-        lines.append([results.title(system), system.durable_on,
-                      *(number(results.median(system.name, case, row)) for _, case, row in columns)])
+def _cell(results, system, case):
+    if case not in KILLS:
+        return number(results.median(system.name, case, "rate"))
+    pause_us = results.median(system.name, case, "max")
+    return "–" if pause_us is None else f"{number(pause_us / 1000)} ms" + "\\*" * system.label_in(case).endswith("*")
+
+
+def _table(results):
+    cases = [case for case in results.cases if case != APPEND]
+    lines = [["System", "Durable on", *(capitalise(CASES[case]) for case in cases)], ["---", "---", *["---:"] * len(cases)]]
+    lines += [[results.title(system), system.durable_on, *(_cell(results, system, case) for case in cases)]
+              for system in results.systems]
     return "".join(f"| {' | '.join(line)} |\n" for line in lines)
 
 
-def _caption(results):
-    return _wrap(f"Rates are in records per second. {results.provenance()}")
-
-
 def brief(results):
-    systems = [system for system in results.systems if system.name in BRIEF_SYSTEMS]
-    return "\n".join([_table(results, systems, BRIEF_CASES, [DISK]), _caption(results)])
+    """Returns the text for README.md."""
+    return "\n".join([
+        "![Bar charts of puts, conditional puts, gets and the pause after a crash, for kho and other stores]"
+        "(bench/report/summary.svg)\n",
+        _wrap("Every store keeps three copies of 300-byte records and syncs before it acknowledges. Only \"kho, production\" "
+              f"has TLS, audit and encryption. All servers and the client shared {results.report['machine'].split(',')[0]}. "
+              f"{results.cold_systems()} {results.faster_stores()} [Benchmarks](bench/README.md#other-systems) has all "
+              "figures, and also compares Kafka."),
+        _wrap(f"\\{PROMOTION_NOTE}")])
 
 
 def full(results):
-    parts = [_summary(results), _table(results, results.systems, CASES, [CPU, DISK]), _caption(results)]
+    """Returns the text for the terminal and bench/README.md."""
+    parts = [_table(results),
+             _wrap(f"Rates are in records per second, and times are the longest pause of writes. {results.provenance()}"),
+             _wrap(f"\\{PROMOTION_NOTE}"),
+             *_summary("Without TLS, as the peers run, kho compares as follows:", results.against_fastest())]
     reasons = [_wrap(f"- {reason}", "  ") + "".join(f"  - {win}\n" for win in wins)
                for reason, wins in results.wins().items()]
     if reasons:
-        parts += [_wrap(f"A peer is better than kho by a factor of {NOISE_FACTOR} or more in these cases, which "
-                        "are grouped by their reason:"), "".join(reasons)]
+        parts += [_wrap(f"A peer is better than the worse of kho's two configurations by a factor of {NOISE_FACTOR} or "
+                        "more in these cases:"), "".join(reasons)]
     return "\n".join(parts)
 
 

@@ -1,7 +1,7 @@
 """Measures one case of one system, and checks that records were read back.
 
-kho and the peers from Debian get new servers with empty directories for each run. The logs keep
-theirs (see logs.py). A run that fails or does not end in time raises RuntimeError."""
+kho gets new nodes for each run, and cluster.py says what the peers keep. A run that fails or does
+not end in time raises RuntimeError."""
 
 import contextlib
 import os
@@ -14,20 +14,19 @@ import tempfile
 import time
 from pathlib import Path
 
-from script import local_nodes, run_load
-from systems import COPIES, SATURATED
+from script import run
+from systems import APPEND, KILLS, SATURATED
 
 TIMEOUT_SECONDS = 240  # of a run, in addition to its window
 
 # The JVM optimises a method only after some 15,000 calls, and its compilers are idle before that too.
-# A log is therefore primed with three times as many requests. A setting then counts as warmed up
+# A peer is therefore primed with three times as many requests. A setting then counts as warmed up
 # when the compilers of all JVMs together stay below a small load.
 PRIMING_REQUESTS = 45000
-PRIMING_WINDOW_SECONDS = 10
 QUIET_COMPILER_CORES = 0.05
-QUIET_WINDOW_SECONDS = 3
-
-ZSTD_RECORDS = 600000  # enough to fill several segments
+WARMUP_WINDOWS = 30  # A run of the warm-up takes this part of its time, but at least two seconds.
+# The longest time for the compilers after a run of the warm-up, and after a measured one.
+WARMUP_COMPILE_SECONDS, COMPILE_SECONDS = 12, 1
 
 
 def progress(text):
@@ -64,87 +63,66 @@ def _deadline(seconds):
 
 
 class Bench:
-    """Runs cases with the command line's `options`, in directories under `work`. The servers of the
-    logs are stopped when `cleanup`, an ExitStack, is closed."""
+    """Runs cases with the command line's `options`, in directories under `work`. The peers' servers
+    are stopped when `cleanup`, an ExitStack, is closed."""
 
     def __init__(self, options, work, cleanup):
         self.options, self.work, self.cleanup = options, work, cleanup
-        self.logs = {}  # by class, because systems can share their servers
-        self.versions = {}
+        self.clusters = {}  # by the name of the peer
 
     def prepare(self, system):
-        """Starts and warms up the servers of a log. Returns the version of any system."""
-        if system.package:
-            return subprocess.run(["dpkg-query", "-W", "-f", "${source:Upstream-Version}", system.package],
-                                  capture_output=True, text=True, check=False).stdout
+        """Builds a peer and warms it up. Returns the version of any system."""
         if not system.is_peer:
             return ""
-        is_new = system.server not in self.logs
-        if is_new:
-            progress(f"building and starting {system.label}")
-            log = system.server(tempfile.mkdtemp(dir=self.work), self.options.bin)
-            self.logs[system.server] = self.cleanup.enter_context(contextlib.closing(log))
-            self.versions[system.server] = log.build()
-            log.start()
-        end = time.monotonic() + self.options.jvm_warmup
-        if is_new:
-            self._prime(system, end - self.options.jvm_warmup / 2)
-        self._warm_up(system, end)
-        return self.versions[system.server]
+        progress(f"building and starting {system.label}")
+        cluster = system.cluster(tempfile.mkdtemp(dir=self.work), self.options.bin)
+        self.clusters[system.name] = self.cleanup.enter_context(contextlib.closing(cluster))
+        version = cluster.build()
+        seconds = system.warmup_seconds if self.options.jvm_warmup is None else self.options.jvm_warmup
+        end = time.monotonic() + seconds
+        window = max(2, seconds / WARMUP_WINDOWS)
+        self._prime(system, 2 * window, end - seconds / 2)
+        self._warm_up(system, window, end)
+        return version
 
     def run(self, system, case, settings):
         """Measures one candidate of a case, and returns its rows by name."""
-        seconds = self.options.saturated_seconds if case == SATURATED else self.options.seconds
+        options = self.options
+        seconds = options.saturated_seconds if case in (SATURATED, APPEND) else options.seconds
+        kill = case.partition(".")[2] if case in KILLS else None
         try:
-            rows = self._measure(system, settings, seconds)
-            if case.startswith("put") and rows["read_back"] == 0:  # A read case checks every read.
+            # The longer warm-up is for a node that was started again after the previous round.
+            rows = self._measure(system, settings, seconds, options.warmup * (2 if kill else 1), kill, COMPILE_SECONDS)
+            if not case.startswith("get") and rows["read_back"] == 0:  # Each get is checked at once.
                 raise RuntimeError("no record was read back")
         except RuntimeError as error:
             raise RuntimeError(f"{system.label}, {case}: {error}") from None
         return rows
 
-    def zstd_disk(self):
-        """Returns kho's bytes per record in a collection that uses zstd, once compaction has ended.
-        One node is enough, because each replica stores the same."""
-        progress("waiting for kho to compress a collection with zstd, which takes about a minute")
-        with _deadline(TIMEOUT_SECONDS), local_nodes(self.options.bin, "--nodes", 1, "--memory", "1G") as nodes:
-            # A read benchmark loads an exact number of records, and checks all of them.
-            run_load(f"{self.options.bin}/kho-bench", "get", "--cluster", nodes.cluster, "--keep",
-                     "--compression", "zstd", "--records", ZSTD_RECORDS, "--seconds", 0.1)
-            stats = nodes.compacted_stats()
-        return stats["segment_bytes"] / stats["records"]
-
-    def _prime(self, system, end):
+    def _prime(self, system, window, end):
         requests = 0
         while requests < PRIMING_REQUESTS and time.monotonic() < end:
-            requests += self._measure(system, system.priming, PRIMING_WINDOW_SECONDS)["stored"]
+            requests += self._measure(system, system.priming, window)["stored"]
             progress(f"warming up {system.label}: {requests:,} of {PRIMING_REQUESTS:,} requests")
 
-    def _warm_up(self, system, end):
+    def _warm_up(self, system, window, end):
         """Repeats each setting until the compilers are quiet during it, or the time is over."""
-        pending = [settings for case in self.options.cases for settings in system.cases.get(case, [])]
+        pending = [settings for case in self.options.cases if case not in KILLS for settings in system.cases.get(case, [])]
         while pending and time.monotonic() < end:
             settings = pending.pop(0)
-            cores = self._measure(system, settings, QUIET_WINDOW_SECONDS)["compiler.cores"]
-            progress(f"warming up {system.label}: the compilers use {cores:.2f} cores with {settings}")
-            if cores > QUIET_COMPILER_CORES:
+            rows = self._measure(system, settings, window)
+            progress(f"warming up {system.label}: {rows['rate']:,.0f} records/s, and the compilers use "
+                     f"{rows['compiler.cores']:.2f} cores with {settings}")
+            if rows["compiler.cores"] > QUIET_COMPILER_CORES:
                 pending.append(settings)
 
-    def _measure(self, system, settings, seconds):
-        options = [*settings.split(), "--seconds", str(seconds), "--warmup", str(self.options.warmup)]
+    def _measure(self, system, settings, seconds, warmup=0, kill=None, compile_seconds=WARMUP_COMPILE_SECONDS):
+        options = [*settings.split(), "--seconds", str(seconds), "--warmup", str(warmup)]
         os.sync()  # The dirty pages of earlier runs must not be written during this one.
-        with _deadline(seconds + TIMEOUT_SECONDS), tempfile.TemporaryDirectory(dir=self.work) as directory:
-            if system.server in self.logs:
-                return self.logs[system.server].measure(options)
-            argv = [os.path.join(self.options.bin, system.generator), *options]
+        with _deadline(seconds + TIMEOUT_SECONDS):
             if system.is_peer:
-                return self._measure_peer(system, argv, directory)
-            rows = run_load(*argv, "--dir", directory)
-            return {**rows, "disk": rows["disk.per_record"]}
-
-    @staticmethod
-    def _measure_peer(system, argv, directory):
-        with contextlib.closing(system.server(directory)) as server:
-            pids = ",".join(str(process.pid) for process in server.processes)
-            rows = run_load(*argv, "--at", server.at, "--servers", pids)
-            return {**rows, "disk": server.finish() / rows["stored"] / COPIES}
+                return self.clusters[system.name].measure(options, kill, compile_seconds)
+            report = run(f"{self.options.bin}/kho-bench", *options, "--dir", self.work, "--json", "-")
+        if kill and report["series"][-1]["rate"] == 0:  # The row "max" has only the calls that have completed.
+            raise RuntimeError("the pause has lasted until the end of the run; increase --seconds")
+        return {"disk" if row["name"] == "disk.per_record" else row["name"]: row["value"] for row in report["rows"]}

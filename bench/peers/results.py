@@ -2,26 +2,29 @@
 
 In report.json, systems[SYSTEM].cases[CASE][SETTINGS][ROW] is a list with one value per round. A
 figure is the median of such a list, for the settings with the highest median rate. The member
-`result` has the ratios of Results.comparisons() by name, and the optional `zstd_disk` has kho's
-bytes per record after compaction with zstd.
+`result` has the ratios of Results.comparisons() by name.
 """
 
 import itertools
 import statistics
 from dataclasses import dataclass
 
-from systems import CASES, SATURATED, SYSTEMS
+from systems import APPEND, CASES, CONDITIONAL, KILL_REPLICA, KILLS, PLAIN, PRODUCTION, SATURATED, SYSTEMS
 
 # The generators' rows that a report keeps. Latencies and CPU times per record are in microseconds.
-# `disk` and `memory.per_record` are bytes per record and copy, and `memory.rss` is MB of all servers.
-ROWS = ("rate", "p50", "p99", "p999", "cpu.nodes", "cpu.client", "disk", "memory.rss", "memory.per_record",
-        "read_back", "compiler.cores")
+# `disk` and `memory.per_record` are bytes per record and copy.
+ROWS = ("rate", "p50", "p99", "max", "cpu.nodes", "cpu.client", "disk", "memory.per_record", "read_back",
+        "compiler.cores")
 
-# The measures in which a peer can win. For all but the rate, less is better.
-MEASURES = {"rate": "rate", "p99": "p99 latency", "cpu": "CPU per record", "disk": "disk per record"}
-DISK_CASES = ("put.1", SATURATED)
+# The measures in which a peer can win, with their cases. For all but the rate, less is better.
+LOADS = [case for case in CASES if case not in KILLS]
+MEASURES = {"rate": ("rate", LOADS), "p99": ("p99 latency", LOADS), "cpu": ("CPU per record", LOADS),
+            "disk": ("disk per record", ("put.1", SATURATED)), "max": ("pause", (KILL_REPLICA,))}
 NOISE_FACTOR = 1.1  # A smaller difference is not called a win.
+SECURITY = "The peer runs without TLS, audit and encryption. It does not win if kho runs without them too."
 UNEXPLAINED = "The cause of these differences has not been analysed."
+BUSY_COMPILER_CORES = 0.1
+RIVALS = ("postgresql", "cassandra")
 
 
 def number(value):
@@ -55,7 +58,8 @@ class Comparison:
 class Results:
     def __init__(self, report):
         self.report = report
-        self.systems = [SYSTEMS[name] for name in report["systems"]]
+        self.systems = [system for name, system in SYSTEMS.items() if name in report["systems"]]
+        self.stores = [system for system in self.systems if system.reads_by_key]
         self.cases = [case for case in CASES if self.systems_in(case)]
 
     def systems_in(self, case):
@@ -63,8 +67,7 @@ class Results:
 
     def title(self, system):
         """Returns the system's label with its version."""
-        name, comma, variant = system.label.partition(",")
-        return f"{name} {self.report['systems'][system.name]['version']}".strip() + comma + variant
+        return f"{system.label} {self.report['systems'][system.name]['version']}".strip()
 
     def candidates(self, name, case):
         return self.report["systems"].get(name, {}).get("cases", {}).get(case, {})
@@ -77,7 +80,7 @@ class Results:
     def series(self, name, case, row):
         """Returns a row's value in each round. The row "cpu" is that of servers and client together."""
         rows = self.candidates(name, case).get(self.settings(name, case), {})
-        if row == "cpu" and rows:
+        if row == "cpu" and "cpu.nodes" in rows:
             return [nodes + client for nodes, client in zip(rows["cpu.nodes"], rows["cpu.client"])]
         return rows.get(row, [])
 
@@ -93,7 +96,13 @@ class Results:
         report = self.report
         rounds = "from one round" if report["rounds"] == 1 else f"the medians of {report['rounds']} rounds"
         return (f"The figures are {rounds}, measured on {report['date']} with kho at commit {report['commit']}. "
-                f"All servers and the client shared one machine: {report['machine']}.")
+                f"All servers and the client shared one machine: {report['machine']}. {self.cold_systems()}")
+
+    def cold_systems(self):
+        """Returns a sentence about the systems whose JVMs were not fully warmed up, if there are any."""
+        cold = [system.label for system in self.systems if BUSY_COMPILER_CORES < statistics.median(
+            self.median(system.name, case, "compiler.cores") or 0 for case in self.cases if system in self.systems_in(case))]
+        return f"The JVMs of {' and '.join(cold)} were still compiling, so those rates are too low." if cold else ""
 
     # --- The result -------------------------------------------------------------------------------
 
@@ -102,58 +111,67 @@ class Results:
         names = [system.name for system in self.systems_in(case) if system.is_peer]
         return max(names, key=lambda name: self.median(name, case, "rate"), default=None)
 
-    def comparisons(self):
-        """Returns the main comparisons for which both sides were measured."""
-        fastest = {case: self.fastest_peer(case) for case in (SATURATED, "put.1", "put.64")}
-        found = [self._compare_rates("saturated.kafka", SATURATED, "kafka")]
-        if fastest[SATURATED] != "kafka":
-            found.append(self._compare_rates("saturated.fastest", SATURATED, fastest[SATURATED]))
-        found += [self._compare_rates(f"{case}.fastest", case, fastest[case]) for case in ("put.1", "put.64")]
-        found.append(self._compare_disk())
-        return [comparison for comparison in found if comparison]
+    def against_rivals(self):
+        """Compares kho's production configuration with PostgreSQL and Cassandra."""
+        return [comparison for peer in RIVALS for case in ("put.64", CONDITIONAL, "get.64")
+                for comparison in self._compare(f"{case}.{peer}", PRODUCTION, case, peer, case)]
 
-    def _compare_rates(self, name, case, peer):
-        ours, theirs = self.median("kho", case, "rate"), self.median(peer, case, "rate")
+    def against_fastest(self):
+        """Compares kho without TLS with the fastest peers, which may be logs."""
+        found = []
+        for case in "put.1", "put.64":
+            found += self._compare(f"{case}.fastest", PLAIN, case, self.fastest_peer(case), case)
+        for case in SATURATED, APPEND:
+            found += self._compare(f"{case}.kafka", PLAIN, case, "kafka", SATURATED)
+        return found
+
+    def comparisons(self):
+        return self.against_rivals() + self.against_fastest()
+
+    def _compare(self, name, kho, case, peer, peer_case):
+        """Returns a list with one comparison of rates, or an empty one if a side was not measured."""
+        ours, theirs = self.median(kho, case, "rate"), self.median(peer, peer_case, "rate")
         if not ours or not theirs:
-            return None
-        evidence = f"kho wrote {number(ours)} records/s against {number(theirs)}."
-        ratios = [a / b for a, b in zip(self.series("kho", case, "rate"), self.series(peer, case, "rate"))]
+            return []
+        evidence = f"kho reached {number(ours)} records/s against {number(theirs)}."
+        ratios = [a / b for a, b in zip(self.series(kho, case, "rate"), self.series(peer, peer_case, "rate"))]
         if len(ratios) > 1:
             evidence += f" Single rounds gave {factor(min(ratios))} to {factor(max(ratios))}."
-        if secured := self.median("kho-secured", case, "rate"):
-            evidence += f" The ratio is {factor(secured / theirs)} with TLS."
-        rank = ", the fastest peer" if peer == self.fastest_peer(case) else ""
-        return Comparison(name, capitalise(CASES[case]), ours / theirs,
-                          f"the rate of {SYSTEMS[peer].label}{rank}", evidence)
-
-    def _compare_disk(self):
-        ours, theirs = self.median("kho", SATURATED, "disk"), self.median("kafka", SATURATED, "disk")
-        if not ours or not theirs:
-            return None
-        evidence = f"kho used {number(ours)} bytes per record and copy against {number(theirs)}, right after the writes."
-        if zstd := self.report.get("zstd_disk"):
-            evidence += (f" In a collection that is set to zstd, background compaction reduces this to "
-                         f"{number(zstd)} bytes, or {factor(zstd / theirs)}. Kafka used LZ4; it can use zstd too, "
-                         "which was not measured.")
-        return Comparison("disk.kafka", "Disk space", ours / theirs, "the space of Kafka", evidence)
+        other, where = (PRODUCTION, "in production") if kho == PLAIN else (PLAIN, "without TLS")
+        if rate := self.median(other, case, "rate"):
+            evidence += f" The ratio is {factor(rate / theirs)} {where}."
+        rank = ", the fastest peer" if peer == self.fastest_peer(peer_case) else ""
+        return [Comparison(name, capitalise(CASES[case]), ours / theirs,
+                           f"the rate of {SYSTEMS[peer].label}{rank}", evidence)]
 
     # --- Where a peer wins ------------------------------------------------------------------------
 
     def wins(self):
-        """Returns the peers' wins by their reason. A win names a peer, a case and its factors."""
+        """Returns the peers' wins by their reason. A win names a peer, a case, and its factors over
+        the worse of kho's two configurations."""
         leads = {}
-        for system, case, measure in itertools.product(self.systems, self.cases, MEASURES):
-            lead = self._lead(system.name, case, measure)
-            if system.is_peer and lead >= NOISE_FACTOR:
+        for system, (measure, (words, cases)) in itertools.product(self.systems, MEASURES.items()):
+            for case in cases if system.is_peer else ():
+                production, plain = (self._lead(kho, system.name, case, measure) for kho in (PRODUCTION, PLAIN))
+                if max(production, plain) < NOISE_FACTOR:
+                    continue
                 reason = system.advantages.get(f"{measure} {case}", system.advantages.get(measure, UNEXPLAINED))
+                if 0 < plain < NOISE_FACTOR and measure != "max":
+                    reason = SECURITY
                 leads.setdefault(reason, {}).setdefault(f"{system.label} ({CASES[case]})", []).append(
-                    f"{MEASURES[measure]} {factor(lead)}")
+                    f"{words} {factor(max(production, plain))}")
         return {reason: [f"{where}: {', '.join(factors)}" for where, factors in leads[reason].items()]
                 for reason in sorted(leads, key=lambda reason: reason == UNEXPLAINED)}
 
-    def _lead(self, peer, case, measure):
+    def _lead(self, kho, peer, case, measure):
         """Returns the factor by which the peer is better than kho, or 0 if they are not compared."""
-        ours, theirs = self.median("kho", case, measure), self.median(peer, case, measure)
-        if not ours or not theirs or measure == "disk" and case not in DISK_CASES:
+        ours, theirs = self.median(kho, case, measure), self.median(peer, case, measure)
+        if not ours or not theirs:
             return 0
         return theirs / ours if measure == "rate" else ours / theirs
+
+    def faster_stores(self):
+        """Returns a sentence that names the stores with a higher rate than kho's production configuration."""
+        found = [f"{system.label} ({CASES[case]}: {factor(lead)})" for system in self.stores if system.is_peer
+                 for case in LOADS if (lead := self._lead(PRODUCTION, system.name, case, "rate")) >= NOISE_FACTOR]
+        return f"These stores are faster than kho in production: {'; '.join(found)}." if found else ""

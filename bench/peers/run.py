@@ -4,7 +4,8 @@ this script after installing and building what it needs, and describes its optio
     run.py BIN [OPTION...]
 
 Within a round, the systems take turns in each case, so that a change in the machine's speed affects
-them alike. Any failure ends the run with exit code 1, and no report is written.
+them alike. The cases that kill a node come after all others, because they leave a JVM cold. Any
+failure ends the run with exit code 1, and no report is written.
 """
 
 import argparse
@@ -16,14 +17,15 @@ import re
 import shutil
 from pathlib import Path
 
+import chart
 import markdown
 import page
 from measure import Bench, describe_machine, output_of, progress
 from results import ROWS, Results, number
 from script import ROOT, ignore_configuration, run_main, scratch_directory, selection
-from systems import CASES, SATURATED, SYSTEMS
+from systems import CASES, KILLS, SYSTEMS
 
-SATURATED_SECONDS_MIN = 8  # Kafka's rate varies by a factor of two between shorter windows.
+SATURATED_SECONDS_MIN = 5  # Kafka's rate varies widely between shorter windows.
 
 
 def parse_options():
@@ -33,7 +35,7 @@ def parse_options():
     parser.add_argument("--seconds", type=float, default=2)
     parser.add_argument("--only", type=selection(SYSTEMS), default=list(SYSTEMS))
     parser.add_argument("--cases", type=selection(CASES), default=list(CASES))
-    parser.add_argument("--jvm-warmup", type=float, default=240)
+    parser.add_argument("--jvm-warmup", type=float)
     parser.add_argument("--quick", action="store_true")
     parser.add_argument("--out", type=Path, default=ROOT / "bench" / "report")
     parser.add_argument("--from", type=Path, dest="saved")
@@ -45,23 +47,21 @@ def parse_options():
         options.seconds = 0.9  # A slow disk may stall for more than 0.3 s.
     if options.rounds < 1 or options.seconds <= 0:
         parser.error("--rounds and --seconds must be above 0")
+    if options.update_docs and options.out.resolve() != ROOT / "bench" / "report":
+        parser.error("the guides link to bench/report, so --update-docs cannot be used with --out")
     options.warmup = 0.2 if options.quick else 0.5
     options.saturated_seconds = max(options.seconds, 0 if options.quick else SATURATED_SECONDS_MIN)
     return options
 
 
-def skip_reason(options, system):
+def skip_reason(system):
     """Returns the reason why a system must be skipped, or None."""
-    for program in system.needs:
-        if not shutil.which(program):
-            return f"{program} is not installed"
-    if system.generator and not os.access(os.path.join(options.bin, system.generator), os.X_OK):
-        return f"{system.generator} is not built"
-    return None
+    needed = ("javac", "mvn", system.cluster.program or "java") if system.is_peer else ()
+    return next((f"{program} is not installed" for program in needed if not shutil.which(program)), None)
 
 
-def measure_round(options, bench, report, round_number):
-    for case in options.cases:
+def measure_round(options, bench, report, cases, round_number):
+    for case in cases:
         for name, entry in report["systems"].items():
             for settings in SYSTEMS[name].cases.get(case, []):
                 rows = bench.run(SYSTEMS[name], case, settings)
@@ -69,14 +69,14 @@ def measure_round(options, bench, report, round_number):
                 for row in ROWS:
                     if row in rows:
                         series.setdefault(row, []).append(float(f"{rows[row]:.5g}"))
-                compilers = f", compilers {rows['compiler.cores']:.2f} cores" if "compiler.cores" in rows else ""
-                progress(f"round {round_number} of {options.rounds}  {case:13}  {name:17} "
-                         f"{number(rows['rate']):>9} records/s{compilers}")
+                figure = (f"{number(rows['max'] / 1000):>9} ms" if case in KILLS else
+                          f"{number(rows['rate']):>9} records/s, compilers {rows.get('compiler.cores', 0):.2f} cores")
+                progress(f"round {round_number} of {options.rounds}  {case:16}  {name:11} {figure}")
 
 
 def measure_all(options):
     """Returns the report, in the format that results.py describes."""
-    reasons = {name: skip_reason(options, SYSTEMS[name]) for name in options.only}
+    reasons = {name: skip_reason(SYSTEMS[name]) for name in options.only}
     names = [name for name, reason in reasons.items()
              if reason is None and SYSTEMS[name].cases.keys() & options.cases]
     if not names:
@@ -96,10 +96,10 @@ def measure_all(options):
             "skipped": {name: reason for name, reason in reasons.items() if reason},
             "systems": {name: {"version": bench.prepare(SYSTEMS[name]), "cases": {}} for name in names},
         }
-        if "kho" in names and SATURATED in options.cases and not options.quick:
-            report["zstd_disk"] = round(bench.zstd_disk(), 1)
-        for round_number in range(1, options.rounds + 1):
-            measure_round(options, bench, report, round_number)
+        for kills in False, True:
+            cases = [case for case in options.cases if (case in KILLS) == kills]
+            for round_number in range(1, options.rounds + 1):
+                measure_round(options, bench, report, cases, round_number)
     return report
 
 
@@ -115,6 +115,7 @@ def publish(options, report):
     report["result"] = {comparison.name: round(comparison.ratio, 3) for comparison in results.comparisons()}
     (options.out / "report.json").write_text(to_json(report), encoding="utf-8")
     (options.out / "index.html").write_text(page.render(results), encoding="utf-8")
+    (options.out / "summary.svg").write_text(chart.summary(results), encoding="utf-8")
     if options.update_docs:
         markdown.replace_block(ROOT / "README.md", markdown.brief(results))
         markdown.replace_block(ROOT / "bench" / "README.md", markdown.full(results))

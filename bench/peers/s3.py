@@ -19,7 +19,7 @@ from pathlib import Path
 from measure import describe_machine, progress
 from results import capitalise, factor, number
 from script import ignore_configuration, local_nodes, run, run_main, scratch_directory, selection
-from servers import Etcd, Servers, free_ports, start, wait_until
+from servers import free_ports, start, start_etcd, stop, wait_until
 
 LOADS = {"4 KiB": (4 << 10, 32), "64 MiB": (64 << 20, 4)}  # the size of an object, and the connections
 KEY, SECRET = "GK" + secrets.token_hex(12), secrets.token_hex(32)  # Garage requires this form.
@@ -31,11 +31,17 @@ def retry(*argv):
     wait_until(lambda: subprocess.run(argv, capture_output=True, check=False).returncode == 0, " ".join(argv), [])
 
 
-class Peer(Servers):
+class Peer:
     """A subclass starts its servers in launch(), and returns the port of its S3 service."""
 
+    def __init__(self, directory):
+        self.directory, self.processes = directory, []
+
+    def close(self):
+        stop(self.processes)
+
     def start(self, *argv):
-        self.processes.append(start([str(arg) for arg in argv], f"{self.directory}/log"))
+        self.processes.append(start(argv, f"{self.directory}/log"))
 
     @classmethod
     @contextlib.contextmanager
@@ -66,9 +72,8 @@ class SeaweedFS(Peer):
     volume. The names are in etcd, because the default store has only one copy."""
 
     def launch(self):
-        etcd = Etcd(self.directory)
-        self.processes += etcd.processes
-        Path(self.directory, "filer.toml").write_text(f'[etcd]\nenabled = true\nservers = "{etcd.at}"\n')
+        leader, *_ = start_etcd(self.directory, self.processes)
+        Path(self.directory, "filer.toml").write_text(f'[etcd]\nenabled = true\nservers = "{leader}"\n')
         ports = iter(free_ports(16))
         masters = [(next(ports), next(ports)) for _ in range(3)]
         peers = ",".join("127.0.0.1:%d.%d" % master for master in masters)

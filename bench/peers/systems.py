@@ -1,23 +1,29 @@
 """The cases, and the compared systems with the fastest known settings for each case. Both are in the
 order of the report. This file also has everything that the report says about a system."""
 
-from dataclasses import dataclass, field, replace
+from dataclasses import dataclass, field
 
 from logs import BookKeeper, Kafka
-from servers import Etcd, Redis
+from stores import Cassandra, Etcd, PostgreSQL, Redis
 
-COPIES = 3  # of each record, in every system
-READ_RECORDS = 50000
-SATURATED = "put.saturated"
+READ_RECORDS = 10240
+SATURATED, APPEND, CONDITIONAL = "put.saturated", "append.saturated", "conditional.64"
+KILLS = KILL_REPLICA, KILL_LEADER = "kill.replica", "kill.leader"
+PRODUCTION, PLAIN = "kho-secured", "kho"
 
 CASES = {
-    "put.1": "writes, 1 in flight",
-    "put.64": "writes, 64 in flight",
-    "put.512": "writes, 512 in flight",
-    "put.batch": "writes in batches, 2,048 in flight",
-    SATURATED: "writes, saturated",
-    "get.64": "reads, 64 in flight",
+    "put.1": "puts, 1 in flight",
+    "put.64": "puts, 64 in flight",
+    CONDITIONAL: "conditional puts, 64 in flight",
+    "get.64": "gets, 64 in flight",
+    SATURATED: "puts, saturated",
+    APPEND: "appends, saturated",
+    KILL_REPLICA: "a replica is killed",
+    KILL_LEADER: "the leader is killed",
 }
+
+PROMOTION_NOTE = ("*PostgreSQL has no failover of its own. Here the benchmark promotes a standby at once, so a real "
+                  "pause is longer by the time that an admin or a failover manager needs to react.")
 
 
 @dataclass(frozen=True)
@@ -29,58 +35,113 @@ class System:
     guarantees: str
     method: str
     cases: dict  # per case, a list of candidates for the generator's options; the fastest counts
-    generator: str = ""  # the program in the build directory; a log has its own
-    server: type = None  # None for kho, because kho-bench starts its nodes
-    needs: tuple = ()  # programs without which the system is skipped
-    package: str = ""  # the Debian package that has the system's version
-    priming: str = ""  # for a log, the options that make the most requests per second
+    cluster: type = None  # None for kho, because kho-bench starts its nodes
+    warmup_seconds: int = 0  # the longest warm-up of the system's JVMs
+    priming: str = ""  # the options that make the most requests per second
+    variants: dict = field(default_factory=dict)  # what a case adds to the label
     # Why the system can beat kho, by "MEASURE CASE" or, for any case, by "MEASURE".
     advantages: dict = field(default_factory=dict)
 
     @property
     def is_peer(self):
-        return self.server is not None
+        return self.cluster is not None
+
+    @property
+    def reads_by_key(self):
+        return "get.64" in self.cases
+
+    def label_in(self, case):
+        return f"{self.label}, {self.variants[case]}" if case in self.variants else self.label
 
 
-def _without(cases, *names):
-    return {case: candidates for case, candidates in cases.items() if case not in names}
+def _shape(inflight, batch=1):
+    return f"--inflight {inflight} --batch {batch}"
 
 
-def _with_options(cases, options):
-    return {case: [f"{one} {options}" for one in candidates] for case, candidates in cases.items()}
-
-
-def _shape(connections, flight, batch):
-    return [f"--connections {connections} --inflight {flight} --batch {batch}"]
-
-
-def _reads(connections, flight, batch):
-    return [f"{one} --records {READ_RECORDS}" for one in _shape(connections, flight, batch)]
+def _store_cases(shapes_of_64, saturated=None, kills=()):
+    """Returns the cases of a peer that reads by key. The first shape with 64 records is used in all cases."""
+    return {"put.1": [_shape(1)], "put.64": shapes_of_64, CONDITIONAL: [f"{shapes_of_64[0]} --conditional yes"],
+            "get.64": [f"{shapes_of_64[0]} --records {READ_RECORDS}"],
+            **({SATURATED: [saturated]} if saturated else {}), **{case: [_shape(1)] for case in kills}}
 
 
 # --- kho ------------------------------------------------------------------------------------------
 
-_KHO_CASES = {
-    "put.1": ["put --batch 1 --inflight 1"],
-    "put.64": ["put --batch 1 --inflight 64"],
-    "put.512": ["put --batch 1 --inflight 512"],
-    "put.batch": ["put --batch 256 --inflight 8"],
-    SATURATED: ["put --batch 1024 --inflight 16"],
-    "get.64": [f"get --batch 1 --inflight 64 --records {READ_RECORDS}"],
-}
 
-_KHO = System(
-    "kho", "kho", "#0b4f8a", "2 of 3",
-    "There is no TLS, as for the peers. Nodes use direct, synced writes, and check "
-    "and index each record on receipt. Reads by key query a majority and are linearizable.",
-    "One libkho client makes the calls. With up to 512 in flight, each has one record, and the library "
-    "combines them into messages.",
-    _with_options(_KHO_CASES, "--insecure"), generator="kho-bench")
+def _kho_cases(security, **more):
+    cases = {"put.1": f"put {_shape(1)}", "put.64": f"put {_shape(64)}", CONDITIONAL: f"put {_shape(64)} --conditional",
+             "get.64": f"get {_shape(64)} --records {READ_RECORDS}", SATURATED: f"put {_shape(16, 1024)}", **more}
+    return {case: [f"{options} {security}"] for case, options in cases.items()}
 
-_KHO_SECURED = replace(
-    _KHO, method="", name="kho-secured", label="kho, secured", colour="#93bade",
-    guarantees="All connections use mutual TLS. The nodes check the client's grant, audit and encrypt.",
-    cases=_with_options(_without(_KHO_CASES, "put.512"), "--secure"))
+
+_KHO_PRODUCTION = System(
+    PRODUCTION, "kho, production", "#0b4f8a", "2 of 3",
+    "All connections use mutual TLS. The nodes check the grant of the client, which is a service. They audit each "
+    "access, encrypt their disks, and have segments of the default size. Writes are direct and synced. Gets query "
+    "a majority and are linearizable. There is no leader.",
+    "One libkho client makes the calls. With up to 64 in flight, each has one record, and the library combines "
+    "them into messages.",
+    _kho_cases("--secure", **{KILL_REPLICA: f"put {_shape(1)} --kill"}))
+
+_KHO_PLAIN = System(
+    PLAIN, "kho, no TLS", "#93bade", "2 of 3",
+    "This is the same without TLS, grants, audit and encryption, which the peers do not have here either.",
+    "An append is a put under a key that the library generates.",
+    _kho_cases("--insecure", **{APPEND: f"append {_shape(16, 1024)}"}), variants={APPEND: "appends"})
+
+# --- Stores that read by key ----------------------------------------------------------------------
+
+_ONE_SERVER = "The peer reads from the memory of one server. kho queries a majority, so that a get is never stale."
+_NO_PADDING = ("kho writes directly to the disk, so it pads each commit to whole sectors, until compaction removes "
+               "the padding. The peer's files are written through the page cache.")
+_NO_POLLING = "The peer sleeps between requests. kho's nodes poll briefly, to lower the latency."
+_COMMON_ADVANTAGES = {"disk put.1": _NO_PADDING, "cpu put.1": _NO_POLLING}
+_ONE_SERVER_READS = {f"{measure} get.64": _ONE_SERVER for measure in ("rate", "p99", "cpu")}
+
+_POSTGRESQL = System(
+    "postgresql", "PostgreSQL", "#009e73", "2 of 3",
+    "A commit waits until the primary and either of two standbys have synced the WAL (synchronous_standby_names = "
+    "'ANY 1 (…)'). Gets query only the primary. PostgreSQL has no failover of its own: if the primary dies, writes "
+    "stop until an admin or a further program promotes a standby.",
+    "Statements are prepared. A put is an INSERT with ON CONFLICT DO UPDATE, and a conditional put has DO NOTHING. "
+    "With 64 in flight, puts are measured as 64 transactions on their own connections, and as one transaction of "
+    "64 rows, which is far faster but needs an application that collects its requests. Conditional puts use that "
+    "form too, and gets are two queries of 32 keys. Larger batches are pipelined. The keys ascend, which is the "
+    "best case for a B-tree. No checkpoint falls into a run.",
+    {**_store_cases([_shape(1, 64), _shape(64)], _shape(4, 1024), KILLS),
+     "get.64": [f"{_shape(2, 32)} --records {READ_RECORDS}"]},
+    PostgreSQL, 30, _shape(16), {KILL_REPLICA: "standby", KILL_LEADER: "primary*"},
+    {**_COMMON_ADVANTAGES, **_ONE_SERVER_READS})
+
+_CASSANDRA = System(
+    "cassandra", "Cassandra", "#56b4e9", "2 of 3",
+    "With commitlog_sync: batch and QUORUM, two of three nodes have synced a put. Cassandra is usually run with a "
+    "sync every 10 s, and is faster then. There is no leader. Plain puts are ordered by their clocks, so only "
+    "lightweight transactions are linearizable. Gets use QUORUM, which is cheaper than the linearizable SERIAL.",
+    "Statements are prepared and asynchronous. A conditional put is IF NOT EXISTS with Paxos v2, and saturated puts "
+    "are unlogged batches. Each node has a heap of 2 GiB and trie memtables. Cassandra is designed for far more "
+    "cores than three nodes get here.",
+    _store_cases([_shape(64)], _shape(32, 64), [KILL_REPLICA]),
+    Cassandra, 220, _shape(64),
+    advantages={**_COMMON_ADVANTAGES, "disk": "Cassandra compresses chunks of 16 KiB. kho compresses smaller blocks, and "
+                "stores a hash and a version per record."})
+
+_ETCD = System(
+    "etcd", "etcd", "#cc79a7", "2 of 3",
+    "A put is acknowledged when a majority has synced its Raft log. Gets are linearizable. etcd also keeps every "
+    "revision and a total order of all writes. It elects a new leader after the default timeout of 1 s.",
+    "Calls go to the leader over gRPC. A conditional put is a transaction.",
+    _store_cases([_shape(64)], kills=[KILL_LEADER]),
+    Etcd, 15, _shape(64), {KILL_LEADER: "leader"}, _COMMON_ADVANTAGES)
+
+_REDIS = System(
+    "redis", "Redis", "#d55e00", "2 of 3",
+    "With appendfsync always, the primary syncs its log before it responds. WAIT 1 then waits for one replica, "
+    "which in Redis 7.0 has synced too, although the documentation does not promise it. Gets query only the "
+    "primary. A failover can lose acknowledged writes, so no node is killed.",
+    "Commands are pipelined, as libkho combines calls. Each pipeline of SETs ends with one WAIT.",
+    _store_cases([_shape(2, 32)]),
+    Redis, 9, _shape(64), advantages={**_COMMON_ADVANTAGES, **_ONE_SERVER_READS})
 
 # --- Replicated logs ------------------------------------------------------------------------------
 
@@ -88,13 +149,12 @@ _NO_INDEX = ("A log appends a whole batch and keeps no index by key. kho checks,
              "record on every replica.")
 _NO_HEADERS = ("A log compresses large batches, and stores little beside them. kho compresses small blocks, so "
                "that it can read one record quickly, and stores a hash, a version and an index entry per record.")
-_NO_PADDING = ("These systems append to a file through the page cache. kho writes directly to the disk, so it "
-               "pads each commit to whole sectors, until compaction removes the padding.")
+_LOG_ADVANTAGES = {**_COMMON_ADVANTAGES, f"disk {SATURATED}": _NO_HEADERS,
+                   **{f"{measure} {SATURATED}": _NO_INDEX for measure in ("rate", "p99", "cpu")}}
 
 
-def _kafka(flight, linger_ms, batch_kib):
-    chained = " --chained yes" if linger_ms == 0 else ""
-    return f"--inflight {flight} --linger.ms {linger_ms} --batch.size {batch_kib << 10}{chained}"
+def _kafka(inflight, linger_ms, batch_kib):
+    return f"--inflight {inflight} --linger.ms {linger_ms} --batch.size {batch_kib << 10}"
 
 
 _KAFKA = System(
@@ -102,88 +162,19 @@ _KAFKA = System(
     "With flush.messages=1 and acks=all, the leader and then both followers call fsync before a batch is "
     "acknowledged. Kafka is usually run without fsync, and is faster then. It keeps records in order, "
     "but cannot read one by its key.",
-    "One idempotent Java producer writes keyed records with LZ4 to one partition. Three partitions were "
+    "One idempotent producer writes keyed records with LZ4 to one partition. Three partitions were "
     "no faster on a machine with two cores.",
-    {
-        "put.1": [_kafka(1, 0, 64)],
-        "put.64": [_kafka(64, 0, 64)],
-        "put.512": [_kafka(512, 0, 64)],
-        "put.batch": [_kafka(2048, 0, 128)],
-        SATURATED: [_kafka(32768, 5, 512), _kafka(65536, 5, 1024), _kafka(131072, 10, 2048)],
-    },
-    server=Kafka, needs=("javac", "mvn"), priming=f"{_kafka(1, 0, 64)} --sync no",
-    advantages={"rate": _NO_INDEX, "cpu": _NO_INDEX, "disk": _NO_HEADERS, "disk put.1": _NO_PADDING})
+    {"put.1": [_kafka(1, 0, 64)], "put.64": [_kafka(64, 0, 64)], SATURATED: [f"{_kafka(131072, 10, 2048)} --feeder yes"]},
+    Kafka, 60, f"{_kafka(1, 0, 64)} --unsynced yes", advantages=_LOG_ADVANTAGES)
 
 _BOOKKEEPER = System(
-    "bookkeeper", "BookKeeper", "#009e73", "2 of 3",
-    "The client sends each entry to three bookies, and two must have synced it to their journals. A ledger "
+    "bookkeeper", "BookKeeper", "#777777", "2 of 3",
+    "The client sends each entry to three servers, and two must have synced it to their journals. A ledger "
     "has one writer, and is read by position, not by key.",
-    "One Java client writes one entry per record to one ledger, with the V2 protocol and CRC32C.",
-    {
-        "put.1": ["--inflight 1 --chained yes"],
-        "put.64": ["--inflight 64 --chained yes"],
-        "put.512": ["--inflight 512 --chained yes"],
-        "put.batch": ["--inflight 2048 --chained yes"],
-        SATURATED: ["--inflight 16384 --chained yes"],
-    },
-    server=BookKeeper, needs=("javac", "mvn"), priming="--inflight 1 --chained yes",
-    advantages={"disk put.1": _NO_PADDING})
-
-_PACKED = ("If the application packs many records into one entry, the bookies do no work per record, and "
-           "cannot find or return a single one. kho checks, versions and indexes each record on every replica.")
-
-_BOOKKEEPER_PACKED = replace(
-    _BOOKKEEPER, name="bookkeeper-packed", label="BookKeeper, packed", colour="#7fcfb4",
-    guarantees="The guarantees are BookKeeper's, but the servers see only whole batches.",
-    method="The application compresses a batch of records into one entry with LZ4.",
-    cases={"put.batch": ["--inflight 8 --batch 256"], SATURATED: ["--inflight 16 --batch 1024"]},
-    advantages={"rate": _PACKED, "p99": _PACKED, "cpu": _PACKED, "disk": _NO_HEADERS})
-
-# --- Key-value stores -----------------------------------------------------------------------------
-
-_REDIS_CASES = {
-    "put.1": _shape(1, 1, 1),
-    "put.64": _shape(2, 1, 32),
-    "put.512": _shape(8, 1, 64),
-    "put.batch": _shape(8, 1, 256),
-    SATURATED: _shape(16, 1, 1024),
-    "get.64": _reads(2, 1, 32),
-}
-_PRIMARY_READS = "Redis reads from the memory of one server. kho queries a majority, so that a read is never stale."
-
-_REDIS = System(
-    "redis", "Redis", "#d55e00", "2 of 3",
-    "With appendfsync always, the primary syncs its log before it responds. WAIT 1 then waits for one replica, "
-    "which in Redis 7.0 has synced too, although the documentation does not promise it. A failover can "
-    "lose acknowledged writes. Reads query only the primary.",
-    "One thread pipelines commands, as libkho combines calls. Each pipeline of SETs ends with one WAIT, "
-    "whose result is checked. Latency is measured per pipeline.",
-    _with_options(_REDIS_CASES, "--replicas 1"),
-    generator="redis_load", server=Redis, needs=("redis-server",), package="redis-server",
-    advantages={"rate get.64": _PRIMARY_READS, "p99 get.64": _PRIMARY_READS, "cpu get.64": _PRIMARY_READS,
-                "cpu put.1": "Redis sleeps between requests. kho's nodes poll briefly, to lower the latency.",
-                "disk put.1": _NO_PADDING})
-
-_REDIS_ALL = replace(
-    _REDIS, name="redis-all", label="Redis, WAIT 2", colour="#eba673", durable_on="3 of 3",
-    guarantees="This is the same as Redis, but a write waits for both replicas.", method="",
-    cases=_with_options(_without(_REDIS_CASES, SATURATED, "get.64"), "--replicas 2"))
-
-_ETCD = System(
-    "etcd", "etcd", "#cc79a7", "2 of 3",
-    "A write is acknowledged when a majority has synced its Raft log. Reads are linearizable. etcd also "
-    "keeps every revision and a total order of all writes.",
-    "All calls go to the leader over gRPC. A batch is a transaction of 128 puts, which is etcd's default limit.",
-    {
-        "put.1": _shape(1, 1, 1),
-        "put.64": _shape(2, 32, 1),
-        "put.512": _shape(16, 32, 1),
-        "put.batch": _shape(4, 4, 128),
-        SATURATED: _shape(4, 32, 128),
-        "get.64": _reads(2, 32, 1),
-    },
-    generator="etcd_load", server=Etcd, needs=("etcd",), package="etcd-server",
-    advantages={"disk put.1": _NO_PADDING})
+    "One client writes to one ledger, with the V2 protocol and CRC32C. An entry is one record, but when saturated, "
+    "the application compresses 1,024 records into one entry with LZ4.",
+    {"put.1": [_shape(1)], "put.64": [_shape(64)], SATURATED: [f"{_shape(16, 1024)} --feeder yes"]},
+    BookKeeper, 60, _shape(1), advantages=_LOG_ADVANTAGES)
 
 SYSTEMS = {system.name: system for system in (
-    _KHO, _KHO_SECURED, _KAFKA, _BOOKKEEPER, _BOOKKEEPER_PACKED, _REDIS, _REDIS_ALL, _ETCD)}
+    _KHO_PRODUCTION, _KHO_PLAIN, _POSTGRESQL, _CASSANDRA, _ETCD, _REDIS, _KAFKA, _BOOKKEEPER)}

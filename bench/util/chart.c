@@ -199,29 +199,3 @@ void chart_put_lines(FILE *out, const struct chart *chart, const json_t *report,
     }
     fputs("</svg>\n", out);
 }
-
-void chart_put_bars(FILE *out, const json_t *bars)
-{
-    enum { BARS_WIDTH = 460, BARS_LEFT = 170, BAR_LENGTH_MAX = 200, ROW_HEIGHT = 22 };
-    struct axis axis = {.high = 1e-9};
-    for (size_t i = 0; i < json_array_size(bars); i++)
-        axis.high = fmax(axis.high, json_number_value(json_array_get(json_array_get(bars, i), 2)));
-    fprintf(out, "<svg viewBox='0 0 %d %zu' font-size='13' fill='currentColor'>\n", BARS_WIDTH,
-            json_array_size(bars) * ROW_HEIGHT);
-    for (size_t i = 0; i < json_array_size(bars); i++) {
-        const char *label, *colour, *text;
-        double value;
-        int error =
-            json_unpack(json_array_get(bars, i), "[s, s, F, s]", &label, &colour, &value, &text);
-        KHO_ASSERT(error == 0);
-        double length = axis_place(&axis, value, 0, BAR_LENGTH_MAX);
-        fprintf(out, "<g transform='translate(0 %zu)'><text y='14'>", i * ROW_HEIGHT);
-        chart_put_text(out, label);
-        fprintf(out, "</text><rect x='%d' width='%.1f' height='18' fill='%s'/>", BARS_LEFT, length,
-                colour);
-        fprintf(out, "<text x='%.1f' y='14'>", BARS_LEFT + length + 6);
-        chart_put_text(out, text);
-        fputs("</text></g>\n", out);
-    }
-    fputs("</svg>", out);
-}

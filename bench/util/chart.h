@@ -1,4 +1,4 @@
-/* chart.h: draws the charts of all reports as SVG, which needs no script and no other file. */
+/* chart.h: draws the charts of kho-bench's reports as SVG, which needs no script and no other file. */
 #ifndef KHO_BENCH_UTIL_CHART_H
 #define KHO_BENCH_UTIL_CHART_H
 
@@ -22,9 +22,6 @@ extern const char chart_style[];
 /* Writes a heading and a line chart of one array in `report`, unless it has no positive value. If
  * `target` is not NAN, it draws separate dots, and a horizontal line at that latency in ms. */
 void chart_put_lines(FILE *out, const struct chart *chart, const json_t *report, double target);
-/* Writes a chart with a bar per element of `bars`. An element is [LABEL, COLOUR, VALUE,
- * TEXT], where TEXT is the value as it is shown. */
-void chart_put_bars(FILE *out, const json_t *bars);
 /* chart_put_text() escapes `text` for HTML; NULL is allowed. chart_put_number() rounds `value`. */
 void chart_put_text(FILE *out, const char *text);
 void chart_put_number(FILE *out, double value);

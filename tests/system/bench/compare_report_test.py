@@ -3,23 +3,27 @@
 import json
 import re
 from pathlib import Path
+from xml.etree import ElementTree
 
 import pytest
 
-from harness import BIN, ROOT, path, run
+from harness import ROOT, path, run
 
 
-def rounds(*rates, disk=100):
-    rows = {row: [100] * 3 for row in ("p50", "p99", "p999", "cpu.nodes", "cpu.client", "memory.rss")}
-    return dict(rows, rate=rates, disk=[disk] * 3)
+def rounds(*rates, disk=100, pause_ms=1):
+    rows = {row: [100] * 3 for row in ("p50", "p99", "cpu.nodes", "cpu.client")}
+    return dict(rows, rate=rates if len(rates) == 3 else rates * 3, disk=[disk] * 3, max=[pause_ms * 1000] * 3)
 
 
 SYSTEMS = {
-    "kho": {"put.1": {"a": rounds(30, 30, 30)}, "put.saturated": {"a": rounds(300, 400, 900, disk=150)}},
-    "kho-secured": {"put.1": {"a": rounds(25, 25, 25)}},
-    "kafka": {"put.1": {"a": rounds(10, 10, 10)},
-              "put.saturated": {"erratic": rounds(100, 200, 999), "steady": rounds(500, 500, 500)}},
-    "etcd": {"put.1": {"a": rounds(20, 20, 20)}, "put.saturated": {"a": rounds(100, 100, 100, disk=150)}},
+    "kafka": {"put.1": {"a": {**rounds(10), "compiler.cores": [0.5] * 3}},
+              "put.saturated": {"erratic": rounds(100, 200, 999), "steady": rounds(500)}},
+    "kho-secured": {"put.1": {"a": rounds(25)}, "put.64": {"a": rounds(300)}, "get.64": {"a": rounds(100)},
+                    "kill.replica": {"a": rounds(1, pause_ms=4)}},
+    "kho": {"put.1": {"a": rounds(30)}, "put.64": {"a": rounds(400)}, "get.64": {"a": rounds(200)},
+            "put.saturated": {"a": rounds(300, 400, 900)}, "append.saturated": {"a": rounds(600)}},
+    "postgresql": {"put.1": {"a": rounds(20)}, "put.64": {"a": rounds(100)}, "get.64": {"a": rounds(150)},
+                   "kill.replica": {"a": rounds(1, pause_ms=2)}, "kill.leader": {"a": rounds(1, pause_ms=200)}},
 }
 
 
@@ -30,8 +34,7 @@ def report():
         "date": "2026-01-01", "commit": "c0ffee", "machine": "<abacus>", "rounds": 3, "seconds": 2,
         "saturated_seconds": 8, "warmup": 1, "skipped": {},
         "systems": {name: {"version": "1", "cases": cases} for name, cases in SYSTEMS.items()}}))
-    text = run(ROOT + "/bench/compare", "--no-install", "--build", str(Path(BIN).parent),
-               "--from", path("saved.json"), "--out", path("report")).text
+    text = run(ROOT + "/bench/compare", "--from", path("saved.json"), "--out", path("report")).text
     return " ".join(text.split()), Path(path("report"))
 
 
@@ -43,23 +46,33 @@ def page(report):
 
 def test_result_uses_the_best_median_and_the_fastest_peer(report):
     text, directory = report
-    result = json.loads((directory / "report.json").read_bytes())["result"]
-    assert result == {"saturated.kafka": 0.8, "put.1.fastest": 1.5, "disk.kafka": 1.5}, "result: %s" % result
-    assert "**1.50×** the rate of etcd" in text and "1.25× with TLS" in text, "the summary: %s" % text
+    assert json.loads((directory / "report.json").read_bytes())["result"] == {
+        "put.64.postgresql": 3, "get.64.postgresql": 0.667, "put.1.fastest": 1.5, "put.64.fastest": 4,
+        "put.saturated.kafka": 0.8, "append.saturated.kafka": 1.2}
+    assert "**1.50×** the rate of PostgreSQL" in text and "1.25× in production" in text, "the summary: %s" % text
+    assert "| 2.00 ms | 200 ms\\* |" in text, "the table has the pauses: %s" % text
 
 
-def test_page_opens_with_the_result_and_names_its_origin(page):
-    assert page.index("<b>0.80×</b>") < page.index("<figure>"), "the page opens with the result"
+def test_page_opens_with_the_stores_and_names_its_origin(page):
+    opening = page[page.index("<h2>"):page.index("Where a peer wins")]
+    assert "<b>3.00×</b>" in opening and "Kafka" not in opening
+    assert "faster than kho in production: PostgreSQL (gets, 64 in flight: 1.50×)." in opening
+    assert "The JVMs of Kafka were still compiling" in page
     assert "c0ffee" in page and "&lt;abacus&gt;" in page, "the page names the commit and the machine"
 
 
-def test_bars_are_linear_and_carry_their_values(page):
-    bars = re.findall(r">(\w+)</text><rect x='\d+' width='([\d.]+)'.*>(\d+)</text>", page)[:3]
-    assert bars == [("kho", "160.0", "400"), ("Kafka", "200.0", "500"), ("etcd", "40.0", "100")], \
-        "bars: %s" % bars
+def test_bars_of_the_summary_are_linear_and_carry_their_values(report):
+    panels = [list(group)[2:] for group in ElementTree.parse(report[1] / "summary.svg").findall("{*}g")]
+    puts, _, pauses = ([(label.text, bar.get("width"), value.text) for label, bar, value in zip(*[iter(panel)] * 3)]
+                       for panel in panels)
+    assert puts == [("kho, production", "146.2", "300"), ("kho, no TLS", "195.0", "400"), ("PostgreSQL", "48.8", "100")]
+    assert pauses == [("kho, production", "3.9", "4.00"), ("PostgreSQL, standby", "1.9", "2.00"),
+                      ("PostgreSQL, primary*", "195.0", "200")]
 
 
 def test_only_better_peers_are_listed_with_the_reason(page):
     wins = page[page.index('<section class="wins">'):page.index("</section>")]
-    assert set(re.findall(r"<li>(.*?) \(", wins)) == {"Kafka"}, "wins: %s" % wins
-    assert "rate 1.25×" in wins and "no index by key" in wins, "wins: %s" % wins
+    found = {win: reason for reason, win in re.findall(r"<p>(.{24}).*</p><ul>\n<li>(.*?)</li></ul>", wins)}
+    assert found == {"PostgreSQL (gets, 64 in flight): rate 1.50×": "The peer runs without TL",
+                     "Kafka (puts, saturated): rate 1.25×": "A log appends a whole ba",
+                     "PostgreSQL (a replica is killed): pause 2.00×": "The cause of these diffe"}, wins

@@ -1,4 +1,3 @@
-import java.nio.file.Path;
 import java.util.Arrays;
 import java.util.Collections;
 import java.util.HashMap;
@@ -11,11 +10,10 @@ import org.apache.bookkeeper.client.LedgerHandle;
 import org.apache.bookkeeper.conf.ClientConfiguration;
 
 /**
- * The load generator for BookKeeper: BookKeeperLoad RECORDS_FILE METADATA_URI SESSION_TIMEOUT_MS. A
- * log is a ledger that is written to three bookies, of which two must confirm an entry. If an entry
- * has several records, this program compresses them together with LZ4.
+ * A ledger in BookKeeper that is written to three bookies, of which two must confirm an entry. If an
+ * entry has several records, this class compresses them together with LZ4.
  */
-final class BookKeeperLoad implements Log {
+final class BookKeeperStore implements Store {
     private static final int REPLICAS = 3;
     private static final int ACK_QUORUM = 2;
     /** A bookie stores an entry with its length (4), a header (32) and a CRC32C (4). */
@@ -23,7 +21,7 @@ final class BookKeeperLoad implements Log {
     private static final int READ_RECORDS = 512;
     private static final LZ4Factory LZ4 = LZ4Factory.fastestInstance();
 
-    /** All runs share the client. It is created in the first, when its log no longer goes to standard output. */
+    /** All runs share the client. */
     private static BookKeeper client;
 
     private final Records records;
@@ -32,16 +30,6 @@ final class BookKeeperLoad implements Log {
     /** These buffers are reused, because only one thread appends batches. */
     private final byte[] plain;
     private final byte[] compressed;
-
-    public static void main(String[] args) throws Exception {
-        Records records = new Records(Path.of(args[0]));
-        LogLoad.serve(records, options -> {
-            if (client == null) {
-                client = connect(args[1], Integer.parseInt(args[2]));
-            }
-            return new BookKeeperLoad(records, LogLoad.batch(options));
-        });
-    }
 
     private static BookKeeper connect(String metadataUri, int sessionTimeoutMs) throws Exception {
         ClientConfiguration settings = new ClientConfiguration();
@@ -55,9 +43,12 @@ final class BookKeeperLoad implements Log {
         return new BookKeeper(settings);
     }
 
-    private BookKeeperLoad(Records records, int batch) throws Exception {
+    BookKeeperStore(Records records, Options options) throws Exception {
+        if (client == null) {
+            client = connect(options.text("at"), options.number("session-timeout-ms", 0));
+        }
         this.records = records;
-        this.batch = batch;
+        batch = options.batch();
         plain = new byte[batch * Records.BYTES];
         compressed = new byte[LZ4.fastCompressor().maxCompressedLength(plain.length)];
         ledger = client.createLedger(
@@ -73,9 +64,9 @@ final class BookKeeperLoad implements Log {
     }
 
     @Override
-    public void append(long first, Callback callback) {
+    public void write(long first, Callback callback) {
         ledger.asyncAddEntry(entry(first), (code, handle, position, context) ->
-                callback.appended(position, code == BKException.Code.OK ? null : BKException.create(code)),
+                callback.completed(position, code == BKException.Code.OK ? null : BKException.create(code)),
                 null);
     }
 

@@ -1,5 +1,4 @@
 import java.nio.ByteBuffer;
-import java.nio.file.Path;
 import java.time.Duration;
 import java.util.HashMap;
 import java.util.List;
@@ -14,12 +13,11 @@ import org.apache.kafka.common.serialization.ByteArrayDeserializer;
 import org.apache.kafka.common.serialization.ByteArraySerializer;
 
 /**
- * The load generator for Kafka: KafkaLoad RECORDS_FILE BROKER. A log is a topic with one partition,
- * whose replicas each call fsync before they confirm a batch. An entry is one record with its key.
- * An option whose name contains a dot is a setting of the producer. "--sync no" turns fsync off, and
- * is only for warming up.
+ * A topic in Kafka with one partition, whose replicas each call fsync before they confirm a batch.
+ * An entry is one record with its key. An option whose name contains a dot is a setting of the
+ * producer. "--unsynced yes" turns fsync off, and is only for warming up.
  */
-final class KafkaLoad implements Log {
+final class KafkaStore implements Store {
     /** The leader is always broker 2, so that its code stays compiled. Broker 1 is the controller. */
     private static final List<Integer> REPLICAS = List.of(2, 3, 1);
     private static final Duration READ_TIMEOUT = Duration.ofSeconds(20);
@@ -31,17 +29,12 @@ final class KafkaLoad implements Log {
     private final KafkaProducer<byte[], byte[]> producer;
     private final KafkaConsumer<byte[], byte[]> consumer;
 
-    public static void main(String[] args) throws Exception {
-        Records records = new Records(Path.of(args[0]));
-        LogLoad.serve(records, options -> new KafkaLoad(records, args[1], options));
-    }
-
-    private KafkaLoad(Records records, String broker, Map<String, String> options) throws Exception {
+    KafkaStore(Records records, Options options) throws Exception {
         this.records = records;
         Map<String, Object> client = Map.of(
-                "bootstrap.servers", broker, "enable.metrics.push", false, "retry.backoff.ms", 20);
+                "bootstrap.servers", options.text("at"), "enable.metrics.push", false, "retry.backoff.ms", 20);
         admin = Admin.create(client);
-        long flushMessages = "no".equals(options.get("sync")) ? Long.MAX_VALUE : 1;
+        long flushMessages = options.is("unsynced") ? Long.MAX_VALUE : 1;
         NewTopic settings = new NewTopic(topic, Map.of(0, REPLICAS))
                 .configs(Map.of("flush.messages", Long.toString(flushMessages), "min.insync.replicas", "2"));
         admin.createTopics(List.of(settings)).all().get();
@@ -52,15 +45,14 @@ final class KafkaLoad implements Log {
         producer.send(new ProducerRecord<>(topic, new byte[0], new byte[0])).get();
     }
 
-    private static Map<String, Object> producerSettings(
-            Map<String, Object> client, Map<String, String> options) {
+    private static Map<String, Object> producerSettings(Map<String, Object> client, Options options) {
         Map<String, Object> settings = new HashMap<>(client);
         settings.put("acks", "all");
         settings.put("compression.type", "lz4");
         settings.put("buffer.memory", 256L << 20);
         settings.put("max.request.size", 16 << 20);
         settings.put("send.buffer.bytes", -1); // The kernel sizes the socket's buffer.
-        options.forEach((name, value) -> {
+        options.all().forEach((name, value) -> {
             if (name.contains(".")) {
                 settings.put(name, value);
             }
@@ -69,12 +61,12 @@ final class KafkaLoad implements Log {
     }
 
     @Override
-    public void append(long number, Callback callback) {
+    public void write(long number, Callback callback) {
         byte[] key = new byte[Records.KEY_BYTES];
         byte[] value = new byte[Records.VALUE_BYTES];
         records.copy(number, key, 0, value, 0);
         producer.send(new ProducerRecord<>(topic, partition.partition(), key, value),
-                (metadata, error) -> callback.appended(metadata.offset(), error));
+                (metadata, error) -> callback.completed(metadata.offset(), error));
     }
 
     @Override

@@ -1,0 +1,8 @@
+<!-- Without this file, Cassandra and its driver would log every debug message. -->
+<configuration>
+  <appender name="errors" class="ch.qos.logback.core.ConsoleAppender">
+    <target>System.err</target>
+    <encoder><pattern>%date %level %logger: %message%n</pattern></encoder>
+  </appender>
+  <root level="WARN"><appender-ref ref="errors"/></root>
+</configuration>

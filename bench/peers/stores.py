@@ -1,0 +1,236 @@
+"""Runs the peers that read by key: PostgreSQL, Cassandra, etcd and Redis. All listen on free loopback
+ports and keep their files in a private directory, so they never meet a server of the system."""
+
+import contextlib
+import json
+import os
+import pwd
+import secrets
+import subprocess
+
+import servers
+from cluster import COPIES, HOST, Cluster
+from script import run
+
+
+class PostgreSQL(Cluster):
+    """A primary, which is the first replica, and two standbys."""
+
+    profile, store, program = "postgresql", "PostgresStore", "postgres"
+    data_files = "server?/base/*/*"
+    SETTINGS = {
+        "listen_addresses": HOST,
+        "unix_socket_directories": "",
+        "synchronous_standby_names": "ANY 1 (server0, server1, server2)",
+        "dynamic_shared_memory_type": "mmap",  # A killed server then leaves nothing in /dev/shm.
+        # Speed. No checkpoint falls into a run, and later runs overwrite the WAL files of earlier ones.
+        "shared_buffers": "1GB",
+        "wal_buffers": "64MB",
+        "min_wal_size": "2GB",
+        "max_wal_size": "8GB",
+        "checkpoint_timeout": "1d",
+        "enable_seqscan": "off",  # A new table has no statistics.
+        "jit": "off",
+        # Failover and suspension.
+        "wal_retrieve_retry_interval": "10ms",
+        "wal_sender_timeout": 0,
+        "wal_receiver_timeout": 0,
+    }
+
+    def __init__(self, directory, bin_dir):
+        super().__init__(directory, bin_dir)
+        for name in [name for name in os.environ if name.startswith("PG")]:  # They may name a real server.
+            del os.environ[name]
+        os.environ.update(PGHOST=HOST, PGDATABASE="postgres", PGUSER="bench", PGPASSWORD=secrets.token_hex(16))
+        self.ports = {}  # by process
+        self.account = {}  # PostgreSQL refuses to run as root.
+        if os.geteuid() == 0:
+            nobody = pwd.getpwnam("nobody")
+            self.account = {"user": nobody.pw_uid, "group": nobody.pw_gid, "extra_groups": []}
+
+    def _start_servers(self):
+        if self.account:
+            for path in self.directory.parent, self.directory:
+                path.chmod(0o711)
+            os.chown(self.data, self.account["user"], self.account["group"])
+        self.data.chmod(0o700)
+        run("sh", "-ec", """
+            cd "$0" || { echo "the user $(id -un) cannot enter $0; set TMPDIR to a public directory" >&2; exit 1; }
+            echo "$PGPASSWORD" >password
+            initdb --no-sync --no-locale --auth md5 --username "$PGUSER" --pwfile password server0
+            for standby in server1 server2; do cp -a server0 $standby; touch $standby/standby.signal; done
+            """, self.data, **self.account)
+        ports = servers.free_ports(COPIES)
+        # A standby follows whichever server is the primary.
+        primary = f"host={','.join([HOST] * COPIES)} port={','.join(map(str, ports))} target_session_attrs=primary"
+        for number, port in enumerate(ports):
+            name = f"server{number}"
+            settings = {**self.SETTINGS, "port": port, "cluster_name": name, "primary_conninfo": primary}
+            argv = ["postgres", "-D", self.data / name, *(f"--{key}={value}" for key, value in settings.items())]
+            self.replicas.append(self._start(name, argv, cwd="/", **self.account))
+        self.ports = dict(zip(self.replicas, ports))
+        self.at = ",".join(f"{HOST}:{port}" for port in ports)
+        self._wait_for_standbys()
+
+    def _query(self, server, sql):
+        return run("psql", "--no-psqlrc", "--tuples-only", "--no-align", "--port", self.ports[server],
+                   "--command", sql).decode().strip()
+
+    def _wait_for_standbys(self):
+        """Waits until all standbys have replayed the primary's WAL."""
+        def have_caught_up():
+            with contextlib.suppress(RuntimeError):  # The primary is starting.
+                return self._query(self.replicas[0], "SELECT count(*) FROM pg_stat_replication WHERE sync_state = "
+                                   "'quorum' AND replay_lsn >= pg_current_wal_flush_lsn()") == str(len(self.replicas) - 1)
+
+        self._wait_until(have_caught_up)
+
+    def _choose_victim(self, role):
+        return self.replicas[0 if role == "leader" else -1]
+
+    def _kill(self, victim):
+        """If the primary is killed, this promotes the standby that has the most WAL. It acts like a
+        failover manager that needs no time to detect the failure."""
+        def received(standby):
+            return int(self._query(standby, "SELECT pg_last_wal_receive_lsn() - '0/0'"))
+
+        was_primary = victim is self.replicas[0]
+        super()._kill(victim)
+        if was_primary:
+            self.replicas.sort(key=received, reverse=True)
+            self._query(self.replicas[0], "SELECT pg_promote(wait => false)")
+
+    def _stop(self, processes):
+        """Also removes the System V memory segment that a killed server leaves. Its id ends line 7 of
+        the server's lock file."""
+        super()._stop(processes)
+        for path in self.data.glob("server?/postmaster.pid"):
+            lines = path.read_text().splitlines()
+            if len(lines) >= 7 and any(lines[0] == str(process.pid) for process in processes):
+                subprocess.run(["ipcrm", "--shmem-id", *lines[6].split()[1:]], capture_output=True, check=False)
+
+    def _measure_and_delete(self, old_sizes, deferred_bytes):
+        self._wait_for_standbys()
+        growth = super()._measure_and_delete(old_sizes, deferred_bytes)
+        for server in self.replicas:  # A checkpoint frees the WAL files for reuse.
+            self._query(server, "CHECKPOINT")
+            self._wait_for_standbys()
+        return growth
+
+
+class Cassandra(Cluster):
+    """Three nodes, of which each has every record. After a run in which one was killed, only that one
+    is started again, so that the code of the others stays compiled."""
+
+    profile, store, artifact = "cassandra", "CassandraStore", "cassandra-all"
+    data_files = "node?/data/bench/*/snapshots/*/*.db"
+    JVM_OPTIONS = [
+        "-Xms2g", "-Xmx2g", "-Dcassandra-foreground=yes", "-Dcassandra.skip_wait_for_gossip_to_settle=0",
+        "-Dcassandra.ring_delay_ms=1000",
+        *(f"--add-opens={package}=ALL-UNNAMED" for package in (
+            "java.base/java.lang", "java.base/java.lang.reflect", "java.base/java.util", "java.base/java.util.concurrent",
+            "java.base/java.util.concurrent.atomic", "java.base/jdk.internal.ref", "java.rmi/sun.rmi.registry",
+            "java.management/com.sun.jmx.remote.security", "jdk.management/com.sun.management.internal"))]
+
+    def __init__(self, directory, bin_dir):
+        super().__init__(directory, bin_dir)
+        self.ports = []  # first those for clients, then those between the nodes
+
+    def _start_servers(self):
+        self.ports = self.ports or servers.free_ports(2 * COPIES)
+        agent = next(self.target.glob("dependency/jamm-*.jar"))
+        for number in range(len(self.replicas), COPIES):
+            name = f"node{number}"
+            path = self.data / f"{name}.yaml"
+            path.write_text(json.dumps(self._settings(number)))
+            self.replicas.append(self._start(name, self._java(
+                *self.JVM_OPTIONS, f"-javaagent:{agent}", f"-Dcassandra.config={path.as_uri()}",
+                f"-Dcassandra.storagedir={self.data / name}", "org.apache.cassandra.service.CassandraDaemon")))
+        self._wait_for_ports(self.ports[:COPIES])
+        self.at = f"{HOST}:{self.ports[0]}"
+
+    def _settings(self, number):
+        return {
+            "listen_address": HOST,
+            "rpc_address": HOST,
+            "native_transport_port": self.ports[number],
+            "storage_port": self.ports[COPIES + number],
+            "seed_provider": [{"class_name": "org.apache.cassandra.locator.SimpleSeedProvider",
+                               "parameters": [{"seeds": ",".join(f"{HOST}:{port}" for port in self.ports[COPIES:])}]}],
+            "endpoint_snitch": "SimpleSnitch",
+            "partitioner": "org.apache.cassandra.dht.Murmur3Partitioner",
+            "num_tokens": 1,
+            "initial_token": str((number - 1) * (2 ** 64 // COPIES)),
+            # One sync of the commit log covers all writers that wait for it.
+            "commitlog_sync": "batch",
+            "concurrent_writes": 64,
+            # These are the faster formats and protocols that Cassandra 5 recommends for new clusters.
+            "storage_compatibility_mode": "NONE",
+            "commitlog_disk_access_mode": "auto",
+            "memtable": {"configurations": {"default": {"class_name": "TrieMemtable"}}},
+            "memtable_allocation_type": "offheap_objects",
+            "sstable": {"selected_format": "bti"},
+            "paxos_variant": "v2",
+            # Compression would only cost CPU time on loopback, and so would a warning per batch.
+            "internode_compression": "none",
+            "batch_size_warn_threshold": "1MiB",
+            "batch_size_fail_threshold": "1MiB",
+            "unlogged_batch_across_partitions_warn_threshold": 10000,
+            # A JVM that is not yet warm must not cause a timeout.
+            **{f"{kind}_request_timeout": "30s" for kind in ("read", "range", "write")},
+        }
+
+    def _measure_and_delete(self, old_sizes, _deferred_bytes):
+        """Each node that drops a table flushes it and takes a snapshot, whose manifest is written last."""
+        def snapshots():
+            return len(list(self.data.glob("node?/data/bench/*/snapshots/*/manifest.json")))
+
+        expected = snapshots() + (COPIES if len(self.replicas) == COPIES else 0)
+        self._exchange("delete")
+        self._wait_until(lambda: snapshots() >= expected)
+        return self._growth(old_sizes)
+
+    def _discard_servers(self):
+        pass
+
+
+class Etcd(Cluster):
+    """Three members. The generator calls the leader, or a follower if the leader will be killed."""
+
+    profile, store, program = "etcd", "EtcdStore", "etcd"
+    data_files, single_use = "etcd?/member/*/*", True
+
+    def _start_servers(self):
+        members = servers.start_etcd(self.data, self.processes)
+        self.addresses, self.replicas = list(members), list(members.values())
+        self.at = self.addresses[0]
+
+    def _choose_victim(self, _role):
+        self.at = self.addresses[1]
+        return self.replicas[0]
+
+
+class Redis(Cluster):
+    """A primary and two replicas, each of which syncs its log before it responds."""
+
+    profile, store, program = "redis", "RedisStore", "redis-server"
+    data_files, single_use = "redis?/appendonlydir/*", True
+
+    def _start_servers(self):
+        ports = servers.free_ports(COPIES)
+        for number, port in enumerate(ports):
+            (directory := self.data / f"redis{number}").mkdir()
+            self.replicas.append(self._start(directory.name, [
+                "redis-server", "--bind", HOST, "--port", port, "--dir", directory, "--appendonly", "yes",
+                "--appendfsync", "always", "--save", "", "--auto-aof-rewrite-percentage", 0, "--repl-diskless-sync", "no",
+                *(["--replicaof", HOST, ports[0]] if number > 0 else [])]))
+            self._wait_for_ports([port])
+        self._wait_until(lambda: self._is_durable(ports))
+        self.at = f"{HOST}:{ports[0]}"
+
+    @staticmethod
+    def _is_durable(ports):
+        """A new replica confirms writes without a sync until it has rewritten its log."""
+        states = [run("redis-cli", "-h", HOST, "-p", port, "INFO").decode().split() for port in ports[1:]]
+        wanted = {"master_link_status:up", "aof_rewrites:1", "aof_rewrite_in_progress:0"}
+        return all(wanted <= set(state) for state in states)
