@@ -18,7 +18,7 @@
  * at most once per hour. A very loose segment counts as space to free.
  *
  * Separation (separation.h) is reclustering too, and comes first. It copies only one collection of
- * a victim at a time, and the victim is reclaimed once it is empty.
+ * a victim at a time. With several collections, reclustering also waits for bulk loads to end.
  *
  * Rewriting: the segments that a rewrite covers (rewrite.h) are compacted oldest first, however few
  * dead bytes they have, and even if options.compact_rate is 0. They alternate with the victims that
