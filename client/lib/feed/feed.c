@@ -26,7 +26,8 @@
 #define FEED_ROUND_NS  (50 * CLIENT_MS_NS)    /* interval between the starts of two rounds */
 #define FEED_RELAY_NS  (10000 * CLIENT_MS_NS) /* how often the logical clocks are relayed (R15) */
 #define FEED_MARGIN_MS 10u /* allows for the error in a client's estimate of the nodes' time */
-/* Disk order is given up once this many feeds have ended before the first pass of the scan. */
+/* Disk order is given up once this many feeds have ended before the scan has finished one shard.
+ * A pass is no proof of progress: among many nodes, its partitions are scattered. */
 #define FEED_ATTEMPTS_MAX 3u
 
 enum feed_phase { FEED_IDLE, FEED_CLOCKS, FEED_DELETES, FEED_LISTING, FEED_READING };
@@ -241,10 +242,12 @@ static int feed_step(struct client *client, struct kho_feed *feed, struct kho_no
 
 /* --- Ending a page ---------------------------------------------------------------------------- */
 
-/* Continues a first round in the order of positions, from its first key, with its fence. */
+/* Continues a first round in the order of positions, with its fence. It returns to the first key,
+ * unless the scan has taken the partitions in the same order. */
 static void feed_leave_disk_order(struct kho_feed *feed)
 {
-    feed->cursor.position = (struct position){0};
+    if (feed->cursor.stride != 1)
+        feed->cursor.position = (struct position){0};
     feed->cursor.attempts = feed->cursor.stride = 0;
     feed->delivered.current.count = 0;
 }
@@ -381,7 +384,8 @@ static void feed_choose_order(struct kho_feed *feed)
 {
     struct cursor *cursor = &feed->cursor;
     bool possible = cursor->attempts != 0 || (cursor->collection == 0 && !cursor->from_now);
-    bool stalled = cursor->attempts >= FEED_ATTEMPTS_MAX && cursor->position.partition == 0;
+    uint32_t shards_done = cursor->stride != 0 ? cursor->position.partition % cursor->stride : 0;
+    bool stalled = cursor->attempts >= FEED_ATTEMPTS_MAX && shards_done == 0;
     if (possible && !stalled && feed->options.disk_order && !feed->options.headers_only &&
         cursor->parts == 1)
         cursor->attempts = (uint16_t)kho_min(cursor->attempts + 1u, FEED_ATTEMPTS_MAX);

@@ -129,9 +129,7 @@ static void test_resume_after_a_pass(void **state)
     end(c);
 }
 
-/* A consumer that never lives for a whole pass, or no longer sets the option, still gets
- * everything.
- */
+/* A consumer still finishes if it never lives for a whole pass, or no longer sets the option. */
 static void test_resume_without_progress(void **state)
 {
     (void)state;
@@ -147,6 +145,24 @@ static void test_resume_without_progress(void **state)
         expect_all(c, 0, KEYS, "one");
         end(c);
     }
+}
+
+/* With more nodes than replicas, a pass covers scattered partitions, and hardly moves the cursor. A
+ * consumer that lives for some passes, but never for all, must not repeat them again and again. */
+static void test_resume_among_many_nodes(void **state)
+{
+    (void)state;
+    struct story *s = begin_filled(6, 0, 1);
+    story_run_ms(s, 1000);
+    struct consumer *c = consumer_with(s, DISK_ORDER);
+    for (unsigned lives = 1; !c->caught_up; lives++) {
+        assert_in_range(lives, 1, 5);
+        for (unsigned until = c->changes + KEYS * 3 / 5; c->changes < until && !c->caught_up;)
+            assert_int_equal(any_page(c), 0);
+        resume(c, "records");
+    }
+    expect_all(c, 0, KEYS, "one");
+    end(c);
 }
 
 /* Each replica has one write below the fence that no other has. The scan lists only two replicas,
@@ -301,6 +317,7 @@ int main(void)
         cmocka_unit_test(test_scan_is_not_worthwhile),
         cmocka_unit_test(test_resume_after_a_pass),
         cmocka_unit_test(test_resume_without_progress),
+        cmocka_unit_test(test_resume_among_many_nodes),
         cmocka_unit_test(test_unchosen_writes),
         cmocka_unit_test(test_node_lags_and_one_dies),
         cmocka_unit_test(test_rebalance_begins),
