@@ -15,7 +15,8 @@
  * If a response is out of order or makes no progress, that replica fails with KHO_EMALFORMED. */
 #include "client/lib/reconcile/list_merge.h"
 
-enum { MERGE_ENTRIES_MAX = 1 << 16, MERGE_LIMIT_MIN = 16 }; /* of all shards, and of each */
+/* The shards share MERGE_ENTRIES_MAX equally, but no share is below MERGE_LIMIT_MIN. */
+enum { MERGE_ENTRIES_MAX = 1 << 16, MERGE_LIMIT_MIN = 16 };
 
 struct merge_run {
     uint32_t from, to; /* the partitions; `to` is exclusive */
@@ -548,15 +549,15 @@ static bool merge_takes_records(const struct merge *merge, const struct merge_ru
     return false;
 }
 
-/* Queries a shard, unless memory runs out. Its runs then have no source of records. */
+/* Queries a shard. If memory runs out, the shard's `requested` stays false. */
 static void merge_send(struct client *client, struct merge *merge, uint32_t index,
                        struct kho_now now)
 {
     struct merge_replica *replica = &merge->per_replica[index];
     uint32_t first = merge->from.partition;
-    bool limited = merge->run_count > 1 || (merge->span > 0 && merge->runs[0].with_records);
+    bool has_modes = merge->run_count > 1 || (merge->span > 0 && merge->runs[0].with_records);
     uint32_t suffix_len = merge->group != NULL ? merge->group_len : 0;
-    suffix_len += limited ? merge->partition_to - first : 0;
+    suffix_len += has_modes ? merge->partition_to - first : 0;
     if (replica->body == NULL &&
         (replica->body = client_allocate_zeroed(client, WIRE_LIST_REQUEST + suffix_len)) == NULL)
         return;
@@ -565,7 +566,7 @@ static void merge_send(struct client *client, struct merge *merge, uint32_t inde
         if (merge_takes_records(merge, run, index))
             run->source = replica;
         replica->sends_records |= run->source == replica || merge->group != NULL;
-        if (limited)
+        if (has_modes)
             memset(suffix + (run->from - first),
                    run->source == replica ? WIRE_LISTED_RECORDS : WIRE_LISTED_INDEX,
                    run->to - run->from);

@@ -27,9 +27,9 @@ enum frame_result handle_list(struct conn *conn, const struct wire_header *heade
         kho_load32(body + 28) != 0)
         return FRAME_MALFORMED;
     wire_list_request_decode(body, &query);
-    uint32_t limits_len = len - WIRE_LIST_REQUEST;
-    if (limits_len > 0 && (query.mode == KHO_LIST_FROM_DISK ||
-                           limits_len != query.partition_to - query.partition_from))
+    uint32_t modes_len = len - WIRE_LIST_REQUEST;
+    if (modes_len > 0 && (query.mode == KHO_LIST_FROM_DISK ||
+                          modes_len != query.partition_to - query.partition_from))
         return FRAME_MALFORMED;
     int status = access_policy_load(server_of(conn), &policy, query.collection);
     if (status == 0 && (query.partition_from > query.partition_to ||
@@ -42,13 +42,13 @@ enum frame_result handle_list(struct conn *conn, const struct wire_header *heade
     struct request *request = request_begin(conn, header);
     if (request == NULL)
         return backpressure_wait(conn, CONN_WAIT_POOL);
-    if (limits_len > 0 && !request_body_allocate_admitted(request, limits_len)) {
+    if (modes_len > 0 && !request_body_allocate_admitted(request, modes_len)) {
         job_stop(request, -ENOMEM);
         return FRAME_DONE;
     }
-    if (limits_len > 0)
-        memcpy(request->body, body + WIRE_LIST_REQUEST, limits_len);
-    request->body_len = limits_len;
+    if (modes_len > 0)
+        memcpy(request->body, body + WIRE_LIST_REQUEST, modes_len);
+    request->body_len = modes_len;
     struct server *server = server_of(conn);
     if (query.mode == KHO_LIST_FROM_DISK && query.partition_from == 0 &&
         key_fingerprint_compare(query.fingerprint, (struct key_fingerprint){0}) == 0)
@@ -62,7 +62,7 @@ enum frame_result handle_list(struct conn *conn, const struct wire_header *heade
 }
 
 /* Returns the request's enum wire_listed for a partition of its range. */
-static uint8_t list_limit(const struct request *request, uint32_t partition)
+static uint8_t list_partition_mode(const struct request *request, uint32_t partition)
 {
     uint32_t index = request->body_len - (request->query.partition_to - partition);
     return request->body_len > 0 ? request->body[index] : WIRE_LISTED_RECORDS;
@@ -70,7 +70,7 @@ static uint8_t list_limit(const struct request *request, uint32_t partition)
 
 static bool list_wants_record(const struct request *request, const struct wire_list_entry *entry)
 {
-    return list_limit(request, entry->partition) >= WIRE_LISTED_RECORDS &&
+    return list_partition_mode(request, entry->partition) >= WIRE_LISTED_RECORDS &&
            (entry->state != WIRE_TOMBSTONE || request->body_len == 0);
 }
 
@@ -194,7 +194,7 @@ static bool list_next(struct request *request, struct wire_list_request *cursor,
                       struct wire_list_entry *ret_entry)
 {
     struct server *server = server_of(request->conn);
-    bool replica = list_limit(request, cursor->partition_from) != WIRE_LISTED_NOTHING &&
+    bool replica = list_partition_mode(request, cursor->partition_from) != WIRE_LISTED_NOTHING &&
                    access_is_replica(server, cursor->partition_from, request->replicas);
     if (replica && store_unknown_marker(server->store, cursor->partition_from) != 0)
         request->flags |= KHO_FRAME_DAMAGED;
@@ -333,7 +333,7 @@ enum job_result handle_list_run(struct request *request)
         if (server->work_units_left == 0)
             return JOB_YIELD;
         if (request->query.mode == KHO_LIST_RECORDS && queue_empty(&request->queued_slots) &&
-            list_limit(request, request->query.partition_from) > WIRE_LISTED_INDEX &&
+            list_partition_mode(request, request->query.partition_from) > WIRE_LISTED_INDEX &&
             list_write_cached(request))
             continue;
         /* list_write_cached() may have used up the work units without advancing the cursor. One
