@@ -442,9 +442,9 @@ static void log_repair_start(const struct kho_repair_result *r)
                            (json_int_t)r->partitions_differing, "damage_markers",
                            (json_int_t)r->markers_found, "partitions_rebalancing",
                            (json_int_t)r->partitions_rebalancing),
-                 "repair started: replicas of %s partitions differ%s%s",
-                 human_count(r->partitions_differing, &differing), damaged,
-                 r->partitions_rebalancing > 0 ? ", and a rebalance is in progress" : "");
+                 "repair started: replicas of %s partition%s differ%s%s",
+                 human_count(r->partitions_differing, &differing), plural(r->partitions_differing),
+                 damaged, r->partitions_rebalancing > 0 ? ", and a rebalance is in progress" : "");
 }
 
 static void log_repair_end(const struct kho_repair_result *r, int status, uint64_t took_ms)
@@ -461,10 +461,10 @@ static void log_repair_end(const struct kho_repair_result *r, int status, uint64
                   (json_int_t)r->records_lost, "damage_markers_cleared",
                   (json_int_t)r->markers_cleared, "nodes_unreached", (json_int_t)r->nodes_unreached,
                   "seconds", (double)took_ms / 1000),
-        "repair ended after %s: %s records (%s) copied%s%s%s",
+        "repair ended after %s: %s record%s (%s) copied%s%s%s",
         human_seconds((double)took_ms / 1000, &time), human_count(r->records_copied, &records),
-        human_bytes(r->bytes_copied, &bytes), cleared_text, status != 0 ? "; " : "",
-        status != 0 ? repair_run_describe(status) : "");
+        plural(r->records_copied), human_bytes(r->bytes_copied, &bytes), cleared_text,
+        status != 0 ? "; " : "", status != 0 ? repair_run_describe(status) : "");
 }
 
 static void on_repair(struct kho *client, int status, const struct kho_repair_result *result,
