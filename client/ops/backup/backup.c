@@ -106,13 +106,17 @@ static void report_failure(struct backup *backup, const char *name, int status)
     (void)report(&backup->remote, HEALTH_PREFIX_BACKUP, name, record);
 }
 
-/* Returns the record of a job that works in `dir` every `every_ms`. */
+/* Returns the record of a job that works in `dir` every `every_ms`. Links are not resolved, because
+ * the target must keep its name while the directory is unreachable. */
 static struct run_record record_of_job(const char *dir, int status, uint64_t every_ms)
 {
     struct run_record record = run_record_of(status, kho_max(2 * every_ms, VALID_MIN_MS));
-    char host[HOST_NAME_MAX + 1] = "";
+    char host[HOST_NAME_MAX + 1] = "", *base = dir[0] != '/' ? getcwd(NULL, 0) : NULL;
+    int len = (int)strlen(dir);
     gethostname(host, sizeof host - 1);
-    snprintf(record.target, sizeof record.target, "%s:%s", host, dir);
+    snprintf(record.target, sizeof record.target, "%s:%s%s%.*s", host, base != NULL ? base : "",
+             base != NULL ? "/" : "", len > 1 && dir[len - 1] == '/' ? len - 1 : len, dir);
+    free(base);
     return record;
 }
 

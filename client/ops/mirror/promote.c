@@ -25,6 +25,8 @@ int mirror_forget(struct remote *remote, const char *const *names, struct ops_er
             (names[0] != NULL || one->state == KHO_COLLECTION_LIVE))
             rc = remote_report(remote, HEALTH_PREFIX_MIRROR, one->name, NULL, true);
     }
+    for (size_t i = 0; rc == 0 && names[0] == NULL && i < KHO_COUNT_OF(health_targets); i++)
+        rc = remote_report(remote, HEALTH_TARGET_MIRROR, health_targets[i], NULL, true);
     policy_fini(&policy);
     if (rc == 0 || rc == KHO_ENOCOLLECTION)
         return 0;

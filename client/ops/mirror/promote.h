@@ -48,7 +48,7 @@ int promotion_commit(struct promotion *promotion, struct ops_error *error);
 void promotion_fini(struct promotion *promotion);
 
 /* Deletes the reports about the mirrors of these collections, which would otherwise show an ever
- * growing lag. An empty list selects every LIVE collection. */
+ * growing lag. An empty list selects every LIVE collection and every target. */
 int mirror_forget(struct remote *remote, const char *const *names, struct ops_error *error);
 
 #endif

@@ -182,6 +182,14 @@ def test_working_backup_does_not_hide_another(cluster):
     assert report["problems"][-2]["message"].startswith("The backup to %s:%s was last" % (os.uname()[1], path("daily")))
 
 
+def test_backup_target_does_not_depend_on_the_spelling_of_its_directory(cluster):
+    backup = job(cluster, "backup", "daily/", "--unencrypted")
+    await_report(cluster, "backup/to:1")
+    backup.stop()
+    report = cluster.kho("get", "kho.health", "backup/to:1").json()
+    assert report["target"] == "%s:%s" % (os.uname()[1], os.path.realpath(path("daily")))
+
+
 def test_working_mirror_does_not_hide_another(clusters, cluster):
     targets = [clusters.loopback(name) for name in "bc"]
     targets[1].kho("collection", "drop", "records", "--permanent", "--yes")
@@ -195,6 +203,8 @@ def test_working_mirror_does_not_hide_another(clusters, cluster):
         "The mirror to the cluster %s has failed with ECOLLECTIONEXISTS." % snapshot(targets[0])["cluster"])
     for mirror in mirrors:
         mirror.stop()
+    cluster.kho("mirror", "--forget")
+    assert findings(snapshot(cluster)) == [], "no target outlasts the mirrors"
 
 
 def test_backup_job_reports_a_damaged_backup(cluster):
