@@ -177,7 +177,8 @@ class Cassandra(Cluster):
             "batch_size_fail_threshold": "1MiB",
             "unlogged_batch_across_partitions_warn_threshold": 10000,
             # A JVM that is not yet warm must not cause a timeout.
-            **{f"{kind}_request_timeout": "30s" for kind in ("read", "range", "write")},
+            **{f"{kind}_timeout": "30s" for kind in (
+                "request", "read_request", "range_request", "write_request", "cas_contention", "native_transport")},
         }
 
     def _measure_and_delete(self, old_sizes, _deferred_bytes):
