@@ -114,7 +114,7 @@ static const struct option_spec mirror_options[] = {
     {"once", NULL, "Exit when the copies have every write from before this command."},
     {"take-over", NULL,
      "With --once: replace the target's collections that are not this mirror's copies. They go to "
-     "the trash, and their names keep their grants."},
+     "the trash, and their names keep their grants, except outdated ones."},
     {"promote", NULL, "Run against the target: end the mirror, and apply the source's policy."},
     {"plan", NULL, "With --promote: show what would change, and change nothing."},
     {"without-rules", NULL, "With --promote: keep the target's grants, limits and revocations."},

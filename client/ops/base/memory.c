@@ -25,7 +25,8 @@ void *abort_if_null(void *memory)
 
 void *ops_copy(const void *bytes, size_t len)
 {
-    void *copy = abort_if_null(malloc(len + 1));
+    char *copy = abort_if_null(malloc(len + 1));
+    copy[len] = '\0';
     return len > 0 ? memcpy(copy, bytes, len) : copy;
 }
 

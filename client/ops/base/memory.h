@@ -9,7 +9,7 @@ void *abort_if_null(void *memory) __attribute__((returns_nonnull));
 /* Sets a function that runs before an abort for lack of memory. It may exit the program instead. */
 void ops_on_out_of_memory(void (*handler)(void));
 
-/* Returns a copy of `len` bytes, for the caller to free. If `len` is 0, `bytes` may be NULL. */
+/* Returns a NUL-terminated copy, for the caller to free. If `len` is 0, `bytes` may be NULL. */
 void *ops_copy(const void *bytes, size_t len);
 /* Returns the formatted text, for the caller to free. */
 char *ops_format(const char *format, ...) __attribute__((format(printf, 1, 2)));

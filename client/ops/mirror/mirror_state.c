@@ -9,6 +9,7 @@
 #include "client/ops/mirror/mirror_state.h"
 
 #include <errno.h>
+#include <inttypes.h>
 #include <signal.h>
 #include <unistd.h>
 
@@ -139,11 +140,34 @@ int mirror_load(const struct mirror_claim *claim, const char *record,
     return is_absent(rc) ? 0 : rc;
 }
 
-char *mirror_grant_line(const struct kho_collection_info *collection, const struct kho_grant *grant)
+static char *grant_line(const struct kho_collection_info *on, const struct kho_grant *grant)
 {
-    return ops_format("[%s] %s %s\n",
-                      collection->kind == KHO_COLLECTION_HOLD ? collection->name : "",
+    return ops_format("[%s] %s %s\n", on->kind == KHO_COLLECTION_HOLD ? on->name : "",
                       grant->service, grant->purpose);
+}
+
+void mirror_list_add(struct policy_source *list, const struct kho_collection_info *on,
+                     const struct kho_grant *grant)
+{
+    char *line = grant_line(on, grant);
+    char *text = ops_format("%s%" PRIu32 " %" PRIu64 "\n%s", line, grant->rights, grant->until_s,
+                            list->len > 0 ? (const char *)list->bytes : "");
+    free(line);
+    free((void *)list->bytes);
+    *list = (struct policy_source){.bytes = text, .len = strlen(text)};
+}
+
+struct kho_grant mirror_list_find(const struct policy_source *list,
+                                  const struct kho_collection_info *on,
+                                  const struct kho_grant *grant)
+{
+    struct kho_grant found = {.rights = 0};
+    char *line = grant_line(on, grant);
+    const char *entry = list->len > 0 ? strstr(list->bytes, line) : NULL;
+    if (entry != NULL)
+        (void)sscanf(entry + strlen(line), "%" SCNu32 " %" SCNu64, &found.rights, &found.until_s);
+    free(line);
+    return found;
 }
 
 /* --- The holder ------------------------------------------------------------------------------- */

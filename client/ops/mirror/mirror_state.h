@@ -4,7 +4,7 @@
  * The state is a JSON object in the reserved collection kho.mirror, under the data set's id. Every
  * write of it is conditional, so only one process can continue from a given state. That process is
  * the holder. It rewrites the state regularly to show that it lives. The map is a second record.
- * A third lists the grants that the target had withdrawn when a mirror took over its collection.
+ * A third lists the grants that the target has had, if a mirror took over its collection.
  *
  * A node could forge these records. The state therefore names no collection to change, and counts
  * only for one that the target's signed map shows as MIRRORED. The map is verified before use. */
@@ -66,17 +66,22 @@ int mirror_claim_release(struct mirror_claim *claim);
 /* Describes a failure of one of these functions, and returns `status`. */
 int mirror_claim_fail(const struct mirror_claim *claim, int status, struct ops_error *error);
 
-#define MIRROR_MAP       "map"       /* the source's encoded map */
-#define MIRROR_WITHDRAWN "withdrawn" /* lines from mirror_grant_line() */
+#define MIRROR_MAP    "map"    /* the source's encoded map */
+#define MIRROR_GRANTS "grants" /* a list; what the copy lacks of it, the target has withdrawn */
 /* Stores one of these records. */
 int mirror_store(const struct mirror_claim *claim, const char *record, const void *bytes,
                  size_t len);
 /* Reads such a record, whose bytes the caller frees. Its length is 0 if none is stored. */
 int mirror_load(const struct mirror_claim *claim, const char *record,
                 struct policy_source *ret_source);
-/* Returns a line that identifies a grant within a data set. The caller frees it. */
-char *mirror_grant_line(const struct kho_collection_info *collection,
-                        const struct kho_grant *grant);
+/* Adds a grant to the front of a list, which is loaded or zeroed. An entry has two lines, which are
+ * "[HOLD] SERVICE PURPOSE" and "RIGHTS UNTIL_S". HOLD is empty unless `on` is a hold. */
+void mirror_list_add(struct policy_source *list, const struct kho_collection_info *on,
+                     const struct kho_grant *grant);
+/* Returns the rights and the end in a grant's first entry. If it has no entry, both are 0. */
+struct kho_grant mirror_list_find(const struct policy_source *list,
+                                  const struct kho_collection_info *on,
+                                  const struct kho_grant *grant);
 
 /* Returns `copy` with all settings of `source` that can change. */
 struct kho_collection_info mirror_settings(const struct kho_collection_info *source,

@@ -9,8 +9,6 @@
 
 #include <errno.h>
 
-#include <internal/base/base.h>
-
 #include "client/ops/base/memory.h"
 #include "client/ops/cluster/reserved.h"
 #include "client/ops/erasure/ledger.h"
@@ -159,30 +157,25 @@ static int keep_withdrawals(struct promotion *promotion, const struct kho_policy
                             const struct promotion_copy *copy, struct ops_error *error)
 {
     struct kho_policy *wanted = &promotion->wanted;
-    struct policy_source withdrawn;
-    int rc = mirror_load(&copy->claim, MIRROR_WITHDRAWN, &withdrawn);
+    struct policy_source list;
+    int rc = mirror_load(&copy->claim, MIRROR_GRANTS, &list);
     for (size_t i = wanted->grant_count; i-- > 0;) {
         struct kho_grant *grant = &wanted->grants[i].grant;
         const struct kho_collection_info *on =
             policy_collection(wanted, wanted->grants[i].collection);
         const struct kho_grant *own = policy_grant(target, on->name, grant);
-        char *line = mirror_grant_line(on, grant);
-        bool listed = on->dataset == copy->claim.dataset &&
-                      memmem(withdrawn.bytes, withdrawn.len, line, strlen(line)) != NULL;
-        free(line);
-        if (!listed || (own != NULL && !policy_grant_narrows(grant, own)))
+        const struct kho_grant had = mirror_list_find(&list, on, grant);
+        if (on->dataset != copy->claim.dataset || !policy_grant_narrows(&had, own) ||
+            !policy_grant_narrows(grant, own))
             continue;
         ops_warn(promotion->options->observer,
                  "warning: the source's grant to %s on %s for '%s' is not adopted, because this "
                  "cluster has withdrawn or narrowed it; use 'kho grant add' if it should apply",
                  grant->service, on->name, grant->purpose);
-        const struct kho_grant offered = *grant;
-        grant->rights = own != NULL ? own->rights : 0;
-        grant->until_s = own != NULL ? kho_min(own->until_s, offered.until_s) : 0;
-        if (own == NULL || policy_grant_narrows(grant, &offered))
+        if (!policy_grant_restrict(grant, own))
             wanted->grants[i] = wanted->grants[--wanted->grant_count];
     }
-    free((void *)withdrawn.bytes);
+    free((void *)list.bytes);
     return rc == 0 ? 0 : mirror_claim_fail(&copy->claim, rc, error);
 }
 
@@ -314,10 +307,8 @@ static void clean_up(struct promotion *promotion, struct promotion_copy *copy)
     int rc = remote_report(remote, HEALTH_PREFIX_MIRROR, copy->name, NULL, true);
     if ((rc == 0 || rc == KHO_ENOCOLLECTION) && copy->claim.state.staging_id != 0)
         rc = remote_drop(remote, mirror_staging_name(copy->claim.dataset, staging));
-    if (copy->claim.version.counter != 0) {
-        (void)mirror_store(&copy->claim, MIRROR_WITHDRAWN, "", 0);
+    if (copy->claim.version.counter != 0)
         (void)mirror_claim_release(&copy->claim); /* otherwise the next holder waits briefly */
-    }
     if (rc != 0 && rc != KHO_ENOCOLLECTION)
         ops_warn(promotion->options->observer,
                  "warning: %s is promoted, but its lag or an incomplete copy may remain: %s",

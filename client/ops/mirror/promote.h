@@ -2,9 +2,8 @@
  *
  * A promotion needs only the target. It is one change of the map, which the target's admin signs:
  * the copies become LIVE, and get the settings and the grants of the source's policy, except those
- * that the target had withdrawn before the mirror replaced its collection. The
- * source's revocations and auditors are added. Its limits apply to the services that use no other
- * collection of the target. */
+ * that the target has withdrawn before or after a take-over. The source's revocations and auditors
+ * are added. Its limits apply to the services that use no other collection of the target. */
 #ifndef KHO_CLIENT_OPS_MIRROR_PROMOTE_H
 #define KHO_CLIENT_OPS_MIRROR_PROMOTE_H
 

@@ -2,10 +2,10 @@
  *
  * The target may have grants and holds of its own on the copy, so the absence of one in the source
  * proves nothing. The mirror removes only what the source's previous map had, or what its trash
- * shows as released. The previous map is the stored one, and is replaced last. */
+ * shows as released. The previous map is the stored one, and is replaced last. A take-over from
+ * a secured source is the exception, because the grants are then as outdated as the records. */
 #include "client/ops/mirror/protection.h"
 
-#include <internal/base/base.h>
 #include <internal/base/clock.h>
 
 #include "client/ops/base/memory.h"
@@ -42,33 +42,62 @@ static const struct kho_collection_info *find_model(const struct kho_policy *pol
                                              : policy_current(policy, copy->dataset);
 }
 
-/* Returns true if a grant is removed, narrowed or shortened. NULL stands for no grant. */
-static bool is_withdrawn(const struct kho_grant *before, const struct kho_grant *now)
+/* Returns the grant that corresponds to `grant`, which is on the collection `of`, or NULL. */
+static const struct kho_grant *find_grant(const struct kho_policy *policy,
+                                          const struct kho_collection_info *of,
+                                          const struct kho_grant *grant)
 {
-    return before != NULL && (now == NULL || policy_grant_narrows(before, now));
+    const struct kho_collection_info *model = find_model(policy, of);
+    return model != NULL ? policy_grant(policy, model->name, grant) : NULL;
 }
 
-/* Matches the settings and the withdrawals of the complete copy, or of a hold. */
-static int match_rules(struct mirror *mirror, const struct kho_policy *previous,
+/* Narrows `grant` to the source's. A promotion must not mistake that for the target's own
+ * withdrawal, so the stored list follows, unless the target has withdrawn the grant too. */
+static int repeat_withdrawal(struct track *track, const struct kho_collection_info *on,
+                             struct kho_grant *grant, const struct kho_grant *sources)
+{
+    struct policy_source list;
+    int rc = mirror_load(&track->claim, MIRROR_GRANTS, &list);
+    const struct kho_grant kept = mirror_list_find(&list, on, grant);
+    bool follows = kept.rights != 0 && !policy_grant_narrows(&kept, grant);
+    const char *effect = policy_grant_restrict(grant, sources) ? "narrowed" : "removed";
+    ops_warn(track->mirror->options->observer,
+             "the target's grant to %s on %s for '%s' is %s to match the source", grant->service,
+             on->name, grant->purpose, effect);
+    mirror_list_add(&list, on, grant);
+    if (follows)
+        rc = mirror_store(&track->claim, MIRROR_GRANTS, list.bytes, list.len);
+    free((void *)list.bytes);
+    return session_fail(track->mirror, &track->mirror->target, rc);
+}
+
+/* Matches the settings and the withdrawals of the complete copy, or of a hold. In a take-over,
+ * `previous` is the target's policy, and the outdated collection keeps its settings. */
+static int match_rules(struct track *track, const struct kho_policy *previous,
                        const struct kho_collection_info *copy)
 {
+    struct mirror *mirror = track->mirror;
     const struct kho_policy *source = &mirror->source.policy, *target = &mirror->target.policy;
     const struct kho_collection_info *model = find_model(source, copy);
-    const struct kho_collection_info *earlier = find_model(previous, copy);
     struct kho_policy wanted = {0};
-    struct policy_plan plan;
+    struct policy_plan plan = {0};
+    int rc = 0;
     if (model == NULL)
         return 0;
     const struct kho_collection_info settings = mirror_settings(model, copy);
-    policy_add_collection(&wanted, &settings);
-    for (size_t i = 0; i < target->grant_count; i++) {
-        const struct kho_grant *grant = &target->grants[i].grant;
-        if (grant->collection == copy->id &&
-            (earlier == NULL || !is_withdrawn(policy_grant(previous, earlier->name, grant),
-                                              policy_grant(source, model->name, grant))))
-            *ARRAY_PUSH(wanted.grants, wanted.grant_count) = target->grants[i];
+    policy_add_collection(&wanted, previous == target ? copy : &settings);
+    policy_copy_grants(&wanted, copy->name, target, copy->name);
+    for (size_t i = wanted.grant_count; rc == 0 && i-- > 0;) {
+        struct kho_grant *own = &wanted.grants[i].grant;
+        const struct kho_grant *now = find_grant(source, copy, own);
+        if (policy_grant_narrows(find_grant(previous, copy, own), now) &&
+            policy_grant_narrows(own, now))
+            rc = repeat_withdrawal(track, copy, own, now);
+        if (own->rights == 0)
+            wanted.grants[i] = wanted.grants[--wanted.grant_count];
     }
-    int rc = policy_plan_init(&plan, mirror->target.remote.connection, &wanted, 0, mirror->error);
+    if (rc == 0)
+        rc = policy_plan_init(&plan, mirror->target.remote.connection, &wanted, 0, mirror->error);
     if (rc == 0 && plan.change_count > 0) {
         /* The plan must come from the map from which `wanted` has its grants. */
         if (policy_equal(&plan.current, target))
@@ -126,14 +155,17 @@ int protection_match_policy(struct track *track)
     struct kho_policy previous = {0};
     bool changed = track->policy_serial != source->policy_serial, trusted = false;
     int rc = changed ? load_previous(track, &previous, &trusted) : 0;
+    const struct kho_policy *target = &mirror->target.policy;
+    const struct kho_collection_info *copy = policy_current(target, track->claim.dataset);
+    bool outdated = copy != NULL && copy->state == KHO_COLLECTION_MIRRORED &&
+                    copy->id != track->claim.state.copy_id && target_certs(source->target) != NULL;
     /* The previous signer may be revoked by now. That must not hide a withdrawal, but a map that
      * could be forged must not release a hold. */
-    for (size_t i = 0; rc == 0 && i < mirror->target.policy.collection_count; i++) {
-        const struct kho_collection_info *one = &mirror->target.policy.collections[i];
+    for (size_t i = 0; rc == 0 && i < target->collection_count; i++) {
+        const struct kho_collection_info *one = &target->collections[i];
         if (one->dataset == track->claim.dataset &&
-            (is_sealed(one) ||
-             (one->id == track->claim.state.copy_id && one->state == KHO_COLLECTION_MIRRORED)))
-            rc = match_rules(mirror, &previous, one);
+            (is_sealed(one) || one->state == KHO_COLLECTION_MIRRORED))
+            rc = match_rules(track, outdated ? target : &previous, one);
     }
     if (rc == 0)
         rc = match_releases(track, trusted ? &previous : &(struct kho_policy){0});
@@ -146,24 +178,18 @@ int protection_match_policy(struct track *track)
     return rc;
 }
 
-/* Returns the grant that corresponds to `grant`, which is on the collection `of`, or NULL. */
-static const struct kho_grant *find_grant(const struct kho_policy *policy,
-                                          const struct kho_collection_info *of,
-                                          const struct kho_grant *grant)
-{
-    const struct kho_collection_info *model = find_model(policy, of);
-    return model != NULL ? policy_grant(policy, model->name, grant) : NULL;
-}
-
 /* The source still has the map from which it was promoted, which is the last policy that both
  * clusters have shared. Without that map, every grant that the target lacks counts as withdrawn. */
-int protection_note_withdrawals(struct track *track)
+int protection_note_grants(struct track *track)
 {
     struct mirror *mirror = track->mirror;
     const struct kho_policy *source = &mirror->source.policy, *target = &mirror->target.policy;
     struct mirror_holder at_source = {.target = &mirror->source.remote};
     struct kho_policy shared = {0};
     struct policy_source stored;
+    if (policy_current(target, track->claim.dataset) == NULL)
+        return session_fail(mirror, &mirror->target,
+                            mirror_store(&track->claim, MIRROR_GRANTS, "", 0));
     int rc = mirror_load(&(struct mirror_claim){&at_source, .dataset = track->claim.dataset},
                          MIRROR_MAP, &stored);
     (void)policy_from_map(stored.bytes, stored.len, &shared);
@@ -172,23 +198,19 @@ int protection_note_withdrawals(struct track *track)
         return session_fail(mirror, &mirror->source, rc);
     const struct kho_policy *before =
         policy_current(&shared, track->claim.dataset) != NULL ? &shared : source;
-    char *lines = NULL;
-    size_t len = 0;
-    FILE *out = abort_if_null(open_memstream(&lines, &len));
+    struct policy_source list = {.len = 0};
     for (size_t i = 0; i < source->grant_count; i++) {
         const struct kho_grant *grant = &source->grants[i].grant;
         const struct kho_collection_info *on =
             policy_collection(source, source->grants[i].collection);
-        if (on->dataset != track->claim.dataset || !collection_in_use(on) ||
-            !is_withdrawn(find_grant(before, on, grant), find_grant(target, on, grant)))
-            continue;
-        char *line = mirror_grant_line(on, grant);
-        fputs(line, out);
-        free(line);
+        const struct kho_grant *old = find_grant(before, on, grant);
+        const struct kho_grant *own = find_grant(target, on, grant);
+        const struct kho_grant *had = policy_grant_narrows(old, own) ? old : own;
+        if (on->dataset == track->claim.dataset && collection_in_use(on) && had != NULL)
+            mirror_list_add(&list, on, had);
     }
-    fclose(out);
-    rc = mirror_store(&track->claim, MIRROR_WITHDRAWN, abort_if_null(lines), len);
-    free(lines);
+    rc = mirror_store(&track->claim, MIRROR_GRANTS, list.bytes, list.len);
+    free((void *)list.bytes);
     policy_fini(&shared);
     return session_fail(mirror, &mirror->target, rc);
 }

@@ -6,11 +6,11 @@
 #include "client/ops/mirror/session.h"
 
 /* Gives the copy the source's settings, repeats the source's withdrawals of grants and releases of
- * holds, and then stores the source's map. It adds no grant. */
+ * holds, and then stores the source's map. It adds no grant, and warns of each that it narrows. */
 int protection_match_policy(struct track *track);
-/* Call this before the mirror replaces the data set's live collection, as in a failback. It stores
- * which of the source's grants the target has withdrawn, so that a promotion leaves them out. */
-int protection_note_withdrawals(struct track *track);
+/* Call this before a copy is published, unless it replaces a copy. It lists the present and the
+ * withdrawn grants of the data set's live collection, so that a promotion undoes no withdrawal. */
+int protection_note_grants(struct track *track);
 /* Opens track->hold for a hold that the target lacks, or closes it if there is none. */
 int protection_match_holds(struct track *track);
 /* Copies some pages of that hold, and seals it when it is complete. */

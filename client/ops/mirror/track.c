@@ -187,8 +187,8 @@ static int publish(struct track *track, const struct view *view)
         return rc;
     track->claim.state.erasing = 1;
     rc = session_save(track);
-    if (rc == 0 && view->current != NULL && view->current->state == KHO_COLLECTION_LIVE)
-        rc = protection_note_withdrawals(track);
+    if (rc == 0 && (view->current == NULL || view->current->state == KHO_COLLECTION_LIVE))
+        rc = protection_note_grants(track);
     if (rc != 0)
         return rc;
     if (view->named != NULL && heir->state != KHO_COLLECTION_MIRRORED)

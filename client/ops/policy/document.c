@@ -104,11 +104,26 @@ const struct kho_grant *policy_grant(const struct kho_policy *policy, const char
     return NULL;
 }
 
+static uint32_t implied_rights(const struct kho_grant *grant)
+{
+    bool reads = (grant->rights & (KHO_RIGHT_LIST | KHO_RIGHT_WRITE)) != 0;
+    return grant->rights | (reads ? KHO_RIGHT_READ : 0u);
+}
+
 bool policy_grant_narrows(const struct kho_grant *before, const struct kho_grant *after)
 {
-    bool reads = (after->rights & (KHO_RIGHT_LIST | KHO_RIGHT_WRITE)) != 0;
-    uint32_t kept = after->rights | (reads ? KHO_RIGHT_READ : 0u);
-    return (before->rights & ~kept) != 0 || after->until_s < before->until_s;
+    if (before == NULL || after == NULL)
+        return before != NULL && before->rights != 0;
+    return (before->rights & ~implied_rights(after)) != 0 || after->until_s < before->until_s;
+}
+
+bool policy_grant_restrict(struct kho_grant *grant, const struct kho_grant *bound)
+{
+    bound = bound != NULL ? bound : &(struct kho_grant){.rights = 0};
+    grant->rights =
+        (grant->rights & implied_rights(bound)) | (bound->rights & implied_rights(grant));
+    grant->until_s = kho_min(grant->until_s, bound->until_s);
+    return grant->rights != 0;
 }
 
 struct kho_collection_info *policy_add_collection(struct kho_policy *policy,

@@ -30,8 +30,11 @@ const struct kho_collection_info *policy_trashed(const struct kho_policy *policy
 /* Returns the grant on a collection that has the service and the purpose of `model`, or NULL. */
 const struct kho_grant *policy_grant(const struct kho_policy *policy, const char *name,
                                      const struct kho_grant *model);
-/* Returns true if replacing the grant `before` by `after` takes a right away, or ends it sooner. */
+/* Returns true if replacing the grant `before` by `after` takes a right away, or ends it sooner.
+ * NULL stands for no grant. */
 bool policy_grant_narrows(const struct kho_grant *before, const struct kho_grant *after);
+/* Narrows a grant to what `bound` allows, which may be NULL. Returns true if a right remains. */
+bool policy_grant_restrict(struct kho_grant *grant, const struct kho_grant *bound);
 /* Appends a copy of a collection, and returns the copy. */
 struct kho_collection_info *policy_add_collection(struct kho_policy *policy,
                                                   const struct kho_collection_info *collection);

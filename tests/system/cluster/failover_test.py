@@ -210,6 +210,70 @@ def test_a_failback_brings_back_no_grant_that_either_site_has_withdrawn(main, sp
     assert access(spare) == access(main) and access(spare)["tax"] == "OK"
 
 
+def readers(cluster, certs, collection="people"):
+    """Returns the services that can read the collection."""
+    return [name for name in ("customs", "police", "registry", "tax")
+            if code_of(cluster, certs[name], "get", collection, "1/name") == "OK"]
+
+
+@pytest.mark.parametrize("rules", [(), ("--without-rules",)], ids=["rules", "without-rules"])
+def test_a_take_over_repeats_the_withdrawals_of_the_promoted_site(main, spare, certs, rules):
+    """The name keeps its grants, so the outdated ones would give access to the new records."""
+    hold = main.kho("hold", "add", "case", "people", "--json").json()["copy"]
+    for service in "police", "tax":
+        main.grant(service, hold, "read")
+    main.kho("grant", "add", "registry", "people", "read", "--purpose", "census", "--until", "2099-01-01")
+    main.grant("registry", "people", "list,write", "2099-01-01")
+    mirror_once(main, spare, certs)
+    spare.kho("mirror", "--promote", "--yes")
+    spare.kho("grant", "rm", "customs", "people")
+    spare.kho("grant", "rm", "police", hold)
+    spare.grant("registry", "people", "list", "2099-01-01")
+    spare.kho("grant", "add", "registry", "people", "read", "--purpose", "census", "--until", "2098-01-01")
+
+    text = spare.kho(*as_mirror(spare, main, certs), "--once", "--take-over", "--json").text
+    assert (readers(main, certs), readers(main, certs, hold)) == (["police", "registry", "tax"], ["tax"])
+    assert sorted(re.findall(r"grant to (\w+) on (\S+)", text)) == [
+        ("customs", "people"), ("police", hold), ("registry", "people"), ("registry", "people")]
+    assert "not adopted" not in main.kho("mirror", "--promote", "--yes", *rules).text
+    assert (readers(main, certs), readers(main, certs, hold)) == (["police", "registry", "tax"], ["tax"])
+    assert code_of(main, certs["registry"], "put", "people", "7/name", "new") == "EDENIED"
+    assert [line.split("until=")[1] for line in policy(main) if "census" in line] == ["2098-01-01"]
+    mirror_once(main, spare, certs, "--take-over")  # The mirror's own grants have stayed.
+
+
+def test_a_failback_keeps_what_was_withdrawn_on_the_copy_after_the_take_over(main, spare, certs):
+    """A withdrawal that the mirror has only repeated does not count, because the source may undo it."""
+    mirror_once(main, spare, certs)
+    spare.kho("mirror", "--promote", "--yes")
+    mirror_once(spare, main, certs, "--take-over")
+    main.kho("grant", "rm", "tax", "people")
+    main.grant("registry", "people", "read")
+    spare.grant("registry", "people", "write")
+    spare.kho("grant", "rm", "police", "people")
+    mirror_once(spare, main, certs)
+    assert readers(main, certs) == ["customs", "registry"]
+    spare.grant("police", "people", "read")
+    spare.grant("customs", "people", "write")
+    mirror_once(spare, main, certs)
+
+    text = main.kho("mirror", "--promote", "--yes", "--json").text
+    assert readers(main, certs) == ["customs", "police", "registry"]
+    assert sorted(re.findall(r"grant to (\w+) on people", text)) == ["registry", "tax"]
+    assert [code_of(main, certs[name], "put", "people", "7/name", "new") for name in ("customs", "registry")] == [
+        "OK", "EDENIED"]
+
+
+def test_dropping_a_copy_that_has_taken_over_withdraws_no_grant(main, spare, certs):
+    mirror_once(main, spare, certs)
+    spare.kho("mirror", "--promote", "--yes")
+    mirror_once(spare, main, certs, "--take-over")
+    main.kho("collection", "drop", "people", "--yes")
+    mirror_once(spare, main, certs)
+    main.kho("mirror", "--promote", "--yes")
+    assert readers(main, certs) == ["customs", "police", "registry", "tax"]
+
+
 def test_the_whole_policy_survives_a_mirror_and_a_promotion(main, spare, certs):
     options = set(re.findall(r"^  --([a-z-]+)", main.kho("help", "collection", "create").text, re.M))
     assert options - {"if-missing", "yes"} == set(SETTINGS), "SETTINGS has a value for each setting"

@@ -146,7 +146,7 @@ REGRESSIONS = {
     "a sweep does not make an object newer than its erasure in the other site":
         "write registry orders 1/a; mirror; promote; erase dpo orders 1/a; sweep; mirror",
     "a wider grant is no withdrawal": "stop main b; grant tax people write",
-    "a mirror withdraws a narrowed grant and keeps a widened one":
+    "a mirror narrows a narrowed grant and keeps a widened one":
         "mirror; promote; mirror; grant tax people list; grant registry people list; mirror",
 }
 

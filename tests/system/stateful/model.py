@@ -58,10 +58,19 @@ class Collection:
     source: tuple = None  # for a mirror's copy, the identities of its source's site and collection
 
     def repeat_withdrawals(self, before, now):
-        """Removes each grant that the source of this copy has removed or narrowed."""
-        for service, rights in before.grants.items():
+        """Narrows each grant that the source of this copy has removed or narrowed."""
+        for service, rights in list(before.grants.items()):
             if implied(rights) - implied(now.grants.get(service, "")):
-                self.grants.pop(service, None)
+                self.restrict(service, now.grants.get(service, ""))
+
+    def restrict(self, service, bound):
+        """Leaves a service only the rights that `bound` gives too."""
+        own = self.grants.get(service, "")
+        if implied(own) - implied(bound):
+            common = implied(own) & implied(bound) & {*own.split(","), *bound.split(",")}
+            self.grants[service] = ",".join(right for right in ("read", "list", "write", "erase") if right in common)
+            if not common:
+                del self.grants[service]
 
     def note_withdrawals(self, shared, source):
         """Finds the source's grants that this site has removed or narrowed since both had `shared`."""
@@ -71,11 +80,7 @@ class Collection:
     def adopt_grants(self, source):
         own, self.grants = self.grants, dict(source.grants)
         for service in self.withdrawn & source.grants.keys():
-            kept, offered = implied(own.get(service, "")), implied(source.grants[service])
-            if offered - kept:
-                del self.grants[service]
-            if kept and kept < offered:
-                self.grants[service] = own[service]
+            self.restrict(service, own.get(service, ""))
         self.withdrawn = set()
 
 
@@ -371,6 +376,7 @@ class Model:
         # Only an admin can read the policy that both sites have shared.
         shared = {name: main.shared if main.shared and name in main.shared.collections and not main.serves("mirror")
                   else main for name, own in spare.collections.items() if not own.mirrored}
+        taken_over = {name for name, own in spare.collections.items() if not self._follows(own)}
         for name, original in main.collections.items():
             source = spare.followed[name] = main.identity, original.identity
             if name not in spare.collections or spare.collections[name].source != source:
@@ -378,6 +384,8 @@ class Model:
             copy = spare.collections[name]
             if name in shared:
                 copy.note_withdrawals(shared[name].collections[name], original)
+            if name in taken_over:
+                copy.repeat_withdrawals(copy, original)
             copy.records, copy.settings = dict(original.records), dict(original.settings)
             if spare.offered and name in spare.offered.collections:
                 copy.repeat_withdrawals(spare.offered.collections[name], original)
@@ -390,6 +398,8 @@ class Model:
                 spare.holds[case].repeat_withdrawals(previous.holds[case], hold)
             if hold.name in shared:
                 spare.holds[case].note_withdrawals(shared[hold.name].holds.get(case), hold)
+            if hold.name in taken_over:
+                spare.holds[case].repeat_withdrawals(spare.holds[case], hold)
         for case in main.released.keys() & spare.holds.keys():
             spare.released[case] = spare.holds.pop(case)
         for name in NAMES:
