@@ -50,7 +50,7 @@ static void test_future(void **state)
 static void test_backups(void **state)
 {
     static const struct run_record records[] = {
-        {1, 999000, 0, 0, ""}, {2, 0, 0, 0, ""}, {3, 1005000, 0, 1006000, "ENOSPC"}};
+        {1, 999000, 0, 0, "", ""}, {2, 0, 0, 0, "", ""}, {3, 1005000, 0, 1006000, "ENOSPC", ""}};
     struct snapshot snapshot = {.taken_at_ms = NOW_MS};
     (void)state;
     for (size_t i = 0; i < KHO_COUNT_OF(records); i++) {
