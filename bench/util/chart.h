@@ -1,4 +1,4 @@
-/* chart.h: draws the charts of kho-bench's reports as SVG, which needs no script and no other file. */
+/* chart.h: draws the charts of kho-bench's reports as self-contained SVG, without scripts. */
 #ifndef KHO_BENCH_UTIL_CHART_H
 #define KHO_BENCH_UTIL_CHART_H
 
