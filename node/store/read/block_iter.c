@@ -100,7 +100,8 @@ static bool seek_selected(struct block_iter *iter)
                                             iter->end, &iter->range_end);
         iter->jumped |= start != iter->position;
         iter->position = start;
-        iter->read_window.ahead_end = iter->range_end;
+        /* The search for a header at the range's last position must not need another read. */
+        iter->read_window.ahead_end = kho_min(iter->range_end + BLOCK_HEADER, segment->size);
     }
     return iter->position + BLOCK_HEADER < iter->end;
 }
