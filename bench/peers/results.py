@@ -102,7 +102,8 @@ class Results:
         """Returns a sentence about the systems whose JVMs were not fully warmed up, if there are any."""
         cold = [system.label for system in self.systems if BUSY_COMPILER_CORES < statistics.median(
             self.median(system.name, case, "compiler.cores") or 0 for case in self.cases if system in self.systems_in(case))]
-        return f"The JVMs of {' and '.join(cold)} were still compiling, so those rates are too low." if cold else ""
+        names = " and ".join(filter(None, [", ".join(cold[:-1]), *cold[-1:]]))
+        return f"The JVMs of {names} were still compiling, so those rates are too low." if cold else ""
 
     # --- The result -------------------------------------------------------------------------------
 
