@@ -98,10 +98,14 @@ class Results:
         return (f"The figures are {rounds}, measured on {report['date']} with kho at commit {report['commit']}. "
                 f"All servers and the client shared one machine: {report['machine']}. {self.cold_systems()}")
 
-    def cold_systems(self):
-        """Returns a sentence about the systems whose JVMs were not fully warmed up, if there are any."""
-        cold = [system.label for system in self.systems if BUSY_COMPILER_CORES < statistics.median(
+    def _cold(self):
+        """Returns the systems whose JVMs were not fully warmed up."""
+        return [system for system in self.systems if BUSY_COMPILER_CORES < statistics.median(
             self.median(system.name, case, "compiler.cores") or 0 for case in self.cases if system in self.systems_in(case))]
+
+    def cold_systems(self):
+        """Returns a sentence about the systems that were not warmed up, if there are any."""
+        cold = [system.label for system in self._cold()]
         names = " and ".join(filter(None, [", ".join(cold[:-1]), *cold[-1:]]))
         return f"The JVMs of {names} were still compiling, so those rates are too low." if cold else ""
 
@@ -113,8 +117,9 @@ class Results:
         return max(names, key=lambda name: self.median(name, case, "rate"), default=None)
 
     def against_rivals(self):
-        """Compares kho's production configuration with PostgreSQL and Cassandra."""
-        return [comparison for peer in RIVALS for case in ("put.64", CONDITIONAL, "get.64")
+        """Compares kho's production configuration with PostgreSQL and Cassandra, if they were warmed up."""
+        cold = {system.name for system in self._cold()}
+        return [comparison for peer in RIVALS if peer not in cold for case in ("put.64", CONDITIONAL, "get.64")
                 for comparison in self._compare(f"{case}.{peer}", PRODUCTION, case, peer, case)]
 
     def against_fastest(self):
