@@ -121,6 +121,14 @@ def test_no_acknowledged_write_is_lost_on_a_full_disk(io_engine, clusters, setti
         wait_for("writes are refused", lambda: refused(members, load, audited), 90)
         story.fired("all_full")
         load.stop()
+        # A write that one replica has stored ends in doubt instead. Compaction may give the last
+        # node space again before the load has sent it a write, so the load then fills that space.
+        for _ in range(5):
+            if refusal not in story.statuses:
+                load = story.load(rate=4000, deadline=1000)
+                story.wait_for_progress(load, 500)
+                wait_for("writes are refused", lambda: refused(members, load, audited), 90)
+                load.stop()
         assert story.statuses.get(refusal, 0) > 0, "clients got %s: %s" % (refusal, story.statuses)
         story.fired("refused", story.statuses[refusal])
         if not audited:  # Reads succeed, except those that need a rewrite.
