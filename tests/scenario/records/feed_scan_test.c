@@ -157,8 +157,12 @@ static void test_resume_among_many_nodes(void **state)
     struct consumer *c = consumer_with(s, DISK_ORDER);
     for (unsigned lives = 1; !c->caught_up; lives++) {
         assert_in_range(lives, 1, 5);
-        for (unsigned until = c->changes + KEYS * 3 / 5; c->changes < until && !c->caught_up;)
+        for (unsigned until = c->changes + KEYS * 3 / 5; c->changes < until && !c->caught_up;) {
+            uint32_t reached = cursor_of(c).position.partition;
             assert_int_equal(any_page(c), 0);
+            /* With one shard, the ordinary round continues where the scan has stopped. */
+            assert_true(cursor_of(c).position.partition >= reached || cursor_of(c).after != 0);
+        }
         resume(c, "records");
     }
     expect_all(c, 0, KEYS, "one");

@@ -383,6 +383,37 @@ static void other_collections_are_not_read(void **state)
     }
 }
 
+static uint32_t read_count;
+
+static bool count_reads(const struct op *op)
+{
+    read_count += op->kind == OP_READ;
+    return false;
+}
+
+/* A scan reads each range of its collection with one request, although it searches the range for
+ * headers up to its last position. */
+static void one_read_per_range(void **state)
+{
+    enum { RANGES = 20 };
+    static struct received received;
+    struct rig *rig = *state;
+    rig_ready(rig);
+    for (uint32_t i = 0; i < RANGES; i++) {
+        struct rig_key key = rig_key(2, i);
+        assert_int_equal(rig_put(rig, &key, T0 + 1, i, 1000, false, NULL), 0);
+        rig_run(rig); /* padding follows the record, and often ends the range */
+        write_other(rig, 200000 + i * 4096, 200000 + i * 4096);
+    }
+    want(0, RIG_PARTITIONS);
+    rig->holds = count_reads;
+    scanned = 2;
+    assert_int_equal(stream_all(rig, &received, 0), 0);
+    scanned = 0;
+    assert_int_equal(received.records, RANGES);
+    assert_int_equal(read_count, RANGES);
+}
+
 int main(void)
 {
 #define STREAM_TEST(name) cmocka_unit_test_setup_teardown(name, setup, teardown)
@@ -402,6 +433,7 @@ int main(void)
         ENCRYPTED_TEST(as_stored),
         ENCRYPTED_TEST(arbitrary_position),
         STREAM_TEST(other_collections_are_not_read),
+        STREAM_TEST(one_read_per_range),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }
