@@ -25,7 +25,7 @@ static int waive(const struct args *args, struct connection *connection,
         if (!names(args->words[0], one))
             continue;
         int rc = reserved_store(connection, health_key(HEALTH_PREFIX_WAIVER, one->key, key),
-                                undo ? "" : protection_stamp(one, &stamp));
+                                undo ? "" : run_record_stamp(&one->report, &stamp));
         if (rc != 0)
             return report_error(rc, "cannot store the waiver of %s: %s", one->key,
                                 kho_strerror(rc));

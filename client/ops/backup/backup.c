@@ -65,8 +65,11 @@ static bool is_selected(const struct backup *backup, const struct kho_collection
 
 /* --- Reports ---------------------------------------------------------------------------------- */
 
-/* The age at which a backup is overdue, unless its interval is long. It suits a daily backup. */
-enum { VALID_MIN_MS = 26 * 3600 * 1000 };
+/* Returns the age at which a backup is overdue. Its minimum suits a daily backup. */
+static uint64_t valid_ms_of(uint64_t every_ms)
+{
+    return kho_max(2 * every_ms, 26 * 3600 * 1000u);
+}
 
 static int report(struct remote *remote, const char *prefix, const char *name,
                   struct run_record record)
@@ -80,8 +83,7 @@ static void report_point(struct backup *backup, const struct point *point)
 {
     const struct run_record record = {.point = point->number,
                                       .started_at_ms = point->started_ms,
-                                      .valid_ms =
-                                          kho_max(2 * backup->options->every_ms, VALID_MIN_MS)};
+                                      .valid_ms = valid_ms_of(backup->options->every_ms)};
     int rc = point->kind == KHO_COLLECTION_ORDINARY
                  ? report(&backup->remote, HEALTH_PREFIX_BACKUP, point->collection, record)
                  : 0;
@@ -94,30 +96,42 @@ static void report_point(struct backup *backup, const struct point *point)
                      : kho_strerror(rc));
 }
 
-/* Adds a failure to a collection's report, which keeps its latest point. The caller reports the
- * failure itself in any case, so errors are ignored here. */
-static void report_failure(struct backup *backup, const char *name, int status)
+/* Adds a failure to a report, which keeps its latest point. The caller reports the failure itself
+ * in any case, so errors are ignored here. */
+static void report_failure(struct backup *backup, const char *prefix, const char *name, int status)
 {
     struct run_record record;
-    if (remote_read_report(&backup->remote, HEALTH_PREFIX_BACKUP, name, &record) != 0)
+    if (remote_read_report(&backup->remote, prefix, name, &record) != 0)
         return;
     record.failed_at_ms = wall_clock_ms();
     snprintf(record.code, sizeof record.code, "%s", status_code_name(status));
-    (void)report(&backup->remote, HEALTH_PREFIX_BACKUP, name, record);
+    (void)report(&backup->remote, prefix, name, record);
 }
 
-/* Returns the record of a job that works in `dir` every `every_ms`. Links are not resolved, because
- * the target must keep its name while the directory is unreachable. */
-static struct run_record record_of_job(const char *dir, int status, uint64_t every_ms)
+/* Reports the result of the backup's ledgers or holds. A failure keeps the last success, or the
+ * waiver of an earlier failure would apply. */
+static void report_part(struct backup *backup, const char *key, int status, uint64_t valid_ms)
 {
-    struct run_record record = run_record_of(status, kho_max(2 * every_ms, VALID_MIN_MS));
+    if (status != 0)
+        report_failure(backup, key, "", status);
+    else
+        (void)report(&backup->remote, key, "", run_record_of(0, valid_ms));
+}
+
+/* Reports about the job that works in `dir`. Links are not resolved, because the target must keep
+ * its name while the directory is unreachable. */
+static void report_target(struct remote *remote, const char *prefix, const char *dir,
+                          struct run_record record)
+{
     char host[HOST_NAME_MAX + 1] = "", *base = dir[0] != '/' ? getcwd(NULL, 0) : NULL;
     int len = (int)strlen(dir);
     gethostname(host, sizeof host - 1);
-    snprintf(record.target, sizeof record.target, "%s:%s%s%.*s", host, base != NULL ? base : "",
-             base != NULL ? "/" : "", len > 1 && dir[len - 1] == '/' ? len - 1 : len, dir);
+    char *target =
+        ops_format("%s:%s%s%.*s", host, base != NULL ? base : "", base != NULL ? "/" : "",
+                   len > 1 && dir[len - 1] == '/' ? len - 1 : len, dir);
+    remote_report_target(remote, prefix, target, record);
+    free(target);
     free(base);
-    return record;
 }
 
 void backup_report_check(const struct target *target, const char *dir, int status,
@@ -125,11 +139,11 @@ void backup_report_check(const struct target *target, const char *dir, int statu
 {
     struct remote remote = {.connection = NULL};
     struct ops_error ignored;
-    struct run_record record = record_of_job(dir, status, every_ms);
+    struct run_record record = run_record_of(status, valid_ms_of(every_ms));
     record.started_at_ms = wall_clock_ms(); /* each check ends the waiver of the previous one */
     if (remote_init(&remote, target, &ignored) == 0 &&
         report(&remote, HEALTH_KEY_CHECK, "", record) == 0)
-        remote_report_target(&remote, HEALTH_TARGET_CHECK, record);
+        report_target(&remote, HEALTH_TARGET_CHECK, dir, record);
     remote_fini(&remote);
 }
 
@@ -374,7 +388,7 @@ static int back_up_kind(struct backup *backup, enum kho_collection_kind kind,
         backup->failures[kind] = rc;
         backup->options->failed(backup->options->arg, error);
         if (kind == KHO_COLLECTION_ORDINARY)
-            report_failure(backup, collection->name, rc);
+            report_failure(backup, HEALTH_PREFIX_BACKUP, collection->name, rc);
     }
     return 0;
 }
@@ -503,26 +517,24 @@ int backup_run(const struct target *target, const struct backup_options *options
     /* These reports come last, because they may wait long for a node. Only the job promises to copy
      * the ledgers every minute. */
     if (rc == 0)
-        (void)report(&backup.remote, HEALTH_KEY_LEDGERS, "",
-                     run_record_of(backup.failures[KHO_COLLECTION_LEDGER],
-                                   options->every_ms != 0 ? HEALTH_JOB_SILENT_MS : 0));
+        report_part(&backup, HEALTH_KEY_LEDGERS, backup.failures[KHO_COLLECTION_LEDGER],
+                    options->every_ms != 0 ? HEALTH_JOB_SILENT_MS : 0);
     if (rc == 0 && !options->rules_only)
-        (void)report(&backup.remote, HEALTH_KEY_HOLDS, "",
-                     run_record_of(backup.failures[KHO_COLLECTION_HOLD], 0));
+        report_part(&backup, HEALTH_KEY_HOLDS, backup.failures[KHO_COLLECTION_HOLD], 0);
     /* A failure of the whole backup is one of each collection. */
     bool failed = rc != 0 && rc != -EBUSY && rc != KHO_ECANCELED;
     for (size_t i = 0; failed && i < backup.policy.collection_count; i++) {
         const struct kho_collection_info *collection = &backup.policy.collections[i];
         if (collection->kind == KHO_COLLECTION_ORDINARY && is_selected(&backup, collection))
-            report_failure(&backup, collection->name, rc);
+            report_failure(&backup, HEALTH_PREFIX_BACKUP, collection->name, rc);
     }
     int status = rc;
     for (size_t i = 0; status == 0 && i < KHO_COUNT_OF(backup.failures); i++)
         status = backup.failures[i];
     if (options->every_ms != 0 && !options->rules_only && backup.policy.collection_count > 0 &&
         (rc == 0 || failed))
-        remote_report_target(&backup.remote, HEALTH_TARGET_BACKUP,
-                             record_of_job(options->dir, status, options->every_ms));
+        report_target(&backup.remote, HEALTH_TARGET_BACKUP, options->dir,
+                      run_record_of(status, valid_ms_of(options->every_ms)));
     policy_fini(&backup.policy);
     remote_fini(&backup.remote);
     free(backup.encoded_map.bytes);

@@ -4,7 +4,7 @@
 #include <stdlib.h>
 #include <string.h>
 
-const char *const health_targets[] = {"1", "2", "3", "4"};
+const char *const health_targets[] = {"1", "2", "3", "4", "more"};
 
 const char *health_key(const char *prefix, const char *collection, char ret_key[HEALTH_KEY_SIZE])
 {

@@ -33,11 +33,12 @@
 #define HEALTH_PREFIX_BACKUP  "backup/"
 #define HEALTH_PREFIX_RESTORE "restore/"
 #define HEALTH_PREFIX_MIRROR  "mirror/"
-/* One of health_targets follows these. */
+/* One of health_targets follows these. The last says only that a target has found no number. */
 #define HEALTH_TARGET_BACKUP "backup/to:"
 #define HEALTH_TARGET_CHECK  "backup/check:"
 #define HEALTH_TARGET_MIRROR "mirror/to:"
-extern const char *const health_targets[4];
+enum { HEALTH_TARGETS_MAX = 4 };
+extern const char *const health_targets[HEALTH_TARGETS_MAX + 1];
 
 enum { HEALTH_KEY_SIZE = 80 };
 /* Writes the key `prefix` + `collection` to `ret_key`, and returns `ret_key`. */

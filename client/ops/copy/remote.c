@@ -7,6 +7,7 @@
 #include <uv.h>
 
 #include <internal/base/base.h>
+#include <internal/base/clock.h>
 #include <internal/base/hash.h>
 
 #include "client/ops/cluster/reserved.h"
@@ -232,34 +233,72 @@ int remote_report(struct remote *remote, const char *prefix, const char *collect
     return rc;
 }
 
-int remote_read_report(struct remote *remote, const char *prefix, const char *name,
-                       struct run_record *ret_record)
+/* Reads a record of kho.health. If it is absent, the call succeeds and the value is empty. The
+ * caller releases *ret_got in any case. */
+static int read_health(struct remote *remote, const char *prefix, const char *name,
+                       struct kho_completion *ret_got, struct kho_result *ret_result)
 {
     char key[HEALTH_KEY_SIZE];
     const struct kho_item item = reserved_item(health_key(prefix, name, key), NULL);
     const struct kho_request get = {
         .operation = KHO_OP_GET, .collection = HEALTH_COLLECTION, .items = &item, .count = 1};
-    struct kho_completion got;
-    int rc = remote_call(remote, get, &got);
-    if (rc != 0 || !run_record_decode(got.records->value, got.records->value_len, ret_record))
-        *ret_record = (struct run_record){.point = 0};
-    kho_completions_release(&got, 1);
+    int rc = remote_call(remote, get, ret_got);
+    *ret_result = rc == 0 ? ret_got->records[0] : (struct kho_result){.value = ""};
     return rc == KHO_ENOTFOUND || rc == KHO_ENOCOLLECTION ? 0 : rc;
 }
 
-void remote_report_target(struct remote *remote, const char *prefix, struct run_record record)
+int remote_read_report(struct remote *remote, const char *prefix, const char *name,
+                       struct run_record *ret_record)
 {
-    const char *chosen = NULL;
-    uint64_t oldest_ms = UINT64_MAX;
-    record.point = XXH3_64bits(record.target, strlen(record.target)) >> 1;
-    for (size_t i = 0; i < KHO_COUNT_OF(health_targets) && oldest_ms > 0; i++) {
-        struct run_record old;
-        if (remote_read_report(remote, prefix, health_targets[i], &old) != 0)
+    struct kho_completion got;
+    struct kho_result report;
+    int rc = read_health(remote, prefix, name, &got, &report);
+    if (!run_record_decode(report.value, report.value_len, ret_record))
+        *ret_record = (struct run_record){.point = 0};
+    kho_completions_release(&got, 1);
+    return rc;
+}
+
+static bool is_waived(struct remote *remote, const char *prefix, const char *name,
+                      const struct run_record *record)
+{
+    char key[HEALTH_KEY_SIZE];
+    struct kho_completion got;
+    struct kho_result waiver;
+    (void)read_health(remote, HEALTH_PREFIX_WAIVER, health_key(prefix, name, key), &got, &waiver);
+    bool waived = run_record_is_waived(record, waiver.value, waiver.value_len);
+    kho_completions_release(&got, 1);
+    return waived;
+}
+
+void remote_report_target(struct remote *remote, const char *prefix, const char *target,
+                          struct run_record record)
+{
+    const char *const more = health_targets[HEALTH_TARGETS_MAX];
+    struct run_record old[HEALTH_TARGETS_MAX];
+    snprintf(record.target, sizeof record.target, "%s", target);
+    record.point = XXH3_64bits(target, strlen(target)) >> 1;
+    for (size_t i = 0; i < HEALTH_TARGETS_MAX; i++) {
+        if (remote_read_report(remote, prefix, health_targets[i], &old[i]) != 0)
             return;
-        uint64_t at_ms =
-            old.point == record.point ? 0 : kho_max(old.started_at_ms, old.failed_at_ms);
-        chosen = at_ms < oldest_ms ? health_targets[i] : chosen;
-        oldest_ms = kho_min(oldest_ms, at_ms);
+        if (old[i].point != record.point && old[i].point != 0)
+            continue;
+        /* A failure keeps the last success, or the waiver of an earlier failure would apply. */
+        if (record.started_at_ms == 0)
+            record.started_at_ms = old[i].started_at_ms;
+        (void)remote_report(remote, prefix, health_targets[i], run_record_encode(&record), true);
+        return;
     }
-    (void)remote_report(remote, prefix, chosen, run_record_encode(&record), true);
+    for (size_t i = 0; i < HEALTH_TARGETS_MAX; i++) {
+        if (!is_waived(remote, prefix, health_targets[i], &old[i]))
+            continue;
+        if (remote_report(remote, prefix, more, NULL, true) == 0)
+            (void)remote_report(remote, prefix, health_targets[i], run_record_encode(&record),
+                                true);
+        return;
+    }
+    /* All further targets have the same stamp, so that one waiver covers them. */
+    record.point = record.started_at_ms = 0;
+    record.failed_at_ms = wall_clock_ms();
+    (void)remote_report(remote, prefix, more, run_record_encode(&record), true);
 }

@@ -106,6 +106,19 @@ struct run_record run_record_of(int status, uint64_t valid_ms)
     return record;
 }
 
+const char *run_record_stamp(const struct run_record *record, struct small_text *text)
+{
+    snprintf(text->text, sizeof text->text, "%llu/%llu", (unsigned long long)record->started_at_ms,
+             (unsigned long long)record->point);
+    return text->text;
+}
+
+bool run_record_is_waived(const struct run_record *record, const void *waiver, size_t len)
+{
+    struct small_text stamp;
+    return len == strlen(run_record_stamp(record, &stamp)) && memcmp(waiver, stamp.text, len) == 0;
+}
+
 char *run_record_encode(const struct run_record *record)
 {
     return encode(json_pack("{s:s, s:s}", "code", printable(record->code), "target",

@@ -8,6 +8,8 @@
 #include <stddef.h>
 #include <stdint.h>
 
+#include "client/ops/base/text.h"
+
 /* The repair job and the mirror rewrite their records at least every HEALTH_JOB_REFRESH_MS, even
  * while they are idle. */
 enum { HEALTH_JOB_REFRESH_MS = 60000, HEALTH_JOB_STALE_MS = 3 * HEALTH_JOB_REFRESH_MS };
@@ -47,6 +49,10 @@ struct run_record {
 };
 /* Returns the record of a run that has just ended with `status`. */
 struct run_record run_record_of(int status, uint64_t valid_ms);
+/* Returns the text that a waiver of the record must hold. It changes with each success. */
+const char *run_record_stamp(const struct run_record *record, struct small_text *text);
+/* Returns true if the `len` untrusted bytes of `waiver` are that text. */
+bool run_record_is_waived(const struct run_record *record, const void *waiver, size_t len);
 
 /* The mirror of a collection writes this to both its source and its target cluster. */
 struct mirror_record {

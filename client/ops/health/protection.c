@@ -111,7 +111,6 @@ void protection_observe(struct snapshot *snapshot, struct protection *protection
                         struct kho_item report, struct kho_item waiver)
 {
     struct snapshot_copy copy = {.collection = protection->subject};
-    struct small_text stamp;
     if (protection->kind == PROTECTION_REPAIR) {
         if (repair_record_decode(report.value, report.value_len, &snapshot->repair))
             observe_repair(snapshot, &protection->report);
@@ -128,16 +127,7 @@ void protection_observe(struct snapshot *snapshot, struct protection *protection
         if (protection->kind == PROTECTION_BACKUP)
             snapshot_add_backup(snapshot, copy);
     }
-    protection->waived = waiver.value_len == strlen(protection_stamp(protection, &stamp)) &&
-                         memcmp(waiver.value, stamp.text, waiver.value_len) == 0;
-}
-
-const char *protection_stamp(const struct protection *protection, struct small_text *text)
-{
-    snprintf(text->text, sizeof text->text, "%llu/%llu",
-             (unsigned long long)protection->report.started_at_ms,
-             (unsigned long long)protection->report.point);
-    return text->text;
+    protection->waived = run_record_is_waived(&protection->report, waiver.value, waiver.value_len);
 }
 
 bool protection_in_use(const struct protection *protection)
@@ -246,6 +236,9 @@ static void judge(struct snapshot *snapshot, const struct protection *protection
     char *state = NULL;
     if (overdue && report->started_at_ms > snapshot->taken_at_ms)
         state = ops_format("is dated in the future; check the clocks");
+    else if (report->failed_at_ms != 0 && protection->subject == health_targets[HEALTH_TARGETS_MAX])
+        state = ops_format("is not watched, because %d other targets are; waive a retired one",
+                           HEALTH_TARGETS_MAX);
     else if (report->failed_at_ms != 0)
         state = ops_format("has failed with %.24s", report->code);
     else if (overdue)

@@ -10,7 +10,6 @@
 #ifndef KHO_CLIENT_OPS_HEALTH_PROTECTION_H
 #define KHO_CLIENT_OPS_HEALTH_PROTECTION_H
 
-#include "client/ops/base/text.h"
 #include "client/ops/cluster/reserved.h"
 #include "client/ops/health/job_record.h"
 
@@ -53,8 +52,6 @@ void protections_list(struct snapshot *snapshot, const struct kho_map *map);
 /* Takes the stored report and waiver of a protection. Both are untrusted, and may be empty. */
 void protection_observe(struct snapshot *snapshot, struct protection *protection,
                         struct kho_item report, struct kho_item waiver);
-/* Returns the text that a waiver of the protection must hold. */
-const char *protection_stamp(const struct protection *protection, struct small_text *text);
 /* Returns true if the protection has a report, or a grant for its job. */
 bool protection_in_use(const struct protection *protection);
 /* Returns true if the protection with this key is waived. */

@@ -171,8 +171,9 @@ static void report_target(struct mirror *mirror)
     }
     struct run_record record = run_record_of(status, HEALTH_JOB_SILENT_MS);
     record.started_at_ms = kho_min(record.started_at_ms, until_ms);
-    hex_encode(mirror->target.remote.cluster, sizeof mirror->target.remote.cluster, record.target);
-    remote_report_target(&mirror->source.remote, HEALTH_TARGET_MIRROR, record);
+    char target[2 * sizeof mirror->target.remote.cluster + 1] = "";
+    hex_encode(mirror->target.remote.cluster, sizeof mirror->target.remote.cluster, target);
+    remote_report_target(&mirror->source.remote, HEALTH_TARGET_MIRROR, target, record);
     mirror->target_due_s = copy_now_s() + HEALTH_JOB_REFRESH_MS / 1000.0;
 }
 

@@ -182,6 +182,71 @@ def test_working_backup_does_not_hide_another(cluster):
     assert report["problems"][-2]["message"].startswith("The backup to %s:%s was last" % (os.uname()[1], path("daily")))
 
 
+def back_up_once(cluster, directory, certs):
+    """Runs a backup job until it has reported about its target. Returns the targets' lapses."""
+    def reports():
+        return [cluster.kho("get", "kho.health", "backup/to:%s" % number, expect=None).text
+                for number in (1, 2, 3, 4, "more")]
+
+    before = reports()
+    backup = job(cluster, "backup", directory, "--unencrypted", "--every", "1s", "--certs", certs)
+    wait_for("the report about " + directory, lambda: reports() != before, 60)
+    backup.stop()
+    return [finding.split()[1] for finding in findings(snapshot(cluster)) if "backup/to:" in finding]
+
+
+@pytest.fixture
+def archiver(cluster):
+    cluster.kho("grant", "add", "archiver", "records", "list", "--purpose", "backup", "--until", "1y")
+    cluster.grant("archiver", "kho.health", "write")
+    return issue("service", "archiver")
+
+
+def test_fifth_backup_target_hides_no_other(cluster, archiver):
+    def targets_later():
+        return [finding.split()[1] for finding in findings(status_later(cluster, 8)) if "backup/to:" in finding]
+
+    # The reports show only the beginning of these names, which is the same for all.
+    directories = [path("d" * 130 + str(number)) for number in range(6)]
+    numbered = ["backup/to:%d" % number for number in (1, 2, 3, 4)]
+    assert [back_up_once(cluster, one, archiver) for one in directories[:5]] == [[]] * 4 + [["backup/to:more"]]
+    assert snapshot(cluster)["problems"][0]["message"].endswith(
+        " is not watched, because 4 other targets are; waive a retired one.")
+    assert targets_later() == numbered + ["backup/to:more"]
+
+    say("the fifth target takes the number of a retired one")
+    cluster.kho("waive", "backup/to:2")
+    assert back_up_once(cluster, directories[4], archiver) == []
+    assert targets_later() == numbered
+
+    say("one waiver covers all further targets")
+    assert back_up_once(cluster, directories[1], archiver) == ["backup/to:more"]
+    cluster.kho("waive", "backup/to:more")
+    assert back_up_once(cluster, directories[5], archiver) == []
+
+
+def test_waiver_of_a_target_does_not_cover_a_failure_after_a_success(cluster, archiver):
+    assert back_up_once(cluster, path("other"), archiver) == []
+    for _ in range(2):
+        cluster.kho("grant", "rm", "archiver", "records")
+        assert back_up_once(cluster, path("backup"), archiver) == ["backup/to:2"]
+        cluster.kho("waive", "backup/to:2")
+        assert back_up_once(cluster, path("backup"), archiver) == []
+        cluster.kho("grant", "add", "archiver", "records", "list", "--purpose", "backup", "--until", "1y")
+        assert back_up_once(cluster, path("backup"), archiver) == []
+
+
+def test_waiver_of_the_holds_does_not_cover_a_failure_after_a_success(cluster, archiver):
+    cluster.kho("hold", "add", "case", "records")
+    cluster.kho("grant", "rm", "archiver", "records")
+    cluster.grant("archiver", "records", "list")  # Only the purpose 'backup' opens the holds.
+    for number in range(2):
+        cluster.kho("backup", path("denied%d" % number), "--unencrypted", "--certs", archiver, expect=None)
+        assert findings(snapshot(cluster)) == ["holds_lapsed job/holds"]
+        cluster.kho("waive", "job/holds")
+        cluster.kho("backup", path("backup"), "--unencrypted")
+
+
 def test_backup_target_does_not_depend_on_the_spelling_of_its_directory(cluster):
     backup = job(cluster, "backup", "daily/", "--unencrypted")
     await_report(cluster, "backup/to:1")
@@ -247,5 +312,10 @@ def test_receipts_job_completes_a_receipt_and_reports_an_invalid_one(cluster):
     await_problems(cluster)
     with open(path("receipts", "forged.receipt"), "wb") as file:
         file.write(b"forged")
+    await_problems(cluster, "receipts_lapsed job/receipts")
+    cluster.kho("waive", "job/receipts")
+    os.rename(path("receipts", "forged.receipt"), path("forged"))
+    wait_for("the end of the waiver", lambda: snapshot(cluster)["jobs"]["waived"] == [], 60)
+    os.rename(path("forged"), path("receipts", "forged.receipt"))
     await_problems(cluster, "receipts_lapsed job/receipts")
     receipts.stop()
