@@ -26,9 +26,9 @@
 #define FEED_ROUND_NS  (50 * CLIENT_MS_NS)    /* interval between the starts of two rounds */
 #define FEED_RELAY_NS  (10000 * CLIENT_MS_NS) /* how often the logical clocks are relayed (R15) */
 #define FEED_MARGIN_MS 10u /* allows for the error in a client's estimate of the nodes' time */
-/* Disk order is given up once this many feeds have ended before the scan has finished one shard.
+/* Disk order is given up once this many feeds have ended per shard that the scan has reached.
  * A pass is no proof of progress: among many nodes, its partitions are scattered. */
-#define FEED_ATTEMPTS_MAX 3u
+#define FEED_ATTEMPTS_PER_SHARD 3u
 
 enum feed_phase { FEED_IDLE, FEED_CLOCKS, FEED_DELETES, FEED_LISTING, FEED_READING };
 
@@ -385,10 +385,10 @@ static void feed_choose_order(struct kho_feed *feed)
     struct cursor *cursor = &feed->cursor;
     bool possible = cursor->attempts != 0 || (cursor->collection == 0 && !cursor->from_now);
     uint32_t shards_done = cursor->stride != 0 ? cursor->position.partition % cursor->stride : 0;
-    bool stalled = cursor->attempts >= FEED_ATTEMPTS_MAX && shards_done == 0;
+    bool stalled = cursor->attempts >= FEED_ATTEMPTS_PER_SHARD * (shards_done + 1);
     if (possible && !stalled && feed->options.disk_order && !feed->options.headers_only &&
         cursor->parts == 1)
-        cursor->attempts = (uint16_t)kho_min(cursor->attempts + 1u, FEED_ATTEMPTS_MAX);
+        cursor->attempts++;
     else if (cursor->attempts != 0)
         feed_leave_disk_order(feed);
 }

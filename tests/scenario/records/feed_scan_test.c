@@ -147,6 +147,23 @@ static void test_resume_without_progress(void **state)
     }
 }
 
+/* A consumer also finishes if it has lived for one shard, and then never for a whole pass. */
+static void test_resume_without_further_progress(void **state)
+{
+    (void)state;
+    struct story *s = begin_filled(3, 0, 3);
+    struct consumer *c = consumer_in_scan(s);
+    while (cursor_of(c).position.partition == 0)
+        assert_int_equal(any_page(c), 0);
+    for (unsigned pages = 0; !c->caught_up; pages++) {
+        assert_in_range(pages, 0, 23);
+        resume(c, "records");
+        assert_int_equal(any_page(c), 0);
+    }
+    expect_all(c, 0, KEYS, "one");
+    end(c);
+}
+
 /* With more nodes than replicas, a pass covers scattered partitions, and hardly moves the cursor. A
  * consumer that lives for some passes, but never for all, must not repeat them again and again. */
 static void test_resume_among_many_nodes(void **state)
@@ -321,6 +338,7 @@ int main(void)
         cmocka_unit_test(test_scan_is_not_worthwhile),
         cmocka_unit_test(test_resume_after_a_pass),
         cmocka_unit_test(test_resume_without_progress),
+        cmocka_unit_test(test_resume_without_further_progress),
         cmocka_unit_test(test_resume_among_many_nodes),
         cmocka_unit_test(test_unchosen_writes),
         cmocka_unit_test(test_node_lags_and_one_dies),
