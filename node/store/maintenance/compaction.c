@@ -258,6 +258,19 @@ static void victim_open(struct compaction *compaction)
         block_iter_select(&compaction->block_iter, compaction->collection);
 }
 
+/* Returns true if the buffers should stay allocated although there is no victim. While clients
+ * write, the next one comes soon, and new buffers would delay the clients with a burst of evictions
+ * from the cache and of page faults. They are given up if the cache cannot keep a tenth of the
+ * memory free, or if an earlier shortage has made them small. */
+static bool keeps_memory(const struct compaction *compaction, struct kho_now now)
+{
+    const struct shard_env *env = compaction->shared->env;
+    return now.mono_ns < compaction->writing_until_ns &&
+           env->memory_bytes <= env->memory_max / 10 * 9 &&
+           compaction->recluster.bytes ==
+               recluster_memory(env, compaction->shared->manifest.partitions);
+}
+
 static void begin_compaction(struct compaction *compaction, struct kho_now now)
 {
     KHO_ASSERT(compaction->phase == PHASE_IDLE);
@@ -269,7 +282,7 @@ static void begin_compaction(struct compaction *compaction, struct kho_now now)
     bool begins =
         victim != MANIFEST_NO_SLOT && (compaction->memory != NULL || memory_allocate(compaction));
     if (!begins || (compaction->reclustering && !can_recluster(compaction))) {
-        if (compaction->memory != NULL)
+        if (compaction->memory != NULL && !keeps_memory(compaction, now))
             memory_release(compaction);
         return;
     }
@@ -816,6 +829,8 @@ void compaction_step(struct compaction *compaction, struct kho_now now)
 
 uint64_t compaction_deadline(const struct compaction *compaction)
 {
+    if (reclaim_can_continue(&compaction->reclaim))
+        return 0;
     if (!is_enabled(compaction))
         return UINT64_MAX;
     switch (compaction->phase) {

@@ -32,6 +32,7 @@ int reclaim_start(struct reclaim *reclaim, uint32_t slot)
     reclaim->step = STEP_WAITING;
     reclaim->slot = slot;
     reclaim->durable = false;
+    reclaim->cache_cursor = 0;
     reclaim->generation = shared->manifest.generation + 1;
     shared->manifest_dirty = true;
     return 0;
@@ -113,20 +114,26 @@ static void unlink_unwanted_spare(struct reclaim *reclaim)
     shared->spare_segment_id = 0;
 }
 
+bool reclaim_can_continue(const struct reclaim *reclaim)
+{
+    return reclaim->step == STEP_WAITING &&
+           (reclaim->durable || KHO_MUTATION(reclaim_before_manifest)) &&
+           !reader_uses_segment(reclaim->reader, reclaim->slot) &&
+           manifest_segment(&reclaim->shared->manifest, reclaim->slot)->readers == 0;
+}
+
 void reclaim_step(struct reclaim *reclaim)
 {
-    struct reader *reader = reclaim->reader;
     unlink_unwanted_spare(reclaim);
-    if (reclaim->step != STEP_WAITING ||
-        (!reclaim->durable && !KHO_MUTATION(reclaim_before_manifest)) ||
-        reader_uses_segment(reader, reclaim->slot))
+    if (!reclaim_can_continue(reclaim)) {
+        reclaim->cache_cursor = 0; /* a read that is in flight may still publish a block */
+        return;
+    }
+    if (!cache_invalidate_segment(reclaim->reader->cache, reclaim->slot, &reclaim->cache_cursor))
         return;
     struct segment *segment = manifest_segment(&reclaim->shared->manifest, reclaim->slot);
-    if (segment->readers > 0)
-        return;
     /* The last reads may have found damage after the segment was removed from the manifest. */
     reclaim->intact = reclaim->intact && !segment->needs_rewrite;
-    cache_invalidate_segment(reader->cache, reclaim->slot);
     if (segment->open || segment->foreign) {
         segment->open = segment->foreign = false;
         start_step(reclaim, STEP_CLOSE, OP_CLOSE_FILE);

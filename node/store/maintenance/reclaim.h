@@ -1,7 +1,8 @@
 /* reclaim.h: frees segments that have no live records, one at a time. The steps are:
  *
  * - Move the segment to the manifest's list of reclaimed segments, and wait until that is durable.
- * - Wait until no read uses the segment, close the file and free its slot.
+ * - Wait until no read uses the segment. Remove its blocks from the cache, over several steps.
+ * - Close the file and free its slot.
  * - Either keep the file for reuse as a new segment (prealloc.h), or unlink it, sync the directory
  *   and remove it from the list.
  *
@@ -24,10 +25,11 @@ struct reclaim {
     uint8_t step; /* the current STEP_* of reclaim.c; 0 if idle */
     uint32_t slot;
     uint64_t id;
-    uint64_t generation; /* first manifest generation without the segment */
-    bool durable;        /* the manifest of `generation` is durable */
-    bool intact;         /* the file has the full size and no known damage */
-    uint64_t segments;   /* segments reclaimed since startup */
+    uint64_t generation;   /* first manifest generation without the segment */
+    bool durable;          /* the manifest of `generation` is durable */
+    bool intact;           /* the file has the full size and no known damage */
+    uint32_t cache_cursor; /* progress of removing the segment's blocks from the cache */
+    uint64_t segments;     /* segments reclaimed since startup */
     struct op op;
     uint8_t spare_step; /* progress of unlinking the file `spare_id`; 0 if idle */
     uint64_t spare_id;
@@ -44,6 +46,8 @@ static inline bool reclaim_busy(const struct reclaim *reclaim)
 int reclaim_start(struct reclaim *reclaim, uint32_t slot);
 /* Reports that the manifest of `generation` is durable. */
 void reclaim_manifest_durable(struct reclaim *reclaim, uint64_t generation);
+/* Returns true if reclaim_step() has work that needs no further event. */
+bool reclaim_can_continue(const struct reclaim *reclaim);
 /* Continues a reclaim that is waiting for the manifest or for reads, and unlinks the file that was
  * kept for reuse if disk space is low. */
 void reclaim_step(struct reclaim *reclaim);

@@ -125,7 +125,8 @@ static bool verify_commit(struct scrub *scrub, uint8_t *bytes, const struct comm
         check.intact = false;
         if (manifest_damage_known(&shared->manifest, scrub->segment, block.offset, BLOCK_HEADER))
             continue;
-        cache_invalidate_segment(*scrub->cache, scrub->slot);
+        for (uint32_t cursor = 0; !cache_invalidate_segment(*scrub->cache, scrub->slot, &cursor);)
+            ;
         damage_add(shared, &damaged, scrub->slot, block.offset, KHO_ECHECKSUM, now);
     }
     damage_record_list(shared, &damaged);

@@ -26,7 +26,9 @@
 
 enum { QUEUE_NONE = 0, QUEUE_SMALL, QUEUE_MAIN };
 enum { HITS_MAX = 3, HITS_FOR_MAIN = 2, BLOCK_BYTES_TYPICAL = 16 << 10 };
-enum { SHRINK_STEPS = 256 }; /* maximum evictions per cache_shrink() */
+enum { SIZE_CLASS = 1024, MALLOC_HEADER = 16 };
+enum { SHRINK_STEPS = 256 };   /* maximum evictions per cache_shrink() */
+enum { SWEEP_BUCKETS = 1024 }; /* hash buckets per cache_invalidate_segment() */
 static const uint64_t HEADROOM_MIN = 24u << 20;
 
 enum ghost_kind { GHOST_EVICTED = 1, GHOST_REFUSED };
@@ -55,10 +57,23 @@ static struct cache_block *block_of(struct queue *link)
 {
     return KHO_CONTAINER_OF(link, struct cache_block, link);
 }
+
+/* Returns the bytes to allocate for a block. Large blocks get few distinct sizes, and with the
+ * allocator's header each is a multiple of SIZE_CLASS. glibc searches its free chunks by size, and
+ * needs tens of milliseconds to sort those of a segment if all their sizes differ. */
+static size_t allocation_bytes(uint32_t data_bytes)
+{
+    size_t size = sizeof(struct cache_block) + data_bytes;
+    if (size < 4 * SIZE_CLASS)
+        return size;
+    return kho_round_up(size + MALLOC_HEADER, SIZE_CLASS) - MALLOC_HEADER;
+}
+
 static size_t block_bytes(const struct cache_block *block)
 {
-    return sizeof *block + block->data_bytes;
+    return allocation_bytes(block->data_bytes);
 }
+
 static uint64_t location_hash(uint64_t location)
 {
     return kho_splitmix(&location);
@@ -326,7 +341,7 @@ struct cache_block *cache_get(struct cache *cache, uint64_t location, bool ignor
 struct cache_block *cache_add(struct cache *cache, uint64_t location, uint32_t data_bytes)
 {
     struct cache_block *block;
-    size_t size = sizeof *block + data_bytes;
+    size_t size = allocation_bytes(data_bytes);
     while (cache->bytes + size > cache->bytes_max && evict(cache))
         ;
     while (!may_allocate(cache, size) || (block = env_allocate(cache->env, size, 0)) == NULL)
@@ -394,19 +409,18 @@ void cache_invalidate_loaded_by(struct cache *cache, uint64_t location, uint64_t
         remove_block(cache, block);
 }
 
-static void invalidate_in_queue(struct cache *cache, struct queue *queue, uint32_t slot)
+bool cache_invalidate_segment(struct cache *cache, uint32_t slot, uint32_t *cursor)
 {
-    QUEUE_FOREACH_SAFE (link, queue) {
-        struct cache_block *block = block_of(link);
-        if (location_slot(block->location) == slot)
-            remove_block(cache, block);
+    uint64_t end = kho_min(*cursor + SWEEP_BUCKETS, cache->bucket_mask + 1);
+    for (; *cursor < end; (*cursor)++) {
+        for (struct cache_block *block = cache->buckets[*cursor], *next; block != NULL;
+             block = next) {
+            next = block->chain;
+            if (location_slot(block->location) == slot)
+                remove_block(cache, block);
+        }
     }
-}
-
-void cache_invalidate_segment(struct cache *cache, uint32_t slot)
-{
-    invalidate_in_queue(cache, &cache->small, slot);
-    invalidate_in_queue(cache, &cache->main, slot);
+    return *cursor > cache->bucket_mask;
 }
 
 uint64_t cache_bytes(const struct cache *cache)

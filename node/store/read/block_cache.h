@@ -54,8 +54,10 @@ void cache_unpin(struct cache *cache, struct cache_block *block);
 void cache_invalidate(struct cache *cache, uint64_t location);
 /* Like cache_invalidate(), but keeps a block that was loaded after `mono_ns`. */
 void cache_invalidate_loaded_by(struct cache *cache, uint64_t location, uint64_t mono_ns);
-/* Removes all blocks of the segment in `slot`. This visits every cached block. */
-void cache_invalidate_segment(struct cache *cache, uint32_t slot);
+/* Removes the blocks of the segment in `slot` from a part of the cache, which takes well under a
+ * millisecond. Set `*cursor` to 0, and repeat the call until it returns true. A block that is
+ * published between two calls may remain. */
+bool cache_invalidate_segment(struct cache *cache, uint32_t slot, uint32_t *cursor);
 /* Returns the bytes used by all blocks, including their structs. */
 uint64_t cache_bytes(const struct cache *cache);
 /* Evicts a bounded number of blocks if the shard's free memory is below the headroom that the cache

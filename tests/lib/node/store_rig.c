@@ -107,10 +107,16 @@ static bool rig_step(struct rig *rig)
     return count > 0;
 }
 
+/* Returns true if the store asks for another step at once, to drop a segment from its cache. */
+static bool sweeps_cache(const struct rig *rig)
+{
+    return reclaim_can_continue(&rig->store->compaction.reclaim) && store_deadline(rig->store) == 0;
+}
+
 void rig_run(struct rig *rig)
 {
     for (uint32_t i = 0; i < 100000 && !rig->crashed; i++)
-        if (!rig_step(rig) && queue_empty(&rig->env.outbox))
+        if (!rig_step(rig) && queue_empty(&rig->env.outbox) && !sweeps_cache(rig))
             return;
     KHO_ASSERT(rig->crashed);
 }

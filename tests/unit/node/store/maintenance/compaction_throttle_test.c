@@ -215,6 +215,51 @@ static void reclusters_when_idle(void **state)
     assert_int_equal(store_markers(rig->store, NULL, 0), 0);
 }
 
+/* Writes a record per second, and returns whether compaction has its buffers afterwards. */
+static bool has_buffers_after_writing(struct rig *rig, struct model *model, uint32_t seconds)
+{
+    for (uint32_t i = 0; i < seconds; i++) {
+        put(rig, model, 1, i % KEYS, 100);
+        rig_pass(rig, 1000);
+    }
+    return rig->store->compaction.memory != NULL;
+}
+
+/* Checks that compaction keeps its buffers between victims while clients write. */
+static void write_between_victims(struct rig *rig, struct model *model)
+{
+    rig_ready(rig);
+    rig->env.memory_max = 192u << 20;
+    fill(rig, model, 8);
+    store_tune(rig->store, &(struct shard_tuning){.compact_rate = 1u << 30});
+    assert_true(has_buffers_after_writing(rig, model, 60));
+    uint64_t begun = rig->store->compaction.started_count;
+    assert_true(has_buffers_after_writing(rig, model, 5));
+    assert_int_equal(rig->store->compaction.started_count, begun);
+}
+
+static void buffers_freed_after_writes(void **state)
+{
+    struct rig *rig = *state;
+    struct model model = {0};
+    write_between_victims(rig, &model);
+    for (uint32_t i = 0; i < 35; i++)
+        rig_pass(rig, 1000);
+    assert_null(rig->store->compaction.memory);
+}
+
+static void buffers_freed_in_a_shortage(void **state)
+{
+    struct rig *rig = *state;
+    struct model model = {0};
+    write_between_victims(rig, &model);
+    size_t bytes = rig->env.memory_max / 100 * 92 - rig->env.memory_bytes;
+    void *others = env_allocate(&rig->env, bytes, 0);
+    bool kept = has_buffers_after_writing(rig, &model, 2);
+    env_release(&rig->env, others, bytes);
+    assert_false(kept);
+}
+
 /* The next tests allocate memory on behalf of the shard's other components. The cache always leaves
  * an eighth of the memory free, so it is then limited to 12 MiB. */
 enum { MANY_RECORDS = 40000 };
@@ -332,6 +377,8 @@ int main(void)
         COMPACT_TEST(recluster_yields_to_burst),
         COMPACT_TEST(reclusters_with_warm_cache),
         COMPACT_TEST(new_keys_with_a_warm_cache),
+        COMPACT_TEST(buffers_freed_after_writes),
+        COMPACT_TEST(buffers_freed_in_a_shortage),
         COMPACT_TEST(smallest_records),
         COMPACT_TEST(sealed_at_half),
     };

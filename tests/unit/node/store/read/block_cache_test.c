@@ -1,5 +1,6 @@
 /* block_cache_test.c: tests the block cache's memory limits, pinning and eviction. */
 #include "node/base/env.h"
+#include "node/store/format/location.h"
 #include "node/store/read/block_cache.h"
 
 #include <setjmp.h>
@@ -267,13 +268,53 @@ static void test_admission(void **state)
     cache_destroy(cache);
 }
 
+/* A large cache drops a segment's blocks in several calls, and keeps those of other segments. */
+static void test_invalidate_segment(void **state)
+{
+    (void)state;
+    enum { BLOCKS = 2000 };
+    struct shard_env env;
+    struct cache *cache;
+    env_init(&env, UINT64_MAX, 1);
+    assert_int_equal(cache_create(&env, 64 << 20, &cache), 0);
+    for (uint32_t i = 0; i < BLOCKS; i++)
+        touch(cache, location_in_slot(i % 2, i << 6));
+    uint32_t cursor = 0, calls = 1;
+    while (!cache_invalidate_segment(cache, 1, &cursor))
+        calls++;
+    assert_int_equal(calls, 4);
+    for (uint32_t i = 0; i < BLOCKS; i++)
+        assert_int_equal(touch(cache, location_in_slot(i % 2, i << 6)), i % 2 == 0);
+    cache_destroy(cache);
+}
+
+/* Blocks of similar sizes get the same allocation, which is charged in full. */
+static void test_size_classes(void **state)
+{
+    (void)state;
+    struct shard_env env;
+    struct cache *cache;
+    env_init(&env, UINT64_MAX, 1);
+    assert_int_equal(cache_create(&env, 1 << 20, &cache), 0);
+    uint64_t fixed = env.memory_bytes;
+    for (uint32_t bytes = 15400; bytes < 16300; bytes += 7) {
+        struct cache_block *block = cache_add(cache, 1, bytes);
+        block_fill(block, 1);
+        assert_int_equal(env.memory_bytes - fixed, 16384 - 16);
+        cache_unpin(cache, block);
+    }
+    cache_destroy(cache);
+    assert_int_equal(env.memory_bytes, 0);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(test_random_use),          cmocka_unit_test(test_scan_resistance),
         cmocka_unit_test(test_sweep_of_neighbours), cmocka_unit_test(test_memory_shared),
         cmocka_unit_test(test_memory_short),        cmocka_unit_test(test_invalidate_while_pinned),
-        cmocka_unit_test(test_admission),
+        cmocka_unit_test(test_admission),           cmocka_unit_test(test_invalidate_segment),
+        cmocka_unit_test(test_size_classes),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }
