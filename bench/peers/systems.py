@@ -165,7 +165,7 @@ _KAFKA = System(
     "One idempotent producer writes keyed records with LZ4 to one partition. Three partitions were "
     "no faster on a machine with two cores.",
     {"put.1": [_kafka(1, 0, 64)], "put.64": [_kafka(64, 0, 64)], SATURATED: [f"{_kafka(131072, 10, 2048)} --feeder yes"]},
-    Kafka, 60, f"{_kafka(1, 0, 64)} --unsynced yes", advantages=_LOG_ADVANTAGES)
+    Kafka, 240, f"{_kafka(1, 0, 64)} --unsynced yes", advantages=_LOG_ADVANTAGES)
 
 _BOOKKEEPER = System(
     "bookkeeper", "BookKeeper", "#777777", "2 of 3",
@@ -174,7 +174,7 @@ _BOOKKEEPER = System(
     "One client writes to one ledger, with the V2 protocol and CRC32C. An entry is one record, but when saturated, "
     "the application compresses 1,024 records into one entry with LZ4.",
     {"put.1": [_shape(1)], "put.64": [_shape(64)], SATURATED: [f"{_shape(16, 1024)} --feeder yes"]},
-    BookKeeper, 60, _shape(1), advantages=_LOG_ADVANTAGES)
+    BookKeeper, 240, _shape(1), advantages=_LOG_ADVANTAGES)
 
 SYSTEMS = {system.name: system for system in (
     _KHO_PRODUCTION, _KHO_PLAIN, _POSTGRESQL, _CASSANDRA, _ETCD, _REDIS, _KAFKA, _BOOKKEEPER)}
