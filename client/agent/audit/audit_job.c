@@ -75,6 +75,9 @@ static void check_step(struct audit_state *state)
         check->running = false;
         check->due_ms = clock_ms() + check->every_ms;
         state->verified = run_record_of(check->status, 2 * check->every_ms + HEALTH_JOB_SILENT_MS);
+        if (check->status == 0)
+            state->intact_ms = state->verified.started_at_ms;
+        state->verified.started_at_ms = state->intact_ms;
         state->verified.point = check->flaws;
         state->report_due_ms = 0;
         if (check->status == 0)
@@ -157,6 +160,9 @@ static int collect_until_stopped(struct job *job, struct connection **ret_connec
     int status = job_connect(job, ret_connection, error);
     if (status != 0 && status != KHO_ECANCELED)
         return status;
+    char key[HEALTH_KEY_SIZE];
+    health_key(HEALTH_PREFIX_ARCHIVE, credentials_crypto(collector->credentials)->self.name, key);
+    state->intact_ms = status == 0 ? job_last_success_ms(*ret_connection, key) : 0;
     while (job_supervise(job) && (status = collector_run(collector, *ret_connection, error)) != 0) {
         if (!collector->retryable)
             return status;

@@ -22,6 +22,7 @@ struct audit_state {
     struct collector collector;
     struct archive_check check;
     struct run_record verified; /* the result of the last verification, or zero */
+    uint64_t intact_ms;         /* see job_last_success_ms() */
     uint64_t report_due_ms;
     bool failing;    /* a failure has been reported, and nothing has been collected since */
     bool has_result; /* a run with --once has ended, and the collector has its totals */

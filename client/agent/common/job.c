@@ -17,6 +17,8 @@
 
 #include "client/agent/common/kho_conf.h"
 #include "client/ops/base/memory.h"
+#include "client/ops/cluster/reserved.h"
+#include "client/ops/health/job_record.h"
 
 enum { SIGNAL_POLL_MS = 100, RECONNECT_DELAY_MS = 2000 };
 
@@ -258,6 +260,31 @@ int job_connect(struct job *job, struct connection **ret_connection, struct ops_
         job_report(job, LEVEL_INFO, "connected", 0, NULL, "connected to %s", target.seeds);
     target_fini(&target);
     return rc;
+}
+
+struct report_read {
+    struct waited_status waited;
+    uint64_t success_ms;
+};
+
+static void report_cb(struct kho *client, const struct kho_result *results, size_t count, void *arg)
+{
+    struct report_read *read = arg;
+    struct run_record record;
+    (void)count;
+    if (results->status == 0 && run_record_decode(results->value, results->value_len, &record))
+        read->success_ms = record.started_at_ms;
+    waited_status_cb(client, results->status, &read->waited);
+}
+
+uint64_t job_last_success_ms(struct connection *connection, const char *key)
+{
+    const struct kho_item item = reserved_item(key, NULL);
+    struct report_read read = {.success_ms = wall_clock_ms()};
+    int rc = kho_get(connection->client, HEALTH_COLLECTION, &item, 1, connection->deadline_ms,
+                     report_cb, &read, NULL);
+    (void)connection_await(connection, rc, &read.waited);
+    return read.success_ms;
 }
 
 int job_run(const struct job_type *type, const struct args *command_line, void *state,

@@ -56,15 +56,14 @@ static int run(struct job *job, struct ops_error *error)
     const uint64_t *every_ms = job->state;
     const char *ca = args_text(&job->started, args_flag(&job->started, "ca") ? "ca" : "certs");
     struct connection *connection = NULL;
-    uint64_t worked_ms = wall_clock_ms();
     job_ready(job);
     job_report(job, LEVEL_INFO, "started", 0, json_pack("{s:s}", "version", kho_version_string()),
                "completing the receipts in %s", job->started.words[0]);
     int rc = job_connect(job, &connection, error);
+    uint64_t worked_ms = rc == 0 ? job_last_success_ms(connection, HEALTH_KEY_RECEIPTS) : 0;
     while (rc == 0 && job_supervise(job)) {
         int status = run_round(job, connection, ca);
         struct run_record record = run_record_of(status, 2 * *every_ms + HEALTH_JOB_SILENT_MS);
-        /* A failure keeps the last success, or the waiver of an earlier failure would apply. */
         record.started_at_ms = worked_ms = status == 0 ? record.started_at_ms : worked_ms;
         char *text = run_record_encode(&record);
         int reported = reserved_store(connection, HEALTH_KEY_RECEIPTS, text);

@@ -297,6 +297,29 @@ def test_audit_job_verifies_its_archive_again_and_again(cluster):
     collector.stop()
 
 
+def test_waiver_of_an_archive_outlasts_a_restart_but_not_a_success(cluster):
+    auditor = issue("auditor", "main")
+
+    def collect(*options):
+        """Runs a collector until it has reported one verification. Returns the problems."""
+        def report():
+            return cluster.kho("get", "kho.health", "archive/main", expect=None).out
+
+        before = report()
+        collector = job(cluster, "audit", path("audit"), "--certs", auditor, *options)
+        wait_for("the verification", lambda: report() != before, 60)
+        collector.stop()
+        return findings(snapshot(cluster))
+
+    cluster.kho("auditor", "add", "main")
+    run(AGENT, "audit", path("audit"), "--once", "--certs", auditor, "--cluster", cluster.cluster)
+    for _ in range(2):
+        assert collect("--ca", path("missing")) == ["archive_lapsed archive/main"]
+        cluster.kho("waive", "archive/main")
+        assert collect("--ca", path("missing")) == []
+        assert collect() == []
+
+
 def test_receipts_job_completes_a_receipt_and_reports_an_invalid_one(cluster):
     privacy = issue("service", "privacy")
     cluster.grant("privacy", "records", "erase")
