@@ -74,6 +74,8 @@ int mirror_store(const struct mirror_claim *claim, const char *record, const voi
 /* Reads such a record, whose bytes the caller frees. Its length is 0 if none is stored. */
 int mirror_load(const struct mirror_claim *claim, const char *record,
                 struct policy_source *ret_source);
+/* No grant has these rights, so an entry with them always counts as withdrawn. */
+#define MIRROR_WITHDRAWN UINT32_MAX
 /* Adds a grant to the front of a list, which is loaded or zeroed. An entry has two lines, which are
  * "[HOLD] SERVICE PURPOSE" and "RIGHTS UNTIL_S". HOLD is empty unless `on` is a hold. */
 void mirror_list_add(struct policy_source *list, const struct kho_collection_info *on,

@@ -307,8 +307,10 @@ static void clean_up(struct promotion *promotion, struct promotion_copy *copy)
     int rc = remote_report(remote, HEALTH_PREFIX_MIRROR, copy->name, NULL, true);
     if ((rc == 0 || rc == KHO_ENOCOLLECTION) && copy->claim.state.staging_id != 0)
         rc = remote_drop(remote, mirror_staging_name(copy->claim.dataset, staging));
-    if (copy->claim.version.counter != 0)
+    if (copy->claim.version.counter != 0) {
+        (void)mirror_store(&copy->claim, MIRROR_GRANTS, "", 0);
         (void)mirror_claim_release(&copy->claim); /* otherwise the next holder waits briefly */
+    }
     if (rc != 0 && rc != KHO_ENOCOLLECTION)
         ops_warn(promotion->options->observer,
                  "warning: %s is promoted, but its lag or an incomplete copy may remain: %s",

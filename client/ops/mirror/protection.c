@@ -178,6 +178,35 @@ int protection_match_policy(struct track *track)
     return rc;
 }
 
+/* A dropped copy takes its grants with it, which withdraws none of them. The list therefore keeps
+ * only the withdrawals and the holds. A copy in the trash shows the latest withdrawals. */
+static int note_drop(struct track *track)
+{
+    struct mirror *mirror = track->mirror;
+    const struct kho_policy *source = &mirror->source.policy, *target = &mirror->target.policy;
+    const struct kho_collection_info *model = policy_current(source, track->claim.dataset);
+    const struct kho_collection_info *old = policy_trashed(target, track->claim.dataset);
+    struct policy_source list;
+    bool is_copy = false; /* a collection that was replaced has no grants */
+    for (size_t i = 0; old != NULL && i < target->grant_count; i++)
+        is_copy |= target->grants[i].grant.collection == old->id;
+    int rc = mirror_load(&track->claim, MIRROR_GRANTS, &list);
+    for (size_t i = 0; i < source->grant_count; i++) {
+        struct kho_grant entry = source->grants[i].grant;
+        const struct kho_grant had = mirror_list_find(&list, model, &entry);
+        if (entry.collection != model->id || had.rights == 0 || had.rights == MIRROR_WITHDRAWN)
+            continue;
+        bool withdrawn =
+            is_copy && policy_grant_narrows(&had, policy_grant(target, old->name, &entry));
+        entry.rights = withdrawn ? MIRROR_WITHDRAWN : 0;
+        mirror_list_add(&list, model, &entry);
+    }
+    if (rc == 0)
+        rc = mirror_store(&track->claim, MIRROR_GRANTS, list.bytes, list.len);
+    free((void *)list.bytes);
+    return session_fail(mirror, &mirror->target, rc);
+}
+
 /* The source still has the map from which it was promoted, which is the last policy that both
  * clusters have shared. Without that map, every grant that the target lacks counts as withdrawn. */
 int protection_note_grants(struct track *track)
@@ -188,8 +217,7 @@ int protection_note_grants(struct track *track)
     struct kho_policy shared = {0};
     struct policy_source stored;
     if (policy_current(target, track->claim.dataset) == NULL)
-        return session_fail(mirror, &mirror->target,
-                            mirror_store(&track->claim, MIRROR_GRANTS, "", 0));
+        return note_drop(track);
     int rc = mirror_load(&(struct mirror_claim){&at_source, .dataset = track->claim.dataset},
                          MIRROR_MAP, &stored);
     (void)policy_from_map(stored.bytes, stored.len, &shared);
@@ -203,9 +231,10 @@ int protection_note_grants(struct track *track)
         const struct kho_grant *grant = &source->grants[i].grant;
         const struct kho_collection_info *on =
             policy_collection(source, source->grants[i].collection);
-        const struct kho_grant *old = find_grant(before, on, grant);
-        const struct kho_grant *own = find_grant(target, on, grant);
-        const struct kho_grant *had = policy_grant_narrows(old, own) ? old : own;
+        const struct kho_grant *had = find_grant(target, on, grant);
+        struct kho_grant withdrawn = *grant;
+        withdrawn.rights = MIRROR_WITHDRAWN;
+        had = policy_grant_narrows(find_grant(before, on, grant), had) ? &withdrawn : had;
         if (on->dataset == track->claim.dataset && collection_in_use(on) && had != NULL)
             mirror_list_add(&list, on, had);
     }

@@ -120,8 +120,9 @@ bool policy_grant_narrows(const struct kho_grant *before, const struct kho_grant
 bool policy_grant_restrict(struct kho_grant *grant, const struct kho_grant *bound)
 {
     bound = bound != NULL ? bound : &(struct kho_grant){.rights = 0};
-    grant->rights =
-        (grant->rights & implied_rights(bound)) | (bound->rights & implied_rights(grant));
+    uint32_t common = implied_rights(grant) & implied_rights(bound);
+    grant->rights = common & (grant->rights | bound->rights);
+    grant->rights |= common & ~implied_rights(grant); /* 'list' and 'write' share 'read' */
     grant->until_s = kho_min(grant->until_s, bound->until_s);
     return grant->rights != 0;
 }

@@ -274,6 +274,46 @@ def test_dropping_a_copy_that_has_taken_over_withdraws_no_grant(main, spare, cer
     assert readers(main, certs) == ["customs", "police", "registry", "tax"]
 
 
+@pytest.mark.parametrize("permanent", [False, True], ids=["trash", "permanent"])
+def test_dropping_a_copy_that_has_taken_over_undoes_no_withdrawal(main, spare, certs, permanent):
+    mirror_once(main, spare, certs)
+    main.kho("grant", "rm", "tax", "people")
+    spare.kho("mirror", "--promote", "--yes")
+    mirror_once(spare, main, certs, "--take-over")
+    if not permanent:
+        main.kho("grant", "rm", "police", "people")
+    for options in ["--permanent"] * permanent, []:
+        main.kho("collection", "drop", "people", "--yes", *options)
+        mirror_once(spare, main, certs)
+    text = main.kho("mirror", "--promote", "--yes", "--json").text
+    assert sorted(re.findall(r"grant to (\w+) on people", text)) == (["tax"] if permanent else ["police", "tax"])
+    assert readers(main, certs) == (["customs", "police", "registry"] if permanent else ["customs", "registry"])
+
+    say("the withdrawals end with the promotion")
+    main.grant("tax", "people", "read")
+    mirror_once(main, spare, certs, "--take-over")
+    spare.kho("mirror", "--promote", "--yes")
+    main.kho("collection", "drop", "people", "--permanent", "--yes")
+    mirror_once(spare, main, certs, "--take-over")
+    assert "not adopted" not in main.kho("mirror", "--promote", "--yes").text
+    assert "tax" in readers(main, certs)
+
+
+def test_list_and_write_narrow_each_other_to_read(main, spare, certs):
+    main.grant("tax", "people", "list")
+    main.grant("police", "people", "list")
+    mirror_once(main, spare, certs)
+    spare.kho("mirror", "--promote", "--yes")
+    spare.grant("tax", "people", "write")
+    main.grant("police", "people", "write")
+    mirror_once(spare, main, certs, "--take-over")
+    assert readers(main, certs) == ["customs", "police", "registry", "tax"]
+    main.kho("mirror", "--promote", "--yes")
+    assert readers(main, certs) == ["customs", "police", "registry", "tax"]
+    assert code_of(main, certs["police"], "ls", "people") == "EDENIED"
+    assert code_of(main, certs["police"], "put", "people", "7/name", "new") == "EDENIED"
+
+
 def test_the_whole_policy_survives_a_mirror_and_a_promotion(main, spare, certs):
     options = set(re.findall(r"^  --([a-z-]+)", main.kho("help", "collection", "create").text, re.M))
     assert options - {"if-missing", "yes"} == set(SETTINGS), "SETTINGS has a value for each setting"

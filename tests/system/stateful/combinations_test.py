@@ -148,6 +148,10 @@ REGRESSIONS = {
     "a wider grant is no withdrawal": "stop main b; grant tax people write",
     "a mirror narrows a narrowed grant and keeps a widened one":
         "mirror; promote; mirror; grant tax people list; grant registry people list; mirror",
+    "a grant to list that becomes one to write still reads the copy":
+        "grant tax people list; mirror; promote; mirror; grant tax people write; mirror",
+    "a withdrawal outlasts a copy that the mirror drops":
+        "mirror; revoke_grant tax people; promote; mirror; drop people; mirror; undrop people; mirror; promote",
 }
 
 

@@ -68,6 +68,7 @@ class Collection:
         own = self.grants.get(service, "")
         if implied(own) - implied(bound):
             common = implied(own) & implied(bound) & {*own.split(","), *bound.split(",")}
+            common |= implied(own) & implied(bound) - implied(",".join(common))
             self.grants[service] = ",".join(right for right in ("read", "list", "write", "erase") if right in common)
             if not common:
                 del self.grants[service]
@@ -380,7 +381,9 @@ class Model:
         for name, original in main.collections.items():
             source = spare.followed[name] = main.identity, original.identity
             if name not in spare.collections or spare.collections[name].source != source:
-                spare.install(Collection(name, {}, mirrored=True, identity=self.now, source=source))
+                dropped = spare.trashed(name)
+                spare.install(Collection(name, {}, mirrored=True, identity=self.now, source=source,
+                                         withdrawn=set(dropped[-1].withdrawn if dropped else ())))
             copy = spare.collections[name]
             if name in shared:
                 copy.note_withdrawals(shared[name].collections[name], original)
