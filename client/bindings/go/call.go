@@ -59,6 +59,7 @@ type call struct {
 	withValues  bool
 	ordered     bool
 	reverse     bool
+	diskOrder   bool
 	cursor      Cursor
 	scan        uint64
 	part, parts uint16

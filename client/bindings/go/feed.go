@@ -15,7 +15,7 @@ type FeedCursor [48]byte
 
 // FeedOptions configure a feed. The zero value delivers all records, and then the changes.
 type FeedOptions struct {
-	// Cursor resumes an earlier feed. The other fields apply only if it is the zero value.
+	// Cursor resumes an earlier feed. FromNow, Part and Parts apply only if it is the zero value.
 	Cursor FeedCursor
 	// FromNow skips the existing records, except possibly the latest ones. Every write that begins
 	// after the first page has arrived is delivered.
@@ -23,6 +23,9 @@ type FeedOptions struct {
 	// Parts divides the collection among up to 1,024 consumers; 0 selects 1. The feed follows the
 	// part with the number Part, counted from 0.
 	Part, Parts int
+	// DiskOrder reads a first round of many small values with the speed and memory of [Client.Scan].
+	// A resume then repeats more, and needs this option again. A feed of several parts ignores it.
+	DiskOrder bool
 }
 
 // A FeedPage is one page of a [Feed].
@@ -68,7 +71,8 @@ func (f *Feed) Next(ctx context.Context) (FeedPage, error) {
 	if err != nil {
 		return FeedPage{}, err
 	}
-	call := &call{op: opFeed, collection: f.collection, scan: f.id, feedCursor: &cursor}
+	call := &call{op: opFeed, collection: f.collection, scan: f.id, feedCursor: &cursor,
+		diskOrder: f.options.DiskOrder}
 	if err := f.client.do(ctx, call); err != nil {
 		return FeedPage{}, err
 	}

@@ -335,6 +335,9 @@ func (q *queue) submit(c *call) C.int {
 	if c.reverse {
 		q.request.base.flags |= C.ABI_REQUEST_REVERSE
 	}
+	if c.diskOrder {
+		q.request.base.flags |= C.ABI_REQUEST_DISK_ORDER
+	}
 	if c.settings != nil {
 		setSettings(&q.request, c.settings)
 	}

@@ -6,6 +6,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"reflect"
 	"testing"
 	"time"
 
@@ -185,4 +186,34 @@ func TestFeedContinuesAfterCancellation(t *testing.T) {
 	}
 	feed.Close()
 	expect(t, errorOf(feed.Next(background)), kho.ErrClosed)
+}
+
+// A feed scans only if there are more records than partitions. Its cursor then has the kind 5 and a
+// stride (client/lib/feed/cursor.c). The feed is resumed after its first page.
+func TestFeedScansOnlyInDiskOrder(t *testing.T) {
+	client, collection := setUpCAS(t)
+	items, want := make([]kho.Item, 5000), map[string]string{}
+	for i := range items {
+		items[i] = kho.Item{Key: numbered(i), Value: numbered(-i)}
+		want[string(items[i].Key)] = string(items[i].Value)
+	}
+	must(client.PutBatch(background, collection, items))
+	for _, diskOrder := range []bool{false, true} {
+		feed := client.Feed(collection, kho.FeedOptions{DiskOrder: diskOrder})
+		page := must(feed.Next(background))
+		feed.Close()
+		feed = client.Feed(collection, kho.FeedOptions{Cursor: page.Cursor, DiskOrder: diskOrder})
+		got, scanned := map[string]string{}, false
+		for !page.CaughtUp {
+			page = must(feed.Next(background))
+			scanned = scanned || page.Cursor[25] == 5 && page.Cursor[18] != 0
+			for _, record := range page.Records {
+				got[string(record.Key)] = string(record.Value)
+			}
+		}
+		feed.Close()
+		if scanned != diskOrder || !reflect.DeepEqual(got, want) {
+			t.Fatalf("DiskOrder is %v: scanned is %v, with %d records", diskOrder, scanned, len(got))
+		}
+	}
 }

@@ -80,6 +80,7 @@ final class ClientTest {
         run("an update starts again only after a conflict", ClientTest::updateAttempts);
         run("an update can end in doubt", ClientTest::updateInDoubt);
         run("a feed continues after an interrupt", ClientTest::feed);
+        run("a feed scans only in disk order", ClientTest::feedInDiskOrder);
         run("a full client makes its callers wait", ClientTest::backpressure);
         run("a callback may block and close", ClientTest::callbacks);
         run("closing races with calls", ClientTest::closeWhileCalling);
@@ -268,6 +269,34 @@ final class ClientTest {
         }
         check(keys.contains("fed"), "no change is skipped");
         fails("ECLOSED", feed::next);
+    }
+
+    // A feed scans only if there are more records than partitions. Its cursor then has the kind 5 and
+    // a stride (client/lib/feed/cursor.c).
+    private static void feedInDiskOrder() {
+        String collection = COLLECTION + ".fed";
+        Map<String, String> expected = new HashMap<>();
+        IntStream.range(0, 5000).forEach(i -> expected.put("key " + i, "value " + i));
+        client.createCollection(collection);
+        client.putBatch(collection, expected.entrySet().stream()
+                .map(entry -> Item.of(bytes(entry.getKey()), bytes(entry.getValue()))).toList());
+        for (boolean diskOrder : List.of(false, true)) {
+            byte[] start = Feed.cursorFromStart(0, 1);
+            Feed feed = diskOrder ? client.feedInDiskOrder(collection, start) : client.feed(collection, start);
+            Map<String, String> found = new HashMap<>();
+            boolean scanned = false;
+            for (Feed.Page page : feed) {
+                scanned |= page.cursor()[25] == 5 && page.cursor()[18] != 0;
+                for (Result record : page.records()) {
+                    found.put(new String(record.key(), UTF_8), new String(record.value(), UTF_8));
+                }
+                if (page.isCaughtUp()) {
+                    feed.close();
+                }
+            }
+            check(scanned == diskOrder, "the option decides whether the feed scans");
+            check(found.equals(expected), "all records arrive");
+        }
     }
 
     private static void cancelledFuture() {

@@ -36,6 +36,9 @@ CERTS = os.environ["KHO_CERTS"]
 NOTES = f"python.{os.getpid()}"
 PAGED = f"{NOTES}.paged"
 CAS = f"{NOTES}.cas"
+FED = f"{NOTES}.fed"
+# A feed scans only if there are more records than partitions.
+FED_RECORDS = {b"key %d" % i: b"value %d" % i for i in range(5000)}
 PAGED_KEYS = sorted(b"%d" % i for i in range(200))
 # With these options, only the test ends a call on paused nodes.
 PATIENT = {"deadline_ms": 60_000, "unavailable_after_ms": 60_000}
@@ -57,6 +60,8 @@ def setUpModule():
         client.create_collection(CAS, expiry=True)
         client.create_collection(PAGED)
         client.put_batch(PAGED, {key: key for key in PAGED_KEYS})
+        client.create_collection(FED)
+        client.put_batch(FED, FED_RECORDS)
 
 
 def wait_until(condition):
@@ -136,6 +141,13 @@ def run_python(program, **environment):
 
 
 class Checks:
+    def check_first_round(self, pages, disk_order):
+        """A scan's cursor has the kind 5 and a stride (feed/cursor.c)."""
+        scanned = any(p.cursor[25] == 5 and p.cursor[18] != 0 for p in pages)
+        self.assertEqual(scanned, disk_order)
+        found = {r.key: r.value for page in pages for r in page.records}
+        self.assertEqual(found, FED_RECORDS)
+
     @contextlib.contextmanager
     def assert_fails(self, name, kind=kho.Error):
         with self.assertRaises(kho.Error) as caught:
@@ -480,6 +492,14 @@ class ClientTest(Checks, unittest.TestCase):
                     next(pages)
             self.assertEqual(keys_of(pages), PAGED_KEYS)
 
+    def test_a_feed_scans_only_in_disk_order(self):
+        for options in {}, {"disk_order": True}:
+            with self.client.feed(FED, **options) as feed:
+                pages = [next(feed)]
+                while not pages[-1].caught_up:
+                    pages.append(next(feed))
+            self.check_first_round(pages, disk_order=bool(options))
+
     def test_threads_wait_for_room(self):
         keys = [f"thread {i}" for i in range(64)]
         with (
@@ -702,6 +722,13 @@ class AsyncClientTest(Checks, unittest.IsolatedAsyncioTestCase):
                 caught_up = page.caught_up
         self.assertIn(b"fed", keys_of(found))
         self.assertIsNone(await anext(feed, None))
+
+    async def test_a_feed_scans_in_disk_order(self):
+        async with self.client.feed(FED, disk_order=True) as feed:
+            pages = [await anext(feed)]
+            while not pages[-1].caught_up:
+                pages.append(await anext(feed))
+        self.check_first_round(pages, disk_order=True)
 
     async def test_close_completes_accepted_calls_and_fails_the_others(self):
         before = resources()

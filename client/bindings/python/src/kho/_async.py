@@ -302,12 +302,14 @@ class AsyncClient:
         from_now: bool = False,
         part: int = 0,
         parts: int = 1,
+        disk_order: bool = False,
         timeout: float | None = None,
     ) -> "AsyncFeed":
         """See Client.feed()."""
         close_scan = self._dispatcher.close_scan
         pager = FeedPager(
-            collection, cursor, from_now, part, parts, timeout, close_scan
+            collection, cursor, from_now, part, parts, disk_order, timeout,
+            close_scan,
         )
         return AsyncFeed(self, pager)
 

@@ -758,10 +758,16 @@ class ReadChanges(_GeneralCall[Page]):
     page: Page | None = None  # also set if the call was interrupted
 
     def __init__(
-        self, collection: str, cursor: bytes, scan: int, timeout: float | None
+        self,
+        collection: str,
+        cursor: bytes,
+        scan: int,
+        flags: int,
+        timeout: float | None,
     ) -> None:
         super().__init__(native.OP_FEED, timeout)
         self._set_collection(collection)
+        self.request.flags = flags
         self.request.scan = scan
         self.request.feed_cursor = self._cursor = _pointer(cursor)
 

@@ -151,6 +151,7 @@ class FeedPager(Pager[FeedPage]):
         from_now: bool,
         part: int,
         parts: int,
+        disk_order: bool,
         timeout: float | None,
         close_scan: Callable[[int], None],
     ) -> None:
@@ -160,12 +161,14 @@ class FeedPager(Pager[FeedPage]):
             cursor, "a feed's cursor", native.FEED_CURSOR_SIZE
         )
         self._collection = collection
+        self._flags = native.REQUEST_DISK_ORDER if disk_order else 0
         self._timeout = timeout
         super().__init__(close_scan)
 
     def _new_call(self) -> ReadChanges:
         return ReadChanges(
-            self._collection, self.cursor, self._scan, self._timeout
+            self._collection, self.cursor, self._scan, self._flags,
+            self._timeout,
         )
 
     def _advance(self, page: Page) -> FeedPage:

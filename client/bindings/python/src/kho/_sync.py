@@ -462,6 +462,7 @@ class Client:
         from_now: bool = False,
         part: int = 0,
         parts: int = 1,
+        disk_order: bool = False,
         timeout: float | None = None,
     ) -> "Feed":
         """Follow the changes of a collection.
@@ -474,11 +475,15 @@ class Client:
                 is delivered.
             part: Which of the parts to follow, counted from 0.
             parts: Divide the collection among 1 to 1,024 consumers.
+            disk_order: Read a first round of many small values with the speed
+                and memory of scan(). A resume then repeats more, and needs
+                this argument again. A feed of several parts ignores it.
             timeout: The deadline of each page, in seconds.
         """
         close_scan = self._close_scan
         pager = FeedPager(
-            collection, cursor, from_now, part, parts, timeout, close_scan
+            collection, cursor, from_now, part, parts, disk_order, timeout,
+            close_scan,
         )
         return Feed(self, pager)
 

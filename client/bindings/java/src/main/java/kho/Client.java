@@ -499,7 +499,16 @@ public final class Client implements AutoCloseable {
      * @throws IllegalArgumentException if the cursor does not have 48 bytes
      */
     public Feed feed(String collection, byte[] cursor) {
-        return new Feed(this, queue, collection, cursor);
+        return new Feed(this, queue, collection, cursor, false);
+    }
+
+    /**
+     * Works like {@link #feed(String, byte[])}, but reads a first round of many small values with the
+     * speed and memory of {@link #scan(String)}. A resume then repeats more, and needs this method
+     * again. A feed of several parts keeps the usual order.
+     */
+    public Feed feedInDiskOrder(String collection, byte[] cursor) {
+        return new Feed(this, queue, collection, cursor, true);
     }
 
     /** Works like {@link #scan(String, long)} with a limit of 512 MiB. */

@@ -45,7 +45,7 @@ public final class Feed implements Iterator<Feed.Page>, Iterable<Feed.Page>, Aut
 
     private volatile boolean closed;
 
-    Feed(Client client, NativeQueue queue, String collection, byte[] cursor) {
+    Feed(Client client, NativeQueue queue, String collection, byte[] cursor, boolean diskOrder) {
         if (cursor.length != Libkho.FEED_CURSOR_SIZE) {
             throw new IllegalArgumentException("a feed's cursor has 48 bytes, not " + cursor.length);
         }
@@ -54,6 +54,7 @@ public final class Feed implements Iterator<Feed.Page>, Iterable<Feed.Page>, Aut
         this.queue = queue;
         this.request = new Request(Op.FEED, collection);
         this.request.scan = number;
+        this.request.pageFlags = diskOrder ? Libkho.CRequest.FLAG_DISK_ORDER : 0;
         this.request.feedCursor = cursor.clone();
         this.cleanable = Client.CLEANER.register(this, () -> queue.closeScan(number));
     }

@@ -27,8 +27,8 @@ final class Request {
     long count;
     long scan;
     CollectionSettings settings;
-    /** The flags that describe a listing. */
-    int listFlags;
+    /** The flags that describe a listing or a feed. */
+    int pageFlags;
     boolean keptExpiry;
     int part;
     int parts;
@@ -110,7 +110,7 @@ final class Request {
         CMemory.putLong(struct + CRequest.TAG, tag);
         CMemory.putInt(struct + CRequest.OPERATION, op.code);
         CMemory.putInt(struct + CRequest.FLAGS,
-                flags | listFlags | (keptExpiry ? CRequest.FLAG_KEPT_EXPIRY : 0));
+                flags | pageFlags | (keptExpiry ? CRequest.FLAG_KEPT_EXPIRY : 0));
         CMemory.putShort(struct + CRequest.PART, part);
         CMemory.putShort(struct + CRequest.PARTS, parts);
         CMemory.putInt(struct + CRequest.DEADLINE_MS, deadlineMs);
