@@ -23,6 +23,7 @@
 #include "client/cli/output/record_json.h"
 #include "client/object/head.h"
 #include "client/ops/base/atomic_file.h"
+#include "client/ops/copy/pages.h"
 
 enum {
     CURSOR_DIGITS = 2 * sizeof(struct kho_feed_cursor),
@@ -167,11 +168,13 @@ static void page_cb(struct kho *client, int status, const struct kho_result *res
         f->progress.bytes += results[i].value_len;
     }
     f->progress.records += count;
+    if (count > 0)
+        f->store_at = f->stored_at + STORE_CHANGED_S;
+    else if (pages_cursor_is_due(&f->cursor, cursor))
+        f->store_at = 0;
     f->cursor = *cursor;
     f->unstored = true;
     f->caught_up = caught_up != 0;
-    if (count > 0)
-        f->store_at = f->stored_at + STORE_CHANGED_S;
 }
 
 static void interrupted_cb(void *arg)

@@ -285,6 +285,11 @@ static void feed_deliver(struct client *client, struct kho_feed *feed, struct kh
     int error = 0;
     page_stop(client, &call->page);
     uint32_t complete = page_complete(&call->page, &error);
+    /* Like the first page, one that lowers a first round's fence is empty (R9.6). */
+    if (complete > 0 && feed->cursor.after == 0 && changes->fence < feed->cursor.fence) {
+        complete = 0;
+        error = -EAGAIN;
+    }
     struct position position = error != 0 ? feed->listed[complete].position : changes->position;
     bool surveyed = cursor_in_survey(&feed->cursor) && position.partition >= client->map.partitions;
     bool round_ended = cursor_advance(&feed->cursor, &client->map, changes->query.collection,

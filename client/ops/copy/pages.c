@@ -3,6 +3,7 @@
 #include "client/ops/copy/pages.h"
 
 #include <errno.h>
+#include <string.h>
 
 #include "client/ops/copy/copy.h"
 
@@ -91,4 +92,10 @@ void pages_fini(struct pages *pages)
     kho_queue_scan_close(queue, pages->request.scan);
     if (pages->tag != 0 && kho_queue_wait(queue, pages->tag, -1, &page) == 0)
         kho_completions_release(&page, 1);
+}
+
+bool pages_cursor_is_due(const struct kho_feed_cursor *previous,
+                         const struct kho_feed_cursor *cursor)
+{
+    return kho_feed_cursor_time_ms(cursor) == 0 && memcmp(previous, cursor, sizeof *cursor) != 0;
 }

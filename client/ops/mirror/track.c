@@ -303,6 +303,8 @@ static int write_page(struct track *track, const struct page *page)
     for (size_t i = 0; i < read->count; i++)
         if (read->records[i].deleted)
             ledger_note_deletion(&track->ledger, read->records[i].key, read->records[i].key_len);
+    if (read->count == 0 && pages_cursor_is_due(&state->cursor, read->feed_cursor))
+        track->mirror->saved_s = 0; /* the heartbeat then stores it before the next write */
     state->cursor = *read->feed_cursor;
     if (state->staging_id == 0)
         state->copied_until_ms = kho_feed_cursor_time_ms(&state->cursor);

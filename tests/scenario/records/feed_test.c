@@ -549,6 +549,41 @@ static void test_crash_after_first_records(void **state)
     end(c);
 }
 
+/* The same holds if the listing lowers the first page's fence. Two of five nodes have slow clocks,
+ * so a delete in a partition of both gets a ballot below that fence. */
+static void test_crash_after_fence_has_fallen(void **state)
+{
+    (void)state;
+    enum { KEYS = 30, SLOW_MS = 5000 };
+    struct cluster_options options = cas_options();
+    options.nodes = 5;
+    struct story *s = story_begin(&options, 22);
+    s->nodes[3].skew_ms = s->nodes[4].skew_ms = -SLOW_MS;
+    put_many(s, 0, KEYS, "one", 3);
+    story_run_ms(s, 2 * SLOW_MS);
+    struct consumer *c = consumer(s);
+    struct kho_feed_cursor stored;
+    for (bool fallen = false; !fallen || c->page_count == 0;) {
+        struct cursor cursor;
+        assert_false(c->caught_up);
+        stored = c->cursor;
+        assert_int_equal(any_page(c), 0);
+        assert_int_equal(cursor_decode(&c->cursor, &cursor), 0);
+        fallen = kho_max(cursor.fence, cursor.after) < counter_ago(s, SLOW_MS);
+    }
+    for (unsigned i = 0; i < KEYS; i++) {
+        char key[8];
+        snprintf(key, sizeof key, "k%u", i);
+        assert_int_equal(story_write(s, s->client, CLIENT_DEL, key, NULL, NULL, 0).status, 0);
+    }
+    story_run_ms(s, 2 * SLOW_MS);
+    c->cursor = stored;
+    resume(c, "records");
+    assert_int_equal(catch_up(c), 0);
+    expect_all(c, 0, KEYS, "");
+    end(c);
+}
+
 /* A delete in doubt is on one replica only, where it hides a chosen value. The purge watermark then
  * passes it. A first round that cannot reach the value's other replica must decide the delete.
  * Otherwise a get could later return a value that the round has left out. */
@@ -687,6 +722,7 @@ int main(void)
         cmocka_unit_test(test_expired_cursor),
         cmocka_unit_test(test_expired_first_round),
         cmocka_unit_test(test_crash_after_first_records),
+        cmocka_unit_test(test_crash_after_fence_has_fallen),
         cmocka_unit_test(test_old_unchosen_delete),
         cmocka_unit_test(test_accepted_loss),
         cmocka_unit_test(test_foreign_cursor),
