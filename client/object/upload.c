@@ -114,7 +114,7 @@ int object_parts_list(const struct object_upload *upload, unsigned after,
     while (after < OBJECT_PARTS_MAX && found < capacity) {
         size_t count = kho_min(OBJECT_PARTS_MAX - after, OBJECT_LOOKUP_BATCH);
         for (size_t i = 0; i < count; i++)
-            batch[i].number = (uint16_t)++after;
+            batch[i] = (struct object_part){.number = (uint16_t)++after};
         int status = object_parts_get(upload, batch, count);
         if (status != 0)
             return status;

@@ -68,7 +68,7 @@ static bool is_selected(const struct backup *backup, const struct kho_collection
 /* Returns the age at which a backup is overdue. Its minimum suits a daily backup. */
 static uint64_t valid_ms_of(uint64_t every_ms)
 {
-    return kho_max(2 * every_ms, 26 * 3600 * 1000u);
+    return kho_max(2 * every_ms, 26ull * 3600 * 1000);
 }
 
 static int report(struct remote *remote, const char *prefix, const char *name,

@@ -93,12 +93,14 @@ static void list_absent(struct restore_keys *keys)
 {
     size_t kept = 0;
     for (size_t i = 0; i < keys->count; i++) {
-        if (!keys->keys[i].saved.deleted) {
-            keys->keys[kept++] = keys->keys[i];
+        const struct restored_key key = keys->keys[i];
+        keys->keys[i] = (struct restored_key){0};
+        if (!key.saved.deleted) {
+            keys->keys[kept++] = key;
             continue;
         }
-        free((void *)keys->keys[i].saved.key);
-        free((void *)keys->keys[i].saved.value);
+        free((void *)key.saved.key);
+        free((void *)key.saved.value);
     }
     keys->count = kept;
     for (const struct kho_item *wanted = keys->wanted; wanted < keys->wanted + keys->wanted_count;

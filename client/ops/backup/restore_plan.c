@@ -34,6 +34,15 @@ static const struct kho_collection_info *in_target(const struct restore_plan *pl
 
 #define JOURNAL_FORMAT "collection %" PRIx32 " until %" PRIx64 " point %" PRIu32 " blocks %" PRIu64
 
+/* Returns the number after `label`, or UINT64_MAX if it is missing or too large. */
+static uint64_t journal_field(const char *text, const char *label, int base)
+{
+    const char *at = strstr(text, label);
+    char *end = NULL;
+    uint64_t number = at != NULL ? strtoull(at + strlen(label), &end, base) : 0;
+    return at != NULL && end > at + strlen(label) ? number : UINT64_MAX;
+}
+
 /* Gets the item's record, or puts `value` if that is not NULL. */
 static int journal_call(struct restore_plan *plan, const struct restore_item *item,
                         const char *value, struct kho_completion *ret_completion)
@@ -57,16 +66,14 @@ int restore_journal_read(struct restore_plan *plan, struct restore_item *item, u
     char *text =
         ops_format("%.*s", rc == 0 ? (int)got.records->value_len : 0,
                    rc == 0 && got.records->value != NULL ? (const char *)got.records->value : "");
-    uint32_t collection, point;
-    uint64_t until;
-    bool valid =
-        sscanf(text, JOURNAL_FORMAT, &collection, &until, &point, &item->copied.blocks) == 4 &&
-        collection == id;
+    uint64_t until = journal_field(text, " until ", 16), point = journal_field(text, " point ", 10);
+    item->copied.blocks = journal_field(text, " blocks ", 10);
+    bool valid = journal_field(text, "collection ", 16) == id && item->copied.blocks != UINT64_MAX;
     item->copied.point = NULL;
     for (const struct catalog_entry *end = item->chain.first; valid && end <= item->chain.last;
          end++)
         if (inventory_point(&plan->inventory, end)->header.id == until &&
-            point <= end - item->chain.first)
+            point <= (uint64_t)(end - item->chain.first))
             item->copied.point = item->chain.first + point;
     free(text);
     kho_completions_release(&got, 1);

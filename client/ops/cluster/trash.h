@@ -6,7 +6,7 @@
 #include "client/ops/cluster/connection.h"
 
 /* How long a collection stays in the trash before the repair daemon deletes it. */
-#define TRASH_KEEP_S (7 * DAY_S)
+#define TRASH_KEEP_S ((uint64_t)7 * DAY_S)
 
 struct trash {
     struct kho_map_collection *entries; /* the most recently dropped first; free() them */

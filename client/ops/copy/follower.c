@@ -218,6 +218,7 @@ static int step_get(struct follower *follower, int timeout_ms, struct kho_comple
     int rc = follower->tag == 0 ? remote_submit(remote, request, &follower->tag) : 0;
     if (rc == 0)
         rc = kho_queue_wait(remote->queue, follower->tag, timeout_ms, ret_read);
+    KHO_ASSERT(rc <= 0);
     if (rc != 0)
         return rc == -ETIMEDOUT ? 0 : rc;
     follower->tag = 0;

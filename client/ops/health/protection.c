@@ -172,6 +172,7 @@ static enum severity severity_of_missing(const struct snapshot *snapshot,
             return SILENT;
         return reliance->backups ? LAPSE : reliance->production ? WARNING : SILENT;
     case PROTECTION_MIRROR:
+        KHO_ASSERT(collection != NULL);
         /* A grant alone may be left from a mirror that was ended on purpose. */
         if (protection->mute || collection->state == KHO_COLLECTION_MIRRORED)
             return LAPSE;

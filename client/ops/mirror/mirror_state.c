@@ -164,8 +164,11 @@ struct kho_grant mirror_list_find(const struct policy_source *list,
     struct kho_grant found = {.rights = 0};
     char *line = grant_line(on, grant);
     const char *entry = list->len > 0 ? strstr(list->bytes, line) : NULL;
-    if (entry != NULL)
-        (void)sscanf(entry + strlen(line), "%" SCNu32 " %" SCNu64, &found.rights, &found.until_s);
+    if (entry != NULL) {
+        char *end;
+        found.rights = (uint32_t)strtoul(entry + strlen(line), &end, 10);
+        found.until_s = strtoull(end, NULL, 10);
+    }
     free(line);
     return found;
 }

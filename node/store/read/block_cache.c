@@ -26,7 +26,7 @@
 
 enum { QUEUE_NONE = 0, QUEUE_SMALL, QUEUE_MAIN };
 enum { HITS_MAX = 3, HITS_FOR_MAIN = 2, BLOCK_BYTES_TYPICAL = 16 << 10 };
-enum { SIZE_CLASS = 1024, MALLOC_HEADER = 16 };
+enum { SIZE_CLASS = 1024, SIZE_CLASS_FROM = 4096, MALLOC_HEADER = 16 };
 enum { SHRINK_STEPS = 256 };   /* maximum evictions per cache_shrink() */
 enum { SWEEP_BUCKETS = 1024 }; /* hash buckets per cache_invalidate_segment() */
 static const uint64_t HEADROOM_MIN = 24u << 20;
@@ -64,7 +64,7 @@ static struct cache_block *block_of(struct queue *link)
 static size_t allocation_bytes(uint32_t data_bytes)
 {
     size_t size = sizeof(struct cache_block) + data_bytes;
-    if (size < 4 * SIZE_CLASS)
+    if (size < SIZE_CLASS_FROM)
         return size;
     return kho_round_up(size + MALLOC_HEADER, SIZE_CLASS) - MALLOC_HEADER;
 }

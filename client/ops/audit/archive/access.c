@@ -287,7 +287,8 @@ static struct access call_merge(struct access *entries, size_t length)
                           (access.records == 0 ||
                            key_fingerprint_compare(entry[-1].fingerprint, entry->fingerprint) != 0);
         count = step_count(entry, previous, count);
-        repeated |= verb == VERB_READ && count > 1 && previous->sources[0] == entry->sources[0];
+        repeated |= verb == VERB_READ && count > 1 && previous != NULL &&
+                    previous->sources[0] == entry->sources[0];
         counts[verb] = (uint32_t)kho_max(counts[verb], count);
         verbs |= 1u << verb;
         targeted |= is_targeted(entry);
