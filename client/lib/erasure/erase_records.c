@@ -53,8 +53,8 @@ static int ledger_start(struct client *client, struct erasure_call *call, enum c
         return 0;
     if (map_collection_by_id(&client->map, claim->ledger) < 0)
         return KHO_ENOCOLLECTION;
-    struct kv_call *records =
-        kv_call_create(client, verb, groups + keys, (groups + keys) * LEDGER_ENTRY_SIZE, false);
+    struct kv_call *records = kv_call_create(client, verb, groups + keys,
+                                             (uint64_t)(groups + keys) * LEDGER_ENTRY_SIZE, false);
     if (records == NULL)
         return -ENOMEM;
     for (uint32_t i = 0; i < groups; i++)

@@ -79,7 +79,7 @@ static bool header_decode(const uint8_t *from, size_t len, struct receipt_claim 
     memcpy(ret->node.bytes, from + 48, 16);
     map_get_text(ret->name, from + 88, KHO_NAME_MAX);
     if (ret->copy_count > KHO_MAP_COLLECTIONS_MAX || kho_load16(from + 154) > 1 ||
-        ret->copy_count * RECEIPT_COPY > len - RECEIPT_HEADER || ret->part >= ret->parts ||
+        (size_t)ret->copy_count * RECEIPT_COPY > len - RECEIPT_HEADER || ret->part >= ret->parts ||
         (ret->parts & (ret->parts - 1)) != 0 ||
         ret->group_count > (ret->objects ? KHO_RECEIPT_KEYS_MAX : KHO_RECEIPT_GROUPS_MAX) ||
         ret->key_count > KHO_RECEIPT_KEYS_MAX ||

@@ -51,8 +51,9 @@ static bool chosen_find(const struct key_op *key_op, struct reader_view *view)
     do {
         if (version_compare(view->highest, proposer_of(key_op)->at_least) < 0)
             return false;
-        if (placements_have_quorum(key_op->placements, view->holders) ||
-            KHO_MUTATION(read_quorum_one) || KHO_MUTATION(read_chosen))
+        if (placements_have_quorum(key_op->placements, view->holders) || KHO_MUTATION(read_chosen))
+            return true;
+        if (KHO_MUTATION(read_quorum_one))
             return true;
     } while (chosen_look_below(key_op, view));
     return false;

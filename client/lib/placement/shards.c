@@ -113,6 +113,7 @@ static void relieve_shards(struct spread *s, uint32_t percent, int cost_max)
 int placement_spread_shards(struct placement *p, const struct map_node *nodes)
 {
     size_t count = p->targets.node_count;
+    KHO_ASSERT(count > 0);
     struct spread s = {.p = p, .nodes = nodes, .shards_max = 1};
     for (uint32_t n = 0; n < count; n++)
         s.shards_max = (uint32_t)kho_max(s.shards_max, nodes[n].shards);

@@ -206,6 +206,7 @@ int targets_round(const struct targets *targets, const uint32_t *load, uint32_t 
                   uint32_t *ret_zone_targets)
 {
     struct recipient *nodes = level_of(targets, LEVEL_NODE);
+    KHO_ASSERT(nodes != NULL);
     struct recipient **order = calloc(targets->node_count, sizeof(struct recipient *));
     if (order == NULL)
         return -ENOMEM;

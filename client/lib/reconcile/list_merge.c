@@ -132,6 +132,7 @@ static bool merge_plan(struct client *client, struct merge *merge)
         else
             break;
     }
+    KHO_ASSERT(first < end && merge->run_count > 0 && merge->shard_count > 0);
     merge->partition_to = merge->runs[merge->run_count - 1].to;
     return true;
 }

@@ -196,7 +196,7 @@ void *call_allocate(struct call *call, size_t size)
 
 bool call_reserve_transfer(struct call *call, struct bucket *bucket, uint64_t len)
 {
-    if (len > 2 * OBJECT_CHUNK_SIZE && !call->wide) {
+    if (len > 2ull * OBJECT_CHUNK_SIZE && !call->wide) {
         call->wide = ++call->api->wide_transfers <= WIDE_TRANSFERS_MAX;
         call->api->wide_transfers -= !call->wide;
     }

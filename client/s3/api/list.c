@@ -205,6 +205,7 @@ static int page_read_heads(struct listing *listing, struct kho_blocking *client,
         struct kho_completion heads = {0};
         if (count > 0)
             (void)kho_blocking_batch(client, KHO_OP_GET, bucket, items, count, 0, &heads);
+        KHO_ASSERT(heads.count <= count);
         error = heads.status < 0 ? heads.status : 0;
         for (size_t i = 0; i < heads.count && error == 0; i++)
             error = heads.records[i].status == KHO_EVALUESIZE

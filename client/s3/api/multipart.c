@@ -96,7 +96,7 @@ bool multipart_list_parts(struct call *call)
     unsigned after = 0, max = PAGE_ENTRIES_MAX;
     if (!call_number(call, "part-number-marker", OBJECT_PARTS_MAX, &after) ||
         !call_number(call, "max-parts", PAGE_ENTRIES_MAX, &max) ||
-        !s3_reserve(call->request, OBJECT_LOOKUP_BATCH * LOOKUP_BYTES) ||
+        !s3_reserve(call->request, (size_t)OBJECT_LOOKUP_BATCH * LOOKUP_BYTES) ||
         !call_check(call, multipart_open(call)))
         return false;
     struct object_part *parts = call_allocate(call, (max + 1) * sizeof *parts);

@@ -81,7 +81,7 @@ static int page_write(sqlite3_file *file, const void *bytes, int len, sqlite3_in
 {
     enum { INTERIOR = 2, LEAF = 10, INTERIOR_HEADER = 12, LEAF_HEADER = 8 };
     const struct key_table *table =
-        KHO_CONTAINER_OF((uintptr_t)file->pMethods, struct key_table, methods);
+        KHO_CONTAINER_OF((sqlite3_io_methods *)file->pMethods, struct key_table, methods);
     uint8_t page[TABLE_PAGE_BYTES];
     if (len != sizeof page)
         return SQLITE_CORRUPT;
@@ -109,7 +109,7 @@ static void page_write_install(struct key_table *table)
 
 void key_table_set_directory(const char *dir)
 {
-    sqlite3_temp_directory = (char *)(uintptr_t)dir;
+    sqlite3_temp_directory = (char *)dir;
 }
 
 static int file_open(struct key_table *table, const char *name)

@@ -307,6 +307,7 @@ int client_change_membership(struct client *client, const struct kho_node_change
                              uint32_t deadline_ms, void *context, struct kho_now now,
                              kho_call_id *ret_call)
 {
+    KHO_ASSERT(change != NULL);
     size_t size = sizeof(struct member);
     for (const struct kho_node_change *one = change; one != NULL; one = one->next)
         size += sizeof(struct member_subject);
