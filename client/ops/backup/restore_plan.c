@@ -34,13 +34,15 @@ static const struct kho_collection_info *in_target(const struct restore_plan *pl
 
 #define JOURNAL_FORMAT "collection %" PRIx32 " until %" PRIx64 " point %" PRIu32 " blocks %" PRIu64
 
-/* Returns the number after `label`, or UINT64_MAX if it is missing or too large. */
-static uint64_t journal_field(const char *text, const char *label, int base)
+/* Parses `label` and the number after it, and moves `*text` past both. */
+static bool journal_field(char **text, const char *label, int base, uint64_t *ret_number)
 {
-    const char *at = strstr(text, label);
-    char *end = NULL;
-    uint64_t number = at != NULL ? strtoull(at + strlen(label), &end, base) : 0;
-    return at != NULL && end > at + strlen(label) ? number : UINT64_MAX;
+    if (strncmp(*text, label, strlen(label)) != 0)
+        return false;
+    char *digits = *text + strlen(label);
+    errno = 0;
+    *ret_number = strtoull(digits, text, base);
+    return *text > digits && errno == 0;
 }
 
 /* Gets the item's record, or puts `value` if that is not NULL. */
@@ -66,9 +68,12 @@ int restore_journal_read(struct restore_plan *plan, struct restore_item *item, u
     char *text =
         ops_format("%.*s", rc == 0 ? (int)got.records->value_len : 0,
                    rc == 0 && got.records->value != NULL ? (const char *)got.records->value : "");
-    uint64_t until = journal_field(text, " until ", 16), point = journal_field(text, " point ", 10);
-    item->copied.blocks = journal_field(text, " blocks ", 10);
-    bool valid = journal_field(text, "collection ", 16) == id && item->copied.blocks != UINT64_MAX;
+    char *at = text;
+    uint64_t collection, until, point;
+    bool valid = journal_field(&at, "collection ", 16, &collection) && collection == id &&
+                 journal_field(&at, " until ", 16, &until) &&
+                 journal_field(&at, " point ", 10, &point) &&
+                 journal_field(&at, " blocks ", 10, &item->copied.blocks);
     item->copied.point = NULL;
     for (const struct catalog_entry *end = item->chain.first; valid && end <= item->chain.last;
          end++)
