@@ -242,7 +242,7 @@ class World:
     def __init__(self, clusters, authority):
         self.clusters, self.authority, self.model = clusters, authority, Model()
         self.key = "--key-file", authority.key_file
-        self.output = ""  # of the latest command
+        self.output, self.restarts = "", 0  # the output of the latest command, and a count of steps
         self.main, self.spare = Cluster(clusters, authority, "first-"), None
         grant = "grant = %s purpose=%s rights=%s until=" + UNTIL + "\n"
         policy = "[collection kho.health]\n" + "".join(grant % (job, job, "write") for job in JOBS)
@@ -310,7 +310,14 @@ class World:
             party, lambda client: (client.erase_groups if subject in GROUPS else client.erase)(name, [subject]))
 
     def expire(self):
-        time.sleep(max(0, self.written_at + NUMBERS[SHORT_RETENTION] + 1.1 - time.monotonic()))
+        """A record's age counts from its version, which each restart can put up to 10 s ahead (R8.3)."""
+        newest = max((record.version.counter >> 20 for site, model in
+                      ((self.main, self.model.main), (self.spare, self.model.spare)) if site
+                      for name in model.collections for page in site.client(ADMIN).list(name) for record in page),
+                     default=0)
+        born_at = time.monotonic() + newest / 1000 - time.time()
+        check(born_at <= self.written_at + 0.1 + 10 * self.restarts, "no version is further ahead")
+        time.sleep(max(0, max(born_at, self.written_at) + NUMBERS[SHORT_RETENTION] + 1.1 - time.monotonic()))
         return max(self.command("expire", "--max-rate", "unlimited", site=site)
                    for site in (self.main, self.spare) if site)
 
@@ -381,6 +388,7 @@ class World:
         return 0
 
     def start(self, role):
+        self.restarts += 1
         """No repair follows, so the node keeps what it has missed."""
         cluster = getattr(self, role)
         cluster.returned = cluster.nodes[getattr(self.model, role).down].start().address
