@@ -245,14 +245,19 @@ static bool feed_follow(struct cluster_rig *t, struct kho_feed *feed, int pages,
 }
 
 /* Follows a collection with small and large records, a deletion, and a write that only one replica
- * has. A page that fails must skip none of them. */
+ * has. A page that fails must skip none of them. One feed has caught up before these writes. The
+ * other starts afterwards, so its first round omits the deletion (R9.6). */
 void story_cluster_feed(void)
 {
     struct cluster_options options;
-    struct kho_feed *feed = NULL;
-    uint32_t seen = 0;
+    struct kho_feed *feed = NULL, *early = NULL;
+    uint32_t seen = 0, seen_early = 0;
     cluster_options_init(&options);
     struct cluster_rig *t = cluster_rig_begin(&options);
+    if (client_feed_open(t->client->client, "records", NULL, (struct kho_feed_options){0},
+                         &early) != 0 ||
+        !feed_follow(t, early, 5, &seen_early))
+        failure_violation("a feed of an empty collection has not caught up");
     cluster_rig_write_many(t, CLIENT_DEL, cluster_rig_put(t, "0", 100), 1, 0);
     cluster_rig_put(t, "1", 100);
     cluster_rig_put(t, "2", 300000);
@@ -267,9 +272,13 @@ void story_cluster_feed(void)
     failure_check_status(rc, "opening a feed");
     if (rc == 0)
         feed_follow(t, feed, 3, &seen);
+    feed_follow(t, early, 3, &seen_early);
     failure_end();
     cluster_run(t->cluster, 5 * SIM_S);
-    if (rc == 0 && (!feed_follow(t, feed, 5, &seen) || (seen & 15) != 15))
+    if (!feed_follow(t, early, 5, &seen_early) || (seen_early & 15) != 15)
+        failure_violation("after the failure ended, the early feed has delivered the keys %#x",
+                          seen_early);
+    if (rc == 0 && (!feed_follow(t, feed, 5, &seen) || (seen & 15) != 14))
         failure_violation("after the failure ended, the feed has delivered the keys %#x", seen);
     cluster_rig_end(t);
 }
