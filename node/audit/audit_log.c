@@ -454,7 +454,8 @@ static void settings_log(struct audit_log *log, const struct map *map,
 static void map_log(struct audit_log *log, const struct map *map, struct kho_now now)
 {
     struct principal signer = {0};
-    bool known = map_signer(log->options->crypto, map, map->changed_ms / 1000, &signer) == 0;
+    bool known = map->security.signature_len > 0 &&
+                 map_signer(log->options->crypto, map, map->changed_ms / 1000, &signer) == 0;
     struct audit_client client = {.role = signer.role};
     memcpy(client.name, signer.name, sizeof client.name);
     memcpy(client.fingerprint, signer.fingerprint, sizeof client.fingerprint);
