@@ -398,6 +398,7 @@ static void batched_calls_keep_their_actors(void **state)
                                           .value = value,
                                           .value_len = sizeof value};
             sprintf(actors[i], "Trần %0*u", i % 50 == 0 ? 3 : (int)KHO_ACTOR_MAX - 7, i / 2);
+            call_result_fini(&results[i]);
             client->actor = i % 7 == 0 ? strcpy(actors[i], "") : actors[i];
             assert_int_equal(submit_records(&results[i], client, verb, "records", &item, 1, 0), 0);
         }
