@@ -162,6 +162,7 @@ void client_destroy(struct client *client)
 {
     if (client == NULL)
         return;
+    calls_abandon(client);
     if (client->last_delivered != NULL)
         queue_push(&client->ended, &client->last_delivered->link);
     queue_append_all(&client->ended, &client->deliverable);

@@ -152,6 +152,17 @@ void call_cancel(struct client *client, kho_call_id id, struct kho_now now)
         call->kind->cancel(client, call, now);
 }
 
+void calls_abandon(struct client *client)
+{
+    struct call_table *table = &client->call_table;
+    for (uint32_t slot = 0; slot < table->capacity; slot++) {
+        if (table->slots[slot] == NULL)
+            continue;
+        call_timer_set(client, table->slots[slot], CLIENT_NEVER);
+        table->serials[slot]++;
+    }
+}
+
 /* --- Progress --------------------------------------------------------------------------------- */
 
 static const struct call_kind progress_kind = {.release = call_free};

@@ -81,6 +81,9 @@ void call_end(struct client *client, struct call *call, int status);
 void call_unregister(struct client *client, struct call *call);
 /* Cancels the call with this id. Does nothing if there is no such call, or if it has ended. */
 void call_cancel(struct client *client, kho_call_id id, struct kho_now now);
+/* Clears the timers of all calls and invalidates their ids, so that call_cancel() does nothing. The
+ * calls can then be freed in any order. It is for client_destroy(). */
+void calls_abandon(struct client *client);
 /* Returns the result of a call that has ended but has not been delivered yet, or NULL. */
 struct client_done *call_undelivered(struct client *client, kho_call_id id);
 /* Queues a copy of `call->done`, with `last` set to false, as a progress report. Repair uses this.

@@ -2,6 +2,8 @@
  * allocations and invalid bytes, and that destroying a client leaks nothing. */
 #include "tests/lib/client/fake_cluster.h"
 
+#include "client/lib/base/call.h"
+
 /* Close waits for calls in flight and for lagging replicas until their deadlines. It refuses new
  * calls, closes every connection, and completes last. */
 static void test_close_drains(void **state)
@@ -94,6 +96,38 @@ static void test_destroy_in_the_middle(void **state)
             fake_step(cluster);
         fake_destroy(cluster);
     }
+}
+
+static kho_call_id g_dependent;
+
+static void must_not_run(struct client *client, struct call *call, struct kho_now now)
+{
+    (void)client, (void)call, (void)now;
+    fail_msg("a call ran while its client was destroyed");
+}
+
+static void release_and_cancel(struct client *client, struct call *call)
+{
+    assert_int_equal(client->timers.count, 0);
+    call_cancel(client, g_dependent, client->observed.now);
+    call_free(client, call);
+}
+
+/* A call that is freed may cancel another, as a feed's page cancels its reads. While the client is
+ * destroyed, that must touch no call or timer, because some are already freed. */
+static void test_destroy_with_dependent_calls(void **state)
+{
+    static const struct call_kind kind = {
+        .timer = must_not_run, .cancel = must_not_run, .release = release_and_cancel};
+    struct fake_cluster *cluster = fake_open();
+    (void)state;
+    for (uint32_t deadline_ms = 5000; deadline_ms > 0; deadline_ms -= 1000) {
+        struct call *call = client_allocate_zeroed(cluster->client, sizeof *call);
+        assert_int_equal(call_submit(cluster->client, call, &kind, CLIENT_FLUSH, deadline_ms, NULL,
+                                     cluster->now, &g_dependent),
+                         0);
+    }
+    fake_destroy(cluster);
 }
 
 /* A write and the flush that waits for it both complete if a majority stays unreachable. Completing
@@ -244,6 +278,7 @@ int main(void)
         cmocka_unit_test(test_linger),
         cmocka_unit_test(test_longest_deadline),
         cmocka_unit_test(test_destroy_in_the_middle),
+        cmocka_unit_test(test_destroy_with_dependent_calls),
         cmocka_unit_test(test_flush_ends_with_its_write),
         cmocka_unit_test(test_again_from_the_callback),
         cmocka_unit_test(test_failing_allocations),
