@@ -652,8 +652,10 @@ static void events_cannot_fill_the_log(void **state)
     limit_log(t);
     erasure_request_encode(&request, add_bytes(&m, ERASURE_REQUEST_SIZE));
     add_entry(&m, ERASURE_KEY_SIZE); /* a key without a tombstone */
-    for (int status; (status = ask(&t->tax, &m).header.status) != KHO_EAUDIT;)
+    for (int sent = 0, status; (status = ask(&t->tax, &m).header.status) != KHO_EAUDIT; sent++) {
         assert_int_equal(status, KHO_EMALFORMED);
+        assert_true(sent < 100000);
+    }
     assert_int_equal(read_ann(t, &t->other), 0);
     scene_end(t);
 }
