@@ -14,11 +14,13 @@ void summary_fini(struct summary *summary, struct shard_env *env)
 struct summary_entry *summary_add(struct summary *summary, uint32_t collection)
 {
     for (uint32_t i = 0; i < summary->count; i++)
-        if (summary->entries[i].collection == collection || i == SUMMARY_ENTRIES - 1)
+        if (summary->entries[i].collection == collection)
             return &summary->entries[i];
+    if (summary->count >= SUMMARY_ENTRIES - 1 && collection != KHO_ALL)
+        return summary_add(summary, KHO_ALL);
+    KHO_ASSERT(summary->count < SUMMARY_ENTRIES);
     struct summary_entry *entry = &summary->entries[summary->count++];
-    *entry = (struct summary_entry){.collection =
-                                        summary->count < SUMMARY_ENTRIES ? collection : KHO_ALL};
+    *entry = (struct summary_entry){.collection = collection};
     return entry;
 }
 
