@@ -122,7 +122,7 @@ _CASSANDRA = System(
     "are unlogged batches. Each node has a heap of 2 GiB and trie memtables. Cassandra is designed for far more "
     "cores than three nodes get here.",
     _store_cases([_shape(64)], _shape(32, 64), [KILL_REPLICA]),
-    Cassandra, 220, _shape(64),
+    Cassandra, 600, _shape(64),
     advantages={**_COMMON_ADVANTAGES, "disk": "Cassandra compresses chunks of 16 KiB. kho compresses smaller blocks, and "
                 "stores a hash and a version per record."})
 
