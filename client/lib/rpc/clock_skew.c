@@ -118,7 +118,7 @@ uint64_t skew_cautious_time(const struct client *client, uint32_t nodes_min, str
 
 uint64_t skew_confirmed_time(const struct client *client, uint64_t wall_ms, struct kho_now now)
 {
-    if (wall_ms <= now.wall_ms + KHO_COUNTER_AHEAD_MS || client->map.node_count == 1)
+    if (wall_ms <= now.wall_ms + KHO_CLOCK_SKEW_MAX_MS || client->map.node_count == 1)
         return wall_ms;
     return kho_min(wall_ms, skew_cautious_time(client, 2, now));
 }

@@ -33,8 +33,8 @@ uint64_t skew_majority_time(const struct client *client, struct kho_now now);
  * nodes have reached. If less than a majority has responded, it is the earliest of their clocks. */
 uint64_t skew_cautious_time(const struct client *client, uint32_t nodes_min, struct kho_now now);
 /* Guards against a wrong time `wall_ms` from a single node (R15.6). Returns it unchanged if it is
- * at most a day ahead of the client's clock, or the cluster has one node. Otherwise the result is
- * at most skew_cautious_time(), and is 0 until two nodes have responded. */
+ * at most KHO_CLOCK_SKEW_MAX_MS ahead of the client's clock, or the cluster has one node. Otherwise
+ * the result is at most skew_cautious_time(), and is 0 until two nodes have responded. */
 uint64_t skew_confirmed_time(const struct client *client, uint64_t wall_ms, struct kho_now now);
 /* Sends a health report to one shard without waiting for the response. It does nothing if the
  * session is NULL or not up, or if a report is already in flight. */

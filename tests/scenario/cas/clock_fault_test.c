@@ -451,21 +451,21 @@ static void test_only_replica_has_wrong_clock(void **state)
     (void)state;
     const struct kho_collection_info cache = {.name = "cache", .replicas = 1};
     const struct kho_item item = {.key = "k", .key_len = 1};
-    for (unsigned i = 0; i < 6; i++) {
+    for (unsigned i = 0; i < 12; i++) {
         struct call_result result = {0};
         struct kho_feed *feed;
         unsigned wrong = i % 3;
         begin();
         assert_int_equal(submit_collection_create_with(&result, s->client, &cache, 0), 0);
         finish(&result);
-        s->nodes[wrong].skew_ms = 72 * HOUR_MS;
+        s->nodes[wrong].skew_ms = i < 6 ? 72 * HOUR_MS : HOUR_MS;
         sim_client_restart_as(s->client, &s->cluster->admin.crypto);
         node_pause(&s->nodes[(wrong + 1) % 3], 900 * SIM_MS);
         node_pause(&s->nodes[(wrong + 2) % 3], 900 * SIM_MS);
         assert_int_equal(client_feed_open(s->client->client, "cache", &cursor,
                                           (struct kho_feed_options){0}, &feed),
                          0);
-        assert_int_equal(i < 3
+        assert_int_equal(i % 6 < 3
                              ? submit_records(&result, s->client, CLIENT_PUT, "cache", &item, 1, 0)
                              : submit_feed(&result, s->client, feed, 0),
                          0);
