@@ -15,19 +15,26 @@
 #include "client/ops/erasure/receipt_call.h"
 #include "client/ops/policy/policy.h"
 
-enum { POLL_MIN_MS = 50, POLL_MAX_MS = 2000, STATUS_MS = 1000, COLLECT_POLLS = 20 };
+enum { POLL_MIN_MS = 50, POLL_MAX_MS = 2000, STATUS_MS = 1000, COLLECT_POLLS = 50 };
 
-/* Warns if the node's audit log is not collected. It waits up to two seconds for an auditor. */
-static void check_audit_log(const struct rebalance *rebalance, const char *node, bool has_auditor)
+/* Returns the bytes of the node's audit log that are not collected, or 0 if the node is
+ * unreachable. If an auditor is listed, it waits up to five seconds for that auditor. */
+static uint64_t uncollected_bytes(struct connection *connection, const char *node, bool has_auditor)
 {
-    struct connection *connection = rebalance->connection;
-    struct small_text size;
     enum wire_stat stat = has_auditor ? STAT_audit_backlog_bytes : STAT_audit_bytes;
     uint64_t bytes = connection_node_stat(connection, node, stat, STATUS_MS);
     for (int i = 0; has_auditor && bytes > 0 && i < COLLECT_POLLS; i++) {
         connection_sleep(connection, 100);
         bytes = connection_node_stat(connection, node, stat, STATUS_MS);
     }
+    return bytes;
+}
+
+static void warn_if_uncollected(const struct rebalance *rebalance, const char *node,
+                                bool has_auditor)
+{
+    struct small_text size;
+    uint64_t bytes = uncollected_bytes(rebalance->connection, node, has_auditor);
     if (bytes > 0)
         ops_warn(rebalance->observer,
                  "%s of node %s's audit log have not been collected, and are now only in its "
@@ -60,7 +67,8 @@ static int await_rewrite(const struct rebalance *rebalance, const char *node,
 }
 
 /* Sets change->erased if the node has been erased. Returns 0 if the removal may go ahead. */
-static int erase_node(const struct rebalance *rebalance, struct kho_node_change *change)
+static int erase_node(const struct rebalance *rebalance, const struct kho_map_node *node,
+                      struct kho_node_change *change)
 {
     struct connection *connection = rebalance->connection;
     struct kho_map map = policy_map(connection);
@@ -68,6 +76,11 @@ static int erase_node(const struct rebalance *rebalance, struct kho_node_change 
     if (rules_counts(&map).level == KHO_SECURITY_OFF)
         return 0;
     bool has_auditor = kho_map_auditor_count(&map) > 0;
+    /* No collector reads the log of a removed node. The check precedes the erasure, which is logged
+     * too, so that an auditor who collects only now and then can satisfy it. */
+    if (has_auditor && node->state == KHO_STATE_DRAINING &&
+        uncollected_bytes(connection, change->name, true) > 0)
+        return KHO_EAUDIT;
     const struct kho_erasure erasure = {.node = change->name, .flags = KHO_ERASE_NOW};
     int status = receipt_call_erase(connection, &erasure, &call);
     if (call.receipt == NULL) {
@@ -86,7 +99,7 @@ static int erase_node(const struct rebalance *rebalance, struct kho_node_change 
                  kho_strerror(call.nodes[0].cause));
     }
     if (status == 0)
-        check_audit_log(rebalance, change->name, has_auditor);
+        warn_if_uncollected(rebalance, change->name, has_auditor);
     receipt_call_fini(&call);
     return status;
 }
@@ -111,7 +124,7 @@ int node_erase_and_remove(struct rebalance *rebalance, const struct kho_node_cha
     struct kho_node_change removal = *wanted;
     struct kho_map_node node = {0};
     bool known = topology_find(client, wanted->name, &node);
-    int status = known ? erase_node(rebalance, &removal) : 0;
+    int status = known ? erase_node(rebalance, &node, &removal) : 0;
     if (status == 0)
         status = rebalance_commit(rebalance, &removal);
     if (status == 0)

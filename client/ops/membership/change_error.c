@@ -84,6 +84,11 @@ static int describe_status(struct rebalance *rebalance, const struct kho_node_ch
                 name, wanted->address, name, wanted->address);
         return ops_fail(error, rc, "node %s still holds partitions; run 'kho node drain %s' first",
                         name, name);
+    case KHO_EAUDIT:
+        return ops_fail(error, rc,
+                        "node %s is not removed, because its audit log has not been collected; run "
+                        "'kho audit collect' for each auditor, and then the same command again",
+                        name);
     case -EINVAL:
         return describe_invalid(wanted, error);
     case KHO_EREBALANCING:

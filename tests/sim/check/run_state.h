@@ -210,6 +210,7 @@ struct workload {
     struct hostile *hostile;     /* hostile.h */
     struct audit_check *audit;   /* audit_check.h */
     struct auditor *auditor;     /* auditor.h */
+    uint64_t auditor_back_ns;    /* when a killed auditor returns */
     /* These are NULL if the plan has no encryption. */
     struct encryption_check *encryption; /* encryption_check.h */
     struct master_keys *master_keys;     /* master_keys.h */

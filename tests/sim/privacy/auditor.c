@@ -18,7 +18,6 @@ struct auditor {
     uint32_t slot; /* of the shard that it has visited last */
     bool active;   /* a visit is scheduled or in flight */
     bool map_outdated;
-    uint64_t away_until_ns;
     struct kho_id incarnation; /* in the request in flight */
 };
 
@@ -61,7 +60,7 @@ static void visit_next(void *owner, uint64_t arg)
     struct auditor *a = owner;
     struct workload *w = a->w;
     (void)arg;
-    if (!w->faults_stopped && w->sim->now_ns < a->away_until_ns) {
+    if (!w->faults_stopped && w->sim->now_ns < w->auditor_back_ns) {
         sim_after(w->sim, 100 * SIM_MS, visit_next, a, 0);
         return;
     }
@@ -100,11 +99,11 @@ void inject_auditor_away(struct injector *injector)
 {
     struct workload *w = injector->workload;
     struct auditor *a = w->auditor;
-    if (w->sim->now_ns < a->away_until_ns)
+    if (w->sim->now_ns < w->auditor_back_ns)
         return;
     sim_trace(w->sim, "fault: the auditor is killed");
     sim_fault(w->sim, injector->fault);
-    a->away_until_ns = w->sim->now_ns + rng_below(&injector->rng, 4 * workload_round_ns(w) + 1);
+    w->auditor_back_ns = w->sim->now_ns + rng_below(&injector->rng, 4 * workload_round_ns(w) + 1);
     sim_client_crash(a->client);
 }
 

@@ -13,11 +13,11 @@ import pytest
 
 from copies import check_equal, records, refused
 from decoder import Decoder
-from harness import KHO, path, run, say, wait_for
+from harness import KHO, Program, path, run, say, wait_for
 
 pytestmark = [pytest.mark.unsanitized, pytest.mark.guard]
 
-OPEN, INVALID = 11, 5
+OPEN, INVALID, UNAVAILABLE = 11, 5, 3
 MARKER = re.compile(rb"marker:\d+/\w+:\d")
 PEOPLE, ERASED = range(100, 140), [str(person) for person in range(111, 131)]
 FIELDS = {"name": 2, "address": 20, "photo": 1000}  # the photo is compressed by its writer
@@ -150,6 +150,30 @@ def test_receipt_completes_only_when_no_file_holds_an_erased_value(clusters, clu
     removal = cluster.kho("node", "remove", "d").text
     assert not on_disk(cluster, "d"), "the removed node has no record"
     assert "audit log" in removal and "destroyed" not in removal, "only its log is missed: " + removal
+
+
+def test_node_is_not_removed_before_its_audit_log_is_collected(clusters, cluster):
+    run(KHO, "cert", "issue", "auditor", "main", "--ca", "pki")
+    cluster.kho("auditor", "add", "main")
+    for name in "de":
+        add_node(clusters, cluster, name)
+    write(cluster, 1)
+    cluster.kho("node", "drain", "d", "e", "--max-rate", "1G")
+    refused(cluster.kho("node", "remove", "d", "--json", expect=UNAVAILABLE), "EAUDIT",
+            "node d is not removed, because its audit log has not been collected")
+    assert set(cluster.status()) == set("abcde") and on_disk(cluster, "d"), "nothing has changed"
+
+    say("one collection is enough, although the removal itself is logged")
+    collect = "audit", "collect", "audit", "--certs", "pki/auditor/main"
+    cluster.kho(*collect, "--once")
+    cluster.kho("node", "remove", "d")
+    assert set(cluster.status()) == set("abce") and not on_disk(cluster, "d")
+
+    say("a running collector gets the whole log")
+    collector = Program(KHO, "--cluster", cluster.cluster, *collect)
+    removal = cluster.kho("node", "remove", "e").text
+    collector.stop()
+    assert set(cluster.status()) == set("abc") and "audit log" not in removal, removal
 
 
 def test_lost_data_directory_keeps_receipts_open_until_it_is_destroyed(clusters, cluster):

@@ -287,6 +287,10 @@ void admin_random_membership_change(struct workload *w)
         return;
     }
     struct kho_node_change change = pick_change(w, map);
+    /* `kho node remove` refuses to remove a node whose audit log a listed auditor lacks. */
+    if (change.verb == KHO_NODE_REMOVE && w->plan.lists_auditor &&
+        w->sim->now_ns < w->auditor_back_ns)
+        return;
     struct cluster_zone zone = cluster_zone(o, (uint64_t)atoi(change.name + 1));
     if (o->zones > 0 && change.verb == KHO_NODE_SET && rng_below(&w->admin_rng, 2) == 0)
         zone = cluster_zone(o, rng_below(&w->admin_rng, o->zones));
