@@ -182,14 +182,15 @@ def test_working_backup_does_not_hide_another(cluster):
     assert report["problems"][-2]["message"].startswith("The backup to %s:%s was last" % (os.uname()[1], path("daily")))
 
 
-def back_up_once(cluster, directory, certs):
-    """Runs a backup job until it has reported about its target. Returns the targets' lapses."""
+def back_up_once(cluster, directory, certs, every="1ms"):
+    """Runs a backup job until it has reported about its target. Returns the targets' lapses. With
+    the default interval a backup is due in every round, however recently the previous job ran."""
     def reports():
         return [cluster.kho("get", "kho.health", "backup/to:%s" % number, expect=None).text
                 for number in (1, 2, 3, 4, "more")]
 
     before = reports()
-    backup = job(cluster, "backup", directory, "--unencrypted", "--every", "1s", "--certs", certs)
+    backup = job(cluster, "backup", directory, "--unencrypted", "--every", every, "--certs", certs)
     wait_for("the report about " + directory, lambda: reports() != before, 60)
     backup.stop()
     return [finding.split()[1] for finding in findings(snapshot(cluster)) if "backup/to:" in finding]
@@ -223,6 +224,14 @@ def test_fifth_backup_target_hides_no_other(cluster, archiver):
     assert back_up_once(cluster, directories[1], archiver) == ["backup/to:more"]
     cluster.kho("waive", "backup/to:more")
     assert back_up_once(cluster, directories[5], archiver) == []
+
+
+def test_target_fails_only_once_a_backup_is_due(cluster, archiver):
+    for name in "other", "backup":
+        assert back_up_once(cluster, path(name), archiver) == []
+    cluster.kho("grant", "rm", "archiver", "records")
+    assert back_up_once(cluster, path("backup"), archiver, every="1h") == []
+    assert back_up_once(cluster, path("backup"), archiver) == ["backup/to:2"]
 
 
 def test_waiver_of_a_target_does_not_cover_a_failure_after_a_success(cluster, archiver):
