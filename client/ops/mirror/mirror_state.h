@@ -4,7 +4,7 @@
  * The state is a JSON object in the reserved collection kho.mirror, under the data set's id. Every
  * write of it is conditional, so only one process can continue from a given state. That process is
  * the holder. It rewrites the state regularly to show that it lives. The map is a second record.
- * A third lists the grants that the target has had, if a mirror took over its collection.
+ * A third lists the grants that the target has had, until the promotion empties it.
  *
  * A node could forge these records. The state therefore names no collection to change, and counts
  * only for one that the target's signed map shows as MIRRORED. The map is verified before use. */
@@ -76,6 +76,10 @@ int mirror_load(const struct mirror_claim *claim, const char *record,
                 struct policy_source *ret_source);
 /* No grant has these rights, so an entry with them always counts as withdrawn. */
 #define MIRROR_WITHDRAWN UINT32_MAX
+/* The warning about such a grant. Its arguments are the service, the collection and the purpose. */
+#define MIRROR_NOT_ADOPTED                                                                         \
+    "the source's grant to %s on %s for '%s' is not adopted, because the target has withdrawn, "   \
+    "narrowed or permanently dropped it; use 'kho grant add' in the target if it should apply"
 /* Adds a grant to the front of a list, which is loaded or zeroed. An entry has two lines, which are
  * "[HOLD] SERVICE PURPOSE" and "RIGHTS UNTIL_S". HOLD is empty unless `on` is a hold. */
 void mirror_list_add(struct policy_source *list, const struct kho_collection_info *on,

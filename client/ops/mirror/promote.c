@@ -152,31 +152,28 @@ static void want_holds(struct promotion *promotion, const struct kho_policy *tar
     }
 }
 
-/* Narrows or removes the wanted grants on a copy and its holds that the target has withdrawn. */
+/* Narrows or removes the wanted grants on a copy or a hold that the target has withdrawn. */
 static int keep_withdrawals(struct promotion *promotion, const struct kho_policy *target,
-                            const struct promotion_copy *copy, struct ops_error *error)
+                            const struct kho_collection_info *on, struct ops_error *error)
 {
     struct kho_policy *wanted = &promotion->wanted;
+    const struct mirror_claim claim = {&promotion->holder, .dataset = on->dataset};
     struct policy_source list;
-    int rc = mirror_load(&copy->claim, MIRROR_GRANTS, &list);
+    int rc = mirror_load(&claim, MIRROR_GRANTS, &list);
     for (size_t i = wanted->grant_count; i-- > 0;) {
         struct kho_grant *grant = &wanted->grants[i].grant;
-        const struct kho_collection_info *on =
-            policy_collection(wanted, wanted->grants[i].collection);
         const struct kho_grant *own = policy_grant(target, on->name, grant);
         const struct kho_grant had = mirror_list_find(&list, on, grant);
-        if (on->dataset != copy->claim.dataset || !policy_grant_narrows(&had, own) ||
-            !policy_grant_narrows(grant, own))
+        if (strcmp(wanted->grants[i].collection, on->name) != 0 ||
+            !policy_grant_narrows(&had, own) || !policy_grant_narrows(grant, own))
             continue;
-        ops_warn(promotion->options->observer,
-                 "warning: the source's grant to %s on %s for '%s' is not adopted, because this "
-                 "cluster has withdrawn or narrowed it; use 'kho grant add' if it should apply",
-                 grant->service, on->name, grant->purpose);
+        ops_warn(promotion->options->observer, "warning: " MIRROR_NOT_ADOPTED, grant->service,
+                 on->name, grant->purpose);
         if (!policy_grant_restrict(grant, own))
             wanted->grants[i] = wanted->grants[--wanted->grant_count];
     }
     free((void *)list.bytes);
-    return rc == 0 ? 0 : mirror_claim_fail(&copy->claim, rc, error);
+    return rc == 0 ? 0 : mirror_claim_fail(&claim, rc, error);
 }
 
 /* Returns true if the service has a grant on a collection of `policy` that is promoted, or with
@@ -261,8 +258,8 @@ int promotion_init(struct promotion *promotion, struct remote *remote,
         warn_of_uncopied(promotion, &target, &source);
         want_holds(promotion, &target, &source);
     }
-    for (size_t i = 0; rc == 0 && i < promotion->copy_count; i++)
-        rc = keep_withdrawals(promotion, &target, &promotion->copies[i], error);
+    for (size_t i = 0; rc == 0 && i < promotion->wanted.collection_count; i++)
+        rc = keep_withdrawals(promotion, &target, &promotion->wanted.collections[i], error);
     if (rc == 0) {
         want_cluster_wide(promotion, &target, &source);
         want_reports(&promotion->wanted, &target, &source);

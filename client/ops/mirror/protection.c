@@ -3,7 +3,8 @@
  * The target may have grants and holds of its own on the copy, so the absence of one in the source
  * proves nothing. The mirror removes only what the source's previous map had, or what its trash
  * shows as released. The previous map is the stored one, and is replaced last. A take-over from
- * a secured source is the exception, because the grants are then as outdated as the records. */
+ * a secured source is an exception, because the grants are then as outdated as the records. So is
+ * the trash, from which an undrop or a restore could bring grants back. */
 #include "client/ops/mirror/protection.h"
 
 #include <internal/base/clock.h>
@@ -42,13 +43,25 @@ static const struct kho_collection_info *find_model(const struct kho_policy *pol
                                              : policy_current(policy, copy->dataset);
 }
 
-/* Returns the grant that corresponds to `grant`, which is on the collection `of`, or NULL. */
+static bool is_dropped(const struct kho_collection_info *one)
+{
+    return one->kind == KHO_COLLECTION_ORDINARY && one->state == KHO_COLLECTION_TRASHED;
+}
+
+/* Returns the grant that corresponds to `grant`, which is on the collection `of`, or NULL. If the
+ * policy has dropped that collection, the grants in its trash count. */
 static const struct kho_grant *find_grant(const struct kho_policy *policy,
                                           const struct kho_collection_info *of,
                                           const struct kho_grant *grant)
 {
     const struct kho_collection_info *model = find_model(policy, of);
-    return model != NULL ? policy_grant(policy, model->name, grant) : NULL;
+    const struct kho_grant *found = NULL;
+    if (model != NULL || of->kind == KHO_COLLECTION_HOLD)
+        return model != NULL ? policy_grant(policy, model->name, grant) : NULL;
+    for (size_t i = policy->collection_count; found == NULL && i-- > 0;)
+        if (is_dropped(&policy->collections[i]) && policy->collections[i].dataset == of->dataset)
+            found = policy_grant(policy, policy->collections[i].name, grant);
+    return found;
 }
 
 /* Narrows `grant` to the source's. A promotion must not mistake that for the target's own
@@ -71,8 +84,9 @@ static int repeat_withdrawal(struct track *track, const struct kho_collection_in
     return session_fail(track->mirror, &track->mirror->target, rc);
 }
 
-/* Matches the settings and the withdrawals of the complete copy, or of a hold. In a take-over,
- * `previous` is the target's policy, and the outdated collection keeps its settings. */
+/* Matches the settings and the withdrawals of the complete copy, or of a hold. In a take-over and
+ * in the trash, `previous` is the target's policy, and the collection keeps its settings. A dropped
+ * collection loses all grants once it has a successor, so that they cannot pass for that one's. */
 static int match_rules(struct track *track, const struct kho_policy *previous,
                        const struct kho_collection_info *copy)
 {
@@ -82,11 +96,12 @@ static int match_rules(struct track *track, const struct kho_policy *previous,
     struct kho_policy wanted = {0};
     struct policy_plan plan = {0};
     int rc = 0;
-    if (model == NULL)
+    if (model == NULL && !is_dropped(copy))
         return 0;
-    const struct kho_collection_info settings = mirror_settings(model, copy);
-    policy_add_collection(&wanted, previous == target ? copy : &settings);
-    policy_copy_grants(&wanted, copy->name, target, copy->name);
+    struct kho_collection_info settings = previous == target ? *copy : mirror_settings(model, copy);
+    policy_add_collection(&wanted, &settings);
+    if (!is_dropped(copy) || find_model(target, copy) == NULL)
+        policy_copy_grants(&wanted, copy->name, target, copy->name);
     for (size_t i = wanted.grant_count; rc == 0 && i-- > 0;) {
         struct kho_grant *own = &wanted.grants[i].grant;
         const struct kho_grant *now = find_grant(source, copy, own);
@@ -97,7 +112,8 @@ static int match_rules(struct track *track, const struct kho_policy *previous,
             wanted.grants[i] = wanted.grants[--wanted.grant_count];
     }
     if (rc == 0)
-        rc = policy_plan_init(&plan, mirror->target.remote.connection, &wanted, 0, mirror->error);
+        rc = policy_plan_init(&plan, mirror->target.remote.connection, &wanted,
+                              POLICY_SET_TRASH_GRANTS, mirror->error);
     if (rc == 0 && plan.change_count > 0) {
         /* The plan must come from the map from which `wanted` has its grants. */
         if (policy_equal(&plan.current, target))
@@ -163,9 +179,10 @@ int protection_match_policy(struct track *track)
      * could be forged must not release a hold. */
     for (size_t i = 0; rc == 0 && i < target->collection_count; i++) {
         const struct kho_collection_info *one = &target->collections[i];
+        bool dropped = is_dropped(one) && track->claim.state.source_id != 0;
         if (one->dataset == track->claim.dataset &&
-            (is_sealed(one) || one->state == KHO_COLLECTION_MIRRORED))
-            rc = match_rules(track, outdated ? target : &previous, one);
+            (dropped || is_sealed(one) || one->state == KHO_COLLECTION_MIRRORED))
+            rc = match_rules(track, outdated || dropped ? target : &previous, one);
     }
     if (rc == 0)
         rc = match_releases(track, trusted ? &previous : &(struct kho_policy){0});
@@ -178,56 +195,47 @@ int protection_match_policy(struct track *track)
     return rc;
 }
 
-/* A dropped copy takes its grants with it, which withdraws none of them. The list therefore keeps
- * only the withdrawals and the holds. A copy in the trash shows the latest withdrawals. */
-static int note_drop(struct track *track)
+/* A dropped collection takes its grants with it, which withdraws none of them. Only the trash can
+ * prove that, so the list forgets the grants that are there, and the others count as withdrawn. */
+static void note_drop(const struct mirror *mirror, const struct kho_collection_info *model,
+                      struct policy_source *list)
 {
-    struct mirror *mirror = track->mirror;
-    const struct kho_policy *source = &mirror->source.policy, *target = &mirror->target.policy;
-    const struct kho_collection_info *model = policy_current(source, track->claim.dataset);
-    const struct kho_collection_info *old = policy_trashed(target, track->claim.dataset);
-    struct policy_source list;
-    bool is_copy = false; /* a collection that was replaced has no grants */
-    for (size_t i = 0; old != NULL && i < target->grant_count; i++)
-        is_copy |= target->grants[i].grant.collection == old->id;
-    int rc = mirror_load(&track->claim, MIRROR_GRANTS, &list);
-    for (size_t i = 0; i < source->grant_count; i++) {
-        struct kho_grant entry = source->grants[i].grant;
-        const struct kho_grant had = mirror_list_find(&list, model, &entry);
-        if (entry.collection != model->id || had.rights == 0 || had.rights == MIRROR_WITHDRAWN)
+    for (size_t i = 0; i < mirror->source.policy.grant_count; i++) {
+        struct kho_grant entry = mirror->source.policy.grants[i].grant;
+        const struct kho_grant had = mirror_list_find(list, model, &entry);
+        if (entry.collection != model->id || had.rights == 0)
             continue;
-        bool withdrawn =
-            is_copy && policy_grant_narrows(&had, policy_grant(target, old->name, &entry));
-        entry.rights = withdrawn ? MIRROR_WITHDRAWN : 0;
-        mirror_list_add(&list, model, &entry);
+        entry.rights = 0;
+        if (!policy_grant_narrows(&had, find_grant(&mirror->target.policy, model, &entry)))
+            mirror_list_add(list, model, &entry);
+        else
+            ops_warn(mirror->options->observer, "warning: " MIRROR_NOT_ADOPTED, entry.service,
+                     model->name, entry.purpose);
     }
-    if (rc == 0)
-        rc = mirror_store(&track->claim, MIRROR_GRANTS, list.bytes, list.len);
-    free((void *)list.bytes);
-    return session_fail(mirror, &mirror->target, rc);
 }
 
-/* The source still has the map from which it was promoted, which is the last policy that both
- * clusters have shared. Without that map, every grant that the target lacks counts as withdrawn. */
-int protection_note_grants(struct track *track)
+/* Lists the grants of the target's own collection, if there is or was one. The source still has the
+ * map from which it was promoted, which is the last policy that both clusters have shared. Without
+ * that map, every grant that the target lacks counts as withdrawn. */
+static int note_take_over(struct track *track, struct policy_source *list)
 {
     struct mirror *mirror = track->mirror;
     const struct kho_policy *source = &mirror->source.policy, *target = &mirror->target.policy;
+    uint64_t dataset = track->claim.dataset;
     struct mirror_holder at_source = {.target = &mirror->source.remote};
     struct kho_policy shared = {0};
     struct policy_source stored;
-    if (policy_current(target, track->claim.dataset) == NULL)
-        return note_drop(track);
-    int rc = mirror_load(&(struct mirror_claim){&at_source, .dataset = track->claim.dataset},
-                         MIRROR_MAP, &stored);
+    struct kho_map map;
+    int rc =
+        mirror_load(&(struct mirror_claim){&at_source, .dataset = dataset}, MIRROR_MAP, &stored);
     (void)policy_from_map(stored.bytes, stored.len, &shared);
+    bool had_it = policy_current(target, dataset) != NULL ||
+                  policy_trashed(target, dataset) != NULL ||
+                  (kho_map_decode(stored.bytes, stored.len, &map) == 0 &&
+                   memcmp(map.cluster, mirror->target.remote.cluster, sizeof map.cluster) == 0);
     free((void *)stored.bytes);
-    if (rc != 0 && rc != KHO_EDENIED)
-        return session_fail(mirror, &mirror->source, rc);
-    const struct kho_policy *before =
-        policy_current(&shared, track->claim.dataset) != NULL ? &shared : source;
-    struct policy_source list = {.len = 0};
-    for (size_t i = 0; i < source->grant_count; i++) {
+    const struct kho_policy *before = policy_current(&shared, dataset) != NULL ? &shared : source;
+    for (size_t i = 0; had_it && i < source->grant_count; i++) {
         const struct kho_grant *grant = &source->grants[i].grant;
         const struct kho_collection_info *on =
             policy_collection(source, source->grants[i].collection);
@@ -235,13 +243,31 @@ int protection_note_grants(struct track *track)
         struct kho_grant withdrawn = *grant;
         withdrawn.rights = MIRROR_WITHDRAWN;
         had = policy_grant_narrows(find_grant(before, on, grant), had) ? &withdrawn : had;
-        if (on->dataset == track->claim.dataset && collection_in_use(on) && had != NULL)
-            mirror_list_add(&list, on, had);
+        if (on->dataset == dataset && collection_in_use(on) && had != NULL)
+            mirror_list_add(list, on, had);
     }
-    rc = mirror_store(&track->claim, MIRROR_GRANTS, list.bytes, list.len);
-    free((void *)list.bytes);
     policy_fini(&shared);
-    return session_fail(mirror, &mirror->target, rc);
+    return session_fail(mirror, &mirror->source, rc == KHO_EDENIED ? 0 : rc);
+}
+
+int protection_note_grants(struct track *track, const struct kho_collection_info *model)
+{
+    struct mirror *mirror = track->mirror;
+    bool dropped = find_model(&mirror->target.policy, model) == NULL;
+    struct policy_source list = {.len = 0};
+    int rc = session_fail(mirror, &mirror->target,
+                          dropped ? mirror_load(&track->claim, MIRROR_GRANTS, &list) : 0);
+    if (rc == 0 && list.len == 0 && mirror->options->take_over)
+        rc = note_take_over(track, &list);
+    if (rc == 0 && dropped)
+        note_drop(mirror, model, &list);
+    /* This entry matches no grant. It shows a later take-over that the target has had a copy. */
+    mirror_list_add(&list, model, &(struct kho_grant){.rights = 0});
+    if (rc == 0)
+        rc = session_fail(mirror, &mirror->target,
+                          mirror_store(&track->claim, MIRROR_GRANTS, list.bytes, list.len));
+    free((void *)list.bytes);
+    return rc;
 }
 
 /* --- Holds ------------------------------------------------------------------------------------ */

@@ -188,7 +188,7 @@ static int publish(struct track *track, const struct view *view)
     track->claim.state.erasing = 1;
     rc = session_save(track);
     if (rc == 0 && (view->current == NULL || view->current->state == KHO_COLLECTION_LIVE))
-        rc = protection_note_grants(track);
+        rc = protection_note_grants(track, view->source);
     if (rc != 0)
         return rc;
     if (view->named != NULL && heir->state != KHO_COLLECTION_MIRRORED)

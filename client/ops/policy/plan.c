@@ -77,18 +77,19 @@ static void merge_grants(struct policy_plan *plan)
     const struct kho_policy *wanted = plan->wanted;
     struct kho_policy *result = &plan->result;
     bool replaces = (plan->flags & POLICY_REPLACE_GRANTS) != 0;
+    bool in_trash = (plan->flags & POLICY_SET_TRASH_GRANTS) != 0;
     for (size_t i = 0; i < result->collection_count; i++) {
         const struct kho_collection_info *one = &result->collections[i];
         bool listed = policy_collection(wanted, one->name) != NULL;
         if (replaces ? listed || one->state != KHO_COLLECTION_FILLING
-                     : listed && one->state != KHO_COLLECTION_TRASHED)
+                     : listed && (in_trash || one->state != KHO_COLLECTION_TRASHED))
             remove_grants(result, one->name);
     }
     for (size_t i = 0; i < wanted->grant_count; i++) {
         const struct kho_policy_grant *grant = &wanted->grants[i];
         const struct kho_collection_info *one = policy_collection(result, grant->collection);
         /* A name in the trash may stand for other records in another cluster. */
-        if (one != NULL && (one->state != KHO_COLLECTION_TRASHED ||
+        if (one != NULL && (in_trash || one->state != KHO_COLLECTION_TRASHED ||
                             (replaces && has_grant(&plan->current, grant))))
             *ARRAY_PUSH(result->grants, result->grant_count) = *grant;
     }

@@ -16,7 +16,9 @@ enum policy_plan_flag {
      * plan then also lists the collections, holds and revocations that stay. */
     POLICY_REPLACE_GRANTS = 2,
     /* Give existing collections the state that they have in the policy. */
-    POLICY_SET_STATES = 4
+    POLICY_SET_STATES = 4,
+    /* Treat the grants in the trash like others. The policy must come from this cluster's map. */
+    POLICY_SET_TRASH_GRANTS = 8
 };
 
 enum policy_action { POLICY_ADD, POLICY_CHANGE, POLICY_REMOVE, POLICY_LEAVE };

@@ -3,6 +3,7 @@ and back. Both clusters have one CA, and the services keep their certificates.""
 
 import os
 import re
+import struct
 import time
 
 import pytest
@@ -11,7 +12,7 @@ from clusters import issue
 from copies import collections, records, refused
 from decoder import Decoder
 from guide import blocks
-from harness import AGENT, BIN, Program, say, wait_for
+from harness import AGENT, BIN, Program, path, say, wait_for
 from members import free_ports
 
 # A value other than the default for each option of `kho collection create` that is a setting. A flag
@@ -20,13 +21,22 @@ SETTINGS = {"objects": None, "replicas": "2", "separator": "/", "retention": "5y
             "quota": "20G", "audit": "off", "compression": "zstd"}
 
 
-def site(clusters, names):
+def site(clusters, names, **options):
     """Returns a cluster without collections."""
-    cluster = clusters.of([clusters.member(name, "127.0.0.1:%d" % port, options=("--erasure-period", "1s"))
+    cluster = clusters.of([clusters.member(name, "127.0.0.1:%d" % port, options=("--erasure-period", "1s"), **options)
                            for name, port in zip(names, free_ports(3))], "first")
     cluster.kho("collection", "drop", "first", "--permanent", "--yes")
     cluster.kho("status", expect=None)  # This creates kho.health.
     return cluster
+
+
+def clock(days):
+    """Sets a clock ahead, and returns the environment of a program that uses it."""
+    with open(os.open(path("clock"), os.O_WRONLY | os.O_CREAT), "wb") as file:
+        file.write(struct.pack("q", days * 86400 * 10 ** 9))
+    return {"LD_PRELOAD": os.path.join(os.path.dirname(BIN), "lib", "libclock_shift.so"),
+            "KHO_CLOCK_SHIFT": path("clock"),
+            "ASAN_OPTIONS": os.environ.get("ASAN_OPTIONS", "") + ":verify_asan_link_order=0"}
 
 
 @pytest.fixture
@@ -35,8 +45,8 @@ def certs(main):
 
 
 @pytest.fixture
-def main(clusters):
-    main = site(clusters, "abc")
+def main(clusters, request):
+    main = site(clusters, "abc", **({"environment": clock(0)} if getattr(request, "param", None) == "clock" else {}))
     for name in "people", "orders":
         main.kho("collection", "create", name, "--separator", "/")
         main.kho("grant", "add", "mirror", name, "list", "--purpose", "mirror", "--until", "1y")
@@ -274,29 +284,134 @@ def test_dropping_a_copy_that_has_taken_over_withdraws_no_grant(main, spare, cer
     assert readers(main, certs) == ["customs", "police", "registry", "tax"]
 
 
-@pytest.mark.parametrize("permanent", [False, True], ids=["trash", "permanent"])
-def test_dropping_a_copy_that_has_taken_over_undoes_no_withdrawal(main, spare, certs, permanent):
+def not_adopted(result):
+    """Returns the services whose grants on people a mirror or a promotion leaves out."""
+    return sorted(re.findall(r"source's grant to (\w+) on people ", result.text))
+
+
+def fail_over_and_take_over(main, spare, certs):
+    mirror_once(main, spare, certs)
+    spare.kho("mirror", "--promote", "--yes")
+    mirror_once(spare, main, certs, "--take-over")
+
+
+EVERY_SERVICE = ["customs", "dpo", "mirror", "police", "registry", "tax"]
+
+
+def test_dropping_a_copy_that_has_taken_over_undoes_no_withdrawal(main, spare, certs):
     mirror_once(main, spare, certs)
     main.kho("grant", "rm", "tax", "people")
     spare.kho("mirror", "--promote", "--yes")
     mirror_once(spare, main, certs, "--take-over")
-    if not permanent:
-        main.kho("grant", "rm", "police", "people")
-    for options in ["--permanent"] * permanent, []:
+    main.kho("grant", "rm", "police", "people")
+    for options in [], ["--permanent"], []:
         main.kho("collection", "drop", "people", "--yes", *options)
         mirror_once(spare, main, certs)
-    text = main.kho("mirror", "--promote", "--yes", "--json").text
-    assert sorted(re.findall(r"grant to (\w+) on people", text)) == (["tax"] if permanent else ["police", "tax"])
-    assert readers(main, certs) == (["customs", "police", "registry"] if permanent else ["customs", "registry"])
+    assert not_adopted(main.kho("mirror", "--promote", "--yes", "--json")) == ["police", "tax"]
+    assert readers(main, certs) == ["customs", "registry"]
 
     say("the withdrawals end with the promotion")
     main.grant("tax", "people", "read")
     mirror_once(main, spare, certs, "--take-over")
     spare.kho("mirror", "--promote", "--yes")
     main.kho("collection", "drop", "people", "--permanent", "--yes")
+    mirror_once(spare, main, certs, "people")
     mirror_once(spare, main, certs, "--take-over")
     assert "not adopted" not in main.kho("mirror", "--promote", "--yes").text
     assert "tax" in readers(main, certs)
+
+
+@pytest.mark.parametrize("main, how", [(None, "permanent"), ("clock", "expired"), (None, "without-grants")],
+                         indirect=["main"], ids=["permanent", "expired", "without-grants"])
+def test_a_grant_that_the_trash_cannot_show_counts_as_withdrawn(main, spare, certs, how):
+    fail_over_and_take_over(main, spare, certs)
+    for service in EVERY_SERVICE if how == "without-grants" else ["police"]:
+        main.kho("grant", "rm", service, "people")
+    main.kho("collection", "drop", "people", "--yes", *["--permanent"] * (how == "permanent"))
+    if how == "expired":
+        daemon = Program(AGENT, "repair", "--cluster", main.cluster, environment=clock(8))
+        wait_for("the empty trash", lambda: main.kho("trash", "ls", "--json").json()["trash"] == [], 60)
+        assert "in the trash is over: deleted" in daemon.stop().text
+    assert not_adopted(spare.kho(*as_mirror(spare, main, certs), "people", "--once", "--json")) == EVERY_SERVICE
+
+    say("the warning's remedy restores one grant, and a new grant of the source is adopted")
+    main.grant("registry", "people", "list,write")
+    spare.grant("visitor", "people", "read")
+    spare.kho(*as_mirror(spare, main, certs), "people", "--once")
+    assert not_adopted(main.kho("mirror", "--promote", "--yes", "--json")) == [
+        "customs", "dpo", "mirror", "police", "tax"]
+    assert code_of(main, issue("service", "visitor"), "get", "people", "1/name") == "OK"
+    assert readers(main, certs) == ["registry"]
+
+
+def test_an_older_entry_of_the_trash_does_not_stand_in_for_the_copy(main, spare, certs):
+    mirror_once(main, spare, certs)
+    spare.kho("mirror", "--promote", "--yes")
+    main.kho("collection", "drop", "people", "--yes")
+    mirror_once(spare, main, certs, "people")
+    main.kho("mirror", "people", "--promote", "--yes")
+    replaced = "kho.trash.%d" % collections(main)["people"]["id"]
+    spare.kho("collection", "create", "next", "--separator", "/")
+    spare.kho("put", "next", "1/name", "next")
+    spare.kho("collection", "rename", "next", "people", "--take-over")
+    mirror_once(spare, main, certs, "--take-over")
+    main.kho("trash", "empty", replaced, "--yes")
+    # Unlike `kho grant rm`, a policy file can withdraw a grant and leave the same one in the trash.
+    with open(path("policy"), "w") as file:
+        file.write(re.sub(r"(\[collection people\][^[]*)grant = police .*\n", r"\1", "\n".join(policy(main)) + "\n"))
+    main.kho("policy", "apply", "policy", "--yes")
+    assert readers(main, certs) == ["customs", "registry", "tax"]
+    main.kho("collection", "drop", "people", "--permanent", "--yes")
+    mirror_once(spare, main, certs)
+    assert not_adopted(main.kho("mirror", "--promote", "--yes", "--json")) == EVERY_SERVICE
+    assert readers(main, certs) == []
+
+
+@pytest.mark.parametrize("party, options", [("service", ()), ("admin", ("--permanent",))], ids=["trash", "permanent"])
+def test_dropping_the_outdated_collection_before_a_failback_undoes_no_withdrawal(main, spare, certs, party, options):
+    mirror_once(main, spare, certs)
+    main.kho("grant", "rm", "tax", "people")
+    spare.kho("mirror", "--promote", "--yes")
+    main.kho("collection", "drop", "people", "--yes", *options)
+    mirror_once(spare, main, {"mirror": os.environ["KHO_CERTS"]} if party == "admin" else certs, "--take-over")
+    assert not_adopted(main.kho("mirror", "--promote", "--yes", "--json")) == (EVERY_SERVICE if options else ["tax"])
+    assert readers(main, certs) == ([] if options else ["customs", "police", "registry"])
+
+
+def test_a_new_cluster_adopts_every_grant_in_a_failback(main, spare, certs, clusters):
+    mirror_once(main, spare, certs)
+    spare.kho("mirror", "--promote", "--yes")
+    rebuilt = site(clusters, "ghi")
+    mirror_once(spare, rebuilt, {"mirror": os.environ["KHO_CERTS"]}, "--take-over")
+    assert not_adopted(rebuilt.kho("mirror", "--promote", "--yes", "--json")) == []
+    assert readers(rebuilt, certs) == ["customs", "police", "registry", "tax"]
+
+
+def test_an_undrop_in_the_target_brings_back_no_grant_that_the_source_has_withdrawn(main, spare, certs):
+    fail_over_and_take_over(main, spare, certs)
+    spare.kho("grant", "rm", "tax", "people")
+    spare.grant("registry", "people", "read")
+    spare.kho("collection", "drop", "people", "--yes")
+    mirror_once(spare, main, certs)
+    spare.kho("grant", "rm", "police", "people")
+    mirror_once(spare, main, certs)
+    main.kho("mirror", "--promote", "--yes")
+    main.kho("collection", "undrop", "people")
+    assert readers(main, certs) == ["customs", "registry"]
+    assert code_of(main, certs["registry"], "put", "people", "7/name", "new") == "EDENIED"
+
+
+def test_a_withdrawal_stays_on_a_hold_that_has_outlived_its_collection(main, spare, certs):
+    hold = main.kho("hold", "add", "case", "people", "--json").json()["copy"]
+    for service in "police", "tax":
+        main.grant(service, hold, "read")
+    fail_over_and_take_over(main, spare, certs)
+    main.kho("grant", "rm", "police", hold)
+    spare.kho("collection", "drop", "people", "--yes")
+    mirror_once(spare, main, certs)
+    text = main.kho("mirror", "--promote", "--yes", "--json").text
+    assert re.findall(r"grant to (\w+) on (\S+)", text) == [("police", hold)]
+    assert readers(main, certs, hold) == ["tax"]
 
 
 def test_list_and_write_narrow_each_other_to_read(main, spare, certs):

@@ -152,6 +152,11 @@ REGRESSIONS = {
         "grant tax people list; mirror; promote; mirror; grant tax people write; mirror",
     "a withdrawal outlasts a copy that the mirror drops":
         "mirror; revoke_grant tax people; promote; mirror; drop people; mirror; undrop people; mirror; promote",
+    "a withdrawal reaches a copy in the trash":
+        "mirror; promote; mirror; drop people; mirror; revoke_grant tax people; grant tax orders list; mirror;"
+        "promote; undrop people",
+    "a failback keeps the withdrawals of a collection in the trash":
+        "mirror; revoke_grant tax people; drop people; promote; mirror; promote",
     "a record expires although a restart has put its version ahead":
         "stop main c; erase dpo people 1/b; start main; set people retention 1s; write registry people 1/b; expire",
 }

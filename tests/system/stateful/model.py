@@ -73,10 +73,11 @@ class Collection:
             if not common:
                 del self.grants[service]
 
-    def note_withdrawals(self, shared, source):
-        """Finds the source's grants that this site has removed or narrowed since both had `shared`."""
+    def note_withdrawals(self, shared, source, own):
+        """Finds the source's grants that this site, whose grants are `own`, has removed or narrowed since
+        both had `shared`."""
         self.withdrawn = {service for service in source.grants
-                          if shared and implied(shared.grants.get(service, "")) - implied(self.grants.get(service, ""))}
+                          if shared and implied(shared.grants.get(service, "")) - implied(own.get(service, ""))}
 
     def adopt_grants(self, source):
         own, self.grants = self.grants, dict(source.grants)
@@ -98,6 +99,7 @@ class Site:
     revoked: set = field(default_factory=set)
     down: str = None  # the node that is stopped
     followed: dict = field(default_factory=dict)  # per name, the source of its latest copy
+    copied: set = field(default_factory=set)  # the names that have had a copy since their latest promotion
     offered: "Site" = None  # the source's policy, which waits for the promotion
     shared: "Site" = None  # the policy from which this site was last promoted
 
@@ -372,21 +374,32 @@ class Model:
     def mirror(self):
         main, spare = self.main, self.spare
         spare.ledger |= main.ledger
+        takes_over = self.mirror_takes_over()
         for name in [name for name in spare.collections if name not in main.collections or name in self.outdated()]:
             spare.trash.append(spare.collections.pop(name))
         # Only an admin can read the policy that both sites have shared.
+        own_names = [name for name, own in spare.collections.items() if not own.mirrored]
+        own_names += [name for name in main.collections if takes_over and name not in spare.collections and
+                      name not in spare.copied and spare.trashed(name)]
         shared = {name: main.shared if main.shared and name in main.shared.collections and not main.serves("mirror")
-                  else main for name, own in spare.collections.items() if not own.mirrored}
+                  else main for name in own_names}
+        for entry in spare.trash:
+            if entry.name in main.collections or spare.followed.get(entry.name, [None])[0] == main.identity:
+                entry.repeat_withdrawals(entry, main.ruler(entry.name))
         taken_over = {name for name, own in spare.collections.items() if not self._follows(own)}
         for name, original in main.collections.items():
             source = spare.followed[name] = main.identity, original.identity
+            had = dict(spare.ruler(name).grants) if spare.has_had(name) else {}
             if name not in spare.collections or spare.collections[name].source != source:
                 dropped = spare.trashed(name)
                 spare.install(Collection(name, {}, mirrored=True, identity=self.now, source=source,
                                          withdrawn=set(dropped[-1].withdrawn if dropped else ())))
             copy = spare.collections[name]
             if name in shared:
-                copy.note_withdrawals(shared[name].collections[name], original)
+                copy.note_withdrawals(shared[name].collections[name], original, had)
+            spare.copied.add(name)
+            for entry in spare.trashed(name):
+                entry.grants = {}
             if name in taken_over:
                 copy.repeat_withdrawals(copy, original)
             copy.records, copy.settings = dict(original.records), dict(original.settings)
@@ -400,7 +413,7 @@ class Model:
             elif previous and case in previous.holds:
                 spare.holds[case].repeat_withdrawals(previous.holds[case], hold)
             if hold.name in shared:
-                spare.holds[case].note_withdrawals(shared[hold.name].holds.get(case), hold)
+                spare.holds[case].note_withdrawals(shared[hold.name].holds.get(case), hold, spare.holds[case].grants)
             if hold.name in taken_over:
                 spare.holds[case].repeat_withdrawals(spare.holds[case], hold)
         for case in main.released.keys() & spare.holds.keys():
@@ -415,6 +428,7 @@ class Model:
         for name, copy in spare.collections.items():
             copy.mirrored, copy.source = False, None
             copy.adopt_grants(policy.collections[name])
+            spare.copied.discard(name)
         for case, hold in policy.holds.items():
             spare.holds[case].adopt_grants(hold)
         spare.revoked |= policy.revoked
