@@ -97,5 +97,5 @@ void pages_fini(struct pages *pages)
 bool pages_cursor_is_due(const struct kho_feed_cursor *previous,
                          const struct kho_feed_cursor *cursor)
 {
-    return kho_feed_cursor_time_ms(cursor) == 0 && memcmp(previous, cursor, sizeof *cursor) != 0;
+    return kho_feed_cursor_time_ms(previous) == 0 && memcmp(previous, cursor, sizeof *cursor) != 0;
 }

@@ -28,8 +28,8 @@ void pages_init(struct pages *pages, struct remote *remote,
 int pages_next(struct pages *pages, int timeout_ms, struct page *ret_page);
 void pages_fini(struct pages *pages);
 
-/* Returns true if an empty page's `cursor` must be stored before further records are applied. In a
- * first round, it may have a lower fence than the `previous` one (R9.6). */
+/* Returns true if an empty page's `cursor` must be stored before further records are applied. Each
+ * page of a first round, including its last, may lower the fence of the `previous` one (R9.6). */
 bool pages_cursor_is_due(const struct kho_feed_cursor *previous,
                          const struct kho_feed_cursor *cursor);
 
