@@ -260,13 +260,13 @@ static void victim_open(struct compaction *compaction)
 
 /* Returns true if the buffers should stay allocated although there is no victim. While clients
  * write, the next one comes soon, and new buffers would delay the clients with a burst of evictions
- * from the cache and of page faults. They are given up if the cache cannot keep a tenth of the
- * memory free, or if an earlier shortage has made them small. */
+ * from the cache and of page faults. They are given up if the cache cannot keep most of its
+ * headroom free, or if an earlier shortage has made them small. */
 static bool keeps_memory(const struct compaction *compaction, struct kho_now now)
 {
     const struct shard_env *env = compaction->shared->env;
     return now.mono_ns < compaction->writing_until_ns &&
-           env->memory_bytes <= env->memory_max / 10 * 9 &&
+           env->memory_bytes + cache_headroom(env) / 5 * 4 <= env->memory_max &&
            compaction->recluster.bytes ==
                recluster_memory(env, compaction->shared->manifest.partitions);
 }

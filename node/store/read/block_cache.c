@@ -218,13 +218,11 @@ static bool evict(struct cache *cache)
     return evict_from(cache, false) || evict_from(cache, true) || evict_from(cache, false);
 }
 
-/* Returns the memory that the cache leaves free for index growth, commits and the read buffers of
- * large values. It is always enough for one value of the maximum size, because such a write would
- * otherwise be refused. */
-static uint64_t headroom(const struct shard_env *env)
+uint64_t cache_headroom(const struct shard_env *env)
 {
     return kho_max(env->memory_max / 8, HEADROOM_MIN);
 }
+
 /* Returns the memory that the cache may keep even if the shard is nearly full, so that reads can
  * continue. may_allocate() still leaves 1/32 of the shard's memory free for essential allocations:
  * the next segment, the manifest and a map. */
@@ -237,19 +235,19 @@ static bool may_allocate(const struct cache *cache, size_t size)
 {
     const struct shard_env *env = cache->env;
     uint64_t wanted = env->memory_bytes + size;
-    if (wanted + headroom(env) <= env->memory_max)
+    if (wanted + cache_headroom(env) <= env->memory_max)
         return true;
     return cache->bytes + size <= guaranteed_bytes(env) &&
            wanted <= env->memory_max - env->memory_max / 32;
 }
 
-/* Evicts one block if allocating `bytes` would leave less free memory than headroom(). Nothing is
- * evicted while the cache is no larger than guaranteed_bytes(). Returns true if a block was
- * evicted. */
+/* Evicts one block if allocating `bytes` would leave less free memory than cache_headroom().
+ * Nothing is evicted while the cache is no larger than guaranteed_bytes(). Returns true if a block
+ * was evicted. */
 static bool evict_if_tight(struct cache *cache, size_t bytes)
 {
     const struct shard_env *env = cache->env;
-    return env->memory_bytes + bytes + headroom(env) > env->memory_max &&
+    return env->memory_bytes + bytes + cache_headroom(env) > env->memory_max &&
            cache->bytes > guaranteed_bytes(env) && evict(cache);
 }
 

@@ -60,6 +60,10 @@ void cache_invalidate_loaded_by(struct cache *cache, uint64_t location, uint64_t
 bool cache_invalidate_segment(struct cache *cache, uint32_t slot, uint32_t *cursor);
 /* Returns the bytes used by all blocks, including their structs. */
 uint64_t cache_bytes(const struct cache *cache);
+/* Returns the memory that the cache leaves free for index growth, commits and the read buffers of
+ * large values. Even four fifths of it are enough for one value of the maximum size, because such a
+ * write would otherwise be refused. */
+uint64_t cache_headroom(const struct shard_env *env);
 /* Evicts a bounded number of blocks if the shard's free memory is below the headroom that the cache
  * must leave. Other modules allocate without consulting the cache, so this is called at the end of
  * each step and when one of them runs out of memory. Returns false if nothing was evicted. */

@@ -260,6 +260,22 @@ static void buffers_freed_in_a_shortage(void **state)
     assert_false(kept);
 }
 
+/* In a small shard, a tenth of the memory is less than the largest value. The idle buffers must not
+ * keep that value out while other clients write. */
+static void buffers_freed_for_a_large_value(void **state)
+{
+    struct rig *rig = *state;
+    struct model model = {0};
+    write_between_victims(rig, &model);
+    rig->env.memory_max = 128u << 20;
+    size_t bytes = rig->env.memory_max / 100 * 89 - rig->env.memory_bytes;
+    void *others = env_allocate(&rig->env, bytes, 0);
+    has_buffers_after_writing(rig, &model, 2);
+    uint64_t free_bytes = rig->env.memory_max - rig->env.memory_bytes;
+    env_release(&rig->env, others, bytes);
+    assert_true(free_bytes > KHO_VALUE_MAX + (1u << 20));
+}
+
 /* The next tests allocate memory on behalf of the shard's other components. The cache always leaves
  * an eighth of the memory free, so it is then limited to 12 MiB. */
 enum { MANY_RECORDS = 40000 };
@@ -379,6 +395,7 @@ int main(void)
         COMPACT_TEST(new_keys_with_a_warm_cache),
         COMPACT_TEST(buffers_freed_after_writes),
         COMPACT_TEST(buffers_freed_in_a_shortage),
+        COMPACT_TEST(buffers_freed_for_a_large_value),
         COMPACT_TEST(smallest_records),
         COMPACT_TEST(sealed_at_half),
     };
