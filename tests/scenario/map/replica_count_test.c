@@ -223,6 +223,58 @@ static void test_lost_node_is_replaced(void **state)
     story_end(s);
 }
 
+/* A new node misses the map that adds it, so its first map is a later one. It has lost nothing, and
+ * must not count as damaged: with one replica, its partitions would fail until a repair. */
+static void test_new_node_misses_its_first_map(void **state)
+{
+    (void)state;
+    for (uint8_t replicas = 1; replicas <= 3; replicas += 2) {
+        struct story *s = begin(3, 1, replicas, 16);
+        struct call_result add = {0}, push = {0};
+        char address[32];
+        snprintf(address, sizeof address, "n3:%u", VNET_PORT + 3u);
+        const struct kho_node_change wanted = {
+            .struct_size = sizeof wanted, .verb = KHO_NODE_ADD, .name = "n3", .address = address};
+        uint64_t epoch = map_of(s)->epoch, end_ns = s->sim.now_ns + SIM_S;
+        assert_int_equal(submit_node_change(&add, s->client, &wanted, 10000), 0);
+        while (shard_map(s->nodes[0].shards[0].shard)->epoch == epoch && s->sim.now_ns < end_ns)
+            cluster_run(s->cluster, 1000);
+        assert_null(shard_map(s->nodes[3].shards[0].shard));
+        node_kill(&s->nodes[3]);
+        assert_int_equal(status_of(s, &add), 0);
+        create(s, "later", 0);
+        run_only(s, 0xF);
+        assert_int_equal(submit_map_push(&push, s->client, 10000), 0);
+        assert_int_equal(status_of(s, &push), 0);
+        assert_int_equal(shard_map(s->nodes[3].shards[0].shard)->epoch, epoch + 2);
+
+        story_expect_filled(s, s->client, "r", RECORDS);
+        assert_int_equal(story_repair(s, NULL), 0);
+        assert_int_equal(map_of(s)->partitions_rebalancing, 0);
+        story_expect_filled(s, s->client, "r", RECORDS);
+        story_expect_verified(s);
+        story_end(s);
+    }
+}
+
+/* In contrast, a replica of the old placement is damaged if it loses its files in a rebalance. */
+static void test_old_replica_loses_its_files(void **state)
+{
+    (void)state;
+    struct story *s = begin(5, 0, 3, 1);
+    struct call_result push = {0};
+    assert_int_equal(set_replicas(s, 5), 0);
+    create(s, "later", 0);
+    node_kill(&s->nodes[1]);
+    vdisk_wipe(s->nodes[1].shards[0].disk);
+    story_start(s, 1);
+    sim_client_restart_as(s->client, &s->cluster->admin.crypto);
+    assert_int_equal(submit_map_push(&push, s->client, 10000), 0);
+    assert_int_equal(status_of(s, &push), 0);
+    assert_int_equal(story_probe(s, 1, "r0").state, WIRE_UNKNOWN);
+    story_end(s);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -232,6 +284,8 @@ int main(void)
         cmocka_unit_test(test_absent_node_discards_its_first_copy),
         cmocka_unit_test(test_refusals),
         cmocka_unit_test(test_lost_node_is_replaced),
+        cmocka_unit_test(test_new_node_misses_its_first_map),
+        cmocka_unit_test(test_old_replica_loses_its_files),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }
