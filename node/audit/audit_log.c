@@ -681,6 +681,13 @@ static void encryption_stats(const struct audit_log *log, uint64_t *stats)
         stats[STAT_old_key_files]++;
 }
 
+/* Estimates the size of a file's last `count` blocks. Only the average size of a block is known. */
+static uint64_t last_blocks_bytes(const struct audit_file *file, uint64_t count)
+{
+    uint64_t blocks = file->next - file->first;
+    return count == 0 ? 0 : file->bytes - file->bytes / blocks * (blocks - count);
+}
+
 void audit_log_stats(const struct audit_log *log, uint64_t *stats)
 {
     const struct audit_state *state = &log->state;
@@ -691,12 +698,10 @@ void audit_log_stats(const struct audit_log *log, uint64_t *stats)
     stats[STAT_audit_bytes] = log->bytes;
     stats[STAT_audit_limit_bytes] = audit_log_limit(log);
     stats[STAT_audit_dropped_blocks] = log->dropped_blocks;
+    uint64_t held_bytes = 0;
     for (const struct audit_file *f = state->files; f < state->files + state->file_count; f++) {
-        /* The sizes of a file's blocks are not known, so this uses their average. */
-        uint64_t held = audit_retention_held(state, f);
-        if (held > 0)
-            stats[STAT_audit_backlog_bytes] +=
-                f->bytes - f->bytes / (f->next - f->first) * (f->next - f->first - held);
+        held_bytes += last_blocks_bytes(f, audit_retention_held(state, f));
+        stats[STAT_audit_backlog_bytes] += last_blocks_bytes(f, audit_retention_backlog(state, f));
     }
-    stats[STAT_audit_percent] = stat_percent(stats[STAT_audit_backlog_bytes], audit_log_limit(log));
+    stats[STAT_audit_percent] = stat_percent(held_bytes, audit_log_limit(log));
 }

@@ -100,6 +100,15 @@ uint64_t audit_retention_held(const struct audit_state *state, const struct audi
     return file->next - kho_max(held_from, file->first);
 }
 
+uint64_t audit_retention_backlog(const struct audit_state *state, const struct audit_file *file)
+{
+    uint64_t from = file->next;
+    for (uint32_t i = 0; i < state->auditor_count; i++)
+        if (state->auditors[i].removed_ms == 0)
+            from = kho_min(from, state->auditors[i].acknowledged + 1);
+    return file->next - kho_max(from, file->first);
+}
+
 uint64_t audit_retention_removed_bytes(const struct audit_state *state,
                                        const struct audit_auditor *auditor)
 {

@@ -23,6 +23,8 @@ bool audit_retention_expire(struct audit_state *state, uint64_t wall_ms);
 void audit_retention_acknowledge(struct audit_state *state, const char *name, uint64_t sequence);
 /* Returns the number of blocks at the end of a file that must be kept for some auditor. */
 uint64_t audit_retention_held(const struct audit_state *state, const struct audit_file *file);
+/* Like audit_retention_held(), but counts only the blocks that a listed auditor lacks. */
+uint64_t audit_retention_backlog(const struct audit_state *state, const struct audit_file *file);
 /* Returns the size of the files from before an auditor's removal that are kept for it, or 0 if it
  * is listed. */
 uint64_t audit_retention_removed_bytes(const struct audit_state *state,

@@ -390,6 +390,8 @@ static void a_replaced_auditor_does_not_fill_the_log(void **state)
     audit_rig_set_auditors(rig, "b");
     uint64_t last = audit_rig_write(rig, "entry", 3 * FILE_BLOCKS);
     acknowledge(rig, "b", last);
+    assert_int_equal(audit_rig_stat(rig, STAT_audit_backlog_bytes), 0);
+    assert_true(audit_rig_stat(rig, STAT_audit_percent) > 0);
     assert_int_equal(audit_log_oldest(rig->log, FILE_BLOCKS), 1);
     assert_int_equal(audit_rig_read(rig, FILE_BLOCKS + 1, &block), 0);
     assert_int_equal(audit_log_oldest(rig->log, FILE_BLOCKS + 1), 3 * FILE_BLOCKS + 1);

@@ -154,10 +154,12 @@ def test_receipt_completes_only_when_no_file_holds_an_erased_value(clusters, clu
 
 def test_node_is_not_removed_before_its_audit_log_is_collected(clusters, cluster):
     run(KHO, "cert", "issue", "auditor", "main", "--ca", "pki")
-    cluster.kho("auditor", "add", "main")
+    for auditor in "former", "main":
+        cluster.kho("auditor", "add", auditor)
     for name in "de":
         add_node(clusters, cluster, name)
     write(cluster, 1)
+    cluster.kho("auditor", "rm", "former")  # The blocks that are kept for it do not count.
     cluster.kho("node", "drain", "d", "e", "--max-rate", "1G")
     refused(cluster.kho("node", "remove", "d", "--json", expect=UNAVAILABLE), "EAUDIT",
             "node d is not removed, because its audit log has not been collected")
