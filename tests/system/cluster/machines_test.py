@@ -154,3 +154,5 @@ def test_clones_of_one_image_are_selected_by_their_addresses(clusters):
     for word in "127.0.0.1", "a2":
         answer = cluster.kho("node", "ok-to-stop", "--machine", word, "--json", expect=None).json()
         assert answer["nodes"] == ["a1", "a2"]
+    answer = cluster.kho("node", "ok-to-stop", "--machine", "a1", "--json", expect=None).json()
+    assert answer["nodes"] == ["a2", "a1"], "a removal takes the named node last, so that it can be repeated"
