@@ -111,14 +111,6 @@ bool state_handle_readmission(struct store_state *shared, const struct map *map,
     return true;
 }
 
-/* Returns true if a rebalance has yet to give the partition to this node. */
-static bool is_joining(const struct store_state *shared, const struct map *map, uint32_t partition)
-{
-    int self = map_node_by_incarnation(map, &shared->options.incarnation);
-    return map_previous(map, partition) != NULL &&
-           !map_placement_has(map_previous_placement(map, partition, map->width), (uint32_t)self);
-}
-
 bool state_handle_empty_directory(struct store_state *shared, const struct map *map,
                                   struct kho_now now, int *ret_error)
 {
@@ -126,8 +118,7 @@ bool state_handle_empty_directory(struct store_state *shared, const struct map *
     *ret_error = 0;
     for (uint32_t p = 0; p < map->partitions; p++) {
         uint64_t since = state_replica_since(shared, map, p);
-        if (!state_holds_partition(shared, map, p) || since == 0 || since >= map->epoch ||
-            is_joining(shared, map, p))
+        if (!state_holds_partition(shared, map, p) || since == 0 || since >= map->epoch)
             continue;
         if (marker == NULL)
             marker = manifest_open_marker(&shared->manifest, WIRE_MARKER_WIPED, map->epoch,

@@ -139,9 +139,8 @@ bool state_handle_readmission(struct store_state *shared, const struct map *map,
 /* Called when an empty data directory receives its first map. If the map shows that the node has
  * been a replica since an earlier epoch, the directory may have held records and was then
  * reinitialised or lost its files. The shard must then respond "unknown" until repair has restored
- * them (R2), so this function opens a marker of the kind "wiped" in the map's epoch. The marker
- * omits the partitions that are still moving to the node, because their old placement has all
- * acknowledged writes (R5). Returns true if it opened one. *ret_error is 0 or -ENOMEM. */
+ * them (R2), so this function opens a marker of the kind "wiped" in the map's epoch. Returns true
+ * if it opened one. *ret_error is 0 or -ENOMEM. */
 bool state_handle_empty_directory(struct store_state *shared, const struct map *map,
                                   struct kho_now now, int *ret_error);
 /* If the new `map` changes the compression of an existing collection, marks all segments for
