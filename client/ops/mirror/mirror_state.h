@@ -23,7 +23,7 @@ struct mirror_state {
     uint64_t source_epoch;           /* the newest map of the source that the mirror has seen */
     uint32_t source_id;              /* the id of the collection in the source */
     uint32_t copy_id;                /* the id of the complete copy, or 0 */
-    uint64_t copied_until_ms;        /* that copy has every write from before this time */
+    uint64_t copied_until_ms;        /* the last complete copy has all earlier writes; 0 if none */
     uint32_t staging_id;             /* the id of a new copy that is being filled, or 0 */
     struct kho_feed_cursor cursor;   /* how far the new copy, or else the complete one, has come */
     int erasing;                     /* 1 if the target's ledgers may have unapplied entries */

@@ -10,14 +10,15 @@
 #include <internal/base/clock.h>
 
 #include "client/ops/base/memory.h"
+#include "client/ops/cluster/trash.h"
 #include "client/ops/copy/copy.h"
 #include "client/ops/policy/plan.h"
 
 /* --- The policy ------------------------------------------------------------------------------- */
 
-/* Reads the policy of the stored map. It stays empty unless that is an earlier map of the source.
- * Sets *ret_trusted if a valid admin has signed it. */
-static int load_previous(struct track *track, struct kho_policy *ret_policy, bool *ret_trusted)
+/* Reads the stored map and its policy, which stays empty unless that is an earlier map of the
+ * source. The caller frees both. Sets *ret_trusted if a valid admin has signed the map. */
+static int load_previous(struct track *track, struct side *ret_side, bool *ret_trusted)
 {
     struct mirror *mirror = track->mirror;
     struct side *source = &mirror->source;
@@ -25,13 +26,14 @@ static int load_previous(struct track *track, struct kho_policy *ret_policy, boo
     size_t chosen;
     int rc = mirror_load(&track->claim, MIRROR_MAP, &stored);
     *ret_trusted =
-        policy_choose(source->remote.connection, &stored, 1, &chosen, ret_policy, NULL) == 0;
+        policy_choose(source->remote.connection, &stored, 1, &chosen, &ret_side->policy, NULL) == 0;
     if (!*ret_trusted)
-        (void)policy_from_map(stored.bytes, stored.len, ret_policy);
+        (void)policy_from_map(stored.bytes, stored.len, &ret_side->policy);
     if (memcmp(stored.cluster, source->remote.cluster, sizeof stored.cluster) != 0 ||
         stored.epoch > source->epoch)
-        policy_fini(ret_policy);
-    free((void *)stored.bytes);
+        policy_fini(&ret_side->policy);
+    ret_side->map = (void *)stored.bytes;
+    ret_side->map_len = stored.len;
     return session_fail(mirror, &mirror->target, rc);
 }
 
@@ -49,19 +51,23 @@ static bool is_dropped(const struct kho_collection_info *one)
 }
 
 /* Returns the grant that corresponds to `grant`, which is on the collection `of`, or NULL. If the
- * policy has dropped that collection, the grants in its trash count. */
-static const struct kho_grant *find_grant(const struct kho_policy *policy,
+ * side has dropped that collection, the entry that has gone to the trash last counts. */
+static const struct kho_grant *find_grant(const struct side *side,
                                           const struct kho_collection_info *of,
                                           const struct kho_grant *grant)
 {
-    const struct kho_collection_info *model = find_model(policy, of);
-    const struct kho_grant *found = NULL;
-    if (model != NULL || of->kind == KHO_COLLECTION_HOLD)
-        return model != NULL ? policy_grant(policy, model->name, grant) : NULL;
-    for (size_t i = policy->collection_count; found == NULL && i-- > 0;)
-        if (is_dropped(&policy->collections[i]) && policy->collections[i].dataset == of->dataset)
-            found = policy_grant(policy, policy->collections[i].name, grant);
-    return found;
+    const struct kho_collection_info *model = find_model(&side->policy, of);
+    struct kho_map map;
+    struct kho_map_collection one, latest = {.trashed_s = 1}; /* outside the trash, it is 0 */
+    if (model != NULL || of->kind == KHO_COLLECTION_HOLD ||
+        kho_map_decode(side->map, side->map_len, &map) != 0)
+        return model != NULL ? policy_grant(&side->policy, model->name, grant) : NULL;
+    for (uint32_t i = 0; i < map.collection_count; i++) {
+        kho_map_collection(&map, i, &one);
+        if (one.dataset == of->dataset && one.kind == of->kind && one.trashed_s >= latest.trashed_s)
+            latest = one;
+    }
+    return policy_grant(&side->policy, latest.name, grant);
 }
 
 /* Narrows `grant` to the source's. A promotion must not mistake that for the target's own
@@ -85,14 +91,14 @@ static int repeat_withdrawal(struct track *track, const struct kho_collection_in
 }
 
 /* Matches the settings and the withdrawals of the complete copy, or of a hold. In a take-over and
- * in the trash, `previous` is the target's policy, and the collection keeps its settings. A dropped
+ * in the trash, `previous` is the target, and the collection keeps its settings. A dropped
  * collection loses all grants once it has a successor, so that they cannot pass for that one's. */
-static int match_rules(struct track *track, const struct kho_policy *previous,
+static int match_rules(struct track *track, const struct side *previous,
                        const struct kho_collection_info *copy)
 {
     struct mirror *mirror = track->mirror;
-    const struct kho_policy *source = &mirror->source.policy, *target = &mirror->target.policy;
-    const struct kho_collection_info *model = find_model(source, copy);
+    const struct side *source = &mirror->source, *target = &mirror->target;
+    const struct kho_collection_info *model = find_model(&source->policy, copy);
     struct kho_policy wanted = {0};
     struct policy_plan plan = {0};
     int rc = 0;
@@ -100,12 +106,12 @@ static int match_rules(struct track *track, const struct kho_policy *previous,
         return 0;
     struct kho_collection_info settings = previous == target ? *copy : mirror_settings(model, copy);
     policy_add_collection(&wanted, &settings);
-    if (!is_dropped(copy) || find_model(target, copy) == NULL)
-        policy_copy_grants(&wanted, copy->name, target, copy->name);
+    if (!is_dropped(copy) || find_model(&target->policy, copy) == NULL)
+        policy_copy_grants(&wanted, copy->name, &target->policy, copy->name);
     for (size_t i = wanted.grant_count; rc == 0 && i-- > 0;) {
         struct kho_grant *own = &wanted.grants[i].grant;
         const struct kho_grant *now = find_grant(source, copy, own);
-        if (policy_grant_narrows(find_grant(previous, copy, own), now) &&
+        if ((previous == target || policy_grant_narrows(find_grant(previous, copy, own), now)) &&
             policy_grant_narrows(own, now))
             rc = repeat_withdrawal(track, copy, own, now);
         if (own->rights == 0)
@@ -116,7 +122,7 @@ static int match_rules(struct track *track, const struct kho_policy *previous,
                               POLICY_SET_TRASH_GRANTS, mirror->error);
     if (rc == 0 && plan.change_count > 0) {
         /* The plan must come from the map from which `wanted` has its grants. */
-        if (policy_equal(&plan.current, target))
+        if (policy_equal(&plan.current, &target->policy))
             rc = policy_plan_apply(&plan, session_target(mirror), mirror->error);
         rc = session_changed(mirror, rc == KHO_ECHANGED ? 0 : rc);
     }
@@ -134,17 +140,10 @@ static bool is_sealed(const struct kho_collection_info *collection)
 static bool is_released(const struct side *source, const struct kho_policy *previous,
                         const char *hold)
 {
-    struct kho_map map;
-    struct kho_map_collection one;
-    bool was_held = is_sealed(policy_collection(previous, hold));
-    if (policy_collection(&source->policy, hold) != NULL ||
-        kho_map_decode(source->map, source->map_len, &map) != 0)
-        return false;
-    for (uint32_t i = 0; !was_held && i < map.collection_count; i++) {
-        kho_map_collection(&map, i, &one);
-        was_held = strcmp(one.former_name, hold) == 0;
-    }
-    return was_held;
+    struct kho_map_collection entry;
+    return policy_collection(&source->policy, hold) == NULL &&
+           (is_sealed(policy_collection(previous, hold)) ||
+            trash_find(source->remote.connection, hold, &entry));
 }
 
 static int match_releases(struct track *track, const struct kho_policy *previous)
@@ -168,7 +167,7 @@ int protection_match_policy(struct track *track)
 {
     struct mirror *mirror = track->mirror;
     const struct side *source = &mirror->source;
-    struct kho_policy previous = {0};
+    struct side previous = {0};
     bool changed = track->policy_serial != source->policy_serial, trusted = false;
     int rc = changed ? load_previous(track, &previous, &trusted) : 0;
     const struct kho_policy *target = &mirror->target.policy;
@@ -182,11 +181,12 @@ int protection_match_policy(struct track *track)
         bool dropped = is_dropped(one) && track->claim.state.source_id != 0;
         if (one->dataset == track->claim.dataset &&
             (dropped || is_sealed(one) || one->state == KHO_COLLECTION_MIRRORED))
-            rc = match_rules(track, outdated || dropped ? target : &previous, one);
+            rc = match_rules(track, outdated || dropped ? &mirror->target : &previous, one);
     }
     if (rc == 0)
-        rc = match_releases(track, trusted ? &previous : &(struct kho_policy){0});
-    policy_fini(&previous);
+        rc = match_releases(track, trusted ? &previous.policy : &(struct kho_policy){0});
+    policy_fini(&previous.policy);
+    free(previous.map);
     if (rc == 0 && changed)
         rc = session_fail(mirror, &mirror->target,
                           mirror_store(&track->claim, MIRROR_MAP, source->map, source->map_len));
@@ -206,7 +206,7 @@ static void note_drop(const struct mirror *mirror, const struct kho_collection_i
         if (entry.collection != model->id || had.rights == 0)
             continue;
         entry.rights = 0;
-        if (!policy_grant_narrows(&had, find_grant(&mirror->target.policy, model, &entry)))
+        if (!policy_grant_narrows(&had, find_grant(&mirror->target, model, &entry)))
             mirror_list_add(list, model, &entry);
         else
             ops_warn(mirror->options->observer, "warning: " MIRROR_NOT_ADOPTED, entry.service,
@@ -220,33 +220,35 @@ static void note_drop(const struct mirror *mirror, const struct kho_collection_i
 static int note_take_over(struct track *track, struct policy_source *list)
 {
     struct mirror *mirror = track->mirror;
-    const struct kho_policy *source = &mirror->source.policy, *target = &mirror->target.policy;
+    const struct side *source = &mirror->source, *target = &mirror->target;
     uint64_t dataset = track->claim.dataset;
     struct mirror_holder at_source = {.target = &mirror->source.remote};
-    struct kho_policy shared = {0};
+    struct side shared = {0};
     struct policy_source stored;
     struct kho_map map;
     int rc =
         mirror_load(&(struct mirror_claim){&at_source, .dataset = dataset}, MIRROR_MAP, &stored);
-    (void)policy_from_map(stored.bytes, stored.len, &shared);
-    bool had_it = policy_current(target, dataset) != NULL ||
-                  policy_trashed(target, dataset) != NULL ||
+    (void)policy_from_map(stored.bytes, stored.len, &shared.policy);
+    bool had_it = policy_current(&target->policy, dataset) != NULL ||
+                  policy_trashed(&target->policy, dataset) != NULL ||
                   (kho_map_decode(stored.bytes, stored.len, &map) == 0 &&
                    memcmp(map.cluster, mirror->target.remote.cluster, sizeof map.cluster) == 0);
     free((void *)stored.bytes);
-    const struct kho_policy *before = policy_current(&shared, dataset) != NULL ? &shared : source;
-    for (size_t i = 0; had_it && i < source->grant_count; i++) {
-        const struct kho_grant *grant = &source->grants[i].grant;
+    const struct side *before = policy_current(&shared.policy, dataset) != NULL ? &shared : source;
+    for (size_t i = 0; had_it && i < source->policy.grant_count; i++) {
+        const struct kho_grant *grant = &source->policy.grants[i].grant;
         const struct kho_collection_info *on =
-            policy_collection(source, source->grants[i].collection);
+            policy_collection(&source->policy, source->policy.grants[i].collection);
+        if (on->dataset != dataset || !collection_in_use(on))
+            continue;
         const struct kho_grant *had = find_grant(target, on, grant);
         struct kho_grant withdrawn = *grant;
         withdrawn.rights = MIRROR_WITHDRAWN;
         had = policy_grant_narrows(find_grant(before, on, grant), had) ? &withdrawn : had;
-        if (on->dataset == dataset && collection_in_use(on) && had != NULL)
+        if (had != NULL)
             mirror_list_add(list, on, had);
     }
-    policy_fini(&shared);
+    policy_fini(&shared.policy);
     return session_fail(mirror, &mirror->source, rc == KHO_EDENIED ? 0 : rc);
 }
 
@@ -254,10 +256,14 @@ int protection_note_grants(struct track *track, const struct kho_collection_info
 {
     struct mirror *mirror = track->mirror;
     bool dropped = find_model(&mirror->target.policy, model) == NULL;
+    /* A failback needs no take-over after a drop. Its source has been a mirror's target, and unlike
+     * after a drill, this target has had no copy of `model`. */
+    bool fails_back = policy_collection(&mirror->source.policy, MIRROR_COLLECTION) != NULL &&
+                      track->claim.state.copied_until_ms == 0;
     struct policy_source list = {.len = 0};
     int rc = session_fail(mirror, &mirror->target,
                           dropped ? mirror_load(&track->claim, MIRROR_GRANTS, &list) : 0);
-    if (rc == 0 && list.len == 0 && mirror->options->take_over)
+    if (rc == 0 && list.len == 0 && (mirror->options->take_over || fails_back))
         rc = note_take_over(track, &list);
     if (rc == 0 && dropped)
         note_drop(mirror, model, &list);

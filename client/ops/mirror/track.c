@@ -220,6 +220,8 @@ static int restart(struct track *track, const struct view *view)
         session_announce(track, MIRROR_FILLING);
     state->staging_id =
         connection_collection_id(mirror->target.remote.connection, view->staging_name);
+    if (view->current == NULL && state->source_id != view->source->id)
+        state->copied_until_ms = 0; /* it describes a copy of another collection */
     state->source_id = view->source->id;
     state->cursor = (struct kho_feed_cursor){{0}};
     track->staging_new = true;

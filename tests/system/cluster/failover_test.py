@@ -314,7 +314,7 @@ def test_dropping_a_copy_that_has_taken_over_undoes_no_withdrawal(main, spare, c
     main.grant("tax", "people", "read")
     mirror_once(main, spare, certs, "--take-over")
     spare.kho("mirror", "--promote", "--yes")
-    main.kho("collection", "drop", "people", "--permanent", "--yes")
+    main.kho("collection", "drop", "people", "--yes")
     mirror_once(spare, main, certs, "people")
     mirror_once(spare, main, certs, "--take-over")
     assert "not adopted" not in main.kho("mirror", "--promote", "--yes").text
@@ -376,6 +376,86 @@ def test_dropping_the_outdated_collection_before_a_failback_undoes_no_withdrawal
     mirror_once(spare, main, {"mirror": os.environ["KHO_CERTS"]} if party == "admin" else certs, "--take-over")
     assert not_adopted(main.kho("mirror", "--promote", "--yes", "--json")) == (EVERY_SERVICE if options else ["tax"])
     assert readers(main, certs) == ([] if options else ["customs", "police", "registry"])
+
+
+def fail_over_and_back(main, spare, certs):
+    fail_over_and_take_over(main, spare, certs)
+    main.kho("mirror", "--promote", "--yes")
+    mirror_once(main, spare, certs, "--take-over")
+
+
+@pytest.mark.parametrize("party, options, again",
+                         [("service", (), False), ("service", (), True), ("admin", ("--permanent",), False)],
+                         ids=["trash", "second-failback", "permanent"])
+def test_a_failback_without_a_take_over_undoes_no_withdrawal(main, spare, certs, party, options, again):
+    if again:
+        fail_over_and_back(main, spare, certs)
+    mirror_once(main, spare, certs)
+    main.kho("grant", "rm", "tax", "people")
+    spare.kho("mirror", "--promote", "--yes")
+    main.kho("collection", "drop", "people", "--yes", *options)
+    mirror_once(spare, main, {"mirror": os.environ["KHO_CERTS"]} if party == "admin" else certs, "people")
+    assert not_adopted(main.kho("mirror", "--promote", "--yes", "--json")) == (EVERY_SERVICE if options else ["tax"])
+    assert readers(main, certs) == ([] if options else ["customs", "police", "registry"])
+
+
+@pytest.mark.parametrize("party, options", [("service", ()), ("admin", ("--permanent",))], ids=["trash", "permanent"])
+def test_the_copy_after_a_drill_adopts_every_grant(main, spare, certs, party, options):
+    """The earlier failback has left the spare site's map in the main site, as if that were the promoted one."""
+    fail_over_and_back(main, spare, certs)
+    spare.kho("mirror", "--promote", "--yes")
+    spare.kho("grant", "rm", "tax", "people")
+    spare.kho("collection", "drop", "people", "--yes", *options)
+    mirror_once(main, spare, {"mirror": os.environ["KHO_CERTS"]} if party == "admin" else certs, "people")
+    assert not_adopted(spare.kho("mirror", "--promote", "--yes", "--json")) == []
+    assert readers(spare, certs) == ["customs", "police", "registry", "tax"]
+
+
+def test_a_first_mirror_adopts_every_grant_after_a_trial_restore(main, spare, certs):
+    main.kho("backup", "backup", "--unencrypted")
+    spare.kho("restore", "backup", "people", "--yes")
+    spare.kho("collection", "drop", "people", "--yes")
+    main.grant("visitor", "people", "read")
+    mirror_once(main, spare, certs)
+    assert not_adopted(spare.kho("mirror", "--promote", "--yes", "--json")) == []
+    assert code_of(spare, issue("service", "visitor"), "get", "people", "1/name") == "OK"
+
+
+def drop_twice(cluster, latest):
+    """Leaves two entries of people in the trash. Only the one that was dropped first has the police's grant. The
+    `latest` is the "newer" or the "older" collection."""
+    first = "kho.trash.%d" % collections(cluster)["people"]["id"]
+    cluster.kho("collection", "drop", "people", "--yes")
+    cluster.kho("collection", "create", "people", "--separator", "/")
+    # Each new grant removes the same one from the trash.
+    if latest == "older":
+        cluster.grant("police", "people", "read")
+        cluster.kho("collection", "drop", "people", "--yes")
+        cluster.kho("collection", "undrop", first)
+    else:
+        cluster.kho("grant", "add", "mirror", "people", "list", "--purpose", "mirror", "--until", "1y")
+        for service, rights in {"registry": "list,write", "tax": "read", "customs": "read", "dpo": "erase"}.items():
+            cluster.grant(service, "people", rights)
+    cluster.kho("collection", "drop", "people", "--yes")
+
+
+@pytest.mark.parametrize("latest", ["newer", "older"])
+def test_a_failback_takes_the_targets_grants_from_its_latest_drop(main, spare, certs, latest):
+    mirror_once(main, spare, certs)
+    spare.kho("mirror", "--promote", "--yes")
+    drop_twice(main, latest)
+    mirror_once(spare, main, certs, "--take-over")
+    assert not_adopted(main.kho("mirror", "--promote", "--yes", "--json")) == ["police"]
+    assert readers(main, certs) == ["customs", "registry", "tax"]
+
+
+def test_a_copy_in_the_trash_follows_the_sources_latest_drop(main, spare, certs):
+    fail_over_and_take_over(main, spare, certs)
+    drop_twice(spare, "newer")
+    mirror_once(spare, main, certs)
+    main.kho("mirror", "--promote", "--yes")
+    main.kho("collection", "undrop", "people")
+    assert readers(main, certs) == ["customs", "registry", "tax"]
 
 
 def test_a_new_cluster_adopts_every_grant_in_a_failback(main, spare, certs, clusters):

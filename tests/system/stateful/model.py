@@ -379,8 +379,10 @@ class Model:
             spare.trash.append(spare.collections.pop(name))
         # Only an admin can read the policy that both sites have shared.
         own_names = [name for name, own in spare.collections.items() if not own.mirrored]
-        own_names += [name for name in main.collections if takes_over and name not in spare.collections and
-                      name not in spare.copied and spare.trashed(name)]
+        fails_back = {name for name, original in main.collections.items()
+                      if main.shared and spare.followed.get(name) != (main.identity, original.identity)}
+        own_names += [name for name in main.collections if (takes_over or name in fails_back) and
+                      name not in spare.collections and name not in spare.copied and spare.trashed(name)]
         shared = {name: main.shared if main.shared and name in main.shared.collections and not main.serves("mirror")
                   else main for name in own_names}
         for entry in spare.trash:
