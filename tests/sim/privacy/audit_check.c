@@ -457,10 +457,31 @@ static bool was_in_hole(const struct audit_check *check, const struct expected *
     return false;
 }
 
+/* Returns the index of the first block that a later process has signed, or the number of blocks. */
+static size_t block_after_process(const struct chain *chain, uint32_t process)
+{
+    size_t next = 0;
+    while (next < chain->count && chain->blocks[next].process <= process)
+        next++;
+    return next;
+}
+
+/* Returns true if the response's entry may be in a hole, or in the end of the log that a crash has
+ * lost. missing_check() decides whether that excuses it. */
+static bool may_be_lost(const struct audit_check *check, const struct expected *e)
+{
+    const struct process *p = &check->processes[e->process];
+    const struct chain *chain = &check->chains[p->chain];
+    size_t next = block_after_process(chain, e->process);
+    return was_in_hole(check, e) ||
+           (p->crashed &&
+            (next == 0 || e->access.response_ns >= chain->blocks[next - 1].reached_ns));
+}
+
 /* Finds an entry for a key by moving its owner to another one, which may move further responses.
  * This is the augmenting path of a bipartite matching, so no response loses its entry. But with
- * `from_holes`, the path may end at a response that was in a hole, which then has none. */
-static bool entry_take_over(struct audit_check *check, uint32_t index, bool from_holes)
+ * `from_lost`, the path may end at a response whose entry may be lost, which then has none. */
+static bool entry_take_over(struct audit_check *check, uint32_t index, bool from_lost)
 {
     struct expected *e = &check->expected[index];
     if (e->visited)
@@ -469,11 +490,11 @@ static bool entry_take_over(struct audit_check *check, uint32_t index, bool from
     if (entry_take(check, e, index) != NULL)
         return true;
     for (struct entry *entry = NULL; (entry = entry_next(check, e, entry)) != NULL;)
-        if (entry->owner != OWNER_SETTLED && entry_take_over(check, entry->owner - 1, from_holes)) {
+        if (entry->owner != OWNER_SETTLED && entry_take_over(check, entry->owner - 1, from_lost)) {
             entry_assign(check, entry, e, index);
             return true;
         }
-    if (!from_holes || !was_in_hole(check, e))
+    if (!from_lost || !may_be_lost(check, e))
         return false;
     e->found = false;
     return true;
@@ -502,16 +523,16 @@ static int pass_of(const struct access *a)
 }
 
 /* Lets each response for a key that has no entry try to take one over. */
-static void responses_rematch(struct audit_check *check, bool from_holes)
+static void responses_rematch(struct audit_check *check, bool from_lost)
 {
     bool changed = true;
     for (uint32_t i = 0; i < check->expected_count; i++) {
         struct expected *e = &check->expected[i];
-        if (e->found || e->access.kind != AUDIT_KEYS || (from_holes && was_in_hole(check, e)))
+        if (e->found || e->access.kind != AUDIT_KEYS || (from_lost && may_be_lost(check, e)))
             continue;
         for (size_t j = 0; j < check->expected_count && changed; j++)
             check->expected[j].visited = false;
-        changed = e->found = entry_take_over(check, i, from_holes);
+        changed = e->found = entry_take_over(check, i, from_lost);
     }
     for (size_t i = 0; i < check->chain_count; i++)
         for (struct block *b = check->chains[i].blocks;
@@ -521,9 +542,9 @@ static void responses_rematch(struct audit_check *check, bool from_holes)
 
 /* Gives as many responses as possible an entry. They are in the order of their times, so taking the
  * earliest entry is optimal within a pass. But a response may take the only entry that fits one of
- * a later pass, which must then take it over. And a response whose own entry is in a hole may take
- * that of an equal request, if their times overlap or the clock was set back. The later request
- * then takes that entry, and the first counts as dropped. */
+ * a later pass, which must then take it over. And a response whose own entry is lost may take
+ * that of an equal request, if their times overlap or the clock was set back. The other request
+ * then takes that entry, and the first counts as lost. */
 static void responses_match(struct audit_check *check)
 {
     for (int pass = 0; pass < 4; pass++)
@@ -550,11 +571,9 @@ static const char *crash_defect(struct audit_check *check, const struct expected
 {
     struct process *p = &check->processes[e->process];
     const struct chain *chain = &check->chains[p->chain];
-    size_t next = 0;
+    size_t next = block_after_process(chain, e->process);
     if (!p->crashed)
         return "its process did not crash";
-    while (next < chain->count && chain->blocks[next].process <= e->process)
-        next++;
     if (next > 0 && e->access.response_ns < chain->blocks[next - 1].reached_ns)
         return "later entries have survived the crash";
     if (p->clock_ns - e->clock_ns > WINDOW_NS)
