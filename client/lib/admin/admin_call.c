@@ -119,6 +119,14 @@ static const struct call_kind admin_call_kind = {
     .release = admin_call_release,
 };
 
+static const struct call_kind audit_call_kind = {
+    .timer = admin_call_timer,
+    .cancel = admin_call_cancel,
+    .map_changed = admin_call_map_changed,
+    .accepts_older_map = true,
+    .release = admin_call_release,
+};
+
 int admin_call_submit(struct client *client, struct admin_call *admin,
                       const struct admin_kind *kind, enum client_verb verb, uint32_t deadline_ms,
                       void *context, struct kho_now now, kho_call_id *ret_call)
@@ -126,8 +134,10 @@ int admin_call_submit(struct client *client, struct admin_call *admin,
     KHO_ASSERT(kind->start != NULL && kind->stop != NULL);
     admin->kind = kind;
     admin->waiting = true;
-    int rc = call_submit(client, &admin->call, &admin_call_kind, verb, deadline_ms, context, now,
-                         ret_call);
+    /* An auditor must reach the nodes that serve, even if a few others hold a newer map. */
+    const struct call_kind *call_kind = verb == CLIENT_AUDIT ? &audit_call_kind : &admin_call_kind;
+    int rc =
+        call_submit(client, &admin->call, call_kind, verb, deadline_ms, context, now, ret_call);
     if (rc == 0 && client_has_map(client))
         call_timer_set(client, &admin->call, now.mono_ns);
     return rc;

@@ -2,9 +2,9 @@
  *
  * A committed map reaches the nodes one after the other. If its admin dies, some nodes lack it
  * until a client relays it (relay.h). If a client adopted a new map as soon as one node had it, the
- * other nodes would reject its requests. Reads and writes therefore use the epoch that most
- * reachable nodes serve. A client saves a newer map without using it until enough nodes have it,
- * and returns to the older map if it has adopted one too early. Nodes of another epoch count as
+ * other nodes would reject its requests. Reads, writes and auditors therefore use the epoch that
+ * most reachable nodes serve. A client saves a newer map without using it until enough nodes have
+ * it, and returns to the older map if it has adopted one too early. Nodes of another epoch count as
  * unreachable meanwhile. Admin calls always use the newest map. A client also adopts a map at once
  * if it comes from a seed, or is committed and removes a node.
  *

@@ -1,6 +1,6 @@
 /* relay_test.c: clients relay committed maps, and only those, to nodes that missed a map change.
  * The tests also cover interrupted changes, and admins with outdated maps. */
-#include "tests/scenario/lib/story.h"
+#include "tests/scenario/map/forged_map.h"
 
 #include <internal/proto/map.h>
 
@@ -165,6 +165,50 @@ static void test_uncommitted_map(void **state)
     }
 }
 
+static int collect(struct story *s, unsigned node)
+{
+    struct call_result result = {0};
+    struct kho_audit_request request = {.struct_size = sizeof request, .first = 1};
+    memcpy(request.incarnation, s->nodes[node].incarnation.bytes, sizeof request.incarnation);
+    return wait_status(s, &result, submit_audit(&result, s->client, &request, 1000));
+}
+
+/* n0 and n1 go on serving while only n2 holds a forced map. An auditor must be able to collect
+ * their logs, or those would fill up and stop the service. */
+static void test_auditor_follows_majority(void **state)
+{
+    (void)state;
+    struct cluster_options options;
+    struct fake_crypto auditor;
+    static uint8_t bytes[KHO_MAP_SIZE_MAX];
+    cluster_options_init(&options);
+    options.level = KHO_SECURITY_ENFORCED;
+    struct story *s = story_begin(&options, 1);
+    const struct kho_security_change add = {.action = KHO_SECURITY_ADD_AUDITOR, .auditor = "court"};
+    assert_int_equal(story_security_change(s->client, add), 0);
+    story_run_ms(s, 1000);
+    fake_crypto_init(&auditor, KHO_ROLE_AUDITOR, "court", 0);
+    sim_client_restart_as(s->client, &auditor.crypto);
+    for (unsigned node = 0; node < 3; node++)
+        assert_int_equal(collect(s, node), 0);
+
+    struct map base = *shard_map(s->nodes[0].shards[0].shard);
+    base.bytes = memcpy(bytes, base.bytes, base.length);
+    kho_store16(bytes + 68, 1);
+    kho_store32(bytes + 124, (uint32_t)base.epoch + 1);
+    const struct map *forced =
+        forge(&base, (struct forgery){.signer = &s->cluster->admin, .epochs = 1});
+    assert_int_equal(raw_map_push(&s->nodes[2], forced->bytes, forced->length), 0);
+    for (unsigned round = 0; round < 5; round++) {
+        (void)collect(s, 2);
+        assert_int_equal(collect(s, 0), 0);
+        assert_int_equal(collect(s, 1), 0);
+    }
+    assert_int_equal(epoch_of(s, 0), base.epoch);
+    assert_int_equal(epoch_of(s, 2), base.epoch + 1);
+    story_end(s);
+}
+
 /* An admin was interrupted while forcing n1 to be the authority, and only n3 has that map. Three of
  * the five nodes are down, and they might hold a competing forced map. n1 would start to commit
  * changes as soon as it had the map. So neither a client nor an admin tool may give it the map
@@ -307,6 +351,7 @@ int main(void)
         cmocka_unit_test(test_interrupted_change),
         cmocka_unit_test(test_interrupted_change_of_five),
         cmocka_unit_test(test_uncommitted_map),
+        cmocka_unit_test(test_auditor_follows_majority),
         cmocka_unit_test(test_new_authority_is_last),
         cmocka_unit_test(test_old_authority_returns),
         cmocka_unit_test(test_old_authority_is_not_reinstated),
