@@ -119,7 +119,7 @@ static const struct call_kind admin_call_kind = {
     .release = admin_call_release,
 };
 
-static const struct call_kind audit_call_kind = {
+static const struct call_kind older_map_call_kind = {
     .timer = admin_call_timer,
     .cancel = admin_call_cancel,
     .map_changed = admin_call_map_changed,
@@ -134,8 +134,8 @@ int admin_call_submit(struct client *client, struct admin_call *admin,
     KHO_ASSERT(kind->start != NULL && kind->stop != NULL);
     admin->kind = kind;
     admin->waiting = true;
-    /* An auditor must reach the nodes that serve, even if a few others hold a newer map. */
-    const struct call_kind *call_kind = verb == CLIENT_AUDIT ? &audit_call_kind : &admin_call_kind;
+    const struct call_kind *call_kind =
+        kind->accepts_older_map ? &older_map_call_kind : &admin_call_kind;
     int rc =
         call_submit(client, &admin->call, call_kind, verb, deadline_ms, context, now, ret_call);
     if (rc == 0 && client_has_map(client))

@@ -23,6 +23,7 @@ struct admin_kind {
     /* Reacts to a new map. If `waiting` is set when this returns, `start` runs without further
      * delay. */
     void (*map_changed)(struct client *client, struct admin_call *admin, struct kho_now now);
+    bool accepts_older_map; /* as in struct call_kind */
     /* Frees the memory of the result, after the result has been delivered. */
     void (*free_result)(struct client *client, struct admin_call *admin);
 };

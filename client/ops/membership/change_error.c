@@ -59,6 +59,13 @@ static int describe_status(struct rebalance *rebalance, const struct kho_node_ch
 {
     const char *name = wanted->name != NULL ? wanted->name : "";
     bool sets_address = wanted->verb == KHO_NODE_SET_ADDRESS || rebalance_keeps_name(wanted);
+    bool removes =
+        wanted->verb == KHO_NODE_REMOVE || (wanted->verb == KHO_NODE_REPLACE && !sets_address);
+    if (rc == KHO_EAUDIT && removes)
+        return ops_fail(error, rc,
+                        "node %s is not removed, because its audit log has not been collected; run "
+                        "'kho audit collect' for each auditor, and then the same command again",
+                        name);
     switch (rc) {
     case 0:
         return 0;
@@ -84,11 +91,6 @@ static int describe_status(struct rebalance *rebalance, const struct kho_node_ch
                 name, wanted->address, name, wanted->address);
         return ops_fail(error, rc, "node %s still holds partitions; run 'kho node drain %s' first",
                         name, name);
-    case KHO_EAUDIT:
-        return ops_fail(error, rc,
-                        "node %s is not removed, because its audit log has not been collected; run "
-                        "'kho audit collect' for each auditor, and then the same command again",
-                        name);
     case -EINVAL:
         return describe_invalid(wanted, error);
     case KHO_EREBALANCING:

@@ -151,6 +151,8 @@ static const struct admin_kind audit_call_kind = {
     .start = audit_start,
     .stop = audit_stop,
     .finish = audit_finish,
+    /* An auditor must reach the nodes that serve, even if a few others hold a newer map. */
+    .accepts_older_map = true,
     .free_result = audit_free_result,
 };
 
