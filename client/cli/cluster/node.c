@@ -27,7 +27,8 @@ static int run_on_selected(const struct args *args, struct rebalance *rebalance,
         list[i] = *wanted;
         list[i].name = names.items[i];
         list[i].next = i + 1 < names.count ? &list[i + 1] : NULL;
-        if (args_flag(args, "machine"))
+        if (args_flag(args, "machine") &&
+            topology_has_node(rebalance->connection->client, names.items[i]))
             report_message("selected node %s", names.items[i]);
     }
     int code = node_change_show(args, rebalance, list, outcome);

@@ -147,7 +147,8 @@ int policy_commit_grant(struct connection *connection, struct kho_security_chang
         if (status == KHO_ENOCOLLECTION && strcmp(collection, HEALTH_COLLECTION) == 0)
             return ops_fail(error, status, "%s is missing; 'kho status' creates it", collection);
         if (status == KHO_ENOCOLLECTION && strcmp(collection, LAYOUT_COLLECTION) == 0)
-            return ops_fail(error, status, "%s is missing; a CSV import creates it", collection);
+            return ops_fail(error, status, "%s is missing; an admin's CSV import creates it",
+                            collection);
         return ops_fail(error, status, "%s: %s", collection, ops_strerror(status));
     }
     const struct kho_collection_info *named = connection_collection(connection, collection);

@@ -119,7 +119,8 @@ def test_records_are_imported_and_copied_with_the_least_rights(clusters, cluster
         "only an admin's import can create the reserved collection"
     text = cluster.kho("grant", "add", "tax", "kho.imports", "write", "--purpose", "test", "--until", "1d",
                        expect=7).text
-    assert "a CSV import creates it" in text and "collection create" not in text, "the advice works: " + text
+    assert "an admin's CSV import creates it" in text and "collection create" not in text, \
+        "the advice works: " + text
     cluster.kho(*import_csv[:-2], stdin=CSV)
     assert "ask an admin to grant write on it" in cluster.kho(*import_csv, stdin=CSV).text
     cluster.kho("collection", "create", "other")
