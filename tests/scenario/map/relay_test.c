@@ -165,21 +165,24 @@ static void test_uncommitted_map(void **state)
     }
 }
 
+static int collect_submit(struct story *s, unsigned node, struct call_result *result)
+{
+    struct kho_audit_request request = {.struct_size = sizeof request, .first = 1};
+    memcpy(request.incarnation, s->nodes[node].incarnation.bytes, sizeof request.incarnation);
+    return submit_audit(result, s->client, &request, 5000);
+}
+
 static int collect(struct story *s, unsigned node)
 {
     struct call_result result = {0};
-    struct kho_audit_request request = {.struct_size = sizeof request, .first = 1};
-    memcpy(request.incarnation, s->nodes[node].incarnation.bytes, sizeof request.incarnation);
-    return wait_status(s, &result, submit_audit(&result, s->client, &request, 1000));
+    return wait_status(s, &result, collect_submit(s, node, &result));
 }
 
-/* n0 and n1 go on serving while only n2 holds a forced map. An auditor must be able to collect
- * their logs, or those would fill up and stop the service. */
-static void test_auditor_follows_majority(void **state)
+/* Starts a secured cluster whose client is an auditor, and gives only n2 a forced map. */
+static struct story *begin_with_node_ahead(const struct map **ret_forced)
 {
-    (void)state;
     struct cluster_options options;
-    struct fake_crypto auditor;
+    static struct fake_crypto auditor;
     static uint8_t bytes[KHO_MAP_SIZE_MAX];
     cluster_options_init(&options);
     options.level = KHO_SECURITY_ENFORCED;
@@ -199,13 +202,39 @@ static void test_auditor_follows_majority(void **state)
     const struct map *forced =
         forge(&base, (struct forgery){.signer = &s->cluster->admin, .epochs = 1});
     assert_int_equal(raw_map_push(&s->nodes[2], forced->bytes, forced->length), 0);
+    *ret_forced = forced;
+    return s;
+}
+
+/* n0 and n1 go on serving while only n2 holds a forced map. An auditor must be able to collect
+ * their logs, or those would fill up and stop the service. */
+static void test_auditor_follows_majority(void **state)
+{
+    (void)state;
+    const struct map *forced;
+    struct story *s = begin_with_node_ahead(&forced);
     for (unsigned round = 0; round < 5; round++) {
-        (void)collect(s, 2);
+        assert_int_equal(collect(s, 2), KHO_EUNAVAILABLE);
         assert_int_equal(collect(s, 0), 0);
         assert_int_equal(collect(s, 1), 0);
     }
-    assert_int_equal(epoch_of(s, 0), base.epoch);
-    assert_int_equal(epoch_of(s, 2), base.epoch + 1);
+    assert_int_equal(epoch_of(s, 0), forced->epoch - 1);
+    assert_int_equal(epoch_of(s, 2), forced->epoch);
+    story_end(s);
+}
+
+/* The first node to get a new map does not count as unreachable while the others get it. */
+static void test_auditor_waits_for_map(void **state)
+{
+    (void)state;
+    const struct map *forced;
+    struct call_result result = {0};
+    struct story *s = begin_with_node_ahead(&forced);
+    int submitted = collect_submit(s, 2, &result);
+    story_run_ms(s, 200);
+    for (unsigned node = 0; node < 2; node++)
+        assert_int_equal(raw_map_push(&s->nodes[node], forced->bytes, forced->length), 0);
+    assert_int_equal(wait_status(s, &result, submitted), 0);
     story_end(s);
 }
 
@@ -352,6 +381,7 @@ int main(void)
         cmocka_unit_test(test_interrupted_change_of_five),
         cmocka_unit_test(test_uncommitted_map),
         cmocka_unit_test(test_auditor_follows_majority),
+        cmocka_unit_test(test_auditor_waits_for_map),
         cmocka_unit_test(test_new_authority_is_last),
         cmocka_unit_test(test_old_authority_returns),
         cmocka_unit_test(test_old_authority_is_not_reinstated),

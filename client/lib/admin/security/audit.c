@@ -3,15 +3,18 @@
  * The call finds the node by its incarnation, so that an acknowledgement never reaches another data
  * directory. It sends AUDIT, and joins the frames of the response.
  *
- * The call starts again after a new map, and while the shard is busy or behind. It checks only that
- * the response consists of whole blocks and has a bounded size. */
+ * The call starts again after a new map, and while the shard is busy or behind. If the shard is
+ * ahead, the call waits a limited time for the other nodes to get its map (epoch.h). It checks only
+ * that the response consists of whole blocks and has a bounded size. */
 #include "client/lib/admin/security/audit.h"
 
 #include "client/lib/admin/admin_call.h"
+#include "client/lib/rpc/epoch.h"
 
 #include <internal/proto/audit.h>
 
 #define AUDIT_PAUSE_NS     (20 * CLIENT_MS_NS)
+#define AUDIT_AHEAD_NS     (2000 * CLIENT_MS_NS)
 #define AUDIT_RESPONSE_MAX (8u << 20)
 
 struct audit_call {
@@ -20,7 +23,8 @@ struct audit_call {
     struct request request;
     uint8_t body[WIRE_AUDIT_REQUEST];
     struct kho_audit_result result;
-    bool responded; /* a frame has arrived */
+    bool responded;          /* a frame has arrived */
+    uint64_t ahead_until_ns; /* the end of the wait for a shard that is ahead; 0 before it starts */
     uint8_t *blocks;
     size_t capacity;
 };
@@ -81,17 +85,6 @@ static void audit_frame(struct client *client, struct request *request,
         admin_call_end(client, &call->base, status, now);
 }
 
-static void audit_ended(struct client *client, struct request *request, int status,
-                        struct kho_now now)
-{
-    struct audit_call *call = request->owner;
-    if (status == KHO_EEPOCHOLD || status == KHO_EBEHIND || status == KHO_EBUSY)
-        admin_call_retry(client, &call->base, now.mono_ns + AUDIT_PAUSE_NS);
-    else
-        admin_call_end(client, &call->base,
-                       status == 0 && !call->responded ? KHO_EMALFORMED : status, now);
-}
-
 static int session_find(struct client *client, const struct kho_audit_request *query,
                         struct kho_now now, struct session **ret_session)
 {
@@ -104,6 +97,29 @@ static int session_find(struct client *client, const struct kho_audit_request *q
         return KHO_ESHARD;
     *ret_session = routing_session(client, (uint32_t)node, query->shard, now);
     return *ret_session != NULL ? 0 : -ENOMEM;
+}
+
+/* Returns true if the shard has a newer map, which may still be on its way to the other nodes. */
+static bool audit_waits_for_map(struct client *client, struct audit_call *call, struct kho_now now)
+{
+    struct session *session;
+    if (session_find(client, &call->query, now, &session) != 0 || !epoch_ahead(client, session))
+        return false;
+    if (call->ahead_until_ns == 0)
+        call->ahead_until_ns = now.mono_ns + AUDIT_AHEAD_NS;
+    return now.mono_ns < call->ahead_until_ns;
+}
+
+static void audit_ended(struct client *client, struct request *request, int status,
+                        struct kho_now now)
+{
+    struct audit_call *call = request->owner;
+    if (status == KHO_EEPOCHOLD || status == KHO_EBEHIND || status == KHO_EBUSY ||
+        (status == KHO_EUNAVAILABLE && audit_waits_for_map(client, call, now)))
+        admin_call_retry(client, &call->base, now.mono_ns + AUDIT_PAUSE_NS);
+    else
+        admin_call_end(client, &call->base,
+                       status == 0 && !call->responded ? KHO_EMALFORMED : status, now);
 }
 
 static void audit_start(struct client *client, struct admin_call *base, struct kho_now now)
