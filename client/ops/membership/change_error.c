@@ -137,6 +137,9 @@ static int describe_status(struct rebalance *rebalance, const struct kho_node_ch
         ops_fail(error, rc,
                  "a required node is unreachable; see 'kho status --why', and run the same "
                  "command to resume when it is back");
+        if (wanted->force)
+            ops_detail(error, "if the lost nodes had a majority of some records' replicas, accept "
+                              "the loss first; see 'A server is lost' in the runbook");
         if ((wanted->verb == KHO_NODE_DRAIN || wanted->verb == KHO_NODE_REMOVE) && !wanted->force &&
             rebalance->rounds == 0)
             ops_detail(error, "a change of the map needs a majority of the nodes; if those that "
