@@ -207,6 +207,12 @@ char *local_addresses(const char *dir, struct ops_error *error)
     return abort_if_null(strdup(local_seeds(&local, seeds)));
 }
 
+bool local_has_node(const char *dir, const char *name)
+{
+    struct local local = {.lock = -1};
+    return read_description(dir, &local, NULL) == 0 && local_find(&local, name) != NULL;
+}
+
 const char *local_etcd(const char *dir)
 {
     static char url[40];

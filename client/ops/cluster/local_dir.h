@@ -70,6 +70,8 @@ enum { LOCAL_CLUSTER_ID = 16 };
 /* Returns the node addresses of the cluster in `dir` ("127.0.0.1:7701,..."), for the caller to
  * free. On failure it returns NULL; the errors are those of local_load(). */
 char *local_addresses(const char *dir, struct ops_error *error);
+/* Returns true if `kho local` runs the node `name`. An admin may have added others by hand. */
+bool local_has_node(const char *dir, const char *name);
 /* Returns the URL of the cluster's etcd ("http://127.0.0.1:7704") in static memory, or NULL if it
  * has none. */
 const char *local_etcd(const char *dir);

@@ -113,7 +113,7 @@ static void advise_on_down(const struct snapshot *snapshot, struct finding *prob
             problem, "start_or_remove",
             "Bring node {node} back. It holds no partitions, so you can also remove it.");
         finding_command(problem, "kho node remove %s", node->name);
-    } else if (snapshot->local_dir != NULL && !hung) {
+    } else if (node->local && !hung) {
         finding_advise(problem, "start_local", "Start node {node} of the local cluster.");
         if (strcmp(snapshot->local_dir, LOCAL_DIR) == 0)
             finding_command(problem, "kho local start %s", node->name);

@@ -32,6 +32,7 @@ struct snapshot_node {
     char name[SNAPSHOT_NAME_SIZE], zone[SNAPSHOT_NAME_SIZE], address[KHO_ADDRESS_SIZE];
     uint16_t port;
     const char *role; /* static; see struct kho_node_status */
+    bool local;       /* it is a process of the local cluster in snapshot.local_dir */
     struct kho_node_health health;
     int status; /* 0 if the node responded */
     /* These are zero if the node responded. */

@@ -24,6 +24,7 @@
 
 #include <internal/base/clock.h>
 
+#include "client/ops/cluster/local_dir.h"
 #include "client/ops/cluster/peers.h"
 #include "client/ops/cluster/reserved.h"
 #include "client/ops/health/downtime.h"
@@ -297,6 +298,10 @@ struct snapshot *collect_snapshot(const struct target *target, struct connection
     }
     if (target->local_dir != NULL)
         collector.snapshot->local_dir = abort_if_null(strdup(target->local_dir));
+    for (size_t i = 0; target->local_dir != NULL && i < collector.snapshot->nodes.count; i++) {
+        struct snapshot_node *node = &collector.snapshot->nodes.items[i];
+        node->local = local_has_node(target->local_dir, node->name);
+    }
     measure(&collector);
     problems_conclude(collector.snapshot);
     return collector.snapshot;

@@ -125,7 +125,9 @@ static void test_advice_for_down(void **state)
     expect_advice(drained, "start_or_remove", "kho node remove b");
     struct snapshot *remote = with_down("b", -ECONNREFUSED), *local = with_down("b", -ECONNREFUSED);
     remote->availability.partitions_unreadable = local->availability.partitions_unreadable = 1;
+    remote->local_dir = strdup("trial"); /* but b was started by hand */
     local->local_dir = strdup("trial");
+    snapshot_node(local, "b")->local = true;
     expect_advice(remote, "start_all", "");
     expect_advice(local, "start_local", "kho local start b --dir trial");
 }
