@@ -39,6 +39,7 @@ static int promote(struct remote *remote, const struct args *args)
 {
     const struct promotion_options options = {.names = mirror_names(args),
                                               .without_rules = args_flag(args, "without-rules"),
+                                              .accept_grants = args_flag(args, "accept-grants"),
                                               .plan_only = args_flag(args, "plan"),
                                               .observer = &terminal_observer};
     struct promotion promotion;
@@ -99,11 +100,12 @@ static int mirror_command(const struct args *args)
     struct ops_observer observer = terminal_observer;
     struct ops_error error;
     bool promoting = args_flag(args, "promote"), forgetting = args_flag(args, "forget");
+    int rules = args_flag(args, "accept-grants") + args_flag(args, "without-rules");
     if (promoting + forgetting + (args_flag(args, "to") || args_flag(args, "config")) > 1 ||
-        (!promoting && (args_flag(args, "plan") || args_flag(args, "without-rules"))))
-        return report_error(
-            OPS_EUSAGE, "--promote and --forget exclude each other, --to and --config; --plan and "
-                        "--without-rules require --promote");
+        rules > 1 || (!promoting && (args_flag(args, "plan") || rules > 0)))
+        return report_error(OPS_EUSAGE,
+                            "--promote and --forget exclude each other, --to and --config; --plan "
+                            "and either --accept-grants or --without-rules require --promote");
     if (promoting || forgetting)
         return end_mirror(args);
     return job_run(&mirror_job, args, &observer, &error) == 0 ? EXIT_OK : report_failure(&error);
@@ -117,6 +119,9 @@ static const struct option_spec mirror_options[] = {
      "the trash, and their names keep their grants, except outdated ones."},
     {"promote", NULL, "Run against the target: end the mirror, and apply the source's policy."},
     {"plan", NULL, "With --promote: show what would change, and change nothing."},
+    {"accept-grants", NULL,
+     "With --promote: adopt the source's grants and auditors, even those that the target has "
+     "withdrawn (default: keep only those that both clusters have)."},
     {"without-rules", NULL, "With --promote: keep the target's grants, limits and revocations."},
     YES_OPTION,
     {"forget", NULL, "Run against the source: stop showing the lag of a mirror that has ended."},
@@ -140,7 +145,7 @@ const struct command command_mirror = {
         "--promote needs only the target. It verifies the source's policy, shows its signer, its "
         "date and the plan, and makes the copies writable in one change of the map.",
     .examples = "kho mirror --to 10.1.0.1:7700,10.1.0.2:7700\n"
-                "kho mirror people --promote --plan --cluster 10.1.0.1:7700",
+                "kho mirror people --promote --accept-grants --plan --cluster 10.1.0.1:7700",
     .options = mirror_options,
     .run = mirror_command,
 };

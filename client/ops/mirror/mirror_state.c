@@ -119,58 +119,23 @@ static int state_write(struct mirror_claim *claim, const char *text)
     return rc;
 }
 
-int mirror_store(const struct mirror_claim *claim, const char *record, const void *bytes,
-                 size_t len)
+int mirror_store_map(const struct mirror_claim *claim, const void *bytes, size_t len)
 {
     struct kho_completion written;
-    int rc = call_on_record(claim, record, KHO_OP_PUT,
+    int rc = call_on_record(claim, "map", KHO_OP_PUT,
                             (struct kho_item){.value = bytes, .value_len = len}, &written);
     kho_completions_release(&written, 1);
     return rc;
 }
 
-int mirror_load(const struct mirror_claim *claim, const char *record,
-                struct policy_source *ret_source)
+int mirror_load_map(const struct mirror_claim *claim, struct policy_source *ret_source)
 {
     struct kho_completion read;
-    int rc = call_on_record(claim, record, KHO_OP_GET, (struct kho_item){0}, &read);
+    int rc = call_on_record(claim, "map", KHO_OP_GET, (struct kho_item){0}, &read);
     *ret_source = (struct policy_source){.len = rc == 0 ? read.records[0].value_len : 0};
     ret_source->bytes = ops_copy(rc == 0 ? read.records[0].value : NULL, ret_source->len);
     kho_completions_release(&read, 1);
     return is_absent(rc) ? 0 : rc;
-}
-
-static char *grant_line(const struct kho_collection_info *on, const struct kho_grant *grant)
-{
-    return ops_format("[%s] %s %s\n", on->kind == KHO_COLLECTION_HOLD ? on->name : "",
-                      grant->service, grant->purpose);
-}
-
-void mirror_list_add(struct policy_source *list, const struct kho_collection_info *on,
-                     const struct kho_grant *grant)
-{
-    char *line = grant_line(on, grant);
-    char *text = ops_format("%s%" PRIu32 " %" PRIu64 "\n%s", line, grant->rights, grant->until_s,
-                            list->len > 0 ? (const char *)list->bytes : "");
-    free(line);
-    free((void *)list->bytes);
-    *list = (struct policy_source){.bytes = text, .len = strlen(text)};
-}
-
-struct kho_grant mirror_list_find(const struct policy_source *list,
-                                  const struct kho_collection_info *on,
-                                  const struct kho_grant *grant)
-{
-    struct kho_grant found = {.rights = 0};
-    char *line = grant_line(on, grant);
-    const char *entry = list->len > 0 ? strstr(list->bytes, line) : NULL;
-    if (entry != NULL) {
-        char *end;
-        found.rights = (uint32_t)strtoul(entry + strlen(line), &end, 10);
-        found.until_s = strtoull(end, NULL, 10);
-    }
-    free(line);
-    return found;
 }
 
 /* --- The holder ------------------------------------------------------------------------------- */

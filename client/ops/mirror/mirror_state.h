@@ -4,7 +4,6 @@
  * The state is a JSON object in the reserved collection kho.mirror, under the data set's id. Every
  * write of it is conditional, so only one process can continue from a given state. That process is
  * the holder. It rewrites the state regularly to show that it lives. The map is a second record.
- * A third lists the grants that the target has had, until the promotion empties it.
  *
  * A node could forge these records. The state therefore names no collection to change, and counts
  * only for one that the target's signed map shows as MIRRORED. The map is verified before use. */
@@ -23,7 +22,7 @@ struct mirror_state {
     uint64_t source_epoch;           /* the newest map of the source that the mirror has seen */
     uint32_t source_id;              /* the id of the collection in the source */
     uint32_t copy_id;                /* the id of the complete copy, or 0 */
-    uint64_t copied_until_ms;        /* the last complete copy has all earlier writes; 0 if none */
+    uint64_t copied_until_ms;        /* that copy has every write from before this time */
     uint32_t staging_id;             /* the id of a new copy that is being filled, or 0 */
     struct kho_feed_cursor cursor;   /* how far the new copy, or else the complete one, has come */
     int erasing;                     /* 1 if the target's ledgers may have unapplied entries */
@@ -66,28 +65,10 @@ int mirror_claim_release(struct mirror_claim *claim);
 /* Describes a failure of one of these functions, and returns `status`. */
 int mirror_claim_fail(const struct mirror_claim *claim, int status, struct ops_error *error);
 
-#define MIRROR_MAP    "map"    /* the source's encoded map */
-#define MIRROR_GRANTS "grants" /* a list; what the copy lacks of it, the target has withdrawn */
-/* Stores one of these records. */
-int mirror_store(const struct mirror_claim *claim, const char *record, const void *bytes,
-                 size_t len);
-/* Reads such a record, whose bytes the caller frees. Its length is 0 if none is stored. */
-int mirror_load(const struct mirror_claim *claim, const char *record,
-                struct policy_source *ret_source);
-/* No grant has these rights, so an entry with them always counts as withdrawn. */
-#define MIRROR_WITHDRAWN UINT32_MAX
-/* The warning about such a grant. Its arguments are the service, the collection and the purpose. */
-#define MIRROR_NOT_ADOPTED                                                                         \
-    "the source's grant to %s on %s for '%s' is not adopted, because the target has withdrawn, "   \
-    "narrowed or permanently dropped it; use 'kho grant add' in the target if it should apply"
-/* Adds a grant to the front of a list, which is loaded or zeroed. An entry has two lines, which are
- * "[HOLD] SERVICE PURPOSE" and "RIGHTS UNTIL_S". HOLD is empty unless `on` is a hold. */
-void mirror_list_add(struct policy_source *list, const struct kho_collection_info *on,
-                     const struct kho_grant *grant);
-/* Returns the rights and the end in a grant's first entry. If it has no entry, both are 0. */
-struct kho_grant mirror_list_find(const struct policy_source *list,
-                                  const struct kho_collection_info *on,
-                                  const struct kho_grant *grant);
+/* Stores the source's encoded map. */
+int mirror_store_map(const struct mirror_claim *claim, const void *bytes, size_t len);
+/* Reads that map, whose bytes the caller frees. Its length is 0 if none is stored. */
+int mirror_load_map(const struct mirror_claim *claim, struct policy_source *ret_source);
 
 /* Returns `copy` with all settings of `source` that can change. */
 struct kho_collection_info mirror_settings(const struct kho_collection_info *source,

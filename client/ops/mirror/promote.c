@@ -10,8 +10,10 @@
 #include <errno.h>
 
 #include "client/ops/base/memory.h"
+#include "client/ops/base/text.h"
 #include "client/ops/cluster/reserved.h"
 #include "client/ops/erasure/ledger.h"
+#include "client/ops/policy/policy.h"
 
 int mirror_forget(struct remote *remote, const char *const *names, struct ops_error *error)
 {
@@ -77,7 +79,7 @@ static int choose_policy(struct promotion *promotion, struct kho_policy *ret_pol
     int rc = 0;
     for (size_t i = 0; rc == 0 && i < promotion->copy_count; i++) {
         struct promotion_copy *copy = &promotion->copies[i];
-        rc = mirror_load(&copy->claim, MIRROR_MAP, &maps[i]);
+        rc = mirror_load_map(&copy->claim, &maps[i]);
         if (rc != 0)
             mirror_claim_fail(&copy->claim, rc, error);
     }
@@ -110,6 +112,35 @@ static int choose_policy(struct promotion *promotion, struct kho_policy *ret_pol
 
 /* --- The plan --------------------------------------------------------------------------------- */
 
+#define NOT_ADOPTED "is not adopted, because the target may have withdrawn it; to adopt it, run: "
+#define NOT_REMOVED "stays, although the source may have withdrawn it; to remove it, run: "
+
+/* Adds the source's grants on `source_name` as grants on the target's collection `name`. Unless the
+ * admin has accepted them, they give no more than the target's own. */
+static void want_grants(struct promotion *promotion, const struct kho_policy *target,
+                        const char *name, const struct kho_policy *source, const char *source_name)
+{
+    struct kho_policy *wanted = &promotion->wanted;
+    size_t first = wanted->grant_count;
+    policy_copy_grants(wanted, name, source, source_name);
+    for (size_t i = wanted->grant_count; !promotion->options->accept_grants && i-- > first;) {
+        struct kho_grant *grant = &wanted->grants[i].grant;
+        const struct kho_grant *own = policy_grant(target, name, grant);
+        struct small_text rights, until;
+        if (!policy_grant_narrows(grant, own))
+            continue;
+        ops_warn(promotion->options->observer,
+                 "warning: the source's grant to %s on %s " NOT_ADOPTED
+                 "kho grant add %s %s %s --purpose '%s' --until '%s'",
+                 grant->service, name, grant->service, name,
+                 policy_rights_text(grant->rights, &rights), grant->purpose,
+                 clock_time(grant->until_s * 1000, true, &until));
+        promotion->left_out = true;
+        if (!policy_grant_restrict(grant, own))
+            wanted->grants[i] = wanted->grants[--wanted->grant_count];
+    }
+}
+
 /* Adds a copy as a LIVE collection. If the source has dropped it, its grants went with it. */
 static void want_copy(struct promotion *promotion, const struct kho_policy *target,
                       const struct kho_policy *source, const char *name)
@@ -124,7 +155,7 @@ static void want_copy(struct promotion *promotion, const struct kho_policy *targ
     if (promotion->options->without_rules)
         policy_copy_grants(wanted, name, target, name);
     else if (model != NULL)
-        policy_copy_grants(wanted, name, source, model->name);
+        want_grants(promotion, target, name, source, model->name);
 }
 
 /* Gives the holds of the promoted data sets their grants. If all copies are promoted, that includes
@@ -148,32 +179,8 @@ static void want_holds(struct promotion *promotion, const struct kho_policy *tar
             continue;
         }
         policy_add_collection(&promotion->wanted, copy);
-        policy_copy_grants(&promotion->wanted, hold->name, source, hold->name);
+        want_grants(promotion, target, hold->name, source, hold->name);
     }
-}
-
-/* Narrows or removes the wanted grants on a copy or a hold that the target has withdrawn. */
-static int keep_withdrawals(struct promotion *promotion, const struct kho_policy *target,
-                            const struct kho_collection_info *on, struct ops_error *error)
-{
-    struct kho_policy *wanted = &promotion->wanted;
-    const struct mirror_claim claim = {&promotion->holder, .dataset = on->dataset};
-    struct policy_source list;
-    int rc = mirror_load(&claim, MIRROR_GRANTS, &list);
-    for (size_t i = wanted->grant_count; i-- > 0;) {
-        struct kho_grant *grant = &wanted->grants[i].grant;
-        const struct kho_grant *own = policy_grant(target, on->name, grant);
-        const struct kho_grant had = mirror_list_find(&list, on, grant);
-        if (strcmp(wanted->grants[i].collection, on->name) != 0 ||
-            !policy_grant_narrows(&had, own) || !policy_grant_narrows(grant, own))
-            continue;
-        ops_warn(promotion->options->observer, "warning: " MIRROR_NOT_ADOPTED, grant->service,
-                 on->name, grant->purpose);
-        if (!policy_grant_restrict(grant, own))
-            wanted->grants[i] = wanted->grants[--wanted->grant_count];
-    }
-    free((void *)list.bytes);
-    return rc == 0 ? 0 : mirror_claim_fail(&claim, rc, error);
 }
 
 /* Returns true if the service has a grant on a collection of `policy` that is promoted, or with
@@ -192,7 +199,7 @@ static bool service_uses(const struct promotion *promotion, const struct kho_pol
     return false;
 }
 
-/* Adds all limits and auditors that the cluster will have. */
+/* Adds all limits that the cluster will have, and the source's revocations. */
 static void want_cluster_wide(struct promotion *promotion, const struct kho_policy *target,
                               const struct kho_policy *source)
 {
@@ -207,26 +214,65 @@ static void want_cluster_wide(struct promotion *promotion, const struct kho_poli
     for (size_t i = 0; i < source->limit_count; i++)
         if (!service_uses(promotion, target, source->limits[i].service, false))
             *ARRAY_PUSH(wanted->limits, wanted->limit_count) = source->limits[i];
-    for (size_t i = 0; i < target->auditor_count; i++)
-        *ARRAY_PUSH(wanted->auditors, wanted->auditor_count) = target->auditors[i];
-    for (size_t i = 0; i < source->auditor_count; i++)
-        *ARRAY_PUSH(wanted->auditors, wanted->auditor_count) = source->auditors[i];
     policy_add_revocations(wanted, source->revocations, source->revocation_count);
 }
 
-/* Adds the source's grants on kho.health to the target's own, so that its jobs can report. */
-static void want_reports(struct kho_policy *wanted, const struct kho_policy *target,
+static bool has_auditor(const struct kho_policy *policy, const char *name)
+{
+    for (size_t i = 0; i < policy->auditor_count; i++)
+        if (strcmp(policy->auditors[i].name, name) == 0)
+            return true;
+    return false;
+}
+
+/* Adds the auditors of both clusters. Those that only one has need the admin's consent. */
+static void want_auditors(struct promotion *promotion, const struct kho_policy *target,
+                          const struct kho_policy *source)
+{
+    const struct promotion_options *options = promotion->options;
+    struct kho_policy *wanted = &promotion->wanted;
+    for (size_t i = 0; i < source->auditor_count; i++) {
+        const char *name = source->auditors[i].name;
+        if (options->accept_grants || has_auditor(target, name))
+            *ARRAY_PUSH(wanted->auditors, wanted->auditor_count) = source->auditors[i];
+        else
+            ops_warn(options->observer,
+                     "warning: the source's auditor %s " NOT_ADOPTED "kho auditor add %s", name,
+                     name);
+    }
+    for (size_t i = 0; i < target->auditor_count; i++) {
+        const char *name = target->auditors[i].name;
+        if (options->accept_grants && !has_auditor(source, name))
+            ops_warn(options->observer,
+                     "warning: the target's auditor %s " NOT_REMOVED "kho auditor rm %s", name,
+                     name);
+        if (options->accept_grants || options->without_rules)
+            *ARRAY_PUSH(wanted->auditors, wanted->auditor_count) = target->auditors[i];
+    }
+}
+
+/* Adds the grants on kho.health, with which the jobs report. Like its own auditors, the target's
+ * own jobs keep their access if the admin accepts the source's. */
+static void want_reports(struct promotion *promotion, const struct kho_policy *target,
                          const struct kho_policy *source)
 {
+    const struct promotion_options *options = promotion->options;
     const struct kho_collection_info *health = policy_collection(target, HEALTH_COLLECTION);
-    if (health == NULL)
+    struct kho_policy *wanted = &promotion->wanted;
+    if (health == NULL || options->without_rules)
         return;
     policy_add_collection(wanted, health);
-    policy_copy_grants(wanted, HEALTH_COLLECTION, target, HEALTH_COLLECTION);
-    for (size_t i = 0; i < source->grant_count; i++)
-        if (strcmp(source->grants[i].collection, HEALTH_COLLECTION) == 0 &&
-            policy_grant(target, HEALTH_COLLECTION, &source->grants[i].grant) == NULL)
-            *ARRAY_PUSH(wanted->grants, wanted->grant_count) = source->grants[i];
+    want_grants(promotion, target, HEALTH_COLLECTION, source, HEALTH_COLLECTION);
+    for (size_t i = 0; options->accept_grants && i < target->grant_count; i++) {
+        const struct kho_grant *own = &target->grants[i].grant;
+        if (own->collection != health->id || policy_grant(source, HEALTH_COLLECTION, own) != NULL)
+            continue;
+        *ARRAY_PUSH(wanted->grants, wanted->grant_count) = target->grants[i];
+        ops_warn(options->observer,
+                 "warning: the target's grant to %s on " HEALTH_COLLECTION " " NOT_REMOVED
+                 "kho grant rm %s " HEALTH_COLLECTION " --purpose '%s'",
+                 own->service, own->service, own->purpose);
+    }
 }
 
 static void warn_of_uncopied(const struct promotion *promotion, const struct kho_policy *target,
@@ -258,11 +304,15 @@ int promotion_init(struct promotion *promotion, struct remote *remote,
         warn_of_uncopied(promotion, &target, &source);
         want_holds(promotion, &target, &source);
     }
-    for (size_t i = 0; rc == 0 && i < promotion->wanted.collection_count; i++)
-        rc = keep_withdrawals(promotion, &target, &promotion->wanted.collections[i], error);
+    /* A promotion cannot be repeated, so a forgotten option must not lock out every service. */
+    if (rc == 0 && promotion->left_out && promotion->wanted.grant_count == 0 && !options->plan_only)
+        rc = ops_fail(error, OPS_EUSAGE,
+                      "no service could use the copies, because they have none of the source's "
+                      "grants; add those that should apply, or adopt all with --accept-grants");
     if (rc == 0) {
         want_cluster_wide(promotion, &target, &source);
-        want_reports(&promotion->wanted, &target, &source);
+        want_auditors(promotion, &target, &source);
+        want_reports(promotion, &target, &source);
         uv_update_time(&remote->connection->loop);
         rc = policy_plan_init(&promotion->plan, remote->connection, &promotion->wanted,
                               POLICY_SET_STATES | POLICY_REPLACE_CLUSTER_WIDE, error);
@@ -304,10 +354,8 @@ static void clean_up(struct promotion *promotion, struct promotion_copy *copy)
     int rc = remote_report(remote, HEALTH_PREFIX_MIRROR, copy->name, NULL, true);
     if ((rc == 0 || rc == KHO_ENOCOLLECTION) && copy->claim.state.staging_id != 0)
         rc = remote_drop(remote, mirror_staging_name(copy->claim.dataset, staging));
-    if (copy->claim.version.counter != 0) {
-        (void)mirror_store(&copy->claim, MIRROR_GRANTS, "", 0);
+    if (copy->claim.version.counter != 0)
         (void)mirror_claim_release(&copy->claim); /* otherwise the next holder waits briefly */
-    }
     if (rc != 0 && rc != KHO_ENOCOLLECTION)
         ops_warn(promotion->options->observer,
                  "warning: %s is promoted, but its lag or an incomplete copy may remain: %s",

@@ -1,9 +1,12 @@
 /* promote.h: the commands that retire a mirror, in its target cluster or in its source cluster.
  *
  * A promotion needs only the target. It is one change of the map, which the target's admin signs:
- * the copies become LIVE, and get the settings and the grants of the source's policy, except those
- * that the target has withdrawn before or after a take-over. The source's revocations and auditors
- * are added. Its limits apply to the services that use no other collection of the target. */
+ * the copies become LIVE, and get the settings of the source's policy. The source's revocations are
+ * added. Its limits apply to the services that use no other collection of the target.
+ *
+ * *Access* means the auditors, and the grants on the copies, their holds and kho.health. No record
+ * can prove that the target has never withdrawn some access. A promotion therefore keeps only the
+ * access that both clusters give, unless the admin accepts the source's. */
 #ifndef KHO_CLIENT_OPS_MIRROR_PROMOTE_H
 #define KHO_CLIENT_OPS_MIRROR_PROMOTE_H
 
@@ -13,6 +16,7 @@
 struct promotion_options {
     const char *const *names; /* ended by NULL; an empty list selects every MIRRORED collection */
     bool without_rules;       /* ignore the source's policy, and keep the target's grants */
+    bool accept_grants;       /* adopt the source's access, even if the target lacks it */
     bool plan_only; /* promotion_commit() will not be called, so a mirror may be running */
     const struct ops_observer *observer;
 };
@@ -31,14 +35,16 @@ struct promotion {
     const struct promotion_options *options;
     struct mirror_holder holder;
     struct kho_policy wanted;
+    bool left_out; /* a grant of the source is not adopted in full */
 };
 
-/* Plans a promotion, and changes nothing. It warns of what the mirror has not copied. `target` and
- * `options` are borrowed until promotion_fini(), which the caller calls in any case.
+/* Plans a promotion, and changes nothing. It warns of what the mirror has not copied, and of the
+ * access in which the clusters will differ. `target` and `options` are borrowed until
+ * promotion_fini(), which the caller calls in any case.
  *
  * Returns 0, -EBUSY if a mirror is running, KHO_ENOCOLLECTION if there is no complete copy,
- * OPS_EUSAGE if the copies have several sources, or an error of policy_choose(), policy_plan_init()
- * or the cluster. */
+ * OPS_EUSAGE if the copies have several sources or would get none of the source's grants, or an
+ * error of policy_choose(), policy_plan_init() or the cluster. */
 int promotion_init(struct promotion *promotion, struct remote *target,
                    const struct promotion_options *options, struct ops_error *error);
 /* Applies the ledgers if the mirror has not finished that, and commits the plan. After an error,

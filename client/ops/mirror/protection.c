@@ -24,7 +24,7 @@ static int load_previous(struct track *track, struct side *ret_side, bool *ret_t
     struct side *source = &mirror->source;
     struct policy_source stored;
     size_t chosen;
-    int rc = mirror_load(&track->claim, MIRROR_MAP, &stored);
+    int rc = mirror_load_map(&track->claim, &stored);
     *ret_trusted =
         policy_choose(source->remote.connection, &stored, 1, &chosen, &ret_side->policy, NULL) == 0;
     if (!*ret_trusted)
@@ -70,29 +70,9 @@ static const struct kho_grant *find_grant(const struct side *side,
     return policy_grant(&side->policy, latest.name, grant);
 }
 
-/* Narrows `grant` to the source's. A promotion must not mistake that for the target's own
- * withdrawal, so the stored list follows, unless the target has withdrawn the grant too. */
-static int repeat_withdrawal(struct track *track, const struct kho_collection_info *on,
-                             struct kho_grant *grant, const struct kho_grant *sources)
-{
-    struct policy_source list;
-    int rc = mirror_load(&track->claim, MIRROR_GRANTS, &list);
-    const struct kho_grant kept = mirror_list_find(&list, on, grant);
-    bool follows = kept.rights != 0 && !policy_grant_narrows(&kept, grant);
-    const char *effect = policy_grant_restrict(grant, sources) ? "narrowed" : "removed";
-    ops_warn(track->mirror->options->observer,
-             "the target's grant to %s on %s for '%s' is %s to match the source", grant->service,
-             on->name, grant->purpose, effect);
-    mirror_list_add(&list, on, grant);
-    if (follows)
-        rc = mirror_store(&track->claim, MIRROR_GRANTS, list.bytes, list.len);
-    free((void *)list.bytes);
-    return session_fail(track->mirror, &track->mirror->target, rc);
-}
-
 /* Matches the settings and the withdrawals of the complete copy, or of a hold. In a take-over and
  * in the trash, `previous` is the target, and the collection keeps its settings. A dropped
- * collection loses all grants once it has a successor, so that they cannot pass for that one's. */
+ * collection loses all grants once it has a successor, so that no undrop revives outdated ones. */
 static int match_rules(struct track *track, const struct side *previous,
                        const struct kho_collection_info *copy)
 {
@@ -101,24 +81,26 @@ static int match_rules(struct track *track, const struct side *previous,
     const struct kho_collection_info *model = find_model(&source->policy, copy);
     struct kho_policy wanted = {0};
     struct policy_plan plan = {0};
-    int rc = 0;
     if (model == NULL && !is_dropped(copy))
         return 0;
     struct kho_collection_info settings = previous == target ? *copy : mirror_settings(model, copy);
     policy_add_collection(&wanted, &settings);
     if (!is_dropped(copy) || find_model(&target->policy, copy) == NULL)
         policy_copy_grants(&wanted, copy->name, &target->policy, copy->name);
-    for (size_t i = wanted.grant_count; rc == 0 && i-- > 0;) {
+    for (size_t i = wanted.grant_count; i-- > 0;) {
         struct kho_grant *own = &wanted.grants[i].grant;
         const struct kho_grant *now = find_grant(source, copy, own);
         if ((previous == target || policy_grant_narrows(find_grant(previous, copy, own), now)) &&
-            policy_grant_narrows(own, now))
-            rc = repeat_withdrawal(track, copy, own, now);
+            policy_grant_narrows(own, now)) {
+            const char *effect = policy_grant_restrict(own, now) ? "narrowed" : "removed";
+            ops_warn(mirror->options->observer,
+                     "the target's grant to %s on %s for '%s' is %s to match the source",
+                     own->service, copy->name, own->purpose, effect);
+        }
         if (own->rights == 0)
             wanted.grants[i] = wanted.grants[--wanted.grant_count];
     }
-    if (rc == 0)
-        rc = policy_plan_init(&plan, mirror->target.remote.connection, &wanted,
+    int rc = policy_plan_init(&plan, mirror->target.remote.connection, &wanted,
                               POLICY_SET_TRASH_GRANTS, mirror->error);
     if (rc == 0 && plan.change_count > 0) {
         /* The plan must come from the map from which `wanted` has its grants. */
@@ -189,90 +171,9 @@ int protection_match_policy(struct track *track)
     free(previous.map);
     if (rc == 0 && changed)
         rc = session_fail(mirror, &mirror->target,
-                          mirror_store(&track->claim, MIRROR_MAP, source->map, source->map_len));
+                          mirror_store_map(&track->claim, source->map, source->map_len));
     if (rc == 0)
         track->policy_serial = source->policy_serial;
-    return rc;
-}
-
-/* A dropped collection takes its grants with it, which withdraws none of them. Only the trash can
- * prove that, so the list forgets the grants that are there, and the others count as withdrawn. */
-static void note_drop(const struct mirror *mirror, const struct kho_collection_info *model,
-                      struct policy_source *list)
-{
-    for (size_t i = 0; i < mirror->source.policy.grant_count; i++) {
-        struct kho_grant entry = mirror->source.policy.grants[i].grant;
-        const struct kho_grant had = mirror_list_find(list, model, &entry);
-        if (entry.collection != model->id || had.rights == 0)
-            continue;
-        entry.rights = 0;
-        if (!policy_grant_narrows(&had, find_grant(&mirror->target, model, &entry)))
-            mirror_list_add(list, model, &entry);
-        else
-            ops_warn(mirror->options->observer, "warning: " MIRROR_NOT_ADOPTED, entry.service,
-                     model->name, entry.purpose);
-    }
-}
-
-/* Lists the grants of the target's own collection, if there is or was one. The source still has the
- * map from which it was promoted, which is the last policy that both clusters have shared. Without
- * that map, every grant that the target lacks counts as withdrawn. */
-static int note_take_over(struct track *track, struct policy_source *list)
-{
-    struct mirror *mirror = track->mirror;
-    const struct side *source = &mirror->source, *target = &mirror->target;
-    uint64_t dataset = track->claim.dataset;
-    struct mirror_holder at_source = {.target = &mirror->source.remote};
-    struct side shared = {0};
-    struct policy_source stored;
-    struct kho_map map;
-    int rc =
-        mirror_load(&(struct mirror_claim){&at_source, .dataset = dataset}, MIRROR_MAP, &stored);
-    (void)policy_from_map(stored.bytes, stored.len, &shared.policy);
-    bool had_it = policy_current(&target->policy, dataset) != NULL ||
-                  policy_trashed(&target->policy, dataset) != NULL ||
-                  (kho_map_decode(stored.bytes, stored.len, &map) == 0 &&
-                   memcmp(map.cluster, mirror->target.remote.cluster, sizeof map.cluster) == 0);
-    free((void *)stored.bytes);
-    const struct side *before = policy_current(&shared.policy, dataset) != NULL ? &shared : source;
-    for (size_t i = 0; had_it && i < source->policy.grant_count; i++) {
-        const struct kho_grant *grant = &source->policy.grants[i].grant;
-        const struct kho_collection_info *on =
-            policy_collection(&source->policy, source->policy.grants[i].collection);
-        if (on->dataset != dataset || !collection_in_use(on))
-            continue;
-        const struct kho_grant *had = find_grant(target, on, grant);
-        struct kho_grant withdrawn = *grant;
-        withdrawn.rights = MIRROR_WITHDRAWN;
-        had = policy_grant_narrows(find_grant(before, on, grant), had) ? &withdrawn : had;
-        if (had != NULL)
-            mirror_list_add(list, on, had);
-    }
-    policy_fini(&shared.policy);
-    return session_fail(mirror, &mirror->source, rc == KHO_EDENIED ? 0 : rc);
-}
-
-int protection_note_grants(struct track *track, const struct kho_collection_info *model)
-{
-    struct mirror *mirror = track->mirror;
-    bool dropped = find_model(&mirror->target.policy, model) == NULL;
-    /* A failback needs no take-over after a drop. Its source has been a mirror's target, and unlike
-     * after a drill, this target has had no copy of `model`. */
-    bool fails_back = policy_collection(&mirror->source.policy, MIRROR_COLLECTION) != NULL &&
-                      track->claim.state.copied_until_ms == 0;
-    struct policy_source list = {.len = 0};
-    int rc = session_fail(mirror, &mirror->target,
-                          dropped ? mirror_load(&track->claim, MIRROR_GRANTS, &list) : 0);
-    if (rc == 0 && list.len == 0 && (mirror->options->take_over || fails_back))
-        rc = note_take_over(track, &list);
-    if (rc == 0 && dropped)
-        note_drop(mirror, model, &list);
-    /* This entry matches no grant. It shows a later take-over that the target has had a copy. */
-    mirror_list_add(&list, model, &(struct kho_grant){.rights = 0});
-    if (rc == 0)
-        rc = session_fail(mirror, &mirror->target,
-                          mirror_store(&track->claim, MIRROR_GRANTS, list.bytes, list.len));
-    free((void *)list.bytes);
     return rc;
 }
 

@@ -8,9 +8,6 @@
 /* Gives the copy the source's settings, repeats the source's withdrawals of grants and releases of
  * holds, and then stores the source's map. It adds no grant, and warns of each that it narrows. */
 int protection_match_policy(struct track *track);
-/* Call this before a copy of `model` is published, unless it replaces a copy. It lists the grants
- * that the target has or has lost, so that a promotion undoes no withdrawal. */
-int protection_note_grants(struct track *track, const struct kho_collection_info *model);
 /* Opens track->hold for a hold that the target lacks, or closes it if there is none. */
 int protection_match_holds(struct track *track);
 /* Copies some pages of that hold, and seals it when it is complete. */

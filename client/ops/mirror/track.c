@@ -187,8 +187,6 @@ static int publish(struct track *track, const struct view *view)
         return rc;
     track->claim.state.erasing = 1;
     rc = session_save(track);
-    if (rc == 0 && (view->current == NULL || view->current->state == KHO_COLLECTION_LIVE))
-        rc = protection_note_grants(track, view->source);
     if (rc != 0)
         return rc;
     if (view->named != NULL && heir->state != KHO_COLLECTION_MIRRORED)
@@ -220,8 +218,6 @@ static int restart(struct track *track, const struct view *view)
         session_announce(track, MIRROR_FILLING);
     state->staging_id =
         connection_collection_id(mirror->target.remote.connection, view->staging_name);
-    if (view->current == NULL && state->source_id != view->source->id)
-        state->copied_until_ms = 0; /* it describes a copy of another collection */
     state->source_id = view->source->id;
     state->cursor = (struct kho_feed_cursor){{0}};
     track->staging_new = true;

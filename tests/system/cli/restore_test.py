@@ -388,7 +388,7 @@ def test_backups_continue_after_a_failover_and_keep_what_was_not_mirrored(old, n
     spare = new()
     old.kho("mirror", "people", "--to", spare.node.address, "--to-certs", path("pki/admin/lan"), "--once")
     refused(spare.back_up(expect=6), "EFOREIGN", "another cluster")
-    spare.kho("mirror", "people", "--promote", "--yes")
+    spare.kho("mirror", "people", "--promote", "--accept-grants", "--yes")
     spare.kho("put", "people", "later", "value")
     spare.kho("grant", "rm", "tax", "people")
     assert [point["point"] for point in spare.back_up().json()["points"]] == [2]
@@ -406,7 +406,7 @@ def test_site_that_returns_after_a_failover_does_not_become_the_latest_backup(ol
     old.back_up()
     spare = new()
     mirror(old, spare)
-    spare.kho("mirror", "--promote", "--yes")
+    spare.kho("mirror", "--promote", "--accept-grants", "--yes")
     spare.back_up()
     saved = points()
     old.grant("police", "people", "read")

@@ -3,6 +3,7 @@ and back. Both clusters have one CA, and the services keep their certificates.""
 
 import os
 import re
+import shlex
 import struct
 import time
 
@@ -19,6 +20,7 @@ from members import free_ports
 # has None.
 SETTINGS = {"objects": None, "replicas": "2", "separator": "/", "retention": "5y", "expiry": "on", "keep-deletes": "9d",
             "quota": "20G", "audit": "off", "compression": "zstd"}
+FAIL_OVER = "mirror", "--promote", "--accept-grants", "--yes"
 
 
 def site(clusters, names, **options):
@@ -191,7 +193,7 @@ def test_the_runbook_fails_over_and_back(main, spare, certs):
 @pytest.mark.guard
 @pytest.mark.parametrize("party", ["admin", "service"])
 def test_a_failback_brings_back_no_grant_that_either_site_has_withdrawn(main, spare, certs, party):
-    """Only an admin can read the policy that both sites have shared, and so tell a new grant from a withdrawn one."""
+    """Nothing can tell a new grant from a withdrawn one, so the admin decides."""
     def access(cluster):
         return {name: code_of(cluster, certs[name], "get", "people", "1/name")
                 for name in ("registry", "tax", "customs", "police")}
@@ -200,23 +202,26 @@ def test_a_failback_brings_back_no_grant_that_either_site_has_withdrawn(main, sp
     mirror_once(main, spare, certs)
     main.kho("grant", "rm", "tax", "people")
     main.grant("registry", "people", "read")
-    spare.kho("mirror", "--promote", "--yes")
+    spare.kho(*FAIL_OVER)
     spare.kho("grant", "rm", "customs", "people")
     spare.grant("police", "people", "read")
 
     mirror_once(spare, main, {"mirror": os.environ["KHO_CERTS"]} if party == "admin" else certs, "--take-over")
     text = main.kho("mirror", "--promote", "--yes").text
-    assert sorted(re.findall(r"grant to (\w+) on people", text)) == ["police"] * (party == "service") + ["registry", "tax"]
-    assert access(main) == {"registry": "OK", "tax": "EDENIED", "customs": "EDENIED",
-                            "police": "OK" if party == "admin" else "EDENIED"}
+    assert sorted(re.findall(r"grant to (\w+) on people", text)) == ["police", "registry", "tax"]
+    assert access(main) == {"registry": "OK", "tax": "EDENIED", "customs": "EDENIED", "police": "EDENIED"}
     assert code_of(main, certs["registry"], "put", "people", "7/name", "new") == "EDENIED"
     assert code_of(main, certs["registry"], "put", "orders", "7/name", "new") == "OK"
+
+    say("the warning's command adopts exactly the source's grant")
+    main.kho(*shlex.split(re.search(r"run: kho (grant add police .*)", text)[1]))
+    assert [line for line in policy(main) if "police" in line] == [line for line in policy(spare) if "police" in line]
 
     say("a grant that an admin has given again survives the next failover")
     mirror_once(main, spare, certs, "--take-over")
     main.grant("tax", "people", "read")
     mirror_once(main, spare, certs)
-    spare.kho("mirror", "--promote", "--yes")
+    spare.kho(*FAIL_OVER)
     assert access(spare) == access(main) and access(spare)["tax"] == "OK"
 
 
@@ -235,7 +240,7 @@ def test_a_take_over_repeats_the_withdrawals_of_the_promoted_site(main, spare, c
     main.kho("grant", "add", "registry", "people", "read", "--purpose", "census", "--until", "2099-01-01")
     main.grant("registry", "people", "list,write", "2099-01-01")
     mirror_once(main, spare, certs)
-    spare.kho("mirror", "--promote", "--yes")
+    spare.kho(*FAIL_OVER)
     spare.kho("grant", "rm", "customs", "people")
     spare.kho("grant", "rm", "police", hold)
     spare.grant("registry", "people", "list", "2099-01-01")
@@ -253,9 +258,9 @@ def test_a_take_over_repeats_the_withdrawals_of_the_promoted_site(main, spare, c
 
 
 def test_a_failback_keeps_what_was_withdrawn_on_the_copy_after_the_take_over(main, spare, certs):
-    """A withdrawal that the mirror has only repeated does not count, because the source may undo it."""
+    """Nor does the promotion adopt what the source has given again or widened."""
     mirror_once(main, spare, certs)
-    spare.kho("mirror", "--promote", "--yes")
+    spare.kho(*FAIL_OVER)
     mirror_once(spare, main, certs, "--take-over")
     main.kho("grant", "rm", "tax", "people")
     main.grant("registry", "people", "read")
@@ -268,30 +273,34 @@ def test_a_failback_keeps_what_was_withdrawn_on_the_copy_after_the_take_over(mai
     mirror_once(spare, main, certs)
 
     text = main.kho("mirror", "--promote", "--yes", "--json").text
-    assert readers(main, certs) == ["customs", "police", "registry"]
-    assert sorted(re.findall(r"grant to (\w+) on people", text)) == ["registry", "tax"]
+    assert readers(main, certs) == ["customs", "registry"]
+    assert sorted(re.findall(r"grant to (\w+) on people", text)) == ["customs", "police", "registry", "tax"]
     assert [code_of(main, certs[name], "put", "people", "7/name", "new") for name in ("customs", "registry")] == [
-        "OK", "EDENIED"]
+        "EDENIED", "EDENIED"]
 
 
-def test_dropping_a_copy_that_has_taken_over_withdraws_no_grant(main, spare, certs):
+def test_a_promotion_that_would_lock_out_every_service_is_refused(main, spare, certs):
     mirror_once(main, spare, certs)
-    spare.kho("mirror", "--promote", "--yes")
-    mirror_once(spare, main, certs, "--take-over")
-    main.kho("collection", "drop", "people", "--yes")
-    mirror_once(spare, main, certs)
-    main.kho("mirror", "--promote", "--yes")
-    assert readers(main, certs) == ["customs", "police", "registry", "tax"]
+    assert not_adopted(spare.kho("mirror", "--promote", "--plan", "--json")) == EVERY_SERVICE
+    assert "adopt all with --accept-grants" in spare.kho("mirror", "--promote", "--yes", expect=2).text
+    spare.kho(*FAIL_OVER, "--without-rules", expect=2)
+    assert collections(spare)["people"]["state"] == "mirrored"
+    spare.kho(*FAIL_OVER)
+    assert readers(spare, certs) == ["customs", "police", "registry", "tax"]
 
 
-def not_adopted(result):
-    """Returns the services whose grants on people a mirror or a promotion leaves out."""
-    return sorted(re.findall(r"source's grant to (\w+) on people ", result.text))
+def not_adopted(result, collection="people"):
+    """Returns the services whose grants on the collection a promotion leaves out."""
+    return sorted(re.findall(r"source's grant to (\w+) on %s " % collection, result.text))
+
+
+def fail_over(main, spare, certs):
+    mirror_once(main, spare, certs)
+    spare.kho(*FAIL_OVER)
 
 
 def fail_over_and_take_over(main, spare, certs):
-    mirror_once(main, spare, certs)
-    spare.kho("mirror", "--promote", "--yes")
+    fail_over(main, spare, certs)
     mirror_once(spare, main, certs, "--take-over")
 
 
@@ -301,29 +310,19 @@ EVERY_SERVICE = ["customs", "dpo", "mirror", "police", "registry", "tax"]
 def test_dropping_a_copy_that_has_taken_over_undoes_no_withdrawal(main, spare, certs):
     mirror_once(main, spare, certs)
     main.kho("grant", "rm", "tax", "people")
-    spare.kho("mirror", "--promote", "--yes")
+    spare.kho(*FAIL_OVER)
     mirror_once(spare, main, certs, "--take-over")
     main.kho("grant", "rm", "police", "people")
     for options in [], ["--permanent"], []:
         main.kho("collection", "drop", "people", "--yes", *options)
         mirror_once(spare, main, certs)
-    assert not_adopted(main.kho("mirror", "--promote", "--yes", "--json")) == ["police", "tax"]
-    assert readers(main, certs) == ["customs", "registry"]
-
-    say("the withdrawals end with the promotion")
-    main.grant("tax", "people", "read")
-    mirror_once(main, spare, certs, "--take-over")
-    spare.kho("mirror", "--promote", "--yes")
-    main.kho("collection", "drop", "people", "--yes")
-    mirror_once(spare, main, certs, "people")
-    mirror_once(spare, main, certs, "--take-over")
-    assert "not adopted" not in main.kho("mirror", "--promote", "--yes").text
-    assert "tax" in readers(main, certs)
+    assert not_adopted(main.kho("mirror", "--promote", "--yes", "--json")) == EVERY_SERVICE
+    assert readers(main, certs) == []
 
 
 @pytest.mark.parametrize("main, how", [(None, "permanent"), ("clock", "expired"), (None, "without-grants")],
                          indirect=["main"], ids=["permanent", "expired", "without-grants"])
-def test_a_grant_that_the_trash_cannot_show_counts_as_withdrawn(main, spare, certs, how):
+def test_a_new_copy_gets_only_the_grants_that_the_admin_adds(main, spare, certs, how):
     fail_over_and_take_over(main, spare, certs)
     for service in EVERY_SERVICE if how == "without-grants" else ["police"]:
         main.kho("grant", "rm", service, "people")
@@ -332,24 +331,22 @@ def test_a_grant_that_the_trash_cannot_show_counts_as_withdrawn(main, spare, cer
         daemon = Program(AGENT, "repair", "--cluster", main.cluster, environment=clock(8))
         wait_for("the empty trash", lambda: main.kho("trash", "ls", "--json").json()["trash"] == [], 60)
         assert "in the trash is over: deleted" in daemon.stop().text
-    assert not_adopted(spare.kho(*as_mirror(spare, main, certs), "people", "--once", "--json")) == EVERY_SERVICE
-
-    say("the warning's remedy restores one grant, and a new grant of the source is adopted")
+    mirror_once(spare, main, certs, "people")
     main.grant("registry", "people", "list,write")
     spare.grant("visitor", "people", "read")
     spare.kho(*as_mirror(spare, main, certs), "people", "--once")
     assert not_adopted(main.kho("mirror", "--promote", "--yes", "--json")) == [
-        "customs", "dpo", "mirror", "police", "tax"]
-    assert code_of(main, issue("service", "visitor"), "get", "people", "1/name") == "OK"
+        "customs", "dpo", "mirror", "police", "tax", "visitor"]
+    assert code_of(main, issue("service", "visitor"), "get", "people", "1/name") == "EDENIED"
     assert readers(main, certs) == ["registry"]
 
 
 def test_an_older_entry_of_the_trash_does_not_stand_in_for_the_copy(main, spare, certs):
     mirror_once(main, spare, certs)
-    spare.kho("mirror", "--promote", "--yes")
+    spare.kho(*FAIL_OVER)
     main.kho("collection", "drop", "people", "--yes")
     mirror_once(spare, main, certs, "people")
-    main.kho("mirror", "people", "--promote", "--yes")
+    main.kho(*FAIL_OVER, "people")
     replaced = "kho.trash.%d" % collections(main)["people"]["id"]
     spare.kho("collection", "create", "next", "--separator", "/")
     spare.kho("put", "next", "1/name", "next")
@@ -367,15 +364,17 @@ def test_an_older_entry_of_the_trash_does_not_stand_in_for_the_copy(main, spare,
     assert readers(main, certs) == []
 
 
-@pytest.mark.parametrize("party, options", [("service", ()), ("admin", ("--permanent",))], ids=["trash", "permanent"])
+@pytest.mark.parametrize("party, options",
+                         [("service", ()), ("service", ("--permanent",)), ("admin", ("--permanent",))],
+                         ids=["trash", "permanent", "permanent-as-admin"])
 def test_dropping_the_outdated_collection_before_a_failback_undoes_no_withdrawal(main, spare, certs, party, options):
     mirror_once(main, spare, certs)
     main.kho("grant", "rm", "tax", "people")
-    spare.kho("mirror", "--promote", "--yes")
+    spare.kho(*FAIL_OVER)
     main.kho("collection", "drop", "people", "--yes", *options)
     mirror_once(spare, main, {"mirror": os.environ["KHO_CERTS"]} if party == "admin" else certs, "--take-over")
-    assert not_adopted(main.kho("mirror", "--promote", "--yes", "--json")) == (EVERY_SERVICE if options else ["tax"])
-    assert readers(main, certs) == ([] if options else ["customs", "police", "registry"])
+    assert not_adopted(main.kho("mirror", "--promote", "--yes", "--json")) == EVERY_SERVICE
+    assert readers(main, certs) == []
 
 
 def fail_over_and_back(main, spare, certs):
@@ -392,22 +391,22 @@ def test_a_failback_without_a_take_over_undoes_no_withdrawal(main, spare, certs,
         fail_over_and_back(main, spare, certs)
     mirror_once(main, spare, certs)
     main.kho("grant", "rm", "tax", "people")
-    spare.kho("mirror", "--promote", "--yes")
+    spare.kho(*FAIL_OVER)
     main.kho("collection", "drop", "people", "--yes", *options)
     mirror_once(spare, main, {"mirror": os.environ["KHO_CERTS"]} if party == "admin" else certs, "people")
-    assert not_adopted(main.kho("mirror", "--promote", "--yes", "--json")) == (EVERY_SERVICE if options else ["tax"])
-    assert readers(main, certs) == ([] if options else ["customs", "police", "registry"])
+    main.grant("registry", "people", "read")
+    assert not_adopted(main.kho("mirror", "--promote", "--yes", "--json")) == EVERY_SERVICE
+    assert readers(main, certs) == ["registry"]
 
 
 @pytest.mark.parametrize("party, options", [("service", ()), ("admin", ("--permanent",))], ids=["trash", "permanent"])
 def test_the_copy_after_a_drill_adopts_every_grant(main, spare, certs, party, options):
-    """The earlier failback has left the spare site's map in the main site, as if that were the promoted one."""
     fail_over_and_back(main, spare, certs)
-    spare.kho("mirror", "--promote", "--yes")
+    spare.kho(*FAIL_OVER)
     spare.kho("grant", "rm", "tax", "people")
     spare.kho("collection", "drop", "people", "--yes", *options)
     mirror_once(main, spare, {"mirror": os.environ["KHO_CERTS"]} if party == "admin" else certs, "people")
-    assert not_adopted(spare.kho("mirror", "--promote", "--yes", "--json")) == []
+    assert not_adopted(spare.kho(*FAIL_OVER, "--json")) == []
     assert readers(spare, certs) == ["customs", "police", "registry", "tax"]
 
 
@@ -417,11 +416,11 @@ def test_a_first_mirror_adopts_every_grant_after_a_trial_restore(main, spare, ce
     spare.kho("collection", "drop", "people", "--yes")
     main.grant("visitor", "people", "read")
     mirror_once(main, spare, certs)
-    assert not_adopted(spare.kho("mirror", "--promote", "--yes", "--json")) == []
+    assert not_adopted(spare.kho(*FAIL_OVER, "--json")) == []
     assert code_of(spare, issue("service", "visitor"), "get", "people", "1/name") == "OK"
 
 
-def drop_twice(cluster, latest):
+def drop_twice(cluster, latest, *options):
     """Leaves two entries of people in the trash. Only the one that was dropped first has the police's grant. The
     `latest` is the "newer" or the "older" collection."""
     first = "kho.trash.%d" % collections(cluster)["people"]["id"]
@@ -436,17 +435,17 @@ def drop_twice(cluster, latest):
         cluster.kho("grant", "add", "mirror", "people", "list", "--purpose", "mirror", "--until", "1y")
         for service, rights in {"registry": "list,write", "tax": "read", "customs": "read", "dpo": "erase"}.items():
             cluster.grant(service, "people", rights)
-    cluster.kho("collection", "drop", "people", "--yes")
+    cluster.kho("collection", "drop", "people", "--yes", *options)
 
 
-@pytest.mark.parametrize("latest", ["newer", "older"])
-def test_a_failback_takes_the_targets_grants_from_its_latest_drop(main, spare, certs, latest):
-    mirror_once(main, spare, certs)
-    spare.kho("mirror", "--promote", "--yes")
-    drop_twice(main, latest)
+@pytest.mark.parametrize("latest, options", [("newer", ()), ("older", ()), ("newer", ("--permanent",))],
+                         ids=["newer", "older", "permanent"])
+def test_a_failback_takes_no_grant_from_the_targets_trash(main, spare, certs, latest, options):
+    fail_over(main, spare, certs)
+    drop_twice(main, latest, *options)
     mirror_once(spare, main, certs, "--take-over")
-    assert not_adopted(main.kho("mirror", "--promote", "--yes", "--json")) == ["police"]
-    assert readers(main, certs) == ["customs", "registry", "tax"]
+    assert not_adopted(main.kho("mirror", "--promote", "--yes", "--json")) == EVERY_SERVICE
+    assert readers(main, certs) == []
 
 
 def test_a_copy_in_the_trash_follows_the_sources_latest_drop(main, spare, certs):
@@ -458,12 +457,56 @@ def test_a_copy_in_the_trash_follows_the_sources_latest_drop(main, spare, certs)
     assert readers(main, certs) == ["customs", "registry", "tax"]
 
 
+def test_no_forged_record_makes_a_failback_adopt_a_grant(main, spare, certs):
+    """A node brings back an older policy of the source, and empties every other record but the states."""
+    fail_over_and_take_over(main, spare, certs)
+    forged = {key: main.kho("get", "kho.mirror", key).out if key.startswith("map/") else b"\n"
+              for key in records(main, "kho.mirror") if not key.startswith("state/")}
+    main.kho("grant", "rm", "tax", "people")
+    spare.kho("grant", "rm", "police", "people")
+    mirror_once(spare, main, certs)
+    commands = "open %s certs=%s\n" % (main.cluster, os.environ["KHO_CERTS"])
+    for key, value in forged.items():
+        commands += "put %s %s %s\n" % (b"kho.mirror".hex(), key.encode().hex(), value.hex())
+    Program(os.path.join(BIN, "conformance_driver")).wait(stdin=commands.encode())
+    assert not_adopted(main.kho("mirror", "--promote", "--yes", "--json")) == ["police", "tax"]
+    assert readers(main, certs) == ["customs", "registry"]
+
+
+def cluster_wide(cluster):
+    """Returns the auditors, and the services that have a grant on kho.health."""
+    text = "\n".join(policy(cluster))
+    health = re.search(r"\[collection kho.health\][^[]*", text)[0]
+    return sorted(re.findall(r"^auditor = (\w+)", text, re.M)), sorted(re.findall(r"grant = (\w+)", health))
+
+
+def test_a_failback_keeps_no_auditor_or_health_grant_that_either_site_has_removed(main, spare, certs):
+    for name in "customs", "police", "tax":
+        main.kho("auditor", "add", name)
+        main.grant(name, "kho.health", "write")
+    fail_over(main, spare, certs)
+    assert cluster_wide(spare) == cluster_wide(main)
+    for cluster, name in (main, "police"), (spare, "tax"):
+        cluster.kho("auditor", "rm", name)
+        cluster.kho("grant", "rm", name, "kho.health")
+    mirror_once(spare, main, certs, "--take-over")
+    result = main.kho("mirror", "--promote", "--yes", "--json")
+    assert cluster_wide(main) == (["customs"], ["customs", "mirror"])
+    assert not_adopted(result, "kho.health") == ["police"] and "kho auditor add police" in result.text
+
+    say("a failover keeps the target's own, and names them")
+    mirror_once(main, spare, certs, "--take-over")
+    assert re.findall(r"to remove it, run: (.*)", spare.kho(*FAIL_OVER).text) == [
+        "kho auditor rm police", "kho grant rm police kho.health --purpose 'test'"]
+    assert cluster_wide(spare) == (["customs", "police"], ["customs", "mirror", "police"])
+
+
 def test_a_new_cluster_adopts_every_grant_in_a_failback(main, spare, certs, clusters):
     mirror_once(main, spare, certs)
-    spare.kho("mirror", "--promote", "--yes")
+    spare.kho(*FAIL_OVER)
     rebuilt = site(clusters, "ghi")
     mirror_once(spare, rebuilt, {"mirror": os.environ["KHO_CERTS"]}, "--take-over")
-    assert not_adopted(rebuilt.kho("mirror", "--promote", "--yes", "--json")) == []
+    assert not_adopted(rebuilt.kho(*FAIL_OVER, "--json")) == []
     assert readers(rebuilt, certs) == ["customs", "police", "registry", "tax"]
 
 
@@ -498,7 +541,7 @@ def test_list_and_write_narrow_each_other_to_read(main, spare, certs):
     main.grant("tax", "people", "list")
     main.grant("police", "people", "list")
     mirror_once(main, spare, certs)
-    spare.kho("mirror", "--promote", "--yes")
+    spare.kho(*FAIL_OVER)
     spare.grant("tax", "people", "write")
     main.grant("police", "people", "write")
     mirror_once(spare, main, certs, "--take-over")
@@ -532,9 +575,9 @@ def test_the_whole_policy_survives_a_mirror_and_a_promotion(main, spare, certs):
         assert collections(spare)[name] == {**collections(main)[name], "state": "mirrored",
                                             "id": collections(spare)[name]["id"]}
 
-    spare.kho("mirror", "--promote", expect=2)
+    spare.kho("mirror", "--promote", "--accept-grants", expect=2)
     epoch = spare.kho("cluster", "map", "--json").json()["epoch"]
-    result = spare.kho("mirror", "--promote", "--yes", "--json").json()
+    result = spare.kho(*FAIL_OVER, "--json").json()
     assert result["signer"] == "tester" and len(result["collections"]) == 4
     assert spare.kho("cluster", "map", "--json").json()["epoch"] == epoch + 1, "it is one change"
     assert sorted(policy(spare)) == sorted(exported)
@@ -572,7 +615,7 @@ def test_a_promotion_leaves_alone_what_the_target_hosts(main, spare, certs):
     main.kho("limit", "customs", "--ops", "700")
     before = policy(spare)
     mirror_once(main, spare, certs)
-    spare.kho("mirror", "people", "--promote", "--yes")
+    spare.kho(*FAIL_OVER, "people")
     assert set(before) <= set(policy(spare))
     assert {limit["service"]: limit["operations"] for limit in spare.kho("limit", "--json").json()["limits"]} == {
         "tax": 900, "visitor": 800, "customs": 700}
@@ -634,7 +677,7 @@ def test_the_mirror_follows_a_restore_in_its_source(main, spare, certs):
     main.kho("restore", "backup", "people", "--take-over", "--yes")
     mirror_once(main, spare, certs)
     assert records(spare, "people") == records(main, "people") and "2/name" not in records(spare, "people")
-    spare.kho("mirror", "--promote", "--yes")
+    spare.kho(*FAIL_OVER)
     assert spare.kho("get", "people", "3/name", "--certs", certs["tax"]).out == b"marker-3"
     assert sorted(policy(spare)) == sorted(policy(main)) and holds(spare) == ["case"]
 
@@ -646,7 +689,7 @@ def test_nothing_expires_before_the_promotion(main, spare, certs):
     time.sleep(3)
     spare.kho("expire")
     assert "permit" in records(spare, "people")
-    spare.kho("mirror", "--promote", "--yes")
+    spare.kho(*FAIL_OVER)
     spare.kho("expire")
     assert "permit" not in records(spare, "people")
 
@@ -665,7 +708,7 @@ def test_holds_follow_releases_and_take_overs_but_the_targets_own_stay(main, spa
     main.kho("collection", "rename", "orders", "people", "--take-over")
     mirror_once(main, spare, certs)
     assert holds(spare) == ["moved", "own"]
-    spare.kho("mirror", "--promote", "--yes")
+    spare.kho(*FAIL_OVER)
     assert code_of(spare, certs["dpo"], "erase", "people", "2/name", "--receipt", "x") == "EHELD"
 
 
@@ -683,7 +726,7 @@ def test_the_ledger_of_a_collection_that_was_never_mirrored_keeps_its_name(main,
     erase(main, certs, "1")
     main.kho("collection", "drop", "people", "--yes")
     mirror_once(main, spare, certs)
-    spare.kho("mirror", "--promote", "--yes")
+    spare.kho(*FAIL_OVER)
     spare.kho("collection", "create", "people", "--separator", "/")
     spare.kho("import", "people", "-", "--format", "csv", "--key", "id", stdin=b"id,x\n1/name,a\n2/name,b\n")
     assert set(records(spare, "people")) == {"2/name"}
@@ -783,5 +826,5 @@ def test_a_forged_policy_is_refused(main, spare, certs):
             forged = spare.kho("get", "kho.mirror", key).out.replace(b"customs", b"thieves")
             commands += "put %s %s %s\n" % (b"kho.mirror".hex(), key.encode().hex(), forged.hex())
     Program(os.path.join(BIN, "conformance_driver")).wait(stdin=commands.encode())
-    refused(spare.kho("mirror", "--promote", "--yes", "--json", expect=None), "EUNSIGNED", "no policy")
+    refused(spare.kho(*FAIL_OVER, "--json", expect=None), "EUNSIGNED", "no policy")
     assert collections(spare)["people"]["state"] == "mirrored"

@@ -157,7 +157,7 @@ REGRESSIONS = {
         "promote; undrop people",
     "a failback keeps the withdrawals of a collection in the trash":
         "mirror; revoke_grant tax people; drop people; promote; mirror; promote",
-    "a failback without a take-over keeps the withdrawals":
+    "a failback without a take-over adopts no grant unasked":
         "mirror; revoke_grant tax people; drop people; drop orders; promote; mirror; promote",
     "a record expires although a restart has put its version ahead":
         "stop main c; erase dpo people 1/b; start main; set people retention 1s; write registry people 1/b; expire",

@@ -54,7 +54,6 @@ class Collection:
     grants: dict = field(default_factory=dict)  # the rights of each service
     mirrored: bool = False
     identity: int = 0  # the step that has created this collection
-    withdrawn: set = field(default_factory=set)  # the services whose grants a promotion must not bring back
     source: tuple = None  # for a mirror's copy, the identities of its source's site and collection
 
     def repeat_withdrawals(self, before, now):
@@ -73,17 +72,12 @@ class Collection:
             if not common:
                 del self.grants[service]
 
-    def note_withdrawals(self, shared, source, own):
-        """Finds the source's grants that this site, whose grants are `own`, has removed or narrowed since
-        both had `shared`."""
-        self.withdrawn = {service for service in source.grants
-                          if shared and implied(shared.grants.get(service, "")) - implied(own.get(service, ""))}
-
-    def adopt_grants(self, source):
-        own, self.grants = self.grants, dict(source.grants)
-        for service in self.withdrawn & source.grants.keys():
-            self.restrict(service, own.get(service, ""))
-        self.withdrawn = set()
+    def common_grants(self, source):
+        """Returns the grants that both this copy and its source give."""
+        common = dataclasses.replace(source, grants=dict(source.grants))
+        for service in source.grants:
+            common.restrict(service, self.grants.get(service, ""))
+        return common.grants
 
 
 @dataclass
@@ -99,7 +93,6 @@ class Site:
     revoked: set = field(default_factory=set)
     down: str = None  # the node that is stopped
     followed: dict = field(default_factory=dict)  # per name, the source of its latest copy
-    copied: set = field(default_factory=set)  # the names that have had a copy since their latest promotion
     offered: "Site" = None  # the source's policy, which waits for the promotion
     shared: "Site" = None  # the policy from which this site was last promoted
 
@@ -146,7 +139,7 @@ class Site:
         replaced = self.collections.get(incoming.name)
         if replaced:
             incoming.grants, replaced.grants = replaced.grants, {}
-            incoming.settings, incoming.withdrawn = dict(replaced.settings), replaced.withdrawn
+            incoming.settings = dict(replaced.settings)
             self.trash.append(replaced)
         incoming.records = self.without_erased(incoming.name, incoming.records)
         self.collections[incoming.name] = incoming
@@ -374,32 +367,17 @@ class Model:
     def mirror(self):
         main, spare = self.main, self.spare
         spare.ledger |= main.ledger
-        takes_over = self.mirror_takes_over()
         for name in [name for name in spare.collections if name not in main.collections or name in self.outdated()]:
             spare.trash.append(spare.collections.pop(name))
-        # Only an admin can read the policy that both sites have shared.
-        own_names = [name for name, own in spare.collections.items() if not own.mirrored]
-        fails_back = {name for name, original in main.collections.items()
-                      if main.shared and spare.followed.get(name) != (main.identity, original.identity)}
-        own_names += [name for name in main.collections if (takes_over or name in fails_back) and
-                      name not in spare.collections and name not in spare.copied and spare.trashed(name)]
-        shared = {name: main.shared if main.shared and name in main.shared.collections and not main.serves("mirror")
-                  else main for name in own_names}
         for entry in spare.trash:
             if entry.name in main.collections or spare.followed.get(entry.name, [None])[0] == main.identity:
                 entry.repeat_withdrawals(entry, main.ruler(entry.name))
         taken_over = {name for name, own in spare.collections.items() if not self._follows(own)}
         for name, original in main.collections.items():
             source = spare.followed[name] = main.identity, original.identity
-            had = dict(spare.ruler(name).grants) if spare.has_had(name) else {}
             if name not in spare.collections or spare.collections[name].source != source:
-                dropped = spare.trashed(name)
-                spare.install(Collection(name, {}, mirrored=True, identity=self.now, source=source,
-                                         withdrawn=set(dropped[-1].withdrawn if dropped else ())))
+                spare.install(Collection(name, {}, mirrored=True, identity=self.now, source=source))
             copy = spare.collections[name]
-            if name in shared:
-                copy.note_withdrawals(shared[name].collections[name], original, had)
-            spare.copied.add(name)
             for entry in spare.trashed(name):
                 entry.grants = {}
             if name in taken_over:
@@ -411,11 +389,9 @@ class Model:
         previous = spare.offered or (spare.shared if spare.shared and spare.shared.identity == main.identity else None)
         for case, hold in main.holds.items():
             if case not in spare.holds:
-                spare.holds[case] = dataclasses.replace(hold, grants={}, withdrawn=set())
+                spare.holds[case] = dataclasses.replace(hold, grants={})
             elif previous and case in previous.holds:
                 spare.holds[case].repeat_withdrawals(previous.holds[case], hold)
-            if hold.name in shared:
-                spare.holds[case].note_withdrawals(shared[hold.name].holds.get(case), hold, spare.holds[case].grants)
             if hold.name in taken_over:
                 spare.holds[case].repeat_withdrawals(spare.holds[case], hold)
         for case in main.released.keys() & spare.holds.keys():
@@ -425,14 +401,22 @@ class Model:
         spare.offered = deepcopy(dataclasses.replace(main, shared=None))
         return 0
 
-    def promote(self):
+    def _promoted(self):
+        """Returns each copy and hold of the spare site, with its source in the offered policy."""
         spare, policy = self.spare, self.spare.offered
-        for name, copy in spare.collections.items():
+        return ([(copy, policy.collections[name]) for name, copy in spare.collections.items()] +
+                [(spare.holds[case], hold) for case, hold in policy.holds.items()])
+
+    def promotion_is_refused(self):
+        """Tells whether no grant would remain, so that the admin accepts the source's."""
+        return (any(source.grants for _, source in self._promoted()) and
+                not any(copy.common_grants(source) for copy, source in self._promoted()))
+
+    def promote(self):
+        spare, policy, accepts = self.spare, self.spare.offered, self.promotion_is_refused()
+        for copy, source in self._promoted():
             copy.mirrored, copy.source = False, None
-            copy.adopt_grants(policy.collections[name])
-            spare.copied.discard(name)
-        for case, hold in policy.holds.items():
-            spare.holds[case].adopt_grants(hold)
+            copy.grants = dict(source.grants) if accepts else copy.common_grants(source)
         spare.revoked |= policy.revoked
         spare.offered, spare.shared = None, policy
         self.main, self.spare = spare, self.main

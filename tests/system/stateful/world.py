@@ -25,6 +25,7 @@ NODES = "a", "b", "c"
 NODE_OPTIONS = "--memory", "128M", "--busy-poll-us", "0"
 UNTIL = "2090-01-01"
 PROBE = "9/probe"  # a key that never has a record
+USAGE = 2  # the exit code of a usage error
 REFUSED = 6  # the exit code of EFOREIGN
 NUMBERS = {"off": None, SHORT_RETENTION: 1, "5y": 157788000, "1d": 86400, "9d": 9 * 86400, "20G": 20 << 30}
 SHAPES = (40000, 2), (20000, 1), (raw_objects.SMALL, 1)  # the size of an object, and its number of parts
@@ -381,7 +382,11 @@ class World:
 
     def promote(self):
         self.main, self.spare = self.spare, self.main
-        return self.command("mirror", "--promote", "--yes")
+        words = "mirror", "--promote", "--yes"
+        if self.model.promotion_is_refused():
+            same("the promotion without any grant", self.command(*words), USAGE)
+            words += ("--accept-grants",)
+        return self.command(*words)
 
     def stop(self, role, node):
         getattr(self, role).nodes[node].kill()
