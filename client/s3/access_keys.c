@@ -73,7 +73,7 @@ static int read_keys(FILE *file, const char *path, struct access_keys *keys,
         return ops_fail(
             error, OPS_EUSAGE,
             "%s: the access keys are open to other users (mode %03o); run 'chmod 600 %s'", path,
-            status.st_mode & 0777, path);
+            status.st_mode & 0777, shell_word(path).text);
     char *line = NULL;
     int rc = 0;
     for (size_t size, number = 1; getline(&line, &size, file) >= 0; number++) {

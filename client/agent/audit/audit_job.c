@@ -13,6 +13,7 @@
 #include <internal/security/credentials.h>
 
 #include "client/ops/audit/archive/verification.h"
+#include "client/ops/base/escape.h"
 #include "client/ops/base/memory.h"
 #include "client/ops/base/text.h"
 #include "client/ops/cluster/reserved.h"
@@ -85,7 +86,7 @@ static void check_step(struct audit_state *state)
         else
             logger_event(LEVEL_ERROR, "verification_failed", check->status, NULL,
                          "the archive has flaws or cannot be read; see 'kho audit verify %s'",
-                         check->dir);
+                         shell_word(check->dir).text);
     }
 }
 
@@ -138,7 +139,8 @@ static int collect_once(struct job *job, struct connection **ret_connection,
     state->has_result = true;
     if (collector->damaged)
         return ops_fail(error, KHO_ECHECKSUM,
-                        "the archive has lost blocks; see 'kho audit verify %s'", collector->dir);
+                        "the archive has lost blocks; see 'kho audit verify %s'",
+                        shell_word(collector->dir).text);
     if (collector->shard_error != 0)
         return ops_fail(error, collector->shard_error, "not every shard was collected: %s",
                         collector_strerror(collector->shard_error));
@@ -146,7 +148,8 @@ static int collect_once(struct job *job, struct connection **ret_connection,
         return ops_fail(error, KHO_ECANCELED, "stopped before every shard was collected");
     if (collector->breaks > 0)
         return ops_fail(error, OPS_EUNHEALTHY,
-                        "a node's chain is broken; see 'kho audit verify %s'", collector->dir);
+                        "a node's chain is broken; see 'kho audit verify %s'",
+                        shell_word(collector->dir).text);
     return 0;
 }
 

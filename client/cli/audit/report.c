@@ -8,6 +8,7 @@
 #include "client/agent/audit/audit_job.h"
 #include "client/cli/output/print.h"
 #include "client/ops/audit/archive/files.h"
+#include "client/ops/base/escape.h"
 
 const struct chain *slowest_chain(const struct checkpoint *head)
 {
@@ -114,8 +115,9 @@ int report_unreadable_archive(const char *dir, int status)
     struct path path;
     if (status == -ENOENT && access(archive_path(dir, "maps", &path), F_OK) != 0 &&
         access(archive_path(dir, "head", &path), F_OK) != 0)
-        return report_error(
-            status, "%s is not an audit archive; 'kho audit collect %s' creates one", dir, dir);
+        return report_error(status,
+                            "%s is not an audit archive; 'kho audit collect %s' creates one", dir,
+                            shell_word(dir).text);
     if (status == -ENOENT || status == KHO_ECHECKSUM || status == KHO_EUNSIGNED)
         return report_error(KHO_ECHECKSUM,
                             "the file 'head' or 'maps' in %s is missing or has been changed; "

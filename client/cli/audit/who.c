@@ -16,6 +16,7 @@
 #include "client/cli/common/input.h"
 #include "client/cli/output/print.h"
 #include "client/ops/audit/archive/search.h"
+#include "client/ops/base/escape.h"
 
 enum { GAPS_SHOWN_MAX = 5 };
 
@@ -304,7 +305,7 @@ static int search_report(struct search *search, const struct args *args)
     return report_error(KHO_ECHECKSUM,
                         "parts of the archive are missing or unreadable, so this answer may be "
                         "incomplete; run 'kho audit verify %s'",
-                        args->words[0]);
+                        shell_word(args->words[0]).text);
 }
 
 static int search_command(const struct args *args, bool events)

@@ -37,10 +37,12 @@ static json_t *promotion_json(const struct promotion *promotion)
 
 static int promote(struct remote *remote, const struct args *args)
 {
+    char *cluster_options = cluster_options_text(args);
     const struct promotion_options options = {.names = mirror_names(args),
                                               .without_rules = args_flag(args, "without-rules"),
                                               .accept_grants = args_flag(args, "accept-grants"),
                                               .plan_only = args_flag(args, "plan"),
+                                              .cluster_options = cluster_options,
                                               .observer = &terminal_observer};
     struct promotion promotion;
     struct ops_error error;
@@ -62,6 +64,7 @@ static int promote(struct remote *remote, const struct args *args)
     if (code == EXIT_OK && json)
         print_json_result(promotion_json(&promotion), false);
     promotion_fini(&promotion);
+    free(cluster_options);
     return code == EXIT_OK && !options.plan_only ? report_withdrawal(remote->connection) : code;
 }
 

@@ -9,6 +9,8 @@
 
 #include "client/cli/common/peer_errors.h"
 #include "client/cli/output/print.h"
+#include "client/ops/base/escape.h"
+#include "client/ops/base/memory.h"
 #include "client/ops/cluster/rules.h"
 #include "client/ops/cluster/topology.h"
 #include "client/ops/policy/withdrawal.h"
@@ -34,6 +36,21 @@ static void closing_cb(const struct connection *connection)
 void connect_init(void)
 {
     connection_set_hooks((struct connection_hooks){.slow = slow_cb, .closing = closing_cb});
+}
+
+char *cluster_options_text(const struct args *args)
+{
+    static const char *const options[] = {"cluster", "dir", "etcd", "certs"};
+    char *text = ops_copy(NULL, 0);
+    for (size_t i = 0; i < KHO_COUNT_OF(options); i++) {
+        if (!args_given(args, options[i]))
+            continue;
+        char *before = text;
+        text = ops_format("%s --%s %s", before, options[i],
+                          shell_word(args_text(args, options[i])).text);
+        free(before);
+    }
+    return text;
 }
 
 bool certs_role_check(const struct args *args, const char *option, unsigned roles)

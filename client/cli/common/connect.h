@@ -14,6 +14,9 @@ struct connection *connection_open(const struct args *args, int *ret_exit);
 /* Like connection_open() followed by connection_refresh(), for a command that changes the map or
  * depends on its latest state. */
 struct connection *connection_open_admin(const struct args *args, int *ret_exit);
+/* Returns the user's options that select the cluster, each after a space, for the caller to free. A
+ * printed command ends with them, so that it cannot reach another cluster when it is pasted. */
+char *cluster_options_text(const struct args *args);
 /* Like role_check(), but returns false after printing the error. */
 bool certs_role_check(const struct args *args, const char *option, unsigned roles);
 /* Prints that there is nothing to do, because the cluster map already contains the change. */

@@ -9,6 +9,7 @@
 #include "client/cli/erasure/receipt_report.h"
 #include "client/cli/output/print.h"
 #include "client/cli/output/progress.h"
+#include "client/ops/base/escape.h"
 #include "client/ops/erasure/erase.h"
 
 /* Adds one key to the erasure. A UUID is added as text; erase_keys() also adds its 16 bytes. */
@@ -67,14 +68,12 @@ static int add_keys(const struct args *args, struct erase *erase)
 /* Prints the command that tracks the erasure, with the user's options that select the cluster. */
 static void print_next_command(const struct args *args, size_t key_count)
 {
-    static const char *const options[] = {"cluster", "dir", "certs"};
+    char *options = cluster_options_text(args);
     puts(key_count == 0 ? "No key matched, so no record was deleted."
                         : "If the keys had records, those are deleted.");
-    printf("Follow the erasure with:\n  kho receipt check %s --online", args_text(args, "receipt"));
-    for (size_t i = 0; i < sizeof options / sizeof *options; i++)
-        if (args_given(args, options[i]))
-            printf(" --%s %s", options[i], args_text(args, options[i]));
-    putchar('\n');
+    printf("Follow the erasure with:\n  kho receipt check %s --online%s\n",
+           shell_word(args_text(args, "receipt")).text, options);
+    free(options);
 }
 
 static void stored_cb(const char *path, const struct kho_receipt *receipt, void *report)

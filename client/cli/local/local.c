@@ -10,6 +10,7 @@
 #include "client/cli/output/print.h"
 #include "client/cli/output/progress.h"
 #include "client/cli/output/table.h"
+#include "client/ops/base/escape.h"
 #include "client/ops/local/lifecycle.h"
 #include "client/ops/local/process.h"
 
@@ -224,7 +225,7 @@ static void report_other_cluster(const struct args *args)
         return;
     if (args_given(args, "dir"))
         report_message("%s names another cluster, which commands use unless you add --dir %s",
-                       args->cluster_file, local_dir_option(args));
+                       args->cluster_file, shell_word(local_dir_option(args)).text);
     else
         report_message("%s names another cluster, which commands use outside this directory and "
                        "after 'kho local down --destroy'",
@@ -233,7 +234,8 @@ static void report_other_cluster(const struct args *args)
 
 static void print_secure_hints(const struct args *args, const struct local *local)
 {
-    const char *dir = local_dir_option(args);
+    const struct key_text word = shell_word(local_dir_option(args));
+    const char *dir = word.text;
     const char *option = args_given(args, "dir") ? " --dir " : "",
                *value = *option != '\0' ? dir : "";
     printf("\nThe cluster enforces TLS and grants. Commands use the admin's certificate in\n"

@@ -6,25 +6,13 @@
 #include "client/cli/output/print.h"
 #include "client/cli/output/progress.h"
 #include "client/cli/security/policy_print.h"
+#include "client/ops/base/escape.h"
 #include "client/ops/policy/revocation.h"
-
-/* Prints a space and one shell word on stderr. */
-static void print_word(const char *word)
-{
-    fputs(" '", stderr);
-    for (; *word != '\0'; word++) {
-        if (*word == '\'')
-            fputs("'\\'", stderr);
-        fputc(*word, stderr);
-    }
-    fputc('\'', stderr);
-}
 
 /* The arguments name certificates. Finds other certificates of the same principals that are not yet
  * revoked, and prints the command that revokes them. Returns their paths as a JSON array. */
 static json_t *report_remaining(const struct args *args, struct revoker *revoker)
 {
-    static const char *const options[] = {"cluster", "dir", "etcd", "certs"};
     json_t *files = abort_if_null(json_array());
     for (size_t i = 0; i < args->word_count; i++)
         revoker_find_remaining(revoker, args->words[i], &terminal_observer);
@@ -32,16 +20,12 @@ static json_t *report_remaining(const struct args *args, struct revoker *revoker
         return files;
     fputs("kho: to revoke what remains, run:\n  kho cert revoke", stderr);
     for (size_t i = 0; i < revoker->remaining.count; i++) {
-        print_word(revoker->remaining.paths[i]);
+        fprintf(stderr, " %s", shell_word(revoker->remaining.paths[i]).text);
         json_array_append_new(files, message_json(revoker->remaining.paths[i]));
     }
-    for (size_t i = 0; i < KHO_COUNT_OF(options); i++) {
-        if (args_given(args, options[i])) {
-            fprintf(stderr, " --%s", options[i]);
-            print_word(args_text(args, options[i]));
-        }
-    }
-    fputc('\n', stderr);
+    char *options = cluster_options_text(args);
+    fprintf(stderr, "%s\n", options);
+    free(options);
     return files;
 }
 

@@ -13,6 +13,7 @@
 #include "client/cli/output/progress.h"
 #include "client/cli/output/table.h"
 #include "client/cli/transfer/common.h"
+#include "client/ops/base/escape.h"
 #include "client/ops/cluster/reserved.h"
 #include "client/ops/erasure/ledger.h"
 #include "client/ops/format/format_reader.h"
@@ -226,7 +227,7 @@ static int import_into_cluster(const struct args *args, struct import_options *o
         code = report_error(
             KHO_ENOCOLLECTION,
             "the cluster has no collection %s: add --create, or run 'kho collection create %s'",
-            name, name);
+            name, shell_word(name).text);
     } else if (!options->create && connection_has_objects(connection, name)) {
         code = report_error(OPS_EUSAGE,
                             "%s holds objects, which cannot be imported; use 'kho put', or an S3 "

@@ -211,7 +211,9 @@ static void denial_add_grant(const struct client *client, const struct map_colle
     }
     denial_add(text, "; an admin can run 'kho grant add %s %s ", service, collection->name);
     denial_add_rights(text, rights);
-    denial_add(text, " --purpose %s --until DATE'", purpose[0] != '\0' ? purpose : "PURPOSE");
+    /* The service has chosen the purpose, so the admin's shell must not interpret it. */
+    bool plain = purpose[0] != '\0' && strpbrk(purpose, "!\"#$&'()*;<>?[\\]^`{|}~") == NULL;
+    denial_add(text, " --purpose %s --until DATE'", plain ? purpose : "PURPOSE");
 }
 
 static bool has_role(const struct client *client, enum kho_role role)

@@ -14,6 +14,7 @@
 #include <internal/base/base.h>
 #include <internal/base/lineage.h>
 
+#include "client/ops/base/escape.h"
 #include "client/ops/base/memory.h"
 #include "client/ops/cluster/reserved.h"
 #include "client/ops/copy/copy.h"
@@ -320,7 +321,7 @@ static int find_chain(struct restore_plan *plan, struct ops_error *error)
         return ops_fail(error, KHO_ENOCOLLECTION,
                         "%s holds no %s of %s; 'kho backup %s --check' lists its points",
                         options->dir, options->point != 0 ? "such point" : "backup",
-                        options->collection, options->dir);
+                        options->collection, shell_word(options->dir).text);
     int rc = item_set_chain(plan, item_add(plan, options->name), last, error);
     const struct point *point = &plan->items[0].chain.point;
     if (rc == 0 && (point->kind != KHO_COLLECTION_ORDINARY || point->collection_id == 0))

@@ -114,6 +114,20 @@ const char *key_shell_word(const void *key, size_t len, struct key_text *text, b
     return text->text;
 }
 
+struct key_text shell_word(const char *text)
+{
+    struct key_text word;
+    bool plain = *text != '\0';
+    for (const char *at = text; *at != '\0'; at++)
+        plain &= is_unreserved_byte((uint8_t)*at) || strchr("/:,@+", *at) != NULL;
+    const char *quote = plain ? "" : "'";
+    char *to = stpcpy(word.text, quote);
+    for (; *text != '\0' && to < word.text + sizeof word.text - sizeof "'\\'''"; text++)
+        to = *text == '\'' ? stpcpy(to, "'\\''") : mempcpy(to, text, 1);
+    memcpy(to, quote, strlen(quote) + 1);
+    return word;
+}
+
 static int hex_digit(char c)
 {
     if (c >= '0' && c <= '9')

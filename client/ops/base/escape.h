@@ -29,6 +29,9 @@ const char *uuid_format(const uint8_t *bytes, struct key_text *text);
 bool uuid_parse(const char *text, uint8_t *ret_bytes);
 /* Formats a key as one shell word. Sets *ret_escaped if the word needs --escaped. */
 const char *key_shell_word(const void *key, size_t len, struct key_text *text, bool *ret_escaped);
+/* Formats text as one shell word, in quotes if it needs them. Every printed command must use this
+ * for free text, such as a path or a purpose. A word that does not fit is cut short. */
+struct key_text shell_word(const char *text);
 /* Reverses key_escape(). Returns the key's length, -EINVAL if a '%' lacks its two hex digits, or
  * -E2BIG if the key has more than `max` bytes. */
 int key_unescape(const char *text, uint8_t *to, size_t max);

@@ -5,6 +5,7 @@
 #include <errno.h>
 #include <stdlib.h>
 
+#include "client/ops/base/escape.h"
 #include "client/ops/base/text.h"
 #include "client/ops/cluster/local_dir.h"
 #include "client/ops/cluster/peers.h"
@@ -119,7 +120,7 @@ static void advise_on_down(const struct snapshot *snapshot, struct finding *prob
             finding_command(problem, "kho local start %s", node->name);
         else
             finding_command(problem, "kho local start %s --dir %s", node->name,
-                            snapshot->local_dir);
+                            shell_word(snapshot->local_dir).text);
     } else if (outage) {
         finding_advise(problem, "start_all",
                        "Start node {node} and any other node that is down. If a data directory "

@@ -5,6 +5,7 @@
 
 #include <internal/base/address.h>
 
+#include "client/ops/base/escape.h"
 #include "client/ops/cluster/rules.h"
 #include "client/ops/health/snapshot.h"
 
@@ -201,7 +202,7 @@ static void advise(struct finding *finding)
                        "Let the backup's service list the collection. If it needs no backup, run "
                        "'kho waive {key}'.");
         finding_command(finding, "kho grant add SERVICE %s list --purpose %s --until 1y",
-                        protection->subject, job);
+                        shell_word(protection->subject).text, job);
     } else if (protection->mute) {
         finding_advise(finding, "grant_report",
                        "The job's service may not report. Let it write kho.health. If the job is "

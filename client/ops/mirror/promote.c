@@ -8,7 +8,9 @@
 #include "client/ops/mirror/promote.h"
 
 #include <errno.h>
+#include <time.h>
 
+#include "client/ops/base/escape.h"
 #include "client/ops/base/memory.h"
 #include "client/ops/base/text.h"
 #include "client/ops/cluster/reserved.h"
@@ -112,8 +114,42 @@ static int choose_policy(struct promotion *promotion, struct kho_policy *ret_pol
 
 /* --- The plan --------------------------------------------------------------------------------- */
 
-#define NOT_ADOPTED "is not adopted, because the target may have withdrawn it; to adopt it, run: "
-#define NOT_REMOVED "stays, although the source may have withdrawn it; to remove it, run: "
+/* Access that only one cluster gives, and what the promotion does with it. */
+enum difference { NOT_ADOPTED, REMOVED, KEPT };
+
+/* Warns of a difference. `words` follow "kho NOUN add" or "kho NOUN rm" in the command that
+ * reverses the outcome. */
+static void warn_of(const struct promotion *promotion, enum difference difference, const char *noun,
+                    const char *subject, const char *words)
+{
+    static const char *const outcomes[] = {
+        [NOT_ADOPTED] = "is not adopted, because the target may have withdrawn it; to adopt it",
+        [REMOVED] = "is withdrawn, because the source does not have it; to undo that afterwards",
+        [KEPT] = "stays, although the source may have withdrawn it; to remove it"};
+    ops_warn(promotion->options->observer, "warning: the %s's %s %s %s, run: kho %s %s %s%s",
+             difference == NOT_ADOPTED ? "source" : "target", noun, subject, outcomes[difference],
+             noun, difference == KEPT ? "rm" : "add", words, promotion->options->cluster_options);
+}
+
+/* Warns of a grant on the collection `name`, unless it has expired. Returns true if it did. */
+static bool warn_of_grant(const struct promotion *promotion, enum difference difference,
+                          const char *name, const struct kho_grant *grant)
+{
+    struct small_text rights, until;
+    if (grant->until_s <= (uint64_t)time(NULL))
+        return false;
+    const struct key_text purpose = shell_word(grant->purpose);
+    char *subject = ops_format("to %s on %s", grant->service, name);
+    char *words = difference == KEPT
+                      ? ops_format("%s %s --purpose %s", grant->service, name, purpose.text)
+                      : ops_format("%s %s %s --purpose %s --until '%s'", grant->service, name,
+                                   policy_rights_text(grant->rights, &rights), purpose.text,
+                                   clock_time(grant->until_s * 1000, true, &until));
+    warn_of(promotion, difference, "grant", subject, words);
+    free(subject);
+    free(words);
+    return true;
+}
 
 /* Adds the source's grants on `source_name` as grants on the target's collection `name`. Unless the
  * admin has accepted them, they give no more than the target's own. */
@@ -126,16 +162,9 @@ static void want_grants(struct promotion *promotion, const struct kho_policy *ta
     for (size_t i = wanted->grant_count; !promotion->options->accept_grants && i-- > first;) {
         struct kho_grant *grant = &wanted->grants[i].grant;
         const struct kho_grant *own = policy_grant(target, name, grant);
-        struct small_text rights, until;
         if (!policy_grant_narrows(grant, own))
             continue;
-        ops_warn(promotion->options->observer,
-                 "warning: the source's grant to %s on %s " NOT_ADOPTED
-                 "kho grant add %s %s %s --purpose '%s' --until '%s'",
-                 grant->service, name, grant->service, name,
-                 policy_rights_text(grant->rights, &rights), grant->purpose,
-                 clock_time(grant->until_s * 1000, true, &until));
-        promotion->left_out = true;
+        promotion->left_out |= warn_of_grant(promotion, NOT_ADOPTED, name, grant);
         if (!policy_grant_restrict(grant, own))
             wanted->grants[i] = wanted->grants[--wanted->grant_count];
     }
@@ -236,42 +265,40 @@ static void want_auditors(struct promotion *promotion, const struct kho_policy *
         if (options->accept_grants || has_auditor(target, name))
             *ARRAY_PUSH(wanted->auditors, wanted->auditor_count) = source->auditors[i];
         else
-            ops_warn(options->observer,
-                     "warning: the source's auditor %s " NOT_ADOPTED "kho auditor add %s", name,
-                     name);
+            warn_of(promotion, NOT_ADOPTED, "auditor", name, name);
     }
     for (size_t i = 0; i < target->auditor_count; i++) {
         const char *name = target->auditors[i].name;
-        if (options->accept_grants && !has_auditor(source, name))
-            ops_warn(options->observer,
-                     "warning: the target's auditor %s " NOT_REMOVED "kho auditor rm %s", name,
-                     name);
-        if (options->accept_grants || options->without_rules)
+        if (!options->without_rules && !has_auditor(source, name))
+            warn_of(promotion, promotion->keeps_own ? KEPT : REMOVED, "auditor", name, name);
+        if (promotion->keeps_own || options->without_rules)
             *ARRAY_PUSH(wanted->auditors, wanted->auditor_count) = target->auditors[i];
     }
 }
 
-/* Adds the grants on kho.health, with which the jobs report. Like its own auditors, the target's
- * own jobs keep their access if the admin accepts the source's. */
+/* Adds the grants on kho.health, with which the jobs report. */
 static void want_reports(struct promotion *promotion, const struct kho_policy *target,
                          const struct kho_policy *source)
 {
-    const struct promotion_options *options = promotion->options;
     const struct kho_collection_info *health = policy_collection(target, HEALTH_COLLECTION);
     struct kho_policy *wanted = &promotion->wanted;
-    if (health == NULL || options->without_rules)
+    if (health == NULL || promotion->options->without_rules)
         return;
     policy_add_collection(wanted, health);
     want_grants(promotion, target, HEALTH_COLLECTION, source, HEALTH_COLLECTION);
-    for (size_t i = 0; options->accept_grants && i < target->grant_count; i++) {
+    for (size_t i = 0; i < target->grant_count; i++) {
         const struct kho_grant *own = &target->grants[i].grant;
-        if (own->collection != health->id || policy_grant(source, HEALTH_COLLECTION, own) != NULL)
+        struct kho_grant *common = policy_grant(wanted, HEALTH_COLLECTION, own);
+        if (own->collection != health->id || !policy_grant_narrows(own, common))
             continue;
-        *ARRAY_PUSH(wanted->grants, wanted->grant_count) = target->grants[i];
-        ops_warn(options->observer,
-                 "warning: the target's grant to %s on " HEALTH_COLLECTION " " NOT_REMOVED
-                 "kho grant rm %s " HEALTH_COLLECTION " --purpose '%s'",
-                 own->service, own->service, own->purpose);
+        if (!promotion->keeps_own) {
+            warn_of_grant(promotion, REMOVED, HEALTH_COLLECTION, own);
+        } else if (common != NULL) {
+            *common = *own;
+        } else {
+            *ARRAY_PUSH(wanted->grants, wanted->grant_count) = target->grants[i];
+            warn_of_grant(promotion, KEPT, HEALTH_COLLECTION, own);
+        }
     }
 }
 
@@ -309,6 +336,11 @@ int promotion_init(struct promotion *promotion, struct remote *remote,
         rc = ops_fail(error, OPS_EUSAGE,
                       "no service could use the copies, because they have none of the source's "
                       "grants; add those that should apply, or adopt all with --accept-grants");
+    /* The collections that the target already serves need its auditors and its jobs. */
+    promotion->keeps_own = options->accept_grants;
+    for (size_t i = 0; i < target.collection_count; i++)
+        promotion->keeps_own |= target.collections[i].state == KHO_COLLECTION_LIVE &&
+                                !collection_is_reserved(target.collections[i].name);
     if (rc == 0) {
         want_cluster_wide(promotion, &target, &source);
         want_auditors(promotion, &target, &source);

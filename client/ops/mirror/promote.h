@@ -6,7 +6,8 @@
  *
  * *Access* means the auditors, and the grants on the copies, their holds and kho.health. No record
  * can prove that the target has never withdrawn some access. A promotion therefore keeps only the
- * access that both clusters give, unless the admin accepts the source's. */
+ * access that both clusters give, unless the admin accepts the source's. The target's own
+ * auditors and grants on kho.health stay in that case, and also if it has LIVE collections. */
 #ifndef KHO_CLIENT_OPS_MIRROR_PROMOTE_H
 #define KHO_CLIENT_OPS_MIRROR_PROMOTE_H
 
@@ -18,6 +19,7 @@ struct promotion_options {
     bool without_rules;       /* ignore the source's policy, and keep the target's grants */
     bool accept_grants;       /* adopt the source's access, even if the target lacks it */
     bool plan_only; /* promotion_commit() will not be called, so a mirror may be running */
+    const char *cluster_options; /* the end of each command in a warning; it selects the target */
     const struct ops_observer *observer;
 };
 
@@ -35,7 +37,8 @@ struct promotion {
     const struct promotion_options *options;
     struct mirror_holder holder;
     struct kho_policy wanted;
-    bool left_out; /* a grant of the source is not adopted in full */
+    bool left_out;  /* a grant of the source is not adopted in full */
+    bool keeps_own; /* the target's own auditors and grants on kho.health stay */
 };
 
 /* Plans a promotion, and changes nothing. It warns of what the mirror has not copied, and of the

@@ -91,11 +91,11 @@ const struct kho_collection_info *policy_trashed(const struct kho_policy *policy
     return NULL;
 }
 
-const struct kho_grant *policy_grant(const struct kho_policy *policy, const char *name,
-                                     const struct kho_grant *model)
+struct kho_grant *policy_grant(const struct kho_policy *policy, const char *name,
+                               const struct kho_grant *model)
 {
     for (size_t i = 0; i < policy->grant_count; i++) {
-        const struct kho_grant *grant = &policy->grants[i].grant;
+        struct kho_grant *grant = &policy->grants[i].grant;
         if (strcmp(policy->grants[i].collection, name) == 0 &&
             strcmp(grant->service, model->service) == 0 &&
             strcmp(grant->purpose, model->purpose) == 0)

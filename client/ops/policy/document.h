@@ -28,8 +28,8 @@ const struct kho_collection_info *policy_current(const struct kho_policy *policy
 /* Returns the data set's newest ordinary collection in the trash, or NULL. */
 const struct kho_collection_info *policy_trashed(const struct kho_policy *policy, uint64_t dataset);
 /* Returns the grant on a collection that has the service and the purpose of `model`, or NULL. */
-const struct kho_grant *policy_grant(const struct kho_policy *policy, const char *name,
-                                     const struct kho_grant *model);
+struct kho_grant *policy_grant(const struct kho_policy *policy, const char *name,
+                               const struct kho_grant *model);
 /* Returns true if replacing the grant `before` by `after` takes a right away, or ends it sooner.
  * NULL stands for no grant. */
 bool policy_grant_narrows(const struct kho_grant *before, const struct kho_grant *after);

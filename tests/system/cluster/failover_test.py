@@ -497,8 +497,59 @@ def test_a_failback_keeps_no_auditor_or_health_grant_that_either_site_has_remove
     say("a failover keeps the target's own, and names them")
     mirror_once(main, spare, certs, "--take-over")
     assert re.findall(r"to remove it, run: (.*)", spare.kho(*FAIL_OVER).text) == [
-        "kho auditor rm police", "kho grant rm police kho.health --purpose 'test'"]
+        "kho auditor rm police --cluster " + spare.cluster,
+        "kho grant rm police kho.health --purpose test --cluster " + spare.cluster]
     assert cluster_wide(spare) == (["customs", "police"], ["customs", "mirror", "police"])
+
+
+def paste(result, default):
+    """Runs the warnings' commands in a shell whose default is another cluster. Returns their first words."""
+    commands = re.findall(r", run: (.*)", result.text)
+    for command in commands:
+        Program("sh", "-c", command, environment={"PATH": BIN + os.pathsep + os.environ["PATH"],
+                                                  "KHO_CLUSTER": default.cluster}).wait()
+    return sorted(" ".join(command.split()[1:4]) for command in commands)
+
+
+def test_the_commands_of_a_promotion_can_be_pasted_and_reach_the_target(main, spare, certs):
+    main.kho("grant", "add", "police", "orders", "read", "--purpose", "ended", "--until", "2s")
+    ended = time.time() + 2
+    main.kho("auditor", "add", "near")
+    spare.kho("auditor", "add", "far")
+    fail_over(main, spare, certs)
+    spare.kho("auditor", "rm", "near")
+    spare.kho("grant", "add", "tax", "orders", "read", "--purpose", "';false;'$HOME", "--until", "1y")
+    main.kho("grant", "rm", "police", "orders")
+    main.grant("backup", "kho.health", "write")
+    mirror_once(spare, main, certs, "--take-over")
+    time.sleep(max(0, ended - time.time()))
+    before = policy(spare)
+    result = main.kho("mirror", "--promote", "--yes")
+    assert cluster_wide(main) == ([], ["mirror"])
+    assert paste(result, spare) == ["auditor add far", "auditor add near", "grant add backup", "grant add tax"]
+    assert cluster_wide(main) == (["far", "near"], ["backup", "mirror"]) and policy(spare) == before
+    main.kho("ls", "people", "--certs", certs["registry"])
+    assert code_of(main, certs["tax"], "get", "orders", "none", "--purpose", "';false;'$HOME") == "ENOTFOUND"
+
+    say("nor can a service put shell words into the command that its denial suggests")
+    denial = main.kho("ls", "people", "--certs", certs["tax"], "--purpose", "x;false;", expect=10).text
+    assert "'kho grant add tax people list --purpose PURPOSE --until DATE'" in denial
+
+
+@pytest.mark.parametrize("options", [(), ("--accept-grants",)], ids=["plain", "accepting"])
+def test_an_active_target_keeps_its_auditors_and_its_jobs_reports(main, spare, certs, options):
+    spare.kho("collection", "create", "local")
+    spare.kho("auditor", "add", "resident")
+    spare.grant("backup", "kho.health", "write")
+    spare.grant("mirror", "kho.health", "write", "2090-01-01")
+    mirror_once(main, spare, certs)
+    spare.grant("tax", "people", "read")
+    before = policy(spare)
+    result = spare.kho("mirror", "people", "--promote", "--yes", *options)
+    own = [line for line in before if re.search("resident|backup|mirror purpose=test", line)]
+    assert len(own) == 3 and set(own) <= set(policy(spare))
+    assert [words for words in paste(result, main) if " rm " in words] == ["auditor rm resident", "grant rm backup"]
+    assert cluster_wide(spare) == ([], ["mirror"])
 
 
 def test_a_new_cluster_adopts_every_grant_in_a_failback(main, spare, certs, clusters):
