@@ -145,7 +145,9 @@ stage_asan_system() {
 
 stage_posix() {
     build_release
-    KHO_IO_ENGINE=posix run_pytest "$release" '' tests/system/node tests/system/security/{attack,node_tls}_test.py
+    export KHO_IO_ENGINE=posix
+    run_pytest "$release" 'not alone' tests/system/node tests/system/security/{attack,node_tls}_test.py
+    KHO_BIN=$release/bin tests/system/run tests/system/node -m alone
 }
 
 stage_asan_simulator() {

@@ -77,7 +77,9 @@ def test_memory_warns_in_time_and_a_full_node_restarts_and_gets_room_from_a_drop
     say("the warning comes while the node still takes keys, and the reported room is real")
     add_keys(cluster, "second", room * 85 // 100)
     assert limits(cluster) == ["memory_filling"]
-    assert "{:,}".format(stats(cluster)["key_room"])[:3] in cluster.kho(*STATUS, "--details", expect=None).text
+    details = cluster.kho(*STATUS, "--details", expect=None).text
+    shown = int(re.search(r"^NODE +KEY ROOM .*\na +([\d,]+) ", details, re.M)[1].replace(",", ""))
+    assert abs(shown - stats(cluster)["key_room"]) < 1000, "the room varies a little with the buffers in use"
     add_keys(cluster, "third", stats(cluster)["key_room"])
     last = add_keys(cluster, "fourth", 200000, expect=6)
     assert last["code"] == "EFULL" and last["stored"] < 100000, "little more fits: %s" % last
