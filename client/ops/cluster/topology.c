@@ -177,8 +177,8 @@ static int machine_match(const struct kho_map_node *node, const char *word)
     return strcmp(node->name, word) == 0 || strcmp(node->address, word) == 0;
 }
 
-/* Appends the nodes of the machine that `word` names, or `word` itself if it names none. A node
- * with that name comes last, so that `word` still selects the rest after a removal has failed. */
+/* Appends the nodes of the machine that `word` names, or `word` itself if it names none. Nodes
+ * that match `word` come last, so that it still selects the rest after a removal has failed. */
 static void add_machine(const struct kho_map *map, const char *word, struct node_names *names)
 {
     struct kho_map_node node, found = {.machine = 0};
@@ -194,19 +194,17 @@ static void add_machine(const struct kho_map *map, const char *word, struct node
             found = node;
         }
     }
-    bool named = false;
-    for (uint32_t i = 0; best > 0 && i < map->node_count; i++) {
-        kho_map_node(map, i, &node);
-        bool same_machine = (ids_differ || best == 2) && node.machine != 0 && found.machine != 0
-                                ? node.machine == found.machine
-                                : strcmp(node.address, found.address) == 0;
-        if (same_machine && strcmp(node.name, word) == 0)
-            named = true;
-        else if (same_machine)
-            *ARRAY_PUSH(names->items, names->count) = abort_if_null(strdup(node.name));
-    }
-    if (best == 0 || named)
+    if (best == 0)
         *ARRAY_PUSH(names->items, names->count) = abort_if_null(strdup(word));
+    for (int match = 0; best > 0 && match <= best; match++)
+        for (uint32_t i = 0; i < map->node_count; i++) {
+            kho_map_node(map, i, &node);
+            bool same_machine = (ids_differ || best == 2) && node.machine != 0 && found.machine != 0
+                                    ? node.machine == found.machine
+                                    : strcmp(node.address, found.address) == 0;
+            if (same_machine && machine_match(&node, word) == match)
+                *ARRAY_PUSH(names->items, names->count) = abort_if_null(strdup(node.name));
+        }
 }
 
 struct node_names topology_select(struct kho *client, const char *const *words, size_t count,

@@ -156,3 +156,12 @@ def test_clones_of_one_image_are_selected_by_their_addresses(clusters):
         assert answer["nodes"] == ["a1", "a2"]
     answer = cluster.kho("node", "ok-to-stop", "--machine", "a1", "--json", expect=None).json()
     assert answer["nodes"] == ["a2", "a1"], "a removal takes the named node last, so that it can be repeated"
+
+
+def test_node_with_the_given_address_is_selected_last(clusters):
+    """A removal that fails halfway can be repeated only while the address is still in the map."""
+    hosts = {"a1": 1, "a2": 2, "b1": 3, "c1": 4}
+    cluster = clusters.of([clusters.member(name, "127.0.0.%d:%d" % (host, port), options=("--machine", name[0]))
+                           for (name, host), port in zip(hosts.items(), free_ports(4))], partitions=64)
+    answer = cluster.kho("node", "ok-to-stop", "--machine", "127.0.0.1", "--json", expect=None).json()
+    assert answer["nodes"] == ["a2", "a1"]
