@@ -6,16 +6,16 @@
  *   PUSH      Push the current map to all nodes, including those with an older map or none.
  *   MARKERS   Query every reachable shard for its damage markers (repair_diff.c).
  *   DIGESTS   Query the same shards for their digests, and compare them.
- *   RAISE     If a marker was set in the current epoch, or a node holds a conflicting map, commit
- *             an unchanged map with the next epoch and repeat the two queries. A marker can only
- *             be cleared in a later epoch than the one in which it was set. The same map
- *             records an accepted loss (repair_loss.c).
+ *   RAISE     If a marker was set or a replica has joined in the current epoch, or a node holds a
+ *             conflicting map, commit an unchanged map with the next epoch and repeat the two
+ *             queries. Such a replica can only be proved complete in a later epoch (R2, R5). The
+ *             same map records an accepted loss (repair_loss.c).
  *   WORK      Repair the partitions that differ or have a marker (repair_partition.c).
  *   BACKFILL  Load nearly empty replicas in bulk (repair_backfill.c).
  *   FENCE     Pass the promises on to the replicas that are proved complete (R8, repair_clear.c).
  *   CLEAR     Clear the markers of replicas that are proved complete (repair_clear.c).
- *   FINISH    If all rebalanced partitions are proved complete, commit a map without the previous
- *             placement (R5).
+ *   FINISH    If all rebalanced partitions are proved complete, and the next comparison finds the
+ *             joining replicas intact, commit a map without the previous placement (R5).
  *
  * Each pass starts with a new comparison. The repair ends if that finds nothing to do, if the
  * previous pass changed nothing, or after three passes, not counting those with a backfill. The
@@ -58,13 +58,13 @@ static const uint16_t repair_transitions[] = {
     [REPAIR_WAIT] = 1u << REPAIR_PUSH | REPAIR_RESTART_OR_END,
     [REPAIR_PUSH] = 1u << REPAIR_MARKERS | REPAIR_RESTART_OR_END,
     [REPAIR_MARKERS] = 1u << REPAIR_DIGESTS | REPAIR_RESTART_OR_END,
-    [REPAIR_DIGESTS] =
-        1u << REPAIR_RAISE | 1u << REPAIR_WORK | 1u << REPAIR_SURVEY | REPAIR_RESTART_OR_END,
+    [REPAIR_DIGESTS] = 1u << REPAIR_RAISE | 1u << REPAIR_WORK | 1u << REPAIR_FINISH |
+                       1u << REPAIR_SURVEY | REPAIR_RESTART_OR_END,
     [REPAIR_RAISE] = 1u << REPAIR_MARKERS | 1u << REPAIR_WORK | REPAIR_RESTART_OR_END,
     [REPAIR_WORK] = 1u << REPAIR_BACKFILL | 1u << REPAIR_FENCE | REPAIR_RESTART_OR_END,
     [REPAIR_BACKFILL] = 1u << REPAIR_FENCE | REPAIR_RESTART_OR_END,
     [REPAIR_FENCE] = 1u << REPAIR_CLEAR | REPAIR_RESTART_OR_END,
-    [REPAIR_CLEAR] = 1u << REPAIR_PUSH | 1u << REPAIR_FINISH | REPAIR_RESTART_OR_END,
+    [REPAIR_CLEAR] = 1u << REPAIR_PUSH | REPAIR_RESTART_OR_END,
     [REPAIR_FINISH] = 1u << REPAIR_PUSH | REPAIR_RESTART_OR_END,
     [REPAIR_SURVEY] = 1u << REPAIR_WATERMARK | REPAIR_RESTART_OR_END,
     [REPAIR_WATERMARK] = 1u << REPAIR_PURGE | REPAIR_RESTART_OR_END,
@@ -73,6 +73,7 @@ static const uint16_t repair_transitions[] = {
 };
 
 static void repair_start_pass(struct client *client, struct repair *repair, struct kho_now now);
+static bool repair_finish_if_due(struct client *client, struct repair *repair, struct kho_now now);
 
 static struct repair *repair_of(struct call *call)
 {
@@ -262,6 +263,16 @@ static uint64_t repair_placement_hash(const struct client *client)
                                 XXH3_64bits_withSeed(map->nodes, nodes, map->previous_width));
 }
 
+/* Starts a comparison under the current map. */
+static void repair_compare(struct client *client, struct repair *repair, struct kho_now now)
+{
+    if (repair->placement_hash != repair_placement_hash(client)) {
+        repair->placement_hash = repair_placement_hash(client);
+        memset(repair->moved, 0, (repair->partitions + 7) / 8);
+    }
+    repair_diff(client, repair, now);
+}
+
 static bool repair_is_updating_map(const struct repair *repair)
 {
     return repair->phase == REPAIR_RAISE || repair->phase == REPAIR_FINISH ||
@@ -276,8 +287,8 @@ static void repair_conclude(struct client *client, struct repair *repair, struct
 {
     int status = 0;
     repair_update_totals(client, repair);
-    if (repair->loss_unrecorded && repair->raise_error != 0)
-        status = repair->raise_error;
+    if (repair->loss_unrecorded && repair->update_error != 0)
+        status = repair->update_error;
     else if (repair->result.records_lost > 0)
         status = KHO_EDAMAGED;
     else if (repair->refusal != 0)
@@ -288,9 +299,9 @@ static void repair_conclude(struct client *client, struct repair *repair, struct
     else if (repair->damaged_partitions > 0 && repair->too_many_damaged)
         status = KHO_EOVERLAP;
     else if (repair->all_collections && client->map.partitions_rebalancing > 0)
-        status = repair->finish_error != 0 ? repair->finish_error : KHO_EREBALANCING;
+        status = repair->update_error != 0 ? repair->update_error : KHO_EREBALANCING;
     else if (repair->damaged_partitions > 0)
-        status = repair->raise_error != 0 ? repair->raise_error : KHO_EDAMAGEMARKER;
+        status = repair->update_error != 0 ? repair->update_error : KHO_EDAMAGEMARKER;
     if (status == 0 && repair->all_collections)
         repair_purge(client, repair, now);
     else
@@ -342,7 +353,7 @@ static void repair_epoch_raised(struct client *client, struct map_update *change
                                 struct kho_now now)
 {
     struct repair *repair = change->owner;
-    repair->raise_error = status;
+    repair->update_error = status;
     if (status == -ENOMEM)
         repair_end(client, repair, status);
     else if (repair->node_count != client->map.node_count ||
@@ -353,7 +364,7 @@ static void repair_epoch_raised(struct client *client, struct map_update *change
         repair_begin_work(client, repair, now);
     else {
         repair->epoch_raised = true;
-        repair_diff(client, repair, now);
+        repair_compare(client, repair, now);
     }
 }
 
@@ -390,6 +401,8 @@ void repair_diff_done(struct client *client, struct repair *repair, struct kho_n
         repair_begin_work(client, repair, now);
         return;
     }
+    if (repair_finish_if_due(client, repair, now))
+        return;
     bool changed = repair->pass == 0 || repair->interrupted || repair->rebalance_finished ||
                    repair->loss_unrecorded ||
                    repair->result.records_copied > repair->copied_before ||
@@ -404,7 +417,7 @@ void repair_diff_done(struct client *client, struct repair *repair, struct kho_n
     }
     repair->pass++;
     repair->interrupted = repair->rebalance_finished = false;
-    if (repair->map_conflict || repair->loss_unrecorded ||
+    if (repair->map_conflict || repair->loss_unrecorded || repair->just_joined ||
         (repair->damaged_partitions > 0 && repair->marker_epoch >= client->map.epoch))
         repair_raise_epoch(client, repair, now);
     else
@@ -445,7 +458,7 @@ static void repair_finish_ended(struct client *client, struct map_update *change
                                 struct kho_now now)
 {
     struct repair *repair = change->owner;
-    repair->finish_error = status;
+    repair->update_error = status;
     repair->rebalance_finished = status == 0;
     repair->result.rebalances_finished += status == 0;
     if (status == -ENOMEM)
@@ -456,15 +469,23 @@ static void repair_finish_ended(struct client *client, struct map_update *change
         repair_start_pass(client, repair, now);
 }
 
-void repair_clear_done(struct client *client, struct repair *repair, struct kho_now now)
+/* Starts FINISH, at most once per pass, if all partitions are moved. Returns true if it did. */
+static bool repair_finish_if_due(struct client *client, struct repair *repair, struct kho_now now)
 {
     repair_update_totals(client, repair);
-    if (repair->all_collections && client->map.partitions_rebalancing > 0 &&
-        repair->result.partitions_rebalanced == client->map.partitions_rebalancing) {
+    bool due = repair->finish_due && client->map.partitions_rebalancing > 0 &&
+               repair->result.partitions_rebalanced == client->map.partitions_rebalancing;
+    repair->finish_due = false;
+    if (due) {
         repair_set_phase(repair, REPAIR_FINISH);
         repair_update_map(client, repair, repair_finish_edit, repair_finish_ended, now);
-        return;
     }
+    return due;
+}
+
+void repair_clear_done(struct client *client, struct repair *repair, struct kho_now now)
+{
+    repair->finish_due = repair->all_collections;
     repair_start_pass(client, repair, now);
 }
 
@@ -502,7 +523,7 @@ static void repair_pushed(struct client *client, struct map_push *push, struct k
     }
     repair->map_conflict = map_push_conflict(push);
     map_push_stop(client, push);
-    repair_diff(client, repair, now);
+    repair_compare(client, repair, now);
 }
 
 static void repair_start_pass(struct client *client, struct repair *repair, struct kho_now now)
@@ -519,10 +540,6 @@ static void repair_start_pass(struct client *client, struct repair *repair, stru
     }
     repair_set_phase(repair, REPAIR_PUSH);
     memset(repair->unfenced, 0, (repair->partitions + 7) / 8);
-    if (repair->placement_hash != repair_placement_hash(client)) {
-        repair->placement_hash = repair_placement_hash(client);
-        memset(repair->moved, 0, (repair->partitions + 7) / 8);
-    }
     repair->push.deadline_ns = now.mono_ns + REPAIR_PUSH_TIMEOUT_NS;
     repair->push.callback = repair_pushed;
     repair->push.owner = repair;

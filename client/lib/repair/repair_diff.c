@@ -303,13 +303,35 @@ static uint8_t repair_count_copies(const struct client *client, const struct rep
     return (uint8_t)fewest;
 }
 
+/* Voids the proof that the partition has been moved if a joining replica is now unreachable or
+ * damaged. Notes if one has joined in this epoch, in which a loss of its files leaves no marker. */
+static void repair_check_joining(const struct client *client, struct repair *repair,
+                                 uint32_t partition)
+{
+    const struct map *map = &client->map;
+    uint16_t nodes[REPLICA_INDEXES_MAX];
+    struct placements placements;
+    uint32_t replica_count = placements_nodes(map, partition, map->width, nodes, &placements);
+    for (uint32_t k = 0; k < replica_count; k++) {
+        if ((placements_joining(placements) & replica_bit(k)) == 0)
+            continue;
+        repair->just_joined |= map_node_replica_since(map, partition, nodes[k]) >= map->epoch;
+        if (!repair_has_digests(repair, nodes[k]) ||
+            digest_set_damaged(&repair->digest_set, nodes[k], partition))
+            repair_bit_clear(repair->moved, partition);
+    }
+}
+
 /* Sets the bits in repair->needs_work for the partitions that differ, may have a damage marker, or
  * are being rebalanced. Returns the number of partitions that differ. */
 static uint32_t repair_mark_work(const struct client *client, struct repair *repair)
 {
     uint32_t differing = 0;
     repair->work_count = 0;
+    repair->just_joined = false;
     for (uint32_t p = 0; p < repair->partitions; p++) {
+        if (repair->all_collections)
+            repair_check_joining(client, repair, p);
         bool differs = (repair->diff_count == 0 || repair_bit(repair->needs_work, p)) &&
                        repair_partition_differs(client, repair, p);
         differing += differs;

@@ -585,7 +585,7 @@ static void unit_start(struct client *client, struct repair_unit *unit, uint32_t
     unit->proved = unit->marked;
     unit->loss_accepted = 0;
     unit->rebalancing = repair_is_rebalancing(client, repair, partition);
-    unit->moved = true;
+    unit->moved = !repair->just_joined;
 }
 
 bool repair_next_partition(struct repair *repair, uint32_t *ret_partition)

@@ -266,7 +266,7 @@ static void test_new_node_misses_its_first_map(void **state)
 }
 
 /* A replica of either placement is damaged if it loses its files in a rebalance. A repair may have
- * filled the new one already, and would finish the rebalance without checking it again. */
+ * filled the new one already, and be about to finish the rebalance. */
 static void test_replica_loses_its_files(void **state)
 {
     (void)state;
