@@ -316,9 +316,11 @@ static void repair_check_joining(const struct client *client, struct repair *rep
         if ((placements_joining(placements) & replica_bit(k)) == 0)
             continue;
         repair->just_joined |= map_node_replica_since(map, partition, nodes[k]) >= map->epoch;
-        if (!repair_has_digests(repair, nodes[k]) ||
-            digest_set_damaged(&repair->digest_set, nodes[k], partition))
-            repair_bit_clear(repair->moved, partition);
+        if (repair_has_digests(repair, nodes[k]) &&
+            !digest_set_damaged(&repair->digest_set, nodes[k], partition))
+            continue;
+        repair->interrupted |= repair_bit(repair->moved, partition); /* it needs another pass */
+        repair_bit_clear(repair->moved, partition);
     }
 }
 

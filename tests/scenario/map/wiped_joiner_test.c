@@ -134,11 +134,32 @@ static void test_wiped_during_the_finish(void **state)
     assert_int_equal(reads.found + reads.damaged, RECORDS);
 }
 
+/* The joining node merely restarts after the second pass, which has proved it complete and copied
+ * nothing. The same repair proves it again, and finishes the rebalance. */
+static void test_restarted_after_the_proof(void **state)
+{
+    (void)state;
+    struct story *s = begin();
+    struct sim_client *admin = &s->cluster->clients[1];
+    struct call_result repair = {0};
+    sim_client_restart_as(admin, &s->cluster->admin.crypto);
+    assert_int_equal(submit_repair(&repair, admin, NULL), 0);
+    run_until(s, admin, &repair, REPAIR_FENCE, true);
+    run_until(s, admin, &repair, REPAIR_PUSH, true);
+    node_kill(&s->nodes[JOINER]);
+    run_until(s, admin, &repair, REPAIR_PUSH, false);
+    story_start(s, JOINER);
+    assert_int_equal(status_of(s, &repair), 0);
+    assert_int_equal(client_map(admin->client)->partitions_rebalancing, 0);
+    story_end(s);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(test_wiped_after_the_copy),
         cmocka_unit_test(test_wiped_during_the_finish),
+        cmocka_unit_test(test_restarted_after_the_proof),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }
