@@ -23,7 +23,7 @@ import pytest
 
 from certs import CA, secured
 from clusters import issue
-from harness import BIN, KHO, Node, Program, check, fail, path, run, say, wait_for
+from harness import BIN, KHO, Node, Program, Sandbox, check, fail, path, run, say, wait_for
 
 tomllib = pytest.importorskip("tomllib", reason="reading the suite requires tomllib (Python 3.11 or later)")
 
@@ -404,6 +404,9 @@ class Nodes:
 
     def fail_large_writes(self, name):
         """Makes the writes to the log fail, but spares the manifest, which a promise may need."""
+        data = pathlib.Path(self.nodes[name].data)
+        wait_for(f"node {name} has prepared its first segment",
+                 lambda: [file.suffix for file in data.rglob("segment-*")] == [""])
         resource.prlimit(self.nodes[name].process.pid, resource.RLIMIT_FSIZE, (SMALL_FILE_MAX, SMALL_FILE_MAX))
 
     def start_restricted(self):
@@ -459,6 +462,26 @@ def for_all_drivers(names, drivers):
     return list(dict.fromkeys(name.format(me=each.name) for name in names for each in drivers))
 
 
+def run_case(case, nodes, data, drivers):
+    """Runs a case on these nodes, and returns a list of Failure."""
+    failures = []
+    seeds, certs = (nodes.start_restricted(), {}) if case.get("restricted") else (nodes.seeds, nodes.certs)
+    defaults = {"in": case.get("in", "records.{me}"), "cluster": seeds, "certs": certs}
+    distances = range(len(drivers)) if case.get("every_peer") else [1]
+    for distance, step in itertools.product(distances, case["steps"]):
+        if step.keys() <= Nodes.ACTIONS:
+            ((action, names),) = step.items()
+            for name in for_all_drivers(names, drivers):
+                getattr(nodes, action)(name)
+            continue
+        steps = [Step(defaults | step, data, driver, drivers[(i + distance) % len(drivers)])
+                 for i, driver in enumerate(drivers)
+                 if case.get("only", driver.kind) == driver.kind and not (step.get("once") and i > 0)]
+        failures += [Failure(failed.driver.name, case["name"], step, str(mismatch))
+                     for failed, mismatch in run_together(steps)]
+    return failures
+
+
 def run_suite(clusters, drivers, large=True):
     """Runs the suite on a new cluster, ends the drivers, and returns a list of Failure. A driver's
     peer is the next one in `drivers`. If `large` is false, the large cases are left out."""
@@ -472,20 +495,12 @@ def run_suite(clusters, drivers, large=True):
         if case.get("large") and not large:
             continue
         started = time.monotonic()
-        seeds, certs = (nodes.start_restricted(), {}) if case.get("restricted") else (nodes.seeds, nodes.certs)
-        defaults = {"in": case.get("in", "records.{me}"), "cluster": seeds, "certs": certs}
-        distances = range(len(drivers)) if case.get("every_peer") else [1]
-        for distance, step in itertools.product(distances, case["steps"]):
-            if step.keys() <= Nodes.ACTIONS:
-                ((action, names),) = step.items()
-                for name in for_all_drivers(names, drivers):
-                    getattr(nodes, action)(name)
-                continue
-            steps = [Step(defaults | step, data, driver, drivers[(i + distance) % len(drivers)])
-                     for i, driver in enumerate(drivers)
-                     if case.get("only", driver.kind) == driver.kind and not (step.get("once") and i > 0)]
-            failures += [Failure(failed.driver.name, case["name"], step, str(mismatch))
-                         for failed, mismatch in run_together(steps)]
+        if case.get("fresh"):
+            with Sandbox() as sandbox:
+                failures += run_case(case, Nodes(clusters), data, drivers)
+                sandbox.shut_down()
+        else:
+            failures += run_case(case, nodes, data, drivers)
         say(f"{time.monotonic() - started:5.1f} s  {case['name']}")
     for driver in drivers:
         driver.program.wait()
