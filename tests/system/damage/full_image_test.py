@@ -132,7 +132,8 @@ def test_no_acknowledged_write_is_lost_on_a_full_disk(io_engine, clusters, setti
         assert story.statuses.get(refusal, 0) > 0, "clients got %s: %s" % (refusal, story.statuses)
         story.fired("refused", story.statuses[refusal])
         if not audited:  # Reads succeed, except those that need a rewrite.
-            reads = story.load(rate=2000, operations=4000).wait()
+            # The load also writes, and each write that only one replica stores waits for its deadline.
+            reads = story.load(rate=2000, operations=4000).wait(within=180)
             assert reads["read"] + reads["absent"] > 300, \
                 "reads succeed while the disks are full: %s" % reads
         assert members.kho("get", "others", "known").out == b"before", \
