@@ -38,20 +38,21 @@
  *                        committed, because no authority is left to commit it (R5). 0 means
  *                        unknown, as in a first map
  *
- * Nodes (node_count entries of 192 bytes)
+ * Nodes (node_count entries of 128 bytes)
  *     0  32 name         [a-z0-9-], NUL-padded, unique
  *    32  16 incarnation  the id of the node's data directory
- *    48  64 address      host name or IP, NUL-padded; the first 64 characters of a longer name
- *   112   2 port
- *   114   2 shards       1 to 256
- *   116   4 weight
- *   120  32 zone         NUL-padded, may be empty
- *   152   1 state        enum map_node_state
- *   153   1 host_tail    the name's length beyond 64: 0 to 189
- *   154   6 machine      the id of its machine, as in its HELLO, or 0
- *   160   8 since        the epoch in which the node was added
- *   168   8 readmitted   the epoch in which its incarnation last changed, or 0
- *   176  16 key_id       the id of the node key (crypto.h), or zero if the node has none
+ *    48   2 port
+ *    50   2 shards       1 to 256
+ *    52   4 weight
+ *    56  32 zone         NUL-padded, may be empty
+ *    88   1 state        enum map_node_state
+ *    89   1 reserved     0
+ *    90   6 machine      the id of its machine, as in its HELLO, or 0
+ *    96   4 since        the epoch in which the node was added
+ *   100   4 readmitted   the epoch in which its incarnation last changed, or 0
+ *   104   4 host_end     the total length of its host and those of the nodes before it
+ *   108   4 reserved     0
+ *   112  16 key_id       the id of the node key (crypto.h), or zero if the node has none
  *
  * Collections (collection_count entries of 128 bytes, sorted by id)
  *     0  64 name         NUL-padded, and unique outside the trash. A collection in the trash keeps
@@ -97,9 +98,9 @@
  * are rebalancing, and the previous placement has only the first `previous_width` nodes of each
  * row. That row is the partition's previous row if it has one, and otherwise its table row.
  *
- * Then come the host_tail remaining characters of each node's host name, in the
- * order of the nodes and without terminators. Last, with flags bit 5, comes the section that
- * map_security.h describes. */
+ * Then come the hosts, in the order of the nodes and without terminators. Each is a host name or an
+ * IP address of 1 to 253 characters. Last, with flags bit 5, comes the section that map_security.h
+ * describes. */
 #ifndef KHO_INTERNAL_PROTO_MAP_H
 #define KHO_INTERNAL_PROTO_MAP_H
 
@@ -115,9 +116,8 @@
 #define KHO_MAP_MAGIC           0x4D6F686Bu /* "khoM" */
 #define KHO_MAP_FORMAT          12u
 #define KHO_MAP_FLAG_SIGNED     32u
-#define KHO_MAP_HOST_INLINE     64u /* characters of a host name that fit in a node's entry */
 #define KHO_MAP_HEADER          128u
-#define KHO_MAP_NODE            192u
+#define KHO_MAP_NODE            128u
 #define KHO_MAP_COLLECTION      128u
 #define KHO_MAP_NODES_MAX       1024u
 #define KHO_MAP_COLLECTIONS_MAX 1024u
@@ -184,11 +184,10 @@ struct map {
     uint64_t watermark;
     uint32_t term, last_id;
     bool has_zstd; /* some collection is compressed with zstd */
-    const uint8_t *nodes, *collections, *table, *since;
+    const uint8_t *nodes, *collections, *table, *since, *hosts;
     const uint8_t *previous; /* the previous placement: previous_count rows of map_row_size() */
     uint32_t previous_count;
     uint32_t partitions_rebalancing; /* those with a previous row, or all while R is being raised */
-    const uint8_t *host_tails;
     struct map_security security;
 };
 
@@ -304,14 +303,10 @@ static inline struct map_placement map_previous_placement(const struct map *m, u
                                               : m->table + (size_t)partition * m->width * 2,
                                   (uint32_t)kho_min(replicas, m->previous_width)};
 }
-/* Returns the total length of the host name tails of the first `count` nodes. A tail is the part of
- * a host name that does not fit in the node's entry. */
-static inline size_t map_host_tails_size(const struct map *m, uint32_t count)
+/* Returns the total length of the hosts of the first `count` nodes. */
+static inline size_t map_hosts_size(const struct map *m, uint32_t count)
 {
-    size_t size = 0;
-    for (uint32_t i = 0; i < count; i++)
-        size += m->nodes[(size_t)i * KHO_MAP_NODE + 153];
-    return size;
+    return count > 0 ? kho_load32(m->nodes + (size_t)(count - 1) * KHO_MAP_NODE + 104) : 0;
 }
 static inline void map_node(const struct map *m, uint32_t index, struct map_node *ret)
 {
@@ -319,19 +314,17 @@ static inline void map_node(const struct map *m, uint32_t index, struct map_node
     const uint8_t *p = m->nodes + (size_t)index * KHO_MAP_NODE;
     map_get_text(ret->name, p, 32);
     memcpy(ret->incarnation.bytes, p + 32, 16);
-    map_get_text(ret->address, p + 48, KHO_MAP_HOST_INLINE);
-    if (p[153] > 0)
-        map_get_text(ret->address + KHO_MAP_HOST_INLINE,
-                     m->host_tails + map_host_tails_size(m, index), p[153]);
-    ret->port = kho_load16(p + 112);
-    ret->shards = kho_load16(p + 114);
-    ret->weight = kho_load32(p + 116);
-    map_get_text(ret->zone, p + 120, 32);
-    ret->state = p[152];
-    ret->machine = kho_load64(p + 152) >> 16;
-    ret->since = kho_load64(p + 160);
-    ret->readmitted = kho_load64(p + 168);
-    memcpy(ret->key_id.bytes, p + 176, 16);
+    size_t host = map_hosts_size(m, index);
+    map_get_text(ret->address, m->hosts + host, map_hosts_size(m, index + 1) - host);
+    ret->port = kho_load16(p + 48);
+    ret->shards = kho_load16(p + 50);
+    ret->weight = kho_load32(p + 52);
+    map_get_text(ret->zone, p + 56, 32);
+    ret->state = p[88];
+    ret->machine = kho_load64(p + 88) >> 16;
+    ret->since = kho_load32(p + 96);
+    ret->readmitted = kho_load32(p + 100);
+    memcpy(ret->key_id.bytes, p + 112, 16);
 }
 /* Returns true if the `len` characters of `text` are a valid zone name. */
 static inline bool map_zone_valid(const char *text, size_t len)
@@ -579,32 +572,24 @@ static inline uint64_t map_node_replica_since(const struct map *m, uint32_t part
             return map_row_since(m, row, k);
     return 0;
 }
-/* Validates the tails: the parts of host names that do not fit in the nodes' entries. The caller
- * has checked that they lie within the map. */
-static inline int map_check_host_tails(const struct map *m)
+/* Returns true if the host of a node lies among the hosts, and is valid text of a valid length. */
+static inline bool map_host_valid(const struct map *m, uint32_t index)
 {
-    size_t size = map_host_tails_size(m, m->node_count);
-    if (size > 0 && (!map_padded_text_valid(m->host_tails, size) || m->host_tails[size - 1] == 0))
-        return KHO_EMAP;
-    for (uint32_t i = 0; i < m->node_count; i++) {
-        const uint8_t *p = m->nodes + (size_t)i * KHO_MAP_NODE;
-        if (p[153] > KHO_HOST_MAX - KHO_MAP_HOST_INLINE ||
-            (p[153] > 0 && p[48 + KHO_MAP_HOST_INLINE - 1] == 0))
-            return KHO_EMAP;
-    }
-    return 0;
+    size_t start = map_hosts_size(m, index), end = map_hosts_size(m, index + 1);
+    return start < end && end - start <= KHO_HOST_MAX && end <= map_hosts_size(m, m->node_count) &&
+           map_padded_text_valid(m->hosts + start, end - start) && m->hosts[end - 1] != 0;
 }
 static inline int map_check_nodes(const struct map *m)
 {
     for (uint32_t i = 0; i < m->node_count; i++) {
         const uint8_t *p = m->nodes + (size_t)i * KHO_MAP_NODE;
         struct map_node node;
-        if (!map_padded_text_valid(p, 32) || !map_padded_text_valid(p + 48, 64) ||
-            !map_padded_text_valid(p + 120, 32))
+        if (!map_padded_text_valid(p, 32) || !map_host_valid(m, i) ||
+            !map_padded_text_valid(p + 56, 32))
             return KHO_EMAP;
         map_node(m, i, &node);
-        if (node.name[0] == 0 || node.address[0] == 0 || node.port == 0 || node.shards < 1 ||
-            node.shards > 256 || node.state < MAP_NODE_JOINING || node.state > MAP_NODE_OUT ||
+        if (node.name[0] == 0 || node.port == 0 || node.shards < 1 || node.shards > 256 ||
+            node.state < MAP_NODE_JOINING || node.state > MAP_NODE_OUT ||
             kho_id_is_zero(&node.incarnation) || node.since > m->epoch ||
             node.readmitted > m->epoch)
             return KHO_EMAP;
@@ -652,19 +637,17 @@ static inline int map_check_previous(const struct map *m)
     }
     return 0;
 }
-/* Decodes the host name tails and the security section, which start at `offset` and end the map. */
+/* Decodes the hosts and the security section, which start at `offset` and end the map. */
 static inline int map_decode_variable(struct map *m, size_t offset)
 {
     uint16_t flags = kho_load16(m->bytes + 70);
     if (offset <= m->length) {
-        m->host_tails = m->bytes + offset;
-        offset += map_host_tails_size(m, m->node_count);
+        m->hosts = m->bytes + offset;
+        offset += map_hosts_size(m, m->node_count);
     }
     bool is_signed = (flags & KHO_MAP_FLAG_SIGNED) != 0;
     if (is_signed ? offset > m->length : offset != m->length)
         return KHO_EMALFORMED;
-    if (map_check_host_tails(m) != 0)
-        return KHO_EMAP;
     return is_signed ? map_security_decode(m->bytes + offset, m->length - offset, &m->security) : 0;
 }
 /* Validates `length` bytes and creates a view of them. Returns 0, KHO_EMALFORMED (not a map, or
@@ -765,22 +748,16 @@ struct map_parts {
     struct map_security security;
 };
 
-/* Returns how many characters of the node's host name do not fit in its entry. */
-static inline size_t map_host_tail(const struct map_node *node)
-{
-    size_t len = strlen(node->address);
-    return len > KHO_MAP_HOST_INLINE ? len - KHO_MAP_HOST_INLINE : 0;
-}
-static inline size_t map_parts_host_tails(const struct map_parts *parts)
+static inline size_t map_parts_hosts_size(const struct map_parts *parts)
 {
     size_t size = 0;
     for (uint32_t i = 0; i < parts->node_count; i++)
-        size += map_host_tail(&parts->nodes[i]);
+        size += strlen(parts->nodes[i].address);
     return size;
 }
 static inline size_t map_size(const struct map_parts *parts)
 {
-    return KHO_MAP_HEADER + map_parts_host_tails(parts) + (size_t)parts->node_count * KHO_MAP_NODE +
+    return KHO_MAP_HEADER + map_parts_hosts_size(parts) + (size_t)parts->node_count * KHO_MAP_NODE +
            (size_t)parts->collection_count * KHO_MAP_COLLECTION +
            (size_t)parts->partitions * parts->width * 6 +
            parts->previous_count * map_row_size(parts->width) + map_security_size(&parts->security);
@@ -792,7 +769,6 @@ static inline void map_encode(const struct map_parts *parts, uint8_t *to)
     size_t length = map_size(parts), entries = (size_t)parts->partitions * parts->width;
     memset(to, 0, length);
     kho_store32(to, KHO_MAP_MAGIC);
-    size_t tails = map_parts_host_tails(parts);
     size_t security_offset = length - map_security_size(&parts->security);
     if (parts->security.level != KHO_SECURITY_OFF) {
         kho_store16(to + 70, KHO_MAP_FLAG_SIGNED);
@@ -818,25 +794,23 @@ static inline void map_encode(const struct map_parts *parts, uint8_t *to)
     kho_store64(to + 108, parts->change_id);
     kho_store64(to + 116, parts->watermark);
     kho_store32(to + 124, parts->term);
-    uint8_t *p = to + KHO_MAP_HEADER, *tail = to + security_offset - tails;
+    uint8_t *p = to + KHO_MAP_HEADER, *hosts = to + security_offset - map_parts_hosts_size(parts);
+    uint32_t host_end = 0;
     for (uint32_t i = 0; i < parts->node_count; i++, p += KHO_MAP_NODE) {
         const struct map_node *n = &parts->nodes[i];
         map_put_text(p, n->name, 32);
         memcpy(p + 32, n->incarnation.bytes, 16);
-        map_put_text(p + 48, n->address, KHO_MAP_HOST_INLINE);
-        p[153] = (uint8_t)map_host_tail(n);
-        memcpy(tail, n->address + KHO_MAP_HOST_INLINE, p[153]);
-        tail += p[153];
-        kho_store16(p + 112, n->port);
-        kho_store16(p + 114, n->shards);
-        kho_store32(p + 116, n->weight);
-        map_put_text(p + 120, n->zone, 32);
-        p[152] = n->state;
-        kho_store32(p + 154, (uint32_t)n->machine);
-        kho_store16(p + 158, (uint16_t)(n->machine >> 32));
-        kho_store64(p + 160, n->since);
-        kho_store64(p + 168, n->readmitted);
-        memcpy(p + 176, n->key_id.bytes, 16);
+        map_put_text(hosts + host_end, n->address, KHO_HOST_MAX);
+        host_end += (uint32_t)strlen(n->address);
+        kho_store16(p + 48, n->port);
+        kho_store16(p + 50, n->shards);
+        kho_store32(p + 52, n->weight);
+        map_put_text(p + 56, n->zone, 32);
+        kho_store64(p + 88, n->machine << 16 | n->state);
+        kho_store32(p + 96, (uint32_t)n->since);
+        kho_store32(p + 100, (uint32_t)n->readmitted);
+        kho_store32(p + 104, host_end);
+        memcpy(p + 112, n->key_id.bytes, 16);
     }
     for (uint32_t i = 0; i < parts->collection_count; i++, p += KHO_MAP_COLLECTION) {
         const struct map_collection *c = &parts->collections[i];

@@ -138,17 +138,16 @@ def changes_entries():
 
 
 def cluster_map():
-    node = MAP.pack(192, (0, 32, "name", b"a"), (32, 16, "incarnation", INCARNATION),
-                    (48, 64, "address", b"127.0.0.1"), (112, 2, "port", 7700),
-                    (114, 2, "shards", 2),
-                    (116, 4, "weight", 100), (120, 32, "zone", b"west"), (152, 1, "state", 2),
-                    (154, 6, "machine", 0x464544434241), (160, 8, "since", 1), (168, 8, "readmitted", 3))
+    node = MAP.pack(128, (0, 32, "name", b"a"), (32, 16, "incarnation", INCARNATION),
+                    (48, 2, "port", 7700), (50, 2, "shards", 2), (52, 4, "weight", 100),
+                    (56, 32, "zone", b"west"), (88, 1, "state", 2), (90, 6, "machine", 0x464544434241),
+                    (96, 4, "since", 1), (100, 4, "readmitted", 3), (104, 4, "host_end", 9))
     collection = MAP.pack(128, (0, 64, "name", b"records"), (64, 4, "id", 2), (68, 1, "R", 0),
                           (70, 2, "separator", 0xFFFF), (72, 8, "since", 2),
                           (104, 8, "dataset", 0x786174))
     MAP.says("for each partition `width` x { node 2 }")
     MAP.says("for each partition `width` x { since 4 }")
-    rest = node + collection + bytes(4) + (1).to_bytes(4, "little") + (4).to_bytes(4, "little")
+    rest = node + collection + bytes(4) + (1).to_bytes(4, "little") + (4).to_bytes(4, "little") + b"127.0.0.1"
     data = MAP.pack(
         128, (0, 4, 'magic "khoM"', b"khoM"), (4, 2, "format", 12),
         (8, 16, "cluster", CLUSTER), (24, 8, "epoch", 7), (48, 8, "seed", 77),

@@ -50,9 +50,10 @@ def forge_map(cluster, keep_signature):
         current = file.read()
     os.remove(path("current.map"))
     partitions, width, nodes, collections = struct.unpack_from("<I3xBHH", current, 56)
-    start = 128 + 192 * nodes
+    start = 128 + 128 * nodes
+    hosts = struct.unpack_from("<I", current, 128 * nodes + 104)[0]
     table = start + 128 * collections
-    end = len(current) if keep_signature else table + partitions * width * 6
+    end = len(current) if keep_signature else table + partitions * width * 6 + hosts
     forged = bytearray(current[:start] + current[table:end])
     flags = struct.unpack_from("<H", current, 70)[0] & (32 if keep_signature else 0)
     struct.pack_into("<Q", forged, 24, struct.unpack_from("<Q", current, 24)[0] + 1)

@@ -390,7 +390,7 @@ static void test_watermark(void **state)
     free(made.bytes);
 }
 
-/* A host name of more than 64 characters continues after the node's entry. */
+/* A host has up to 253 characters, and must end within the map. */
 static void test_long_hosts(void **state)
 {
     (void)state;
@@ -398,23 +398,18 @@ static void test_long_hosts(void **state)
     struct map m;
     struct map_node node;
     make_parts(&made);
-    memset(made.nodes[0].address, 'a', 64);
-    assert_int_equal(encode_and_decode(&made, &m), 0);
-    size_t short_length = made.length;
     memset(made.nodes[1].address, 'b', 253);
     memset(made.nodes[3].address, 'd', 65);
     assert_int_equal(encode_and_decode(&made, &m), 0);
-    assert_int_equal(made.length, short_length + 189 + 1);
     for (uint32_t i = 0; i < 4; i++) {
         map_node(&m, i, &node);
         assert_string_equal(node.address, made.nodes[i].address);
     }
     /* The total length is the same, but one host name is too long. */
-    made.bytes[KHO_MAP_HEADER + KHO_MAP_NODE + 153] = 190;
-    made.bytes[KHO_MAP_HEADER + 3 * KHO_MAP_NODE + 153] = 0;
+    made.bytes[KHO_MAP_HEADER + 104]--;
     memcpy(made.bytes + 32, map_hash(made.bytes, made.length).bytes, 16);
     assert_int_equal(map_decode(made.bytes, made.length, &m), KHO_EMAP);
-    made.bytes[KHO_MAP_HEADER + KHO_MAP_NODE + 153] = 189;
+    made.bytes[KHO_MAP_HEADER + 3 * KHO_MAP_NODE + 104]++;
     memcpy(made.bytes + 32, map_hash(made.bytes, made.length).bytes, 16);
     assert_int_equal(map_decode(made.bytes, made.length, &m), KHO_EMALFORMED);
     free(made.bytes);
