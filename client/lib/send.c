@@ -222,8 +222,9 @@ static void send_entry(const struct replica_op *replica_op, uint8_t *to)
 }
 
 static const uint8_t send_types[REPLICA_OP_KINDS] = {
-    [REPLICA_OP_PROBE] = WIRE_PROBE,      [REPLICA_OP_WRITE] = WIRE_WRITE,
-    [REPLICA_OP_WRITE_BACK] = WIRE_WRITE, [REPLICA_OP_READ] = WIRE_READ,
+    [REPLICA_OP_PROBE] = WIRE_PROBE,
+    [REPLICA_OP_WRITE] = WIRE_WRITE,
+    [REPLICA_OP_READ] = WIRE_READ,
     [REPLICA_OP_PREPARE] = WIRE_PREPARE,
 };
 
@@ -234,7 +235,7 @@ static uint32_t send_entries(struct client *client, struct session *session,
                              struct request_frame *frame, bool blocks_attempted, uint32_t max,
                              uint8_t *to, uint32_t capacity)
 {
-    bool write = frame->kind == REPLICA_OP_WRITE || frame->kind == REPLICA_OP_WRITE_BACK;
+    bool write = frame->kind == REPLICA_OP_WRITE;
     uint32_t used = 0, values = 0, attestations = 0;
     while (frame->count < max && !queue_empty(&session->waiting[frame->kind])) {
         struct replica_op *replica_op =
@@ -250,15 +251,15 @@ static uint32_t send_entries(struct client *client, struct session *session,
             break;
         if (write && replica_op->key_op->value_len > KHO_FRAME_VALUES_MAX - values)
             break;
-        if (frame->kind == REPLICA_OP_WRITE && !blocks_attempted)
+        if (write && !blocks_attempted)
             blocks_attempted = write_block_make(client, session);
         /* Write blocks need a frame of another type, so end this frame if one is next. */
-        if (frame->kind == REPLICA_OP_WRITE && frame->count > 0 && write_block_is_next(session))
+        if (write && frame->count > 0 && write_block_is_next(session))
             break;
         values += write ? replica_op->key_op->value_len : 0;
         queue_remove(&replica_op->link);
         session->waiting_count[frame->kind]--;
-        if (frame->kind == REPLICA_OP_WRITE && replica_op->key_op->write_block == NULL)
+        if (write && replica_op->key_op->write_block == NULL)
             replica_op->key_op->standalone = true;
         send_entry(replica_op, to + used);
         used += size;
@@ -374,8 +375,7 @@ static int send_key_ops(struct client *client, struct session *session, struct s
                         struct kho_now now)
 {
     static const enum replica_op_kind order[REPLICA_OP_KINDS] = {
-        REPLICA_OP_PROBE, REPLICA_OP_PREPARE, REPLICA_OP_READ, REPLICA_OP_WRITE,
-        REPLICA_OP_WRITE_BACK};
+        REPLICA_OP_PROBE, REPLICA_OP_PREPARE, REPLICA_OP_READ, REPLICA_OP_WRITE};
     int status = 1;
     for (int i = 0; i < REPLICA_OP_KINDS; i++) {
         do

@@ -8,7 +8,7 @@
 #include "node/rpc/auditing.h"
 
 /* The store's capacity is how much it can accept for commits that are not yet durable. User writes
- * must leave this much of it free for repairs and write-backs. */
+ * must leave this much of it free for repairs. */
 enum { STORE_CAPACITY_RESERVE_BYTES = 256 << 10, STORE_CAPACITY_RESERVE_RECORDS = 256 };
 
 enum frame_result backpressure_wait(struct conn *conn, enum conn_wait why)
@@ -107,7 +107,7 @@ bool backpressure_may_resume(struct server *server, const struct conn *conn, boo
     return may_resume;
 }
 
-/* Write-backs, repairs, listings, streams and admin requests may use the eighth of the buffer
+/* Repairs, listings, streams and admin requests may use the eighth of the buffer
  * budget that user requests must leave free. In a secured cluster only admins may, because any
  * client can set a request's type and flags. The check includes the memory for the response. */
 bool backpressure_check(struct server *server, struct conn *conn, const struct wire_header *header)

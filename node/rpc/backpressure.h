@@ -14,7 +14,7 @@ enum frame_result {
 /* Records why the connection waits, and returns FRAME_WAIT. */
 enum frame_result backpressure_wait(struct conn *conn, enum conn_wait why);
 /* Returns true if the store can accept `records` records of `bytes` in total now. Otherwise the
- * connection waits. `is_repair` is set for the writes of read repair and of repair
+ * connection waits. `is_repair` is set for the writes of repair
  * (KHO_FRAME_COPY), which may use the store capacity that user writes must leave free. In a
  * secured cluster, only those of an admin may. */
 bool backpressure_check_store(struct conn *conn, uint64_t bytes, uint32_t records, bool is_repair);

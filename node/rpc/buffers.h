@@ -46,7 +46,7 @@ struct buffer_budget {
 int buffers_init(struct buffer_budget *budget, struct shard_env *env);
 void buffers_fini(struct buffer_budget *budget);
 /* Returns true if `bytes` more fit into the budget. One eighth of the budget is a reserve for
- * write-backs, repairs and admin requests, and counts only if `may_use_reserve` is set. */
+ * repairs and admin requests, and counts only if `may_use_reserve` is set. */
 bool buffers_available(const struct buffer_budget *budget, uint64_t bytes, bool may_use_reserve);
 /* Allocates from the budget. Returns NULL if it would be exceeded or the heap is exhausted. */
 void *buffers_allocate(struct buffer_budget *budget, size_t size);

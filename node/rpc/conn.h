@@ -94,7 +94,7 @@ struct conn {
     /* Its jobs (job.h) wait for a read slot or for memory, so `work_link` is in server->starved. */
     bool starved;
     bool awaits_audit; /* a job waits for the audit log, rather than for a slot or memory */
-    /* The waiting frame is a repair, write-back or admin request, so it may use the capacity that
+    /* The waiting frame is a repair or admin request, so it may use the capacity that
      * user requests must leave free. */
     bool wait_may_use_reserve;
     struct principal peer; /* its role is KHO_ROLE_NONE without TLS */

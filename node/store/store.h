@@ -74,7 +74,7 @@ void store_capacity_awaited(struct store *store, struct kho_now now);
 /* Writes a record. The caller has checked its encoding, hash, partition and access rights. The
  * bytes are copied during the call. `hash` is the hash of the key.
  *
- * `copy` is true for a write-back or repair, and false for an original write. `purge_generation`
+ * `copy` is true for a repair, and false for an original write. `purge_generation`
  * matters only for a copy. It is the partition's purge generation as this node reported it to the
  * client before the client read the record from another replica. If it has changed since, this node
  * may have purged a tombstone of the key in between (R7).

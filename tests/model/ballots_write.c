@@ -195,7 +195,7 @@ static void commit_steps(struct search *search, const struct state *s, uint32_t 
 
 /* --- Copies ----------------------------------------------------------------------------------- */
 
-/* A write-back or a repair sends a copy, which is not compared with the promise. */
+/* A repair sends a copy, which is not compared with the promise. */
 static void copy_step(struct search *search, const struct state *s, uint32_t version, uint32_t i)
 {
     if (!would_store(&s->nodes[i], version))

@@ -2,7 +2,7 @@
  * unwritable, and none purges a fresh tombstone.
  *
  * The buggy client sends any counter to any replica, either as a first-hand write (a new version
- * from its writer) or as a copy (a write-back or a repair). A replica has three limits, which are
+ * from its writer) or as a copy (from a repair). A replica has three limits, which are
  * scaled down here:
  *
  * - A first-hand write may be at most a day (here 1) above the higher of the clock and the key's

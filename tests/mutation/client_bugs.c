@@ -3,6 +3,16 @@
 #include "client/lib/kv/proposer.h"
 #include "client/lib/kv/replica_op.h"
 
+/* Sends the record that was read under its own version, as if that had promises. */
+bool mutation_write_back_chosen(struct client *client, struct key_op *key_op, struct kho_now now)
+{
+    proposer_of(key_op)->ballot = proposer_of(key_op)->promised_version = key_op->version;
+    proposer_of(key_op)->step = PROPOSER_PREPARING;
+    key_op->votes = key_op->responded = placements_all(key_op->placements);
+    ballot_propose(client, key_op, now);
+    return true;
+}
+
 /* Proposes the ballot of the old epoch in the new one. */
 bool mutation_same_epoch(struct client *client, struct key_op *key_op, struct kho_now now)
 {

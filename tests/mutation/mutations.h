@@ -289,6 +289,7 @@ struct store_changes;
  * it has acted. */
 bool mutation_index_before_durable(struct log *log, struct commit *commit);
 bool mutation_feed_unbounded(struct store_changes *changes, uint64_t fence);
+bool mutation_write_back_chosen(struct client *client, struct key_op *key_op, struct kho_now now);
 bool mutation_same_epoch(struct client *client, struct key_op *key_op, struct kho_now now);
 bool mutation_promises_of_one_epoch(struct client *client, struct key_op *key_op,
                                     struct kho_now now);

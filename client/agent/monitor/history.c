@@ -72,7 +72,7 @@ void history_add(struct history *history, const struct snapshot *before,
         measure(point, before, after, duration_ms);
 }
 
-/* Returns records per second, without the monitor's own records. Hedged reads, read repair and
+/* Returns records per second, without the monitor's own records. Hedged reads, rewrites and
  * lagging replicas make `own_records` inexact. So it returns 0 if the other records are fewer than
  * about a tenth of `own_records`. */
 static json_t *rate_json(double all_records, uint64_t own_records, uint64_t duration_ms)

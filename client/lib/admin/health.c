@@ -93,11 +93,9 @@ static unsigned shard_abilities(const struct status_query *shard, uint64_t epoch
     if (stats[STAT_suspect] != 0)
         lacks |= ABILITY_VOTE | ABILITY_INTACT;
     if (stats[STAT_disk_stalled_ms] != 0)
-        lacks |= ABILITY_SUPPLY | ABILITY_COPY | ABILITY_WRITE;
+        lacks |= ABILITY_SUPPLY | ABILITY_WRITE;
     if (stats[STAT_readonly] != 0 || stats[STAT_disk_full] != 0 || stats[STAT_memory_full] != 0 ||
-        stats[STAT_writes_stalled_ms] != 0)
-        lacks |= ABILITY_COPY | ABILITY_WRITE;
-    if (stats[STAT_disk_low] != 0)
+        stats[STAT_writes_stalled_ms] != 0 || stats[STAT_disk_low] != 0)
         lacks |= ABILITY_WRITE;
     if (clock_behind_ms > KHO_COUNTER_AHEAD_MS)
         lacks |= ABILITY_PROMISE | ABILITY_WRITE;

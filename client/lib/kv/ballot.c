@@ -659,21 +659,6 @@ static void ballot_check_acks(struct client *client, struct key_op *key_op, stru
     }
 }
 
-/* Sends the chosen record as a copy, even to a replica that has refused the write. A copy is exempt
- * from the replica's promises, which may have been made for another key, and from the rule that a
- * version may be at most one day ahead of the replica's clock. */
-void ballot_copy_to(struct client *client, struct replica_op *replica_op, struct kho_now now)
-{
-    if (client_is_restricted(client))
-        return;
-    bool writing = replica_op->kind == REPLICA_OP_WRITE;
-    bool refuses_copy =
-        replica_op->refused &&
-        !(writing && (replica_op->error == KHO_EPROMISED || replica_op->error == KHO_ETOOFAR));
-    if (!replica_op->acked && !refuses_copy && !(writing && replica_op->stage != REPLICA_OP_IDLE))
-        replica_op_submit(client, replica_op, REPLICA_OP_WRITE_BACK, now);
-}
-
 void ballot_write_response(struct client *client, struct replica_op *replica_op, int status,
                            struct kho_now now)
 {
@@ -683,7 +668,6 @@ void ballot_write_response(struct client *client, struct replica_op *replica_op,
     if (!key_op_note_write(client, replica_op, status, now))
         return;
     if (key_op->retained) {
-        ballot_copy_to(client, replica_op, now);
         if (key_op_pending_replicas(key_op) == 0 && !catch_up_schedule(client, key_op, now))
             key_op_retained_end(client, key_op);
         return;

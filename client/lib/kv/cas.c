@@ -79,8 +79,6 @@ void cas_applied(struct client *client, struct key_op *key_op, struct kho_now no
     KHO_ASSERT(proposer->step == PROPOSER_PROPOSING || key_op_in_doubt(key_op));
     if (key_op->phase == KEY_OP_READ)
         cas_count_holders(client, key_op);
-    for (struct replica_op *r = replica_ops_begin(key_op); r < replica_ops_end(key_op); r++)
-        ballot_copy_to(client, r, now);
     key_op_applied(client, key_op, now);
     if (proposer->own_saved) {
         struct kho_result *result = &key_op->call->results[key_op->index];
@@ -187,8 +185,7 @@ void cas_attempt(struct client *client, struct key_op *key_op, struct kho_now no
         cas_save_own(key_op);
         if (in_doubt && !KHO_MUTATION(verdict_above))
             proposer->at_least = proposer->own.version;
-        /* Fetch the value too. If the write was applied, lagging replicas get a copy of it. */
-        key_op->want_value = in_doubt && !client_is_restricted(client);
+        key_op->want_value = false;
         proposer->has_base = false;
         chosen_read(client, key_op, now);
     } else {

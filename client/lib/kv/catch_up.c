@@ -1,4 +1,4 @@
-/* catch_up.c: brings a non-admin client's write to the replicas that refused it (R11.2).
+/* catch_up.c: brings an applied write to the replicas that refused it (R8.8).
  *
  * A healthy replica refuses a write if it has promised a higher ballot, possibly for another key.
  * The write then stays retained for a short pause, in which the write of that ballot can arrive. A
@@ -19,7 +19,7 @@
 bool catch_up_schedule(struct client *client, struct key_op *key_op, struct kho_now now)
 {
     struct kv_call *call = key_op->call;
-    if (key_op->acks == placements_all(key_op->placements) || !client_is_restricted(client))
+    if (key_op->acks == placements_all(key_op->placements))
         return false;
     if (call->internal_end != NULL && !call->is_catch_up)
         return false; /* the call belongs to an erasure, which checks the replicas itself */

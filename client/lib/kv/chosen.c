@@ -7,9 +7,7 @@
  * If they do not, a write is usually in flight, so the read asks again after a short pause. If the
  * replicas still disagree after a few round trips, the writer has probably failed. The read then
  * rewrites the highest record under a ballot of its own. It must not copy that record, because a
- * later ballot may have overruled it. Only during a rebalance does it copy, and only a version that
- * is chosen in the old placement. A restricted client never copies, and rewrites with attestations
- * unless it may write (R11).
+ * later ballot may have overruled it. A client that may not write rewrites with attestations (R11).
  *
  * The read fails like any other, and also if its rewrite does. */
 #include "client/lib/kv/key_op.h"
@@ -59,18 +57,6 @@ static bool chosen_find(const struct key_op *key_op, struct reader_view *view)
     return false;
 }
 
-/* Returns true if the read may return the view's highest version after copying it to more replicas,
- * without a rewrite. */
-static bool chosen_may_copy(const struct key_op *key_op, const struct reader_view *view)
-{
-    if (version_is_zero(view->highest) ||
-        version_compare(view->highest, proposer_of(key_op)->at_least) < 0)
-        return false;
-    return KHO_MUTATION(write_back_chosen) ||
-           (placements_joint(key_op->placements) &&
-            placement_has_quorum(key_op->placements.previous, view->holders));
-}
-
 static bool chosen_in_hand(const struct key_op *key_op, struct version version)
 {
     return key_op->have_record &&
@@ -94,7 +80,7 @@ static bool chosen_obtain(struct client *client, struct key_op *key_op,
                           const struct reader_view *view, struct kho_now now)
 {
     if (version_is_zero(view->highest))
-        reader_set_tombstone(client, key_op, view->highest);
+        reader_set_tombstone(key_op, view->highest);
     if (chosen_in_hand(key_op, view->highest))
         return true;
     key_op->have_record = false;
@@ -180,7 +166,8 @@ static void chosen_rewrite(struct client *client, struct key_op *key_op,
     key_op->highest_version = version_max(key_op->highest_version, target.highest);
     proposer->bound = target.highest;
     proposer->rewriting = true;
-    ballot_begin(client, key_op, now);
+    if (!KHO_MUTATION_RUN(write_back_chosen, client, key_op, now))
+        ballot_begin(client, key_op, now);
 }
 
 void chosen_decide(struct client *client, struct key_op *key_op, struct reader_view *view,
@@ -205,12 +192,7 @@ void chosen_decide(struct client *client, struct key_op *key_op, struct reader_v
         proposer_note_round_trip(proposer, proposer->asked_ns, now);
     proposer->asked_ns = 0;
     reader_probe_all(client, key_op, now);
-    if (!client_is_restricted(client) && chosen_may_copy(key_op, view)) {
-        proposer->wake_ns = 0;
-        reader_want_value(client, key_op, now);
-        if (chosen_obtain(client, key_op, view, now))
-            reader_write_back(client, key_op, view, now);
-    } else if (proposer->overdue) {
+    if (proposer->overdue) {
         chosen_rewrite(client, key_op, view, now);
     } else {
         if (proposer->disagreed_ns == 0)

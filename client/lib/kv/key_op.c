@@ -346,15 +346,13 @@ void key_op_retained_end(struct client *client, struct key_op *key_op)
 void key_op_retained_restart(struct client *client, struct key_op *key_op, struct kho_now now)
 {
     KHO_ASSERT(key_op->retained && key_op->phase == KEY_OP_ENDED);
-    if (client_is_restricted(client) || !key_op_init_replicas(client, key_op, now)) {
+    if (!key_op_init_replicas(client, key_op, now)) {
         key_op->replica_ops = NULL;
         key_op_retained_end(client, key_op);
         return;
     }
     key_op->acks = 0;
-    for (struct replica_op *r = replica_ops_begin(key_op); r < replica_ops_end(key_op); r++)
-        replica_op_submit(client, r, REPLICA_OP_WRITE_BACK, now);
-    if (key_op_pending_replicas(key_op) == 0)
+    if (!catch_up_schedule(client, key_op, now))
         key_op_retained_end(client, key_op);
 }
 

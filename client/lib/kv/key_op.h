@@ -32,9 +32,7 @@ void key_op_abort(struct client *client, struct key_op *key_op, int status, stru
 void key_op_fail(struct client *client, struct key_op *key_op, int status, struct kho_now now);
 /* Stops sending an applied write to its lagging replicas. */
 void key_op_retained_end(struct client *client, struct key_op *key_op);
-/* Sends a retained write again after the map has changed. A retained write is applied, but some
- * replicas have not acknowledged it. It goes to all replicas, including those that already have it.
- * A non-admin client may not send such a copy (R11), and leaves the write to repair. */
+/* Schedules a catch-up for a retained write, which cannot be sent in a new epoch (R8.6). */
 void key_op_retained_restart(struct client *client, struct key_op *key_op, struct kho_now now);
 /* Returns the number of replica ops that are waiting or in flight. */
 uint32_t key_op_pending_replicas(const struct key_op *key_op);

@@ -6,8 +6,7 @@
 
 #include "client/lib/kv/state/types.h"
 
-/* Returns true if the map is signed and the client is not an admin. Such a client may not send a
- * write as a copy (KHO_FRAME_COPY), which would bypass the replica's promise. */
+/* Returns true if the map is signed and the client is not an admin. */
 static inline bool client_is_restricted(const struct client *client)
 {
     return map_is_signed(&client->map) && client->crypto != NULL &&

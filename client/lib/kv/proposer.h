@@ -3,7 +3,7 @@
  *   cas.c      what the caller asked for: the condition, the verdict and the result
  *   ballot.c   one ballot: the promises, and then the proposal
  *   chosen.c   a read that ends with a chosen record, and rewrites one if it must
- *   catch_up.c a read that brings a restricted client's write to a replica that has refused it
+ *   catch_up.c a read that brings an applied write to a replica that has refused it
  *
  * A write runs ballots until one is chosen. It reads if it needs the record to decide its
  * condition, or a verdict on a proposal in doubt. A read runs a ballot only to rewrite. In each
@@ -122,9 +122,6 @@ void ballot_begin(struct client *client, struct key_op *key_op, struct kho_now n
 void ballot_propose(struct client *client, struct key_op *key_op, struct kho_now now);
 /* Releases the ballot's promises, if it has any, and calls cas_attempt() after a random pause. */
 void ballot_back_off(struct client *client, struct key_op *key_op, struct kho_now now);
-/* Sends the key op's record, which must be chosen, as a copy if the replica lacks it and would not
- * refuse a copy. A restricted client sends nothing (R11), and relies on catch_up.c. */
-void ballot_copy_to(struct client *client, struct replica_op *replica_op, struct kho_now now);
 /* Re-examines the ballot's responses and acts on them, for example after a replica has failed. */
 void ballot_advance(struct client *client, struct key_op *key_op, struct kho_now now);
 /* Handles the response to a PREPARE, or to a PROBE, for which only `response->probe` is set. */

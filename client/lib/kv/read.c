@@ -4,23 +4,15 @@
  * agree, it ends after one round trip. The remaining replicas are probed if the votes differ, or if
  * one is missing or late.
  *
- * While the partition is being rebalanced, the votes and the write-back each need their quorum in
- * both placements (R5, quorum.h). Replicas of the previous placement are preferred as the source.
+ * While the partition is being rebalanced, the votes need their quorum in both placements (R5,
+ * quorum.h). Replicas of the previous placement are preferred as the source.
  *
- * With the votes of a quorum, chosen.c decides which version to return, and whether it must first
- * be written back to replicas that lack it (read repair).
- *
- * A write-back must carry a purge generation that its target reported before the source was read
- * (R7). The first requests are sent together, so their responses do not establish that order. The
- * client therefore probes the source again after the target has responded, to confirm the version.
- * A version names one value (R6), so that is as good as reading the record again. A READ that is
- * sent after the targets have responded needs no confirmation. A key that is constantly overwritten
- * therefore takes no longer to read.
+ * With the votes of a quorum, chosen.c decides which version to return.
  *
  * If a replica cannot supply the value (it is corrupt, truncated or of another key), another source
  * is tried. If none is left, the read ends with KHO_EDAMAGED or KHO_ECOLLISION. A slow source is
  * hedged (hedge.c). If no quorum is reachable, the read ends with KHO_EUNAVAILABLE. The read
- * restarts after KHO_EPURGED, and after the loss of a replica whose response it depends on. */
+ * restarts after the loss of a replica whose response it depends on. */
 #include "client/lib/kv/read.h"
 
 #include "client/lib/kv/hedge.h"
@@ -47,56 +39,10 @@ struct reader_view reader_summarise(const struct key_op *key_op, const struct ve
         if (!r->suspect)
             view.votes |= replica_op_bit(r);
     }
-    for (struct replica_op *r = replica_ops_begin(key_op); r < replica_ops_end(key_op); r++) {
-        bool at = reader_replica_has(r, view.highest);
-        bool copied = r->acked && version_compare(key_op->version, view.highest) == 0;
-        if (at || copied)
+    for (struct replica_op *r = replica_ops_begin(key_op); r < replica_ops_end(key_op); r++)
+        if (reader_replica_has(r, view.highest))
             view.holders |= replica_op_bit(r);
-    }
     return view;
-}
-
-/* --- Purge generations (R7) ------------------------------------------------------------------- */
-
-/* Sends a PROBE or a READ to one replica, and records in `known_at_request` which replicas have
- * reported their purge generation before this request. Only they may get a write-back of the
- * version that the response shows (R7). */
-static void reader_request(struct client *client, struct replica_op *replica_op,
-                           enum replica_op_kind kind, struct kho_now now)
-{
-    struct key_op *key_op = replica_op->key_op;
-    replica_op->known_at_request = 0;
-    for (struct replica_op *r = replica_ops_begin(key_op); r < replica_ops_end(key_op); r++)
-        if (r->replied || r->unknown)
-            replica_op->known_at_request |= replica_op_bit(r);
-    replica_op_submit(client, replica_op, kind, now);
-}
-
-/* Records the purge generation that a replica has reported. If it differs from the one known
- * before, a record may be written back to this replica only after a new request to a source has
- * shown its version. */
-static void reader_note_purge_generation(struct replica_op *replica_op, uint64_t purge_generation)
-{
-    struct key_op *key_op = replica_op->key_op;
-    replica_op->known_for_response = replica_op->known_at_request;
-    if (replica_op->purge_generation == purge_generation)
-        return;
-    replica_op->purge_generation = purge_generation;
-    for (struct replica_op *r = replica_ops_begin(key_op); r < replica_ops_end(key_op); r++) {
-        r->known_at_request &= (replica_mask_t)~replica_op_bit(replica_op);
-        r->known_for_response &= (replica_mask_t)~replica_op_bit(replica_op);
-    }
-}
-
-/* Returns the replicas to which `version` may be written back. Such a replica must have reported
- * its purge generation before the client sent a request that found `version` (R7). */
-static replica_mask_t reader_write_back_targets(const struct key_op *key_op, struct version version)
-{
-    replica_mask_t before = 0;
-    for (struct replica_op *r = replica_ops_begin(key_op); r < replica_ops_end(key_op); r++)
-        if (reader_replica_has(r, version))
-            before |= r->known_for_response;
-    return before;
 }
 
 /* --- Choosing replicas ------------------------------------------------------------------------ */
@@ -190,7 +136,7 @@ void reader_probe_all(struct client *client, struct key_op *key_op, struct kho_n
     key_op->queried_all = true;
     for (struct replica_op *r = replica_ops_begin(key_op); r < replica_ops_end(key_op); r++)
         if (reader_unqueried(r))
-            reader_request(client, r, REPLICA_OP_PROBE, now);
+            replica_op_submit(client, r, REPLICA_OP_PROBE, now);
 }
 
 /* Returns the replicas that have voted, or whose vote is expected from a healthy session. */
@@ -241,7 +187,7 @@ static void reader_probe_quorum(struct client *client, struct key_op *key_op, st
             reader_probe_all(client, key_op, now);
             return;
         }
-        reader_request(client, next, REPLICA_OP_PROBE, now);
+        replica_op_submit(client, next, REPLICA_OP_PROBE, now);
         votes |= replica_op_bit(next);
     }
 }
@@ -267,7 +213,7 @@ void reader_hedge(struct client *client, struct key_op *key_op, struct kho_now n
         struct replica_op *replica_op =
             reader_choose_source(client, key_op, older ? &view.highest : NULL, true, now);
         if (replica_op != NULL)
-            reader_request(client, replica_op, REPLICA_OP_READ, now);
+            replica_op_submit(client, replica_op, REPLICA_OP_READ, now);
     }
     reader_probe_all(client, key_op, now);
 }
@@ -280,7 +226,7 @@ void reader_source_lost(struct client *client, struct replica_op *replica_op, st
         return;
     }
     if (!replica_op->replied)
-        reader_request(client, replica_op, REPLICA_OP_PROBE, now);
+        replica_op_submit(client, replica_op, REPLICA_OP_PROBE, now);
     if (!reader_read_outstanding(client, key_op, false, now))
         reader_hedge(client, key_op, now);
     reader_advance(client, key_op, now);
@@ -299,7 +245,6 @@ void reader_start(struct client *client, struct key_op *key_op, struct kho_now n
 
 void reader_ask(struct client *client, struct key_op *key_op, struct kho_now now)
 {
-    key_op->confirming = false;
     key_op->queried_all = false;
     key_op->refusal = 0;
     key_op_reset_replicas(client, key_op);
@@ -307,7 +252,7 @@ void reader_ask(struct client *client, struct key_op *key_op, struct kho_now now
     if (source == NULL)
         source = reader_choose_source(client, key_op, NULL, false, now);
     if (source != NULL)
-        reader_request(client, source, REPLICA_OP_READ, now);
+        replica_op_submit(client, source, REPLICA_OP_READ, now);
     reader_probe_quorum(client, key_op, now);
     hedge_budget_add(client);
     client->rotation_reads_left -= client->rotation_reads_left > 0;
@@ -318,26 +263,9 @@ void reader_ask(struct client *client, struct key_op *key_op, struct kho_now now
 
 /* --- Advancing a read ------------------------------------------------------------------------- */
 
-/* Marks the read as holding the record with this version. If it held another version before, the
- * write-backs of that one are cancelled and their results are forgotten. */
-static void reader_set_version(struct client *client, struct key_op *key_op, struct version version)
+void reader_set_tombstone(struct key_op *key_op, struct version version)
 {
     key_op->have_record = true;
-    if (version_compare(key_op->version, version) == 0)
-        return;
-    key_op->version = version;
-    key_op->confirming = false;
-    for (struct replica_op *r = replica_ops_begin(key_op); r < replica_ops_end(key_op); r++) {
-        if (r->kind == REPLICA_OP_WRITE_BACK && r->stage != REPLICA_OP_IDLE)
-            replica_op_detach(client, r);
-        r->acked = false;
-        r->refused = false;
-    }
-}
-
-void reader_set_tombstone(struct client *client, struct key_op *key_op, struct version version)
-{
-    reader_set_version(client, key_op, version);
     key_op_set_record(key_op, &(struct record){.flags = KHO_RECORD_TOMBSTONE, .version = version});
     key_op->raw = NULL;
 }
@@ -349,7 +277,7 @@ static void reader_read_again(struct client *client, struct key_op *key_op, stru
     key_op->have_record = false;
     for (struct replica_op *r = replica_ops_begin(key_op); r < replica_ops_end(key_op); r++)
         if (r->kind == REPLICA_OP_READ && r->stage != REPLICA_OP_IDLE)
-            reader_request(client, r, REPLICA_OP_READ, now);
+            replica_op_submit(client, r, REPLICA_OP_READ, now);
 }
 
 void reader_want_value(struct client *client, struct key_op *key_op, struct kho_now now)
@@ -405,73 +333,9 @@ void reader_fetch(struct client *client, struct key_op *key_op, const struct rea
     if (source == NULL)
         source = reader_choose_source(client, key_op, &view->highest, false, now);
     if (source != NULL)
-        reader_request(client, source, REPLICA_OP_READ, now);
+        replica_op_submit(client, source, REPLICA_OP_READ, now);
     else if (view->pending == 0)
         reader_restart_or_end(client, key_op, reader_fetch_error(key_op), now);
-}
-
-/* Probes a replica that has the highest version once more. If it still has that version, the record
- * may be written back to the replicas that have responded by now (R7). */
-static void reader_confirm(struct client *client, struct key_op *key_op,
-                           const struct reader_view *view, struct kho_now now)
-{
-    struct replica_op *source = NULL;
-    for (struct replica_op *r = replica_ops_begin(key_op); r < replica_ops_end(key_op); r++) {
-        if (!reader_replica_has(r, view->highest) || r->session->unavailable)
-            continue;
-        if (source == NULL || reader_session_healthy(client, r->session, now))
-            source = r;
-    }
-    if (source == NULL) {
-        /* The replicas that had the version are unreachable. Wait if others may still respond. */
-        if (view->pending == 0)
-            reader_restart_or_end(client, key_op, KHO_EUNAVAILABLE, now);
-        return;
-    }
-    key_op->confirming = true;
-    key_op->confirm_replica = (uint8_t)(source - key_op->replica_ops);
-    reader_request(client, source, REPLICA_OP_PROBE, now);
-}
-
-/* Writes the record back to the replicas that lack it. Returns the replicas that have it or may get
- * it. Sets *ret_needs_confirm if another replica could get it after the source is probed again. */
-static replica_mask_t reader_send_write_backs(struct client *client, struct key_op *key_op,
-                                              const struct reader_view *view,
-                                              bool *ret_needs_confirm, struct kho_now now)
-{
-    replica_mask_t possible = view->holders,
-                   before = reader_write_back_targets(key_op, view->highest);
-    *ret_needs_confirm = false;
-    for (struct replica_op *r = replica_ops_begin(key_op); r < replica_ops_end(key_op); r++) {
-        bool lacks = r->unknown || (r->replied && !reader_replica_has(r, view->highest));
-        if (!lacks || r->acked || r->refused || r->session->unavailable)
-            continue;
-        if ((before & replica_op_bit(r)) == 0) {
-            *ret_needs_confirm = true;
-            continue;
-        }
-        if (r->kind != REPLICA_OP_WRITE_BACK || r->stage == REPLICA_OP_IDLE)
-            replica_op_submit(client, r, REPLICA_OP_WRITE_BACK, now);
-        if (r->stage != REPLICA_OP_IDLE)
-            possible |= replica_op_bit(r);
-    }
-    return possible;
-}
-
-void reader_write_back(struct client *client, struct key_op *key_op, const struct reader_view *view,
-                       struct kho_now now)
-{
-    bool needs_confirm;
-    if (placements_have_quorum(key_op->placements,
-                               reader_send_write_backs(client, key_op, view, &needs_confirm, now)))
-        return;
-    if (key_op->confirming && !key_op->replica_ops[key_op->confirm_replica].session->unavailable)
-        return;
-    if (needs_confirm)
-        reader_confirm(client, key_op, view, now);
-    else if (view->pending == 0)
-        reader_restart_or_end(client, key_op,
-                              key_op->refusal != 0 ? key_op->refusal : KHO_EUNAVAILABLE, now);
 }
 
 /* Ends a read that can no longer get a quorum. The status is KHO_EUNAVAILABLE if any replica is
@@ -514,11 +378,8 @@ void reader_probe_response(struct client *client, struct replica_op *replica_op,
     replica_op->replied = !replica_op->unknown;
     replica_op->suspect = suspect;
     replica_op->state = response->state;
-    reader_note_purge_generation(replica_op, response->purge_generation);
     replica_op->version = response->state == WIRE_ABSENT ? (struct version){0} : response->version;
     replica_op->no_value |= response->state == WIRE_VALUE_UNKNOWN;
-    if (key_op->confirming && replica_op == &key_op->replica_ops[key_op->confirm_replica])
-        key_op->confirming = false;
     reader_advance(client, key_op, now);
 }
 
@@ -527,15 +388,14 @@ bool reader_needs_version(const struct key_op *key_op, struct version version)
     return !key_op->have_record || version_compare(version, key_op->version) > 0;
 }
 
-static void reader_accept_record(struct client *client, struct key_op *key_op,
-                                 const struct reader_record *read)
+static void reader_accept_record(struct key_op *key_op, const struct reader_record *read)
 {
     const struct record *record = &read->record;
     bool tombstone = record_is_tombstone(record);
     bool usable = tombstone || !key_op->want_value || record->value != NULL;
     if (!usable || !reader_needs_version(key_op, record->version))
         return;
-    reader_set_version(client, key_op, record->version);
+    key_op->have_record = true;
     key_op_set_record(key_op, record);
     key_op->raw = read->raw;
     if (read->attestation != NULL)
@@ -566,7 +426,7 @@ void reader_read_response(struct client *client, struct replica_op *replica_op, 
          * has to vote again. */
         replica_op->replied &= status != KHO_EUNKNOWN;
         if (!replica_op->replied)
-            reader_request(client, replica_op, REPLICA_OP_PROBE, now);
+            replica_op_submit(client, replica_op, REPLICA_OP_PROBE, now);
         if (!reader_read_outstanding(client, key_op, false, now))
             reader_hedge(client, key_op, now);
     } else {
@@ -574,38 +434,9 @@ void reader_read_response(struct client *client, struct replica_op *replica_op, 
         replica_op->replied = true;
         replica_op->suspect = suspect;
         replica_op->state = response->state;
-        reader_note_purge_generation(replica_op, response->purge_generation);
         replica_op->version = read != NULL ? read->record.version : (struct version){0};
         if (read != NULL)
-            reader_accept_record(client, key_op, read);
-    }
-    reader_advance(client, key_op, now);
-}
-
-void reader_write_back_response(struct client *client, struct replica_op *replica_op, int status,
-                                struct kho_now now)
-{
-    struct key_op *key_op = replica_op->key_op;
-    if (key_op->phase != KEY_OP_READ)
-        return;
-    switch (status) {
-    case 0:
-        replica_op->acked = true;
-        client->observed.read_repairs++;
-        break;
-    case KHO_EPURGED:
-        reader_start(client, key_op, now);
-        return;
-    case KHO_EEPOCHOLD:
-    case KHO_EBEHIND:
-    case KHO_EBUSY:
-    case KHO_ESTOPPING:
-        session_pause_key_ops(replica_op->session, now);
-        replica_op_submit(client, replica_op, REPLICA_OP_WRITE_BACK, now);
-        return;
-    default:
-        replica_op->refused = true;
-        key_op->refusal = status;
+            reader_accept_record(key_op, read);
     }
     reader_advance(client, key_op, now);
 }

@@ -10,7 +10,7 @@ struct reader_view {
     /* `responded` has the replicas that responded, and `votes` has those that are not suspect. */
     replica_mask_t votes, responded;
     replica_mask_t pending; /* replicas that may still respond */
-    /* Replicas that reported the highest version or acknowledged its write-back. */
+    /* Replicas that reported the highest version. */
     replica_mask_t holders;
 };
 
@@ -40,8 +40,6 @@ void reader_probe_response(struct client *client, struct replica_op *replica_op,
 void reader_read_response(struct client *client, struct replica_op *replica_op, int status,
                           bool suspect, const struct wire_read_response *response,
                           const struct reader_record *read, struct kho_now now);
-void reader_write_back_response(struct client *client, struct replica_op *replica_op, int status,
-                                struct kho_now now);
 /* Notes that the replica chosen to supply the record cannot do so now, for example because its
  * connection broke. */
 void reader_source_lost(struct client *client, struct replica_op *replica_op, struct kho_now now);
@@ -70,7 +68,7 @@ bool reader_session_healthy(const struct client *client, const struct session *s
 bool reader_read_outstanding(const struct client *client, const struct key_op *key_op, bool healthy,
                              struct kho_now now);
 /* Sets the key op's record to a tombstone with this version, whose origin and parent are zero. */
-void reader_set_tombstone(struct client *client, struct key_op *key_op, struct version version);
+void reader_set_tombstone(struct key_op *key_op, struct version version);
 /* Makes a header-only read, such as a stat, drop its record and read it again with the value. */
 void reader_want_value(struct client *client, struct key_op *key_op, struct kho_now now);
 /* Discards the key op's record and reads it again with an attestation, unless `attested` is set.
@@ -79,9 +77,5 @@ bool reader_want_attestation(struct client *client, struct key_op *key_op, struc
 /* Requests the record from a replica that has the view's highest version. */
 void reader_fetch(struct client *client, struct key_op *key_op, const struct reader_view *view,
                   struct kho_now now);
-/* Advances the read repair, until a quorum of each placement has the view's highest version. The
- * read must hold that record with its value. */
-void reader_write_back(struct client *client, struct key_op *key_op, const struct reader_view *view,
-                       struct kho_now now);
 
 #endif

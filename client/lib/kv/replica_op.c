@@ -56,25 +56,17 @@ void key_op_set_record(struct key_op *key_op, const struct record *record)
 
 static bool replica_op_writes(const struct replica_op *replica_op)
 {
-    return replica_op->kind == REPLICA_OP_WRITE || replica_op->kind == REPLICA_OP_WRITE_BACK;
+    return replica_op->kind == REPLICA_OP_WRITE;
 }
 
 uint32_t replica_op_preamble_size(const struct replica_op *replica_op)
 {
-    return (replica_op->kind == REPLICA_OP_WRITE_BACK ? WIRE_PURGE_GENERATION : 0) +
-           (replica_op->attested ? attestations_size(proof_of_write(replica_op)) : 0);
+    return replica_op->attested ? attestations_size(proof_of_write(replica_op)) : 0;
 }
 
 uint32_t replica_op_preamble_encode(const struct replica_op *replica_op, uint8_t *to)
 {
-    uint32_t used = 0;
-    if (replica_op->kind == REPLICA_OP_WRITE_BACK) {
-        kho_store64(to, replica_op->purge_generation);
-        used = WIRE_PURGE_GENERATION;
-    }
-    if (replica_op->attested)
-        used += attestations_encode(proof_of_write(replica_op), to + used);
-    return used;
+    return replica_op->attested ? attestations_encode(proof_of_write(replica_op), to) : 0;
 }
 
 void replica_op_note_error(struct replica_op *replica_op, int status)
@@ -100,17 +92,13 @@ static void replica_op_query_response(struct client *client, struct replica_op *
         reader_probe_response(client, replica_op, &response->probe, suspect, now);
 }
 
-/* Passes the response to a WRITE or a write-back to its key op. The phase selects the handler,
- * because a write-back is either a read repair or a write that is sent as a copy. */
+/* Passes the response to a WRITE to its key op. */
 static void replica_op_write_response(struct client *client, struct replica_op *replica_op,
                                       int status, struct kho_now now)
 {
     if (status != 0)
         replica_op_note_error(replica_op, status);
-    if (replica_op->key_op->phase == KEY_OP_READ)
-        reader_write_back_response(client, replica_op, status, now);
-    else
-        ballot_write_response(client, replica_op, status, now);
+    ballot_write_response(client, replica_op, status, now);
 }
 
 static void replica_op_mark_sent(struct replica_op *replica_op)

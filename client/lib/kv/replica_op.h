@@ -14,16 +14,14 @@ void replica_op_sent(struct replica_op *replica_op, struct request_frame *frame,
 /* Notes that a WRITE_LARGE request was packed into a send buffer, and marks its replica op as sent.
  * It does nothing if the request does not belong to a key op. */
 void key_op_large_sent(struct request *request);
-/* Returns the size of what precedes the record in a write or a write-back: the purge generation of
- * a copy, and any attestations. */
+/* Returns the size of what precedes the record in a write, which is any attestations. */
 uint32_t replica_op_preamble_size(const struct replica_op *replica_op);
 /* Writes what precedes the record (see replica_op_preamble_size()), and returns its size. */
 uint32_t replica_op_preamble_encode(const struct replica_op *replica_op, uint8_t *to);
 /* Returns the flags of a frame that carries the op. */
 static inline uint8_t replica_op_frame_flags(const struct replica_op *replica_op)
 {
-    return (uint8_t)((replica_op->kind == REPLICA_OP_WRITE_BACK ? KHO_FRAME_COPY : 0) |
-                     (replica_op->attested ? KHO_FRAME_ATTESTED : 0));
+    return replica_op->attested ? KHO_FRAME_ATTESTED : 0;
 }
 struct record key_op_record(const struct key_op *key_op);
 /* Replaces the key op's record, except for its key. The value is borrowed. */

@@ -112,7 +112,6 @@ size_t client_counters(const struct client *client, struct kho_counter *ret_coun
     list_add_verb(&list, client, CLIENT_GET, "get.", now);
     list_add_verb(&list, client, CLIENT_STAT, "stat.", now);
     list_add(&list, "", "hedges", client->observed.hedges);
-    list_add(&list, "", "read_repairs", client->observed.read_repairs);
     list_add(&list, "cas.", "conflicts", client->observed.cas_conflicts);
     list_add(&list, "cas.", "retries", client->observed.cas_retries);
     list_add(&list, "cas.", "rewrites", client->observed.cas_rewrites);

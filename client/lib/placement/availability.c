@@ -16,7 +16,7 @@ struct replica_set {
     struct placements placements;
     uint32_t replicas;
     /* One mask per bit of enum ability: the replicas that have that ability. */
-    replica_mask_t respond, vote, supply, copy, write, promise, intact;
+    replica_mask_t respond, vote, supply, write, promise, intact;
     replica_mask_t working; /* the replicas that have all abilities */
     replica_mask_t stopping;
 };
@@ -58,7 +58,6 @@ static void replica_set_init(struct replica_set *set, const struct map *map,
         set->respond |= bit_if(has_all(abilities, ABILITY_RESPOND), k);
         set->vote |= bit_if(has_all(abilities, ABILITY_RESPOND | ABILITY_VOTE), k);
         set->supply |= bit_if(has_all(abilities, ABILITY_RESPOND | ABILITY_SUPPLY), k);
-        set->copy |= bit_if(has_all(abilities, ABILITY_COPY), k);
         set->write |= bit_if(has_all(abilities, ABILITY_WRITE), k);
         set->promise |= bit_if(has_all(abilities, ABILITY_PROMISE), k);
         set->intact |= bit_if(has_all(abilities, ABILITY_INTACT), k);
@@ -88,14 +87,20 @@ static bool can_vote(const struct replica_set *set, replica_mask_t up)
     return placements_voted(set->placements, set->vote & up, set->respond & up);
 }
 
+/* Returns true if a put can get the promises of a quorum, and then Q acknowledgements. */
+static bool can_write(const struct replica_set *set, replica_mask_t up)
+{
+    return can_vote(set, set->promise & up) &&
+           placements_have_quorum(set->placements, set->write & up);
+}
+
 /* Returns true if a get can reach a quorum of voting replicas, one replica with the value, and a
- * quorum that has the record or can store it. A joining replica may lack the record. */
+ * quorum that has the record or accepts its rewrite. A joining replica may lack the record. */
 static bool has_read_quorum(const struct replica_set *set, replica_mask_t up)
 {
     replica_mask_t old = set->placements.previous;
-    replica_mask_t holders = (replica_mask_t)((set->respond & old) | set->copy);
     return can_vote(set, up) && (set->supply & old & up) != 0 &&
-           placements_have_quorum(set->placements, holders & up);
+           (placements_have_quorum(set->placements, set->respond & old & up) || can_write(set, up));
 }
 
 /* Returns the replicas that are certain to have every value. */
@@ -112,13 +117,6 @@ static bool can_read(const struct replica_set *set, replica_mask_t up)
     bool trusted_suspect =
         (set->respond & up & old) == old && (set->supply & old & ~set->vote) != 0;
     return has_read_quorum(set, up) && (intact_sources(set, up) != 0 || trusted_suspect);
-}
-
-/* Returns true if a put can get the promises of a quorum, and then Q acknowledgements. */
-static bool can_write(const struct replica_set *set, replica_mask_t up)
-{
-    return can_vote(set, set->promise & up) &&
-           placements_have_quorum(set->placements, set->write & up);
 }
 
 static bool available_without(const struct replica_set *set, replica_mask_t stopped)

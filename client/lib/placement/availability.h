@@ -11,11 +11,10 @@ enum ability {
     ABILITY_RESPOND = 1 << 0, /* it reports versions, instead of "unknown" (R2) */
     ABILITY_VOTE = 1 << 1,    /* its reports are votes, because it is not suspect (R3) */
     ABILITY_SUPPLY = 1 << 2,  /* it can read values from its disk */
-    ABILITY_COPY = 1 << 3,    /* it stores write-backs */
-    ABILITY_WRITE = 1 << 4,   /* it stores new keys from applications */
-    ABILITY_PROMISE = 1 << 5, /* it can promise ballots (R8), if it also has ABILITY_RESPOND */
-    ABILITY_INTACT = 1 << 6,  /* it has no damage marker */
-    ABILITY_ALL = (1 << 7) - 1
+    ABILITY_WRITE = 1 << 3,   /* it stores new keys from applications */
+    ABILITY_PROMISE = 1 << 4, /* it can promise ballots (R8), if it also has ABILITY_RESPOND */
+    ABILITY_INTACT = 1 << 5,  /* it has no damage marker */
+    ABILITY_ALL = (1 << 6) - 1
 };
 
 struct availability_shard {

@@ -8,8 +8,9 @@
  *   READ   The newest records are read by fingerprint, up to the memory limit. If a replica
  *          cannot supply the value, the next one is tried.
  *   SETTLE Keys whose newest version is not chosen get a chosen one
- *          (reconcile_settle.c). A restricted client also settles the keys that need a copy.
- *   WRITE  Each record is sent as a COPY to every replica that lacks it. READ then continues.
+ *          (reconcile_settle.c). A listing also settles a version that a new placement lacks.
+ *   WRITE  A repair sends each record as a COPY to every replica that lacks it. READ then
+ *          continues.
  *
  * If the purge generation of a key changes in the meantime (KHO_EPURGED), the key is probed and
  * read again. If the owner queried the purge generations first and then listed complete records,
@@ -26,7 +27,6 @@
  *
  * A replica whose request fails is excluded from then on (`failed`). A newer map ends the
  * reconciliation with KHO_EEPOCHOLD, because responses from an older epoch do not count (R5). */
-#include "client/lib/kv/proof.h"
 #include "client/lib/reconcile/reconcile_copy.h"
 #include "client/lib/reconcile/reconcile_internal.h"
 #include "client/lib/reconcile/reconcile_settle.h"
@@ -239,7 +239,7 @@ static void reconcile_decide(struct client *client, struct reconcile *reconcile,
         reconcile_finish(client, reconcile, slot, 0);
     else if (enough)
         slot->targets = 0; /* the record must be read, but not copied */
-    reconcile_restrict(reconcile, slot);
+    reconcile_avoid_copy(reconcile, slot);
 }
 
 /* --- Probe ------------------------------------------------------------------------------------ */
@@ -544,7 +544,6 @@ int reconcile_start(struct client *client, struct reconcile *reconcile, struct k
 {
     KHO_ASSERT(reconcile->phase == RECONCILE_IDLE && reconcile->count > 0 &&
                reconcile->skip != reconcile_all(reconcile));
-    reconcile->restricted = reconcile->by_quorum && client_is_restricted(client);
     reconcile->failed = 0;
     reconcile->settle_error = 0;
     reconcile->copied = reconcile->copied_bytes = 0;

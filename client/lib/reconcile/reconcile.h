@@ -1,11 +1,10 @@
 /* reconcile.h: brings the replicas of some keys to the newest version. All keys must have the same
  * replicas, and are identified by fingerprint.
  *
- * A reconciliation queries the versions, reads the newest record, and copies it to the replicas
- * that lack it. A listing uses it for read repair, because a majority must have every record that
- * is returned. A repair uses it to make all replicas equal. It delivers and copies only chosen
- * versions (R8). The listing of a restricted client copies nothing itself, and settles such keys
- * instead (R11). */
+ * A reconciliation queries the versions and reads the newest record. A repair copies that record to
+ * the replicas that lack it, to make all replicas equal. A listing only needs a majority to have
+ * every record that it returns, and settles the key otherwise. Only chosen versions are delivered
+ * or copied (R8). */
 #ifndef KHO_CLIENT_LIB_RECONCILE_RECONCILE_H
 #define KHO_CLIENT_LIB_RECONCILE_RECONCILE_H
 
@@ -119,7 +118,6 @@ struct reconcile {
 
     /* Private state. */
     enum reconcile_phase phase;
-    bool restricted; /* the client may not copy records, so it uses settle.h instead (R11) */
     struct settle settle;
     uint64_t settle_epoch; /* the epoch in which `settle` was started */
     struct reconcile_replica per_replica[REPLICA_INDEXES_MAX];

@@ -37,7 +37,7 @@ static void reconcile_adopt_newer(const struct reconcile *reconcile, struct reco
         reconcile_skip_purged(reconcile, slot);
     if (reconcile->by_quorum && placements_have_quorum(reconcile->placements, entry->have))
         slot->targets = 0;
-    reconcile_restrict(reconcile, slot);
+    reconcile_avoid_copy(reconcile, slot);
 }
 
 /* Buffers a record until it has been copied. Returns false if memory runs out. */
@@ -206,12 +206,10 @@ static void reconcile_writes_done(struct client *client, struct reconcile *recon
         if (slot->finished || slot->bytes == NULL)
             continue;
         reconcile_release_record(client, reconcile, slot);
-        const struct reconcile_entry *entry = reconcile_entry_of(reconcile, slot);
-        bool enough =
-            reconcile->by_quorum && placements_have_quorum(reconcile->placements, entry->have);
-        if (enough || (!slot->needs_probe && !reconcile->by_quorum))
-            reconcile_finish(client, reconcile, slot, enough ? 0 : slot->refusal);
-        else if (!slot->needs_probe || slot->probe_count >= RECONCILE_PROBES_MAX)
+        KHO_ASSERT(!reconcile->by_quorum);
+        if (!slot->needs_probe)
+            reconcile_finish(client, reconcile, slot, slot->refusal);
+        else if (slot->probe_count >= RECONCILE_PROBES_MAX)
             reconcile_finish(client, reconcile, slot,
                              slot->refusal != 0 ? slot->refusal : KHO_EUNAVAILABLE);
     }

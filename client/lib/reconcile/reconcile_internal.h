@@ -54,11 +54,11 @@ static inline bool reconcile_is_chosen(const struct reconcile *reconcile, replic
     return placement_has_quorum(reconcile->placements.previous, holders) ||
            reconcile->loss_accepted || KHO_MUTATION(repair_copies_unchosen);
 }
-/* If the key needs a copy that this client may not send, selects a quorum read instead (R11). */
-static inline void reconcile_restrict(const struct reconcile *reconcile,
-                                      struct reconcile_slot *slot)
+/* Makes a listing settle a key that too few replicas have, because only repair copies (R8.8). */
+static inline void reconcile_avoid_copy(const struct reconcile *reconcile,
+                                        struct reconcile_slot *slot)
 {
-    if (!reconcile->restricted || slot->targets == 0)
+    if (!reconcile->by_quorum || slot->targets == 0)
         return;
     slot->must_settle = true;
     slot->targets = 0;

@@ -10,7 +10,7 @@
  * still disagree, so a repair does not compete with writers. A listing returns the chosen record,
  * and a repair copies it to the replicas that lack it.
  *
- * The listing of a restricted client uses the same steps for a key that needs a copy (R11).
+ * A listing uses the same steps for a version that is chosen only in the old placement.
  *
  * A key fails if too few replicas can vote, or if settling it fails. If the map changes while keys
  * are being settled, the reconciliation ends with KHO_EEPOCHOLD. */

@@ -3,10 +3,7 @@
  *
  * Listing, repair and the feed find keys by fingerprint. If too few replicas have a key's highest
  * version, they must not copy or return it. They read the key from one of its records, and settle
- * it. That is a get which rewrites the highest record under a new ballot if necessary.
- *
- * The listing of a restricted client also settles the keys that it would otherwise copy, because
- * only a get collects attestations (R11). */
+ * it. That is a get which rewrites the highest record under a new ballot if necessary. */
 #ifndef KHO_CLIENT_LIB_RECONCILE_SETTLE_H
 #define KHO_CLIENT_LIB_RECONCILE_SETTLE_H
 

@@ -1,5 +1,5 @@
 /* list_internal.h: lists part of a collection for a scan. The owner selects the partitions, and can
- * skip entries that it handles itself. Votes, write-backs, retries and errors are the same as in
+ * skip entries that it handles itself. Votes, rewrites, retries and errors are the same as in
  * client_list(). */
 #ifndef KHO_CLIENT_LIB_SCAN_LIST_INTERNAL_H
 #define KHO_CLIENT_LIB_SCAN_LIST_INTERNAL_H

@@ -1,6 +1,6 @@
 /* attestation.h: the signed statements that prove to one node what another node stores.
  *
- * A reader must be able to complete a write-back or a rewrite, but must not be able to forge a
+ * A reader must be able to complete a rewrite, but must not be able to forge a
  * record or roll it back. Nodes never talk to each other, so the reader carries their signatures
  * (R11). A statement is valid only in the epoch in which it was signed.
  *

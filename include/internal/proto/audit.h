@@ -107,7 +107,7 @@ enum audit_kind { AUDIT_CLIENT = 1, AUDIT_KEYS, AUDIT_RANGE, AUDIT_EVENT };
     X(READ, "read")       /* KEYS: the value was read */                                           \
     X(PUT, "put")         /* KEYS, with versions */                                                \
     X(DELETE, "delete")   /* KEYS, with versions */                                                \
-    X(COPY, "copy")       /* KEYS, with versions: a repair, a write-back or a reader's rewrite */  \
+    X(COPY, "copy")       /* KEYS, with versions: a repair or a reader's rewrite */                \
     X(ERASE, "erase")     /* KEYS: the keys of a request for an erasure boundary */                \
     X(LIST, "list")       /* RANGE: a listing without values */                                    \
     X(EXPORT, "export")   /* RANGE: records with their values */                                   \

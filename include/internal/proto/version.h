@@ -16,7 +16,7 @@
  * node's clock, the key's counter in the index, and the purge watermark. */
 #define KHO_COUNTER_AHEAD_MS (UINT64_C(24) * 60 * 60 * 1000)
 #define KHO_YEAR_MS          (KHO_COUNTER_AHEAD_MS * 1461 / 4)
-/* R6: the looser limit for a copy, which is an existing version sent by a write-back or repair. A
+/* R6: the looser limit for a copy, which is an existing version sent by repair. A
  * node rejects even a copy whose counter is more than this far ahead of its clock, unless the
  * counter is at most KHO_COUNTER_STEP above the one that the node has for the key. */
 #define KHO_COUNTER_COPY_AHEAD_MS (100 * KHO_YEAR_MS)

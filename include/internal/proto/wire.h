@@ -123,7 +123,7 @@
  *
  * WRITE stores records. A status of 0 means that the record is durable. The values of one request
  * total at most KHO_FRAME_VALUES_MAX bytes uncompressed. With KHO_FRAME_COPY, the records are
- * existing versions from a write-back or repair (R6). Each then carries the purge generation that
+ * existing versions from a repair (R6). Each then carries the purge generation that
  * this node reported before the source replica was read (R7).
  *   request   { record } x count; with KHO_FRAME_COPY, { purge_generation 8, record } x count
  *   response  { status 4, reserved 4 } x count, in the same order

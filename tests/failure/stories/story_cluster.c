@@ -77,7 +77,7 @@ void story_cluster_ballots(void)
 }
 
 /* A service that may only read and list finishes the writes that one node has missed, while another
- * node is down. "records" needs write-backs, and "events" needs a rewrite. */
+ * node is down. Both collections need rewrites. */
 void story_cluster_attested(void)
 {
     static struct fake_crypto service;

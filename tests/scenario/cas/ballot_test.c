@@ -322,9 +322,9 @@ static void test_far_ballot(void **state)
     story_end(s);
 }
 
-/* A replica that refuses an applied write because of another promise gets a copy. So does one that
+/* A replica that refuses an applied write because of another promise catches up. So does one that
  * lags while the epoch changes. */
-static void test_refusing_replica_gets_copy(void **state)
+static void test_refusing_replica_catches_up(void **state)
 {
     (void)state;
     struct story *s = begin();
@@ -336,9 +336,9 @@ static void test_refusing_replica_gets_copy(void **state)
             next_epoch(s, 0, 0);
         reach(s, 0, ALL_NODES);
         story_flush(s);
-        assert_int_equal(story_probe(s, 2, "k").version.counter, result.version.counter);
+        assert_true(story_probe(s, 2, "k").version.counter > result.version.counter);
+        expect_version(expect_get(s, 1, N1 | N2, "new"), result.version);
     }
-    assert_int_equal(observed(s, 0)->cas_retries, 0);
     story_end(s);
 }
 
@@ -376,8 +376,8 @@ static void test_promises_of_two_epochs(void **state)
     story_end(s);
 }
 
-/* During a rebalance, a write needs promises in both placements. A get copies a version that is
- * chosen in the old placement instead of rewriting it. */
+/* During a rebalance, a write needs promises in both placements. A get rewrites a version that is
+ * chosen only in the old placement. */
 static void test_rebalance(void **state)
 {
     struct call_result call = {0};
@@ -405,8 +405,7 @@ static void test_rebalance(void **state)
     write_begin(s, 0, item_of("new"), 1000, &call);
     expect_result(result_of(s, 0, &call), KHO_EDEADLINE, KHO_NOT_APPLIED);
     expect_get(s, 1, 1u << leaving | 1u << staying | 1u << joining, "old");
-    assert_int_equal(observed(s, 1)->read_repairs, 1);
-    assert_int_equal(observed(s, 1)->cas_rewrites, 0);
+    assert_int_equal(observed(s, 1)->cas_rewrites, 1);
     story_end(s);
 }
 
@@ -701,7 +700,7 @@ int main(void)
         cmocka_unit_test(test_release),
         cmocka_unit_test(test_loser_does_not_wait),
         cmocka_unit_test(test_far_ballot),
-        cmocka_unit_test(test_refusing_replica_gets_copy),
+        cmocka_unit_test(test_refusing_replica_catches_up),
         cmocka_unit_test(test_proposal_stays_in_its_epoch),
         cmocka_unit_test(test_promises_of_two_epochs),
         cmocka_unit_test(test_rebalance),

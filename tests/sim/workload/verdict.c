@@ -650,7 +650,7 @@ static void unsurvivable_heal(struct workload *w)
         for (int ms = 0; node->stopping && ms < 60000 && !w->sim->failed; ms++)
             cluster_run(w->cluster, SIM_MS);
         /* A node that is read-only after a failed write needs a restart, because a get may have to
-         * write its value back to that node (read repair). */
+         * rewrite its record on that node. */
         if (node->up && node_stat(node, STAT_readonly) != 0)
             node_kill(node);
         if (!node->up && !w->sim->failed)
@@ -661,7 +661,7 @@ static void unsurvivable_heal(struct workload *w)
         (void)node_wait_serving(&w->cluster->nodes[i], 900 * SIM_S);
     wait_disks_idle(w);
     /* A node whose disk was full checks its free space only once per second. Wait for that, so that
-     * it accepts write-backs again. */
+     * it accepts rewrites again. */
     cluster_run(w->cluster, 2 * SIM_S);
 }
 

@@ -46,7 +46,7 @@ struct replica_op {
     uint8_t stage; /* enum replica_op_stage */
     /* What the replica has reported about the key. */
     uint8_t state;     /* enum wire_state */
-    bool replied : 1;  /* `version` and `purge_generation` are known */
+    bool replied : 1;  /* `version` is known */
     bool suspect : 1;  /* the response is not a vote (R3) */
     bool unknown : 1;  /* the replica cannot tell what it has for the key (R2) */
     bool no_value : 1; /* the replica cannot supply the value, although it may still vote */
@@ -57,15 +57,8 @@ struct replica_op {
     bool maybe_stored : 1; /* the write was sent and not definitely refused */
     bool sent_twice : 1;   /* an earlier send of the write may have been stored */
     bool attested : 1;     /* the request needs a frame with KHO_FRAME_ATTESTED */
-    /* For reads. A write-back must carry a purge generation that its target reported before the
-     * record was read (R7). `known_at_request` has the replicas whose purge generation was known
-     * when the latest request to this replica was sent. When the response arrives, it is copied to
-     * `known_for_response`. Only those replicas may get a write-back of the version in that
-     * response. */
-    replica_mask_t known_at_request, known_for_response;
     int16_t error; /* why the replica refused the latest request that was sent to it, or 0 */
     struct version version;
-    uint64_t purge_generation;
 };
 
 enum key_op_phase {
@@ -113,17 +106,15 @@ struct key_op {
     replica_mask_t votes, responded;
     replica_mask_t acks;
     bool tombstone : 1;
-    bool has_token : 1;      /* a retry with a token, so replicas may already have the version */
-    bool fresh_key : 1;      /* the client has generated the key, and has drawn no ballot for it */
-    bool sent_before : 1;    /* an earlier attempt may have been stored */
-    bool have_record : 1;    /* read: the value or header of `version` has arrived */
-    bool want_value : 1;     /* read: the value is needed, for a get, a write-back or a rewrite */
-    bool confirming : 1;     /* read: a probe checks that the source still has `version` */
-    bool queried_all : 1;    /* read: every replica has been queried, or is about to be */
-    bool retained : 1;       /* an applied write that is still being sent to lagging replicas */
-    bool standalone : 1;     /* write: the record is not sent in a write block */
-    bool attested : 1;       /* the record is read and written with attestations (proof.h) */
-    uint8_t confirm_replica; /* read: index of the replica that is probed to confirm */
+    bool has_token : 1;   /* a retry with a token, so replicas may already have the version */
+    bool fresh_key : 1;   /* the client has generated the key, and has drawn no ballot for it */
+    bool sent_before : 1; /* an earlier attempt may have been stored */
+    bool have_record : 1; /* read: the value or header of `version` has arrived */
+    bool want_value : 1;  /* read: the value is needed, for a get or a rewrite */
+    bool queried_all : 1; /* read: every replica has been queried, or is about to be */
+    bool retained : 1;    /* an applied write that is still being sent to lagging replicas */
+    bool standalone : 1;  /* write: the record is not sent in a write block */
+    bool attested : 1;    /* the record is read and written with attestations (proof.h) */
     /* The error of the latest refusal by a replica. For a write, an earlier KHO_ECONFLICT stays. */
     int refusal;
     struct kho_id content_hash; /* the content hash of the value */

@@ -37,10 +37,10 @@ static void test_capacity(void **state)
     (void)state;
     struct fake_cluster *cluster = fake_open();
     struct kho_counter counters[2] = {[1] = {.name = "untouched"}};
-    assert_int_equal(client_counters(cluster->client, NULL, 0, cluster->now), 53);
+    assert_int_equal(client_counters(cluster->client, NULL, 0, cluster->now), 52);
     assert_int_equal(counter(cluster, "map.", "epoch"), 0);
     fake_run(cluster, 100, NULL);
-    assert_int_equal(client_counters(cluster->client, counters, 1, cluster->now), 53 + 3 * 6);
+    assert_int_equal(client_counters(cluster->client, counters, 1, cluster->now), 52 + 3 * 6);
     assert_string_equal(counters[0].name, "put.calls");
     assert_string_equal(counters[1].name, "untouched");
     assert_int_equal(counter(cluster, "map.", "epoch"), 1);

@@ -10,7 +10,7 @@
 #include "client/lib/placement/availability.h"
 
 enum { NODES = 6, SHARDS = 2, PARTITIONS = 4, WIDTH = 5 };
-#define FULL (ABILITY_ALL & ~(ABILITY_COPY | ABILITY_WRITE))
+#define FULL (ABILITY_ALL & ~ABILITY_WRITE)
 
 struct fixture {
     uint8_t bytes[4096];
@@ -227,7 +227,7 @@ static void test_rebalancing(void **state)
     assert_true(f.health[5].partitions == 1 && f.health[2].safe_to_stop);
     set(&f, 0, 0);
     expect(&f, 1, 1);
-    /* A get must write the record back to the joining replica. */
+    /* A get must rewrite the record, because the joining replica lacks it. */
     set(&f, 5, ABILITY_ALL);
     set(&f, 2, FULL);
     expect(&f, 1, PARTITIONS);
