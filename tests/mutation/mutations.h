@@ -59,6 +59,7 @@
     X(read_quorum_one, "one vote is enough for a read")                                            \
     X(older_record_returned,                                                                       \
       "a read returns the first record received, although another replica has a newer version")    \
+    X(version_from_slow_clock, "a version takes the slower of two replicas' clocks")               \
     X(version_from_client_clock, "a version takes its time from the client's clock")               \
     X(promise_quorum_one, "one promise is enough for a proposal")                                  \
     X(unknown_votes, "a replica that responds with unknown counts as a vote for absent")           \

@@ -46,6 +46,7 @@ struct sim_event {
     X(clock_hour)                                                                                  \
     X(clock_decade)                                                                                \
     X(clock_back)                                                                                  \
+    X(clock_slow)                                                                                  \
     X(clock_all)                                                                                   \
     X(wipe)                                                                                        \
     X(swap)                                                                                        \

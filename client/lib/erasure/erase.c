@@ -113,19 +113,13 @@ int erasure_rebuild(struct client *client, struct erasure_call *call,
     return status;
 }
 
-static uint64_t cluster_time_ms(const struct client *client, struct kho_now now)
-{
-    uint64_t time_ms = skew_majority_time(client, now);
-    return time_ms != 0 ? time_ms : now.wall_ms;
-}
-
 /* Chooses the erasure's time, which must be above the versions of earlier writes (R15.4). It uses
  * the value that the logical clock had when the call started. A later value could be ahead of the
  * shards' clocks, because a shard does not add the elapsed time to a value relayed to it. */
 static void claim_choose_time(const struct client *client, struct erasure_call *call,
                               struct kho_now now)
 {
-    uint64_t wall_ms = cluster_time_ms(client, now);
+    uint64_t wall_ms = skew_median_time(client, now);
     uint64_t limit_ms =
         logical_clock_read(&client->clocks.latest[LOGICAL_LIMIT], call->base.call.started_ns);
     call->request.time_ms = kho_max(wall_ms, limit_ms);
@@ -604,7 +598,7 @@ static void erasure_start(struct client *client, struct admin_call *base, struct
     int status = erasure_admit(client, call);
     /* Relay the logical clocks. Each shard reports its own before it answers ERASE_CONNECT. */
     if (status == 0 && (!call->started || call->clock_serial != 0))
-        status = clock_relay_start_all(client, cluster_time_ms(client, now), now);
+        status = clock_relay_start_all(client, skew_median_time(client, now), now);
     if (status == 0) {
         call->shards = client_allocate_zeroed(client, count * sizeof *call->shards);
         status = call->shards == NULL ? -ENOMEM : 0;

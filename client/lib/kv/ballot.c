@@ -38,6 +38,8 @@
 #define BALLOT_BACKOFF_HALVING_NS  (1000 * CLIENT_MS_NS)
 /* After a replica has refused a proposal, the extra time to wait for replicas that promised. */
 #define BALLOT_COMMIT_WAIT_NS (1000 * CLIENT_MS_NS)
+/* If the replicas' clocks disagree, the longest wait for the time of a further replica. */
+#define BALLOT_CLOCK_WAIT_NS (500 * CLIENT_MS_NS)
 /* How far a non-admin client's ballot may be ahead of a node's clock (R11.7). */
 #define BALLOT_READER_LEAD_MS 15000u
 #define BALLOT_WRITER_LEAD_MS 30000u
@@ -114,28 +116,35 @@ static void ballot_fail(struct client *client, struct key_op *key_op, struct kho
 
 /* --- Drawing ---------------------------------------------------------------------------------- */
 
-/* Returns the latest time that the clocks of a quorum have reached, or 0 if too few replicas have
- * reported their time recently. A minority of wrong clocks cannot move it in either direction.
- *
- * An old report may be wrong, because the clock may have been set since. It is still used, so that
- * a node that is down can help to outvote a slow clock. It cannot move the result outside the range
- * of the recent reports, because those are a quorum. */
-static uint64_t ballot_node_time(const struct client *client, const struct key_op *key_op,
-                                 struct kho_now now)
+/* Returns true if the replica with the index `k` has reported its time recently. */
+static bool ballot_has_report(const struct key_op *key_op, uint32_t k, struct kho_now now)
 {
     const struct proposer *proposer = proposer_of(key_op);
+    const struct session *session = key_op->replica_ops[k].session;
     /* While waiting for the nodes' times, accept a report that was recent when we asked. */
     uint64_t asked_ns =
         proposer->step == PROPOSER_AWAITING_CLOCKS ? proposer->drawn_ns : now.mono_ns;
+    return session->wall_ms != 0 &&
+           session->wall_received_ns + BALLOT_AGE_MAX_MS * CLIENT_MS_NS >= asked_ns;
+}
+
+/* Returns the latest time that the clocks of a quorum have reached, or 0 if too few replicas have
+ * reported their time recently. One wrong clock cannot move it in either direction (R15.7).
+ *
+ * The client's clock stands in for a replica without a recent report. So does the replica's old
+ * report, if that gives a later time. Neither can move the result outside the range of the recent
+ * reports, because those are a quorum. */
+static uint64_t ballot_node_time(const struct client *client, const struct key_op *key_op,
+                                 struct kho_now now)
+{
     uint64_t times[REPLICA_INDEXES_MAX], latest = 0;
     replica_mask_t recent = 0;
     for (uint32_t k = 0; k < key_op->replica_count; k++) {
-        const struct session *session = key_op->replica_ops[k].session;
-        uint64_t age_ns = now.mono_ns - kho_min(session->wall_received_ns, now.mono_ns);
-        times[k] = session->wall_ms == 0 ? 0 : session->wall_ms + age_ns / CLIENT_MS_NS;
-        if (times[k] != 0 &&
-            session->wall_received_ns + BALLOT_AGE_MAX_MS * CLIENT_MS_NS >= asked_ns)
+        times[k] = skew_node_time(key_op->replica_ops[k].session, now);
+        if (ballot_has_report(key_op, k, now))
             recent |= replica_bit(k);
+        else if (!KHO_MUTATION(version_from_slow_clock))
+            times[k] = kho_max(times[k], now.wall_ms);
     }
     if (!placements_have_quorum(key_op->placements, recent))
         return 0;
@@ -149,6 +158,29 @@ static uint64_t ballot_node_time(const struct client *client, const struct key_o
             latest = times[k];
     }
     return key_op->replica_count > 1 ? latest : skew_confirmed_time(client, latest, now);
+}
+
+/* Returns true if the reported clocks disagree, and another replica may soon decide between them.
+ * It is a better judge than the client, which may run on the machine with the wrong clock. */
+static bool ballot_awaits_clock(const struct key_op *key_op, struct kho_now now)
+{
+    const struct proposer *proposer = proposer_of(key_op);
+    uint64_t earliest = UINT64_MAX, latest = 0;
+    bool expected = false;
+    for (uint32_t k = 0; k < key_op->replica_count; k++) {
+        const struct session *session = key_op->replica_ops[k].session;
+        if (ballot_has_report(key_op, k, now)) {
+            earliest = kho_min(earliest, skew_node_time(session, now));
+            latest = kho_max(latest, skew_node_time(session, now));
+        } else {
+            expected |= !session->unavailable && !session->failing;
+        }
+    }
+    if (!expected || latest - kho_min(earliest, latest) <= KHO_CLOCK_SKEW_MAX_MS)
+        return false;
+    uint64_t wait_ns =
+        kho_min(BALLOT_CLOCK_WAIT_NS, (key_op->call->call.deadline_ns - proposer->drawn_ns) / 4);
+    return proposer->step != PROPOSER_AWAITING_CLOCKS || now.mono_ns < proposer->drawn_ns + wait_ns;
 }
 
 /* Returns the counter that the next ballot must exceed. */
@@ -242,6 +274,8 @@ void ballot_begin(struct client *client, struct key_op *key_op, struct kho_now n
     uint64_t wall_ms = KHO_MUTATION(version_from_client_clock)
                            ? now.wall_ms
                            : ballot_node_time(client, key_op, now);
+    if (ballot_awaits_clock(key_op, now))
+        wall_ms = 0;
     KHO_ASSERT(key_op_running(key_op));
     KHO_ASSERT(key_op->bucket_link != NULL || KHO_MUTATION(order_swapped));
     KHO_ASSERT(proposer->rewriting || (kv_call_is_write(key_op->call) && !key_op->attested));
@@ -293,7 +327,9 @@ void ballot_begin(struct client *client, struct key_op *key_op, struct kho_now n
 static void ballot_check_clocks(struct client *client, struct key_op *key_op, struct kho_now now)
 {
     KHO_ASSERT(key_op->phase == KEY_OP_QUERY && key_op->responded == 0);
-    if (ballot_node_time(client, key_op, now) != 0) {
+    if (ballot_awaits_clock(key_op, now)) {
+        cas_sleep(client, key_op, CAS_PATIENCE_NS, now);
+    } else if (ballot_node_time(client, key_op, now) != 0) {
         ballot_begin(client, key_op, now);
     } else if (!placements_have_quorum(key_op->placements,
                                        ballot_summarise(client, key_op, now).available)) {
@@ -516,8 +552,11 @@ static bool ballot_note_too_far(struct client *client, struct key_op *key_op, ui
     uint64_t counter = proposer->ballot.counter;
     clock_relay_start(client, ballot_node_time(client, key_op, now), now);
     uint64_t lead_ms = key_op->attested ? BALLOT_READER_LEAD_MS : BALLOT_WRITER_LEAD_MS;
-    if (counter <= ballot_counter_in(client, key_op, lead_ms, now))
+    if (counter <= ballot_counter_in(client, key_op, lead_ms, now)) {
+        /* The replica's clock is slow. The relay lifts its limit only for a restricted client. */
+        proposer->insist |= !client_is_restricted(client);
         return true;
+    }
     /* `forced` is the highest counter that the ballot had to exceed. For an admin it includes the
      * caller's version, which may come from another cluster. If the ballot is higher than
      * necessary, the clocks were set back or the caller's version is wrong. A few retries are

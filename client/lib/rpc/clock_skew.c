@@ -21,8 +21,7 @@ static bool has_sample(const struct session *session, struct kho_now now)
 /* Returns the node's time minus the client's, modulo 2^64. */
 static uint64_t offset_ms(const struct session *session, struct kho_now now)
 {
-    return session->wall_ms + (now.mono_ns - session->wall_received_ns) / CLIENT_MS_NS -
-           now.wall_ms;
+    return skew_node_time(session, now) - now.wall_ms;
 }
 
 static uint64_t distance_ms(uint64_t a, uint64_t b)
@@ -78,24 +77,31 @@ int64_t skew_of(const struct session *session, const struct skew_reference *refe
     return (int64_t)(offset_ms(session, now) - reference->offset_ms);
 }
 
-/* Returns true if a majority of the map's nodes have reported at least this time. */
-static bool majority_has_reached(const struct client *client, uint64_t wall_ms, struct kho_now now)
+/* Returns the latest time that a majority of the map's nodes have reported. A node without a sample
+ * counts as having reported `absent_ms`. */
+static uint64_t majority_time(const struct client *client, uint64_t absent_ms, struct kho_now now)
 {
-    uint32_t nodes = 0;
-    for (uint32_t i = 0; i < client->endpoint_count; i++) {
-        const struct session *session = latest_sample(client->endpoints[i], now);
-        nodes += session != NULL && session->wall_ms >= wall_ms;
+    uint64_t wall_ms = 0;
+    for (uint64_t bit = UINT64_C(1) << 63; bit != 0; bit >>= 1) {
+        uint32_t nodes = 0;
+        for (uint32_t i = 0; i < client->endpoint_count; i++) {
+            const struct session *session = latest_sample(client->endpoints[i], now);
+            nodes += (session != NULL ? session->wall_ms : absent_ms) >= (wall_ms | bit);
+        }
+        if (2 * nodes > client->map.node_count)
+            wall_ms |= bit;
     }
-    return 2 * nodes > client->map.node_count;
+    return wall_ms;
 }
 
 uint64_t skew_majority_time(const struct client *client, struct kho_now now)
 {
-    uint64_t wall_ms = 0;
-    for (uint64_t bit = UINT64_C(1) << 63; bit != 0; bit >>= 1)
-        if (majority_has_reached(client, wall_ms | bit, now))
-            wall_ms |= bit;
-    return wall_ms;
+    return majority_time(client, 0, now);
+}
+
+uint64_t skew_median_time(const struct client *client, struct kho_now now)
+{
+    return majority_time(client, now.wall_ms, now);
 }
 
 uint64_t skew_cautious_time(const struct client *client, uint32_t nodes_min, struct kho_now now)

@@ -19,6 +19,13 @@ struct skew_reference {
     uint64_t offset_ms; /* the cluster's time minus the client's, modulo 2^64 */
 };
 
+/* Returns what the node's clock shows now, going by its last report, or 0 if it has made none. */
+static inline uint64_t skew_node_time(const struct session *session, struct kho_now now)
+{
+    uint64_t age_ns = now.mono_ns - kho_min(session->wall_received_ns, now.mono_ns);
+    return session->wall_ms == 0 ? 0 : session->wall_ms + age_ns / CLIENT_MS_NS;
+}
+
 /* Determines the cluster's time from the nodes that responded recently. */
 struct skew_reference skew_reference(const struct client *client, struct kho_now now);
 /* Returns how far the session's node is ahead of the cluster's time (negative: behind), or
@@ -26,8 +33,12 @@ struct skew_reference skew_reference(const struct client *client, struct kho_now
 int64_t skew_of(const struct session *session, const struct skew_reference *reference,
                 struct kho_now now);
 /* Returns the latest time that a majority of the nodes have reached, going by their recent reports,
- * or 0 if too few have reported. */
+ * or 0 if too few have reported. While a node is away, one slow clock can hold it back, so it may
+ * end a period, but must not date anything by itself. */
 uint64_t skew_majority_time(const struct client *client, struct kho_now now);
+/* Returns the same, but the client's clock stands in for each node without a recent report. With
+ * three or more nodes, of which a majority has reported, one wrong clock cannot move it (R15.7). */
+uint64_t skew_median_time(const struct client *client, struct kho_now now);
 /* Returns an estimate of the current time that a minority of wrong clocks cannot move ahead, or 0
  * if fewer than `nodes_min` nodes have responded recently. It is the time that a majority of the
  * nodes have reached. If less than a majority has responded, it is the earliest of their clocks. */

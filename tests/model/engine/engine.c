@@ -162,7 +162,8 @@ void search_step(struct search *search, void *next, const char *format, ...)
         vsnprintf(search->step_text, sizeof search->step_text, format, args);
         va_end(args);
     }
-    search->model->canonicalize(next);
+    if (search->model->canonicalize != NULL)
+        search->model->canonicalize(next);
     if (!search->replaying) {
         successor_queue(search, next, step);
         return;
@@ -227,7 +228,8 @@ static void search_begin(struct search *search, const struct model *model,
         (struct search){.model = model, .scenario = scenario, .disabled_clauses = disabled_clauses};
     memset(state, 0, model->state_size);
     model->init_state(state, scenario->bounds);
-    model->canonicalize(state);
+    if (model->canonicalize != NULL)
+        model->canonicalize(state);
 }
 
 static void trace_reconstruct(const struct search *search, struct search_result *result)

@@ -52,7 +52,7 @@ struct model {
     /* Calls search_step() for each step from the state. */
     void (*expand)(struct search *search, const void *state);
     /* Brings interchangeable nodes into a canonical order, so that states that differ only in the
-     * names of such nodes are equal (symmetry reduction). */
+     * names of such nodes are equal (symmetry reduction). NULL is allowed. */
     void (*canonicalize)(void *state);
     /* Returns a description of the guarantee that the state violates, or NULL. */
     const char *(*violation)(const void *state);

@@ -481,6 +481,62 @@ static void test_only_replica_has_wrong_clock(void **state)
     }
 }
 
+/* Makes a new client put, append and delete. Each version must have the true time. */
+static void expect_true_dates(const struct crypto *crypto)
+{
+    const enum client_verb verbs[] = {CLIENT_APPEND, CLIENT_PUT, CLIENT_DEL};
+    for (size_t i = 0; i < KHO_COUNT_OF(verbs); i++) {
+        struct call_result result = {0};
+        struct kho_item item = {0};
+        if (verbs[i] != CLIENT_APPEND)
+            item = (struct kho_item){.key = "new", .key_len = 3};
+        sim_client_restart_as(writer, crypto);
+        uint64_t begun_ms = sim_client_now(s->client).wall_ms;
+        assert_int_equal(submit_records(&result, writer, verbs[i], "records", &item, 1, 5000), 0);
+        assert_true(call_result_wait(&result, writer, 60 * SIM_S));
+        assert_int_equal(result.results[0].status, 0);
+        assert_in_range(result.results[0].version.counter >> KHO_COUNTER_TIME_BITS, begun_ms - 100,
+                        sim_client_now(s->client).wall_ms + 100);
+        call_result_fini(&result);
+        story_run_ms(s, 120000);
+    }
+}
+
+/* The clock of a node or of the client is wrong, and another node is up, down or hung. Services and
+ * admins still write, and no version is misdated (R15.7). */
+static void test_one_wrong_clock(void **state)
+{
+    (void)state;
+    const int64_t skews[] = {-40 * 24 * HOUR_MS, -45000, -900, 40 * 24 * HOUR_MS};
+    for (unsigned i = 0; i < KHO_COUNT_OF(skews) * 12; i++) {
+        bool node_is_wrong = i % 12 < 6, is_service = i % 6 < 3;
+        begin();
+        s->cluster->wall_ms += 50 * 24 * HOUR_MS; /* no earlier promise may hold a version up */
+        *(node_is_wrong ? &s->nodes[2].skew_ms : &writer->skew_ms) = skews[i / 12];
+        if (i % 3 == 1)
+            node_kill(&s->nodes[1]);
+        else if (i % 3 == 2)
+            node_pause(&s->nodes[1], 3600 * SIM_S);
+        expect_true_dates(is_service ? &writer_crypto.crypto : &s->cluster->admin.crypto);
+        story_end(s);
+    }
+}
+
+/* A client shares the wrong clock of a node, so it must wait for the last replica's time. */
+static void test_client_on_the_wrong_machine(void **state)
+{
+    (void)state;
+    for (int64_t sign = -1; sign <= 1; sign += 2) {
+        begin();
+        story_run_ms(s, 120000);
+        writer->skew_ms = s->nodes[2].skew_ms = sign * 7 * HOUR_MS;
+        s->nodes[1].accepts_paused = true;
+        node_pause(&s->nodes[1], 200 * SIM_MS);
+        expect_true_dates(&writer_crypto.crypto);
+        story_end(s);
+    }
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -493,6 +549,8 @@ int main(void)
         cmocka_unit_test(test_fence_after_crash),
         cmocka_unit_test(test_hostile_node),
         cmocka_unit_test(test_only_replica_has_wrong_clock),
+        cmocka_unit_test(test_one_wrong_clock),
+        cmocka_unit_test(test_client_on_the_wrong_machine),
         cmocka_unit_test(test_overlapping_relays),
         cmocka_unit_test(test_boundaries_starve_no_writer),
         cmocka_unit_test(test_purge),

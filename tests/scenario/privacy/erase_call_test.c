@@ -254,6 +254,25 @@ static void the_time_of_an_erasure_follows_single_keys(void **state)
     erase_after_clock_fault(10 * KHO_YEAR_MS, false);
 }
 
+/* An earlier time would let a restore bring records back, and a later one would erase new ones. */
+static void one_wrong_clock_does_not_date_an_erasure(void **state)
+{
+    (void)state;
+    const int64_t day_ms = 24 * 3600 * 1000;
+    for (unsigned i = 0; i < 8; i++) {
+        begin(3);
+        s->cluster->wall_ms += 50 * day_ms;
+        *(i % 4 < 2 ? &s->nodes[0].skew_ms : &officer->skew_ms) = (i % 2 == 0 ? -40 : 40) * day_ms;
+        node_kill(&s->nodes[2]);
+        sim_client_restart_as(officer, i < 4 ? &officer_keys.crypto : &s->cluster->admin.crypto);
+        uint64_t begun_ms = node_now(&s->nodes[1]).wall_ms;
+        assert_int_equal(erase(officer, "42", KHO_ERASE_GROUPS), 0);
+        assert_in_range(receipt->time_ms, begun_ms, node_now(&s->nodes[1]).wall_ms);
+        story_expect(s, "42/name", NULL);
+        end();
+    }
+}
+
 static void the_time_of_an_erasure_follows_a_small_lead(void **state)
 {
     (void)state;
@@ -748,6 +767,7 @@ int main(void)
         cmocka_unit_test(the_time_of_an_erasure_follows_the_versions),
         cmocka_unit_test(the_time_of_an_erasure_follows_single_keys),
         cmocka_unit_test(the_time_of_an_erasure_follows_a_small_lead),
+        cmocka_unit_test(one_wrong_clock_does_not_date_an_erasure),
         cmocka_unit_test(a_late_key_with_a_high_ballot_is_erased),
         cmocka_unit_test(a_high_ballot_is_erased_at_once_if_all_replicas_respond),
         cmocka_unit_test(a_late_key_that_was_repaired_and_overwritten_needs_new_boundaries),

@@ -45,7 +45,9 @@
       "a misdirected write has left an erased value in another file, but its data key is gone")    \
     /* clocks */                                                                                   \
     X(version_ahead, 400,                                                                          \
-      "a version is far ahead, because all of a write's clocks were, or a buggy client used one")  \
+      "a version is far ahead, because most of a write's clocks were, or a buggy client used one") \
+    X(version_behind, 300,                                                                         \
+      "a version is far behind, because two clocks were, or one of fewer than three replicas")     \
     X(purged_early, 20,                                                                            \
       "tombstones are purged early, because the clocks of all nodes and of the admin were ahead")
 

@@ -162,6 +162,7 @@ struct node {
     uint64_t paused_until; /* the process is suspended until this time */
     bool accepts_paused;   /* its machine accepts connections while the process is suspended */
     int64_t skew_ms;
+    uint64_t slow_ns;       /* when the workload last saw that the clock was far behind, or 0 */
     uint64_t clock_changes; /* how often a fault has changed `skew_ms` */
     bool step_scheduled;
     uint64_t tick_at;
@@ -186,6 +187,7 @@ struct sim_client {
     uint64_t map_hash; /* of the map that cluster.on_map received last */
     uint64_t generation;
     int64_t skew_ms;
+    uint64_t slow_ns; /* as in struct node */
     bool step_scheduled;
     uint64_t tick_at;
     struct queue completed_ops;

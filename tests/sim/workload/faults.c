@@ -2,6 +2,7 @@
 #include "tests/sim/workload/faults.h"
 
 #include "tests/sim/check/access_check.h"
+#include "tests/sim/check/versions.h"
 #include "tests/sim/privacy/privacy.h"
 #include "tests/sim/workload/actions/admin.h"
 #include "tests/sim/workload/actions/authority.h"
@@ -36,6 +37,7 @@ static const uint8_t interval_factor[SIM_FAULT_COUNT] = {
     [SIM_FAULT_clock_hour] = 20,
     [SIM_FAULT_clock_decade] = 20,
     [SIM_FAULT_clock_back] = 20,
+    [SIM_FAULT_clock_slow] = 20,
     [SIM_FAULT_clock_all] = 40,
     [SIM_FAULT_wipe] = 1,
     [SIM_FAULT_swap] = 1,
@@ -232,18 +234,24 @@ static void inject_clock_fault(struct injector *injector)
     case SIM_FAULT_clock_back:
         skew = -(int64_t)rng_between(&injector->rng, 1, (uint64_t)(10 * year));
         break;
+    case SIM_FAULT_clock_slow:
+        /* A client restarts too, because a new one may never hear the clock of every replica. */
+        skew = -(int64_t)rng_between(&injector->rng, 1, 40 * 24) * hour;
+        inject_client_crash(w, &injector->rng);
+        break;
     default:
         node = &w->cluster->nodes[rng_below(&injector->rng, w->cluster->options.nodes)];
         skew = (int64_t)rng_below(&injector->rng, 20001) - 10000;
     }
     sim_fault(w->sim, injector->fault);
-    if (rng_below(&injector->rng, 4) == 0) {
+    versions_note_clocks(w);
+    if (injector->fault != SIM_FAULT_clock_slow && rng_below(&injector->rng, 4) == 0) {
         struct sim_client *sim_client =
             &w->cluster->clients[rng_below(&injector->rng, w->cluster->options.clients)];
         sim_trace(w->sim, "fault: the clock of client %u is off by %lld ms", sim_client->index,
                   (long long)skew);
         sim_client->skew_ms = skew;
-        if (skew > 0 && workload_replica_count(w) == 1)
+        if (skew > 0)
             w->client_skew_max_ms = kho_max(w->client_skew_max_ms, (uint64_t)skew);
         return;
     }
@@ -259,6 +267,7 @@ static void set_all_clocks(struct workload *w, int64_t nodes_ms, int64_t clients
     sim_trace(w->sim,
               "fault: the clocks of all nodes are off by %lld ms, and of all clients by %lld",
               (long long)nodes_ms, (long long)clients_ms);
+    versions_note_clocks(w);
     access_note_clocks(w);
     for (uint32_t i = 0; i < w->cluster->options.nodes; i++) {
         w->cluster->nodes[i].skew_ms = nodes_ms;
@@ -365,6 +374,7 @@ static void injector_run(struct injector *injector)
     case SIM_FAULT_clock_hour:
     case SIM_FAULT_clock_decade:
     case SIM_FAULT_clock_back:
+    case SIM_FAULT_clock_slow:
         inject_clock_fault(injector);
         break;
     case SIM_FAULT_clock_all:
@@ -468,6 +478,7 @@ static void node_heal(struct workload *w, struct node *node)
     node_pause(node, 0);
     disk_heal(node);
     access_note_clocks(w);
+    versions_note_clocks(w);
     node->skew_ms = 0;
     node->crash_after_ops = 0;
     node->crash_on_zeroing = false;
@@ -519,6 +530,7 @@ void faults_heal(struct workload *w)
     for (uint32_t i = 0; i < w->cluster->options.nodes && !w->sim->failed; i++)
         wait_until_serving(w, &w->cluster->nodes[i], retry_generation[i]);
     for (uint32_t i = 0; i < w->cluster->client_count; i++) {
+        versions_note_clocks(w);
         w->cluster->clients[i].skew_ms = 0;
         client_start_later(&w->cluster->clients[i], 0);
     }

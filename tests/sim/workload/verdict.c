@@ -7,6 +7,7 @@
 
 #include "tests/sim/check/access_check.h"
 #include "tests/sim/check/medium_check.h"
+#include "tests/sim/check/versions.h"
 #include "tests/sim/cluster/raw_conn.h"
 #include "tests/sim/privacy/privacy.h"
 #include "tests/sim/workload/accept_loss.h"
@@ -641,6 +642,7 @@ static void unsurvivable_heal(struct workload *w)
     for (uint32_t i = 0; i < w->cluster->options.nodes && !w->sim->failed; i++) {
         struct node *node = &w->cluster->nodes[i];
         access_note_clocks(w);
+        versions_note_clocks(w);
         node_pause(node, 0);
         disk_heal(node);
         node->crash_after_ops = 0;

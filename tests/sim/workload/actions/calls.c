@@ -15,6 +15,7 @@
 #include <internal/proto/key.h>
 
 #include "tests/sim/check/access_check.h"
+#include "tests/sim/check/versions.h"
 #include "tests/sim/workload/actions/listing.h"
 
 enum { CALM_RACES = 4, CALM_DEADLINE_MS = 20000, STALE_DEPTH_MAX = 20 };
@@ -189,27 +190,6 @@ static size_t track_key(struct workload *w, const void *key, size_t len, uint32_
     return w->tracked_count++;
 }
 
-/* Checks that the time in the version's counter is at most 11 seconds ahead of the true time. One
- * node's clock may be arbitrarily wrong, but a version uses the lowest time of a majority, and the
- * other clocks are off by at most 10 seconds.
- *
- * A ballot must also exceed the promise mark, which each restart may move another 10 seconds ahead.
- * The bound is therefore only low enough to detect a clock that is wrong by an hour. A node can
- * judge a fence only by its own clock, so a buggy client can make a wrong clock count. The clock
- * of an only replica also counts if the client's clock confirms it (R15.6). */
-static void version_check(struct workload *w, struct version version)
-{
-    uint64_t now_ms = w->cluster->wall_ms + w->sim->now_ns / SIM_MS;
-    uint64_t ms = version.counter >> KHO_COUNTER_TIME_BITS;
-    uint64_t ahead_ms = 30 * 60 * 1000;
-    uint64_t wrong_ms = kho_max(w->jump_max_ms, w->buggy_fence ? w->skew_max_ms : 0);
-    wrong_ms = kho_max(wrong_ms, kho_min(w->skew_max_ms, w->client_skew_max_ms));
-    if (ms > now_ms + ahead_ms &&
-        !workload_exempts(w, EXEMPT_version_ahead, ms <= now_ms + ahead_ms + wrong_ms))
-        sim_fail(w->sim, "a write got a version %llu ms in the future",
-                 (unsigned long long)(ms - now_ms));
-}
-
 /* Returns true if kho.h allows this status together with the outcome. */
 static bool status_fits_outcome(const struct kho_result *r)
 {
@@ -272,7 +252,7 @@ static void record_write_result(struct job *job, struct job_item *item, const st
     if (outcome == HISTORY_OK && item->tracked == SIZE_MAX)
         sim_fail(w->sim, "an append was acknowledged without a key");
     if (outcome == HISTORY_OK)
-        version_check(w, version_of(r));
+        versions_check(w, &w->history.ops[item->op], version_of(r));
     w->ops_ok += outcome == HISTORY_OK;
     w->ops_failed += outcome == HISTORY_NO_EFFECT;
     w->checked.refused_full += r->status == KHO_EFULL;
