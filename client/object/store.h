@@ -56,7 +56,7 @@ void object_store_init(struct object_store *store, struct kho_queue *queue,
 static inline bool object_collection_is_live(const struct kho_collection_info *collection)
 {
     return collection->objects && collection->kind == KHO_COLLECTION_ORDINARY &&
-           collection->state == KHO_COLLECTION_LIVE;
+           collection->state == KHO_COLLECTION_LIVE && !collection->fenced;
 }
 /* Returns 0 if the name still belongs to the store's collection, and that is live. Otherwise it
  * returns KHO_ECOLLECTIONGONE or another error. It does no I/O. */

@@ -347,7 +347,8 @@ enum kho_collection_setting {
     KHO_SET_AUDIT = 16,       /* unaudited */
     KHO_SET_COMPRESSION = 32, /* compression */
     KHO_SET_STATE = 64,       /* state, which can be KHO_COLLECTION_TRASHED only for a hold */
-    KHO_SET_DATASET = 128     /* dataset; only of a hold or the trash, and without another flag */
+    KHO_SET_DATASET = 128,    /* dataset; only of a hold or the trash, and without another flag */
+    KHO_SET_FENCED = 256      /* fenced; only of a collection in use, and without another flag */
 };
 
 /* Changes the collection named settings->name. `which` is a bitwise OR of KHO_SET_* flags, and

@@ -424,6 +424,10 @@ struct kho_collection_info {
      * objects only through kho-s3 or the command line. Such a collection always has a separator,
      * and creating it with -1 selects the byte 0. This setting never changes. */
     uint8_t objects;
+    /* 1 if an admin has taken it out of service for a failover. All puts then fail with
+     * KHO_EDENIED, and so does every call of a service other than a mirror. Only KHO_SET_FENCED
+     * sets this member, so no copy inherits it. */
+    uint8_t fenced;
     /* The id of the collection's *data set*, which unlike `id` survives a restore, a mirror and a
      * take-over of the name. A collection shares it with its predecessors in the trash, its holds
      * and its ledgers. To begin a new data set, create a collection with 0. */

@@ -255,12 +255,21 @@ void access_apply_map(struct server *server)
 /* --- Rights ----------------------------------------------------------------------------------- */
 
 /* Returns the rights that a service's grants name on a collection, whatever its state. Unless
- * `purpose` is 0, only the grants with that purpose_id() count. */
+ * `purpose` is 0, only the grants with that purpose_id() count. A fenced collection gives only a
+ * mirror's right to list, so the rights that derive from its other grants end too (R12.6). */
 static uint32_t rights_granted(const struct conn *conn, const struct map *map, uint32_t collection,
                                uint64_t purpose, uint64_t now_s)
 {
-    return map_granted(&map->security, conn->peer.name, KHO_MUTATION(purpose_ignored) ? 0 : purpose,
-                       collection, KHO_MUTATION(grant_never_ends) ? 0 : now_s);
+    struct map_collection settings;
+    uint32_t possible = KHO_RIGHTS_ALL;
+    if (map_find_collection(map, collection, &settings) && settings.fenced) {
+        uint64_t mirror = purpose_id(KHO_PURPOSE_MIRROR, strlen(KHO_PURPOSE_MIRROR));
+        possible = purpose == 0 || purpose == mirror ? KHO_RIGHT_READ | KHO_RIGHT_LIST : 0u;
+        purpose = mirror;
+    }
+    return possible & map_granted(&map->security, conn->peer.name,
+                                  KHO_MUTATION(purpose_ignored) ? 0 : purpose, collection,
+                                  KHO_MUTATION(grant_never_ends) ? 0 : now_s);
 }
 
 /* Returns a service's rights on the current collection of a data set. If there is none, the
@@ -474,6 +483,7 @@ int access_policy_load(const struct server *server, struct access_policy *policy
                                .allowed = KHO_MUTATION(first_entry_decides) ? policy->allowed : 0,
                                .replicas = settings.replicas,
                                .audited = audited,
+                               .fenced = settings.fenced && map_collection_is_current(&settings),
                                .sealed = map_collection_is_sealed(&settings),
                                .ledger = settings.kind == KHO_COLLECTION_LEDGER,
                                .objects = settings.objects,

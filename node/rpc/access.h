@@ -79,6 +79,7 @@ struct access_policy {
     uint32_t allowed;    /* bit i is set if the access_kind i has been checked and is allowed */
     uint32_t replicas;
     bool audited; /* its keys must be passed to auditing_key() */
+    bool fenced;  /* the collection is out of service because of a failover (R12.6) */
     bool sealed;  /* the collection is a sealed legal hold (R14.7) */
     bool ledger;  /* the collection is a ledger of erasures (R14.11) */
     bool objects; /* the collection has objects */

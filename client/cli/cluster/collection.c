@@ -107,6 +107,11 @@ static const char *const state_names[] = {[KHO_COLLECTION_LIVE] = "live",
                                           [KHO_COLLECTION_TRASHED] = "trashed",
                                           [KHO_COLLECTION_MIRRORED] = "mirrored"};
 
+static const char *state_name(const struct kho_collection_info *info)
+{
+    return info->fenced && info->state == KHO_COLLECTION_LIVE ? "fenced" : state_names[info->state];
+}
+
 static bool is_listed(const struct kho_collection_info *info, bool all)
 {
     return all || (!collection_is_reserved(info->name) && info->state != KHO_COLLECTION_FILLING);
@@ -136,7 +141,7 @@ static json_t *collection_json(const struct kho_collection_info *info)
                                                : json_integer((json_int_t)info->quota_bytes));
     json_object_set_new(json, "audit", json_boolean(!info->unaudited));
     json_object_set_new(json, "compression", json_string(compression_names[info->compression]));
-    json_object_set_new(json, "state", json_string(state_names[info->state]));
+    json_object_set_new(json, "state", json_string(state_name(info)));
     return json;
 }
 
@@ -156,7 +161,7 @@ static struct optional_columns collection_table_init(struct table *table,
         const struct kho_collection_info *one = &info->collections[i];
         if (!is_listed(one, all))
             continue;
-        shown.state |= one->state != KHO_COLLECTION_LIVE;
+        shown.state |= one->state != KHO_COLLECTION_LIVE || one->fenced;
         shown.objects |= one->objects != 0;
         shown.quota |= one->quota_bytes != 0;
         shown.audit |= one->unaudited != 0;
@@ -197,7 +202,7 @@ static void table_add_collection(struct table *table, const struct kho_collectio
     if (shown.compression)
         table_add(table, compression_names[info->compression]);
     if (shown.state)
-        table_add(table, state_names[info->state]);
+        table_add(table, state_name(info));
 }
 
 static void print_collections(const struct kho_cluster_info *info, bool all, bool json)

@@ -27,6 +27,7 @@
     X(command_backup, "Backup and mirror")                                                         \
     X(command_restore, NULL)                                                                       \
     X(command_mirror, NULL)                                                                        \
+    X(command_cluster_fence, NULL)                                                                 \
     X(command_status, "Health and repair")                                                         \
     X(command_monitor, NULL)                                                                       \
     X(command_waive, NULL)                                                                         \

@@ -64,7 +64,12 @@ static void print_verdict(const struct snapshot *snapshot)
         printf("\033[%sm%s\033[0m  ", colors[verdict], words[verdict]);
     else
         printf("%s  ", words[verdict]);
-    if (verdict != KHO_UNAVAILABLE)
+    bool failover = false;
+    LIST_EACH (problem, snapshot->problems)
+        failover |= problem->failover;
+    if (verdict != KHO_UNAVAILABLE && failover)
+        puts("Services must use the site that has taken over.");
+    else if (verdict != KHO_UNAVAILABLE)
         puts("All records are readable and writable.");
     else if (!snapshot->has_map)
         puts("The cluster cannot be reached from this machine.");

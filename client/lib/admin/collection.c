@@ -128,6 +128,12 @@ static int settings_apply(struct map_update_parts *parts, struct map_collection 
         collection->dataset = settings->dataset;
         return before.dataset != settings->dataset ? 0 : -EALREADY;
     }
+    if (which == KHO_SET_FENCED) {
+        if (!map_collection_is_current(&before))
+            return -EPERM;
+        collection->fenced = settings->fenced;
+        return before.fenced != settings->fenced ? 0 : -EALREADY;
+    }
     if (before.kind == KHO_COLLECTION_LEDGER && before.state == KHO_COLLECTION_LIVE)
         return -EPERM;
     if ((which & KHO_SET_STATE) != 0) {
@@ -339,11 +345,12 @@ int client_collection_set(struct client *client, const struct kho_collection_inf
         releases ? &(struct kho_collection_info){.name = settings->name} : settings);
     if (status != 0)
         return status;
-    if (which > SETTINGS_ALL && which != KHO_SET_DATASET)
+    if (which > SETTINGS_ALL && which != KHO_SET_DATASET && which != KHO_SET_FENCED)
         return -EINVAL;
     struct collection *collection = collection_new(client, settings->name, collection_edit_set);
     if (collection != NULL) {
         collection->settings = settings_convert(settings);
+        collection->settings.fenced = settings->fenced != 0;
         collection->which = which;
     }
     return collection_begin(client, collection, CLIENT_COLLECTION_SET, deadline_ms, context, now,

@@ -132,6 +132,8 @@ static void rules_inherit(struct map_update_parts *parts, struct map_collection 
     collection->inherited = true;
     if (holder->state != KHO_COLLECTION_MIRRORED)
         collection->state = own.state;
+    else
+        collection->fenced = false; /* a failback has replaced the outdated records */
     grants_move(parts, own.id, 0);
     grants_move(parts, holder->id, own.id);
 }
@@ -191,6 +193,7 @@ void dataset_rename(struct map_update_parts *parts, struct map_collection *colle
             collection->dataset = dataset_copy_id(parts, collection->dataset);
         if (previous == NULL && returns_renamed)
             ledgers_mark(parts, &before);
+        collection->fenced &= !returns_renamed;
     }
     /* Only a promotion opens a mirror's copy to writers, unless it returns under another name. */
     bool is_mirrored =

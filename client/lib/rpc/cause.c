@@ -252,6 +252,13 @@ static void denial_add_right(const struct client *client, enum client_verb verb,
     map_find_collection(&client->map, collection_id, &collection);
     if (collection.kind == KHO_COLLECTION_LEDGER && needs[verb].right == KHO_RIGHT_LIST)
         ledger_to_collection(&client->map, &collection);
+    if (collection.fenced) {
+        denial_add(text,
+                   " cannot use the collection '%s', which is fenced because of a failover; "
+                   "connect to the site that has taken over",
+                   collection.name);
+        return;
+    }
     denial_add(text, " lacks the right '");
     denial_add_rights(text, needs[verb].right);
     denial_add(text, "' on the collection '%s'", collection.name);

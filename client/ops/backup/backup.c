@@ -335,6 +335,11 @@ static int back_up(struct backup *backup, const struct kho_collection_info *coll
             report_point(backup, &latest);
         return 0;
     }
+    if (collection->fenced && !options->accept_new)
+        return ops_fail(error, OPS_EFOREIGN,
+                        "%s was not backed up, because it is fenced and may be outdated; back up "
+                        "the site that has taken over, or add --accept-new",
+                        collection->name);
     uint32_t index = (uint32_t)(collection - backup->policy.collections);
     int rc = options->accept_new
                  ? 0

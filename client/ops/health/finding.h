@@ -17,6 +17,7 @@ struct finding {
     int cause;                           /* the error behind a problem, or 0 */
     const struct protection *protection; /* may be NULL */
     bool lapse;        /* a promise no longer holds, although the nodes may serve as before */
+    bool failover;     /* services must not use this site, because another has taken over */
     bool blocks_audit; /* it is the cause of a full or filling audit log */
     /* What else a warning is about, which determines the valid member of the union. */
     enum {

@@ -140,8 +140,8 @@ bool run_record_decode(const void *bytes, size_t len, struct run_record *ret_rec
 
 char *mirror_record_encode(const struct mirror_record *record)
 {
-    return encode(json_pack("{s:s, s:b}", "role", record->is_target ? "target" : "source",
-                            "filling", record->filling),
+    return encode(json_pack("{s:s, s:b, s:b}", "role", record->is_target ? "target" : "source",
+                            "filling", record->filling, "promoted", record->promoted),
                   mirror_numbers, record);
 }
 
@@ -155,6 +155,7 @@ bool mirror_record_decode(const void *bytes, size_t len, struct mirror_record *r
     if (valid) {
         ret_record->is_target = strcmp(role, "target") == 0;
         ret_record->filling = filling;
+        ret_record->promoted = json_is_true(json_object_get(json, "promoted"));
     }
     json_decref(json);
     return valid;

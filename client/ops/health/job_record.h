@@ -57,6 +57,7 @@ bool run_record_is_waived(const struct run_record *record, const void *waiver, s
 /* The mirror of a collection writes this to both its source and its target cluster. */
 struct mirror_record {
     bool is_target; /* this cluster holds the copy */
+    bool promoted;  /* the copy was promoted, so this source is outdated */
     bool filling;   /* all records are being copied */
     uint64_t updated_at_ms;
     uint64_t copied_until_ms; /* the copy has every write from before this time; 0 if unknown */

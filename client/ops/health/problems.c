@@ -354,6 +354,8 @@ static void add_problems(struct snapshot *snapshot)
 static int urgency(const struct snapshot *snapshot, const struct finding *problem)
 {
     enum failure failure = failure_of(problem->node);
+    if (problem->failover)
+        return 1;
     if (problem->lapse)
         return problem->blocks_audit ? 2 : -1;
     /* A problem without a node is a total outage, or a failed probe (usually just a symptom). */

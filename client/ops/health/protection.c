@@ -120,6 +120,7 @@ void protection_observe(struct snapshot *snapshot, struct protection *protection
             snapshot_add_mirror(snapshot, copy);
             protection->report.started_at_ms = copy.mirror.copied_until_ms;
             protection->report.valid_ms = MIRROR_LAG_MS;
+            protection->promoted = copy.mirror.promoted;
             protection->filling = copy.mirror.filling &&
                                   !job_is_stale(copy.mirror.updated_at_ms, snapshot->taken_at_ms);
         }
@@ -262,6 +263,60 @@ static void judge(struct snapshot *snapshot, const struct protection *protection
     advise(finding);
 }
 
+/* Returns true if the protection belongs to a collection that is fenced. */
+static bool is_fenced(const struct snapshot *snapshot, const struct protection *protection)
+{
+    return protection->kind <= PROTECTION_MIRROR &&
+           snapshot_collection(snapshot, protection->subject)->fenced;
+}
+
+/* Returns true if it is the mirror of a collection that is in service in both sites. */
+static bool is_outdated(const struct snapshot *snapshot, const struct protection *protection)
+{
+    return protection->promoted && !is_fenced(snapshot, protection) &&
+           snapshot_collection(snapshot, protection->subject)->state == KHO_COLLECTION_LIVE;
+}
+
+/* Reports the collections that a failover has left behind. No waiver hides them. */
+static void judge_failover(struct snapshot *snapshot)
+{
+    size_t fenced = 0, outdated = 0;
+    char *command = ops_format("kho cluster fence");
+    LIST_EACH (one, snapshot->protections) {
+        fenced += one->kind == PROTECTION_MIRROR && is_fenced(snapshot, one);
+        if (!is_outdated(snapshot, one))
+            continue;
+        char *longer = ops_format("%s %s", command, one->subject);
+        free(command);
+        command = longer;
+        outdated++;
+    }
+    if (outdated > 0) {
+        struct finding *finding = finding_warn(
+            snapshot, "site_outdated", NULL,
+            ops_format(
+                "Another site has taken over %zu collection%s, which services can still use here.",
+                outdated, plural(outdated)));
+        finding->lapse = finding->failover = true;
+        finding_advise(
+            finding, "fence_site",
+            "Fence this site, because a failback discards its writes. After a drill, drop the "
+            "promoted copies and restart the mirror instead, or run 'kho mirror --forget'.");
+        finding_command(finding, "%s", command);
+    }
+    if (fenced > 0) {
+        struct finding *finding =
+            finding_warn(snapshot, "site_fenced", NULL,
+                         ops_format("%zu collection%s fenced because of a failover.", fenced,
+                                    fenced == 1 ? " is" : "s are"));
+        finding->lapse = finding->failover = true;
+        finding_advise(finding, "fail_back",
+                       "Use the other site, or follow 'Failing back' in the runbook. If no site "
+                       "has taken over, run 'kho cluster fence --undo'.");
+    }
+    free(command);
+}
+
 void protections_judge(struct snapshot *snapshot, bool audit_blocked)
 {
     struct reliance reliance = {.audit_blocked = audit_blocked};
@@ -279,10 +334,13 @@ void protections_judge(struct snapshot *snapshot, bool audit_blocked)
     reliance.production = address_scope(snapshot->nodes.items[0].address) != ADDRESS_LOOPBACK;
     LIST_EACH (collection, snapshot->collections)
         reliance.retention |= collection->expires;
+    judge_failover(snapshot);
     LIST_EACH (one, snapshot->protections) {
         bool part_of_backup = one->kind >= PROTECTION_LEDGERS && one->kind <= PROTECTION_CHECK;
         /* The other reports say everything about the only target of its kind. */
         bool counts = one->kind < PROTECTION_SCRUB || in_use[one->kind] > 1;
+        if (is_fenced(snapshot, one) || is_outdated(snapshot, one))
+            continue;
         if (!one->waived && counts && (reliance.backups || !part_of_backup))
             judge(snapshot, one, &reliance);
     }

@@ -96,6 +96,7 @@ static void copy_settings(struct snapshot *snapshot, const struct kho_cluster_in
         snprintf(collection->name, sizeof collection->name, "%s", from->name);
         collection->replicas = from->replicas;
         collection->state = from->state;
+        collection->fenced = from->fenced;
         collection->expires = from->retention_s > 0 || from->expiry;
         collection->unaudited = from->unaudited;
         collection->quota_bytes = from->quota_bytes;

@@ -173,15 +173,18 @@ void session_report(const struct track *track, bool wait)
     const struct mirror_state *state = &track->claim.state;
     struct mirror_record record = {
         .filling = state->staging_id != 0 || track->hold_since_ms != 0,
+        .promoted = track->promoted,
         .updated_at_ms = wall_clock_ms(),
         .copied_until_ms = state->copy_id != 0 ? state->copied_until_ms : track->filling_since_ms};
-    if (track->records.to_id == 0 && track->hold_since_ms == 0)
+    if (track->records.to_id == 0 && track->hold_since_ms == 0 && !track->promoted)
         return; /* the source has dropped the collection, and its name may be reused */
     /* A failover would also lose a hold that is incomplete. */
     if (track->hold_since_ms != 0)
         record.copied_until_ms = kho_min(record.copied_until_ms, track->hold_since_ms);
     (void)remote_report(&track->mirror->source.remote, HEALTH_PREFIX_MIRROR, track->name,
                         mirror_record_encode(&record), wait);
+    if (track->promoted)
+        return;
     record.is_target = true;
     (void)remote_report(&track->mirror->target.remote, HEALTH_PREFIX_MIRROR, track->name,
                         mirror_record_encode(&record), wait);

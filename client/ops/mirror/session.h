@@ -48,6 +48,7 @@ struct track {
     char name[COLLECTION_NAME_SIZE]; /* the collection's latest name in the source */
     bool holding;                    /* the stored state names this process as its holder */
     bool ended;                      /* with --once: it has caught up, or has failed for good */
+    bool promoted; /* the target has promoted its copy of the source's collection */
     struct failure failure;
     uint64_t maps_serial;   /* mirror->maps_serial when the target last matched the source */
     uint64_t policy_serial; /* source.policy_serial when the map was last stored */
@@ -107,7 +108,7 @@ int session_delete(struct mirror *mirror, const char *name);
 
 /* Stores a track's state, with this process as its holder. */
 int session_save(struct track *track);
-/* Reports a track's lag to both clusters. */
+/* Reports a track's lag to both clusters, or else its promotion to the source. */
 void session_report(const struct track *track, bool wait);
 /* Stores the states and reports the lags, if that is due. It fails if the mirror must stop. It runs
  * before and during every write, so that this process soon notices if another has taken over. */

@@ -60,23 +60,30 @@ static struct view view_take(struct track *track)
 
 /* --- Whose collection it is ------------------------------------------------------------------- */
 
-/* Fails unless the mirror may write to or replace the target's collections in `view`. */
-static int check_rights(const struct track *track, const struct view *view)
+/* Fails unless the mirror may write to or replace the target's collections in `view`. If the
+ * copy was promoted, it tells the source, which cannot learn that in any other way. */
+static int check_rights(struct track *track, const struct view *view)
 {
     const struct mirror_state *state = &track->claim.state;
     const char *cause;
+    track->promoted = view->source != NULL && view->current != NULL &&
+                      view->current->state == KHO_COLLECTION_LIVE && state->copy_id != 0 &&
+                      follows_source(track) && state->source_id == view->source->id;
+    if (track->promoted)
+        session_report(track, true);
     if (view->owned || (view->current == NULL && view->named == NULL))
         return 0;
-    if (view->source == NULL ||
-        (view->current != NULL && view->current->state == KHO_COLLECTION_LIVE &&
-         state->copy_id != 0 && follows_source(track) && state->source_id == view->source->id))
-        cause = "its copy was promoted, so this source is outdated; fail back as the runbook "
-                "describes, or drop the promoted collection if that was only a drill";
+    if (view->source == NULL || track->promoted)
+        cause = "its copy was promoted, so this source is outdated; run 'kho cluster fence' on it "
+                "and fail back as the runbook describes, or drop the promoted collection if that "
+                "was only a drill";
     else if (!track->mirror->options->take_over)
         cause = "the target's collection is not a mirror of this cluster; rename it, or replace it "
                 "with --once --take-over";
     else if (view->source->state != KHO_COLLECTION_LIVE)
         cause = "the source is itself a mirror's copy; check --cluster and --to, or promote it";
+    else if (view->source->fenced)
+        cause = "the source is fenced, so it may be outdated; check --cluster and --to";
     else
         return 0;
     return ops_fail(track->mirror->error, KHO_ECOLLECTIONEXISTS, "%s", cause);

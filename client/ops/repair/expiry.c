@@ -61,7 +61,7 @@ static const struct kho_collection_info *find_collection(struct expiry *expiry, 
     for (size_t i = 0; i < info.collection_count; i++) {
         const struct kho_collection_info *one = &info.collections[i];
         const struct kho_collection_info *rules = expiry->assumed != NULL ? expiry->assumed : one;
-        if (one->id >= id && rules->state == KHO_COLLECTION_LIVE &&
+        if (one->id >= id && rules->state == KHO_COLLECTION_LIVE && !one->fenced &&
             (rules->retention_s != 0 || rules->expiry) &&
             (expiry->only == NULL || strcmp(one->name, expiry->only) == 0))
             return one;

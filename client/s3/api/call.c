@@ -55,6 +55,7 @@ enum s3_error call_error(int status, const char **ret_message)
          "The gateway lacks a grant. Only an admin's gateway can create or delete buckets."},
         {KHO_EHELD, S3_ACCESS_DENIED, "A legal hold preserves these records."},
         {-EROFS, S3_ACCESS_DENIED, "The bucket is a mirror's copy, which can only be read."},
+        {-ESTALE, S3_ACCESS_DENIED, "The bucket is fenced. Use the site that has taken over."},
         {KHO_EQUOTA, S3_QUOTA_EXCEEDED, NULL},
         {KHO_ENOSPACE, S3_INSUFFICIENT_STORAGE, NULL},
         {KHO_EFULL, S3_INSUFFICIENT_STORAGE, NULL},
@@ -136,10 +137,12 @@ int bucket_find(struct call *call, const char *name, bool fresh, struct bucket *
     if (status != 0)
         return status;
     ret_bucket->granted = bucket_take(&listing, name, ret_bucket);
-    if (!ret_bucket->granted && !fresh)
+    if ((!ret_bucket->granted || ret_bucket->info.fenced) && !fresh)
         return bucket_find(call, name, true, ret_bucket);
     if (!ret_bucket->granted && !exists)
         return refreshed != 0 ? refreshed : KHO_ENOCOLLECTION;
+    if (ret_bucket->info.fenced)
+        return -ESTALE; /* The nodes would let an admin's gateway read and delete. */
     object_store_init(&ret_bucket->store, kho_blocking_queue(client), &ret_bucket->info);
     ret_bucket->store.actor = call->request->access_key;
     return 0;

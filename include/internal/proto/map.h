@@ -80,7 +80,8 @@
  *   121   1 state        enum kho_collection_state
  *   122   1 inherited    1 if its records began as a copy, or it has taken over a name; else 0
  *   123   1 was_mirrored 1 if it is in the trash, and was MIRRORED before; else 0
- *   124   4 reserved     0
+ *   124   1 fenced       1 if it is out of service because of a failover (R12); else 0
+ *   125   3 reserved     0
  *
  * The placement table follows: for each partition `width` x { node 2 }. The nodes of a partition
  * are distinct, and the first R are its replicas. The epochs come next:
@@ -159,7 +160,7 @@ struct map_collection {
     uint64_t dataset; /* decoding replaces a stored 0 with map_default_dataset() */
     uint64_t trashed_s;
     uint8_t kind, state;
-    bool objects, inherited, was_mirrored;
+    bool objects, inherited, was_mirrored, fenced;
     uint64_t quota_bytes;
     bool unaudited, zstd;
     uint32_t retention_s, keep_deletes_s, loss_epoch;
@@ -386,6 +387,7 @@ static inline void map_collection(const struct map *m, uint32_t index, struct ma
     ret->state = p[121];
     ret->inherited = p[122] != 0;
     ret->was_mirrored = p[123] != 0;
+    ret->fenced = p[124] != 0;
     ret->quota_bytes = kho_load64(p + 96);
     ret->unaudited = p[93] != 0 && ret->kind != KHO_COLLECTION_HOLD;
     ret->zstd = p[95] != 0;
@@ -424,6 +426,7 @@ static inline struct kho_collection_info map_collection_info(const struct map_co
         .kind = c->kind,
         .state = c->state,
         .objects = c->objects,
+        .fenced = c->fenced,
         .dataset = c->dataset,
         .compression = c->zstd ? KHO_COMPRESSION_ZSTD : KHO_COMPRESSION_LZ4};
 }
@@ -830,6 +833,7 @@ static inline void map_encode(const struct map_parts *parts, uint8_t *to)
         p[121] = c->state;
         p[122] = c->inherited;
         p[123] = c->was_mirrored;
+        p[124] = c->fenced;
         kho_store32(p + 80, c->retention_s);
         kho_store32(p + 84, c->keep_deletes_s);
         kho_store32(p + 88, c->loss_epoch);

@@ -115,6 +115,9 @@ static void collections_compare(struct changes *changes)
         }
         if (collection.kind == KHO_COLLECTION_HOLD && old.state != collection.state)
             continue; /* privacy_compare() reports this */
+        if (old.fenced != collection.fenced)
+            add(changes, "collection '%s' is %s fenced", collection.name,
+                collection.fenced ? "now" : "no longer");
         if (old.zstd != collection.zstd)
             add(changes, "compression of '%s' set to %s", collection.name,
                 collection.zstd ? "zstd" : "lz4");

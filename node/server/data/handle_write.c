@@ -97,13 +97,16 @@ static bool may_be_erasure(struct conn *conn, const struct record *record)
            access_permits(conn, record->collection, ACCESS_ERASE);
 }
 
+static bool is_rewrite(const struct record *record)
+{
+    return version_compare(record_origin(record), record->version) != 0;
+}
+
 /* Returns true if a sealed legal hold accepts this write, which can only be an admin's (R14.7). A
  * get may have to rewrite a record, which keeps its origin. Nothing else changes a hold. */
 static bool sealed_accepts(const struct record *record)
 {
-    return (!record_is_tombstone(record) &&
-            version_compare(record_origin(record), record->version) != 0) ||
-           KHO_MUTATION(held_written);
+    return (!record_is_tombstone(record) && is_rewrite(record)) || KHO_MUTATION(held_written);
 }
 
 /* Finds each record's partition, and sets its status if it may not be stored here. Returns the
@@ -134,6 +137,8 @@ static uint32_t write_admit(struct conn *conn, struct access_policy *policy, enu
         }
         if (policy->sealed && kind == ACCESS_WRITE && !sealed_accepts(&e->record))
             e->status = KHO_EHELD;
+        if (policy->fenced && kind == ACCESS_WRITE && !erases && !is_rewrite(&e->record))
+            e->status = KHO_EDENIED;
         store_prefetch_partition(server->store, e->record.collection, e->partition);
     }
     for (struct store_entry *e = entries; e < entries + count; e++) {

@@ -146,7 +146,7 @@ def test_the_runbook_fails_over_and_back(main, spare, certs):
     wait_for("the changes", lambda: "last" in (records(spare, "orders") or ()) and holds(spare) == ["case-main"]
              and "2/name" not in records(spare, "people") and
              "revo" in spare.kho("mirror", "--promote", "--plan").text, 60)
-    stop, _, promote = runbook.commands("Failing over to the mirror")
+    fence, stop, _, promote = runbook.commands("Failing over to the mirror")
     runbook.run(stop)
     main.kho("put", "people", "lost/name", "never mirrored")
     erase(main, certs, "3")
@@ -166,6 +166,7 @@ def test_the_runbook_fails_over_and_back(main, spare, certs):
     for node in main:
         node.start()
     assert "was promoted" in Program(AGENT, *runbook.agent_args).wait(expect=6).text
+    runbook.run(fence)
     take_over, *switch = runbook.commands("Failing back")
     runbook.run(take_over)
     assert code_of(main, certs["registry"], "put", "people", "7/name", "early") == "EDENIED"
@@ -182,9 +183,10 @@ def test_the_runbook_fails_over_and_back(main, spare, certs):
     assert code_of(spare, certs["registry"], "put", "people", "7/name", "late") == "EDENIED"
 
     say("a planned failover loses nothing")
-    stop, catch_up, promote = runbook.commands("Failing over to the mirror")
+    fence, stop, catch_up, promote = runbook.commands("Failing over to the mirror")
     runbook.run(stop)
     main.kho("put", "people", "planned/name", "last")
+    runbook.run(fence)
     runbook.run(catch_up)
     runbook.run(promote)
     assert records(spare, "people") == records(main, "people")

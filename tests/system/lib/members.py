@@ -113,6 +113,9 @@ class Members(harness.Access):
             *[member.address for member in members])
         self.kho("collection", "create", collection)
 
+    def seeds(self):
+        return self.cluster
+
     def __iter__(self):
         return iter(self.members)
 

@@ -101,6 +101,10 @@ const ADVICE = {
     " audit collect --once' bằng chứng thư số mang tên đó, rồi gỡ đăng ký.",
   repeat_restore: "Nếu việc khôi phục đã dừng, hãy chạy lại lệnh. Để hủy, hãy xóa các bộ dữ liệu" +
     " đang nạp dở.",
+  fence_site: "Hãy cô lập trung tâm này vì dữ liệu ghi vào đây sẽ bị bỏ khi chuyển về. Nếu chỉ " +
+    "diễn tập, hãy xóa các bản sao đã tiếp quản rồi chạy lại mirror, hoặc 'kho mirror --forget'.",
+  fail_back: "Dùng trung tâm kia, hoặc làm theo mục 'Failing back' trong sổ tay vận hành. Nếu " +
+    "chưa có trung tâm nào tiếp quản, hãy chạy 'kho cluster fence --undo'.",
   run_expiry: "Xóa ngay các bản ghi hết hạn, hoặc xem vì sao thất bại. Dịch vụ thử lại mỗi giờ.",
   run_sweep: "Chạy dọn dẹp ngay để xem đối tượng và nguyên nhân.",
 };

@@ -4,7 +4,9 @@
 const PROBLEMS_MAX = 4; // problems, and warnings, that are listed next to the verdict
 
 function summary(snapshot) {
-  if (snapshot.health !== "unavailable") return text("summary.available");
+  const failover = snapshot.problems.some(({code}) => /^site_/.test(code));
+  if (snapshot.health !== "unavailable")
+    return text(failover ? "summary.failover" : "summary.available");
   const {
     partitions_unreadable: unreadable,
     partitions_unwritable: unwritable,

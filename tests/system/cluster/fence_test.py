@@ -1,0 +1,102 @@
+"""After a failover, the old site says that it is outdated, and one command takes it out of service."""
+
+import pytest
+
+from advice import PATIENT, findings, follow_status, snapshot
+from copies import records
+from failover_test import FAIL_OVER, as_mirror, certs, code_of, erase, main, mirror_once, spare  # noqa: F401
+from gateway import Gateway, error_of
+from harness import AGENT, Program, path, say
+
+FENCE = "cluster", "fence", "--yes"
+
+
+def service_codes(cluster, certs, name="people"):
+    calls = ("put", name, "9/name", "new"), ("get", name, "9/name"), ("del", name, "9/name"), ("ls", name)
+    return {code_of(cluster, certs["registry"], *call) for call in calls}
+
+
+@pytest.mark.guard
+def test_the_old_site_is_reported_and_fenced_until_the_failback(main, spare, certs):
+    mirror_once(main, spare, certs)
+    assert "no live collection" in spare.kho(*FENCE, expect=None).text
+    spare.kho(*FAIL_OVER)
+    main.kho("put", "people", "lost/name", "lost")
+    main.kho("waive", "mirror")
+    assert "kho cluster fence" in Program(AGENT, *as_mirror(main, spare, certs)).wait(expect=6).text
+    assert (findings(snapshot(main)), findings(snapshot(spare))) == (["site_outdated"], [])
+
+    follow_status(main, "fence_site", "--yes")
+    assert findings(snapshot(main)) == ["site_fenced"]
+    assert "DEGRADED  Services must use the site that" in main.kho(*PATIENT, expect=None).text
+    assert service_codes(main, certs) == service_codes(main, certs, "orders") == {"EDENIED"}
+    assert code_of(main, certs["dpo"], "erase", "people", "1/name", "--receipt", "x") == "EDENIED"
+    assert "is fenced" in main.kho("put", "people", "1/name", "by an admin", expect=None).text
+    assert main.kho("get", "people", "1/name").out == b"marker-1"
+    assert "people was not backed up" in main.kho("backup", "backups", "--unencrypted", expect=None).text
+
+    say("a failback loses no write, and needs no --undo")
+    mirror_once(spare, main, certs, "--take-over")
+    spare.kho("put", "people", "last/name", "last")
+    spare.kho(*FENCE)
+    mirror_once(spare, main, certs)
+    main.kho("mirror", "--promote", "--yes")
+    assert records(main, "people") == records(spare, "people")
+    assert (service_codes(main, certs), service_codes(spare, certs)) == ({"OK"}, {"EDENIED"})
+    mirror_once(main, spare, certs, "--take-over")
+    erase(main, certs, "2")
+    main.kho("collection", "undrop", "people", "--as", "people-old")
+    assert main.kho("get", "people-old", "lost/name").out == b"lost"
+    assert not [code for site in (main, spare) for code in findings(snapshot(site)) if code.startswith("site_")]
+
+
+def test_only_undo_lifts_a_fence(main, certs):
+    with open(path("policy.conf"), "wb") as file:
+        file.write(main.kho("policy", "export").out)
+    main.kho("backup", "backups", "--unencrypted")
+    main.kho("cluster", "fence", expect=2)
+    assert main.kho(*FENCE, "people", "--json").json()["collections"] == ["people"]
+    main.kho("policy", "apply", "policy.conf")
+    main.kho("collection", "drop", "people", "--yes")
+    main.kho("collection", "undrop", "people")
+    main.kho("restore", "backups", "people", "--take-over", "--yes")
+    for node in main:
+        node.kill()
+        node.start()
+    assert (service_codes(main, certs), service_codes(main, certs, "orders")) == ({"EDENIED"}, {"OK"})
+    main.kho(*FENCE, "--undo")
+    assert service_codes(main, certs) == {"OK"}
+
+
+def test_the_end_of_a_drill_ends_the_report(main, spare, certs):
+    mirror_once(main, spare, certs)
+    spare.kho(*FAIL_OVER, "people")
+    main.kho(*as_mirror(main, spare, certs), "--once", expect=6)
+    assert snapshot(main)["next"]["command"] == "kho cluster fence people"
+    spare.kho("collection", "drop", "people", "--yes")
+    mirror_once(main, spare, certs)
+    assert findings(snapshot(main)) == []
+
+
+@pytest.mark.parametrize("secure", [True, False], ids=["admin", "insecure"])
+def test_a_fence_stops_clients_that_need_no_grant(clusters, secure):
+    """A node has missed writes, so the reads and the repair must still be able to copy them."""
+    cluster = clusters.loopback(secure=secure)
+    cluster.service = None
+    gateway = Gateway(cluster)
+    _, second, third = cluster
+    cluster.kho("put", "records", "deleted", "old")
+    third.kill()
+    cluster.kho("put", "records", "kept", "old")
+    cluster.kho("del", "records", "deleted")
+    third.start()
+    cluster.kho(*FENCE)
+    assert "is fenced" in cluster.kho("put", "records", "kept", "new", expect=None).text
+    for call in gateway.s3.put_object, gateway.s3.get_object, gateway.s3.delete_object:
+        assert error_of(call, Bucket="records", Key="kept") == (403, "AccessDenied")
+    second.kill()
+    assert cluster.kho("get", "records", "kept").out == b"old"
+    cluster.kho("get", "records", "deleted", expect=1)
+    second.start()
+    cluster.kho("repair")
+    cluster.kho("verify")
