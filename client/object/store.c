@@ -69,7 +69,9 @@ void object_call_start(struct object_store *store, struct object_call *call,
     request.collection = store->collection;
     request.actor = store->actor;
     *call = (struct object_call){.started = true};
-    call->status = kho_queue_submit(store->queue, &request);
+    call->status = store->admit != NULL ? store->admit(store->admit_arg) : 0;
+    if (call->status == 0)
+        call->status = kho_queue_submit(store->queue, &request);
 }
 
 int object_call_wait(struct object_store *store, struct object_call *call,

@@ -39,11 +39,15 @@ struct object_store {
     uint64_t quota_bytes;
     bool objects; /* false in a collection of records, which only the functions of this file take */
 
-    /* The caller may set these two after object_store_init(). */
+    /* The caller may set the next four after object_store_init(). */
     const char *actor; /* as in struct kho_request; kho_blocking_set_actor() does not apply */
     /* How many chunks a transfer has in flight; 0 selects OBJECT_WINDOW_MAX, which is the limit. A
      * transfer needs memory for one chunk more than that. */
     unsigned window;
+    /* If this is set, it runs before each request. Unless it returns 0, the request is not sent,
+     * and fails with that error. */
+    int (*admit)(void *arg);
+    void *admit_arg;
     char detail[512]; /* libkho's `detail` of the latest request that failed; often empty */
 };
 

@@ -46,12 +46,19 @@ static void tune_allocator(void)
     mallopt(M_TRIM_THRESHOLD, MALLOC_TRIM_BYTES_MIN);
 }
 
+static const char *table_dir(const struct args *args)
+{
+    return args_flag(args, "table-dir") ? args_text(args, "table-dir")
+                                        : args_environment("RUNTIME_DIRECTORY");
+}
+
 /* Returns 0 once a node has returned the map, KHO_ECANCELED if the job must stop, or an error in
  * the options. Each attempt reads the certificate again. */
 static int connect_client(struct job *job, const struct target *target,
                           struct kho_blocking **ret_client, struct ops_error *error)
 {
     struct kho_options *options;
+    uint64_t outdated_ms = clock_ms() + KEY_TABLES_OUTDATED_MS;
     int rc;
     while ((rc = target_options(target, &options, error)) == 0) {
         kho_options_set(options, "inflight_bytes_max", CLIENT_BYTES_MAX);
@@ -60,6 +67,8 @@ static int connect_client(struct job *job, const struct target *target,
         kho_options_destroy(options);
         if (rc == 0)
             break;
+        if (kho_error_classify(rc) == KHO_CLASS_DENIED || clock_ms() > outdated_ms)
+            key_tables_delete(table_dir(&job->started));
         job_report(job, LEVEL_WARNING, "no_cluster", rc, NULL,
                    "cannot get the cluster map from %s: %s; retrying", target->seeds,
                    *kho_blocking_detail() != '\0' ? kho_blocking_detail() : kho_strerror(rc));
@@ -125,12 +134,11 @@ static int start(struct job *job, const struct target *target, struct ops_error 
     int rc = connect_client(job, target, &server->api.client, error);
     if (rc != 0)
         return rc == KHO_ECANCELED ? 0 : rc;
-    const char *table_dir = args_flag(args, "table-dir") ? args_text(args, "table-dir")
-                                                         : args_environment("RUNTIME_DIRECTORY");
+    access_keys_reload(&server->access_keys, false); /* Connecting may have taken long. */
     server->api.target = target;
     server->domain = args_flag(args, "domain") ? args_text(args, "domain") : "localhost";
     server->is_healthy = true;
-    rc = key_tables_create(server->api.client, table_dir, &server->api.tables, error);
+    rc = key_tables_create(server->api.client, table_dir(args), &server->api.tables, error);
     if (rc == 0)
         rc = s3_server_start(server, error);
     if (rc == 0)
@@ -144,8 +152,10 @@ static int run(struct job *job, struct ops_error *error)
     const struct args *args = &job->started;
     struct target target;
     tune_allocator();
-    if (job_target(job, &target, error) != 0)
+    if (job_target(job, &target, error) != 0) {
+        key_tables_delete(table_dir(args)); /* Its certificate may have expired, or be gone. */
         return error->status;
+    }
     int rc = access_keys_init(&server->access_keys, args_text(args, "access-keys"), error);
     if (rc == 0)
         rc = listener_open(&server->listener, args, LISTEN_DEFAULT, DEFAULT_PORT, error);

@@ -29,6 +29,7 @@ enum {
     OTHER_FILES_MAX = 512,       /* the descriptors for the nodes and the key tables */
     CONNECTION_BYTES = 32 << 10, /* libmicrohttpd's buffer, which bounds a request's headers */
     SEND_BLOCK_BYTES = 64 << 10,
+    UNSENT_BYTES_MAX = 4 * SEND_BLOCK_BYTES, /* what the kernel buffers for a connection */
     STACK_BYTES = 512 << 10,
     DISCARD_BYTES_MAX = 64 << 20,
     KEEP_ALIVE_MS = 3000,
@@ -99,6 +100,14 @@ static ssize_t send_cb(void *arg, uint64_t offset, char *to, size_t max)
     exchange->lent += len;
     exchange->lent_len -= len;
     return (ssize_t)len;
+}
+
+/* Sends the body of a download. A revocation ends it before its declared length. */
+static ssize_t download_cb(void *arg, uint64_t offset, char *to, size_t max)
+{
+    const struct session *session = arg;
+    return s3_is_authorized(&session->request, time(NULL)) ? send_cb(arg, offset, to, max)
+                                                           : MHD_CONTENT_READER_END_WITH_ERROR;
 }
 
 /* Logs refused signatures and failures of the gateway, at most once per interval and error. The
@@ -186,11 +195,15 @@ static struct MHD_Response *create_body(struct session *session)
     note_result(session);
     if (response->error != S3_OK)
         return MHD_create_response_from_buffer(error->len, error->text, MHD_RESPMEM_PERSISTENT);
-    if (response->len == 0 || response->bytes != NULL)
+    bool is_download = session->exchange.is_admitted && request->method == S3_GET &&
+                       response->len > UNSENT_BYTES_MAX;
+    if (response->len == 0 || (response->bytes != NULL && !is_download))
         return MHD_create_response_from_buffer(response->len, (void *)response->bytes,
                                                MHD_RESPMEM_PERSISTENT);
+    session->exchange.lent = response->bytes;
+    session->exchange.lent_len = response->bytes != NULL ? response->len : 0;
     size_t block = request->method == S3_HEAD ? 1 : kho_min(response->len, SEND_BLOCK_BYTES);
-    return MHD_create_response_from_callback(response->len, block, send_cb, session, NULL);
+    return MHD_create_response_from_callback(response->len, block, download_cb, session, NULL);
 }
 
 /* Turns the request's response into libmicrohttpd's. That of an error borrows nothing from it. */
@@ -335,10 +348,17 @@ static enum MHD_Result take_headers(struct session *session, const char *method)
     return can_discard(session->http) ? MHD_YES : queue_response(session);
 }
 
+static bool feed_body(struct s3_request *request, const char *bytes, size_t len)
+{
+    return s3_is_authorized(request, time(NULL))
+               ? s3_body_feed(request, bytes, len)
+               : s3_fail_with(request, S3_ACCESS_DENIED, S3_AUTHORITY_ENDED);
+}
+
 static enum MHD_Result take_body(struct session *session, const char *bytes, size_t len)
 {
     struct exchange *exchange = &session->exchange;
-    if (exchange->phase == PHASE_BODY && !s3_body_feed(&session->request, bytes, len))
+    if (exchange->phase == PHASE_BODY && !feed_body(&session->request, bytes, len))
         prepare_response(session);
     if (exchange->phase == PHASE_DISCARDING)
         exchange->discarded_bytes += len;
@@ -468,7 +488,7 @@ int s3_server_start(struct s3_server *server, struct ops_error *error)
     server->next_request_id = clock_read_ns(CLOCK_REALTIME);
     /* Connections inherit these. Without a limit on unsent bytes, a client that does not read would
      * hold megabytes of the kernel's memory. */
-    const int on = 1, unsent_max = 4 * SEND_BLOCK_BYTES;
+    const int on = 1, unsent_max = UNSENT_BYTES_MAX;
     setsockopt(server->listener.fd, IPPROTO_TCP, TCP_NODELAY, &on, sizeof on);
     setsockopt(server->listener.fd, IPPROTO_TCP, TCP_NOTSENT_LOWAT, &unsent_max, sizeof unsent_max);
     const struct MHD_OptionItem options[] = {
@@ -498,6 +518,8 @@ void s3_server_drain(struct s3_server *server)
     uint64_t end_ms = clock_ms() + DRAIN_MS;
     server->is_stopping = true;
     listener_stop_accepting(&server->listener);
-    while (server->peers.active_count > 0 && clock_ms() < end_ms)
+    while (server->peers.active_count > 0 && clock_ms() < end_ms) {
+        access_keys_reload(&server->access_keys, false);
         usleep(DRAIN_POLL_US);
+    }
 }

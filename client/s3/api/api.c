@@ -194,6 +194,10 @@ static int bucket_recheck(struct call *call)
 void api_finish(struct s3_request *request)
 {
     struct call *call = request->state;
-    if (call_check(call, bucket_recheck(call)))
-        call->route->finish(call);
+    if (!call_check(call, bucket_recheck(call)) || !call_check(call, call_admit(call)))
+        return;
+    call->route->finish(call);
+    /* A read may have waited, and have seen what was written after its authority had ended. */
+    if (is_read(call->route) && call_check(call, call_admit(call)))
+        request->expires_s = 0;
 }

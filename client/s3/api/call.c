@@ -2,10 +2,12 @@
 #include "client/s3/api/call.h"
 
 #include <errno.h>
+#include <time.h>
 
 #include "client/ops/cluster/reserved.h"
 #include "client/s3/api/document.h"
 #include "client/s3/protocol/budget.h"
+#include "client/s3/protocol/signature.h"
 
 /* A few transfers are fastest with many chunks in flight. Further ones get one chunk each, so that
  * the budget has room for more of them. */
@@ -14,6 +16,7 @@ enum { WIDE_TRANSFERS_MAX = 6 };
 void call_release(struct s3_request *request)
 {
     struct call *call = request->state;
+    call->bucket.store.admit = NULL; /* The gateway itself removes an unfinished upload. */
     object_writer_destroy(call->writer);
     object_upload_fini(&call->upload);
     if (call->reader.object != NULL)
@@ -56,6 +59,7 @@ enum s3_error call_error(int status, const char **ret_message)
         {KHO_EHELD, S3_ACCESS_DENIED, "A legal hold preserves these records."},
         {-EROFS, S3_ACCESS_DENIED, "The bucket is a mirror's copy, which can only be read."},
         {-ESTALE, S3_ACCESS_DENIED, "The bucket is fenced. Use the site that has taken over."},
+        {-EKEYREVOKED, S3_ACCESS_DENIED, S3_AUTHORITY_ENDED},
         {KHO_EQUOTA, S3_QUOTA_EXCEEDED, NULL},
         {KHO_ENOSPACE, S3_INSUFFICIENT_STORAGE, NULL},
         {KHO_EFULL, S3_INSUFFICIENT_STORAGE, NULL},
@@ -102,6 +106,12 @@ bool call_check(struct call *call, int status)
     return s3_fail_with(call->request, error, "%s", message);
 }
 
+int call_admit(void *arg)
+{
+    const struct call *call = arg;
+    return s3_is_authorized(call->request, time(NULL)) ? 0 : -EKEYREVOKED;
+}
+
 /* --- Buckets and keys ------------------------------------------------------------------------- */
 
 bool bucket_is_visible(const struct kho_collection_info *info)
@@ -145,6 +155,8 @@ int bucket_find(struct call *call, const char *name, bool fresh, struct bucket *
         return -ESTALE; /* The nodes would let an admin's gateway read and delete. */
     object_store_init(&ret_bucket->store, kho_blocking_queue(client), &ret_bucket->info);
     ret_bucket->store.actor = call->request->access_key;
+    ret_bucket->store.admit = call_admit;
+    ret_bucket->store.admit_arg = call;
     return 0;
 }
 

@@ -50,6 +50,10 @@ enum s3_error call_error(int status, const char **ret_message);
 /* Returns true if `status` is not negative. Otherwise it answers the request with the error. */
 bool call_check(struct call *call, int status);
 
+/* Returns 0 while the request is authorized, and otherwise a status. `arg` is the call. The store
+ * of each bucket checks this before every request to the nodes. */
+int call_admit(void *arg);
+
 /* --- Buckets and keys ------------------------------------------------------------------------- */
 
 /* How long a request waits for the newest map. It then uses the client's, so that it does not

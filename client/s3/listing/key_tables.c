@@ -8,9 +8,10 @@
  *
  * If a catch-up fails, its readers get the error, and the table is kept for the next one. A table
  * is deleted if it is damaged or full, if its cursor is refused, if the bucket is gone or no longer
- * granted, if it has not caught up for an hour, or if another bucket needs its slot. Only a reader
- * creates a new one. The cursor names the cluster and the collection's id, so the feed refuses it
- * once a restore, a mirror or a take-over has given the bucket's name to another collection. */
+ * granted, if the gateway's certificate is refused, if it has not caught up for an hour, or if
+ * another bucket needs its slot. Only a reader creates a new one. The cursor names the cluster and
+ * the collection's id, so the feed refuses it once a restore, a mirror or a take-over has given the
+ * bucket's name to another collection. */
 #include "client/s3/listing/key_tables.h"
 
 #include <fcntl.h>
@@ -37,8 +38,7 @@
 enum {
     SLOTS_MAX = 64, /* each takes up to 1 MiB of memory, and about 10 MiB while it is filled */
     READ_WAIT_MS = 10000,
-    CATCH_UP_PERIOD_MS = 3000,
-    OUTDATED_MS = 3600 * 1000
+    CATCH_UP_PERIOD_MS = 3000
 };
 
 /* The table of one bucket. While the slot is in use, it has a thread. */
@@ -145,7 +145,7 @@ static int table_store(struct key_slot *slot, const struct kho_completion *page)
 
 static bool table_outdated(const struct key_slot *slot)
 {
-    return clock_ms() > slot->progress_ms + OUTDATED_MS;
+    return clock_ms() > slot->progress_ms + KEY_TABLES_OUTDATED_MS;
 }
 
 /* Returns 0, an error of the feed or the table, or KHO_ECURSOR if the table is no longer wanted. */
@@ -179,7 +179,7 @@ static int catch_up(struct key_slot *slot)
 static int slot_catch_up(struct key_slot *slot)
 {
     int error = catch_up(slot);
-    if (slot->discard || error == KHO_ECURSOR || error == KHO_EDENIED ||
+    if (slot->discard || error == KHO_ECURSOR || kho_error_classify(error) == KHO_CLASS_DENIED ||
         error == KHO_ENOCOLLECTION || error == KHO_ECOLLECTIONGONE || table_outdated(slot)) {
         pthread_mutex_lock(&slot->table_lock);
         table_close(slot, true);
@@ -402,6 +402,22 @@ void key_tables_destroy(struct key_tables *tables)
     if (tables->dir_fd >= 0)
         close(tables->dir_fd);
     free(tables);
+}
+
+void key_tables_delete(const char *dir)
+{
+    struct path_list files = {0};
+    int fd = dir != NULL ? open(dir, O_RDONLY | O_DIRECTORY | O_CLOEXEC) : -1;
+    if (fd < 0)
+        return;
+    if (flock(fd, LOCK_EX | LOCK_NB) == 0) { /* The patterns also match the journals. */
+        (void)directory_list(dir, "?*" RECORDS_SUFFIX "*", &files);
+        (void)directory_list(dir, "?*" OBJECTS_SUFFIX "*", &files);
+    }
+    for (size_t i = 0; i < files.count; i++)
+        unlink(files.paths[i]);
+    path_list_fini(&files);
+    close(fd);
 }
 
 struct key_tables_stats key_tables_stats(struct key_tables *tables)

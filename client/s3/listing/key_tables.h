@@ -20,6 +20,13 @@ int key_tables_create(struct kho_blocking *client, const char *dir, struct key_t
 /* Waits for the feeds' pages in flight. No slot may be acquired. NULL is allowed. */
 void key_tables_destroy(struct key_tables *tables);
 
+/* Deletes the tables that an earlier process has left in `dir`, unless another gateway is using
+ * them. It is for a gateway that cannot bring them up to date. `dir` may be NULL. */
+void key_tables_delete(const char *dir);
+/* A table that cannot be brought up to date is deleted after this time, or at once if the cause is
+ * of KHO_CLASS_DENIED. */
+enum { KEY_TABLES_OUTDATED_MS = 3600 * 1000 };
+
 /* Waits until the bucket's table has every write that was acknowledged before this call. After
  * success, the caller may scan *ret_slot, and then calls key_slot_release().
  *

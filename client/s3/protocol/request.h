@@ -34,6 +34,9 @@ struct s3_request {
     struct s3_field headers[S3_HEADERS_MAX];
     size_t header_count;
     const char *access_key; /* its name, which is also the actor of this thread's calls */
+    /* When its signature expires, or 0 for never. The handler clears this once it has chosen what
+     * to send, so that a download may outlast its URL. */
+    int64_t expires_s;
     struct s3_body body;
     struct s3_response response;
     /* The handler's own state. If `release` is set, it runs exactly once when the request ends:
@@ -45,6 +48,9 @@ struct s3_request {
     size_t path_len;
     const char *raw_path; /* as the client has sent it */
     bool is_virtual_host;
+    /* What the request was authenticated with; see s3_is_authorized(). */
+    const struct s3_signer *signer;
+    const char *secret;
     struct s3_allocation *allocations;
     struct s3_budget *budget; /* NULL, or where the server lets it reserve memory as `caller` */
     unsigned caller;

@@ -50,6 +50,14 @@ static void hmac(const EVP_MD *digest, const void *key, size_t key_len, const ch
     KHO_ASSERT(HMAC(digest, key, (int)key_len, (const uint8_t *)text, len, ret_mac, NULL) != NULL);
 }
 
+static void accept_key(struct s3_request *request, const struct s3_signer *signer, const char *name,
+                       const char *secret)
+{
+    request->access_key = name;
+    request->signer = signer;
+    request->secret = s3_copy(request, secret, strlen(secret));
+}
+
 static bool check_lifetime(struct s3_request *request, int64_t start_s, int64_t end_s,
                            int64_t now_s)
 {
@@ -58,6 +66,7 @@ static bool check_lifetime(struct s3_request *request, int64_t start_s, int64_t 
                             "A presigned URL may be valid for at most 7 days.");
     if (start_s > now_s + SKEW_MAX_S)
         return s3_fail_with(request, S3_ACCESS_DENIED, "The presigned URL is not valid yet.");
+    request->expires_s = end_s;
     return now_s < end_s || s3_fail_with(request, S3_ACCESS_DENIED, "Request has expired");
 }
 
@@ -290,7 +299,7 @@ static bool verify_claim(struct s3_request *request, const struct claim *claim,
     struct s3_checksum hash = hash_request(request, claim);
     if (!check_signature(signer, "", "", &hash, claim->signature))
         return s3_fail(request, S3_SIGNATURE_DOES_NOT_MATCH);
-    request->access_key = name;
+    accept_key(request, signer, name, secret);
     return move_parameters(request);
 }
 
@@ -380,7 +389,7 @@ static bool verify_version2(struct s3_request *request, struct s3_signer *signer
     free(text);
     if (!matches(s3_checksum_format(&mac, expected), given))
         return s3_fail(request, S3_SIGNATURE_DOES_NOT_MATCH);
-    request->access_key = name;
+    accept_key(request, signer, name, secret);
     return true;
 }
 
@@ -391,6 +400,8 @@ bool s3_authenticate(struct s3_request *request, struct s3_signer *signer, int64
     bool is_version2 = s3_parameter_or(request, "AWSAccessKeyId", NULL) != NULL;
     struct claim claim;
     signer->previous[0] = '\0';
+    /* Only uploads and copies need more time. A presigned URL replaces this with its own limit. */
+    request->expires_s = request->method == S3_PUT ? 0 : now_s + SKEW_MAX_S;
     if ((header != NULL) + (algorithm != NULL) + is_version2 > 1)
         return s3_fail_with(request, S3_INVALID_ARGUMENT, "The request has several signatures.");
     if (is_version2)
@@ -405,4 +416,13 @@ bool s3_authenticate(struct s3_request *request, struct s3_signer *signer, int64
         return s3_fail_with(request, S3_INVALID_REQUEST,
                             "The kind of signature is not supported; use " ALGORITHM ".");
     return verify_claim(request, &claim, signer, now_s);
+}
+
+bool s3_is_authorized(const struct s3_request *request, int64_t now_s)
+{
+    char secret[S3_SECRET_MAX + 1];
+    if (request->expires_s != 0 && now_s >= request->expires_s)
+        return false;
+    return request->signer->find_secret(request->access_key, secret, request->signer->arg) &&
+           matches(secret, request->secret);
 }

@@ -27,6 +27,11 @@ struct s3_signer {
  * verified yet. Returns false after s3_fail(). */
 bool s3_authenticate(struct s3_request *request, struct s3_signer *signer, int64_t now_s);
 
+/* Returns true if an authenticated request may still continue. Its access key must still exist with
+ * the same secret. It must not have expired either. */
+bool s3_is_authorized(const struct s3_request *request, int64_t now_s);
+#define S3_AUTHORITY_ENDED "The access key was revoked, or the request has expired."
+
 /* Returns true if `signature` is that of the request's next chunk, or of its trailer. `hash` is the
  * SHA-256 of the chunk's data, or of the trailer's lines. */
 bool s3_signer_check_chunk(struct s3_signer *signer, bool is_trailer,
