@@ -72,6 +72,7 @@ static const char help_init[] =
     "  Create the data directory DIR (mode 0700) with a new incarnation, the random\n"
     "  id by which the cluster recognises this directory.\n"
     "  DIR must be empty or not exist, so that no records are overwritten.\n"
+    "  To give a shard its own disk, first mount that at DIR/shard-000 and so on.\n"
     "\n";
 static const char help_run[] =
     "RUN\n"

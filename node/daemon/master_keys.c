@@ -20,6 +20,7 @@
 #include <internal/program/logger.h>
 #include <internal/security/key_source.h>
 
+#include "node/base/blank_manifest.h"
 #include "node/shard.h"
 
 /* Which master keys the files of a data directory need. */
@@ -79,7 +80,8 @@ static int file_key_id(int dir_fd, const struct file_name *name, struct kho_id *
         return -errno;
     uint8_t *bytes = fstat(fd, &info) == 0 ? malloc((size_t)info.st_size + 1) : NULL;
     ssize_t len = bytes != NULL ? read(fd, bytes, (size_t)info.st_size) : -1;
-    int found = len < 0                       ? -EIO
+    int found = len < 0                                     ? -EIO
+                : blank_manifest_detect(bytes, (size_t)len) ? -ENOENT
                 : name->kind == FILE_MANIFEST ? shard_manifest_key_id(bytes, (size_t)len, ret_id)
                                               : shard_audit_key_id(bytes, (size_t)len, ret_id);
     free(bytes);

@@ -1,12 +1,12 @@
 /* datadir.c: creates and opens the data directory.
  *
- * Creation makes the directories, writes DIR/node under a temporary name, syncs and renames it, and
- * then syncs DIR and its parent. The directory is valid only once DIR/node exists. Opening reads
- * the identity and takes the lock. For each shard, it then probes O_DIRECT and its alignment with a
- * temporary file, and lists the files.
+ * Creation makes each shard's directory with a blank manifest (blank_manifest.h). It then writes
+ * DIR/node under a temporary name, renames it, and syncs DIR and its parent. The directory is valid
+ * only once DIR/node exists. Opening reads the identity and takes the lock. For each shard, it then
+ * probes O_DIRECT and its alignment with a temporary file, and lists the files.
  *
  * DIR/node is a text file with these lines in this order, each terminated by "\n":
- *      kho-node 5                   format version
+ *      kho-node 6                   format version
  *      incarnation <32 hex digits>  random, unique to this directory, not zero
  *      shards <n>                   1 to 256
  *      segment-bytes <n>            32 MiB to 256 MiB, a multiple of 1 MiB
@@ -27,6 +27,8 @@
 #include <sys/stat.h>
 #include <sys/statfs.h>
 #include <unistd.h>
+
+#include "node/base/blank_manifest.h"
 
 #define IDENTITY_NAME "node"
 #define LOCK_NAME     "lock"
@@ -310,8 +312,18 @@ static int datadir_probe(const char *path, struct shard_dir *shard, char *error)
 
 /* --- Creating --------------------------------------------------------------------------------- */
 
-static bool directory_is_empty(int parent_fd, const char *name)
+/* Returns true for the entries that an empty file system has. */
+static bool is_builtin_entry(const char *name)
 {
+    return strcmp(name, ".") == 0 || strcmp(name, "..") == 0 || strcmp(name, "lost+found") == 0;
+}
+
+/* Returns true if a shard's directory holds at most a blank manifest, which may be incomplete. With
+ * `remove`, it also removes that manifest, and returns false if that fails. */
+static bool shard_is_unused(int parent_fd, const char *name, bool remove)
+{
+    const char *manifest = file_kind_name(FILE_MANIFEST);
+    struct stat st;
     int fd = openat(parent_fd, name, O_RDONLY | O_DIRECTORY | O_CLOEXEC | O_NOFOLLOW);
     DIR *dir = fd < 0 ? NULL : fdopendir(fd);
     if (dir == NULL) {
@@ -319,22 +331,25 @@ static bool directory_is_empty(int parent_fd, const char *name)
             close(fd);
         return false;
     }
-    bool empty = true;
-    for (const struct dirent *entry; empty && (entry = readdir(dir)) != NULL;)
-        empty = strcmp(entry->d_name, ".") == 0 || strcmp(entry->d_name, "..") == 0;
+    bool unused = true;
+    for (const struct dirent *entry; unused && (entry = readdir(dir)) != NULL;)
+        unused = is_builtin_entry(entry->d_name) || strcmp(entry->d_name, manifest) == 0;
+    if (unused && fstatat(fd, manifest, &st, AT_SYMLINK_NOFOLLOW) == 0)
+        unused = st.st_size <= BLANK_MANIFEST_SIZE && (!remove || unlinkat(fd, manifest, 0) == 0);
     closedir(dir);
-    return empty;
+    return unused;
 }
 
-/* Returns true if `name` is left over from an interrupted init: an empty shard directory or the
- * temporary identity file. With `remove`, it also removes it, and returns false if that fails. */
+/* Returns true if `name` is left over from an interrupted init: an unused shard directory or the
+ * temporary identity file. With `remove`, it also removes it, and returns false if that fails. A
+ * shard directory that is a mount point stays. */
 static bool is_init_leftover(int fd, const char *name, bool remove)
 {
     if (strcmp(name, IDENTITY_NAME ".new") == 0)
         return !remove || unlinkat(fd, name, 0) == 0;
-    if (strncmp(name, "shard-", 6) != 0)
+    if (strncmp(name, "shard-", 6) != 0 || !shard_is_unused(fd, name, remove))
         return false;
-    return remove ? unlinkat(fd, name, AT_REMOVEDIR) == 0 : directory_is_empty(fd, name);
+    return !remove || unlinkat(fd, name, AT_REMOVEDIR) == 0 || errno == EBUSY;
 }
 
 /* Returns 0 if the directory is empty, apart from lost+found and the leftovers of an interrupted
@@ -355,8 +370,7 @@ static int contents_check(const char *path, int fd, bool remove, char *error)
     struct dirent *entry;
     bool empty = true;
     while (empty && (entry = readdir(dir)) != NULL) {
-        if (strcmp(entry->d_name, ".") == 0 || strcmp(entry->d_name, "..") == 0 ||
-            strcmp(entry->d_name, "lost+found") == 0 || is_init_leftover(fd, entry->d_name, remove))
+        if (is_builtin_entry(entry->d_name) || is_init_leftover(fd, entry->d_name, remove))
             continue;
         empty = false;
         snprintf(error, DATADIR_ERROR_MAX,
@@ -372,40 +386,54 @@ int datadir_check_empty(const char *path, int fd, char *error)
     return contents_check(path, fd, false, error);
 }
 
+/* Creates a file, and makes it and all other entries of its directory durable. */
+static int file_create(int dir_fd, const char *name, const void *bytes, size_t len)
+{
+    int code = 0;
+    int fd = openat(dir_fd, name, O_WRONLY | O_CREAT | O_EXCL | O_CLOEXEC, 0600);
+    if (fd < 0)
+        return -errno;
+    ssize_t written = write(fd, bytes, len);
+    if (written != (ssize_t)len)
+        code = written < 0 ? -errno : -ENOSPC;
+    else if (fsync(fd) != 0 || fsync(dir_fd) != 0)
+        code = -errno;
+    close(fd);
+    return code;
+}
+
 static int identity_write(int dir_fd, const struct identity *identity)
 {
     char text[IDENTITY_MAX];
-    size_t len = identity_format(identity, text);
-    int code = 0;
-    int fd = openat(dir_fd, IDENTITY_NAME ".new", O_WRONLY | O_CREAT | O_EXCL | O_CLOEXEC, 0600);
-    if (fd < 0)
-        return -errno;
-    ssize_t written = write(fd, text, len);
-    if (written != (ssize_t)len)
-        code = written < 0 ? -errno : -ENOSPC;
-    else if (fsync(fd) != 0)
-        code = -errno;
-    close(fd);
+    int code = file_create(dir_fd, IDENTITY_NAME ".new", text, identity_format(identity, text));
     if (code == 0 && renameat(dir_fd, IDENTITY_NAME ".new", dir_fd, IDENTITY_NAME) != 0)
         code = -errno;
     return code;
 }
 
+static int shard_dir_create(int dir_fd, const struct identity *identity, uint32_t shard)
+{
+    char name[16];
+    uint8_t manifest[BLANK_MANIFEST_SIZE];
+    shard_name(shard, name);
+    if (mkdirat(dir_fd, name, 0700) != 0 && errno != EEXIST)
+        return -errno;
+    int fd = openat(dir_fd, name, O_RDONLY | O_DIRECTORY | O_CLOEXEC);
+    if (fd < 0)
+        return -errno;
+    blank_manifest_encode(&identity->incarnation, shard, manifest);
+    int code = file_create(fd, file_kind_name(FILE_MANIFEST), manifest, sizeof manifest);
+    close(fd);
+    return code;
+}
+
 static int datadir_create_contents(int fd, const struct identity *identity)
 {
-    for (uint32_t shard = 0; shard < identity->shard_count; shard++) {
-        char name[16];
-        shard_name(shard, name);
-        if (mkdirat(fd, name, 0700) != 0)
-            return -errno;
-        int shard_fd = openat(fd, name, O_RDONLY | O_DIRECTORY | O_CLOEXEC);
-        int code = shard_fd < 0 || fsync(shard_fd) != 0 ? -errno : 0;
-        if (shard_fd >= 0)
-            close(shard_fd);
-        if (code != 0)
-            return code;
-    }
-    int code = identity_write(fd, identity);
+    int code = 0;
+    for (uint32_t shard = 0; code == 0 && shard < identity->shard_count; shard++)
+        code = shard_dir_create(fd, identity, shard);
+    if (code == 0)
+        code = identity_write(fd, identity);
     if (code != 0)
         return code;
     if (fsync(fd) != 0)
@@ -473,6 +501,8 @@ int datadir_init(const char *path, const struct identity *identity, char *error)
         goto out;
     }
     result = owner_check(path, fd, "", error);
+    if (result == 0)
+        result = datadir_check_empty(path, fd, error); /* a refusal must remove nothing */
     if (result == 0)
         result = contents_check(path, fd, true, error);
     if (result == 0)
@@ -593,7 +623,7 @@ static int datadir_list(const char *path, struct shard_dir *shard, bool inspecti
         return result;
     }
     while (result == 0 && (errno = 0, entry = readdir(dir)) != NULL) {
-        if (strcmp(entry->d_name, ".") != 0 && strcmp(entry->d_name, "..") != 0)
+        if (!is_builtin_entry(entry->d_name))
             result = file_add(path, shard, entry->d_name, inspecting, error);
     }
     /* With an incomplete listing, recovery would miss a part of the log. */
@@ -615,12 +645,14 @@ static int shard_open(const char *path, struct datadir *datadir, uint32_t number
     const struct file_system *system = NULL;
     shard_name(number, shard->name);
     shard->fd = openat(datadir->fd, shard->name, O_RDONLY | O_DIRECTORY | O_CLOEXEC | O_NOFOLLOW);
-    if (shard->fd < 0) {
+    if (shard->fd < 0 || faccessat(shard->fd, file_kind_name(FILE_MANIFEST), F_OK, 0) != 0) {
         int code = errno;
-        snprintf(error, DATADIR_ERROR_MAX, "%s/%s: %s%s", path, shard->name, strerror(code),
+        snprintf(error, DATADIR_ERROR_MAX, "%s/%s%s: %s%s", path, shard->name,
+                 shard->fd < 0 ? "" : "/manifest", strerror(code),
                  code == EACCES
                      ? datadir_create_remedy(code)
-                     : ". The shard's records are missing; mount its disk, or create a new data "
+                     : ". The shard's records are missing; mount its disk, move its files back, or "
+                       "create a new data "
                        "directory with 'kho-node init' and add it to the cluster with 'kho node "
                        "readmit'");
         return -code;

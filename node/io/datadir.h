@@ -11,7 +11,7 @@
 #include "node/base/op.h"
 
 /* The format version of the directory. It rises if the format of any file in it changes. */
-enum { DATADIR_FORMAT = 5 };
+enum { DATADIR_FORMAT = 6 };
 
 enum { DATADIR_ERROR_MAX = 1024, DATADIR_NAME_MAX = 40, DATADIR_SHARDS_MAX = 256 };
 #define DATADIR_BALLAST "ballast" /* a file in each shard's directory; see disk.c */

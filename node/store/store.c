@@ -315,7 +315,7 @@ static void handle_recovery_result(struct store *store, int state, struct kho_no
                     "records from the other replicas",
                     store->recovery.replay.new_losses);
         state_handle_new_partitions(shared, &shared->map);
-        state_handle_readmission(shared, &shared->map, now, &error);
+        error = state_handle_readmission(shared, &shared->map, now);
         if (error == 0)
             error = damage_ensure_markers(shared, now);
         if (error != 0) {

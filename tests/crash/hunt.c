@@ -1,6 +1,7 @@
 /* hunt.c: selects moments and surviving items, and checks each recovery (see hunt.h). */
 #include "tests/crash/hunt.h"
 
+#include "node/base/blank_manifest.h"
 #include "node/store/state/state.h"
 
 #include <stdio.h>
@@ -240,6 +241,20 @@ static void run_all(void *runner)
     runner_run(runner);
 }
 
+static void start_new_shard(struct runner *runner, const struct shard_options *options,
+                            uint64_t seed)
+{
+    struct image image = {0};
+    uint8_t sector[IMAGE_SECTOR] = {0};
+    blank_manifest_encode(&options->incarnation, options->shard, sector);
+    image_file_make(&image, 0);
+    image_resize(&image, 0, sizeof sector);
+    image_sector_write(&image, 0, 0, sector);
+    image_link(&image, &(struct file_name){.kind = FILE_MANIFEST}, 0);
+    runner_start(runner, options, &image, false, seed);
+    image_clear(&image);
+}
+
 static void image_check(struct hunt *hunt, const struct image *image, bool may_suspect)
 {
     struct runner runner;
@@ -454,7 +469,6 @@ static bool hunt_moment(struct runner *runner, void *argument)
 static void round_run(struct hunt *hunt, hunt_story_fn *body)
 {
     struct runner runner;
-    struct image nothing = {0};
     struct kho_random rng;
     uint64_t seed = hunt->seed * 65537 + hunt->at.round;
     /* In some rounds one kind of op is slow, so that later ops overtake it. */
@@ -473,7 +487,7 @@ static void round_run(struct hunt *hunt, hunt_story_fn *body)
     }
     memset(&hunt->trail, 0, sizeof hunt->trail);
     kho_random_init(&rng, seed);
-    runner_start(&runner, &hunt->options, &nothing, false, seed);
+    start_new_shard(&runner, &hunt->options, seed);
     runner.disk.lies = hunt->lies;
     runner.slow = slow[hunt->at.round / 4 % KHO_COUNT_OF(slow)];
     runner.oracle = &hunt->oracle;

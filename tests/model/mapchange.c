@@ -12,8 +12,7 @@
  * - commits that are in flight when a node stores a newer map, and late messages of an older map;
  * - one or two admins, who list old replicas, copy, commit the end of the change, and may die;
  * - a new replica that loses the key meanwhile, responds "unknown", and is repaired under another
- *   joint map while the admin continues. This repair is one step; damage.c has the details;
- * - a new replica that loses all its files, which it can tell only from a map after its first one.
+ *   joint map while the admin continues. This repair is one step; damage.c has the details.
  *
  * Not modelled:
  *
@@ -82,9 +81,6 @@ static const struct clause mapchange_clauses[] = {
     [SAME_JOIN] = {"same-join",
                    "a proof of completeness does not count after the replicas have joined again",
                    "again", NULL},
-    [LATER_EPOCH] = {"later-epoch",
-                     "a new replica is proved complete only in an epoch after that of its join",
-                     "wipe", NULL},
 };
 
 static const struct scenario mapchange_scenarios[] = {
@@ -107,9 +103,6 @@ static const struct scenario mapchange_scenarios[] = {
     {"damage", "all are replaced, and a new replica loses the record: 1 get",
      &(struct mapchange_bounds){
          .gets = 1, .admins = 1, .damages = 1, .disjoint = true, .preloaded = true}},
-    {"wipe", "all are replaced, and a new replica loses its files: 1 get",
-     &(struct mapchange_bounds){
-         .gets = 1, .admins = 1, .damages = 1, .disjoint = true, .preloaded = true, .wipe = true}},
     {"any-damage",
      "one replica is replaced, any may lose the record: an acknowledged record, 2 gets",
      &(struct mapchange_bounds){
@@ -183,18 +176,17 @@ static void node_steps(struct search *search, const struct state *s, uint32_t i)
         search_step(search, &next, "n%d stores the %s map", s->node_names[i], map_names[map]);
     }
     if ((node->member_of == NEW || bounds->damage_any) && node->version != 0 &&
-        (node->map == JOINT || (bounds->wipe && node->map == JOINT_RAISED)) &&
-        s->damages < bounds->damages) {
+        node->map == JOINT && s->damages < bounds->damages) {
         struct state next = *s;
         next.damages++;
         next.nodes[i].version = 0;
-        next.nodes[i].damaged = !bounds->wipe || node->map != JOINT;
-        search_step(search, &next, "n%d loses version %d, and is %smarked as damaged",
-                    s->node_names[i], node->version, next.nodes[i].damaged ? "" : "not ");
+        next.nodes[i].damaged = true;
+        search_step(search, &next, "n%d loses version %d, and is marked as damaged",
+                    s->node_names[i], node->version);
     }
-    if (node->damaged && ((node->map == JOINT_RAISED && !bounds->wipe) || node->map == NEW_ALONE))
+    if (node->damaged && (node->map == JOINT_RAISED || node->map == NEW_ALONE))
         repair_steps(search, s, i);
-    if ((node->damaged || bounds->wipe) && s->committed == (1u << OLD_ALONE | 1u << JOINT)) {
+    if (node->damaged && s->committed == (1u << OLD_ALONE | 1u << JOINT)) {
         struct state next = *s;
         next.committed |= 1u << JOINT_RAISED;
         search_step(search, &next, "repair raises the epoch, and the map stays joint");
@@ -250,7 +242,6 @@ static bool may_list(struct search *search, const struct state *s, uint32_t i)
 
 static void admin_copy_steps(struct search *search, const struct state *s, uint32_t admin)
 {
-    const struct mapchange_bounds *bounds = search_bounds(search);
     uint8_t bit = (uint8_t)(1u << admin), version = s->highest_listed[admin];
     uint8_t placement = placements[latest_joint_map(s)].current;
     uint32_t complete = 0, final_map = placement == NEW ? NEW_ALONE : OTHER_ALONE;
@@ -261,9 +252,6 @@ static void admin_copy_steps(struct search *search, const struct state *s, uint3
             continue;
         complete += (node->known_complete & bit) != 0;
         if ((node->known_complete & bit) != 0 || !serves_joint(search, s, i))
-            continue;
-        /* The other scenarios omit this epoch, which only restricts the admin. */
-        if (bounds->wipe && node->map == JOINT && search_enabled(search, LATER_EPOCH))
             continue;
         node->known_complete |= bit;
         node_store(node, version);

@@ -43,8 +43,7 @@ enum mapchange_clause {
     ONE_AUTHORITY,
     OLD_STAYS,
     SAME_PLACEMENT,
-    SAME_JOIN,
-    LATER_EPOCH
+    SAME_JOIN
 };
 
 struct mapchange_bounds {
@@ -62,8 +61,6 @@ struct mapchange_bounds {
     bool older_maps;      /* clients may return to an older map */
     /* The change was cancelled after all copying, and may restart with the same replicas. */
     bool rejoin;
-    /* The damage is a loss of all files, which leaves no marker in the epoch of the join. */
-    bool wipe;
 };
 
 enum { NOT_SENT, IN_TRANSIT, IN_FLIGHT, ACKED };

@@ -39,6 +39,7 @@
     X(damage_without_marker, "records lose their values, but no damage marker is set")             \
     X(damaged_partition_votes, "a partition that may have lost versions votes with what remains")  \
     X(delete_absent, "a deleted key is reported as never written")                                 \
+    X(emptied_shard_starts, "a shard that has lost all its files starts as a new one")             \
     X(readmitted_without_marker, "a wiped node votes as soon as it is readmitted")                 \
     X(older_map_accepted, "a node accepts a map with an older epoch")                              \
     X(lower_replaces, "a lower version replaces a higher one")                                     \
@@ -88,7 +89,6 @@
     X(forced_map_abandoned, "clients do not finish a forced map change that blocks a quorum")      \
     X(map_unsigned_follows, "an unsigned map may follow a signed one")                             \
     X(map_unsigned_first, "a party with a certificate accepts an unsigned first map")              \
-    X(map_first_from_anyone, "any client may give a node without a map an outdated one")           \
     X(map_signature_ignored, "a map with an invalid signature is accepted")                        \
     X(map_signer_any_role, "any certificate may sign a map")                                       \
     X(map_signer_revoked, "an admin that the held map revokes may sign a map")                     \

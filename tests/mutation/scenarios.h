@@ -60,7 +60,6 @@ static const struct known_scenario {
     {MUTATION_lost_not_listed, "signed_map_test"},
     {MUTATION_map_unsigned_follows, "signed_map_test"},
     {MUTATION_map_unsigned_first, "signed_map_test"},
-    {MUTATION_map_first_from_anyone, "signed_map_test"},
     {MUTATION_map_signature_ignored, "signed_map_test"},
     {MUTATION_map_signer_any_role, "signed_map_test"},
     {MUTATION_map_signer_revoked, "signed_map_test"},

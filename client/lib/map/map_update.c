@@ -21,7 +21,6 @@
 #include "client/lib/map/map_draft.h"
 #include "client/lib/map/map_force.h"
 #include "client/lib/map/map_update_internal.h"
-#include "client/lib/map/relay.h"
 
 #define MAP_UPDATE_TRIES 16u
 /* The most attempts if the node at the authority's address has an unexpected incarnation. */
@@ -410,15 +409,7 @@ void map_update_retry(struct client *client, struct map_update *update, int caus
     case KHO_EBEHIND:
     case KHO_ENOMAP:
     case KHO_ENOTAUTHORITY:
-        if (cause == KHO_ENOMAP && update->phase == MAP_UPDATE_COMMIT &&
-            !relay_may_send_first_map(client, &client->map, now)) {
-            /* The authority has no map, so it has lost its files. Our map may not be the last one
-             * that it committed, so do not push it yet. Connect to all nodes to learn their
-             * epochs. */
-            for (uint32_t i = 0; i < client->endpoint_count; i++)
-                (void)routing_session(client, i, 0, now);
-            update->authority_unreachable = true;
-        } else if (update->phase == MAP_UPDATE_COMMIT && update->push.nodes == NULL) {
+        if (update->phase == MAP_UPDATE_COMMIT && update->push.nodes == NULL) {
             map_update_catch_up_authority(client, update, now);
             return;
         }

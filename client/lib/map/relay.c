@@ -142,31 +142,12 @@ static bool relay_quorum_is_blocked(const struct client *client, uint64_t epoch,
 
 /* --- Rounds ----------------------------------------------------------------------------------- */
 
-bool relay_may_send_first_map(const struct client *client, const struct map *map,
-                              struct kho_now now)
-{
-    uint32_t holders = 0;
-    for (uint32_t i = 0; i < client->endpoint_count; i++) {
-        struct epoch_view view = epoch_view(client, i, now);
-        if (view.epoch > map->epoch)
-            return false;
-        holders += view.epoch == map->epoch && view.hash == map->hash;
-    }
-    return 2 * holders >= map->node_count;
-}
-
 /* Returns a session to the node if it has an older map and may be sent `map`, else NULL. */
 static struct session *relay_lagging(const struct client *client, const struct map *map,
                                      uint32_t node, struct kho_now now)
 {
     struct epoch_view view = epoch_view(client, node, now);
     if (view.session == NULL || view.session->incarnation_mismatch || view.epoch >= map->epoch)
-        return NULL;
-    /* Never relay to an authority that has no map. It has lost its files, and may have committed a
-     * later map than ours before that. Other nodes without a map get it only if
-     * relay_may_send_first_map() allows. */
-    if (view.epoch == 0 && (relay_node_index(client, map, node) == map->authority ||
-                            !relay_may_send_first_map(client, map, now)))
         return NULL;
     return relay_node_index(client, map, node) >= 0 ? view.session : NULL;
 }

@@ -17,12 +17,6 @@ void relay_schedule(struct client *client, struct kho_now now);
 void relay_tick(struct client *client, struct kho_now now);
 /* Returns when relay_tick() is due, or CLIENT_NEVER. */
 uint64_t relay_deadline(const struct client *client);
-/* Returns true if `map` may be sent to a node that has no map. Such a node may have lost its files,
- * and it uses its first map to determine what it has lost. With an outdated map, it would vote for
- * partitions whose data it lacks. A majority of the other nodes must therefore hold `map`, and none
- * may hold a newer one. */
-bool relay_may_send_first_map(const struct client *client, const struct map *map,
-                              struct kho_now now);
 /* For a client that is closing: starts a scheduled relay at once, so that short-lived clients relay
  * too. Returns true when nothing is left to wait for. */
 bool relay_drain(struct client *client, struct kho_now now);

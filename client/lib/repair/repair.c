@@ -6,10 +6,10 @@
  *   PUSH      Push the current map to all nodes, including those with an older map or none.
  *   MARKERS   Query every reachable shard for its damage markers (repair_diff.c).
  *   DIGESTS   Query the same shards for their digests, and compare them.
- *   RAISE     If a marker was set or a replica has joined in the current epoch, or a node holds a
- *             conflicting map, commit an unchanged map with the next epoch and repeat the two
- *             queries. Such a replica can only be proved complete in a later epoch (R2, R5). The
- *             same map records an accepted loss (repair_loss.c).
+ *   RAISE     If a marker was set in the current epoch, or a node holds a conflicting map, commit
+ *             an unchanged map with the next epoch and repeat the two queries. A marker can only
+ *             be cleared in a later epoch than the one in which it was set. The same map
+ *             records an accepted loss (repair_loss.c).
  *   WORK      Repair the partitions that differ or have a marker (repair_partition.c).
  *   BACKFILL  Load nearly empty replicas in bulk (repair_backfill.c).
  *   FENCE     Pass the promises on to the replicas that are proved complete (R8, repair_clear.c).
@@ -417,7 +417,7 @@ void repair_diff_done(struct client *client, struct repair *repair, struct kho_n
     }
     repair->pass++;
     repair->interrupted = repair->rebalance_finished = false;
-    if (repair->map_conflict || repair->loss_unrecorded || repair->just_joined ||
+    if (repair->map_conflict || repair->loss_unrecorded ||
         (repair->damaged_partitions > 0 && repair->marker_epoch >= client->map.epoch))
         repair_raise_epoch(client, repair, now);
     else

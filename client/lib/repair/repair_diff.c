@@ -304,7 +304,7 @@ static uint8_t repair_count_copies(const struct client *client, const struct rep
 }
 
 /* Voids the proof that the partition has been moved if a joining replica is now unreachable or
- * damaged. Notes if one has joined in this epoch, in which a loss of its files leaves no marker. */
+ * damaged. */
 static void repair_check_joining(const struct client *client, struct repair *repair,
                                  uint32_t partition)
 {
@@ -315,7 +315,6 @@ static void repair_check_joining(const struct client *client, struct repair *rep
     for (uint32_t k = 0; k < replica_count; k++) {
         if ((placements_joining(placements) & replica_bit(k)) == 0)
             continue;
-        repair->just_joined |= map_node_replica_since(map, partition, nodes[k]) >= map->epoch;
         if (repair_has_digests(repair, nodes[k]) &&
             !digest_set_damaged(&repair->digest_set, nodes[k], partition))
             continue;
@@ -330,7 +329,6 @@ static uint32_t repair_mark_work(const struct client *client, struct repair *rep
 {
     uint32_t differing = 0;
     repair->work_count = 0;
-    repair->just_joined = false;
     for (uint32_t p = 0; p < repair->partitions; p++) {
         if (repair->all_collections)
             repair_check_joining(client, repair, p);

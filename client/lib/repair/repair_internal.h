@@ -153,7 +153,6 @@ struct repair {
     int refusal;
     int work_error;              /* why a node failed during the WORK phase of the latest pass */
     int update_error;            /* why the latest RAISE or FINISH phase failed, or 0 */
-    bool just_joined;            /* some replica has joined in the epoch of the comparison */
     bool finish_due;             /* a pass has ended, so the next comparison may lead to FINISH */
     bool rebalance_finished;     /* the previous pass finished a rebalance */
     uint64_t marker_epoch;       /* the highest epoch in which any current damage marker was set */

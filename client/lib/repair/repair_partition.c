@@ -160,7 +160,7 @@ static void unit_record_lost_version(struct repair_unit *unit, struct version ve
         unit->lost_last = version;
 }
 
-/* Returns the joining replicas whose only damage is that they began with an empty directory. Such a
+/* Returns the joining replicas whose only damage is that they have been readmitted. Such a
  * replica cannot vote until its marker is cleared, but the rewrite of a key may need its vote. The
  * marker is therefore cleared even if the replica lacks that key. This is safe, because every
  * quorum still includes a majority of the old placement. The partition then does not count as
@@ -585,7 +585,7 @@ static void unit_start(struct client *client, struct repair_unit *unit, uint32_t
     unit->proved = unit->marked;
     unit->loss_accepted = 0;
     unit->rebalancing = repair_is_rebalancing(client, repair, partition);
-    unit->moved = !repair->just_joined;
+    unit->moved = true;
 }
 
 bool repair_next_partition(struct repair *repair, uint32_t *ret_partition)

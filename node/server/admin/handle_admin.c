@@ -187,17 +187,6 @@ static int map_admit(struct server *server, const struct map *next, enum map_tru
     return status;
 }
 
-/* Checks that a secured node without a map gets its first map from an admin. The node may have lost
- * its files. If another client sent it an old map, it could not tell that the map is old, and would
- * vote as if it had lost nothing (R2). */
-static int map_check_first(const struct conn *conn, const char **ret_reason)
-{
-    if (conn->peer.role == KHO_ROLE_ADMIN || KHO_MUTATION(map_first_from_anyone))
-        return 0;
-    *ret_reason = "only an admin may give this node its first map; run 'kho repair'";
-    return KHO_EDENIED;
-}
-
 /* Checks the signature of a pushed map (R10), and logs a refusal. A map that is not newer passes,
  * because store_map_set() never installs it. */
 static int map_authenticate(struct conn *conn, const struct map *next)
@@ -206,7 +195,6 @@ static int map_authenticate(struct conn *conn, const struct map *next)
     const struct crypto *crypto = server->options->crypto;
     const struct map *map = store_map(server->store);
     struct map_judgement judgement = {0};
-    int status = 0;
     if (map != NULL && (next->epoch <= map->epoch || !kho_id_equal(&map->cluster, &next->cluster)))
         return 0;
     /* Only shard 0 accepts signed maps, and the other shards copy them without a check. Otherwise a
@@ -219,10 +207,7 @@ static int map_authenticate(struct conn *conn, const struct map *next)
         access_map_refused(conn, next->epoch, "a signed map needs a node that runs with --certs");
         return KHO_ENOTLS;
     }
-    if (map == NULL)
-        status = map_check_first(conn, &judgement.reason);
-    if (status == 0)
-        status = map_may_follow(crypto, map, next, server->shared.now.wall_ms / 1000, &judgement);
+    int status = map_may_follow(crypto, map, next, server->shared.now.wall_ms / 1000, &judgement);
     if (judgement.reason != NULL)
         access_map_refused(conn, next->epoch, judgement.reason);
     return status;

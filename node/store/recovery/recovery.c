@@ -14,12 +14,13 @@
  * No segment is unlinked until the manifest's rename is durable, because the previous manifest may
  * still list it.
  *
- * An empty directory yields an empty shard. Startup fails if the manifest is corrupt, belongs to
- * another directory, or is missing while other files exist. The shard cannot know what it has lost
- * in those cases, and guessing would violate R2. It also fails if the master keys do not fit the
- * manifest. No file has been changed at that point. */
+ * A blank manifest (blank_manifest.h) yields an empty shard. Startup fails if the manifest is
+ * missing, is corrupt, or belongs to another shard. The shard cannot know what it has lost in those
+ * cases, and guessing would violate R2. It also fails if the master keys do not fit the manifest.
+ * No file has been changed at that point. */
 #include "node/store/recovery/recovery.h"
 
+#include "node/base/blank_manifest.h"
 #include "node/store/format/manifest_keys.h"
 
 enum {
@@ -39,6 +40,9 @@ enum {
 enum { STEP_OPEN, STEP_READ, STEP_CLOSE, STEP_UNLINK, STEP_SYNC, STEP_YIELD };
 
 #define DISK_REMEDY "repair the disk, or reinitialise the data directory and run 'kho node readmit'"
+#define FILES_REMEDY                                                                               \
+    "move this shard's own files back, or reinitialise the data directory and run 'kho node "      \
+    "readmit'"
 
 int recovery_init(struct recovery *recovery, struct store_state *shared)
 {
@@ -172,11 +176,29 @@ static int fail_start_key(const struct store_state *shared)
     return KHO_EWRONGKEY;
 }
 
+static int load_blank_manifest(struct recovery *recovery)
+{
+    const struct shard_options *options = &recovery->shared->options;
+    uint8_t expected[BLANK_MANIFEST_SIZE];
+    blank_manifest_encode(&options->incarnation, options->shard, expected);
+    if (memcmp(recovery->buffer, expected, sizeof expected) != 0)
+        return fail_start(recovery, "the file 'manifest' belongs to another shard", KHO_ESHARD,
+                          FILES_REMEDY);
+    for (size_t i = 0; i < recovery->file_count; i++)
+        if (!recovery->files[i].name.temporary && recovery->files[i].name.kind != FILE_MANIFEST)
+            return fail_start(recovery, "the file 'manifest' is older than the other files",
+                              KHO_EDAMAGED, FILES_REMEDY);
+    recovery->blank = true;
+    return 0;
+}
+
 static int load_manifest(struct recovery *recovery)
 {
     struct store_state *shared = recovery->shared;
     struct manifest *m = &shared->manifest;
     const struct shard_options *options = &shared->options;
+    if (blank_manifest_detect(recovery->buffer, recovery->buffer_bytes))
+        return load_blank_manifest(recovery);
     int error = manifest_decode(m, recovery->buffer, recovery->buffer_bytes);
     if (error == KHO_EWRONGKEY)
         return fail_start_key(shared);
@@ -186,11 +208,10 @@ static int load_manifest(struct recovery *recovery)
                                "'kho node readmit' and 'kho repair'");
     if (!kho_id_equal(&m->identity.incarnation, &options->incarnation))
         return fail_start(recovery, "the file 'manifest' belongs to another data directory",
-                          KHO_EINCARNATION,
-                          "restore this directory's own files, or reinitialise it");
+                          KHO_EINCARNATION, FILES_REMEDY);
     if (m->identity.shard != options->shard || m->shard_count != options->shard_count)
         return fail_start(recovery, "the file 'manifest' belongs to another shard", KHO_ESHARD,
-                          "restore this shard's own files, or reinitialise the data directory");
+                          FILES_REMEDY);
     return 0;
 }
 
@@ -268,16 +289,10 @@ static int read_small_file(struct recovery *recovery, const struct file_found *f
 static int phase_manifest(struct recovery *recovery, bool completed)
 {
     const struct file_found *found = file_find(recovery, FILE_MANIFEST);
-    if (found == NULL) {
-        for (size_t i = 0; i < recovery->file_count; i++)
-            if (!recovery->files[i].name.temporary)
-                return fail_start(recovery, "the file 'manifest' is missing, but other files exist",
-                                  -ENOENT,
-                                  "move it back if it was moved, or else reinitialise the data "
-                                  "directory with 'kho-node init' and run 'kho node readmit'");
-        recovery->directory_empty = true;
-        return phase_begin(recovery, PHASE_TEMPORARY);
-    }
+    if (found == NULL && KHO_MUTATION(emptied_shard_starts))
+        return phase_begin(recovery, PHASE_DONE);
+    if (found == NULL)
+        return fail_start(recovery, "the file 'manifest' is missing", -ENOENT, FILES_REMEDY);
     int state = read_small_file(recovery, found, STORE_FILE_MANIFEST, completed);
     if (state > 0)
         return state;
@@ -317,7 +332,7 @@ static int phase_temporary(struct recovery *recovery, bool completed)
         if (recovery->files[recovery->file_index].name.temporary)
             return start_step(recovery, OP_UNLINK, recovery->files[recovery->file_index].name, -1,
                               STEP_UNLINK);
-    return phase_begin(recovery, recovery->directory_empty ? PHASE_DONE : PHASE_MAP);
+    return phase_begin(recovery, recovery->blank ? PHASE_DONE : PHASE_MAP);
 }
 
 static bool segment_is_listed(const struct recovery *recovery, uint64_t id)

@@ -20,7 +20,7 @@ struct recovery {
     uint8_t step;
     uint8_t *buffer;
     size_t buffer_bytes;
-    bool directory_empty; /* the directory was empty */
+    bool blank;    /* the manifest is blank, so the shard is new */
     bool unlinked; /* an obsolete segment was unlinked, so the directory must be synced again */
     bool found_unlisted_data; /* a segment that is not in the manifest holds data */
     bool unlink_failed;       /* an obsolete file could not be removed */

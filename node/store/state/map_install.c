@@ -82,18 +82,12 @@ int map_install_start(struct map_install *map_install, const uint8_t *bytes, siz
                                              length + (tagged ? MAP_TAG_SIZE : 0))) == NULL)
             error = -ENOMEM;
     }
-    bool first = shared->index == NULL;
-    if (error == 0 && !*ret_done && first) {
+    if (error == 0 && !*ret_done && shared->index == NULL) {
         error = state_prepare_first_map(shared, &map_install->map);
         shared->manifest_dirty = true;
     }
-    if (error == 0 && !*ret_done &&
-        !state_handle_readmission(shared, &map_install->map, now, &error) && first && error == 0 &&
-        state_handle_empty_directory(shared, &map_install->map, now, &error))
-        env_log(shared->env, EVENT_WARNING,
-                "the data directory is empty, but the map of epoch %llu shows that this node was "
-                "already a replica: its partitions respond 'unknown' until you run 'kho repair'",
-                (unsigned long long)map_install->map.epoch);
+    if (error == 0 && !*ret_done)
+        error = state_handle_readmission(shared, &map_install->map, now);
     if (error != 0 || *ret_done) {
         map_drop(map_install);
         return error;

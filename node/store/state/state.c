@@ -90,47 +90,23 @@ bool state_holds_partition(const struct store_state *shared, const struct map *m
     return self < 0 || map_is_replica_in_any_placement(map, partition, map->width, (uint32_t)self);
 }
 
-bool state_handle_readmission(struct store_state *shared, const struct map *map, struct kho_now now,
-                              int *ret_error)
+int state_handle_readmission(struct store_state *shared, const struct map *map, struct kho_now now)
 {
     struct map_node node;
     uint64_t marker;
-    int self = map_node_by_incarnation(map, &shared->options.incarnation);
-    *ret_error = 0;
+    int error = 0, self = map_node_by_incarnation(map, &shared->options.incarnation);
     if (self < 0)
-        return false;
+        return 0;
     map_node(map, (uint32_t)self, &node);
     if (node.readmitted <= shared->manifest.readmitted)
-        return false;
+        return 0;
     if (!KHO_MUTATION(readmitted_without_marker))
-        *ret_error = state_mark_all_partitions(shared, map, WIRE_MARKER_WIPED, now, &marker);
-    if (*ret_error != 0)
-        return false;
+        error = state_mark_all_partitions(shared, map, WIRE_MARKER_WIPED, now, &marker);
+    if (error != 0)
+        return error;
     shared->manifest.readmitted = node.readmitted;
     shared->manifest_dirty = true;
-    return true;
-}
-
-bool state_handle_empty_directory(struct store_state *shared, const struct map *map,
-                                  struct kho_now now, int *ret_error)
-{
-    struct damage_marker *marker = NULL;
-    *ret_error = 0;
-    for (uint32_t p = 0; p < map->partitions; p++) {
-        uint64_t since = state_replica_since(shared, map, p);
-        if (!state_holds_partition(shared, map, p) || since == 0 || since >= map->epoch)
-            continue;
-        if (marker == NULL)
-            marker = manifest_open_marker(&shared->manifest, WIRE_MARKER_WIPED, map->epoch,
-                                          now.wall_ms, false);
-        if (marker == NULL) {
-            *ret_error = -ENOMEM;
-            return false;
-        }
-        manifest_marker_set(&shared->manifest, marker, p);
-        shared->manifest_dirty = true;
-    }
-    return marker != NULL;
+    return 0;
 }
 
 bool state_collection_is_reserved(const struct map *map, uint32_t id)

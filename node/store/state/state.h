@@ -133,16 +133,8 @@ void state_undo_first_map(struct store_state *shared);
 /* Makes a copied map the current one. The index must exist. */
 void state_map_adopt(struct store_state *shared, const struct map *map);
 /* If the map contains a readmission of this node that was not handled yet, opens a marker of the
- * kind "wiped" in all of the node's partitions, and returns true. *ret_error is 0 or -ENOMEM. */
-bool state_handle_readmission(struct store_state *shared, const struct map *map, struct kho_now now,
-                              int *ret_error);
-/* Called when an empty data directory receives its first map. If the map shows that the node has
- * been a replica since an earlier epoch, the directory may have held records and was then
- * reinitialised or lost its files. The shard must then respond "unknown" until repair has restored
- * them (R2), so this function opens a marker of the kind "wiped" in the map's epoch. Returns true
- * if it opened one. *ret_error is 0 or -ENOMEM. */
-bool state_handle_empty_directory(struct store_state *shared, const struct map *map,
-                                  struct kho_now now, int *ret_error);
+ * kind "wiped" in all of the node's partitions. Returns 0 or -ENOMEM. */
+int state_handle_readmission(struct store_state *shared, const struct map *map, struct kho_now now);
 /* If the new `map` changes the compression of an existing collection, marks all segments for
  * repacking (usage.h). */
 void state_handle_compression(struct store_state *shared, const struct map *map);

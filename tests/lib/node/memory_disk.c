@@ -5,6 +5,8 @@
 
 #include <errno.h>
 
+#include "node/base/blank_manifest.h"
+
 enum { DISK_SECTOR = 512 };
 
 void memory_disk_init(struct memory_disk *disk)
@@ -108,6 +110,25 @@ static int file_write(struct memory_disk *disk, const struct op *op, uint32_t le
             f->stable_used = end;
     }
     return (int)len;
+}
+
+void memory_disk_format(struct memory_disk *disk, const struct kho_id *incarnation, uint32_t shard)
+{
+    uint8_t bytes[BLANK_MANIFEST_SIZE];
+    const struct op op = {.file = MEMORY_HANDLES - 1,
+                          .name = {.kind = FILE_MANIFEST},
+                          .flags = OP_OPEN_CREATE | OP_WRITE_DURABLE,
+                          .data = bytes};
+    struct memory_file *file = memory_disk_file(disk, FILE_MANIFEST, 0);
+    if (file != NULL)
+        memory_disk_remove(file);
+    blank_manifest_encode(incarnation, shard, bytes);
+    file_open(disk, &op);
+    file_write(disk, &op, sizeof bytes);
+    file = file_of(disk, op.file);
+    file->stable_named = true;
+    file->stable_name = op.name;
+    disk->handles[op.file] = 0;
 }
 
 static int file_read(struct memory_disk *disk, const struct op *op)

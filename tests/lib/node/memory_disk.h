@@ -37,6 +37,8 @@ struct memory_disk {
 
 void memory_disk_init(struct memory_disk *disk);
 void memory_disk_fini(struct memory_disk *disk);
+/* Replaces the manifest with a durable blank one, as `kho-node init` writes it. */
+void memory_disk_format(struct memory_disk *disk, const struct kho_id *incarnation, uint32_t shard);
 /* Executes an operation and sets its result. */
 void memory_disk_execute(struct memory_disk *disk, struct op *op);
 /* Simulates a power failure: discards all volatile state and closes all handles. */

@@ -32,6 +32,7 @@ void rig_init(struct rig *rig)
     };
     rig->now = (struct kho_now){.mono_ns = 1000000000, .wall_ms = 1700000000000};
     rig->crash_at = UINT64_MAX;
+    memory_disk_format(&rig->disk, &rig->options.incarnation, 0);
 }
 
 void rig_encrypt(struct rig *rig)

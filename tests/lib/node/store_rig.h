@@ -67,7 +67,7 @@ void rig_kill(struct rig *rig);
 void rig_map_build(struct rig *rig, uint64_t epoch, uint64_t readmitted, uint32_t since);
 /* Installs the map that was built last, waits for completion, and returns the status. */
 int rig_map_set(struct rig *rig);
-/* Starts the store in an empty directory and installs the map of epoch 1. */
+/* Starts the store in a new directory and installs the map of epoch 1. */
 void rig_ready(struct rig *rig);
 uint64_t rig_stat(const struct rig *rig, enum wire_stat stat);
 

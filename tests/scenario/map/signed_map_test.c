@@ -215,8 +215,8 @@ static void test_node_with_clock_behind(void **state)
     story_end(s);
 }
 
-/* A node without a map takes only a signed one, only from an admin, and only if it has a
- * certificate. */
+/* A node without a map takes only a signed one, and only if it has a certificate. Any client
+ * may relay that map. */
 static void test_first_map(void **state)
 {
     (void)state;
@@ -229,9 +229,7 @@ static void test_first_map(void **state)
     assert_int_equal(push(&s->nodes[0], 0, 0, forge(&first, (struct forgery){0})), KHO_EUNSIGNED);
     fake_crypto_init(&service, KHO_ROLE_SERVICE, "tax", 0);
     s->cluster->raw_crypto = &service.crypto;
-    assert_int_equal(push(&s->nodes[0], 0, KHO_PUSH_RELAY, &first), KHO_EDENIED);
-    s->cluster->raw_crypto = &s->cluster->admin.crypto;
-    assert_int_equal(push(&s->nodes[0], 0, 0, &first), 0);
+    assert_int_equal(push(&s->nodes[0], 0, KHO_PUSH_RELAY, &first), 0);
     node_kill(&s->nodes[1]);
     s->nodes[1].crypto = s->cluster->raw_crypto = NULL;
     s->nodes[1].keyring.count = 0;

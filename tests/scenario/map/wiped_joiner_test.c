@@ -1,4 +1,4 @@
-/* wiped_joiner_test.c: a joining node loses its files, but not its incarnation, after a repair has
+/* wiped_joiner_test.c: a joining node loses its files after a repair has
  * copied the records to it (R2, R5). Each partition has one replica, so no other hides a loss. */
 #include "tests/scenario/lib/story.h"
 
@@ -66,24 +66,25 @@ static void block(struct story *s, struct sim_client *admin, bool blocked)
         vnet_block(s->cluster->net, admin->index, node, true, blocked);
 }
 
-/* Wipes the joining node while the repair's requests are delayed. Another admin gives it the map,
- * and new writes raise its durable sequence number, so that it does not look rolled back. */
+/* Empties the joining node's shard while the repair's requests are delayed. It refuses to start. */
 static void wipe_joiner(struct story *s, struct sim_client *admin)
 {
-    struct call_result push = {0};
     block(s, admin, true);
     node_kill(&s->nodes[JOINER]);
     vdisk_wipe(s->nodes[JOINER].shards[0].disk);
+    node_start(&s->nodes[JOINER]);
+    assert_false(node_wait_serving(&s->nodes[JOINER], SIM_S));
+    block(s, admin, false);
+}
+
+static void readmit_joiner(struct story *s)
+{
+    struct call_result readmit = {0};
+    node_wipe(&s->nodes[JOINER]);
     story_start(s, JOINER);
     sim_client_restart_as(s->client, &s->cluster->admin.crypto);
-    assert_int_equal(submit_map_push(&push, s->client, 10000), 0);
-    assert_int_equal(status_of(s, &push), 0);
-    for (unsigned i = 0; i < 4 * RECORDS; i++) {
-        char key[16];
-        snprintf(key, sizeof key, "s%u", i);
-        (void)story_write(s, s->client, CLIENT_PUT, key, "value", NULL, 10);
-    }
-    block(s, admin, false);
+    assert_int_equal(submit_readmit(&readmit, s->client, "n3", 10000), 0);
+    assert_int_equal(status_of(s, &readmit), 0);
 }
 
 /* Wipes the joining node when a repair enters `phase`, or leaves it if `in_phase` is false. Reads
@@ -101,6 +102,7 @@ static struct reads wipe_at(enum repair_phase phase, bool in_phase)
     wipe_joiner(s, admin);
     assert_true(call_result_wait(&repair, admin, 120 * SIM_S));
     call_result_fini(&repair);
+    readmit_joiner(s);
     (void)story_repair(s, NULL);
     assert_int_equal(client_map(s->client->client)->partitions_rebalancing, 0);
     for (unsigned i = 0; i < RECORDS; i++) {
@@ -134,8 +136,8 @@ static void test_wiped_during_the_finish(void **state)
     assert_int_equal(reads.found + reads.damaged, RECORDS);
 }
 
-/* The joining node merely restarts after the second pass, which has proved it complete and copied
- * nothing. The same repair proves it again, and finishes the rebalance. */
+/* The joining node merely restarts after the pass that has proved it complete.
+ * The same repair proves it again, and finishes the rebalance. */
 static void test_restarted_after_the_proof(void **state)
 {
     (void)state;

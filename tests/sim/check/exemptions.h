@@ -22,8 +22,6 @@
       "asks")                                                                                      \
     X(doubtful_value_lost, 20,                                                                     \
       "a get fails until the repair, because all copies of a write in doubt are damaged")          \
-    X(only_replica_joins_late, 2,                                                                  \
-      "a repair precedes the reads, because the only new replica has missed the map that adds it") \
     X(outdated_map, 20,                                                                            \
       "an idle client's first write fails, because the replicas in its map have been removed")     \
     X(verdict_hidden, 50,                                                                          \

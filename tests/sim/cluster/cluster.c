@@ -736,6 +736,7 @@ struct cluster *cluster_create(struct sim *sim, const struct cluster_options *op
         for (uint32_t k = 0; k < options->shards; k++)
             node_shard_init(node, k);
         node->disk = node->shards[0].disk;
+        node_format(node);
         size_t len = strlen(cluster->seeds);
         snprintf(cluster->seeds + len, sizeof cluster->seeds - len, "%sn%u:%u", i > 0 ? "," : "", i,
                  VNET_PORT + i);

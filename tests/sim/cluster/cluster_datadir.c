@@ -1,5 +1,18 @@
-/* cluster_datadir.c: wipes, swaps and clones the data directories of nodes that are down. */
+/* cluster_datadir.c: formats, wipes, swaps and clones the data directories of nodes that are down.
+ */
 #include "tests/sim/cluster/cluster_internal.h"
+
+#include "node/base/blank_manifest.h"
+
+void node_format(struct node *node)
+{
+    for (uint32_t i = 0; i < node->shard_count; i++) {
+        uint8_t bytes[BLANK_MANIFEST_SIZE];
+        blank_manifest_encode(&node->incarnation, i, bytes);
+        vdisk_put_file(node->shards[i].disk, (struct file_name){.kind = FILE_MANIFEST}, bytes,
+                       sizeof bytes);
+    }
+}
 
 void node_wipe(struct node *node)
 {
@@ -11,6 +24,7 @@ void node_wipe(struct node *node)
     sim_rng(node->cluster->sim, "incarnation", (uint64_t)node->index << 32 | node->generation,
             &rng);
     node->incarnation = kho_random_id(&rng);
+    node_format(node);
     sim_trace(node->cluster->sim, "fault: the data directory of %s is reinitialised", node->name);
 }
 

@@ -42,4 +42,7 @@ void sim_client_etcd_reported(void *owner, uint32_t index, struct etcd_op *op,
 void cluster_report_map(struct cluster *cluster, const struct map *map, uint64_t *last_hash,
                         const struct node *node);
 
+/* Gives each shard of a new data directory its blank manifest, as `kho-node init` does. */
+void node_format(struct node *node);
+
 #endif

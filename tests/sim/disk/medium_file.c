@@ -2,6 +2,7 @@
  * (medium_file.h). */
 #include "tests/sim/disk/medium_file.h"
 
+#include "node/base/blank_manifest.h"
 #include "tests/lib/fake_cipher.h"
 #include <internal/base/hash.h>
 
@@ -137,18 +138,27 @@ uint64_t medium_manifest_length(const struct vdisk *disk)
     return kho_load64(length);
 }
 
+static bool manifest_is_blank(const struct vdisk *disk, const struct medium_owner *owner)
+{
+    uint8_t expected[BLANK_MANIFEST_SIZE], found[BLANK_MANIFEST_SIZE] = {0};
+    blank_manifest_encode(&owner->incarnation, owner->shard, expected);
+    vdisk_peek(disk, (struct file_name){.kind = FILE_MANIFEST}, 0, found, sizeof found);
+    return memcmp(found, expected, sizeof found) == 0;
+}
+
 uint8_t medium_startup_blocking_file(const struct vdisk *disk, const struct medium_owner *owner)
 {
     static const struct file_name names[] = {{.kind = FILE_MANIFEST}, {.kind = FILE_MAP}};
     uint8_t *manifest = medium_read_manifest(disk, owner), broken = 0;
+    if (manifest == NULL)
+        return manifest_is_blank(disk, owner) ? 0 : FILE_MANIFEST;
     for (size_t i = 0; i < KHO_COUNT_OF(names) && broken == 0; i++) {
         size_t len;
         uint8_t *bytes = medium_read_file(disk, names[i], TRAILING_ZEROS_MAX, &len);
         if (bytes == NULL)
             continue;
-        bool valid =
-            manifest != NULL && (names[i].kind == FILE_MANIFEST ||
-                                 map_valid(bytes, len + TRAILING_ZEROS_MAX, manifest + M_CLUSTER));
+        bool valid = names[i].kind == FILE_MANIFEST ||
+                     map_valid(bytes, len + TRAILING_ZEROS_MAX, manifest + M_CLUSTER);
         if (valid && names[i].kind == FILE_MANIFEST)
             len = kho_load64(manifest + M_LENGTH); /* a start does not need the checkpoint */
         if (!valid || vdisk_unreadable(disk, names[i], 0, len))

@@ -60,8 +60,9 @@ uint64_t medium_manifest_length(const struct vdisk *disk);
 /* Returns true if the disk has an encrypted manifest that records exactly this map. */
 bool medium_manifest_records_map(const struct vdisk *disk, const struct medium_owner *owner,
                                  struct crypto_bytes map);
-/* Returns FILE_MANIFEST or FILE_MAP if that file must prevent a start, because it exists but is
- * corrupt, is unreadable or belongs to another data directory. Otherwise returns 0. */
+/* Returns FILE_MANIFEST or FILE_MAP if that file must prevent a start, because it is corrupt, is
+ * unreadable or belongs to another data directory, or is a missing manifest. Otherwise returns 0.
+ */
 uint8_t medium_startup_blocking_file(const struct vdisk *disk, const struct medium_owner *owner);
 
 struct medium_footer {

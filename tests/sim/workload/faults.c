@@ -56,6 +56,7 @@ static const uint8_t interval_factor[SIM_FAULT_COUNT] = {
     [SIM_FAULT_no_space] = 1,
     [SIM_FAULT_slow_disk] = 2,
     [SIM_FAULT_manifest_corrupt] = 1,
+    [SIM_FAULT_emptied] = 1,
     [SIM_FAULT_map_corrupt] = 1,
     [SIM_FAULT_footer_corrupt] = 8,
     [SIM_FAULT_delay] = 16,
@@ -96,6 +97,7 @@ static bool hard_to_trigger(enum sim_fault fault)
     case SIM_FAULT_no_space:
     case SIM_FAULT_slow_disk:
     case SIM_FAULT_manifest_corrupt:
+    case SIM_FAULT_emptied:
     case SIM_FAULT_map_corrupt:
     case SIM_FAULT_partition:
     case SIM_FAULT_one_way:
@@ -126,6 +128,7 @@ static bool disables_node(enum sim_fault fault)
     case SIM_FAULT_no_space:
     case SIM_FAULT_slow_disk:
     case SIM_FAULT_manifest_corrupt:
+    case SIM_FAULT_emptied:
     case SIM_FAULT_map_corrupt:
     case SIM_FAULT_partition:
     case SIM_FAULT_one_way:
@@ -350,6 +353,7 @@ static void injector_run(struct injector *injector)
         inject_zeroing(injector);
         break;
     case SIM_FAULT_manifest_corrupt:
+    case SIM_FAULT_emptied:
     case SIM_FAULT_map_corrupt:
         inject_file_damage(injector);
         break;

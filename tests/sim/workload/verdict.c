@@ -245,26 +245,6 @@ static void repair(struct workload *w, struct sim_client *sim_client)
                  kho_error_name(status) != NULL ? kho_error_name(status) : "a system error");
 }
 
-/* A node that has missed the map that adds it cannot tell that from a loss of its files, so it has
- * a damage marker (R2). A single replica tolerates none. */
-static bool only_replica_joins_late(struct workload *w)
-{
-    const struct map *map = workload_newest_map(w);
-    if (w->sim->failed || map == NULL || map->replicas > 1)
-        return false;
-    for (uint32_t n = 0; n < w->cluster->options.nodes; n++) {
-        struct node *node = &w->cluster->nodes[n];
-        struct map_node entry;
-        int index = workload_map_index(w, map, node);
-        if (index < 0 || !node_serving(node))
-            continue;
-        map_node(map, (uint32_t)index, &entry);
-        if (entry.state == MAP_NODE_JOINING && node_stat(node, STAT_damage_markers) > 0)
-            return true;
-    }
-    return false;
-}
-
 void verdict_repair(struct workload *w, struct sim_client *sim_client)
 {
     repair(w, sim_client);
@@ -516,8 +496,6 @@ void verdict(struct workload *w)
     if (grants_restore(w, sim_client))
         push_map(w, sim_client);
     privacy_settle(w); /* the auditor may have been listed only now */
-    if (workload_exempts(w, EXEMPT_only_replica_joins_late, only_replica_joins_late(w)))
-        repair(w, sim_client);
     struct sim_client *reader = grants_pick_reader(w, sim_client);
     if (w->plan.at_memory_limit && w->round == 1 && !w->sim->failed)
         memory_check(w, sim_client);

@@ -44,7 +44,9 @@ static void admin_call_check(const struct admin_action *admin_call,
     bool already_removed = result->verb == CLIENT_MEMBER && admin_call->verb == KHO_NODE_REMOVE &&
                            admin_call->node_in_client_map && result->status == -ENOENT;
     bool change = result->verb >= CLIENT_COLLECTION_CREATE && result->verb <= CLIENT_SET_AUTHORITY;
-    bool wiped = w->sim->faults[SIM_FAULT_wipe] + w->sim->faults[SIM_FAULT_manifest_corrupt] > 0;
+    bool wiped = w->sim->faults[SIM_FAULT_wipe] + w->sim->faults[SIM_FAULT_manifest_corrupt] +
+                     w->sim->faults[SIM_FAULT_emptied] >
+                 0;
     bool lost = result->status == KHO_EETCDMAP && !wiped;
     if (change && (result->status == KHO_EEPOCHOLD || lost))
         sim_fail(w->sim, "an admin call fails with %s (verb %d)", kho_error_name(result->status),

@@ -31,14 +31,22 @@ static void disk_faults_end(void *owner, uint64_t index)
     }
 }
 
+/* Removes all files of a shard. Its node keeps its identity. */
+static void empty_shard(struct workload *w, const struct node_shard *s)
+{
+    struct file_found file;
+    sim_trace(w->sim, "fault: %s.%u loses all its files", s->node->name, s->number);
+    while (vdisk_list(s->disk, &file, 1) > 0)
+        vdisk_unlink(s->disk, file.name);
+}
+
 /* The node is killed first, because a running node rewrites its manifest and its map from time to
  * time, which would hide the damage. */
 void inject_file_damage(struct injector *injector)
 {
     struct workload *w = injector->workload;
     struct node *node = &w->cluster->nodes[w->weak_node];
-    bool manifest = injector->fault == SIM_FAULT_manifest_corrupt;
-    enum file_kind kind = manifest ? FILE_MANIFEST : FILE_MAP;
+    enum file_kind kind = injector->fault == SIM_FAULT_map_corrupt ? FILE_MAP : FILE_MANIFEST;
     const struct map *map = workload_newest_map(w);
     if (!admin_may_wipe(w) || map == NULL || admin_map_from_other_node(w, map->epoch) == NULL)
         return;
@@ -46,7 +54,10 @@ void inject_file_damage(struct injector *injector)
     struct node_shard *s = &node->shards[rng_below(&injector->rng, node->shard_count)];
     enum damage_kind damage = (enum damage_kind)rng_below(&injector->rng, DAMAGE_KINDS);
     node_kill(node);
-    damage_file(w->sim, &injector->rng, s->disk, kind, damage);
+    if (injector->fault == SIM_FAULT_emptied)
+        empty_shard(w, s);
+    else
+        damage_file(w->sim, &injector->rng, s->disk, kind, damage);
     node_start(node);
     if (s->corrupt_file == 0)
         return; /* the changed bytes are irrelevant to the node */

@@ -6,7 +6,7 @@
 
 /* Damages a disk of a weak node, or makes it lose, misdirect or fail operations for a while. */
 void inject_disk_fault(struct injector *injector);
-/* Kills the weak node, damages its manifest or map, and restarts it. */
+/* Kills the weak node, damages its manifest or map or empties a shard, and restarts it. */
 void inject_file_damage(struct injector *injector);
 /* Damages a footer of the weak node. */
 void inject_footer_damage(struct injector *injector);

@@ -23,6 +23,7 @@ bool fault_is_damaging(enum sim_fault fault)
     case SIM_FAULT_read_error:
     case SIM_FAULT_wipe:
     case SIM_FAULT_manifest_corrupt:
+    case SIM_FAULT_emptied:
     case SIM_FAULT_map_corrupt:
     case SIM_FAULT_latent:
     case SIM_FAULT_lost_write:

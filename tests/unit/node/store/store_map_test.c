@@ -23,8 +23,9 @@ static void map_rules(void **state)
     assert_int_equal(store_phase(rig->store), STORE_READY);
     assert_null(store_map(rig->store));
     struct file_found found[4];
-    assert_int_equal(memory_disk_list(&rig->disk, found, 4), 1);
-    assert_true(found[0].name.temporary);                       /* A preallocated segment. */
+    assert_int_equal(memory_disk_list(&rig->disk, found, 4),
+                     2);                  /* The first is the blank manifest. */
+    assert_true(found[1].name.temporary); /* A preallocated segment. */
     assert_true(store_deadline(rig->store) > rig->now.mono_ns); /* The store has nothing to do. */
     struct rig_key key = rig_key(1, 1);
     assert_int_equal(rig_put(rig, &key, T0, 1, 1, false, NULL), KHO_ENOMAP);
@@ -169,31 +170,51 @@ static void discard_needs_later_epoch(void **state)
     assert_int_equal(status, KHO_EDAMAGEMARKER);
 }
 
-/* A directory that has lost its files but whose incarnation is still in the map responds "unknown"
- * instead of "absent", until it is repaired under a higher epoch. */
+/* Whichever of its files a shard loses, it either refuses to start, or does not deny its record. */
 static void emptied(void **state)
 {
     struct rig *rig = *state;
     struct rig_key key = rig_key(1, 1);
-    struct wire_marker marker;
     struct file_found found[16];
-    rig_ready(rig);
-    put(rig, 1, 1, 1, 10);
-    rig_stop(rig);
-    for (size_t n = memory_disk_list(&rig->disk, found, 16); n-- > 0;)
-        memory_disk_remove(memory_disk_file(&rig->disk, found[n].name.kind, found[n].name.id));
+    for (unsigned lost = 1; lost < 16; lost++) { /* a bit per kind of file, and bit 0 encrypts */
+        rig_fini(rig);
+        rig_init(rig);
+        if ((lost & 1) != 0)
+            rig_encrypt(rig);
+        rig_ready(rig);
+        put(rig, 1, 1, 1, 10);
+        rig_stop(rig);
+        for (size_t n = memory_disk_list(&rig->disk, found, 16); n-- > 0;)
+            if ((lost >> found[n].name.kind & 1) != 0)
+                memory_disk_remove(
+                    memory_disk_file(&rig->disk, found[n].name.kind, found[n].name.id));
+        rig_kill(rig);
+        if ((lost & (1u << FILE_MANIFEST | 1u << FILE_MAP)) != 0)
+            assert_int_equal(store_phase(rig->store), STORE_FAILED);
+        else
+            assert_int_not_equal(rig_probe(rig, &key, NULL), WIRE_ABSENT);
+    }
+}
+
+/* A blank manifest is valid only in its own shard, and only while that has no other file. */
+static void blank_manifest_misplaced(void **state)
+{
+    struct rig *rig = *state;
+    const struct kho_id other = {{99}}, *own = &rig->options.incarnation;
+    memory_disk_format(&rig->disk, &other, 0);
+    rig_start(rig);
+    assert_int_equal(store_phase(rig->store), STORE_FAILED);
+    memory_disk_format(&rig->disk, own, 1);
     rig_kill(rig);
-    rig_map_build(rig, 2, 0, 1);
+    assert_int_equal(store_phase(rig->store), STORE_FAILED);
+    memory_disk_format(&rig->disk, own, 0);
+    rig_kill(rig);
+    rig_map_build(rig, 5, 0, 1);
     assert_int_equal(rig_map_set(rig), 0);
-    assert_int_equal(rig_probe(rig, &key, NULL), WIRE_UNKNOWN);
-    assert_int_equal(store_markers(rig->store, &marker, 1), 1);
-    assert_int_equal(marker.kind, WIRE_MARKER_WIPED);
-    assert_int_equal(marker.partitions, RIG_PARTITIONS);
-    assert_int_equal(store_marker_clear(rig->store, marker.id, 0, NULL, 0), KHO_EDAMAGEMARKER);
-    rig_map_build(rig, 3, 0, 1);
-    assert_int_equal(rig_map_set(rig), 0);
-    assert_int_equal(rig_clear_markers(rig), 0);
-    assert_int_equal(rig_probe(rig, &key, NULL), WIRE_ABSENT);
+    assert_int_equal(store_markers(rig->store, NULL, 0), 0);
+    memory_disk_format(&rig->disk, own, 0);
+    rig_kill(rig);
+    assert_int_equal(store_phase(rig->store), STORE_FAILED);
 }
 
 /* A readmitted directory sets its "wiped" damage marker before the map takes effect, and the marker
@@ -323,6 +344,7 @@ int main(void)
         STORE_TEST(discards_version),
         STORE_TEST(discard_needs_later_epoch),
         STORE_TEST(emptied),
+        STORE_TEST(blank_manifest_misplaced),
         STORE_TEST(readmitted),
         STORE_TEST(discards_some_partitions),
         STORE_TEST(former_replica_discards),

@@ -316,8 +316,7 @@ static void an_older_map(void **state)
     }
 }
 
-/* A directory with only temporary files counts as empty: they are deleted, and a first map is
- * accepted. */
+/* A new shard deletes its temporary files, and accepts a first map. */
 static void nothing_renamed(void **state)
 {
     struct rig *rig = *state;
@@ -331,13 +330,15 @@ static void nothing_renamed(void **state)
             memory_disk_remove(&rig->disk.files[i]);
     assert_non_null(temporary);
     temporary->name.id = 99;
+    memory_disk_format(&rig->disk, &rig->options.incarnation, 0);
     rig_start(rig);
     assert_int_equal(store_phase(rig->store), STORE_READY);
     assert_null(store_map(rig->store));
-    assert_int_equal(memory_disk_list(&rig->disk, found, MEMORY_FILES), 1);
-    assert_int_equal(found[0].name.kind, FILE_SEGMENT); /* The next segment, preallocated. */
-    assert_int_equal(found[0].name.id, 1);
-    assert_true(found[0].name.temporary);
+    assert_int_equal(memory_disk_list(&rig->disk, found, MEMORY_FILES), 2);
+    struct file_name next = found[found[0].name.kind == FILE_MANIFEST].name;
+    assert_int_equal(next.kind, FILE_SEGMENT); /* The next segment, preallocated. */
+    assert_int_equal(next.id, 1);
+    assert_true(next.temporary);
     rig_map_build(rig, 1, 0, 1);
     assert_int_equal(rig_map_set(rig), 0);
     put(rig, 1, LEN);
