@@ -357,6 +357,14 @@ uint64_t client_inflight_bytes(const struct client *client)
     return client->inflight_bytes;
 }
 
+int client_cluster_date(const struct client *client, struct kho_now now, uint64_t *ret_ms)
+{
+    if (!client_has_map(client) || skew_majority_time(client, now) == 0)
+        return KHO_EUNAVAILABLE;
+    *ret_ms = skew_median_time(client, now);
+    return 0;
+}
+
 int client_cluster_time(const struct client *client, struct kho_now now, uint64_t *ret_ms)
 {
     uint64_t wall_ms = client_has_map(client) ? skew_majority_time(client, now) : 0;

@@ -109,7 +109,8 @@ uint64_t client_inflight_bytes(const struct client *client);
 const struct map *client_map(const struct client *client);
 /* Returns true if the current map gives the client any right on the collection with this id. */
 bool client_is_granted(const struct client *client, uint32_t collection, struct kho_now now);
-/* Implements kho_cluster_time(), which documents the result. */
+/* These implement kho_cluster_date() and kho_cluster_time(), which document the results. */
+int client_cluster_date(const struct client *client, struct kho_now now, uint64_t *ret_ms);
 int client_cluster_time(const struct client *client, struct kho_now now, uint64_t *ret_ms);
 
 /* --- Results ---------------------------------------------------------------------------------- */

@@ -21,11 +21,16 @@
 
 #include "client/object/commit.h"
 
-enum { REWRITE_ATTEMPTS = 3, DELETE_BATCH = 128 };
+enum { REWRITE_ATTEMPTS = 3, DELETE_BATCH = 128, LEAD_MAX_MS = 60000 };
 
-static bool has_passed(uint64_t since_ms, uint64_t period_ms)
+uint64_t garbage_time_ms(const struct collector *collector)
 {
-    return period_ms == 0 || since_ms + period_ms <= wall_clock_ms();
+    return kho_min(wall_clock_ms(), kho_feed_cursor_time_ms(collector->cursor) + LEAD_MAX_MS);
+}
+
+static bool has_passed(const struct collector *collector, uint64_t since_ms, uint64_t period_ms)
+{
+    return period_ms == 0 || since_ms + period_ms <= garbage_time_ms(collector);
 }
 
 /* Step 1 for the upload of `record`, which is aborted if it is too old. Returns 0 if it continues,
@@ -43,7 +48,7 @@ static int upload_examine(struct collector *collector, const struct found *recor
     kho_completions_release(&marker, 1);
     if (status != 0)
         return status == KHO_ENOTFOUND ? OBJECT_ENOUPLOAD : status;
-    if (!has_passed(*ret_ended_ms, options->upload_grace_ms)) {
+    if (!has_passed(collector, *ret_ended_ms, options->upload_grace_ms)) {
         collector->postpone(collector, record, *ret_ended_ms + options->upload_grace_ms, false);
         return 0;
     }
@@ -126,7 +131,8 @@ static bool is_due(const struct collector *collector, const struct found *record
                    const struct current *current)
 {
     return is_garbage(record, current) &&
-           (has_passed(garbage_since_ms(record, current), collector->options->grace_ms) ||
+           (has_passed(collector, garbage_since_ms(record, current),
+                       collector->options->grace_ms) ||
             collector->is_overdue(collector, &record->fields.upload));
 }
 

@@ -20,6 +20,7 @@ struct collector {
     struct object_store store;
     const struct sweep_options *options;
     struct sweep_result *result;
+    const struct kho_feed_cursor *cursor; /* of the pass's feed, which has the nodes' time */
     /* Asks for another visit of the record's name at `due_ms`. If `abandoned` is set, all of the
      * record's upload is garbage already, and may be deleted from that time. */
     void (*postpone)(struct collector *collector, const struct found *record, uint64_t due_ms,
@@ -27,6 +28,10 @@ struct collector {
     /* Returns true if an earlier pass has found the upload abandoned, and its time has come. */
     bool (*is_overdue)(const struct collector *collector, const struct kho_id *upload);
 };
+
+/* Returns the time by which grace periods end. That is this machine's time, but at most a minute
+ * after the nodes' time at the start of the pass, so one fast clock aborts no upload (R15.5). */
+uint64_t garbage_time_ms(const struct collector *collector);
 
 /* Sweeps `count` records of one name, which are sorted by key. They need not be all of its records.
  * Returns 0, OBJECT_EHEAD or OBJECT_ECHUNK if the object is broken, KHO_ECOLLECTIONGONE if the

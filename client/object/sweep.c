@@ -143,7 +143,8 @@ static bool is_overdue(const struct collector *collector, const struct kho_id *u
     const struct pass *pass = KHO_CONTAINER_OF(collector, struct pass, collector);
     struct reminder *const *found =
         tfind(&(struct reminder){.upload = *upload}, &pass->earlier.root, reminder_compare);
-    return found != NULL && (*found)->abandoned && (*found)->due_ms <= pass->begun_ms;
+    return found != NULL && (*found)->abandoned &&
+           (*found)->due_ms <= kho_min(pass->begun_ms, garbage_time_ms(collector));
 }
 
 /* Selects the group of an earlier reminder that is due, and keeps any other. */
@@ -305,6 +306,7 @@ static void collection_sweep(struct pass *pass)
 {
     struct sweep_collection *state = pass->state;
     pass->begun_ms = wall_clock_ms();
+    pass->collector.cursor = &state->cursor;
     pass->earlier = state->reminders;
     state->reminders = (struct set){0};
     twalk_r(pass->earlier.root, reminder_visit, pass);

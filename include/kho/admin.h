@@ -365,6 +365,9 @@ KHO_API int kho_collection_set(struct kho *client, const struct kho_collection_i
  * the nodes' responses of the last minute, so call kho_status first to get one from every node.
  * Returns 0, KHO_EUNAVAILABLE if too few nodes have responded, or KHO_ECLOSED. */
 KHO_API int kho_cluster_time(struct kho *client, uint64_t *ret_ms);
+/* Works like kho_cluster_time, but the caller's clock only stands in for the nodes that have not
+ * responded. With three or more nodes, one wrong clock makes this time neither early nor late. */
+KHO_API int kho_cluster_date(struct kho *client, uint64_t *ret_ms);
 
 /* --- Membership changes ----------------------------------------------------------------------- */
 

@@ -125,6 +125,18 @@ static bool proceed_cb(void *job)
 
 /* --- Checking the directory ------------------------------------------------------------------- */
 
+/* Returns a time that the nodes confirm, or 0. A fast clock here must not remove recent points. */
+static uint64_t confirmed_time_ms(const struct target *target)
+{
+    struct connection *connection;
+    struct ops_error ignored;
+    if (connection_create(target, &connection, &ignored) != 0)
+        return 0;
+    uint64_t time_ms = connection_time_ms(connection);
+    connection_close(connection);
+    return time_ms;
+}
+
 static void removed_cb(void *job, const char *path)
 {
     (void)job;
@@ -146,7 +158,7 @@ static void check_if_due(struct job *job)
 {
     struct schedule *schedule = job->state;
     struct backup_options all = schedule->options;
-    const struct upkeep_options options = {
+    struct upkeep_options options = {
         .backup = &all, .keep_s = schedule->keep_s, .removed = removed_cb, .broken = broken_cb};
     char *path = ops_format("%s/" CHECKED_FILE, all.dir);
     struct ops_error error;
@@ -157,6 +169,7 @@ static void check_if_due(struct job *job)
         job_age_s((uint64_t)status.st_mtime * 1000, wall_clock_ms()) * 1000 >
             schedule->check_every_ms) {
         schedule->failure = 0;
+        options.now_ms = confirmed_time_ms(&schedule->target);
         int rc = upkeep_run(&options, &error);
         if (rc == 0 && (rc = atomic_file_write(path, "", 0)) != 0)
             ops_fail(&error, rc, "cannot write %s: %s", path, kho_strerror(rc));

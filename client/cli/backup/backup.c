@@ -1,6 +1,8 @@
 /* backup.c: `kho backup` adds a point per collection to a directory, or checks the points there. */
 #include <signal.h>
 
+#include <internal/base/clock.h>
+
 #include "client/agent/backup/backup_job.h"
 #include "client/cli/common/commands.h"
 #include "client/cli/output/print.h"
@@ -70,7 +72,8 @@ static int backup_command(const struct args *args)
                                      .failed = failed_cb,
                                      .arg = &output,
                                      .observer = &terminal_observer};
-    struct upkeep_options upkeep = {.backup = &options, .removed = removed_cb};
+    struct upkeep_options upkeep = {
+        .backup = &options, .now_ms = wall_clock_ms(), .removed = removed_cb};
     struct ops_error error;
     if (!args_long_duration(args, "full-every", &options.full_every_ms) ||
         !args_period(args, "prune", DAY_S, &upkeep.keep_s))

@@ -176,6 +176,11 @@ int kho_collection_set(struct kho *client, const struct kho_collection_info *set
     return submission_end(client, &s, NULL);
 }
 
+int kho_cluster_date(struct kho *client, uint64_t *ret_ms)
+{
+    return async_usable(client) ? client_cluster_date(client->core, os_now(), ret_ms) : KHO_ECLOSED;
+}
+
 int kho_cluster_time(struct kho *client, uint64_t *ret_ms)
 {
     return async_usable(client) ? client_cluster_time(client->core, os_now(), ret_ms) : KHO_ECLOSED;

@@ -24,7 +24,7 @@
 #include "client/ops/base/text.h"
 #include "client/ops/policy/policy.h"
 
-enum { STEP_MS = 25, STATUS_TIMEOUT_MS = 2000, EXPIRE_S = 60, REMIND_S = 3600 };
+enum { STEP_MS = 25, EXPIRE_S = 60, REMIND_S = 3600 };
 #define POLL_S        0.2
 #define RETRY_S       1.0
 #define COMMIT_S      0.2
@@ -404,31 +404,14 @@ static void breaks_remind(struct collector *collector)
     }
 }
 
-static void status_cb(struct kho *client, int status, const struct kho_node_status *nodes,
-                      size_t count, void *waited)
-{
-    (void)nodes, (void)count;
-    waited_status_cb(client, status, waited);
-}
-
-/* Asks the nodes for their time, so that the auditor's clock alone cannot make a volume expire.
- * Returns 0 if too few respond. */
-static uint64_t cluster_time_ms(struct connection *connection)
-{
-    struct waited_status waited = {.done = false};
-    uint64_t time_ms;
-    int started = kho_status(connection->client, STATUS_TIMEOUT_MS, status_cb, &waited);
-    (void)connection_await(connection, started, &waited);
-    return kho_cluster_time(connection->client, &time_ms) == 0 ? time_ms : 0;
-}
-
 static int volumes_expire(struct collector *collector)
 {
     struct writer *writer = &collector->writer;
     struct small_text time;
     uint32_t before = writer->head.first_volume;
-    uint64_t cluster_ms = collector->retention_s != 0 ? cluster_time_ms(collector->connection) : 0;
-    if (collector->error != 0) /* response_cb() may have failed in cluster_time_ms() */
+    uint64_t cluster_ms =
+        collector->retention_s != 0 ? connection_time_ms(collector->connection) : 0;
+    if (collector->error != 0) /* response_cb() may have failed in connection_time_ms() */
         return collector->error;
     writer->now_ms = wall_clock_ms();
     int status = writer_expire(writer, collector->retention_s, cluster_ms);

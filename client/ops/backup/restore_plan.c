@@ -12,6 +12,7 @@
 #include <inttypes.h>
 
 #include <internal/base/base.h>
+#include <internal/base/clock.h>
 #include <internal/base/lineage.h>
 
 #include "client/ops/base/escape.h"
@@ -485,6 +486,12 @@ static int load_ledgers(struct restore_plan *plan, struct restore_item *item,
         rc = ledger_load(&item->ledger, connection, datasets[i], error);
         if (rc == 0)
             rc = inventory_load_ledger(inventory, datasets[i], &item->ledger, error);
+        /* If this machine's clock is slow, it must not make the restore ignore recent erasures. */
+        if (rc == 0 && item->ledger.refused > 0 && item->ledger.date_ms == 0) {
+            item->ledger.date_ms = kho_max(connection_date_ms(connection), wall_clock_ms());
+            item->ledger.refused = 0;
+            rc = inventory_load_ledger(inventory, datasets[i], &item->ledger, error);
+        }
     }
     if (item->action == RESTORE_DROPPED || item->action == RESTORE_LEDGER ||
         item->action == RESTORE_MISSING)
@@ -492,7 +499,7 @@ static int load_ledgers(struct restore_plan *plan, struct restore_item *item,
     if (item->ledger.refused > 0)
         ops_warn(plan->options->observer,
                  "warning: %zu entries in the ledger of %s are invalid or dated in the future, and "
-                 "are ignored; check this machine's clock",
+                 "are ignored; check the clocks",
                  item->ledger.refused, item->name);
     /* Entries are unsigned, so the admin must know what they would do to the target's records. */
     uint64_t own = item->settings.dataset;

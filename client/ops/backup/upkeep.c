@@ -10,8 +10,6 @@
 #include <errno.h>
 #include <unistd.h>
 
-#include <internal/base/clock.h>
-
 #include "client/ops/erasure/ledger.h"
 #include "client/ops/policy/document.h"
 
@@ -53,7 +51,7 @@ static bool rules_are_kept(struct upkeep *upkeep, const struct point_reader *rea
                policy_knows(&upkeep->policy, &policy.collections[i]) ||
                policy_knows(&upkeep->newer, &policy.collections[i]);
     for (size_t i = 0; kept && i < policy.revocation_count; i++)
-        kept = policy.revocations[i].until_s < wall_clock_ms() / 1000 ||
+        kept = policy.revocations[i].until_s < upkeep->options->now_ms / 1000 ||
                policy_revocation(&upkeep->policy, policy.revocations[i].fingerprint) != NULL;
     policy_fini(&upkeep->newer);
     upkeep->newer = policy;
@@ -118,9 +116,17 @@ static bool read_policy(const struct catalog_entry *entry, struct point *ret_poi
     return read;
 }
 
-/* Returns true if the cluster that wrote `last` no longer had its collection `keep_ms` ago, and no
+/* Returns true if the point is `keep_s` old. Its cursor has the nodes' time, which counts if the
+ * clock of the backup's machine was slow. */
+static bool is_old(const struct upkeep *upkeep, const struct point *point)
+{
+    uint64_t made_ms = kho_max(point->started_ms, kho_feed_cursor_time_ms(&point->to));
+    return made_ms + upkeep->options->keep_s * UINT64_C(1000) <= upkeep->options->now_ms;
+}
+
+/* Returns true if the cluster that wrote `last` no longer had its collection `keep_s` ago, and no
  * policy has had it since. A cluster that has never had a collection has not dropped it. */
-static bool is_long_gone(const struct upkeep *upkeep, const struct point *last, uint64_t keep_ms)
+static bool is_long_gone(const struct upkeep *upkeep, const struct point *last)
 {
     const struct catalog *catalog = &upkeep->catalog;
     for (size_t i = catalog->count; i-- > 0;) {
@@ -137,7 +143,7 @@ static bool is_long_gone(const struct upkeep *upkeep, const struct point *last, 
                                                    .kind = last->kind,
                                                    .dataset = last->dataset});
         policy_fini(&policy);
-        if (known || (same && point.started_ms + keep_ms <= wall_clock_ms()))
+        if (known || (same && is_old(upkeep, &point)))
             return !known && point.started_ms > last->started_ms;
     }
     return false;
@@ -159,7 +165,7 @@ static void check_collection(struct upkeep *upkeep, const struct catalog_entry *
 {
     const struct backup_options *backup = upkeep->backup;
     const struct catalog_entry *kept = first;
-    const uint64_t keep_ms = upkeep->options->keep_s * UINT64_C(1000);
+    const bool prunes = upkeep->options->keep_s != 0;
     struct point point, previous, kept_point;
     struct ops_error failure;
     bool restorable = false, any_failed = false;
@@ -179,14 +185,13 @@ static void check_collection(struct upkeep *upkeep, const struct catalog_entry *
         else if (!restorable)
             ops_warn(backup->observer, "%s cannot be restored, because its chain is broken",
                      entry->path);
-        if (restorable && entry->full && keep_ms != 0 &&
-            point.started_ms + keep_ms <= wall_clock_ms()) {
+        if (restorable && entry->full && prunes && is_old(upkeep, &point)) {
             kept = entry;
             kept_point = point;
         }
     }
-    if (restorable && keep_ms != 0 && point.collection_id != 0 &&
-        point.kind != KHO_COLLECTION_LEDGER && is_long_gone(upkeep, &point, keep_ms))
+    if (restorable && prunes && point.collection_id != 0 && point.kind != KHO_COLLECTION_LEDGER &&
+        is_long_gone(upkeep, &point))
         prune(upkeep, first, first + count, &point);
     else if (kept != first)
         prune(upkeep, first, kept, &kept_point);

@@ -16,6 +16,7 @@ struct upkeep_options {
      * has a dropped collection. All points of a collection or a hold are removed once it has been
      * gone from the trash for this long. */
     uint32_t keep_s;
+    uint64_t now_ms; /* the time by which those ages are measured; 0 removes nothing */
     /* These receive backup->arg, and may be NULL. */
     void (*removed)(void *arg, const char *path);
     void (*broken)(void *arg, const char *collection); /* its latest point cannot be restored */

@@ -361,3 +361,19 @@ uint64_t connection_node_stat(struct connection *connection, const char *node, e
         connection_wait(connection, &query.done);
     return query.value;
 }
+
+uint64_t connection_time_ms(struct connection *connection)
+{
+    enum { TIMEOUT_MS = 2000 };
+    uint64_t time_ms;
+    /* The query goes to all nodes, and each response carries its node's time. */
+    (void)connection_node_stat(connection, "", STAT_uptime_ms, TIMEOUT_MS);
+    return kho_cluster_time(connection->client, &time_ms) == 0 ? time_ms : 0;
+}
+
+uint64_t connection_date_ms(struct connection *connection)
+{
+    uint64_t date_ms;
+    (void)connection_time_ms(connection);
+    return kho_cluster_date(connection->client, &date_ms) == 0 ? date_ms : 0;
+}

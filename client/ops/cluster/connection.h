@@ -110,6 +110,11 @@ uint32_t connection_collection_id(struct connection *connection, const char *nam
  * heartbeats would fill the log. */
 int connection_create_collection(struct connection *connection, const char *collection);
 
+/* These ask all nodes for their time, so that this machine's clock does not decide alone. They
+ * return the result of kho_cluster_time() and of kho_cluster_date(), or 0 if too few respond. */
+uint64_t connection_time_ms(struct connection *connection);
+uint64_t connection_date_ms(struct connection *connection);
+
 /* Queries a statistic of one node. Returns 0 if the node does not respond. */
 uint64_t connection_node_stat(struct connection *connection, const char *node, enum wire_stat stat,
                               uint32_t deadline_ms);

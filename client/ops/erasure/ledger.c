@@ -111,7 +111,7 @@ bool ledger_add(struct ledger *ledger, const void *key, size_t key_len)
 {
     /* The limit is well above that of the nodes. Otherwise, an eraser could stop a mirror whose
      * clock is slightly behind. */
-    uint64_t limit_ms = wall_clock_ms() + 2ull * LEDGER_AHEAD_MS;
+    uint64_t limit_ms = kho_max(wall_clock_ms(), ledger->date_ms) + 2ull * LEDGER_AHEAD_MS;
     return add_up_to(ledger, key, key_len, version_counter_at(limit_ms));
 }
 

@@ -18,6 +18,7 @@ struct ledger {
     size_t count;   /* the number of distinct keys and groups */
     size_t refused; /* records that ledger_add() has ignored; the caller should warn of them */
     char name[KHO_NAME_MAX + 1]; /* set by ledger_name_after(); otherwise empty */
+    uint64_t date_ms;            /* the cluster's time if the caller has set it, for ledger_add() */
 
     /* Private state. */
     struct ledger_slot *slots; /* a hash table with `capacity` slots */
@@ -33,8 +34,9 @@ struct ledger {
 void ledger_fini(struct ledger *ledger);
 
 /* Adds the entry in the key of a ledger collection's record, which may come from a backup. Returns
- * true if the union has changed. A key that is no entry, or whose version is in the future, is only
- * counted in `refused`. Such an entry could suppress a record that is yet to be written. */
+ * true if the union has changed. A key that is no entry, or whose version is ahead of both this
+ * machine's clock and `date_ms`, is only counted in `refused`. Such an entry could suppress a
+ * record that is yet to be written. */
 bool ledger_add(struct ledger *ledger, const void *key, size_t key_len);
 /* Makes the ledger suppress the head and the uploads of an object below `version`. */
 void ledger_add_object(struct ledger *ledger, const void *name, size_t name_len,

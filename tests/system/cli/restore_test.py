@@ -758,6 +758,29 @@ def test_job_clears_a_reported_failure_that_is_over(old):
     job.stop()
 
 
+def test_a_slow_clock_restores_no_erased_record(old, new):
+    old.back_up()
+    erase(old, "k/1")
+    old.back_up()
+    target = new()
+    target.restore("people", "--point", "1", "--without-rules", environment=shifted(-1800))
+    assert [target.reads("people", key, who="admin/lan") for key in ("k/1", "k/2")] == [1, 0]
+
+
+def test_one_wrong_clock_prunes_no_recent_point(old):
+    old.back_up()
+    old.back_up("--full", environment=shifted(-1800))
+    before = points()
+    run(KHO, "backup", DIR, *KEY, "--prune", "1d", environment=shifted(86400 - 900))
+    assert points() == before, "a slow clock has dated the second chain"
+
+    job = Program(AGENT, *old.words("backup", DIR, *KEY, "--keep", "1d", who="service/backup"),
+                  environment=dict(os.environ, **shifted(3 * 86400)))
+    wait_for("the check", lambda: os.path.exists(path(DIR, "checked")))
+    job.stop()
+    assert points() >= before, "the job's clock is fast"
+
+
 def test_pruning_keeps_what_exists_nowhere_else(old, new):
     def prune(**options):
         before = points()

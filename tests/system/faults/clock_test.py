@@ -235,3 +235,15 @@ def test_status_is_not_healthy_if_clocks_that_agree_end_a_grant_early(clusters):
     clock.move(0)
     cluster.kho("put", "records", "key", "v")
     cluster.kho(*STATUS, expect=0)
+
+
+def test_a_fast_clock_ends_no_grace_period_of_the_sweep(clusters):
+    cluster = clusters.loopback()
+    cluster.kho("collection", "create", "scans", "--objects")
+    for value in "ab":
+        cluster.kho("put", "scans", "1/scan", value * 20000)
+    clock = Clock("sweep")
+    clock.move(24 * HOUR)
+    with mock.patch.dict(os.environ, clock.environment):
+        assert cluster.kho("sweep", "--json").json()["deleted"] == 0
+        assert cluster.kho("sweep", "--json", "--grace", "1s").json()["deleted"] == 1

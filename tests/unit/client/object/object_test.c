@@ -34,7 +34,7 @@ static struct cluster {
     size_t count;
     void *tree;
     uint64_t counter;
-    uint64_t age_ms; /* new versions lie this far in the past */
+    uint64_t age_ms; /* the nodes' time, and so new versions, lie this far in the past */
     struct kho_collection_info collection;
     struct kho_completion calls[CALLS_MAX];
     unsigned requests, full_listings;
@@ -193,6 +193,12 @@ void kho_completions_release(struct kho_completion *completions, size_t count)
     free(completions->memory);
     completions->memory = NULL;
     completions->count = 0;
+}
+
+uint64_t kho_feed_cursor_time_ms(const struct kho_feed_cursor *cursor)
+{
+    (void)cursor;
+    return wall_clock_ms() - cluster.age_ms;
 }
 
 void kho_queue_cancel(struct kho_queue *queue, uint64_t tag)
@@ -482,8 +488,10 @@ static void test_grace_periods(void **state)
     assert_int_equal(part_put(&upload, 1, 0, 10), 0);
     assert_int_equal(put(20000), 0);
     assert_int_equal(put(30000), 0);
+    struct sweep_result result = pass(NULL, HOUR_MS, HOUR_MS); /* only our clock is that late */
+    assert_true(result.deleted == 0 && result.uploads_aborted == 0);
     cluster.age_ms = 0;
-    struct sweep_result result = pass(NULL, 3 * HOUR_MS, 3 * HOUR_MS);
+    result = pass(NULL, 3 * HOUR_MS, 3 * HOUR_MS);
     assert_true(result.deleted == 0 && result.waiting == 1 && result.waiting_bytes == 20000);
     result = pass(NULL, HOUR_MS, HOUR_MS);
     assert_true(result.deleted_bytes == 20000 && result.uploads_aborted == 1 &&
