@@ -8,11 +8,10 @@
 #include <stdbool.h>
 #include <stdio.h>
 #include <string.h>
-#include <unistd.h>
 
 #include <kho/blocking.h>
 
-enum { THREADS = 2, DOSSIERS = 50, RETRIES_MAX = 30 };
+enum { THREADS = 2, DOSSIERS = 50, RESOLVE_DEADLINE_MS = 30000 };
 
 struct worker {
     struct kho_blocking *client;
@@ -47,29 +46,19 @@ static int report_failure(const char *what, const struct kho_item *item, int sta
     return 1;
 }
 
-/* Retries a write that is in doubt. The token ensures that the write takes effect only once. The
- * loop pauses between retries, because they end at once while no majority of nodes is reachable. */
+/* Finds out what became of a write that is in doubt, and repeats it only if it was not applied. */
 static int retry_put(struct kho_blocking *client, const struct kho_item *item,
                      struct kho_token token)
 {
     struct kho_item retry = *item;
+    int status;
     retry.token = &token;
-    for (int i = 0; i < RETRIES_MAX; i++) {
-        struct kho_completion put;
-        int status = kho_blocking_put(client, "dossiers", &retry, 0, &put);
-        bool in_doubt = put.count == 1 && put.records[0].outcome == KHO_IN_DOUBT;
-        if (in_doubt)
-            token = put.records[0].token;
-        kho_completions_release(&put, 1);
-        /* If the token shows that the write was not applied, repeat it without the token. */
-        retry.token = in_doubt ? &token : NULL;
-        if (status == KHO_ENOTAPPLIED)
-            continue;
-        if (!in_doubt || status == KHO_EUNDECIDABLE)
-            return status == 0 ? 0 : report_failure("put", item, status);
-        sleep(1);
-    }
-    return report_failure("put", item, KHO_EINDOUBT);
+    do {
+        status =
+            kho_blocking_resolve(client, KHO_OP_PUT, "dossiers", &retry, RESOLVE_DEADLINE_MS, NULL);
+        retry.token = NULL;
+    } while (status == KHO_ENOTAPPLIED);
+    return status == 0 ? 0 : report_failure("put", item, status);
 }
 
 /* Stores the items and handles the three outcomes of a write. Returns the number of failures. In

@@ -97,11 +97,12 @@ void object_reader_init(struct object_reader *reader, struct object_store *store
                                      .unrequested = skip + len};
 }
 
+/* Starts gets until the window is full. If one cannot start, the reader fails. */
 static void window_fill(struct object_reader *reader)
 {
     struct object_store *store = reader->store;
     while (reader->unrequested > 0 && reader->requested - reader->returned < object_window(store)) {
-        uint32_t slot = reader->requested++ % OBJECT_WINDOW_MAX;
+        uint32_t slot = reader->requested % OBJECT_WINDOW_MAX;
         struct object_key key;
         size_t len = object_head_next_chunk(&reader->object->head, reader->object->name,
                                             store->separator, &reader->cursor, &key);
@@ -109,9 +110,11 @@ static void window_fill(struct object_reader *reader)
         reader->lens[slot] = len;
         reader->unrequested -= kho_min(len, reader->unrequested);
         const struct kho_item item = {.key = key.bytes, .key_len = key.len, .value_len = len};
-        object_call_start(
-            store, &reader->calls[slot],
-            (struct kho_request){.operation = KHO_OP_GET, .items = &item, .count = 1});
+        const struct kho_request get = {.operation = KHO_OP_GET, .items = &item, .count = 1};
+        reader->status = object_call_start(store, get, &reader->tags[slot]);
+        if (reader->status != 0)
+            return;
+        reader->requested++;
     }
 }
 
@@ -124,8 +127,10 @@ int object_reader_next(struct object_reader *reader, const void **ret_bytes)
         return reader->status;
     if (reader->object->head.run_count > 0) {
         window_fill(reader);
+        if (reader->status != 0)
+            return reader->status;
         uint32_t slot = reader->returned++ % OBJECT_WINDOW_MAX;
-        int status = object_call_wait(reader->store, &reader->calls[slot], &reader->current);
+        int status = object_call_finish(reader->store, reader->tags[slot], &reader->current);
         reader->status = chunk_status(status, &reader->current, reader->lens[slot]);
         if (reader->status != 0)
             return reader->status;
@@ -142,7 +147,10 @@ int object_reader_next(struct object_reader *reader, const void **ret_bytes)
 
 void object_reader_fini(struct object_reader *reader)
 {
-    for (size_t i = 0; i < OBJECT_WINDOW_MAX; i++)
-        object_call_cancel(reader->store, &reader->calls[i]);
+    while (reader->returned < reader->requested) {
+        uint64_t tag = reader->tags[reader->returned++ % OBJECT_WINDOW_MAX];
+        kho_queue_cancel(reader->store->queue, tag);
+        (void)kho_queue_finish(reader->store->queue, tag, NULL);
+    }
     kho_completions_release(&reader->current, 1);
 }

@@ -32,7 +32,7 @@ int object_chunks_find(struct object_store *store, struct object_name name,
 int object_part_checksums(struct object_store *store, const struct object *object,
                           struct object_checksum *ret_checksums);
 
-/* Its members are private. It must not move. */
+/* Its members are private. */
 struct object_reader {
     struct object_store *store;
     const struct object *object;
@@ -40,7 +40,7 @@ struct object_reader {
     size_t skip;                       /* the bytes of the next chunk that precede the range */
     uint64_t left;                     /* the bytes of the range that were not returned yet */
     uint64_t unrequested; /* the bytes from the start of the cursor's chunk to the range's end */
-    struct object_call calls[OBJECT_WINDOW_MAX];
+    uint64_t tags[OBJECT_WINDOW_MAX];
     size_t lens[OBJECT_WINDOW_MAX]; /* the length that each requested chunk must have */
     uint32_t requested, returned;   /* numbers of chunks */
     struct kho_completion current;  /* the chunk that the caller is using */

@@ -1,14 +1,12 @@
-/* store.c: performs the requests of this directory on a completion queue (store.h).
- *
- * Every request is private, and has the address of its struct object_call as its tag. */
+/* store.c: performs the requests of this directory on a completion queue (store.h). */
 #include "client/object/store.h"
 
 #include <stdatomic.h>
 
 #include "client/object/head.h"
 
-/* The requests that one write may take. Each can last until its deadline. */
-enum { WRITE_REQUESTS_MAX = 4 };
+/* The attempts that one write may take. Each can last until its deadline. */
+enum { WRITE_ATTEMPTS_MAX = 2 };
 
 static const struct {
     const char *name, *sentence;
@@ -61,59 +59,36 @@ int object_store_check(struct object_store *store)
 
 /* --- Requests --------------------------------------------------------------------------------- */
 
-void object_call_start(struct object_store *store, struct object_call *call,
-                       struct kho_request request)
+/* Keeps the detail of a request that has failed. Returns `status`. */
+static int note(struct object_store *store, int status, const char *detail)
 {
-    request.tag = (uintptr_t)call;
-    request.flags |= KHO_REQUEST_BLOCK | KHO_REQUEST_PRIVATE;
-    request.collection = store->collection;
-    request.actor = store->actor;
-    *call = (struct object_call){.started = true};
-    call->status = store->admit != NULL ? store->admit(store->admit_arg) : 0;
-    if (call->status == 0)
-        call->status = kho_queue_submit(store->queue, &request);
-}
-
-int object_call_wait(struct object_store *store, struct object_call *call,
-                     struct kho_completion *ret)
-{
-    struct kho_completion completion = {0};
-    KHO_ASSERT(call->started);
-    call->started = false;
-    int status = call->status != 0 ? call->status
-                                   : kho_queue_wait(store->queue, (uintptr_t)call, -1, &completion);
-    if (status != 0)
-        completion.status = status;
-    status = completion.status;
-    const char *detail = completion.detail;
-    for (size_t i = 0; status > 0 && i < completion.count; i++)
-        if (completion.records[i].status != 0) {
-            status = completion.records[i].status;
-            detail = completion.records[i].detail;
-        }
     if (status != 0)
         snprintf(store->detail, sizeof store->detail, "%s", detail != NULL ? detail : "");
-    if (ret != NULL)
-        *ret = completion;
-    else
-        kho_completions_release(&completion, 1);
     return status;
 }
 
-void object_call_cancel(struct object_store *store, struct object_call *call)
+int object_call_start(struct object_store *store, struct kho_request request, uint64_t *ret_tag)
 {
-    struct object_store copy = *store; /* the detail of the original failure stays */
-    if (!call->started)
-        return;
-    kho_queue_cancel(store->queue, (uintptr_t)call);
-    (void)object_call_wait(&copy, call, NULL);
+    request.collection = store->collection;
+    request.actor = store->actor;
+    int status = store->admit != NULL ? store->admit(store->admit_arg) : 0;
+    return note(store, status != 0 ? status : kho_queue_start(store->queue, &request, ret_tag),
+                NULL);
+}
+
+int object_call_finish(struct object_store *store, uint64_t tag, struct kho_completion *ret)
+{
+    int status = kho_queue_finish(store->queue, tag, ret);
+    return note(store, status, ret != NULL ? ret->detail : NULL);
 }
 
 int object_call(struct object_store *store, struct kho_request request, struct kho_completion *ret)
 {
-    struct object_call call;
-    object_call_start(store, &call, request);
-    return object_call_wait(store, &call, ret);
+    uint64_t tag = 0;
+    int status = object_call_start(store, request, &tag);
+    if (status != 0 && ret != NULL)
+        *ret = (struct kho_completion){.status = status};
+    return status != 0 ? status : object_call_finish(store, tag, ret);
 }
 
 int object_record_read(struct object_store *store, enum kho_operation operation, const void *key,
@@ -136,29 +111,26 @@ int object_record_write(struct object_store *store, enum kho_operation operation
                         const struct kho_item *item, struct kho_result *ret_result)
 {
     struct kho_item attempt = *item;
-    struct kho_token token = item->token != NULL ? *item->token : (struct kho_token){{0}};
     /* An expiry time may pass during a long upload, or belong to a head that is written back. */
-    const struct kho_request request = {
-        .operation = operation, .flags = KHO_REQUEST_KEPT_EXPIRY, .items = &attempt, .count = 1};
-    int status = 0;
-    for (unsigned i = 0; i < WRITE_REQUESTS_MAX && status != KHO_EUNDECIDABLE; i++) {
-        struct kho_completion completion;
-        status = object_call(store, request, &completion);
-        struct kho_result result = {.outcome = KHO_NOT_APPLIED};
-        if (completion.count == 1)
-            result = completion.records[0];
-        kho_completions_release(&completion, 1);
+    const struct kho_request request = {.operation = operation,
+                                        .flags = KHO_REQUEST_KEPT_EXPIRY | KHO_REQUEST_RESOLVE,
+                                        .items = &attempt,
+                                        .count = 1};
+    for (unsigned i = 0; i < WRITE_ATTEMPTS_MAX; i++) {
+        struct kho_completion done;
+        int status = object_call(store, request, &done);
+        bool in_doubt =
+            done.count == 1 ? done.records->outcome == KHO_IN_DOUBT : attempt.token != NULL;
         if (status == 0 && ret_result != NULL) {
-            *ret_result = (struct kho_result){.version = result.version};
-            memcpy(ret_result->hash, result.hash, sizeof result.hash);
+            *ret_result = (struct kho_result){.version = done.records->version};
+            memcpy(ret_result->hash, done.records->hash, sizeof ret_result->hash);
         }
-        if (status == 0 || (attempt.token == NULL && result.outcome != KHO_IN_DOUBT))
-            return status;
-        if (attempt.token == NULL)
-            token = result.token;
-        attempt.token = status == KHO_ENOTAPPLIED ? NULL : &token;
+        kho_completions_release(&done, 1);
+        if (status != KHO_ENOTAPPLIED)
+            return in_doubt ? KHO_EINDOUBT : status;
+        attempt.token = NULL;
     }
-    return attempt.token != NULL ? KHO_EINDOUBT : KHO_EUNAVAILABLE;
+    return KHO_EUNAVAILABLE;
 }
 
 int object_feed_round(struct object_store *store, struct kho_feed_cursor *cursor,

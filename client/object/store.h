@@ -73,34 +73,22 @@ static inline unsigned object_window(const struct object_store *store)
                                                                    : OBJECT_WINDOW_MAX;
 }
 
-/* A request in flight. It must not move until it has been waited for. */
-struct object_call {
-    bool started;
-    int status; /* the error with which it could not be submitted, or 0 */
-};
-
-/* Submits a request with the store's collection and actor. The queue copies it. */
-void object_call_start(struct object_store *store, struct object_call *call,
-                       struct kho_request request);
-/* Waits for a request that was started. Returns the error of the request, or the status of its
- * first record that has failed, or 0. The caller releases *ret in any case; NULL is allowed. */
-int object_call_wait(struct object_store *store, struct object_call *call,
-                     struct kho_completion *ret);
-/* Cancels a request and waits for its end, if it was started. */
-void object_call_cancel(struct object_store *store, struct object_call *call);
-/* Starts a request and waits for it. */
+/* These work like kho_queue_start(), kho_queue_finish() and kho_queue_call(), with the store's
+ * collection and actor. They keep the detail of a failure, unless `ret` is NULL. */
+int object_call_start(struct object_store *store, struct kho_request request, uint64_t *ret_tag);
+int object_call_finish(struct object_store *store, uint64_t tag, struct kho_completion *ret);
 int object_call(struct object_store *store, struct kho_request request, struct kho_completion *ret);
 
-/* Performs KHO_OP_GET or KHO_OP_STAT for one key, and returns like object_call_wait(). */
+/* Performs KHO_OP_GET or KHO_OP_STAT for one key, and returns like object_call(). */
 int object_record_read(struct object_store *store, enum kho_operation operation, const void *key,
                        size_t key_len, struct kho_completion *ret);
 /* Gets one record likewise. A writer can store any value under any key, so this fails with
  * KHO_EVALUESIZE, and uses no memory, if the value is longer than `len_max`, which is not 0. */
 int object_record_get(struct object_store *store, const void *key, size_t key_len, size_t len_max,
                       struct kho_completion *ret);
-/* Performs KHO_OP_PUT or KHO_OP_DEL for one record, also in a collection of records. If the write
- * is in doubt, the function resolves it with its token, and repeats it if it was not applied. It
- * returns KHO_EINDOUBT if that fails. After success, *ret_result has the version and the hash, and
+/* Performs KHO_OP_PUT or KHO_OP_DEL for one record, also in a collection of records. It uses
+ * KHO_REQUEST_RESOLVE, and repeats a write that was not applied. It returns KHO_EINDOUBT if the
+ * outcome stays unknown. After success, *ret_result has the version and the hash, and
  * no pointers; NULL is allowed. */
 int object_record_write(struct object_store *store, enum kho_operation operation,
                         const struct kho_item *item, struct kho_result *ret_result);

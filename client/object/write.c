@@ -27,7 +27,7 @@ enum { MARKER_CHECK_MS = 1000 };
 struct buffer {
     uint8_t *bytes;
     size_t len, capacity;
-    struct object_call call;
+    uint64_t tag; /* of the put in flight, or 0 */
 };
 
 struct object_writer {
@@ -72,7 +72,11 @@ static int chunks_confirm(struct object_writer *writer, uint32_t in_flight)
 {
     for (; writer->sent - writer->confirmed > in_flight; writer->confirmed++) {
         struct buffer *buffer = buffer_of(writer, writer->confirmed);
-        int status = object_call_wait(writer->store, &buffer->call, NULL);
+        struct kho_completion done = {0};
+        int status = buffer->tag != 0 ? object_call_finish(writer->store, buffer->tag, &done)
+                                      : KHO_EUNAVAILABLE;
+        kho_completions_release(&done, 1);
+        buffer->tag = 0;
         /* A chunk always has the same value, so it does not matter if it is written twice. */
         if (kho_error_is_retryable(status) || status == KHO_EUNDECIDABLE) {
             struct object_key key;
@@ -110,9 +114,9 @@ static int chunk_send(struct object_writer *writer)
         return status;
     struct object_key key;
     const struct kho_item item = chunk_item(writer, writer->sent++, &key);
-    object_call_start(store, &buffer->call,
-                      (struct kho_request){.operation = KHO_OP_PUT, .items = &item, .count = 1});
-    return 0;
+    const struct kho_request put = {.operation = KHO_OP_PUT, .items = &item, .count = 1};
+    status = object_call_start(store, put, &buffer->tag);
+    return kho_error_is_retryable(status) ? 0 : status; /* chunks_confirm() tries again */
 }
 
 static int buffer_append(struct buffer *buffer, const void *bytes, size_t len)
@@ -257,8 +261,8 @@ void object_writer_destroy(struct object_writer *writer)
     struct object_store store = *writer->store; /* the detail of the original failure stays */
     /* The puts are not cancelled, because one that is in doubt could land after its deletion. */
     for (size_t i = 0; i < KHO_COUNT_OF(writer->ring); i++) {
-        if (writer->ring[i].call.started)
-            (void)object_call_wait(&store, &writer->ring[i].call, NULL);
+        if (writer->ring[i].tag != 0)
+            (void)kho_queue_finish(store.queue, writer->ring[i].tag, NULL);
         free(writer->ring[i].bytes);
     }
     bool succeeded = writer->committed && writer->status == 0;

@@ -27,8 +27,8 @@ KHO_API int kho_blocking_open(const struct kho_options *options, struct kho_bloc
 /* Waits for outstanding writes as kho_close does, then frees the client. No other call on the
  * client may be in flight or follow. NULL is allowed. */
 KHO_API void kho_blocking_close(struct kho_blocking *client);
-/* Returns the client's queue, with which a thread can have several requests in flight. They must
- * have KHO_REQUEST_PRIVATE, and the address of an object of the caller as their tag. */
+/* Returns the client's queue, with which a thread can have several requests in flight. Submit them
+ * only with kho_queue_start or kho_queue_call. */
 KHO_API struct kho_queue *kho_blocking_queue(struct kho_blocking *client);
 
 /* Returns why the calling thread's latest blocking call, which may be kho_blocking_open, failed.
@@ -61,10 +61,13 @@ KHO_API int kho_blocking_stat(struct kho_blocking *client, const char *collectio
                               const struct kho_item *item, uint32_t deadline_ms,
                               struct kho_completion *ret);
 
-/* Performs one of KHO_OP_PUT to KHO_OP_STAT on `count` items. Returns 0, the code with which the
- * call failed as a whole, or else the status of the first write that is in doubt, or else that of
- * the first record that failed. A batch is not atomic, so check each of ret->records before you
- * repeat it. */
+/* Performs KHO_OP_PUT, KHO_OP_DEL or KHO_OP_APPEND likewise, with KHO_REQUEST_RESOLVE. */
+KHO_API int kho_blocking_resolve(struct kho_blocking *client, enum kho_operation operation,
+                                 const char *collection, const struct kho_item *item,
+                                 uint32_t deadline_ms, struct kho_completion *ret);
+
+/* Performs one of KHO_OP_PUT to KHO_OP_STAT on `count` items. Returns as kho_queue_finish does. A
+ * batch is not atomic, so check each of ret->records before you repeat it. */
 KHO_API int kho_blocking_batch(struct kho_blocking *client, enum kho_operation operation,
                                const char *collection, const struct kho_item *items, size_t count,
                                uint32_t deadline_ms, struct kho_completion *ret);

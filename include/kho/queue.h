@@ -120,7 +120,12 @@ enum kho_request_flag {
     KHO_REQUEST_DISK_ORDER = 32,   /* the option disk_order of a feed */
     KHO_REQUEST_ORDERED = 64,      /* see KHO_OP_LIST_GROUP */
     KHO_REQUEST_REVERSE = 128,
-    KHO_REQUEST_OBJECTS = 256 /* the new collection holds objects */
+    KHO_REQUEST_OBJECTS = 256, /* the new collection holds objects */
+    /* For a put, del or append of one item, with or without a token. While the write's status is
+     * KHO_EINDOUBT, the queue pauses and presents its token again, until the deadline, a
+     * cancellation or the shutdown. It never repeats the write, so the status may be
+     * KHO_ENOTAPPLIED. If a request with a token fails as a whole, its write remains in doubt. */
+    KHO_REQUEST_RESOLVE = 512
 };
 
 /* A request. Zero it, then set what applies. The queue copies everything that it points to. */
@@ -224,6 +229,23 @@ KHO_API int kho_queue_wait(struct kho_queue *queue, uint64_t tag, int timeout_ms
 /* Frees the memory of `count` completions, and zeroes their pointers and counts. Releasing a
  * completion again, or one that is all zeros, has no effect. */
 KHO_API void kho_completions_release(struct kho_completion *completions, size_t count);
+
+/* --- Waiting for one request ------------------------------------------------------------------ */
+
+/* Submits a request with KHO_REQUEST_BLOCK and KHO_REQUEST_PRIVATE, under a new tag whose top bit
+ * is set. Returns 0 and stores that tag, or returns an error of kho_queue_submit. */
+KHO_API int kho_queue_start(struct kho_queue *queue, const struct kho_request *request,
+                            uint64_t *ret_tag);
+/* Waits for a request that was started. Returns 0 if it and all its records have succeeded.
+ * Otherwise it returns the code with which the request failed as a whole, or else the status of
+ * the first write that is in doubt, or else that of the first record that failed. The completion's
+ * `detail` belongs to that code. The caller releases *ret_completion in any case; NULL is allowed.
+ */
+KHO_API int kho_queue_finish(struct kho_queue *queue, uint64_t tag,
+                             struct kho_completion *ret_completion);
+/* Starts a request and waits for it. The results are those of kho_queue_finish. */
+KHO_API int kho_queue_call(struct kho_queue *queue, const struct kho_request *request,
+                           struct kho_completion *ret_completion);
 
 #ifdef __cplusplus
 }

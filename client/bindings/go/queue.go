@@ -351,8 +351,8 @@ func (q *queue) submit(c *call) C.int {
 		q.items = q.items[:0]
 		for i := range c.items {
 			item := &c.items[i]
-			if item.keptExpiry {
-				q.request.base.flags |= C.ABI_REQUEST_KEPT_EXPIRY
+			if item.resolves {
+				q.request.base.flags |= C.ABI_REQUEST_RESOLVE | C.ABI_REQUEST_KEPT_EXPIRY
 			}
 			q.items = append(q.items, C.struct_shim_item{
 				key_len:   C.size_t(len(item.Key)),

@@ -26,7 +26,8 @@ type Item struct {
 	// readable until the repair daemon has deleted it.
 	Expires time.Time
 
-	keptExpiry bool // Expires comes from the existing record, so it may have passed.
+	// Update and Resolve set this. libkho then resolves any doubt, and Expires may have passed.
+	resolves bool
 }
 
 // expiresSeconds returns the expiry time in libkho's form.

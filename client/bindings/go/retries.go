@@ -59,30 +59,18 @@ func (c *Client) Resolve(ctx context.Context, write *InDoubtError) (Record, erro
 	}
 	ctx, cancel := withDeadline(ctx)
 	defer cancel()
-	op, item, token := writeOpcodes[write.Operation], Item{Key: write.Key, Value: write.Value}, write.Token
-	latest := *write
-	latest.cause, latest.contextErr = nil, nil
-	for b := (backoff{20 * time.Millisecond, time.Second}); contextError(ctx) == nil; b.pause(ctx) {
-		record, err := c.single(ctx, op, write.Collection, item, &token)
-		switch failure := err.(type) {
-		case nil:
-			return record, nil
-		case *InDoubtError:
-			latest.cause = failure.cause
-			if !failure.cause.Retryable {
-				return record, err
-			}
-		case *Error: // The codes that are not listed leave the earlier attempts in doubt.
-			switch failure.Code {
-			case ErrNotApplied, ErrToken, ErrInvalid, ErrKeySize, ErrValueSize, ErrCollectionName:
-				return record, err
-			case ErrClosed:
-				latest.cause = failure
-				return Record{Key: write.Key, Err: &latest}, &latest
-			}
-		}
+	item, token := Item{Key: write.Key, Value: write.Value, resolves: true}, write.Token
+	record, err := c.single(ctx, writeOpcodes[write.Operation], write.Collection, item, &token)
+	failure, ok := err.(*Error)
+	if !ok || failure.Code == ErrNotApplied || failure.Class == ClassInvalid {
+		return record, err
 	}
-	latest.contextErr = contextError(ctx)
+	// The token was never presented, so the write is still in doubt.
+	latest := *write
+	latest.cause, latest.contextErr = nil, contextError(ctx)
+	if failure.Code == ErrClosed {
+		latest.cause = failure
+	}
 	return Record{Key: write.Key, Err: &latest}, &latest
 }
 
@@ -147,8 +135,8 @@ func (t *turns) take(ctx context.Context, name recordName) (leave func()) {
 //
 // The result has the new value. The record keeps its expiry time.
 //
-// An [*InDoubtError] means that the last result may be applied, and that [Client.Resolve] has failed
-// to decide it. Do not simply repeat the update then. After any other error, nothing was applied.
+// An [*InDoubtError] means that the last result may be applied, and that its token has not
+// decided it. Do not simply repeat the update then. After any other error, nothing was applied.
 func (c *Client) Update(ctx context.Context, collection string, key []byte, f UpdateFunc) (Record, error) {
 	if ctx == nil || f == nil {
 		err := errorf(ErrInvalid, "update needs a context and a function")
@@ -162,29 +150,20 @@ func (c *Client) Update(ctx context.Context, collection string, key []byte, f Up
 	for b := (backoff{4 * time.Millisecond, 250 * time.Millisecond}); ; b.pause(ctx) {
 		record, err := c.Get(ctx, collection, key)
 		if err == nil || errors.Is(err, ErrNotFound) {
-			op, item := opPut, Item{Key: key, If: IfVersion(record.Version), Expires: record.Expires, keptExpiry: true}
+			op, item := opPut, Item{Key: key, If: IfVersion(record.Version), Expires: record.Expires, resolves: true}
 			if item.Value, err = f(record.Value, err == nil); err == DeleteRecord {
-				op, item = opDelete, Item{Key: key, If: item.If}
+				op, item = opDelete, Item{Key: key, If: item.If, resolves: true}
 			} else if err != nil {
 				return Record{Key: key, Err: err}, err
 			}
-			record, err = c.writeAndResolve(ctx, op, collection, item)
+			if record, err = c.single(ctx, op, collection, item, nil); err == nil {
+				record.Value, record.Expires, record.Deleted = item.Value, item.Expires, op == opDelete
+			}
 		}
 		if !canStartAgain(err) || contextError(ctx) != nil {
 			return record, err
 		}
 	}
-}
-
-func (c *Client) writeAndResolve(ctx context.Context, op opcode, collection string, item Item) (Record, error) {
-	record, err := c.single(ctx, op, collection, item, nil)
-	if write, ok := err.(*InDoubtError); ok && write.cause.Retryable {
-		record, err = c.Resolve(ctx, write)
-	}
-	if err == nil {
-		record.Value, record.Expires, record.Deleted = item.Value, item.Expires, op == opDelete
-	}
-	return record, err
 }
 
 // canStartAgain reports whether an attempt of Update wrote nothing, and the next one may succeed.

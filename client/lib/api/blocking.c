@@ -1,6 +1,6 @@
 /* blocking.c: implements <kho/blocking.h> on a completion queue.
  *
- * Each call submits one private request and waits for its completion. A struct kho_blocking is the
+ * Each call performs one private request with kho_queue_call(). A struct kho_blocking is the
  * queue itself under another name, so that a program cannot mix the two interfaces. The only
  * completions that are not private are the log events. */
 #include <errno.h>
@@ -57,15 +57,6 @@ int kho_blocking_set_actor(const char *actor)
     return valid ? 0 : -EINVAL;
 }
 
-/* Returns the detail of the completion, or of its first record that has one. */
-static const char *detail_of(const struct kho_completion *completion)
-{
-    for (size_t i = 0; completion->status > 0 && i < completion->count; i++)
-        if (completion->records[i].detail != NULL)
-            return completion->records[i].detail;
-    return completion->detail;
-}
-
 /* Fails a call that has no results. Returns `status`, and also stores it in `ret` if not NULL. */
 static int call_reject(int status, struct kho_completion *ret)
 {
@@ -75,35 +66,16 @@ static int call_reject(int status, struct kho_completion *ret)
     return status;
 }
 
-/* Returns the status of the first write that is in doubt, or else of the first failed record. */
-static int records_status(const struct kho_completion *completion)
-{
-    int first = 0;
-    for (size_t i = 0; i < completion->count; i++) {
-        const struct kho_result *record = &completion->records[i];
-        if (record->outcome == KHO_IN_DOUBT)
-            return record->status;
-        first = first != 0 ? first : record->status;
-    }
-    return first;
-}
-
-/* Performs a request. Returns its status, or records_status() if some of its items have failed. */
+/* Performs a request. Returns as kho_queue_call() does, or the number of a page's damaged records.
+ */
 static int call(struct kho_blocking *client, struct kho_request request, struct kho_completion *ret)
 {
     struct kho_completion completion;
-    request.tag = (uintptr_t)&completion; /* unique among the calls in flight */
-    request.flags |= KHO_REQUEST_BLOCK | KHO_REQUEST_PRIVATE;
     request.actor = thread_actor;
-    int status = kho_queue_submit(queue_of(client), &request);
-    if (status == 0)
-        status = kho_queue_wait(queue_of(client), request.tag, -1, &completion);
-    if (status != 0)
-        return call_reject(status, ret);
-    detail_set(detail_of(&completion));
-    status = completion.status;
-    if (status > 0 && request.operation <= KHO_OP_STAT)
-        status = records_status(&completion);
+    int status = kho_queue_call(queue_of(client), &request, &completion);
+    detail_set(completion.detail);
+    if (request.operation > KHO_OP_STAT)
+        status = completion.status;
     if (ret != NULL)
         *ret = completion;
     else
@@ -179,6 +151,15 @@ int kho_blocking_stat(struct kho_blocking *client, const char *collection,
                       const struct kho_item *item, uint32_t deadline_ms, struct kho_completion *ret)
 {
     return call(client, records_request(KHO_OP_STAT, collection, item, 1, deadline_ms), ret);
+}
+
+int kho_blocking_resolve(struct kho_blocking *client, enum kho_operation operation,
+                         const char *collection, const struct kho_item *item, uint32_t deadline_ms,
+                         struct kho_completion *ret)
+{
+    struct kho_request request = records_request(operation, collection, item, 1, deadline_ms);
+    request.flags = KHO_REQUEST_RESOLVE;
+    return call(client, request, ret);
 }
 
 int kho_blocking_batch(struct kho_blocking *client, enum kho_operation operation,

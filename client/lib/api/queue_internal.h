@@ -19,9 +19,11 @@ struct queue_thread {
     uv_poll_t wake;         /* polls the queue's `wake_fd` */
     uv_timer_t timer;       /* ends the jobs in `line` and `reserved` at their deadline */
     uv_timer_t burst_timer; /* ends the wait for a burst of requests */
+    uv_timer_t pause_timer; /* ends the earliest pause in `paused` */
     struct kho *client;
     bool closing;
-    struct queue ended; /* jobs that ended in this step; they are published together */
+    struct queue ended;  /* jobs that ended in this step; they are published together */
+    struct queue paused; /* writes in doubt that wait to present their token again */
     struct queue scans;
 };
 

@@ -19,7 +19,8 @@ enum {
     RECORD_COST = 400, /* the bytes counted per record in flight, besides its key and value */
     FLAGS_KNOWN = KHO_REQUEST_WITH_VALUES | KHO_REQUEST_BLOCK | KHO_REQUEST_PRIVATE |
                   KHO_REQUEST_KEPT_EXPIRY | KHO_REQUEST_ORDERED | KHO_REQUEST_REVERSE |
-                  KHO_REQUEST_OBJECTS | KHO_REQUEST_HEADERS_ONLY | KHO_REQUEST_DISK_ORDER,
+                  KHO_REQUEST_OBJECTS | KHO_REQUEST_HEADERS_ONLY | KHO_REQUEST_DISK_ORDER |
+                  KHO_REQUEST_RESOLVE,
     EXPIRY_LATE_MAX_S = 60,
     /* A period in a larger unit than seconds, or a small number of nanoseconds, is below this. */
     PERIOD_MIN_S = 86400
@@ -57,16 +58,21 @@ const char *completion_copy_text(struct kho_completion *completion, const struct
     return copy != NULL ? memcpy(copy, text, size) : NULL;
 }
 
+/* Frees the memory of the latest completion_allocate(). */
+static void completion_release_block(struct kho_completion *completion)
+{
+    struct block *block = completion->memory;
+    struct kho_heap heap = block->heap;
+    completion->memory = block->next;
+    os_release(&heap, block);
+}
+
 void kho_completions_release(struct kho_completion *completions, size_t count)
 {
     for (size_t i = 0; completions != NULL && i < count; i++) {
         struct kho_completion *completion = &completions[i];
-        while (completion->memory != NULL) {
-            struct block *block = completion->memory;
-            struct kho_heap heap = block->heap;
-            completion->memory = block->next;
-            os_release(&heap, block);
-        }
+        while (completion->memory != NULL)
+            completion_release_block(completion);
         completion->count = 0;
         completion->records = NULL;
         completion->detail = NULL;
@@ -143,6 +149,9 @@ int job_check(const struct kho_request *request, uint64_t *ret_cost)
     bool group = request->operation == KHO_OP_LIST_GROUP;
     bool ordered = (request->flags & KHO_REQUEST_ORDERED) != 0;
     if (ordered ? !group : (request->flags & KHO_REQUEST_REVERSE) != 0)
+        return -EINVAL;
+    if ((request->flags & KHO_REQUEST_RESOLVE) != 0 &&
+        (request->operation > KHO_OP_APPEND || request->count != 1))
         return -EINVAL;
     if (request->operation == KHO_OP_RECEIPT_ADVANCE)
         return receipt_check(request->items, ret_cost);
@@ -308,6 +317,8 @@ int job_store_records(struct job *job, const struct kho_heap *heap,
     struct kho_completion *completion = &job->completion;
     struct kho_result *to = (struct kho_result *)completion->records;
     KHO_ASSERT(to == NULL || count == job->request.count);
+    if (to != NULL && completion->count > 0 && to->detail != NULL)
+        completion_release_block(completion); /* the detail of the previous attempt to resolve */
     if (to == NULL)
         to = completion_allocate(completion, heap, records_size(records, count));
     if (to == NULL)

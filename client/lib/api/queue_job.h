@@ -46,6 +46,8 @@ struct job {
     char actor[KHO_ACTOR_MAX + 1]; /* request.actor points here, unless it is NULL */
     bool actor_invalid;            /* the actor was not copied, and the job must not start */
     kho_call_id call;
+    uint64_t pause_ns;  /* the latest pause of KHO_REQUEST_RESOLVE, or 0 before the first one */
+    uint64_t resume_ns; /* when that pause ends, or 0 if it has ended */
     struct kho_completion completion;
     /* `input` points here if the request fits. That saves an allocation, which would be slow to
      * free in another thread. */

@@ -3,7 +3,7 @@
  *
  * When it is woken, it collects the accepted jobs and starts a call for each. The call's callback
  * copies the results into the job. After each step of the client, the thread publishes the jobs
- * that have ended. It also owns the open scans and feeds.
+ * that have ended. It also owns the open scans and feeds, and resolves writes in doubt.
  *
  * If a call cannot start, or there is no memory for what it has read, its job ends with the
  * error. */
@@ -21,6 +21,9 @@ enum { DETAIL_PEERS_MAX = 6, DETAIL_SIZE = 2048 };
 
 /* The wait for a burst of requests is 1 ms per BURST_REQUESTS_PER_MS requests, up to a limit. */
 enum { BURST_REQUESTS_PER_MS = 32, BURST_WAIT_MAX_MS = 4 };
+
+/* The pause before a token is presented again doubles between these limits. */
+enum { RESOLVE_PAUSE_MIN_MS = 20, RESOLVE_PAUSE_MAX_MS = 1000 };
 
 /* A scan or a feed. Exactly one of the two pointers is set. */
 struct open_scan {
@@ -79,14 +82,6 @@ static void on_done(struct kho *client, int status, void *arg)
     job_end(arg, status);
 }
 
-static void on_records(struct kho *client, const struct kho_result *records, size_t count,
-                       void *arg)
-{
-    struct job *job = arg;
-    (void)client;
-    job_end(job, job_store_records(job, &job->queue->heap, records, count));
-}
-
 static void on_list(struct kho *client, int status, const struct kho_result *records, size_t count,
                     const struct kho_cursor *next, int done, void *arg)
 {
@@ -99,6 +94,100 @@ static void on_list(struct kho *client, int status, const struct kho_result *rec
         job->completion.done = done;
     }
     job_end(job, status);
+}
+
+/* --- Records, and writes in doubt ------------------------------------------------------------- */
+
+static void on_pause_timer(uv_timer_t *timer);
+
+/* Returns the milliseconds until `at_ns`, rounded up, or 0 if that time has come. */
+static uint32_t ms_until(uint64_t at_ns, struct kho_now now)
+{
+    return (uint32_t)((at_ns - kho_min(at_ns, now.mono_ns) + MS_NS - 1) / MS_NS);
+}
+
+static bool job_resolves(const struct job *job)
+{
+    return (job->request.flags & KHO_REQUEST_RESOLVE) != 0 && !job->queue->thread.closing;
+}
+
+/* Makes the pause timer run within `ms`. */
+static void pause_timer_advance(struct queue_thread *thread, uint32_t ms)
+{
+    uv_timer_t *timer = &thread->pause_timer;
+    if (!uv_is_active((uv_handle_t *)timer) || ms < uv_timer_get_due_in(timer))
+        uv_timer_start(timer, on_pause_timer, ms, 0);
+}
+
+/* Pauses a write in doubt, because attempts end at once while no quorum is reachable. Half of the
+ * pause varies, so that clients which failed together do not retry together. */
+static void resolve_pause(struct job *job)
+{
+    struct kho_now now = os_now();
+    uint64_t seed = now.mono_ns;
+    job->call = 0;
+    job->pause_ns = kho_min(kho_max(2 * job->pause_ns, RESOLVE_PAUSE_MIN_MS * MS_NS),
+                            RESOLVE_PAUSE_MAX_MS * MS_NS);
+    uint64_t pause_ns = job->pause_ns - kho_splitmix(&seed) % (job->pause_ns / 2);
+    job->resume_ns = kho_min(now.mono_ns + pause_ns, job->deadline_ns);
+    queue_push(&job->queue->thread.paused, &job->link);
+    pause_timer_advance(&job->queue->thread, ms_until(job->resume_ns, now));
+}
+
+static void on_records(struct kho *client, const struct kho_result *records, size_t count,
+                       void *arg)
+{
+    struct job *job = arg;
+    (void)client;
+    int status = job_store_records(job, &job->queue->heap, records, count);
+    if (job_resolves(job) && records[0].status == KHO_EINDOUBT)
+        resolve_pause(job);
+    else
+        job_end(job, status);
+}
+
+/* Ends a pause, and presents the token. If no attempt may or can start, the job ends with the
+ * result of the previous one. */
+static void resolve_resume(struct job *job, struct kho_now now)
+{
+    struct kho *client = job->queue->thread.client;
+    const struct kho_request *request = &job->request;
+    const struct kho_result *doubt = job->completion.records;
+    KHO_ASSERT(job->resume_ns != 0 && doubt->outcome == KHO_IN_DOUBT);
+    const struct kho_item item = {.key = doubt->key,
+                                  .key_len = doubt->key_len,
+                                  .value = request->items[0].value,
+                                  .value_len = request->items[0].value_len,
+                                  .token = &doubt->token};
+    uint32_t left_ms = ms_until(job->deadline_ns, now);
+    queue_remove(&job->link);
+    job->resume_ns = 0;
+    kho_set_actor(client, request->actor);
+    if (!job_resolves(job) || left_ms == 0 ||
+        async_records(client, (enum client_verb)request->operation, request->collection, &item, 1,
+                      left_ms, on_records, job, &job->call) != 0)
+        job_end(job, 1);
+}
+
+/* Ends the pauses that are over, or all if the queue is closing. */
+static void resolve_resume_due(struct queue_thread *thread, struct kho_now now)
+{
+    QUEUE_FOREACH_SAFE (link, &thread->paused) {
+        struct job *job = KHO_CONTAINER_OF(link, struct job, link);
+        if (job->resume_ns <= now.mono_ns || thread->closing)
+            resolve_resume(job, now);
+        else
+            pause_timer_advance(thread, ms_until(job->resume_ns, now));
+    }
+}
+
+static void job_cancel(struct job *job, struct kho_now now)
+{
+    job->request.flags &= ~(unsigned)KHO_REQUEST_RESOLVE;
+    if (job->resume_ns != 0)
+        resolve_resume(job, now);
+    else
+        kho_cancel(job->queue->thread.client, job->call);
 }
 
 /* --- Scans and feeds -------------------------------------------------------------------------- */
@@ -368,9 +457,9 @@ static int job_submit(struct kho_queue *q, struct job *job, struct kho_now now)
 {
     const struct kho_request *request = &job->request;
     struct kho *client = q->thread.client;
-    if (now.mono_ns >= job->deadline_ns)
+    uint32_t left_ms = ms_until(job->deadline_ns, now);
+    if (left_ms == 0)
         return KHO_EDEADLINE;
-    uint32_t left_ms = (uint32_t)((job->deadline_ns - now.mono_ns + MS_NS - 1) / MS_NS);
     unsigned list_flags = request->flags & KHO_REQUEST_WITH_VALUES ? KHO_LIST_WITH_VALUES : 0;
     kho_set_actor(client, request->actor); /* job_problem() has found it valid */
     switch (request->operation) {
@@ -421,7 +510,8 @@ static void job_start_call(struct kho_queue *q, struct job *job, struct kho_now 
     const char *problem = job_problem(job, now.wall_ms);
     int error = problem != NULL ? -EINVAL : job_submit(q, job, now);
     KHO_ASSERT(error != KHO_EBUSY);
-    job_release_request(job, &q->heap);
+    if (!job_resolves(job))
+        job_release_request(job, &q->heap);
     if (error != 0)
         job_end(job, error);
     if (problem != NULL)
@@ -476,6 +566,7 @@ static void thread_close_handles(struct queue_thread *thread)
     uv_close((uv_handle_t *)&thread->wake, NULL);
     uv_close((uv_handle_t *)&thread->timer, NULL);
     uv_close((uv_handle_t *)&thread->burst_timer, NULL);
+    uv_close((uv_handle_t *)&thread->pause_timer, NULL);
 }
 
 static void on_closed(struct kho *client, int status, void *arg)
@@ -483,7 +574,7 @@ static void on_closed(struct kho *client, int status, void *arg)
     struct kho_queue *q = arg;
     (void)client;
     (void)status;
-    KHO_ASSERT(queue_empty(&q->thread.ended));
+    KHO_ASSERT(queue_empty(&q->thread.ended) && queue_empty(&q->thread.paused));
     QUEUE_FOREACH_SAFE (link, &q->thread.scans)
         scan_close(q, KHO_CONTAINER_OF(link, struct open_scan, link));
     thread_close_handles(&q->thread);
@@ -502,15 +593,22 @@ static void thread_work(struct kho_queue *q)
     while ((link = queue_pop(&work.accepted)) != NULL)
         job_start(q, KHO_CONTAINER_OF(link, struct job, link), now);
     while ((link = queue_pop(&work.cancelled)) != NULL)
-        kho_cancel(thread->client, KHO_CONTAINER_OF(link, struct job, cancel_link)->call);
-    thread_publish(q);
+        job_cancel(KHO_CONTAINER_OF(link, struct job, cancel_link), now);
     if (work.expiry_ns != UINT64_MAX)
-        uv_timer_start(&thread->timer, on_timer,
-                       (work.expiry_ns - kho_min(work.expiry_ns, now.mono_ns)) / MS_NS + 1, 0);
+        uv_timer_start(&thread->timer, on_timer, ms_until(work.expiry_ns, now) + 1, 0);
     if (work.shutting_down && !thread->closing) {
         thread->closing = true;
+        resolve_resume_due(thread, now);
         kho_close(thread->client, on_closed, q);
     }
+    thread_publish(q);
+}
+
+static void on_pause_timer(uv_timer_t *timer)
+{
+    struct kho_queue *q = timer->data;
+    resolve_resume_due(&q->thread, os_now());
+    thread_publish(q);
 }
 
 static void on_timer(uv_timer_t *timer)
@@ -585,6 +683,7 @@ int queue_thread_start(struct kho_queue *q, const struct client_options *options
 {
     struct queue_thread *thread = &q->thread;
     queue_init(&thread->ended);
+    queue_init(&thread->paused);
     queue_init(&thread->scans);
     int error = loop_init(&thread->loop, q->wake_fd);
     if (error != 0)
@@ -596,7 +695,9 @@ int queue_thread_start(struct kho_queue *q, const struct client_options *options
     }
     uv_timer_init(&thread->loop, &thread->timer);
     uv_timer_init(&thread->loop, &thread->burst_timer);
-    thread->wake.data = thread->timer.data = thread->burst_timer.data = q;
+    uv_timer_init(&thread->loop, &thread->pause_timer);
+    thread->wake.data = thread->pause_timer.data = thread->timer.data = thread->burst_timer.data =
+        q;
     uv_poll_start(&thread->wake, UV_READABLE, on_wake);
     error = async_open(&thread->loop, options, NULL, NULL, &thread->client);
     if (error == 0) {

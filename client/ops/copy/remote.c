@@ -65,16 +65,12 @@ const char *remote_strerror(const struct remote *remote, int status)
 
 int remote_submit(struct remote *remote, struct kho_request request, uint64_t *ret_tag)
 {
-    request.tag = ++remote->last_tag;
-    request.flags |= KHO_REQUEST_PRIVATE | KHO_REQUEST_BLOCK;
     /* On a slow link, the wait for room can outlast the deadline. The requests that occupy the room
      * time out by themselves if they make no progress. */
     int rc;
     do
-        rc = kho_queue_submit(remote->queue, &request);
+        rc = kho_queue_start(remote->queue, &request, ret_tag);
     while (rc == KHO_EDEADLINE);
-    if (rc == 0)
-        *ret_tag = request.tag;
     return rc;
 }
 
@@ -85,16 +81,8 @@ int remote_call(struct remote *remote, struct kho_request request,
     *ret_completion = (struct kho_completion){0};
     int rc = remote_submit(remote, request, &tag);
     if (rc == 0)
-        rc = kho_queue_wait(remote->queue, tag, -1, ret_completion);
-    if (rc == 0)
-        rc = ret_completion->status;
-    const char *detail = ret_completion->detail;
-    for (size_t i = 0; rc > 0; i++)
-        if (ret_completion->records[i].status != 0) {
-            rc = ret_completion->records[i].status;
-            detail = ret_completion->records[i].detail;
-        }
-    remote_note_denial(remote, rc, detail);
+        rc = kho_queue_finish(remote->queue, tag, ret_completion);
+    remote_note_denial(remote, rc, ret_completion->detail);
     return rc;
 }
 

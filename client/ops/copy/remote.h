@@ -30,11 +30,9 @@ void remote_note_denial(struct remote *remote, int status, const char *detail);
 /* Like ops_strerror(), but names the missing right if a request was denied. */
 const char *remote_strerror(const struct remote *remote, int status);
 
-/* Starts a request with a new tag, and waits for room. Stores the tag for use with
- * kho_queue_wait(). */
+/* Works like kho_queue_start(), but waits for room without limit. */
 int remote_submit(struct remote *remote, struct kho_request request, uint64_t *ret_tag);
-/* Performs a request. Returns its status, or that of its first record that failed. The caller
- * releases *ret_completion in any case. */
+/* Works like kho_queue_call(), but waits for room without limit, and notes a denial. */
 int remote_call(struct remote *remote, struct kho_request request,
                 struct kho_completion *ret_completion);
 /* Lists the collections in the newest available map. Release *ret_completion in any case. */

@@ -8,11 +8,8 @@
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
-#include <time.h>
 
 #include <kho/blocking.h>
-
-enum { RESOLVE_DEADLINE_MS = 10000, RESOLVE_PAUSE_MS = 50 };
 
 typedef int single_call(struct kho_blocking *client, const char *collection,
                         const struct kho_item *item, uint32_t deadline_ms,
@@ -307,13 +304,6 @@ static void run_cancel(void)
         print_single(verb, completion.status, completion.detail, &completion);
 }
 
-static int64_t now_ms(void)
-{
-    struct timespec now;
-    clock_gettime(CLOCK_MONOTONIC, &now);
-    return (int64_t)now.tv_sec * 1000 + now.tv_nsec / 1000000;
-}
-
 static void run_resolve(void)
 {
     struct kho_completion completion;
@@ -325,19 +315,9 @@ static void run_resolve(void)
     item.value = read_bytes(&item.value_len);
     read_exactly(token.bytes, sizeof token.bytes);
     item.token = &token;
-
-    int64_t left_ms = deadline_ms != 0 ? deadline_ms : RESOLVE_DEADLINE_MS;
-    int64_t end_ms = now_ms() + left_ms;
-    for (;;) {
-        int status = verb->call(client, collection, &item, (uint32_t)left_ms, &completion);
-        left_ms = end_ms - now_ms() - RESOLVE_PAUSE_MS;
-        if (!kho_error_is_retryable(status) || left_ms <= 0) {
-            print_single(verb, status, kho_blocking_detail(), &completion);
-            return;
-        }
-        kho_completions_release(&completion, 1);
-        nanosleep(&(struct timespec){.tv_nsec = RESOLVE_PAUSE_MS * 1000000L}, NULL);
-    }
+    int status =
+        kho_blocking_resolve(client, verb->operation, collection, &item, deadline_ms, &completion);
+    print_single(verb, status, kho_blocking_detail(), &completion);
 }
 
 static void run_list(void)

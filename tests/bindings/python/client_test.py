@@ -460,14 +460,14 @@ class ClientTest(Checks, unittest.TestCase):
         function.assert_called_once()
 
     def test_an_update_in_doubt_is_repeated_only_if_it_was_not_applied(self):
-        def in_doubt(code=_native.EINDOUBT):
+        def in_doubt(code):
             return kho.InDoubtError("put", CAS, "k", "1", bytes(64), code=code)
 
         def awaiting_verdict():
             steps = _retries.update(CAS, "k", increment, 60)
             next(steps)
-            steps.send(None)  # The key is absent.
-            self.assertIsInstance(steps.throw(in_doubt()), _calls.Retry)
+            write = steps.send(None)  # The key is absent.
+            self.assertTrue(write._flags & _native.REQUEST_RESOLVE)
             return steps
 
         with self.assertRaises(StopIteration):

@@ -84,31 +84,30 @@ static struct kho_result result_of(const struct stored *record, bool with_value)
         .value_len = record->len};
 }
 
-static struct kho_result write_perform(int operation, const struct kho_item *item, enum fault fault)
+static struct kho_result write_perform(const struct kho_request *request,
+                                       const struct kho_item *item, enum fault fault)
 {
     struct stored *record = stored_find(item->key, item->key_len);
-    if (item->token != NULL) /* its first byte is the fault of the first attempt */
-        return (struct kho_result){.status = item->token->bytes[0] == FAULT_DOUBT_APPLIED ? 0
-                                             : item->token->bytes[0] == FAULT_DOUBT_LOST
-                                                 ? KHO_ENOTAPPLIED
-                                                 : KHO_EUNDECIDABLE,
-                                   .version = {record->counter, 0}};
     if ((item->condition == KHO_IF_ABSENT && record->value != NULL) ||
         ((item->condition == KHO_IF_VERSION || item->condition == KHO_IF_VERSION_KEEP_AGE) &&
          (record->value == NULL || record->counter != item->version.counter)))
         return (struct kho_result){.status = KHO_ECHANGED, .outcome = KHO_NOT_APPLIED};
     if (fault != FAULT_DOUBT_LOST) {
         free(record->value);
-        record->value = operation == KHO_OP_PUT ? copy_of(item->value, item->value_len) : NULL;
+        record->value =
+            request->operation == KHO_OP_PUT ? copy_of(item->value, item->value_len) : NULL;
         record->len = item->value_len;
         uint64_t at_ms = item->condition == KHO_IF_VERSION_KEEP_AGE
                              ? record->counter >> 20
                              : wall_clock_ms() - cluster.age_ms;
         record->counter = at_ms << 20 | ++cluster.counter;
     }
-    if (fault != FAULT_NONE)
-        return (struct kho_result){
-            .status = KHO_EINDOUBT, .outcome = KHO_IN_DOUBT, .token = {{(uint8_t)fault}}};
+    if (fault != FAULT_NONE && (request->flags & KHO_REQUEST_RESOLVE) == 0)
+        return (struct kho_result){.status = KHO_EINDOUBT, .outcome = KHO_IN_DOUBT};
+    if (fault == FAULT_UNDECIDABLE)
+        return (struct kho_result){.status = KHO_EUNDECIDABLE, .outcome = KHO_IN_DOUBT};
+    if (fault == FAULT_DOUBT_LOST)
+        return (struct kho_result){.status = KHO_ENOTAPPLIED, .outcome = KHO_NOT_APPLIED};
     return (struct kho_result){.version = {record->counter, 0}};
 }
 
@@ -148,7 +147,7 @@ static struct kho_completion request_perform(const struct kho_request *request, 
         done.records = results;
         for (const struct kho_item *item = request->items; done.count < request->count; item++) {
             results[done.count] = request->operation < KHO_OP_GET
-                                      ? write_perform(request->operation, item, fault)
+                                      ? write_perform(request, item, fault)
                                       : result_of(stored_find(item->key, item->key_len),
                                                   request->operation == KHO_OP_GET);
             done.status += results[done.count++].status != 0;

@@ -203,8 +203,8 @@ def _coroutine(
 ) -> Callable[Concatenate["AsyncClient", P], Coroutine[Any, Any, T]]:
     """Share a method of Client, with its signature and its documentation.
 
-    The method must only build a call, and return the result of _run() or
-    _run_steps(). In an AsyncClient, those are coroutines.
+    The method must only build a call, and return the result of _run(). In an
+    AsyncClient, that is a coroutine.
     """
 
     @functools.wraps(method, assigned=("__name__", "__doc__"))

@@ -650,28 +650,27 @@ class WriteBatch(_BatchCall[list[Record]]):
         return cast(list[Record], results)
 
 
-class Retry(WriteItem):
-    """A write with a token. Most failures leave the first attempt in doubt."""
+class Resolve(WriteItem):
+    """A write with a token. If it cannot start, the write stays in doubt."""
 
     def __init__(self, write: InDoubtError, timeout: float) -> None:
+        if not isinstance(write, InDoubtError):
+            raise TypeError(
+                f"resolve() needs an InDoubtError, not {type(write).__name__}"
+            )
         self._write = write
         token = to_sized_bytes(write.token, "a token", native.TOKEN_SIZE)
         operation = OPERATION_CODES[write.operation]
         item = Item(write.key, write.value)
-        super().__init__(operation, write.collection, item, timeout)
+        flags = native.REQUEST_RESOLVE
+        super().__init__(operation, write.collection, item, timeout, flags)
         self._options = (_pointer(token),)
 
     def fail(self, error: Error) -> None:
         super().fail(self._keep_in_doubt(error))
 
-    def _decode(self, completion: CData) -> Record | Error:
-        result = super()._decode(completion)
-        if isinstance(result, Error):
-            return self._keep_in_doubt(result)
-        return result
-
     def _keep_in_doubt(self, error: Error) -> Error:
-        if error.code in (native.ETOKEN, native.ENOTAPPLIED):
+        if error.code == native.ETOKEN:
             return error
         return InDoubtError(
             self._write.operation,

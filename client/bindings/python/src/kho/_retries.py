@@ -1,6 +1,6 @@
-"""The loops of resolve() and update(), which both clients share.
+"""The loop of update(), which both clients share.
 
-Each is a generator of steps, so that nothing here blocks. A step is a call to
+It is a generator of steps, so that nothing here blocks. A step is a call to
 run, or a number of seconds to pause. The client sends the step's result into
 the generator, or throws the step's exception into it.
 """
@@ -15,7 +15,7 @@ from typing import Any, TypeAlias
 
 from . import _calls as calls
 from . import _native as native
-from ._errors import Error, InDoubtError, attach_results
+from ._errors import Error, InDoubtError
 from ._types import DELETE, Data, Deletion, Item, Record, Version, to_bytes
 
 Steps: TypeAlias = Generator[calls.Call[Any] | float, Any, Record]
@@ -86,27 +86,6 @@ class _Backoff(Deadline):
         return pause
 
 
-def resolve(write: InDoubtError, timeout: float) -> Steps:
-    if not isinstance(write, InDoubtError):
-        raise TypeError(
-            f"resolve() needs an InDoubtError, not {type(write).__name__}"
-        )
-    backoff = _Backoff(timeout, 0.05, 1.0)
-    try:
-        while True:
-            try:
-                record: Record = yield calls.Retry(write, backoff.remaining())
-                return record
-            except InDoubtError as error:
-                write = error
-            yield backoff.pause_after(write)
-    except Error:
-        raise
-    except BaseException as interruption:
-        attach_results(interruption, [write])
-        raise
-
-
 def update(
     collection: str, key: Data, function: Updater, timeout: float
 ) -> Steps:
@@ -156,17 +135,10 @@ def _replace(
         operation = native.OP_PUT
         item.value = value
         item.expires = expires = old.expires if old else None
-    record: Record
-    try:
-        record = yield calls.WriteItem(
-            operation,
-            collection,
-            item,
-            backoff.remaining(),
-            native.REQUEST_KEPT_EXPIRY,
-        )
-    except InDoubtError as write:
-        record = yield from resolve(write, backoff.remaining())
+    flags = native.REQUEST_KEPT_EXPIRY | native.REQUEST_RESOLVE
+    record: Record = yield calls.WriteItem(
+        operation, collection, item, backoff.remaining(), flags
+    )
     record.value, record.expires = value, expires
     record.deleted = value is None
     return record

@@ -311,7 +311,7 @@ class Client:
                 repeat the original call (ENOTAPPLIED), or the token belongs to
                 another write (ETOKEN).
         """
-        return self._run_steps(retries.resolve(write, timeout))
+        return self._run(calls.Resolve(write, timeout))
 
     def erase(
         self,

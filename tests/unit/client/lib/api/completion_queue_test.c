@@ -1,4 +1,6 @@
 /* completion_queue_test.c: tests how <kho/queue.h> submits, completes, cancels and closes. */
+#include <internal/proto/key.h>
+
 #include "tests/unit/client/lib/api/queue_fixture.h"
 
 /* --- Submitting ------------------------------------------------------------------------------- */
@@ -18,6 +20,7 @@ static void invalid_requests_refused(void **state)
         {-EINVAL, {.tag = 1, .operation = KHO_OP_EVENT}},
         {-EINVAL, {.tag = 1, .operation = 100}},
         {-EINVAL, {.tag = 1, .operation = KHO_OP_FLUSH, .flags = 1u << 31}},
+        {-EINVAL, {.tag = 1, .operation = KHO_OP_FLUSH, .flags = KHO_REQUEST_RESOLVE}},
         {-EINVAL, {.tag = 1, .operation = KHO_OP_ERASE, .collection = "c", .count = 1}},
         {-EINVAL, {.tag = 1, .operation = KHO_OP_RECEIPT_ADVANCE}},
         {-EINVAL, {.tag = 1, .operation = KHO_OP_RECEIPT_ADVANCE, .items = &item}},
@@ -560,9 +563,48 @@ static void many_threads(void **state)
         assert_int_equal(owed[tag], 0);
 }
 
+/* Submits a delete with a token in the format of token.c. */
+static void resolve(uint64_t tag, uint32_t deadline_ms)
+{
+    struct kho_token token = {{'k', 'h', 'o', 'T', 3, 1, 0, 0, 1}};
+    struct key_hash hash = key_hash(0, "key", 3, XXH3_64bits("c", 1));
+    kho_store64(token.bytes + 24, hash.low);
+    kho_store32(token.bytes + 32, (uint32_t)hash.high);
+    kho_store64(token.bytes + 56, XXH3_64bits(token.bytes, 56));
+    const struct kho_item item = {.key = "key", .key_len = 3, .token = &token};
+    const struct kho_request request = {tag,         KHO_OP_DEL,        KHO_REQUEST_RESOLVE,
+                                        deadline_ms, .collection = "c", .items = &item,
+                                        .count = 1};
+    assert_int_equal(kho_queue_submit(queue, &request), 0);
+}
+
+/* A token is presented again and again, until the deadline, a cancellation or the shutdown. */
+static void test_resolve(void **state)
+{
+    (void)state;
+    resolve(1, 0);
+    resolve(2, 0);
+    for (uint64_t attempts = 0; attempts < 6; usleep(1000)) {
+        struct kho_completion done;
+        expect_nothing();
+        kho_queue_call(queue, &(struct kho_request){.operation = KHO_OP_COUNTERS}, &done);
+        for (size_t i = 0; i < done.count; i++)
+            if (strcmp(done.counters[i].name, "delete.in_doubt") == 0)
+                attempts = done.counters[i].value;
+        kho_completions_release(&done, 1);
+    }
+    resolve(3, 1000);
+    expect(3, KHO_EINDOUBT);
+    kho_queue_cancel(queue, 1);
+    expect(1, KHO_EINDOUBT);
+    kho_queue_shutdown(queue);
+    expect(2, KHO_EINDOUBT);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
+        cmocka_unit_test_prestate_setup_teardown(test_resolve, setup, teardown, &seed),
         TEST(invalid_requests_refused),
         TEST(reserved_members_must_be_zero),
         TEST(tag_in_use_until_taken),

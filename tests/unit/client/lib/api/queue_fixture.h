@@ -62,21 +62,21 @@ static inline void heap_release(void *memory, void *arg)
 
 /* --- Helpers ---------------------------------------------------------------------------------- */
 
+/* If the test has an initial state, the seed refuses connections, so calls fail at once. */
 static inline int setup(void **state)
 {
     struct sockaddr_in address = {.sin_family = AF_INET, .sin_addr = {htonl(INADDR_LOOPBACK)}};
     socklen_t len = sizeof address;
     char cluster[32];
-    (void)state;
     seed = socket(AF_INET, SOCK_STREAM, 0);
     assert_int_equal(bind(seed, (struct sockaddr *)&address, len), 0);
-    assert_int_equal(listen(seed, 100), 0);
+    assert_true(*state != NULL || listen(seed, 100) == 0);
     assert_int_equal(getsockname(seed, (struct sockaddr *)&address, &len), 0);
     snprintf(cluster, sizeof cluster, "127.0.0.1:%u", ntohs(address.sin_port));
     struct kho_options *options = kho_options_create();
     kho_options_set(options, "cluster", cluster);
     kho_options_set(options, "deadline_ms", "86400000");
-    kho_options_set(options, "unavailable_after_ms", "86400000");
+    kho_options_set(options, "unavailable_after_ms", *state != NULL ? "1" : "86400000");
     kho_options_set(options, "inflight_bytes_max", "100000");
     kho_options_set_heap(options, &(struct kho_heap){heap_allocate, heap_release, NULL});
     int error = kho_queue_open(options, &queue);

@@ -52,8 +52,6 @@ public final class Client implements AutoCloseable {
 
     static final Cleaner CLEANER = Cleaner.create();
 
-    private static final int RESOLVE_PAUSE_MIN_MS = 20;
-    private static final int RESOLVE_PAUSE_MAX_MS = 1000;
     private static final int UPDATE_PAUSE_MIN_MS = 4;
     private static final int UPDATE_PAUSE_MAX_MS = 250;
 
@@ -222,8 +220,8 @@ public final class Client implements AutoCloseable {
      *     {@link #DELETE} to delete the record, but never null. If it throws an exception, the update
      *     ends with that exception.
      * @return the record with its new value. It keeps its expiry time.
-     * @throws InDoubtException if the last result may be applied, and {@link #resolve} has failed to
-     *     decide it. Do not simply repeat the update then.
+     * @throws InDoubtException if the last result may be applied, and its token has not
+     *     decided it. Do not simply repeat the update then.
      * @throws KhoException if no result was applied. If the time is up or the thread is interrupted,
      *     this is the error of the last attempt, which may be a {@link ChangedException}.
      */
@@ -262,19 +260,9 @@ public final class Client implements AutoCloseable {
             item = old.flatMap(Result::expires).map(item::expiringAt).orElse(item);
         }
         item = item.ifVersion(old.map(Result::version).orElse(Version.ABSENT));
-        Result result;
-        try {
-            Request request = Request.items(value == null ? Op.DELETE : Op.PUT, collection, item);
-            request.keptExpiry = true;
-            result = within(backoff).run(request, Completion::written);
-        } catch (InDoubtException doubt) {
-            try {
-                result = within(backoff).resolve(doubt.write());
-            } catch (KhoException e) {
-                throw e instanceof InDoubtException || e.code() == Libkho.ENOTAPPLIED ? e : doubt;
-            }
-        }
-        return result.withContent(value, item.expiresS);
+        Request request = Request.items(value == null ? Op.DELETE : Op.PUT, collection, item);
+        request.flags = Libkho.CRequest.FLAG_KEPT_EXPIRY | Libkho.CRequest.FLAG_RESOLVE;
+        return within(backoff).run(request, Completion::written).withContent(value, item.expiresS);
     }
 
     private static void pauseOrThrow(Backoff backoff, KhoException e) {
@@ -382,8 +370,8 @@ public final class Client implements AutoCloseable {
 
     /**
      * Finds out what became of a write that is in doubt. This presents the write's token, with
-     * pauses, and returns if the write is applied. It only asks for a verdict. All attempts
-     * together may take the time that {@link #withDeadline} sets, or else 10 seconds.
+     * pauses, and returns if the write is applied. It only asks for a verdict. The deadline
+     * covers all attempts together.
      *
      * @throws InDoubtException if the write is still in doubt, because the deadline passed, the
      *     thread was interrupted, the client closed, or later
@@ -397,21 +385,15 @@ public final class Client implements AutoCloseable {
         Request request = Request.records(op, write.collection(), one(write.key()),
                 op == Op.DELETE ? null : one(write.value()));
         request.token = write.token();
-        Backoff backoff = new Backoff(deadlineMs, RESOLVE_PAUSE_MIN_MS, RESOLVE_PAUSE_MAX_MS);
-        while (true) {
-            try {
-                return within(backoff).run(request, Completion::written);
-            } catch (KhoException e) {
-                boolean stopped = e.code() == Libkho.ECANCELED || e.code() == Libkho.ECLOSED;
-                if (!stopped && !e.isRetryable()) {
-                    throw e;
-                }
-                if (stopped || !backoff.pause()) {
-                    throw e instanceof InDoubtException
-                            ? e
-                            : new InDoubtException(Libkho.EINDOUBT, "resolve", e.getMessage(), write);
-                }
+        request.flags = Libkho.CRequest.FLAG_RESOLVE;
+        try {
+            return run(request, Completion::written);
+        } catch (KhoException e) {
+            boolean presented = e instanceof InDoubtException || e.code() == Libkho.ENOTAPPLIED;
+            if (presented || e.errorClass() == ErrorClass.INVALID) {
+                throw e;
             }
+            throw new InDoubtException(Libkho.EINDOUBT, "resolve", e.getMessage(), write);
         }
     }
 

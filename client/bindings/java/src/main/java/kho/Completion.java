@@ -162,7 +162,7 @@ record Completion(Request request, long struct) {
         int length = (int) CMemory.getLong(result + CResult.VALUE_LEN);
         boolean deleted = request.op == Op.FEED && CMemory.getInt(result + CResult.DELETED) != 0;
         boolean hasValue = request.op == Op.GET || request.op == Op.SCAN
-                || (request.pageFlags & CRequest.FLAG_WITH_VALUES) != 0
+                || (request.flags & CRequest.FLAG_WITH_VALUES) != 0
                 || (request.op == Op.FEED && !deleted);
         return new Result(
                 key,

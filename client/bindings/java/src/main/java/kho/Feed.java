@@ -54,7 +54,7 @@ public final class Feed implements Iterator<Feed.Page>, Iterable<Feed.Page>, Aut
         this.queue = queue;
         this.request = new Request(Op.FEED, collection);
         this.request.scan = number;
-        this.request.pageFlags = diskOrder ? Libkho.CRequest.FLAG_DISK_ORDER : 0;
+        this.request.flags = diskOrder ? Libkho.CRequest.FLAG_DISK_ORDER : 0;
         this.request.feedCursor = cursor.clone();
         this.cleanable = Client.CLEANER.register(this, () -> queue.closeScan(number));
     }

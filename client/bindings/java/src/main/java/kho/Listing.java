@@ -189,7 +189,7 @@ public final class Listing implements Iterable<Page> {
                 ? new Request(Op.LIST, collection)
                 : Request.records(Op.LIST_GROUP, collection, keys, null);
         request.count = Math.min(pageSize, limit);
-        request.pageFlags = flags;
+        request.flags = flags;
         request.cursor = cursor;
         return request;
     }

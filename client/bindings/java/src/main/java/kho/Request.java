@@ -27,9 +27,8 @@ final class Request {
     long count;
     long scan;
     CollectionSettings settings;
-    /** The flags that describe a listing or a feed. */
-    int pageFlags;
-    boolean keptExpiry;
+    /** The flags that describe the operation. */
+    int flags;
     int part;
     int parts;
 
@@ -109,8 +108,7 @@ final class Request {
         CMemory.zero(struct, CRequest.SIZE);
         CMemory.putLong(struct + CRequest.TAG, tag);
         CMemory.putInt(struct + CRequest.OPERATION, op.code);
-        CMemory.putInt(struct + CRequest.FLAGS,
-                flags | pageFlags | (keptExpiry ? CRequest.FLAG_KEPT_EXPIRY : 0));
+        CMemory.putInt(struct + CRequest.FLAGS, flags | this.flags);
         CMemory.putShort(struct + CRequest.PART, part);
         CMemory.putShort(struct + CRequest.PARTS, parts);
         CMemory.putInt(struct + CRequest.DEADLINE_MS, deadlineMs);
