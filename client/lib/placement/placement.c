@@ -1,4 +1,4 @@
-/* placement.c: computes the assignment table from the nodes' targets (targets.h), in five stages:
+/* placement.c: computes the assignment table from the nodes' targets (targets.h), in four stages:
  *
  * - keep_valid_cells() copies the current table. It leaves empty the cells of ineligible nodes, and
  *   those that break the rules for a row.
@@ -7,7 +7,6 @@
  * - placement_equalise() takes cells from nodes above their target. A cell goes to another zone if
  *   its whole zone is above its target, and otherwise stays within the zone. The data of each cell
  *   moves at most once.
- * - placement_minimise_moves() looks for a smaller change that meets the same targets.
  * - placement_spread_shards() exchanges cells between nodes to balance the shards of each.
  *
  * The order of the rows and the tie-breaks come from a hash, not from indexes. Otherwise six nodes
@@ -22,7 +21,6 @@
 #include <stdlib.h>
 
 #include "client/lib/placement/balance.h"
-#include "client/lib/placement/min_moves.h"
 #include "client/lib/placement/placement_table.h"
 #include "client/lib/placement/shards.h"
 
@@ -155,8 +153,6 @@ static int placement_run(struct placement *p, const struct map_node *nodes, cons
             fill_empty_cells(p);
             rc = placement_equalise(p);
         }
-        if (rc == 0)
-            rc = placement_minimise_moves(p);
         if (rc == 0)
             rc = placement_spread_shards(p, nodes);
     }

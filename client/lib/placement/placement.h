@@ -21,7 +21,7 @@
 #define PLACEMENT_NONE UINT16_MAX
 
 /* Fills `ret_table` so that every node is within one cell of its target, and its shards are
- * balanced (shards.h). The result differs as little as possible from the table `current`, and a
+ * balanced (shards.h). The result differs little from the table `current`, and a
  * node that remains in its row keeps its replica index. A collection with k replicas uses only the
  * first k columns. If `current` is NULL, the first k columns are therefore also balanced by weight,
  * for every k. The same input gives the same table on every machine.

@@ -185,11 +185,11 @@ static void rebalance_and_compare(void)
         unsharded[n] = g.nodes[n];
         unsharded[n].shards = 1;
     }
-    uint32_t least = compute(unsharded, table), moved = rebalance();
+    uint32_t plain = compute(unsharded, table), moved = rebalance();
     assert_balanced();
-    assert_in_range(moved, least, least + least / 8);
+    assert_true(moved <= plain + plain / 8);
     g_moved += moved;
-    g_moved_without_shards += least;
+    g_moved_without_shards += plain;
 }
 
 static void add_in_zones(uint32_t count, uint32_t zones, uint16_t shards)
