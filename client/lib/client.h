@@ -36,7 +36,6 @@
 #include "client/lib/admin/status.h"
 #include "client/lib/admin/verify/verify.h"
 #include "client/lib/admin/verify/verify_deep.h"
-#include "client/lib/admin/verify/verify_values.h"
 #include "client/lib/base/op.h"
 #include "client/lib/base/options.h"
 #include "client/lib/base/result.h"

@@ -55,39 +55,13 @@ struct kho_replica_check {
     char node[33];
     int status;       /* 0 if all records were checked, or the reason why they were not */
     uint64_t records; /* records that were checked, including tombstones and corrupt ones */
-    uint64_t bytes;   /* the uncompressed size of the checked records, except damaged ones */
+    uint64_t bytes;   /* the uncompressed size of the checked records, except corrupt ones */
     /* Records that the node cannot read. It has set a damage marker; kho_repair restores them. */
     uint64_t records_damaged;
     /* Records that the node considers intact, but that do not match their content hashes or keys.
      * kho_repair cannot find them. The node must be replaced. */
     uint64_t records_mismatched;
 };
-struct kho_verify_deep_result {
-    uint64_t records, bytes; /* the data checked so far, counted once per replica */
-    /* Set in the final result: one entry per node and collection, valid during the callback. */
-    const struct kho_replica_check *checks;
-    size_t check_count;
-};
-typedef void (*kho_verify_deep_cb)(struct kho *client, int status,
-                                   const struct kho_verify_deep_result *result, int done,
-                                   void *arg);
-struct kho_verify_deep_options {
-    size_t struct_size;
-    const char *collection; /* NULL for all collections */
-    /* The maximum total read rate. 0 selects 64 MiB per second; see also KHO_RATE_UNLIMITED. */
-    uint64_t bytes_per_second;
-};
-/* Reads every live record from the disk of every replica. The nodes check the blocks' checksums,
- * and the client checks the content hashes. It does not compare the replicas; kho_verify does. A
- * record that is written or rebalanced meanwhile may be missed. `options` is copied; NULL is
- * allowed.
- *
- * Once the client has a map, the call has no deadline; use ret_call and kho_cancel to stop it. `cb`
- * runs with `done` 0 up to twice per second. It runs once with `done` 1 and the status 0,
- * KHO_ENOCOLLECTION, KHO_ECANCELED (the result is then partial) or -ENOMEM. Corruption and
- * unreachable nodes are results, not errors. */
-KHO_API int kho_verify_deep(struct kho *client, const struct kho_verify_deep_options *options,
-                            kho_verify_deep_cb cb, void *arg, kho_call_id *ret_call);
 
 #define KHO_VALUE_CONFLICTS_MAX 100 /* the most conflicts that one result describes */
 
@@ -99,30 +73,39 @@ struct kho_value_conflict {
     struct kho_version version; /* the version that a get from nodes[0] would report */
     char nodes[2][33];
 };
-struct kho_verify_values_result {
-    uint64_t records; /* records compared so far, including tombstones */
-    uint64_t bytes;   /* bytes read so far, uncompressed and counted once per replica */
-    /* Partitions in which a replica was unreachable or could not supply a record. They are counted
-     * once per collection. */
-    uint64_t partitions_incomplete;
+struct kho_verify_deep_result {
+    uint64_t records, bytes; /* the data checked so far, counted once per replica */
+    /* Set in the final result: one entry per node and collection, valid during the callback. */
+    const struct kho_replica_check *checks;
+    size_t check_count;
     uint64_t conflicts_found;
-    /* Set in the final result: the first conflicts, valid during the callback. */
-    const struct kho_value_conflict *conflicts;
+    const struct kho_value_conflict *conflicts; /* likewise set at the end: the first conflicts */
     size_t conflict_count;
 };
-typedef void (*kho_verify_values_cb)(struct kho *client, int status,
-                                     const struct kho_verify_values_result *result, int done,
-                                     void *arg);
-/* Reads each record from all replicas that have its newest version, and compares the bytes. It
- * finds what only a faulty or malicious writer can store: different values, expiry times or
- * lineages under one version. Gets of such a key return either record, and neither kho_verify nor
- * kho_repair notices it. A put or a delete of the key ends the conflict. A record that is written
- * meanwhile may be missed.
+typedef void (*kho_verify_deep_cb)(struct kho *client, int status,
+                                   const struct kho_verify_deep_result *result, int done,
+                                   void *arg);
+struct kho_verify_deep_options {
+    size_t struct_size;
+    const char *collection; /* NULL for all collections */
+    /* The maximum total read rate. 0 selects 64 MiB per second; see also KHO_RATE_UNLIMITED. */
+    uint64_t bytes_per_second;
+};
+/* Reads every live record from the disk of every replica. The nodes check the blocks' checksums,
+ * and the client checks the content hashes. A record that is written or rebalanced meanwhile may be
+ * missed. `options` is copied; NULL is allowed.
  *
- * The options, the deadline and the callback are as for kho_verify_deep. The final status may also
- * be KHO_EDENIED, if the client may not list a collection. Conflicts are results, not errors. */
-KHO_API int kho_verify_values(struct kho *client, const struct kho_verify_deep_options *options,
-                              kho_verify_values_cb cb, void *arg, kho_call_id *ret_call);
+ * The client also compares the replicas' records that have the same version. It finds the conflicts
+ * that only a faulty or malicious writer can store: different values, expiry times or lineages.
+ * Gets of such a key return either record, and neither kho_verify nor kho_repair notices it. A put
+ * or a delete of the key ends the conflict. Missing or older records are found by kho_verify.
+ *
+ * Once the client has a map, the call has no deadline; use ret_call and kho_cancel to stop it. `cb`
+ * runs with `done` 0 up to twice per second. It runs once with `done` 1 and the status 0,
+ * KHO_ENOCOLLECTION, KHO_ECANCELED (the result is then partial) or -ENOMEM. Corruption, conflicts
+ * and unreachable nodes are results, not errors. */
+KHO_API int kho_verify_deep(struct kho *client, const struct kho_verify_deep_options *options,
+                            kho_verify_deep_cb cb, void *arg, kho_call_id *ret_call);
 
 /* --- Repair ----------------------------------------------------------------------------------- */
 

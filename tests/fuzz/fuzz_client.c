@@ -726,9 +726,7 @@ static void run_without_deadline(enum client_verb verb)
     kho_call_id call = 0;
     uint32_t ended = 0;
     int rc = verb == CLIENT_REPAIR ? client_repair(g_client, NULL, &ended, g_now, &call)
-             : verb == CLIENT_VERIFY_VALUES
-                 ? client_verify_values(g_client, &all, &ended, g_now, &call)
-                 : client_verify_deep(g_client, &all, &ended, g_now, &call);
+                                   : client_verify_deep(g_client, &all, &ended, g_now, &call);
     if (rc != 0)
         return;
     for (int i = 0; i < 300 && ended == 0; i++)
@@ -802,8 +800,7 @@ int LLVMFuzzerTestOneInput(const uint8_t *bytes, size_t len)
     if (second % 16 == 15)
         run_without_deadline(CLIENT_REPAIR);
     if (second % 16 == SECOND_VERIFY)
-        run_without_deadline(second == SECOND_VERIFY + 32 ? CLIENT_VERIFY_VALUES
-                                                          : CLIENT_VERIFY_DEEP);
+        run_without_deadline(CLIENT_VERIFY_DEEP);
     if (g_scans)
         scan();
     if (second == SECOND_FEED)
@@ -819,15 +816,14 @@ int LLVMFuzzerTestOneInput(const uint8_t *bytes, size_t len)
 }
 
 /* The seeds of a deep verification differ in which response is changed, and in whether the listings
- * omit the records or the values are compared instead. Those of a feed differ only in the former.
- */
+ * omit the records. Those of a feed differ only in the former. */
 enum { DEEP_SEEDS = 32, FEED_SEEDS = 32, DEEP_SEED_BYTES = 40 };
 
 static size_t seed_verify_deep(unsigned n, uint8_t *to)
 {
     memset(to, RESPOND_CORRECT, DEEP_SEED_BYTES);
     to[0] = 15; /* only waits for the map */
-    to[1] = (uint8_t)(SECOND_VERIFY + n % 3 * 16);
+    to[1] = (uint8_t)(SECOND_VERIFY + n % 2 * 16);
     uint8_t *at = to + 8 + n / 2;
     at[0] = RESPOND_CHANGED;
     at[1] = (uint8_t)(KHO_FRAME_HEADER + 3 * n);

@@ -1,6 +1,5 @@
 /* verify.c: `kho verify` compares the digests of all replicas, partition by partition, and says
- * what to do if they differ. With --deep it first reads all records.
- * With --values it first compares their values. */
+ * what to do if they differ. With --deep it first reads all records, and compares their values. */
 #include <signal.h>
 #include <stdlib.h>
 #include <string.h>
@@ -27,8 +26,8 @@ static uint64_t corrupt_records(const struct kho_replica_check *check)
 static json_t *deep_json(const struct verify_run *run)
 {
     json_t *list = abort_if_null(json_array());
-    for (size_t i = 0; i < run->check_count; i++) {
-        const struct kho_replica_check *check = &run->checks[i];
+    for (size_t i = 0; i < run->found.check_count; i++) {
+        const struct kho_replica_check *check = &run->found.checks[i];
         int status = corrupt_records(check) > 0 ? KHO_EDAMAGED : check->status;
         json_array_append_new(
             list,
@@ -45,8 +44,8 @@ static void deep_print(const struct verify_run *run)
 {
     struct table table = TABLE("NODE", "COLLECTION", ">CHECKED", ">BYTES", ">CORRUPT", "RESULT");
     struct small_text text;
-    for (size_t i = 0; i < run->check_count; i++) {
-        const struct kho_replica_check *check = &run->checks[i];
+    for (size_t i = 0; i < run->found.check_count; i++) {
+        const struct kho_replica_check *check = &run->found.checks[i];
         const char *problem = corrupt_records(check) > 0 ? "corrupt"
                               : check->status != 0       ? "incomplete"
                                                          : NULL;
@@ -87,8 +86,8 @@ static int deep_report(const struct verify_run *run)
 {
     const char *last_failed = ""; /* the last node reported, so that each is named only once */
     int code = EXIT_OK;
-    for (size_t i = 0; i < run->check_count; i++) {
-        const struct kho_replica_check *check = &run->checks[i];
+    for (size_t i = 0; i < run->found.check_count; i++) {
+        const struct kho_replica_check *check = &run->found.checks[i];
         report_corruption(run->connection->client, check);
         if (corrupt_records(check) > 0)
             code = EXIT_DAMAGE;
@@ -103,12 +102,10 @@ static int deep_report(const struct verify_run *run)
     return code;
 }
 
-/* --- The results of --values ------------------------------------------------------------------ */
-
-/* Returns the results of --values as JSON. Keys may come from an attacker, so they are escaped. */
-static json_t *values_json(const struct verify_run *run)
+/* Returns the conflicts as JSON. Keys may come from an attacker, so they are escaped. */
+static json_t *conflicts_json(const struct verify_run *run)
 {
-    const struct kho_verify_values_result *result = &run->values;
+    const struct kho_verify_deep_result *result = &run->found;
     json_t *list = abort_if_null(json_array());
     for (size_t i = 0; i < result->conflict_count; i++) {
         const struct kho_value_conflict *conflict = &result->conflicts[i];
@@ -118,25 +115,13 @@ static json_t *values_json(const struct verify_run *run)
                             "version", version_text(conflict->version, &(struct small_text){0}),
                             "nodes", conflict->nodes[0], conflict->nodes[1]));
     }
-    return json_pack("{s:b, s:I, s:I, s:I, s:o}", "complete",
-                     run->values_status == 0 && result->partitions_incomplete == 0, "records",
-                     (json_int_t)result->records, "bytes", (json_int_t)result->bytes,
-                     "conflicts_found", (json_int_t)result->conflicts_found, "conflicts", list);
+    return list;
 }
 
-static void values_print(const struct verify_run *run)
+/* Prints the conflicts and their remedy, and returns an exit code. */
+static int conflicts_report(const struct verify_run *run)
 {
-    const struct kho_verify_values_result *result = &run->values;
-    struct small_text records, found;
-    printf("Compared the values of %s record%s, and found %s conflict%s.\n",
-           human_count(result->records, &records), plural(result->records),
-           human_count(result->conflicts_found, &found), plural(result->conflicts_found));
-}
-
-/* Prints each problem and its remedy, and returns an exit code. */
-static int values_report(const struct verify_run *run)
-{
-    const struct kho_verify_values_result *result = &run->values;
+    const struct kho_verify_deep_result *result = &run->found;
     struct small_text text;
     int code = EXIT_OK;
     for (size_t i = 0; i < result->conflict_count; i++) {
@@ -156,18 +141,6 @@ static int values_report(const struct verify_run *run)
                      "key, and 'kho grant ls' shows who may write");
         code = EXIT_DAMAGE;
     }
-    if (result->partitions_incomplete > 0) {
-        report_error(KHO_EUNAVAILABLE,
-                     "in %s partition%s, a replica was unreachable or could not read a record, so "
-                     "not all values were compared; see 'kho status'",
-                     human_count(result->partitions_incomplete, &text),
-                     plural(result->partitions_incomplete));
-        code = more_serious_exit_code(code, EXIT_UNAVAILABLE);
-    }
-    if (run->values_status != 0 && run->values_status != KHO_ECANCELED)
-        code = more_serious_exit_code(code, report_error(run->values_status,
-                                                         "cannot compare all values: %s",
-                                                         kho_strerror(run->values_status)));
     return code;
 }
 
@@ -175,8 +148,7 @@ static int values_report(const struct verify_run *run)
 
 struct verifying {
     const struct args *args;
-    const struct verify_run *deep;   /* the results of --deep, or NULL without it */
-    const struct verify_run *values; /* the results of --values, or NULL without it */
+    const struct verify_run *deep; /* the results of --deep, or NULL without it */
     bool done;
     int exit;
 };
@@ -222,30 +194,32 @@ static void print_results(const struct kho_verify_result *results, size_t count)
     table_fini(&table);
 }
 
-/* Adds the results of --deep and --values to the command's JSON object, and returns it. */
+/* Adds the results of --deep to the command's JSON object, and returns it. */
 static json_t *add_reads_json(const struct verifying *verifying, json_t *json)
 {
-    if (verifying->deep != NULL)
-        json_object_set_new(json, "replicas", deep_json(verifying->deep));
-    if (verifying->values != NULL)
-        json_object_set_new(json, "values", values_json(verifying->values));
+    const struct verify_run *deep = verifying->deep;
+    if (deep != NULL) {
+        json_object_set_new(json, "replicas", deep_json(deep));
+        json_object_set_new(json, "conflicts_found",
+                            json_integer((json_int_t)deep->found.conflicts_found));
+        json_object_set_new(json, "conflicts", conflicts_json(deep));
+    }
     return json;
 }
 
-/* Reports the problems that --deep and --values have found, and returns their exit code. */
+/* Reports the problems that --deep has found, and returns their exit code. */
 static int report_reads(const struct verifying *verifying)
 {
-    int code = verifying->deep != NULL ? deep_report(verifying->deep) : EXIT_OK;
-    if (verifying->values != NULL)
-        code = more_serious_exit_code(code, values_report(verifying->values));
-    return code;
+    if (verifying->deep == NULL)
+        return EXIT_OK;
+    int code = deep_report(verifying->deep);
+    return more_serious_exit_code(code, conflicts_report(verifying->deep));
 }
 
 static void report_results(struct kho *client, struct verifying *verifying, int status,
                            const struct kho_verify_result *results, size_t count)
 {
     const struct verify_run *deep = verifying->deep;
-    const struct verify_run *values = verifying->values;
     int code = exit_code_for_status(status);
     for (size_t i = 0; i < count; i++)
         code = more_serious_exit_code(code, exit_of_result(&results[i]));
@@ -260,19 +234,15 @@ static void report_results(struct kho *client, struct verifying *verifying, int 
         json_t *list = abort_if_null(json_array());
         for (size_t i = 0; i < count; i++)
             json_array_append_new(list, verify_json(&results[i]));
-        bool equal = code == EXIT_OK && (values == NULL || values->values.conflicts_found == 0);
+        bool equal = code == EXIT_OK && (deep == NULL || deep->found.conflicts_found == 0);
         json_t *json = abort_if_null(json_pack("{s:b, s:o}", "equal", equal, "collections", list));
         print_json_result(add_reads_json(verifying, json), true);
     } else {
         if (count > 0)
             print_results(results, count);
-        if (deep != NULL && deep->check_count > 0) {
+        if (deep != NULL && deep->found.check_count > 0) {
             putchar('\n');
             deep_print(deep);
-        }
-        if (values != NULL) {
-            putchar('\n');
-            values_print(values);
         }
     }
     verifying->exit = more_serious_exit_code(code, report_reads(verifying));
@@ -322,9 +292,8 @@ static int verify_run(const struct args *args)
     struct kho_verify_deep_options options = {.struct_size = sizeof options,
                                               .collection = collection};
     int code;
-    if (args_text(args, "max-rate") != NULL && !args_flag(args, "deep") &&
-        !args_flag(args, "values"))
-        return report_error(OPS_EUSAGE, "--max-rate requires --deep or --values");
+    if (args_text(args, "max-rate") != NULL && !args_flag(args, "deep"))
+        return report_error(OPS_EUSAGE, "--max-rate requires --deep");
     if (!parse_max_rate(args, &options.bytes_per_second))
         return EXIT_USAGE;
     struct connection *connection = connection_open(args, &code);
@@ -341,12 +310,8 @@ static int verify_run(const struct args *args)
         rc = verify_run_deep(&reads, &options);
         verifying.deep = &reads;
     }
-    if (args_flag(args, "values") && rc == 0) {
-        verify_run_values(&reads, &options);
-        verifying.values = &reads;
-    }
     connection_off_interrupt(connection);
-    if (rc == KHO_ECANCELED || reads.values_status == KHO_ECANCELED)
+    if (rc == KHO_ECANCELED)
         end_interrupted(&verifying);
     if (rc == 0)
         rc = kho_verify(connection->client, collection, connection->deadline_ms, verify_cb,
@@ -363,10 +328,8 @@ static int verify_run(const struct args *args)
 }
 
 static const struct option_spec verify_options[] = {
-    {"deep", NULL, "Also read every record from every replica's disk, and check its hashes."},
-    {"values", NULL, "Also compare the bytes of each record between its replicas."},
-    {"max-rate", "SIZE",
-     "With --deep or --values: bytes read per second, or 'unlimited' (default: 64M)."},
+    {"deep", NULL, "Also read every record from every replica's disk, check it and compare it."},
+    {"max-rate", "SIZE", "With --deep: bytes read per second, or 'unlimited' (default: 64M)."},
     {NULL, NULL, NULL},
 };
 
@@ -381,13 +344,12 @@ const struct command command_verify = {
                "--deep finds it, and names the node and the collection. Ctrl-C prints what it has "
                "found so far.\n\n"
                "Nor do they show different values under one version, which a faulty or malicious "
-               "writer can store. --values names each such key, its version and two of its nodes. "
+               "writer can store. --deep names each such key, its version and two of its nodes. "
                "A put of the key heals it.\n\n"
                "The exit code is 5 if replicas differ or are damaged, and 3 if one is unreachable.",
     .examples = "kho verify\n"
                 "kho verify notes --json\n"
-                "kho verify --deep --max-rate 200M\n"
-                "kho verify notes --values",
+                "kho verify --deep --max-rate 200M",
     .options = verify_options,
     .run = verify_run,
 };

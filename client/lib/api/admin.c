@@ -84,18 +84,6 @@ int kho_verify_deep(struct kho *client, const struct kho_verify_deep_options *op
     return submission_end(client, &s, ret_call);
 }
 
-int kho_verify_values(struct kho *client, const struct kho_verify_deep_options *options,
-                      kho_verify_values_cb cb, void *arg, kho_call_id *ret_call)
-{
-    struct kho_verify_deep_options copy = {0};
-    bool valid = options == NULL || options_copy_struct(options, &copy, sizeof copy);
-    struct submission s =
-        submission_begin(client, valid, (struct callback){.verify_values = cb, .arg = arg});
-    if (s.error == 0)
-        s.error = client_verify_values(client->core, &copy, s.callback, os_now(), &s.call);
-    return submission_end(client, &s, ret_call);
-}
-
 int kho_repair(struct kho *client, const struct kho_repair_options *options, kho_repair_cb cb,
                void *arg, kho_call_id *ret_call)
 {

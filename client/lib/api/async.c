@@ -194,9 +194,6 @@ static void deliver_admin(struct kho *client, const struct client_done *d, struc
     case CLIENT_VERIFY:
         cb.verify(client, d->status, d->verify.results, d->verify.count, cb.arg);
         break;
-    case CLIENT_VERIFY_VALUES:
-        cb.verify_values(client, d->status, &d->verify_values, d->last, cb.arg);
-        break;
     case CLIENT_VERIFY_DEEP:
         cb.verify_deep(client, d->status, &d->verify_deep, d->last, cb.arg);
         break;

@@ -20,7 +20,6 @@ struct callback {
         kho_digests_cb digests;
         kho_verify_cb verify;
         kho_verify_deep_cb verify_deep;
-        kho_verify_values_cb verify_values;
         kho_repair_cb repair;
         kho_node_change_cb member;
         kho_rebalance_status_cb rebalance;

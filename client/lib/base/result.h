@@ -49,7 +49,6 @@ enum client_verb {
     CLIENT_CAPACITY,
     CLIENT_AUDIT,
     CLIENT_ERASE,
-    CLIENT_VERIFY_VALUES,
     CLIENT_VERIFY_DEEP
 };
 
@@ -100,7 +99,6 @@ struct client_done {
         struct kho_audit_result audit;
         struct kho_health_report health;
         struct kho_verify_deep_result verify_deep;
-        struct kho_verify_values_result verify_values;
         struct kho_repair_result repair;
         struct kho_node_change_result member;
         struct kho_rebalance_status rebalance;

@@ -297,10 +297,7 @@ void denial_describe(const struct client *client, enum client_verb verb, uint32_
         denial_add(ret_text, "%s '%s'", kho_role_name(self->role), self->name);
     else
         denial_add(ret_text, "a client without a certificate");
-    if (verb == CLIENT_VERIFY_VALUES)
-        denial_add(ret_text, " lacks the right 'list' on a collection to verify; use an admin's "
-                             "certificate");
-    else if (verb == CLIENT_AUDIT)
+    if (verb == CLIENT_AUDIT)
         denial_add(ret_text, " lacks the role auditor; use an auditor's certificate");
     else if (verb > CLIENT_SCAN && (verb != CLIENT_ERASE || collection_id == KHO_ALL))
         denial_add_role(client, verb, ret_text);

@@ -40,36 +40,15 @@ static void deep_cb(struct kho *client, int status, const struct kho_verify_deep
         return;
     }
     waited_status_cb(client, status, &run->waited);
-    run->check_count = result->check_count;
-    run->checks = ops_copy(result->checks, result->check_count * sizeof *result->checks);
+    run->found = *result;
+    run->found.conflicts =
+        ops_copy(result->conflicts, result->conflict_count * sizeof *result->conflicts);
+    run->found.checks = ops_copy(result->checks, result->check_count * sizeof *result->checks);
 }
 
 int verify_run_deep(struct verify_run *run, const struct kho_verify_deep_options *options)
 {
     return await(run, kho_verify_deep(run->connection->client, options, deep_cb, run, &run->call));
-}
-
-static void values_cb(struct kho *client, int status, const struct kho_verify_values_result *result,
-                      int done, void *arg)
-{
-    struct verify_run *run = arg;
-    if (!done) {
-        ops_progress(run->observer, &(struct ops_progress){.what = "compare",
-                                                           .records = result->records,
-                                                           .bytes = result->bytes});
-        return;
-    }
-    waited_status_cb(client, status, &run->waited);
-    run->values = *result;
-    run->values.conflicts =
-        ops_copy(result->conflicts, result->conflict_count * sizeof *result->conflicts);
-}
-
-int verify_run_values(struct verify_run *run, const struct kho_verify_deep_options *options)
-{
-    int rc = kho_verify_values(run->connection->client, options, values_cb, run, &run->call);
-    run->values_status = await(run, rc);
-    return run->values_status;
 }
 
 void verify_run_cancel(void *run)
@@ -80,6 +59,6 @@ void verify_run_cancel(void *run)
 
 void verify_run_fini(struct verify_run *run)
 {
-    free(run->checks);
-    free((void *)run->values.conflicts);
+    free((void *)run->found.checks);
+    free((void *)run->found.conflicts);
 }

@@ -10,12 +10,7 @@ struct verify_run {
     struct connection *connection;
     const struct ops_observer *observer;
 
-    /* The results of verify_run_deep(), per node and collection. */
-    struct kho_replica_check *checks;
-    size_t check_count;
-    /* The result and the status of verify_run_values(). */
-    struct kho_verify_values_result values;
-    int values_status;
+    struct kho_verify_deep_result found; /* the run owns its arrays */
 
     /* Private state. */
     struct waited_status waited;
@@ -25,9 +20,8 @@ struct verify_run {
 
 /* Counts the records, so that the progress of verify_run_deep() has a total. This is optional. */
 void verify_run_estimate(struct verify_run *run, const char *collection);
-/* These return the status of kho_verify_deep() and kho_verify_values(). Call each at most once. */
+/* Returns the status of kho_verify_deep(). Call it at most once. */
 int verify_run_deep(struct verify_run *run, const struct kho_verify_deep_options *options);
-int verify_run_values(struct verify_run *run, const struct kho_verify_deep_options *options);
 /* Makes the running verification return KHO_ECANCELED. Pass it to connection_on_interrupt(). */
 void verify_run_cancel(void *run);
 void verify_run_fini(struct verify_run *run);

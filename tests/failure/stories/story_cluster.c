@@ -123,12 +123,14 @@ void story_cluster_values(void)
     raw_write(&t->cluster->nodes[0], "planted", "one", 1000, false);
     raw_write(&t->cluster->nodes[1], "planted", "two", 1000, false);
     failure_begin();
-    int rc = submit_verify_values(&a, t->client, &options);
+    int rc = submit_verify_deep(&a, t->client, &options);
     if (rc == 0 && !call_result_wait(&a, t->client, 700 * SIM_S))
         failure_violation("a comparison of values did not end");
     failure_check_status(rc != 0 ? rc : a.status, "a comparison of values");
-    if (rc == 0 && a.status == 0 && a.values.partitions_incomplete == 0 && a.count != 1)
-        failure_violation("a complete comparison of values has found %zu conflicts", a.count);
+    if (rc == 0 && a.status == 0 && a.checks[0].status == 0 && a.checks[1].status == 0 &&
+        a.deep.conflict_count != 1)
+        failure_violation("a complete comparison of values has found %zu conflicts",
+                          a.deep.conflict_count);
     call_result_fini(&a);
     failure_end();
     for (unsigned i = 0; i < 3; i++)

@@ -1,4 +1,4 @@
-/* verify_values_test.c: a comparison of values finds different records under one version, even if
+/* verify_values_test.c: a deep verification finds different records under one version, even if
  * their content hashes are equal, and a put heals them. */
 #include "tests/scenario/lib/story.h"
 
@@ -31,17 +31,17 @@ static void start(const char *collection, uint64_t bytes_per_second)
                                                     .bytes_per_second = bytes_per_second};
     call_result_fini(&found);
     found = (struct call_result){0};
-    assert_int_equal(submit_verify_values(&found, s->client, &options), 0);
+    assert_int_equal(submit_verify_deep(&found, s->client, &options), 0);
 }
 
 static void expect(uint64_t records, uint64_t conflicts, bool complete)
 {
     assert_true(call_result_wait(&found, s->client, 600 * SIM_S));
     assert_int_equal(found.status, 0);
-    assert_int_equal(found.values.records, records);
-    assert_int_equal(found.values.conflicts_found, conflicts);
-    assert_int_equal(found.count, kho_min(conflicts, KHO_VALUE_CONFLICTS_MAX));
-    assert_int_equal(found.values.partitions_incomplete == 0, complete);
+    assert_int_equal(found.checks[0].records, records);
+    assert_int_equal(found.deep.conflicts_found, conflicts);
+    assert_int_equal(found.deep.conflict_count, kho_min(conflicts, KHO_VALUE_CONFLICTS_MAX));
+    assert_int_equal(found.checks[2].status == 0, complete);
 }
 
 /* Stores the key "k" on one node, under the same version each time. */
@@ -156,7 +156,7 @@ static void test_many_conflicts(void **state)
     end();
 }
 
-/* The records of one partition exceed what a batch may keep. */
+/* Large records, which a listing omits, are fetched. */
 static void test_large_values(void **state)
 {
     (void)state;

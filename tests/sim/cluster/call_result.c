@@ -134,15 +134,11 @@ static void copy_completion(struct call_result *result, const struct client_done
             result->verify[i].collection = copy_string(result->verify[i].collection);
         }
         break;
-    case CLIENT_VERIFY_VALUES:
-        result->values = done->verify_values;
-        result->values.conflicts = NULL;
-        result->count = done->verify_values.conflict_count;
-        result->conflicts = alloc_array(result->count, sizeof *result->conflicts);
-        for (size_t i = 0; i < result->count; i++)
-            result->conflicts[i] = done->verify_values.conflicts[i];
-        break;
     case CLIENT_VERIFY_DEEP:
+        result->deep = done->verify_deep;
+        result->conflicts = alloc_array(result->deep.conflict_count, sizeof *result->conflicts);
+        for (size_t i = 0; i < result->deep.conflict_count; i++)
+            result->conflicts[i] = done->verify_deep.conflicts[i];
         result->count = done->verify_deep.check_count;
         result->checks = alloc_array(result->count, sizeof *result->checks);
         for (size_t i = 0; i < result->count; i++)
@@ -476,15 +472,6 @@ int submit_health(struct call_result *result, struct sim_client *sim_client,
     return finish_submit(result, sim_client,
                          client_health(sim_client->client, options, deadline_ms, result,
                                        sim_client_now(sim_client), &result->call));
-}
-
-int submit_verify_values(struct call_result *result, struct sim_client *sim_client,
-                         const struct kho_verify_deep_options *options)
-{
-    call_result_reset(result, sim_client, CLIENT_VERIFY_VALUES);
-    return finish_submit(result, sim_client,
-                         client_verify_values(sim_client->client, options, result,
-                                              sim_client_now(sim_client), &result->call));
 }
 
 int submit_verify_deep(struct call_result *result, struct sim_client *sim_client,

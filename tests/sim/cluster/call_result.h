@@ -26,9 +26,9 @@ struct call_result {
     struct kho_verify_result *verify; /* `count` entries; names are copies */
     struct kho_digest *digests;
     struct kho_principal *principals;
-    struct kho_replica_check *checks;       /* `count` entries */
-    struct kho_verify_values_result values; /* its pointer is NULL */
-    struct kho_value_conflict *conflicts;   /* `count` entries */
+    struct kho_replica_check *checks;     /* `count` entries */
+    struct kho_verify_deep_result deep;   /* its pointers are not valid */
+    struct kho_value_conflict *conflicts; /* deep.conflict_count entries */
     /* Only name, status, epoch, map_conflict, stats, version and the metrics are filled in. */
     struct kho_node_status *nodes;
     struct kho_health_report health; /* its pointers are NULL */
@@ -68,8 +68,6 @@ int submit_verify(struct call_result *result, struct sim_client *sim_client, enu
                   const char *collection, uint32_t deadline_ms);
 int submit_verify_deep(struct call_result *result, struct sim_client *sim_client,
                        const struct kho_verify_deep_options *options);
-int submit_verify_values(struct call_result *result, struct sim_client *sim_client,
-                         const struct kho_verify_deep_options *options);
 int submit_status(struct call_result *result, struct sim_client *sim_client, uint32_t deadline_ms);
 int submit_principals(struct call_result *result, struct sim_client *sim_client,
                       uint32_t deadline_ms);

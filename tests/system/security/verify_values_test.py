@@ -1,4 +1,4 @@
-"""`kho verify --values` names a key that has two values under one version, and a put heals it."""
+"""`kho verify --deep` names a key that has two values under one version, and a put heals it."""
 
 import ctypes
 import struct
@@ -47,20 +47,17 @@ def test_conflicting_values_are_named_and_a_put_heals_them(clusters):
         plant(member, collection, b"bill\n7", value)
     members.kho("verify")
 
-    result = members.kho("verify", "records", "--values", "--json", expect=5)
+    result = members.kho("verify", "records", "--deep", "--json", expect=5)
     found = result.json()
-    [conflict] = found["values"]["conflicts"]
-    assert (found["code"] == "ECONFLICT" and not found["equal"] and found["values"]["complete"] and
+    [conflict] = found["conflicts"]
+    assert (found["code"] == "ECONFLICT" and not found["equal"] and found["conflicts_found"] == 1 and
             conflict["collection"] == "records" and conflict["key"] == "bill%0A7" and
             conflict["version"] == "1000-00000007" and conflict["nodes"].count("c") == 1), \
         "the conflict is described: %s" % result
-    result = members.kho("verify", "--values", "--max-rate", "unlimited", expect=5)
+    result = members.kho("verify", "--deep", "--max-rate", "unlimited", expect=5)
     assert all(word in result.text for word in ("bill%0A7", "records", "1000-00000007", "a put")), \
         "the message names the key and the remedy: %s" % result
 
     members.kho("put", "records", "bill\n7", "paid")
     members.repair()
-    result = members.kho("verify", "records", "--values")
-    assert "1 record, and found 0 conflicts" in result.text, "the put has healed the key: %s" % result
-    members.kho("verify", "records", "--deep", "--values")
-    members.kho("verify", "unknown", "--values", expect=7)
+    members.kho("verify", "records", "--deep")

@@ -1,19 +1,25 @@
-/* verify_deep.c: implements CLIENT_VERIFY_DEEP, which reads and checks the records of every
- * replica.
+/* verify_deep.c: implements CLIENT_VERIFY_DEEP, which reads the records of every replica, checks
+ * them and compares them.
  *
- * Each node has a checker, and all checkers work in parallel. A checker lists one collection after
- * the other, shard by shard, with the records included. It fetches the records that a listing omits
- * with READ. The node verifies each block that it reads, and reports a record in a corrupt block as
- * unknown. The client verifies the key and the content hash of every record that it receives.
+ * Each shard has a reader, which lists the collection page by page with the records included, and
+ * fetches those that a listing omits with READ. A reader's next entry is its head. The call visits
+ * one partition after the other, and merges the readers of its replicas like sorted files.
  *
- * A page is counted only when it is complete, so a failed request is simply repeated. Checkers
- * refer to nodes by name and to collections by id, so they continue in a new map. If a node keeps
- * failing, its remaining collections get the error, and the other checkers go on. */
+ * The node verifies each block that it reads, and reports a record in a corrupt block as unknown.
+ * The client verifies the key and the content hash of every record. An honest writer uses a version
+ * for one value only (R6), but a malicious one can send each replica a different one. The digests
+ * do not show that, and the content hashes can be forged, so the client also compares the bytes.
+ *
+ * A page is used only when it is complete, so a failed request is simply repeated. The call refers
+ * to nodes by name and to collections by id, so it continues in a new map. If a node keeps failing,
+ * its remaining collections get the error, and the other nodes are still checked and compared. */
 #include "client/lib/admin/verify/verify_deep.h"
 
 #include "client/lib/admin/admin_call.h"
 #include "client/lib/reconcile/fetch.h"
 #include "client/lib/reconcile/list_merge.h"
+
+#include <internal/proto/value_codec.h>
 
 #define DEEP_RATE_DEFAULT (UINT64_C(64) << 20)
 #define DEEP_STALL_NS     (30000 * CLIENT_MS_NS)
@@ -22,48 +28,66 @@
 enum {
     DEEP_PAGE_MIN = 16, /* minimum entries per page; a higher rate limit gives larger pages */
     DEEP_PAGE_MAX = 1024,
-    DEEP_FETCH_MAX = 4,         /* records per READ; each can be as large as 16 MiB */
+    DEEP_KEPT_BYTES_MAX = 64 << 20, /* limit on the pages that are kept for later partitions */
+    DEEP_SHARDS_MAX = 256,
     DEEP_ATTEMPTS_BUSY = 25,    /* limit on consecutive failures if the node is busy or behind */
     DEEP_ATTEMPTS_OTHERWISE = 2 /* limit on consecutive failures of any other kind */
 };
 
-struct page {
-    uint64_t records, bytes, damaged, mismatched;
-    struct position last; /* the last entry, if `records` is not 0 */
-    struct position next;
-    bool complete;  /* the listing's last frame has arrived */
-    bool shard_end; /* the shard has no further entries */
-    /* How many records the listing sent without data, and how many of those were then fetched. */
-    uint32_t omitted_count, fetched;
+enum head_state {
+    HEAD_NONE,    /* the page is used up */
+    HEAD_OMITTED, /* the record must be fetched */
+    HEAD_INTACT,
+    HEAD_GONE,      /* the record has been removed since it was listed */
+    HEAD_DAMAGED,   /* the node cannot read the record */
+    HEAD_MISMATCHED /* the record does not match its key or its content hash */
 };
 
-struct checker {
+struct reader {
     struct deep *deep;
-    struct kho_replica_check *checks; /* this node's results, one per collection */
-    uint32_t collection;              /* index in `checks`; collection_count when all are done */
-    uint32_t shard;
-    struct position from;
-    bool busy; /* a request or a fetch is in flight */
-    uint32_t failures;
-    uint64_t retry_ns;
-    struct page page;
-    struct page before_fetch; /* the state to return to if the fetch in flight fails */
+    struct checker *checker;
+    uint32_t node, shard; /* `node` is an index in the map under which the reader was last used */
+    bool busy;            /* a listing or a fetch is in flight */
+
+    uint8_t *page; /* the entries and records of a listing, as on the wire */
+    size_t page_len, page_at;
+    uint32_t entry_count;
+    struct position last;      /* the page's last entry, if it has one */
+    struct position announced; /* where the listing in flight says that it ends */
+    struct position next;      /* where the next page begins */
+
+    enum head_state state;
+    struct position head;
+    struct record record; /* of an intact head; it points into `page` or `fetched` */
+    uint8_t *fetched;
+
     struct request request;
     uint8_t body[WIRE_LIST_REQUEST];
     struct fetch fetch;
-    struct fetch_key omitted[DEEP_PAGE_MAX];
+};
+
+/* The state of one node. */
+struct checker {
+    struct kho_replica_check *checks; /* its results, one per collection */
+    uint32_t failures;
+    int error;                               /* why the call has given up on the node, or 0 */
+    struct reader *readers[DEEP_SHARDS_MAX]; /* NULL until the collection needs the shard */
 };
 
 struct deep {
     struct admin_call base;
     char name[KHO_NAME_MAX + 1]; /* the collection to check; empty for all collections */
     uint64_t bytes_per_second;
-    uint64_t throttled_until_ns, progress_ns;
+    uint64_t paused_until_ns, progress_ns;
     uint32_t *collection_ids;
     uint32_t collection_count;
+    uint32_t collection, partition; /* what is being checked; `collection` is an index */
+    size_t kept_bytes;              /* in the pages of all readers */
+    bool out_of_memory;
     struct checker *checkers; /* NULL until the call has started */
     uint32_t checker_count;
     struct kho_replica_check *checks;
+    struct kho_value_conflict conflicts[KHO_VALUE_CONFLICTS_MAX];
 };
 
 static struct deep *deep_of(struct admin_call *base)
@@ -71,228 +95,413 @@ static struct deep *deep_of(struct admin_call *base)
     return KHO_CONTAINER_OF(base, struct deep, base);
 }
 
-/* --- Results of requests ---------------------------------------------------------------------- */
-
-static void checker_next_collection(struct checker *checker, int status)
+static uint32_t deep_collection_id(const struct deep *deep)
 {
-    checker->checks[checker->collection++].status = status;
-    checker->shard = 0;
-    checker->from = (struct position){0};
-    checker->page = (struct page){0};
+    KHO_ASSERT(deep->collection < deep->collection_count);
+    return deep->collection_ids[deep->collection];
 }
 
-static void checker_failed(struct checker *checker, int status, struct kho_now now)
+/* --- A reader's page -------------------------------------------------------------------------- */
+
+/* Frees the page. The entries from the head on will be listed again. */
+static void reader_discard_page(struct client *client, struct reader *reader)
 {
-    if (status == KHO_EEPOCHOLD)
-        return;
-    bool busy = status == KHO_EBEHIND || status == KHO_EBUSY || status == KHO_ENODEBUSY;
-    checker->retry_ns = now.mono_ns + DEEP_PAUSE_NS;
-    if (++checker->failures < (busy ? DEEP_ATTEMPTS_BUSY : DEEP_ATTEMPTS_OTHERWISE))
-        return;
-    while (checker->collection < checker->deep->collection_count)
-        checker_next_collection(checker, status);
+    if (reader->state != HEAD_NONE)
+        reader->next = reader->head;
+    reader->deep->kept_bytes -= reader->page_len;
+    client_release(client, reader->page);
+    client_release(client, reader->fetched);
+    reader->page = reader->fetched = NULL;
+    reader->page_len = reader->page_at = reader->entry_count = 0;
+    reader->state = HEAD_NONE;
 }
 
-/* Ends the request or fetch in flight, which has received `bytes`, and schedules the next step. */
-static void checker_idle(struct client *client, struct checker *checker, int status, uint64_t bytes,
-                         struct kho_now now)
+/* Makes the next entry of the page the head, and checks its record. */
+static void reader_advance(struct client *client, struct reader *reader)
 {
-    struct deep *deep = checker->deep;
-    checker->busy = false;
-    if (status == 0 && checker->page.complete)
+    client_release(client, reader->fetched);
+    reader->fetched = NULL;
+    if (reader->page_at == reader->page_len) {
+        reader->state = HEAD_NONE;
+        reader_discard_page(client, reader);
+        return;
+    }
+    struct wire_list_entry entry;
+    const uint8_t *bytes = reader->page + reader->page_at;
+    wire_list_entry_decode(bytes, &entry);
+    reader->page_at += WIRE_LIST_ENTRY + entry.record_len;
+    KHO_ASSERT(reader->page_at <= reader->page_len);
+    reader->head = (struct position){entry.partition, entry.fingerprint};
+    if (entry.state != WIRE_PRESENT && entry.state != WIRE_TOMBSTONE)
+        reader->state = HEAD_DAMAGED;
+    else if (entry.record_len == 0)
+        reader->state = HEAD_OMITTED;
+    else if (record_decode(bytes + WIRE_LIST_ENTRY, entry.record_len, &reader->record) < 0 ||
+             fetch_check(client, deep_collection_id(reader->deep), entry.partition,
+                         entry.fingerprint, &reader->record) == KHO_EDAMAGED)
+        reader->state = HEAD_MISMATCHED;
+    else
+        reader->state = HEAD_INTACT;
+}
+
+/* Validates a frame's `count` entries, and adds them to the page. Returns 0, KHO_EMALFORMED or
+ * -ENOMEM. */
+static int reader_append(struct client *client, struct reader *reader, uint32_t count,
+                         const uint8_t *bytes, size_t len)
+{
+    size_t at = 0;
+    for (uint32_t i = 0; i < count; i++, reader->entry_count++) {
+        struct wire_list_entry entry;
+        if (len - at < WIRE_LIST_ENTRY || reader->entry_count == DEEP_PAGE_MAX)
+            return KHO_EMALFORMED;
+        wire_list_entry_decode(bytes + at, &entry);
+        at += WIRE_LIST_ENTRY;
+        struct position position = {entry.partition, entry.fingerprint};
+        if (entry.record_len > len - at || entry.partition >= client->map.partitions ||
+            position_compare(position, reader->next) < 0 ||
+            (reader->entry_count > 0 && position_compare(position, reader->last) <= 0))
+            return KHO_EMALFORMED;
+        reader->last = position;
+        at += entry.record_len;
+    }
+    if (at == 0)
+        return 0;
+    uint8_t *page = client_grow(client, reader->page, reader->page_len, reader->page_len + at);
+    if (page == NULL)
+        return -ENOMEM;
+    memcpy(page + reader->page_len, bytes, at);
+    reader->page = page;
+    reader->page_len += at;
+    reader->deep->kept_bytes += at;
+    return 0;
+}
+
+/* --- A reader's requests ---------------------------------------------------------------------- */
+
+/* Ends the listing or the fetch in flight, and schedules the next step. */
+static void reader_idle(struct client *client, struct reader *reader, int status,
+                        struct kho_now now)
+{
+    struct deep *deep = reader->deep;
+    struct checker *checker = reader->checker;
+    reader->busy = false;
+    if (status == 0) {
         checker->failures = 0;
-    if (status != 0)
-        checker_failed(checker, status, now);
-    /* Enforce the rate limit: delay the next request by `bytes` / `bytes_per_second`. Time that has
-     * already passed is deducted, but at most DEEP_PAUSE_NS, which limits bursts. */
-    uint64_t earliest = now.mono_ns - kho_min(now.mono_ns, DEEP_PAUSE_NS);
-    deep->throttled_until_ns = kho_max(deep->throttled_until_ns, earliest) +
-                               bytes * 1000 * CLIENT_MS_NS / deep->bytes_per_second;
+    } else if (status != KHO_EEPOCHOLD) {
+        bool busy = status == KHO_EBEHIND || status == KHO_EBUSY || status == KHO_ENODEBUSY;
+        deep->paused_until_ns = kho_max(deep->paused_until_ns, now.mono_ns + DEEP_PAUSE_NS);
+        if (++checker->failures >= (busy ? DEEP_ATTEMPTS_BUSY : DEEP_ATTEMPTS_OTHERWISE))
+            checker->error = status;
+    }
     admin_call_retry(client, &deep->base, now.mono_ns);
 }
 
-static uint64_t record_bytes(const struct record *record)
+static void reader_list_ended(struct client *client, struct request *request, int status,
+                              struct kho_now now)
 {
-    return (uint64_t)record_prefix_size(record) + record->raw_len;
-}
-
-/* Checks one entry of a listing. Returns its size in the frame, or KHO_EMALFORMED. */
-static int checker_entry(struct client *client, struct checker *checker, const uint8_t *bytes,
-                         size_t len)
-{
-    struct page *page = &checker->page;
-    struct wire_list_entry entry;
-    struct record record;
-    if (len < WIRE_LIST_ENTRY || page->records == DEEP_PAGE_MAX)
-        return KHO_EMALFORMED;
-    wire_list_entry_decode(bytes, &entry);
-    struct position position = {entry.partition, entry.fingerprint};
-    if (entry.record_len > len - WIRE_LIST_ENTRY || entry.partition >= client->map.partitions ||
-        position_compare(position, checker->from) < 0 ||
-        (page->records > 0 && position_compare(position, page->last) <= 0))
-        return KHO_EMALFORMED;
-    page->last = position;
-    page->records++;
-    if (entry.state != WIRE_PRESENT && entry.state != WIRE_TOMBSTONE) {
-        page->damaged++;
-    } else if (entry.record_len == 0) {
-        checker->omitted[page->omitted_count++] =
-            (struct fetch_key){.partition = entry.partition, .fingerprint = entry.fingerprint};
-    } else if (record_decode(bytes + WIRE_LIST_ENTRY, entry.record_len, &record) < 0) {
-        page->mismatched++;
-    } else {
-        page->bytes += record_bytes(&record);
-        page->mismatched +=
-            fetch_check(client, checker->deep->collection_ids[checker->collection], entry.partition,
-                        entry.fingerprint, &record) == KHO_EDAMAGED;
-    }
-    return (int)(WIRE_LIST_ENTRY + entry.record_len);
-}
-
-static void checker_list_ended(struct client *client, struct request *request, int status,
-                               struct kho_now now)
-{
-    struct checker *checker = request->owner;
-    struct page *page = &checker->page;
+    struct reader *reader = request->owner;
+    if (status == 0 && (position_compare(reader->announced, reader->next) <= 0 ||
+                        reader->announced.partition > client->map.partitions))
+        status = KHO_EMALFORMED;
     if (status == 0) {
-        page->complete = page->shard_end || (position_compare(page->next, checker->from) > 0 &&
-                                             page->next.partition < client->map.partitions);
-        status = page->complete ? 0 : KHO_EMALFORMED;
+        reader->next = reader->announced;
+        reader_advance(client, reader);
+    } else {
+        reader_discard_page(client, reader);
     }
-    checker_idle(client, checker, status, page->bytes, now);
+    reader_idle(client, reader, status, now);
 }
 
-static void checker_list_frame(struct client *client, struct request *request,
-                               const struct wire_header *header, const uint8_t *body, size_t len,
-                               struct kho_now now)
+static void reader_list_frame(struct client *client, struct request *request,
+                              const struct wire_header *header, const uint8_t *body, size_t len,
+                              struct kho_now now)
 {
-    struct checker *checker = request->owner;
+    struct reader *reader = request->owner;
     struct wire_list_header list;
-    size_t at = 0;
-    int size = len >= WIRE_LIST_HEADER ? WIRE_LIST_HEADER : KHO_EMALFORMED;
-    for (uint32_t i = 0; size >= 0 && i < header->count; i++) {
-        at += (size_t)size;
-        size = checker_entry(client, checker, body + at, len - at);
-    }
-    if (size < 0) {
+    int status = KHO_EMALFORMED;
+    if (len >= WIRE_LIST_HEADER)
+        status = reader_append(client, reader, header->count, body + WIRE_LIST_HEADER,
+                               len - WIRE_LIST_HEADER);
+    if (status != 0) {
         request_drop(client, request);
-        checker_list_ended(client, request, size, now);
+        reader_list_ended(client, request, status, now);
         return;
     }
     wire_list_header_decode(body, &list);
-    checker->page.next = (struct position){list.next_partition, list.next_fingerprint};
-    checker->page.shard_end = list.done;
+    reader->announced = list.done ? (struct position){.partition = client->map.partitions}
+                                  : (struct position){list.next_partition, list.next_fingerprint};
 }
 
-/* Counts a fetched record. KHO_EDAMAGED means a hash mismatch if the node has sent the record (the
+static int reader_list(struct client *client, struct reader *reader, struct kho_now now)
+{
+    const struct deep *deep = reader->deep;
+    reader->announced = reader->next;
+    reader->request = (struct request){.type = WIRE_LIST,
+                                       .count = 1,
+                                       .body = reader->body,
+                                       .body_len = sizeof reader->body,
+                                       .frame = reader_list_frame,
+                                       .deadline_ns = now.mono_ns + DEEP_STALL_NS,
+                                       .stall_ns = DEEP_STALL_NS,
+                                       .end = reader_list_ended,
+                                       .owner = reader};
+    /* With records of 16 KiB, one page takes about a second at the configured rate. */
+    uint64_t limit = kho_max(deep->bytes_per_second >> 14, DEEP_PAGE_MIN);
+    const struct wire_list_request query = {.collection = deep_collection_id(deep),
+                                            .partition_from = reader->next.partition,
+                                            .partition_to = client->map.partitions,
+                                            .fingerprint = reader->next.fingerprint,
+                                            .mode = KHO_LIST_FROM_DISK,
+                                            .limit = (uint32_t)kho_min(limit, DEEP_PAGE_MAX)};
+    wire_list_request_encode(&query, reader->body);
+    return request_send(client, &reader->request, reader->node, reader->shard, now);
+}
+
+/* Keeps the head's record. KHO_EDAMAGED means a hash mismatch if the node has sent the record (the
  * state is WIRE_PRESENT), and otherwise a block that the node found corrupt. */
-static void checker_fetched(struct client *client, struct fetch *fetch, uint32_t tag, int status,
-                            uint8_t state, const struct record *record, struct kho_now now)
+static void reader_fetched(struct client *client, struct fetch *fetch, uint32_t tag, int status,
+                           uint8_t state, const struct record *record, struct kho_now now)
 {
-    struct page *page = &((struct checker *)fetch->owner)->page;
-    (void)client, (void)tag, (void)now;
-    page->fetched++;
-    page->bytes += record != NULL ? record_bytes(record) : 0;
-    if (status == KHO_EDAMAGED && state == WIRE_PRESENT)
-        page->mismatched++;
-    else if (status != 0)
-        page->damaged++;
+    struct reader *reader = fetch->owner;
+    (void)tag, (void)now;
+    KHO_ASSERT(reader->state == HEAD_OMITTED);
+    if (status != 0) {
+        reader->state =
+            status == KHO_EDAMAGED && state == WIRE_PRESENT ? HEAD_MISMATCHED : HEAD_DAMAGED;
+    } else if (record == NULL) {
+        reader->state = HEAD_GONE;
+    } else if (record->value == NULL && record->stored_len > 0) {
+        reader->state = HEAD_MISMATCHED; /* only a faulty node omits a value that was requested */
+    } else if ((reader->fetched = client_allocate(client, record_size(record))) == NULL) {
+        reader->deep->out_of_memory = true;
+    } else {
+        int used =
+            record_decode(reader->fetched, record_encode(record, reader->fetched), &reader->record);
+        KHO_ASSERT(used > 0);
+        reader->state = HEAD_INTACT;
+    }
 }
 
-static void checker_fetch_ended(struct client *client, struct fetch *fetch, int status,
-                                struct kho_now now)
+static void reader_fetch_ended(struct client *client, struct fetch *fetch, int status,
+                               struct kho_now now)
 {
-    struct checker *checker = fetch->owner;
-    uint64_t bytes = checker->page.bytes - checker->before_fetch.bytes;
-    if (status != 0)
-        checker->page = checker->before_fetch;
-    /* In a new map the node may no longer hold these records, so they are listed again. */
-    if (status == KHO_EEPOCHOLD)
-        checker->page.complete = false;
-    checker_idle(client, checker, status, bytes, now);
+    reader_idle(client, fetch->owner, status, now);
 }
 
-/* --- Sending requests ------------------------------------------------------------------------- */
-
-static int checker_fetch(struct client *client, struct checker *checker, uint32_t node,
-                         struct kho_now now)
+static int reader_fetch(struct client *client, struct reader *reader, struct kho_now now)
 {
-    const struct page *page = &checker->page;
-    struct fetch *fetch = &checker->fetch;
-    checker->before_fetch = *page;
-    fetch->node = node;
-    fetch->collection = checker->deep->collection_ids[checker->collection];
+    const struct fetch_key key = {.partition = reader->head.partition,
+                                  .fingerprint = reader->head.fingerprint};
+    struct fetch *fetch = &reader->fetch;
+    fetch->node = reader->node;
+    fetch->collection = deep_collection_id(reader->deep);
     fetch->deadline_ns = now.mono_ns + DEEP_STALL_NS;
     fetch->stall_ns = DEEP_STALL_NS;
-    fetch->record = checker_fetched;
-    fetch->end = checker_fetch_ended;
-    fetch->owner = checker;
-    return fetch_start(client, fetch, checker->omitted + page->fetched,
-                       kho_min(page->omitted_count - page->fetched, (uint32_t)DEEP_FETCH_MAX), now);
+    fetch->record = reader_fetched;
+    fetch->end = reader_fetch_ended;
+    fetch->owner = reader;
+    return fetch_start(client, fetch, &key, 1, now);
 }
 
-static int checker_list(struct client *client, struct checker *checker, uint32_t node,
-                        struct kho_now now)
+/* Returns true if the reader's next record in the current partition is checked, or if it has none.
+ * Otherwise it requests what is missing, unless the call is paused. */
+static bool reader_ready(struct client *client, struct reader *reader, struct kho_now now)
 {
-    const struct deep *deep = checker->deep;
-    checker->page = (struct page){0};
-    checker->request = (struct request){.type = WIRE_LIST,
-                                        .count = 1,
-                                        .body = checker->body,
-                                        .body_len = sizeof checker->body,
-                                        .frame = checker_list_frame,
-                                        .deadline_ns = now.mono_ns + DEEP_STALL_NS,
-                                        .stall_ns = DEEP_STALL_NS,
-                                        .end = checker_list_ended,
-                                        .owner = checker};
-    /* With records of 16 KiB, one page takes about a second at the configured rate. */
-    uint64_t limit = kho_max(deep->bytes_per_second >> 14, (uint64_t)DEEP_PAGE_MIN);
-    const struct wire_list_request query = {.collection = deep->collection_ids[checker->collection],
-                                            .partition_from = checker->from.partition,
-                                            .partition_to = client->map.partitions,
-                                            .fingerprint = checker->from.fingerprint,
-                                            .mode = KHO_LIST_FROM_DISK,
-                                            .limit =
-                                                (uint32_t)kho_min(limit, (uint64_t)DEEP_PAGE_MAX)};
-    wire_list_request_encode(&query, checker->body);
-    return request_send(client, &checker->request, node, checker->shard, now);
-}
-
-/* Adds a page whose records have all been checked to the result, and advances the cursor. */
-static void checker_count_page(struct checker *checker)
-{
-    struct kho_replica_check *check = &checker->checks[checker->collection];
-    struct kho_verify_deep_result *total = &checker->deep->base.call.done.verify_deep;
-    const struct page *page = &checker->page;
-    check->records += page->records;
-    check->bytes += page->bytes;
-    check->records_damaged += page->damaged;
-    check->records_mismatched += page->mismatched;
-    total->records += page->records;
-    total->bytes += page->bytes;
-    checker->shard += page->shard_end;
-    checker->from = page->shard_end ? (struct position){0} : page->next;
-    checker->page = (struct page){0};
-}
-
-/* Moves past finished pages, and past collections that are finished or dropped. Returns the node's
- * index in the map, or -1 if the checker has no more work. */
-static int checker_advance(const struct client *client, struct checker *checker)
-{
-    const struct deep *deep = checker->deep;
-    if (checker->page.complete && checker->page.fetched == checker->page.omitted_count)
-        checker_count_page(checker);
-    while (checker->collection < deep->collection_count) {
-        struct map_node node = {.state = MAP_NODE_OUT};
-        int index = map_node_by_name(&client->map, checker->checks->node);
-        if (index >= 0)
-            map_node(&client->map, (uint32_t)index, &node);
-        if (node.state != MAP_NODE_OUT && checker->shard < node.shards &&
-            map_collection_by_id(&client->map, deep->collection_ids[checker->collection]) >= 0)
-            return index;
-        checker_next_collection(checker, 0);
+    struct deep *deep = reader->deep;
+    if (reader->busy)
+        return false;
+    /* Skip the partitions that the node has gained or lost in a new map. */
+    while (reader->state != HEAD_NONE && reader->head.partition < deep->partition)
+        reader_advance(client, reader);
+    bool lists = reader->state == HEAD_NONE && reader->next.partition <= deep->partition;
+    bool fetches = reader->state == HEAD_OMITTED && reader->head.partition == deep->partition;
+    if ((lists || fetches) && now.mono_ns >= deep->paused_until_ns) {
+        reader->busy = (lists ? reader_list : reader_fetch)(client, reader, now) == 0;
+        deep->out_of_memory |= !reader->busy;
     }
-    return -1;
+    return !lists && !fetches;
+}
+
+/* --- Checking a key --------------------------------------------------------------------------- */
+
+/* Counts a reader's head, and delays the next request to keep to `bytes_per_second`. Time that has
+ * already passed is deducted, but at most DEEP_PAUSE_NS, which limits bursts. */
+static void deep_count(struct deep *deep, const struct reader *reader, struct kho_now now)
+{
+    struct kho_replica_check *check = &reader->checker->checks[deep->collection];
+    struct kho_verify_deep_result *total = &deep->base.call.done.verify_deep;
+    const struct record *record = &reader->record;
+    uint64_t bytes =
+        reader->state == HEAD_INTACT ? record_prefix_size(record) + record->raw_len : 0;
+    check->records++;
+    check->bytes += bytes;
+    check->records_damaged += reader->state == HEAD_DAMAGED;
+    check->records_mismatched += reader->state == HEAD_MISMATCHED;
+    total->records++;
+    total->bytes += bytes;
+    uint64_t earliest = now.mono_ns - kho_min(now.mono_ns, DEEP_PAUSE_NS);
+    deep->paused_until_ns = kho_max(deep->paused_until_ns, earliest) +
+                            bytes * 1000 * CLIENT_MS_NS / deep->bytes_per_second;
+}
+
+/* Returns 1 if an application would see a difference between two intact records, 0 if not, or
+ * -ENOMEM. Values are compared uncompressed, because a retry may compress a value differently. */
+static int records_differ(struct client *client, const struct record *a, const struct record *b)
+{
+    if (a->flags != b->flags || a->raw_len != b->raw_len || a->expires_s != b->expires_s ||
+        !kho_bytes_equal(a->key, a->key_len, b->key, b->key_len) ||
+        memcmp(a->lineage, b->lineage, KHO_LINEAGE_SIZE) != 0)
+        return 1;
+    if (a->codec == b->codec && kho_bytes_equal(a->value, a->stored_len, b->value, b->stored_len))
+        return 0;
+    uint8_t *raw = client_allocate(client, 2 * (size_t)a->raw_len);
+    if (raw == NULL)
+        return -ENOMEM;
+    bool equal = value_unpack(a, raw) == 0 && value_unpack(b, raw + a->raw_len) == 0 &&
+                 kho_bytes_equal(raw, a->raw_len, raw + a->raw_len, a->raw_len);
+    client_release(client, raw);
+    return !equal;
+}
+
+/* Compares two heads of one key. Returns true after it has reported them as a conflict. */
+static bool deep_compare(struct client *client, struct deep *deep, const struct reader *a,
+                         const struct reader *b)
+{
+    struct kho_verify_deep_result *result = &deep->base.call.done.verify_deep;
+    if (a->state != HEAD_INTACT || b->state != HEAD_INTACT ||
+        version_compare(a->record.version, b->record.version) != 0)
+        return false;
+    int differ = records_differ(client, &a->record, &b->record);
+    deep->out_of_memory |= differ < 0;
+    if (differ <= 0)
+        return false;
+    if (++result->conflicts_found > KHO_VALUE_CONFLICTS_MAX)
+        return true;
+    struct kho_value_conflict *conflict = &deep->conflicts[result->conflicts_found - 1];
+    struct version origin = record_origin(&a->record);
+    _Static_assert(sizeof conflict->key == KHO_KEY_MAX, "every key fits");
+    memcpy(conflict->collection, deep->checks[deep->collection].collection,
+           sizeof conflict->collection);
+    memcpy(conflict->key, a->record.key, a->record.key_len);
+    conflict->key_len = a->record.key_len;
+    conflict->version = (struct kho_version){.counter = origin.counter, .writer = origin.writer};
+    memcpy(conflict->nodes[0], a->checker->checks->node, sizeof conflict->nodes[0]);
+    memcpy(conflict->nodes[1], b->checker->checks->node, sizeof conflict->nodes[1]);
+    return true;
+}
+
+/* Counts and compares the records of the partition's next key, and moves past them. All readers
+ * must be ready. Returns false if no key is left. */
+static bool deep_check_key(struct client *client, struct deep *deep, struct reader **readers,
+                           uint32_t count, struct kho_now now)
+{
+    struct reader *lowest[REPLICA_INDEXES_MAX];
+    uint32_t found = 0;
+    for (uint32_t k = 0; k < count; k++) {
+        if (readers[k]->state == HEAD_NONE || readers[k]->head.partition != deep->partition)
+            continue;
+        int order = found > 0 ? position_compare(readers[k]->head, lowest[0]->head) : 0;
+        found = order < 0 ? 0 : found;
+        if (order <= 0)
+            lowest[found++] = readers[k];
+    }
+    bool reported = false;
+    for (uint32_t k = 0; k < found; k++) {
+        for (uint32_t j = k + 1; j < found && !reported; j++)
+            reported = deep_compare(client, deep, lowest[k], lowest[j]);
+        deep_count(deep, lowest[k], now);
+        reader_advance(client, lowest[k]);
+    }
+    return found > 0;
+}
+
+/* --- Partitions and collections --------------------------------------------------------------- */
+
+/* Returns a node's reader for the current partition. Returns NULL if the node is out, has failed or
+ * has joined since the start, or if memory runs out. */
+static struct reader *deep_reader(struct client *client, struct deep *deep, uint32_t index)
+{
+    struct map_node node;
+    struct checker *checker = NULL;
+    map_node(&client->map, index, &node);
+    for (uint32_t i = 0; i < deep->checker_count && checker == NULL; i++)
+        if (strcmp(deep->checkers[i].checks->node, node.name) == 0)
+            checker = &deep->checkers[i];
+    if (checker == NULL || checker->error != 0 || node.state == MAP_NODE_OUT)
+        return NULL;
+    uint32_t shard = routing_shard(client, index, deep->partition);
+    KHO_ASSERT(shard < DEEP_SHARDS_MAX);
+    struct reader *reader = checker->readers[shard];
+    if (reader == NULL && (reader = client_allocate_zeroed(client, sizeof *reader)) == NULL) {
+        deep->out_of_memory = true;
+        return NULL;
+    }
+    reader->deep = deep;
+    reader->checker = checker;
+    reader->node = index;
+    reader->shard = shard;
+    return checker->readers[shard] = reader;
+}
+
+/* Checks the current partition as far as its records have arrived. Returns true at its end. */
+static bool deep_check_partition(struct client *client, struct deep *deep, uint32_t replicas,
+                                 struct kho_now now)
+{
+    uint16_t nodes[REPLICA_INDEXES_MAX];
+    struct reader *readers[REPLICA_INDEXES_MAX];
+    struct placements placements;
+    uint32_t node_count =
+        placements_nodes(&client->map, deep->partition, replicas, nodes, &placements);
+    uint32_t count = 0;
+    for (uint32_t k = 0; k < node_count; k++)
+        if ((readers[count] = deep_reader(client, deep, nodes[k])) != NULL)
+            count++;
+    do {
+        bool ready = !deep->out_of_memory;
+        for (uint32_t k = 0; k < count; k++)
+            ready &= reader_ready(client, readers[k], now);
+        if (!ready)
+            return false;
+    } while (deep_check_key(client, deep, readers, count, now));
+    for (uint32_t k = 0; k < count && deep->kept_bytes > DEEP_KEPT_BYTES_MAX; k++)
+        reader_discard_page(client, readers[k]);
+    return true;
+}
+
+/* Frees all readers, and cancels their requests. */
+static void deep_stop(struct client *client, struct admin_call *base)
+{
+    struct deep *deep = deep_of(base);
+    for (uint32_t i = 0; i < deep->checker_count; i++) {
+        struct reader **readers = deep->checkers[i].readers;
+        for (uint32_t shard = 0; shard < DEEP_SHARDS_MAX; shard++) {
+            if (readers[shard] == NULL)
+                continue;
+            request_drop(client, &readers[shard]->request);
+            fetch_stop(client, &readers[shard]->fetch);
+            reader_discard_page(client, readers[shard]);
+            client_release(client, readers[shard]);
+            readers[shard] = NULL;
+        }
+    }
+    KHO_ASSERT(deep->kept_bytes == 0);
+}
+
+/* Checks all records that have arrived, and skips dropped collections. Returns true at the end. */
+static bool deep_check(struct client *client, struct deep *deep, struct kho_now now)
+{
+    for (; deep->collection < deep->collection_count; deep->collection++) {
+        struct map_collection collection;
+        if (map_find_collection(&client->map, deep_collection_id(deep), &collection))
+            for (; deep->partition < client->map.partitions; deep->partition++)
+                if (!deep_check_partition(client, deep, collection.replicas, now))
+                    return false;
+        deep_stop(client, &deep->base);
+        deep->partition = 0;
+        for (uint32_t i = 0; i < deep->checker_count; i++)
+            deep->checkers[i].checks[deep->collection].status = deep->checkers[i].error;
+    }
+    return true;
 }
 
 /* --- The call --------------------------------------------------------------------------------- */
@@ -317,7 +526,6 @@ static int deep_prepare(struct client *client, struct deep *deep)
         struct checker *checker = &deep->checkers[i];
         struct map_node node;
         map_node(map, i, &node);
-        checker->deep = deep;
         checker->checks = deep->checks + (size_t)i * count;
         for (uint32_t c = 0; c < count; c++) {
             struct kho_replica_check *check = &checker->checks[c];
@@ -333,53 +541,33 @@ static int deep_prepare(struct client *client, struct deep *deep)
     return 0;
 }
 
-/* Runs at the start, after every request and after every pause. It gives work to idle checkers. */
+/* Runs at the start, after every request and after every pause. */
 static void deep_step(struct client *client, struct admin_call *base, struct kho_now now)
 {
     struct deep *deep = deep_of(base);
     int rc = deep->checkers == NULL ? deep_prepare(client, deep) : 0;
-    uint64_t wake_ns = CLIENT_NEVER;
-    bool finished = true;
-    for (uint32_t i = 0; rc == 0 && i < deep->checker_count; i++) {
-        struct checker *checker = &deep->checkers[i];
-        int node = checker->busy ? -1 : checker_advance(client, checker);
-        uint64_t due_ns = kho_max(checker->retry_ns, deep->throttled_until_ns);
-        finished &= !checker->busy && node < 0;
-        if (node >= 0 && now.mono_ns < due_ns) {
-            wake_ns = kho_min(wake_ns, due_ns);
-        } else if (node >= 0) {
-            rc = checker->page.complete ? checker_fetch(client, checker, (uint32_t)node, now)
-                                        : checker_list(client, checker, (uint32_t)node, now);
-            checker->busy = rc == 0;
-        }
-    }
-    if (rc != 0 || finished) {
-        admin_call_end(client, base, rc, now);
+    if (rc != 0 || deep_check(client, deep, now) || deep->out_of_memory) {
+        admin_call_end(client, base, deep->out_of_memory ? -ENOMEM : rc, now);
         return;
     }
     if (now.mono_ns >= deep->progress_ns) {
         deep->progress_ns = now.mono_ns + DEEP_PROGRESS_NS;
         call_progress(client, &base->call);
     }
-    admin_call_retry(client, base, wake_ns);
-}
-
-static void deep_stop(struct client *client, struct admin_call *base)
-{
-    struct deep *deep = deep_of(base);
-    for (uint32_t i = 0; i < deep->checker_count; i++) {
-        request_drop(client, &deep->checkers[i].request);
-        fetch_stop(client, &deep->checkers[i].fetch);
-    }
+    admin_call_retry(client, base,
+                     now.mono_ns < deep->paused_until_ns ? deep->paused_until_ns : CLIENT_NEVER);
 }
 
 static void deep_finish(struct client *client, struct admin_call *base, int status,
                         struct kho_now now)
 {
     struct deep *deep = deep_of(base);
+    struct kho_verify_deep_result *result = &base->call.done.verify_deep;
     (void)client, (void)status, (void)now;
-    base->call.done.verify_deep.checks = deep->checks;
-    base->call.done.verify_deep.check_count = (size_t)deep->checker_count * deep->collection_count;
+    result->conflicts = deep->conflicts;
+    result->conflict_count = kho_min(result->conflicts_found, KHO_VALUE_CONFLICTS_MAX);
+    result->checks = deep->checks;
+    result->check_count = (size_t)deep->checker_count * deep->collection_count;
 }
 
 static void deep_free_result(struct client *client, struct admin_call *base)
