@@ -26,8 +26,7 @@ static const struct benchmark {
     {NULL, &load_program, &load_commands[LOAD_APPEND], load_main},
     {NULL, &load_program, &load_commands[LOAD_GET], load_main},
     {NULL, &load_program, &load_commands[LOAD_MIXED], load_main},
-    {"Scenarios", &program, &hanoi_command, hanoi_main},
-    {NULL, &program, &national_command, national_main},
+    {"Scenarios", &program, &national_command, national_main},
     {NULL, &program, &churn_command, churn_main},
     {NULL, &program, &feed_command, feed_main},
     {"Storage engine", &program, &engine_command, engine_main},
@@ -47,7 +46,7 @@ static const char usage_end[] =
     "A benchmark starts its own local nodes, unless --cluster or KHO_CLUSTER names a\n"
     "running cluster. On such a cluster it uses only collections named bench.*, and\n"
     "drops them at the end unless --keep is given. --local overrides KHO_CLUSTER.\n"
-    "national, churn, feed and engine never use a running cluster.\n"
+    "churn, feed and engine never use a running cluster.\n"
     "\n"
     "Exit codes: 0 success; 1 failed operation, incorrect data, or a missed target of\n"
     "--find-rate or --check; 2 usage error.\n";

@@ -1,4 +1,4 @@
-/* population.c: the steps of the scenarios that use synthetic citizens (see population.h). Every
+/* population.c: the steps of the scenario national (see population.h). Every
  * record that is read is compared with a regenerated copy. */
 #include "bench/scenarios/population.h"
 
@@ -84,7 +84,7 @@ static struct node_stats nodes_read(struct population *p)
     return stats;
 }
 
-void population_measure(struct population *p, struct phase_plan plan)
+const struct phase_figures *population_measure(struct population *p, struct phase_plan plan)
 {
     KHO_ASSERT(p->phase_count < POPULATION_PHASES_MAX);
     struct phase_figures *f = &p->phases[p->phase_count++];
@@ -101,6 +101,7 @@ void population_measure(struct population *p, struct phase_plan plan)
         node_stats_continue(&before, &after) ? (after.cpu_us - before.cpu_us) / 1e6 : NAN;
     driver_check(&p->driver, error, plan.name);
     p->driver.failures += f->failed > 0 || f->records != plan.total;
+    return f;
 }
 
 void population_verify(struct population *p, const char *name, uint64_t records)

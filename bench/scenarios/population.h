@@ -1,4 +1,4 @@
-/* population.h: what the scenarios hanoi and national share. It has the steps that write synthetic
+/* population.h: the steps of the scenario national. They write synthetic
  * citizens to a cluster, read them back, compare the replicas and report the results.
  *
  * A step that fails prints a message on stderr and is counted by the driver. */
@@ -11,15 +11,7 @@
 
 #define POPULATION COLLECTIONS_PREFIX "population" /* the collection of the citizens */
 
-enum { POPULATION_PHASES_MAX = 7 };
-
-/* The rows of an option table that population_options_read() needs. */
-/* clang-format off */
-#define POPULATION_OPTIONS                                                                         \
-    {"seed", "N", "Seed of the generated records. Default: 1."},                                   \
-    {"batch", "N", "Records per call. Default: 256."},                                             \
-    {"inflight", "N", "Calls in flight. Default: 8."}
-/* clang-format on */
+enum { POPULATION_PHASES_MAX = 10 };
 
 struct population {
     struct census census;
@@ -46,8 +38,8 @@ void population_generate_key(void *owner, uint64_t i, struct kho_item *item, cha
 /* Compares a result with the first `len` bytes of p->expected, and counts it if it differs. */
 bool population_check_equal(struct population *p, const struct kho_result *result, size_t len);
 
-/* Runs `plan` with p's batch size and concurrency, and appends the results to p->phases. */
-void population_measure(struct population *p, struct phase_plan plan);
+/* Runs `plan` with p's batch size and concurrency, and returns its new entry of p->phases. */
+const struct phase_figures *population_measure(struct population *p, struct phase_plan plan);
 /* Waits until all writes have reached every replica. */
 void population_flush(struct population *p);
 /* Checks that the replicas of the benchmark's collections agree, and that the collections hold

@@ -5,9 +5,8 @@
 
 #include <internal/program/args.h>
 
-extern const struct command hanoi_command, national_command, churn_command, feed_command;
+extern const struct command national_command, churn_command, feed_command;
 
-int hanoi_main(const struct args *args);
 int national_main(const struct args *args);
 int churn_main(const struct args *args);
 int feed_main(const struct args *args);

@@ -14,7 +14,7 @@ pytestmark = pytest.mark.unsanitized
 
 BENCH = os.path.join(BIN, "kho-bench")
 SHORT = ["--seconds", "1", "--warmup", "0", "--records", "100"]
-HANOI = ["hanoi", "--scale", "0.0002"]
+NATIONAL = ["national", "--citizens", "1200", "--identities"]
 ENDLESS = ["put", "--seconds", "200", "--warmup", "0", "--rate", "20", "--batch", "1"]
 
 
@@ -50,7 +50,7 @@ def read_until(pipe, text):
 
 
 def test_run_succeeds_beside_real_data_and_leaves_nothing_behind(cluster, target):
-    report = run(BENCH, *HANOI, *target, "--json", "-", within=120).json()
+    report = run(BENCH, *NATIONAL, *target, "--json", "-", within=120).json()
     assert any(row["name"] == "cpu.nodes" and row["value"] > 0 for row in report["rows"]), \
         "the nodes of a running cluster report their CPU time: %s" % report
     result = run(BENCH, "put", *target, *SHORT)
@@ -68,7 +68,8 @@ def test_kept_collection_and_real_data_survive_later_and_refused_runs(cluster, t
     say("a refused run does not change the cluster")
     before = epoch(cluster)
     for args, code, text in (
-            ([*HANOI, *target], 1, "'bench.eid' already exists"),
+            ([*NATIONAL, *target], 1, "'bench.eid' already exists"),
+            (["national", *target], 2, "give --citizens"),
             (["put", *target, "--collection", "population"], 2, "start with 'bench.'"),
             (["mixed", *target, "--collection", "population", "--loaded"], 2, "start with 'bench.'"),
             (["get", *target, "--loaded"], 1, "'bench.load', which does not exist"),
@@ -127,12 +128,12 @@ def test_dead_node_of_a_running_cluster_is_named(cluster, target):
     read_until(running.process.stderr, b"node c does not respond")
     running.process.terminate()
     running.wait(expect=1)
-    for command in (["get", *SHORT], ["mixed", *SHORT], ["hanoi"]):
+    for command in (["get", *SHORT], ["mixed", *SHORT], NATIONAL):
         result = run(BENCH, *command, *target, expect=1)
         assert "node c does not respond; nothing was written" in result.text, str(result)
 
 
-@pytest.mark.parametrize("command", ["hanoi", "national", "put", "churn", "feed", "engine"])
+@pytest.mark.parametrize("command", ["national", "put", "churn", "feed", "engine"])
 def test_command_does_not_start_if_it_could_not_write_its_report(command):
     for target in (path("missing", "report.json"), path()):
         result = run(BENCH, command, "--json", target, expect=1, within=10)
@@ -141,7 +142,7 @@ def test_command_does_not_start_if_it_could_not_write_its_report(command):
 
 @pytest.mark.parametrize("option", ["--help", "-h"])
 def test_every_command_has_help(option):
-    for command in ("hanoi", "national", "put", "append", "get", "mixed", "churn", "feed", "engine"):
+    for command in ("national", "put", "append", "get", "mixed", "churn", "feed", "engine"):
         for args in ([command, option], [command, "--json", "-", option], ["help", command]):
             result = run(BENCH, *args)
             assert re.match(r"Usage: kho-bench %s " % command, result.out.decode()), str(result)

@@ -119,11 +119,11 @@ def test_churn_measures_membership_changes_under_load():
 
 @pytest.mark.parametrize("replicas", [1, 3])
 def test_national_finds_all_citizens_after_it_has_killed_and_restarted_a_node(replicas):
-    result = run(BENCH, "national", "--citizens", "3000", "--replicas", str(replicas), "--json", "-",
+    result = run(BENCH, "national", "--citizens", "3000", "--local", str(replicas), "--json", "-",
                  within=120)
     rows = {row["name"]: row["value"] for row in result.json()["rows"]}
-    assert rows["replicas"] == replicas and "%d, each on a new" % replicas in result.text, str(result)
-    for name in ("load", "verify", "readback", "restarted.verify", "restarted.readback"):
+    assert rows["replicas"] == replicas, str(result)
+    for name in ("load.population", "verify", "readback.population", "restarted.verify", "restarted.population"):
         assert rows[name + ".records"] == 3000, "%s covers all citizens: %s" % (name, rows)
     for name in ("disk.per_record", "load.rate", "cpu.per_replica", "restart.per_record"):
         assert rows[name] > 0, "%s is positive in %s" % (name, rows)
