@@ -9,4 +9,6 @@ target_link_libraries(kho_test_archive PRIVATE kho_flags PUBLIC kho_ops)
 
 add_test(NAME layering COMMAND ${CMAKE_CURRENT_SOURCE_DIR}/layering ${PROJECT_BINARY_DIR})
 add_test(NAME layering.rules COMMAND ${CMAKE_CURRENT_SOURCE_DIR}/layering-test ${CMAKE_C_COMPILER})
-set_tests_properties(layering layering.rules PROPERTIES LABELS layering TIMEOUT 120)
+add_test(NAME option-names COMMAND ${CMAKE_CURRENT_SOURCE_DIR}/option-names)
+set_tests_properties(layering layering.rules option-names
+  PROPERTIES LABELS layering TIMEOUT 120)
