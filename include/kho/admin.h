@@ -33,7 +33,9 @@ KHO_API int kho_map_export(struct kho *client, const void **ret_map, size_t *ret
 struct kho_map {
     uint8_t cluster[16]; /* the cluster's id */
     uint64_t epoch;
-    uint64_t changed_ms; /* when this map was created, in milliseconds since 1970 */
+    uint64_t changed_ms;    /* when this map was created, in milliseconds since 1970 */
+    uint64_t configured_ms; /* the same for the latest change that was not periodic */
+    uint64_t witnessed_ms;  /* when a repair last advanced the witnesses (kho_repair), or 0 */
     uint32_t partitions;
     uint32_t partitions_rebalancing; /* partitions that also have a previous placement */
     unsigned replicas;
@@ -41,7 +43,7 @@ struct kho_map {
     uint32_t collection_count;
     uint32_t authority;  /* index of the node that commits map changes, unless in_etcd is set */
     int in_etcd;         /* 1 if etcd commits map changes */
-    uint64_t opaque[32]; /* private to the library */
+    uint64_t opaque[40]; /* private to the library */
 };
 
 enum kho_node_state {
@@ -61,7 +63,8 @@ struct kho_map_node {
     enum kho_node_state state;
     uint8_t incarnation[16]; /* the id of the node's data directory */
     uint64_t since;          /* the epoch in which the node was added */
-    uint64_t readmitted;     /* the epoch in which its incarnation last changed, or 0 */
+    uint64_t readmitted;     /* the epoch of its latest readmission or salvage, or 0 */
+    uint64_t witness;        /* a rollback to a state before this epoch is detected */
     uint64_t machine;        /* the 48-bit id of the machine that it has reported, or 0 */
 };
 

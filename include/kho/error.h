@@ -112,9 +112,8 @@ enum kho_error_class {
     X(ECANCELED, -1031, CANCELED, "the call was cancelled")                                        \
     X(ECLOSED, -1032, CANCELED, "the client is closing or closed")                                 \
     X(EROLLEDBACK, -1033, MISCONFIGURED,                                                           \
-      "the node's log is shorter than before, so its data directory was restored or copied; "      \
-      "stop the node, remove that directory, run 'kho-node init', start the node and run 'kho "    \
-      "node readmit'")                                                                             \
+      "the node's data directory is older than it was before, so it is a snapshot or an outdated " \
+      "copy; 'kho repair' says whether to reinitialise or to salvage it")                          \
     X(ECLOCK, -1034, MISCONFIGURED,                                                                \
       "the write's time is too far behind the replica's purge watermark; check the clocks of "     \
       "the nodes")                                                                                 \

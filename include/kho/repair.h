@@ -175,12 +175,15 @@ struct kho_repair_options {
      * with KHO_EOVERLAP or KHO_EDAMAGED. If accept_loss is set, it continues instead. The data that
      * remains on the replicas becomes authoritative, so an older value may replace a lost one. This
      * applies only to partitions whose replicas all respond. The feed cursors of an affected
-     * collection become invalid (KHO_ECURSOR).
+     * collection become invalid (KHO_ECURSOR). A rolled-back node is salvaged if a partition needs
+     * it.
      *
      * Accepting a loss cannot be undone. First run a repair without this option, show its `losses`
      * to an operator, and get confirmation. The nodes log the decision. */
     int accept_loss;
 };
+/* How often repairs advance the witnesses, with which a rolled-back node is detected (R16). */
+#define KHO_WITNESS_INTERVAL_MS 3600000u
 /* Makes the replicas equal. `options` is copied; NULL repairs all collections at the default rate.
  * The repair pushes the map to nodes that are behind, raises the epoch if there are damage markers,
  * compares the replicas, copies the differences, and clears the markers (R2). It has no deadline;
@@ -189,13 +192,17 @@ struct kho_repair_options {
  * A repair of all collections also completes the rebalancing round that kho_node_change began. It
  * copies the affected partitions to their new replicas. When a majority of the new replicas has all
  * records, it commits a map without the previous placement (R5). If it found all replicas equal, it
- * also purges old tombstones, which raises the epoch once more (R7).
+ * also purges old tombstones, which raises the epoch twice (R7).
+ *
+ * Every repair advances the witnesses in the map if they are older than KHO_WITNESS_INTERVAL_MS, or
+ * if a node has failed or returned since. That also raises the epoch twice.
  *
  * If there is work to do, `cb` runs with `done` 0 about twice per second. It runs once with `done`
  * 1 and one of these statuses, or with the error that stopped the repair:
  * - 0: the repair is complete.
  * - KHO_EUNAVAILABLE: a replica was unreachable; everything else was repaired.
- * - KHO_EOVERLAP: too many replicas of one partition have damage markers.
+ * - KHO_EOVERLAP: too many replicas of one partition have damage markers or were rolled back.
+ * - KHO_EROLLEDBACK: a node was rolled back. The others have its records, so reinitialise it.
  * - KHO_EDAMAGED: records are lost; see records_lost.
  * - KHO_EREBALANCING: the round is incomplete, because a new replica still lacks records. */
 KHO_API int kho_repair(struct kho *client, const struct kho_repair_options *options,

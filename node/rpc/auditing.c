@@ -45,6 +45,7 @@ static const struct request_type {
     [WIRE_STATUS] = {EXEMPT, NULL},
     [WIRE_FLUSH] = {EXEMPT, NULL},
     [WIRE_CLOCK] = {EXEMPT, NULL},
+    [WIRE_STAMP] = {EXEMPT, NULL},
     [WIRE_LEASE] = {EXEMPT, NULL},
     [WIRE_DIGEST] = {EXEMPT, NULL},
     [WIRE_TOMBSTONES] = {EXEMPT, NULL},

@@ -142,6 +142,15 @@ static int check_epoch(const struct server *server, const struct wire_header *he
     return header->map_hash == map->hash ? 0 : KHO_EMAP;
 }
 
+/* A rolled-back shard neither votes nor serves as a source (R16). It still exchanges maps, because
+ * it may be the authority, and a map can salvage it. */
+static int check_rollback(const struct server *server, uint8_t type)
+{
+    bool allowed =
+        type == WIRE_MAP || type == WIRE_MAP_PUSH || type == WIRE_LEASE || type == WIRE_AUDIT;
+    return !allowed && store_rolled_back(server->store) ? KHO_EROLLEDBACK : 0;
+}
+
 /* Returns true if the frame is an application's put or get. Repairs and listings do not count: they
  * write with KHO_FRAME_COPY, and read by fingerprint instead of by key. */
 static bool is_user_request(const struct wire_header *header, const uint8_t *body, uint32_t len)
@@ -204,6 +213,8 @@ static enum frame_result call_handler(struct conn *conn, const struct wire_heade
         return handle_map_push(conn, header, body, len);
     case WIRE_FLUSH:
         return handle_flush(conn, header, body, len);
+    case WIRE_STAMP:
+        return handle_stamp(conn, header, body, len);
     case WIRE_ERASE:
         return handle_erase(conn, header, body, len);
     case WIRE_PRINCIPALS:
@@ -244,6 +255,8 @@ static enum frame_result serve_frame(struct server *server, struct conn *conn,
         if (!server->stopping && !backpressure_check(server, conn, header))
             return FRAME_WAIT;
         status = server->stopping ? KHO_ESTOPPING : check_epoch(server, header);
+        if (status == 0)
+            status = check_rollback(server, header->type);
     }
     if (status == KHO_EBEHIND && access_permits(conn, KHO_ALL, ACCESS_REPORT))
         health_epoch_seen(server, header->epoch);

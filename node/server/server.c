@@ -134,8 +134,6 @@ void server_hello(const struct server *server, struct wire_hello_node *ret_hello
         hello.flags |= KHO_HELLO_SUSPECT;
     if (store_failed(store) != 0)
         hello.flags |= KHO_HELLO_READONLY;
-    if (store_suspect(store) || store_markers(store, NULL, 0) > 0)
-        hello.flags |= KHO_HELLO_DAMAGED;
     *ret_hello = hello;
 }
 
@@ -153,6 +151,19 @@ static int server_admit(struct server *server, const struct wire_hello_client *h
     if (status == KHO_ECONNLIMIT)
         health_client_refused(&server->health, server->shared.now);
     return status;
+}
+
+/* Records the rollback that an admin's HELLO reports, if it is about this run of the node (R16.6).
+ * Returns KHO_HELLO_DAMAGED if the client should accept a shorter log than it has seen, else 0. */
+static uint16_t server_check_rollback(struct server *server, const struct wire_hello_client *hello,
+                                      const struct principal *peer)
+{
+    bool trusted = !access_secured(server) || peer->role == KHO_ROLE_ADMIN;
+    bool reported = (hello->flags & KHO_CLIENT_ROLLBACK) != 0 &&
+                    hello->known_boot == kho_load32(server->options->boot.bytes);
+    if (trusted && reported && !store_damaged_since(server->store, hello->known_epoch))
+        store_report_rollback(server->store, server->shared.now);
+    return store_damaged_since(server->store, hello->known_epoch) ? KHO_HELLO_DAMAGED : 0;
 }
 
 void server_accepted(struct server *server, int32_t handle, const struct wire_hello_client *hello,
@@ -178,6 +189,8 @@ void server_accepted(struct server *server, int32_t handle, const struct wire_he
         response.status = refusal != 0 ? refusal : denial;
     if (response.status == 0)
         response.status = server_admit(server, hello, account, admin);
+    if (response.status == 0)
+        response.flags |= server_check_rollback(server, hello, peer);
     server->refused_count += response.status != 0;
     conn_open(conn, shared, handle, hello->flags, account, &response);
     conn->admin = admin;

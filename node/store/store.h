@@ -346,6 +346,20 @@ struct store_erasure_progress {
 void store_erasure_progress(struct store *store, struct kho_now now,
                             struct store_erasure_progress *ret_progress);
 
+/* --- Rollbacks (R16) -------------------------------------------------------------------------- */
+
+/* Returns true if the shard's stamp is below its node's witness in the map. It must then serve no
+ * records, and accept no stamp. */
+bool store_rolled_back(const struct store *store);
+/* Raises the shard's stamp to at least `stamp`. Returns 0 if persisting has begun;
+ * store_next_done() then reports the result, with `owner`. Fails with KHO_ESTOPPING, KHO_EREADONLY
+ * or -ENOMEM. */
+int store_stamp(struct store *store, uint64_t stamp, void *owner);
+/* Returns true if a damage marker is open, or one was cleared in a later epoch than `epoch`. */
+bool store_damaged_since(const struct store *store, uint64_t epoch);
+/* Opens a damage marker in all partitions, because an admin has seen a longer log of this shard. */
+void store_report_rollback(struct store *store, struct kho_now now);
+
 /* --- The map (R5) ----------------------------------------------------------------------------- */
 
 /* Returns the current map (the newest durable one), or NULL. */
@@ -365,7 +379,13 @@ int store_map_set(struct store *store, const uint8_t *bytes, size_t length, void
 
 /* --- Asynchronous results --------------------------------------------------------------------- */
 
-enum store_done_kind { STORE_DONE_READ = 1, STORE_DONE_MARKER, STORE_DONE_MAP, STORE_DONE_STREAM };
+enum store_done_kind {
+    STORE_DONE_READ = 1,
+    STORE_DONE_MARKER,
+    STORE_DONE_MAP,
+    STORE_DONE_STREAM,
+    STORE_DONE_STAMP
+};
 struct store_done {
     enum store_done_kind kind;
     struct store_read *read; /* for STORE_DONE_READ */

@@ -68,6 +68,9 @@ struct store {
     uint32_t close_count;
 };
 
+/* Schedules a write of the manifest, with the changes of this step, and delivers `done` when that
+ * has ended. Returns 0, KHO_EREADONLY or -ENOMEM. */
+int store_await_manifest(struct store *store, struct store_done done);
 /* Queues a result for store_next_done(). */
 static inline void store_complete_waiter(struct store *store, struct waiter *waiter, int status)
 {

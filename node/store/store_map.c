@@ -9,6 +9,20 @@
 
 #include <errno.h>
 
+int store_await_manifest(struct store *store, struct store_done done)
+{
+    struct store_state *shared = &store->shared;
+    if (shared->metadata_failed)
+        return KHO_EREADONLY;
+    struct waiter *waiter = env_allocate(shared->env, sizeof *waiter, 0);
+    if (waiter == NULL)
+        return -ENOMEM;
+    *waiter = (struct waiter){.done = done, .generation = shared->manifest.generation + 1};
+    queue_push(&store->waiters, &waiter->link);
+    shared->manifest_dirty = true;
+    return 0;
+}
+
 /* --- Damage markers --------------------------------------------------------------------------- */
 
 int store_marker_clear(struct store *store, uint64_t id, uint32_t partition, void *owner,
@@ -23,17 +37,12 @@ int store_marker_clear(struct store *store, uint64_t id, uint32_t partition, voi
         return -ENOENT;
     if (shared->epoch <= marker->epoch)
         return KHO_EDAMAGEMARKER;
-    if (shared->metadata_failed)
-        return KHO_EREADONLY;
-    struct waiter *waiter = env_allocate(shared->env, sizeof *waiter, 0);
-    if (waiter == NULL)
-        return -ENOMEM;
-    *waiter =
-        (struct waiter){.done = {.kind = STORE_DONE_MARKER, .owner = owner, .context = context},
-                        .generation = shared->manifest.generation + 1};
-    queue_push(&store->waiters, &waiter->link);
+    int error = store_await_manifest(
+        store, (struct store_done){.kind = STORE_DONE_MARKER, .owner = owner, .context = context});
+    if (error != 0)
+        return error;
     manifest_marker_clear(&shared->manifest, id, partition);
-    shared->manifest_dirty = true;
+    shared->manifest.cleared_epoch = (uint32_t)shared->epoch;
     return 0;
 }
 

@@ -15,7 +15,16 @@
 
 enum { NODES = 3, AUTHORITY = 0, ALL = (1 << NODES) - 1, MAPS_MAX = 6 };
 
-enum rollback_clause { REFUSE, DIRECT, NO_RESTAMP, DURABLE, NEW_EPOCH, ALL_NODES, NO_FORK };
+enum rollback_clause {
+    REFUSE,
+    DIRECT,
+    NO_RESTAMP,
+    DURABLE,
+    OWN_EPOCH,
+    MAJORITY,
+    ALL_NODES,
+    NO_FORK
+};
 
 static const struct clause rollback_clauses[] = {
     [REFUSE] = {"refuse", "a shard that is behind its witness serves nothing", "replica", NULL},
@@ -23,8 +32,10 @@ static const struct clause rollback_clauses[] = {
     [NO_RESTAMP] = {"no-restamp", "a shard that is behind its witness refuses a stamp", "replica",
                     NULL},
     [DURABLE] = {"durable", "a stamp is acknowledged only once it is durable", "replica", NULL},
-    [NEW_EPOCH] = {"new-epoch", "a purge stamps in an epoch that began after its survey", "replica",
-                   NULL},
+    [OWN_EPOCH] = {"own-epoch", "an admin stamps only in an epoch that it has just begun",
+                   "replica", NULL},
+    [MAJORITY] = {"majority", "an admin stamps only once a majority has its map", "authority",
+                  NULL},
     [ALL_NODES] = {"all-nodes", "a purge needs a new witness of every replica", "replica", NULL},
     [NO_FORK] = {"no-fork", "a node refuses a map that lowers the authority's witness", "authority",
                  NULL},
@@ -36,13 +47,13 @@ struct bounds {
 
 static const struct scenario rollback_scenarios[] = {
     {"replica", "a replica returns to a snapshot, and old maps are replayed",
-     &(const struct bounds){.victim = 1, .maps = 4}},
+     &(const struct bounds){.victim = 1, .maps = 5}},
     {"authority", "the authority returns to a snapshot, and commits further maps",
      &(const struct bounds){.victim = AUTHORITY, .maps = MAPS_MAX}},
 };
 
 enum record { VALUE, TOMBSTONE, PURGED };
-enum phase { IDLE, SURVEYED, STAMPING, STAMPING_TO_PURGE, WITNESSED, PURGING };
+enum phase { IDLE, RAISING, DISTRIBUTING, STAMPING, WITNESSED, PURGING };
 enum fault { NO_SNAPSHOT, HAS_SNAPSHOT, ROLLED_BACK };
 
 struct map {
@@ -59,9 +70,9 @@ struct state {
     struct node nodes[NODES], snapshot;
     struct admin {
         uint8_t phase, map, stamped;
+        bool purges;
     } admin;
     uint8_t map_count, fault;
-    bool periodic_done; /* bounds the search to one round of stamps outside a purge */
     bool revived;
 };
 
@@ -157,15 +168,21 @@ static void fault_steps(struct search *search, const struct state *s)
 static void idle_steps(struct search *search, const struct state *s)
 {
     for (uint32_t i = 0; i < NODES; i++) {
-        struct state next = *s;
-        next.admin = (struct admin){.phase = SURVEYED, .map = s->nodes[i].map};
-        if (all_have_tombstone(search, s, next.admin.map))
-            search_step(search, &next, "the admin finds the tombstone on all replicas");
-        next.admin.phase = STAMPING;
-        next.periodic_done = true;
-        if (!s->periodic_done)
-            search_step(search, &next, "the admin starts to stamp, with the map of n%u", i);
+        struct state purging = *s, periodic = *s;
+        purging.admin = (struct admin){.phase = RAISING, .map = s->nodes[i].map, .purges = true};
+        if (all_have_tombstone(search, s, s->nodes[i].map))
+            search_step(search, &purging, "the admin finds the tombstone on all replicas");
+        periodic.admin = (struct admin){.phase = RAISING, .map = s->nodes[i].map};
+        search_step(search, &periodic, "the admin starts an advance, with the map of n%u", i);
     }
+}
+
+static bool majority_has(const struct state *s, uint8_t map)
+{
+    uint32_t holders = 0;
+    for (uint32_t i = 0; i < NODES; i++)
+        holders += s->nodes[i].map == map;
+    return 2 * holders > NODES;
 }
 
 static void stamping_steps(struct search *search, const struct state *s)
@@ -186,8 +203,7 @@ static void stamping_steps(struct search *search, const struct state *s)
     if (2 * __builtin_popcount(admin->stamped) <= NODES ||
         !commit(search, &next, admin->map, admin->stamped))
         return;
-    bool purges = admin->phase == STAMPING_TO_PURGE &&
-                  (admin->stamped == ALL || !search_enabled(search, ALL_NODES));
+    bool purges = admin->purges && (admin->stamped == ALL || !search_enabled(search, ALL_NODES));
     next.admin = purges ? (struct admin){.phase = WITNESSED, .map = s->map_count}
                         : (struct admin){.phase = IDLE};
     search_step(search, &next, "the admin commits the witnesses in map %u", s->map_count);
@@ -202,14 +218,20 @@ static void admin_steps(struct search *search, const struct state *s)
     case IDLE:
         idle_steps(search, s);
         break;
-    case SURVEYED:
-        if (search_enabled(search, NEW_EPOCH) && !commit(search, &next, s->admin.map, 0))
-            break;
-        next.admin = (struct admin){.phase = STAMPING_TO_PURGE, .map = next.nodes[AUTHORITY].map};
-        search_step(search, &next, "the admin raises the watermark");
+    case RAISING:
+        next.admin.phase = DISTRIBUTING;
+        if (!search_enabled(search, OWN_EPOCH))
+            search_step(search, &next, "the admin keeps the epoch");
+        next.admin.map = s->map_count;
+        if (commit(search, &next, s->admin.map, 0))
+            search_step(search, &next, "the admin begins an epoch with map %u", s->map_count);
+        break;
+    case DISTRIBUTING:
+        next.admin.phase = STAMPING;
+        if (majority_has(s, s->admin.map) || !search_enabled(search, MAJORITY))
+            search_step(search, &next, "the admin starts to stamp");
         break;
     case STAMPING:
-    case STAMPING_TO_PURGE:
         stamping_steps(search, s);
         break;
     case WITNESSED:

@@ -40,6 +40,7 @@
     X(damaged_partition_votes, "a partition that may have lost versions votes with what remains")  \
     X(delete_absent, "a deleted key is reported as never written")                                 \
     X(emptied_shard_starts, "a shard that has lost all its files starts as a new one")             \
+    X(rolled_back_serves, "a shard that is behind its witness votes and serves as a source")       \
     X(readmitted_without_marker, "a wiped node votes as soon as it is readmitted")                 \
     X(older_map_accepted, "a node accepts a map with an older epoch")                              \
     X(lower_replaces, "a lower version replaces a higher one")                                     \

@@ -132,14 +132,14 @@ static json_t *nodes_json(const struct kho_map *map)
         kho_map_node(map, i, &node);
         hex_encode(node.incarnation, sizeof node.incarnation, incarnation);
         json_array_append_new(
-            list,
-            abort_if_null(json_pack(
-                "{s:s, s:s, s:s, s:i, s:s, s:I, s:i, s:s, s:I, s:I, s:I, s:o}", "name", node.name,
-                "incarnation", incarnation, "address", node.address, "port", node.port, "zone",
-                node.zone, "weight", (json_int_t)node.weight, "shards", node.shards, "state",
-                states[node.state], "since", (json_int_t)node.since, "readmitted",
-                (json_int_t)node.readmitted, "partitions", (json_int_t)partitions_held(map, i),
-                "machine", json_sprintf("%012llx", (unsigned long long)node.machine))));
+            list, abort_if_null(json_pack(
+                      "{s:s, s:s, s:s, s:i, s:s, s:I, s:i, s:s, s:I, s:I, s:I, s:I, s:o}", "name",
+                      node.name, "incarnation", incarnation, "address", node.address, "port",
+                      node.port, "zone", node.zone, "weight", (json_int_t)node.weight, "shards",
+                      node.shards, "state", states[node.state], "since", (json_int_t)node.since,
+                      "readmitted", (json_int_t)node.readmitted, "witness",
+                      (json_int_t)node.witness, "partitions", (json_int_t)partitions_held(map, i),
+                      "machine", json_sprintf("%012llx", (unsigned long long)node.machine))));
     }
     return list;
 }

@@ -12,7 +12,7 @@
 struct check {
     const struct args *args;
     bool online;                   /* --online or --now is given, and connecting has not failed */
-    struct connection *connection; /* NULL until an open receipt needs the cluster */
+    struct connection *connection; /* NULL until a valid receipt needs the cluster */
     bool denied_by_drop;           /* the latest KHO_EDENIED was for a dropped collection */
     struct receipt_report report;
 };
@@ -41,7 +41,7 @@ static int check_file(struct check *check, const struct receipt_file *file)
         return report_failure(&error);
     }
     bool open = file->receipt->state != KHO_RECEIPT_COMPLETE;
-    if (open && check->online && check->connection == NULL) {
+    if (check->online && check->connection == NULL) {
         check->connection = connection_open(check->args, &code);
         check->online = check->connection != NULL;
     }
@@ -49,6 +49,31 @@ static int check_file(struct check *check, const struct receipt_file *file)
         return advance(check, file);
     receipt_report_add(&check->report, file->path, file->receipt);
     return code;
+}
+
+static void on_status(struct kho *client, int status, const struct kho_node_status *nodes,
+                      size_t count, void *arg)
+{
+    int result = 0;
+    for (size_t i = 0; status == 0 && i < count; i++) {
+        if (nodes[i].status != KHO_EROLLEDBACK)
+            continue;
+        result = KHO_EROLLEDBACK;
+        report_error(result,
+                     "node %s runs on a snapshot or an outdated copy, which may hold erased "
+                     "values; ask an admin to run 'kho repair'",
+                     nodes[i].name);
+    }
+    waited_status_cb(client, result, arg);
+}
+
+/* A node's statement says nothing about the files of an earlier snapshot (R16). Returns an exit
+ * code. */
+static int check_rollbacks(struct connection *connection)
+{
+    struct waited_status waited = {0};
+    int rc = kho_status(connection->client, connection->deadline_ms, on_status, &waited);
+    return exit_code_for_status(connection_await(connection, rc, &waited));
 }
 
 static int check_files(const struct args *args, const struct receipt_files *files)
@@ -59,6 +84,8 @@ static int check_files(const struct args *args, const struct receipt_files *file
     receipt_report_init(&check.report, args);
     for (size_t i = 0; i < files->count; i++)
         code = more_serious_exit_code(code, check_file(&check, &files->files[i]));
+    if (check.connection != NULL)
+        code = more_serious_exit_code(code, check_rollbacks(check.connection));
     connection_close(check.connection);
     if (check.denied_by_drop)
         print_set_denial(""); /* omit the advice to add a grant: the collection is dropped */

@@ -15,6 +15,7 @@
 #include "client/cli/output/table.h"
 #include "client/cli/repair/repair_report.h"
 #include "client/ops/cluster/node_conditions.h"
+#include "client/ops/erasure/ledger.h"
 
 /* --- Showing the loss ------------------------------------------------------------------------- */
 
@@ -34,6 +35,12 @@ static void on_status(struct kho *client, int status, const struct kho_node_stat
     for (size_t i = 0; status == 0 && i < count; i++) {
         uint64_t markers = node_stat(&nodes[i], STAT_damage_markers);
         uint64_t partitions = node_stat(&nodes[i], STAT_damaged_partitions);
+        if (nodes[i].status == KHO_EROLLEDBACK)
+            report_message(
+                "node %s has returned to a snapshot; its records are not counted below; where "
+                "too few other replicas are intact, later writes are lost and deleted records "
+                "return",
+                nodes[i].name);
         if (markers == 0)
             continue;
         table_add(&damaged->table, nodes[i].name);
@@ -159,6 +166,31 @@ static void report_accepted(const struct repair_run *run)
         human_count(r->markers_accepted, &markers), human_count(r->records_accepted, &records));
 }
 
+/* Erases again what the ledgers suppress in the collections with losses, because a lost tombstone
+ * lets an older value return. Returns 0, or a negative status with `error` filled in. */
+static int repeat_erasures(struct connection *connection, const struct kho_repair_result *r,
+                           struct ops_error *error)
+{
+    struct kho_cluster_info info;
+    int rc = 0;
+    for (size_t i = 0;
+         rc == 0 && kho_cluster(connection->client, &info) == 0 && i < info.collection_count; i++) {
+        const struct kho_collection_info *collection = &info.collections[i];
+        size_t k = 0;
+        while (k < r->loss_count && strcmp(r->losses[k].collection, collection->name) != 0)
+            k++;
+        if (k == r->loss_count || collection->kind != KHO_COLLECTION_ORDINARY)
+            continue;
+        struct ledger ledger = {0};
+        rc = ledger_load(&ledger, connection, collection->dataset, error);
+        if (rc == 0)
+            rc = ledger_apply(&ledger, connection, r->losses[k].collection, &terminal_observer,
+                              NULL, error);
+        ledger_fini(&ledger);
+    }
+    return rc;
+}
+
 /* Shows the losses that the first repair found, and accepts them if the admin confirms. Returns an
  * exit code. */
 static int accept_losses(const struct args *args, struct connection *connection,
@@ -195,6 +227,9 @@ static int accept_losses(const struct args *args, struct connection *connection,
     json_decref(nodes);
     if (!accepted)
         print_set_error(status, "the loss was not accepted");
+    struct ops_error error = {0};
+    if (accepted && status == 0 && repeat_erasures(connection, &first->result, &error) != 0)
+        return report_failure(&error);
     return exit_code_for_status(status);
 }
 

@@ -77,7 +77,7 @@ void repair_run_report(const struct repair_run *run)
         report_error(status, "%s records are lost: no replica has their newest value",
                      human_count(r->records_lost, &text));
     else if (status != 0)
-        report_error(status, "%s", kho_strerror(status));
+        report_error(status, "%s", repair_run_describe(status));
     /* If a node was refused, say how to fix that: --accept-loss works only with all nodes. */
     if (status != 0 && status != KHO_EUNAVAILABLE && run->remedy.text[0] != '\0')
         report_message("%s", run->remedy.text);

@@ -25,6 +25,8 @@ int kho_map_decode(const void *bytes, size_t len, struct kho_map *ret_map)
         return error;
     *ret_map = (struct kho_map){.epoch = view.epoch,
                                 .changed_ms = view.changed_ms,
+                                .configured_ms = view.configured_ms,
+                                .witnessed_ms = view.witnessed_ms,
                                 .partitions = view.partitions,
                                 .partitions_rebalancing = view.partitions_rebalancing,
                                 .replicas = view.replicas,
@@ -48,7 +50,8 @@ void kho_map_node(const struct kho_map *map, uint32_t index, struct kho_map_node
                                       .machine = node.machine,
                                       .state = (enum kho_node_state)node.state,
                                       .since = node.since,
-                                      .readmitted = node.readmitted};
+                                      .readmitted = node.readmitted,
+                                      .witness = node.witness};
     memcpy(ret_node->name, node.name, sizeof ret_node->name);
     memcpy(ret_node->zone, node.zone, sizeof ret_node->zone);
     memcpy(ret_node->address, node.address, sizeof ret_node->address);

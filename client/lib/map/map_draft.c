@@ -15,6 +15,7 @@ static void draft_unpack(const struct map *map, struct map_update_parts *to, str
         .epoch = map->epoch + 1,
         .seed = map->seed,
         .changed_ms = now.wall_ms,
+        .witnessed_ms = map->witnessed_ms,
         .partitions = map->partitions,
         .replicas = map->replicas,
         .width = map->width,
@@ -140,6 +141,16 @@ static int draft_add_ledgers(struct map_update_parts *parts)
     return rc;
 }
 
+/* A witness belongs to one data directory, and ends when that is replaced or salvaged (R16). */
+static void draft_reset_witnesses(const struct map *map, struct map_update_parts *parts)
+{
+    for (uint32_t i = 0; i < parts->parts.node_count; i++) {
+        struct map_node *node = &parts->nodes[i];
+        if (node->readmitted > map->epoch || map_node_by_incarnation(map, &node->incarnation) < 0)
+            node->witness = 0;
+    }
+}
+
 int map_draft_create(struct client *client, struct map_update *update,
                      struct map_update_parts **ret_parts, struct kho_now now)
 {
@@ -153,8 +164,10 @@ int map_draft_create(struct client *client, struct map_update *update,
     }
     if (rc == 0)
         rc = update->edit(client, update, parts);
-    if (rc == 0)
+    if (rc == 0) {
+        draft_reset_witnesses(&client->map, parts);
         rc = draft_add_ledgers(parts);
+    }
     if (rc != 0) {
         map_draft_destroy(client, parts);
         parts = NULL;

@@ -21,6 +21,7 @@
 #include "client/lib/map/map_draft.h"
 #include "client/lib/map/map_force.h"
 #include "client/lib/map/map_update_internal.h"
+#include "client/lib/rpc/epoch.h"
 
 #define MAP_UPDATE_TRIES 16u
 /* The most attempts if the node at the authority's address has an unexpected incarnation. */
@@ -256,7 +257,7 @@ static void map_update_distribute_responded(struct client *client, struct map_pu
         map_update_wake_at(client, update, now.mono_ns + MAP_UPDATE_BUSY_NS);
     else if (push->waiting == 0)
         map_update_end(client, update, update->has_majority ? 0 : KHO_EUNAVAILABLE, now);
-    else if (update->has_majority)
+    else if (update->has_majority && !update->await_all)
         map_update_wake_at(client, update, now.mono_ns + MAP_UPDATE_GRACE_NS);
 }
 
@@ -472,10 +473,16 @@ void map_update_retry(struct client *client, struct map_update *update, int caus
     map_update_wake_at(client, update, now.mono_ns + wait_ns);
 }
 
-/* Returns 0 if a new proposal can be made now, or an error of signing_prepare(). */
+/* Returns 0 if a new proposal can be made now, -EAGAIN, or an error of signing_prepare(). */
 static int map_update_prepare(struct client *client, const struct map_update *update,
                               struct kho_now now)
 {
+    /* Our map may come from a rolled-back authority, which would accept a successor of it. If a
+     * node has announced a newer map, give that time to arrive. */
+    for (uint32_t i = 0; i < client->endpoint_count; i++)
+        if (epoch_view(client, i, now).epoch > client->map.epoch &&
+            now.mono_ns < update->started_ns + MAP_UPDATE_GRACE_NS)
+            return -EAGAIN;
     if (!map_is_signed(&client->map) || !signing_is_admin(client))
         return 0;
     uint32_t lost = 0;

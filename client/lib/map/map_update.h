@@ -74,6 +74,7 @@ struct map_update {
     /* The incarnation of a node whose data has been erased, or 0. If the update removes that node,
      * the map does not list its data directory as lost. */
     struct kho_id erased;
+    bool await_all;   /* wait for every reachable node to store the map, up to the deadline */
     bool unconfirmed; /* sign without checking that the nodes hold the current map (signing.h) */
     size_t entries_added_max; /* set it if the edit may add several security entries of a kind */
 

@@ -2,13 +2,15 @@
  *
  * The purge is the last part of a repair. It runs only if the replicas are equal, no damage marker
  * is set, and no rebalance is in progress. For the candidate partitions (purge_find.c), it has
- * three phases:
+ * these phases:
  *   SURVEY     Each replica reports the version counter up to which its tombstones are old
  *              enough and shadow no older version (purge_check.h on the node). The client records
  *              the lowest of these counters, and a summary of the tombstones up to it.
  *   WATERMARK  Commit a map whose purge watermark is the highest counter of all partitions. No
  *              node can then mistake a delayed write at or below it for a new one. A copy that
  *              was read earlier cannot be written afterwards, because its epoch is older.
+ *   STAMP, WITNESS  Advance the witness of every node (witness.c). A node that later returns to a
+ *              snapshot without these tombstones is then refused (R16).
  *   PURGE      If the replicas still have the same tombstones, tell each one to purge them.
  *
  * A purge covers all collections, so it keeps tombstones for the longest keep_deletes_s of any
@@ -27,6 +29,7 @@
 
 #include "client/lib/repair/purge_find.h"
 #include "client/lib/repair/repair_diff.h"
+#include "client/lib/repair/witness.h"
 
 #define PURGE_UNITS 8u /* maximum number of partitions processed at once */
 
@@ -318,7 +321,20 @@ static int watermark_edit(struct client *client, struct map_update *change,
     if (client->map.epoch != repair->purge_epoch)
         return KHO_EEPOCHOLD; /* another admin may have raised keep_deletes_s */
     parts->parts.watermark = kho_max(parts->parts.watermark, repair->purge->watermark);
+    parts->parts.configured_ms = client->map.configured_ms;
     return 0;
+}
+
+static void purge_witnessed(struct client *client, struct repair *repair, bool complete,
+                            struct kho_now now)
+{
+    if (!complete) {
+        repair_end(client, repair, 0); /* a later repair purges */
+        return;
+    }
+    repair_set_phase(repair, REPAIR_PURGE);
+    repair->purge->next_partition = 0;
+    repair_purge_schedule(client, repair, now);
 }
 
 static void watermark_raised(struct client *client, struct map_update *change, int status,
@@ -335,9 +351,7 @@ static void watermark_raised(struct client *client, struct map_update *change, i
                client->map.epoch != repair->purge_epoch + 1) {
         repair_restart(client, repair, now); /* another admin has also changed the map */
     } else {
-        repair_set_phase(repair, REPAIR_PURGE);
-        repair->purge->next_partition = 0;
-        repair_purge_schedule(client, repair, now);
+        witness_advance(client, repair, true, purge_witnessed, now);
     }
 }
 
@@ -347,10 +361,8 @@ static void purge_phase_done(struct client *client, struct repair *repair, struc
 {
     if (KHO_MUTATION(purge_without_watermark) && repair->phase == REPAIR_SURVEY &&
         repair->purge->watermark > 0) {
-        repair_set_phase(repair, REPAIR_WATERMARK);
-        repair_set_phase(repair, REPAIR_PURGE);
-        repair->purge->next_partition = 0;
-        repair_purge_schedule(client, repair, now);
+        repair->phase = REPAIR_WITNESS;
+        purge_witnessed(client, repair, true, now);
         return;
     }
     if (repair->phase == REPAIR_PURGE || repair->purge->watermark == 0) {

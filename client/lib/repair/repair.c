@@ -6,6 +6,7 @@
  *   PUSH      Push the current map to all nodes, including those with an older map or none.
  *   MARKERS   Query every reachable shard for its damage markers (repair_diff.c).
  *   DIGESTS   Query the same shards for their digests, and compare them.
+ *   STAMP, WITNESS  If that is due, advance the witnesses and repeat the two queries (witness.c).
  *   RAISE     If a marker was set in the current epoch, or a node holds a conflicting map, commit
  *             an unchanged map with the next epoch and repeat the two queries. A marker can only
  *             be cleared in a later epoch than the one in which it was set. The same map
@@ -38,6 +39,7 @@
 #include "client/lib/repair/repair_loss.h"
 #include "client/lib/repair/repair_partition.h"
 #include "client/lib/repair/repair_throttle.h"
+#include "client/lib/repair/witness.h"
 #include "client/lib/rpc/cause.h"
 
 #define REPAIR_PASSES_MAX   3u
@@ -59,7 +61,10 @@ static const uint16_t repair_transitions[] = {
     [REPAIR_PUSH] = 1u << REPAIR_MARKERS | REPAIR_RESTART_OR_END,
     [REPAIR_MARKERS] = 1u << REPAIR_DIGESTS | REPAIR_RESTART_OR_END,
     [REPAIR_DIGESTS] = 1u << REPAIR_RAISE | 1u << REPAIR_WORK | 1u << REPAIR_FINISH |
-                       1u << REPAIR_SURVEY | REPAIR_RESTART_OR_END,
+                       1u << REPAIR_STAMP | 1u << REPAIR_SURVEY | REPAIR_RESTART_OR_END,
+    [REPAIR_STAMP] = 1u << REPAIR_WITNESS | 1u << REPAIR_MARKERS | REPAIR_RESTART_OR_END,
+    [REPAIR_WITNESS] =
+        1u << REPAIR_STAMP | 1u << REPAIR_MARKERS | 1u << REPAIR_PURGE | REPAIR_RESTART_OR_END,
     [REPAIR_RAISE] = 1u << REPAIR_MARKERS | 1u << REPAIR_WORK | REPAIR_RESTART_OR_END,
     [REPAIR_WORK] = 1u << REPAIR_BACKFILL | 1u << REPAIR_FENCE | REPAIR_RESTART_OR_END,
     [REPAIR_BACKFILL] = 1u << REPAIR_FENCE | REPAIR_RESTART_OR_END,
@@ -67,7 +72,7 @@ static const uint16_t repair_transitions[] = {
     [REPAIR_CLEAR] = 1u << REPAIR_PUSH | REPAIR_RESTART_OR_END,
     [REPAIR_FINISH] = 1u << REPAIR_PUSH | REPAIR_RESTART_OR_END,
     [REPAIR_SURVEY] = 1u << REPAIR_WATERMARK | REPAIR_RESTART_OR_END,
-    [REPAIR_WATERMARK] = 1u << REPAIR_PURGE | REPAIR_RESTART_OR_END,
+    [REPAIR_WATERMARK] = 1u << REPAIR_STAMP | REPAIR_RESTART_OR_END,
     [REPAIR_PURGE] = REPAIR_RESTART_OR_END,
     [REPAIR_ENDED] = 0,
 };
@@ -96,6 +101,7 @@ static void repair_stop(struct client *client, struct repair *repair)
     repair_work_stop(client, repair);
     repair_backfill_stop(client, repair);
     repair_clear_stop(client, repair);
+    witness_stop(client, repair);
     purge_find_stop(client, repair);
     repair_purge_stop(client, repair);
     digest_set_stop(client, &repair->digest_set);
@@ -182,7 +188,8 @@ static void repair_update_totals(const struct client *client, struct repair *rep
         repair->unfenced == NULL)
         return;
     for (uint32_t i = 0; i < repair->node_count; i++)
-        result->nodes_unreached += repair->skip_reasons[i] != 0;
+        result->nodes_unreached +=
+            repair->skip_reasons[i] != 0 && repair->skip_reasons[i] != KHO_EROLLEDBACK;
     for (uint32_t p = 0; p < repair->partitions; p++) {
         result->records_lost += repair->lost[p];
         result->partitions_rebalanced +=
@@ -276,10 +283,40 @@ static void repair_compare(struct client *client, struct repair *repair, struct 
 static bool repair_is_updating_map(const struct repair *repair)
 {
     return repair->phase == REPAIR_RAISE || repair->phase == REPAIR_FINISH ||
-           repair->phase == REPAIR_WATERMARK;
+           repair->phase == REPAIR_WATERMARK || repair->phase == REPAIR_WITNESS;
 }
 
 /* --- Phases ----------------------------------------------------------------------------------- */
+
+static void repair_salvaged(struct client *client, struct map_update *change, int status,
+                            struct kho_now now)
+{
+    struct repair *repair = change->owner;
+    repair->pass = repair->loss_count = 0;
+    repair->next_witness_ns = 0;
+    if (status == 0 || status == KHO_EEPOCHOLD)
+        repair_restart(client, repair, now);
+    else
+        repair_end(client, repair, status);
+}
+
+/* Concludes a repair that has met a rolled-back node. Salvages that node if a partition needs it,
+ * the admin accepts the loss, and no absent node could make that unnecessary. */
+static void repair_conclude_rollback(struct client *client, struct repair *repair,
+                                     struct kho_now now)
+{
+    int needed = repair_note_rollback_losses(client, repair);
+    if (needed < 0) {
+        repair_end(client, repair, needed);
+    } else if (repair->result.nodes_unreached > 0) {
+        repair_end(client, repair, KHO_EUNAVAILABLE);
+    } else if (needed > 0 && repair->accept_loss) {
+        repair_set_phase(repair, REPAIR_RAISE);
+        repair_update_map(client, repair, repair_salvage, repair_salvaged, now);
+    } else {
+        repair_end(client, repair, needed > 0 ? KHO_EOVERLAP : KHO_EROLLEDBACK);
+    }
+}
 
 /* Determines the final status when no further pass is useful. Starts the purge if that status is 0
  * and the repair covers all collections. Otherwise ends the repair. */
@@ -287,6 +324,12 @@ static void repair_conclude(struct client *client, struct repair *repair, struct
 {
     int status = 0;
     repair_update_totals(client, repair);
+    for (uint32_t i = 0; i < repair->node_count; i++) {
+        if (repair->skip_reasons[i] == KHO_EROLLEDBACK) {
+            repair_conclude_rollback(client, repair, now);
+            return;
+        }
+    }
     if (repair->loss_unrecorded && repair->update_error != 0)
         status = repair->update_error;
     else if (repair->result.records_lost > 0)
@@ -383,6 +426,7 @@ void repair_update_map(struct client *client, struct repair *repair, map_update_
     repair->change.owner = repair;
     repair->change.deadline_ns = now.mono_ns + REPAIR_UPDATE_TIMEOUT_NS;
     repair->change.lost_authority = -1;
+    repair->change.await_all = repair->phase == REPAIR_WATERMARK || repair->phase == REPAIR_WITNESS;
     int rc = map_update_start(client, &repair->change, now);
     if (rc != 0)
         end(client, &repair->change, rc, now);
@@ -394,6 +438,13 @@ static void repair_raise_epoch(struct client *client, struct repair *repair, str
     repair_update_map(client, repair, repair_record_losses, repair_epoch_raised, now);
 }
 
+static void repair_witnessed(struct client *client, struct repair *repair, bool complete,
+                             struct kho_now now)
+{
+    (void)complete;
+    repair_compare(client, repair, now);
+}
+
 void repair_diff_done(struct client *client, struct repair *repair, struct kho_now now)
 {
     if (repair->epoch_raised) {
@@ -403,6 +454,10 @@ void repair_diff_done(struct client *client, struct repair *repair, struct kho_n
     }
     if (repair_finish_if_due(client, repair, now))
         return;
+    if (witness_is_due(client, repair, now)) {
+        witness_advance(client, repair, false, repair_witnessed, now);
+        return;
+    }
     bool changed = repair->pass == 0 || repair->interrupted || repair->rebalance_finished ||
                    repair->loss_unrecorded ||
                    repair->result.records_copied > repair->copied_before ||
@@ -448,6 +503,8 @@ static int repair_finish_edit(struct client *client, struct map_update *change,
         return KHO_EEPOCHOLD;
     parts->parts.previous = NULL;
     parts->parts.previous_count = parts->parts.previous_width = 0;
+    /* The new replicas now stand alone, so their witnesses must cover what was copied to them. */
+    parts->parts.witnessed_ms = repair->next_witness_ns = 0;
     for (uint32_t i = 0; i < parts->parts.node_count; i++)
         if (parts->nodes[i].state == MAP_NODE_JOINING)
             parts->nodes[i].state = MAP_NODE_UP;
@@ -513,7 +570,8 @@ static void repair_pushed(struct client *client, struct map_push *push, struct k
         map_node(&client->map, i, &node);
         /* A node that was skipped in the last pass and is back may lack records, so another pass is
          * needed. */
-        if (repair->skip_reasons[i] != 0 && status == 0) {
+        if (repair->skip_reasons[i] != 0 && repair->skip_reasons[i] != KHO_EROLLEDBACK &&
+            status == 0) {
             repair->interrupted = true;
             repair->work_error = repair->skip_reasons[i];
         }

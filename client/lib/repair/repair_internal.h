@@ -24,6 +24,8 @@ enum repair_phase {
     REPAIR_PUSH,
     REPAIR_MARKERS,
     REPAIR_DIGESTS,
+    REPAIR_STAMP,
+    REPAIR_WITNESS,
     REPAIR_RAISE,
     REPAIR_WORK,
     REPAIR_BACKFILL,
@@ -110,6 +112,7 @@ struct repair_unit {
 struct purge_find;
 struct repair_purge;
 struct repair_backfill;
+struct witness;
 
 struct repair_marker_query { /* the query for the damage markers of one shard */
     struct repair *repair;
@@ -208,6 +211,8 @@ struct repair {
     uint32_t next_copies;
     bool scheduling;    /* repair_work() is running; prevents recursion */
     bool small_records; /* the most recently copied records were small */
+    struct witness *witness;
+    uint64_t next_witness_ns; /* no periodic advance of the witnesses begins before this time */
     struct purge_find *purge_find;
     struct repair_purge *purge;
     uint64_t purge_epoch; /* the epoch in which the SURVEY phase (purge.c) ended */

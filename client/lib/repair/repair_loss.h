@@ -16,5 +16,11 @@ bool repair_accepts_loss(const struct repair_unit *unit);
 /* A map edit that sets loss_epoch to the new epoch in each of repair->lossy_collections. */
 int repair_record_losses(struct client *client, struct map_update *update,
                          struct map_update_parts *parts);
+/* Adds a loss for each collection and partition that has too few intact replicas without the
+ * rolled-back nodes. Returns their number, or -ENOMEM. */
+int repair_note_rollback_losses(struct client *client, struct repair *repair);
+/* An edit of the map that salvages the rolled-back nodes. The update's owner is the repair. */
+int repair_salvage(struct client *client, struct map_update *update,
+                   struct map_update_parts *parts);
 
 #endif

@@ -212,6 +212,9 @@ static uint64_t epoch_revert_target(const struct client *client, struct session 
         }
     }
     *ret_sure = behind > others + unknown;
+    /* A majority has reached the latest witness, so one below it includes a rolled-back node. */
+    if (older < map_latest_witness(&client->map))
+        return 0;
     return behind + unknown > others && client->newest_map_calls == 0 ? older : 0;
 }
 
@@ -276,10 +279,13 @@ int epoch_on_map(struct client *client, struct session *session, const uint8_t *
     if (status < 0)
         return status;
     /* Calls would fail while the client waits for more nodes to get the newer map, if our map lists
-     * another incarnation of the sender, or removed nodes, which never get that map. Adopt it at
+     * another incarnation of the sender, or removed nodes, which never get that map. They could
+     * read from a rolled-back node if a majority has already left our epoch (R16.5). Adopt it at
      * once, unless the client has already adopted it and gone back. */
-    bool removes = client->newer_map.hash == map.hash && epoch_map_removes_node(client, &map);
-    if ((session->incarnation_mismatch || removes) && !client->newer_map.reverted)
+    bool urgent =
+        client->newer_map.hash == map.hash &&
+        (epoch_map_removes_node(client, &map) || map_latest_witness(&map) > client->map.epoch);
+    if ((session->incarnation_mismatch || urgent) && !client->newer_map.reverted)
         return epoch_adopt_saved(client, now);
     if (session->epoch_refused_since_ns == 0)
         epoch_probe_soon(client, now);

@@ -301,6 +301,26 @@ static struct endpoint **routing_endpoints(struct client *client, const struct m
     return endpoints;
 }
 
+/* Passes on what the client knows of a node's logs if the node has a new address, because an
+ * outdated clone may respond there (R16.6). */
+static void routing_follow_move(struct client *client, const struct endpoint *old,
+                                struct kho_now now)
+{
+    int node = map_node_by_incarnation(&client->map, &old->incarnation);
+    if (node < 0 || client->endpoints[node]->shards != old->shards)
+        return;
+    for (uint32_t shard = 0; shard < old->shards; shard++) {
+        const struct session *from = old->sessions[shard];
+        struct session *to =
+            from != NULL ? routing_session(client, (uint32_t)node, shard, now) : NULL;
+        if (to == NULL)
+            continue;
+        to->durable_sequence = from->durable_sequence;
+        to->epoch = from->epoch;
+        to->map_hash = from->map_hash;
+    }
+}
+
 /* Replaces the current map. Reads and writes of keys are withdrawn first; other requests end. */
 static void routing_map_swap(struct client *client, const struct map *map, uint8_t *bytes,
                              struct endpoint **endpoints, struct kho_now now)
@@ -326,6 +346,9 @@ static void routing_map_swap(struct client *client, const struct map *map, uint8
     QUEUE_FOREACH (link, &client->sessions) {
         session_epoch_changed(client, KHO_CONTAINER_OF(link, struct session, link), now);
     }
+    for (uint32_t i = 0; i < old_count; i++)
+        if (old[i] != NULL)
+            routing_follow_move(client, old[i], now);
     routing_retire_all(client, old, old_count, now);
     trust_map_changed(client, now);
     client_release(client, old_bytes);

@@ -304,6 +304,11 @@ static void session_hello_send(struct client *client, struct session *session, s
         hello.cluster = client->map.cluster;
         hello.epoch = client->map.epoch;
     }
+    hello.known_epoch = (uint32_t)session->epoch;
+    if (session->error == KHO_EROLLEDBACK) {
+        hello.flags |= KHO_CLIENT_ROLLBACK;
+        hello.known_boot = kho_load32(session->hello.boot.bytes);
+    }
     wire_hello_client_encode(&hello, session->hello_bytes);
     session->hello_op.data = session->hello_bytes;
     session->hello_op.len = KHO_HELLO_CLIENT_SIZE;
@@ -443,6 +448,8 @@ static void session_hello_received(struct client *client, struct session *sessio
      * the connection to fetch that map. */
     session->incarnation_mismatch = status == KHO_EINCARNATION && hello.epoch > client->map.epoch &&
                                     kho_id_equal(&hello.cluster, &client->map.cluster);
+    if (status == KHO_EROLLEDBACK && session->error != status)
+        session->backoff_ns = SESSION_BACKOFF_MIN; /* the next HELLO reports it */
     if (status != 0)
         session->error = status;
     if (status == 0 || session->incarnation_mismatch)

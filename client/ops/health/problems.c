@@ -185,6 +185,15 @@ static void advise_on_wiped(const struct snapshot *snapshot, struct finding *pro
     free(lost);
 }
 
+static void advise_on_rollback(const struct snapshot *snapshot, struct finding *problem)
+{
+    (void)snapshot;
+    finding_advise(problem, "repair_rollback",
+                   "If the current data directory of node {node} still exists, start the node on "
+                   "it. Otherwise a repair says whether to reinitialise or to salvage the node.");
+    finding_command(problem, "kho repair");
+}
+
 static void advise_on_error(const struct snapshot *snapshot, struct finding *problem)
 {
     (void)snapshot;
@@ -194,13 +203,14 @@ static void advise_on_error(const struct snapshot *snapshot, struct finding *pro
 /* --- Problems --------------------------------------------------------------------------------- */
 
 /* The ways in which a node fails to respond, in the order in which they are listed. */
-enum failure { MOVED, WIPED, DOWN, REFUSING, NO_FAILURE };
+enum failure { MOVED, WIPED, ROLLED_BACK, DOWN, REFUSING, NO_FAILURE };
 static const struct {
     const char *code;
     void (*advise)(const struct snapshot *snapshot, struct finding *problem);
 } failures[] = {
     [MOVED] = {"node_moved", advise_on_moved},
     [WIPED] = {"node_wiped", advise_on_wiped},
+    [ROLLED_BACK] = {"node_rolled_back", advise_on_rollback},
     [DOWN] = {"node_down", advise_on_down},
     [REFUSING] = {"node_error", advise_on_error},
 };
@@ -213,6 +223,8 @@ static enum failure failure_of(const struct snapshot_node *node)
         return MOVED;
     if (node->status == KHO_EINCARNATION)
         return WIPED;
+    if (node->status == KHO_EROLLEDBACK)
+        return ROLLED_BACK;
     return snapshot_node_is_down(node) ? DOWN : REFUSING;
 }
 
@@ -226,6 +238,9 @@ static char *failure_message(const struct snapshot *snapshot, const struct snaps
                           node->moved_to);
     if (failure_of(node) == WIPED)
         return ops_format("Node %s runs on a data directory that the map does not name.",
+                          node->name);
+    if (failure_of(node) == ROLLED_BACK)
+        return ops_format("Node %s runs on a snapshot or an outdated copy of its data directory.",
                           node->name);
     if (failure_of(node) == REFUSING)
         return ops_format("Node %s: %s.", node->name, kho_strerror(node->status));

@@ -92,7 +92,8 @@ void protections_list(struct snapshot *snapshot, const struct kho_map *map)
         }
     }
     note_grants(snapshot, map);
-    snapshot->map_changed_at_ms = map->changed_ms;
+    snapshot->map_changed_at_ms = map->configured_ms;
+    snapshot->witnessed_at_ms = map->witnessed_ms;
 }
 
 /* --- Reports and waivers ---------------------------------------------------------------------- */

@@ -428,6 +428,24 @@ static void warn_jobs(struct snapshot *snapshot)
     }
 }
 
+/* Warns if a running repair daemon has missed two advances of the witnesses (R16). */
+static void warn_witness_overdue(struct snapshot *snapshot)
+{
+    struct small_text age;
+    uint64_t since_ms =
+        snapshot->witnessed_at_ms != 0 ? snapshot->witnessed_at_ms : snapshot->map_changed_at_ms;
+    if (!snapshot->has_repair || snapshot->repair_stale || since_ms == 0 ||
+        snapshot->taken_at_ms < since_ms + UINT64_C(3) * KHO_WITNESS_INTERVAL_MS)
+        return;
+    struct finding *finding = finding_warn(
+        snapshot, "witness_overdue", NULL,
+        ops_format("A node's return to a snapshot of the last %s might go unnoticed.",
+                   human_seconds((double)(snapshot->taken_at_ms - since_ms) / 1000, &age)));
+    finding_advise(finding, "advance_witness",
+                   "Unless a long repair is running, check that the repair daemon can reach the "
+                   "map authority.");
+}
+
 void warnings_add(struct snapshot *snapshot)
 {
     warn_replicas_differ(snapshot);
@@ -437,6 +455,7 @@ void warnings_add(struct snapshot *snapshot)
     warn_scrub_overdue(snapshot);
     warn_security(snapshot);
     warn_jobs(snapshot);
+    warn_witness_overdue(snapshot);
     for (size_t i = 0; i < KHO_COUNT_OF(node_warnings); i++)
         warn_nodes(snapshot, &node_warnings[i]);
     warn_privacy(snapshot);

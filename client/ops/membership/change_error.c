@@ -101,6 +101,14 @@ static int describe_status(struct rebalance *rebalance, const struct kho_node_ch
             error, rc,
             "some partitions could not be moved, because a required node is unreachable or "
             "records are damaged; see 'kho status --why', and run the same command to resume");
+    case KHO_EROLLEDBACK:
+        if (!sets_address)
+            return ops_fail(error, rc, "%s", kho_strerror(rc));
+        return ops_fail(error, rc,
+                        "node %s still responds at its old address, so the node at %s is a clone "
+                        "that lacks its latest writes; discard the clone, stop the node, and only "
+                        "then copy its data directory",
+                        name, wanted->address);
     case KHO_EINCARNATION:
         return ops_fail(
             error, rc,

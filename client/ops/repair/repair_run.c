@@ -53,5 +53,9 @@ const char *repair_run_describe(int status)
 {
     if (status == KHO_EUNAVAILABLE)
         return "a replica was unreachable, but the rest was repaired";
+    if (status == KHO_EROLLEDBACK)
+        return "a node runs on a snapshot or an outdated copy (see 'kho status'), and the others "
+               "have all its records; start it on a new data directory from 'kho-node init', and "
+               "run 'kho node readmit NAME' and 'kho repair'";
     return status == 0 ? "ok" : kho_strerror(status);
 }

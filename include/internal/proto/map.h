@@ -2,10 +2,10 @@
  * and in a file. A map is small and rarely changes, so `struct map` is only a validated view of the
  * caller's bytes.
  *
- * Header (128 bytes)
+ * Header (144 bytes)
  *   off len field
  *     0   4 magic "khoM"
- *     4   2 format       12
+ *     4   2 format       13
  *     6   2 reserved
  *     8  16 cluster      a random id, chosen at creation; never zero
  *    24   8 epoch        1 at creation, incremented by each change; below 2^32
@@ -37,6 +37,9 @@
  *                        was none; at most `epoch`. A forced map is distributed before it is
  *                        committed, because no authority is left to commit it (R5). 0 means
  *                        unknown, as in a first map
+ *   128   8 witnessed_ms the wall time at which a witness last rose (R16), or 0 if that is due
+ *   136   8 configured_ms  if this map belongs to a purge or to an advance of the witnesses, the
+ *                        time of the latest other change; otherwise 0
  *
  * Nodes (node_count entries of 128 bytes)
  *     0  32 name         [a-z0-9-], NUL-padded, unique
@@ -49,9 +52,9 @@
  *    89   1 reserved     0
  *    90   6 machine      the id of its machine, as in its HELLO, or 0
  *    96   4 since        the epoch in which the node was added
- *   100   4 readmitted   the epoch in which its incarnation last changed, or 0
+ *   100   4 readmitted   the epoch in which it last got a new incarnation or was salvaged, or 0
  *   104   4 host_end     the total length of its host and those of the nodes before it
- *   108   4 reserved     0
+ *   108   4 witness      a stamp that all its shards have stored (R16): an earlier epoch, or 0
  *   112  16 key_id       the id of the node key (crypto.h), or zero if the node has none
  *
  * Collections (collection_count entries of 128 bytes, sorted by id)
@@ -115,9 +118,9 @@
 #include <stdio.h>
 
 #define KHO_MAP_MAGIC           0x4D6F686Bu /* "khoM" */
-#define KHO_MAP_FORMAT          12u
+#define KHO_MAP_FORMAT          13u
 #define KHO_MAP_FLAG_SIGNED     32u
-#define KHO_MAP_HEADER          128u
+#define KHO_MAP_HEADER          144u
 #define KHO_MAP_NODE            128u
 #define KHO_MAP_COLLECTION      128u
 #define KHO_MAP_NODES_MAX       1024u
@@ -147,6 +150,7 @@ struct map_node {
     uint8_t state;
     uint64_t since;
     uint64_t readmitted;
+    uint64_t witness;
     struct kho_id key_id;
 };
 
@@ -179,7 +183,8 @@ struct map {
     uint8_t replicas, width;
     uint8_t previous_width; /* equals `width` unless R is being raised */
     uint16_t node_count, collection_count, authority;
-    uint64_t changed_ms;
+    uint64_t changed_ms, witnessed_ms;
+    uint64_t configured_ms;       /* decoding replaces a stored 0 with `changed_ms` */
     uint64_t etcd_id, etcd_since; /* etcd_since is 0 if a node is the authority */
     uint64_t change_id;
     uint64_t watermark;
@@ -309,6 +314,18 @@ static inline size_t map_hosts_size(const struct map *m, uint32_t count)
 {
     return count > 0 ? kho_load32(m->nodes + (size_t)(count - 1) * KHO_MAP_NODE + 104) : 0;
 }
+static inline uint64_t map_node_witness(const struct map *m, uint32_t index)
+{
+    return kho_load32(m->nodes + (size_t)index * KHO_MAP_NODE + 108);
+}
+/* Returns the highest witness, which is an epoch that a majority of the nodes has reached, or 0. */
+static inline uint64_t map_latest_witness(const struct map *m)
+{
+    uint64_t latest = 0;
+    for (uint32_t i = 0; i < m->node_count; i++)
+        latest = kho_max(latest, map_node_witness(m, i));
+    return latest;
+}
 static inline void map_node(const struct map *m, uint32_t index, struct map_node *ret)
 {
     KHO_ASSERT(index < m->node_count);
@@ -325,6 +342,7 @@ static inline void map_node(const struct map *m, uint32_t index, struct map_node
     ret->machine = kho_load64(p + 88) >> 16;
     ret->since = kho_load32(p + 96);
     ret->readmitted = kho_load32(p + 100);
+    ret->witness = map_node_witness(m, index);
     memcpy(ret->key_id.bytes, p + 112, 16);
 }
 /* Returns true if the `len` characters of `text` are a valid zone name. */
@@ -594,7 +612,7 @@ static inline int map_check_nodes(const struct map *m)
         if (node.name[0] == 0 || node.port == 0 || node.shards < 1 || node.shards > 256 ||
             node.state < MAP_NODE_JOINING || node.state > MAP_NODE_OUT ||
             kho_id_is_zero(&node.incarnation) || node.since > m->epoch ||
-            node.readmitted > m->epoch)
+            node.readmitted > m->epoch || node.witness >= m->epoch)
             return KHO_EMAP;
         if (map_node_by_name(m, node.name) != (int)i ||
             map_node_by_incarnation(m, &node.incarnation) != (int)i)
@@ -689,7 +707,11 @@ static inline int map_decode(const uint8_t *bytes, size_t length, struct map *re
         .watermark = kho_load64(bytes + 116),
         .term = kho_load32(bytes + 124),
         .last_id = kho_load32(bytes + 72),
+        .witnessed_ms = kho_load64(bytes + 128),
+        .configured_ms = kho_load64(bytes + 136),
     };
+    if (m.configured_ms == 0)
+        m.configured_ms = m.changed_ms;
     memcpy(m.cluster.bytes, bytes + 8, 16);
     if (kho_id_is_zero(&m.cluster) || m.epoch < 1 || m.epoch > UINT32_MAX || m.partitions < 1 ||
         m.partitions > KHO_PARTITIONS_MAX || (m.partitions & (m.partitions - 1)) != 0)
@@ -737,6 +759,7 @@ static inline int map_decode(const uint8_t *bytes, size_t length, struct map *re
 struct map_parts {
     struct kho_id cluster;
     uint64_t epoch, seed, changed_ms, etcd_id, etcd_since, change_id, watermark;
+    uint64_t witnessed_ms, configured_ms;
     uint32_t partitions;
     uint8_t replicas, width;
     uint8_t previous_width; /* 0 unless R is being raised */
@@ -797,6 +820,8 @@ static inline void map_encode(const struct map_parts *parts, uint8_t *to)
     kho_store64(to + 108, parts->change_id);
     kho_store64(to + 116, parts->watermark);
     kho_store32(to + 124, parts->term);
+    kho_store64(to + 128, parts->witnessed_ms);
+    kho_store64(to + 136, parts->configured_ms);
     uint8_t *p = to + KHO_MAP_HEADER, *hosts = to + security_offset - map_parts_hosts_size(parts);
     uint32_t host_end = 0;
     for (uint32_t i = 0; i < parts->node_count; i++, p += KHO_MAP_NODE) {
@@ -813,6 +838,7 @@ static inline void map_encode(const struct map_parts *parts, uint8_t *to)
         kho_store32(p + 96, (uint32_t)n->since);
         kho_store32(p + 100, (uint32_t)n->readmitted);
         kho_store32(p + 104, host_end);
+        kho_store32(p + 108, (uint32_t)n->witness);
         memcpy(p + 112, n->key_id.bytes, 16);
     }
     for (uint32_t i = 0; i < parts->collection_count; i++, p += KHO_MAP_COLLECTION) {

@@ -61,6 +61,8 @@ static void node_compare(struct changes *changes, const struct map_node *old,
     struct address_text from, to;
     if (!kho_id_equal(&old->incarnation, &node->incarnation))
         add(changes, "node %s has a new data directory", node->name);
+    else if (old->readmitted != node->readmitted)
+        add(changes, "node %s is salvaged after a rollback", node->name);
     if (old->state != node->state)
         add(changes, "node %s is now %s (was %s)", node->name, state_name(node->state),
             state_name(old->state));
@@ -317,6 +319,9 @@ static void maps_compare(struct changes *changes)
     security_compare(changes);
     if (changes->after->watermark != changes->before->watermark)
         add(changes, "the purge watermark rose");
+    if (changes->len == 0 &&
+        map_latest_witness(changes->after) > map_latest_witness(changes->before))
+        add(changes, "the rollback witnesses rose");
     /* Before a repair clears damage markers, it commits a map that only raises the epoch (R2). */
     if (changes->len == 0)
         add(changes, "nodes and collections are unchanged");

@@ -12,7 +12,7 @@
  *
  * All integers are little-endian. Reserved fields are sent as 0. A node rejects a frame with a
  * nonzero reserved field, but ignores the reserved fields of HELLO and of a map. Hashes are
- * unseeded unless a seed is named. See GLOSSARY.md for terms, and INVARIANTS.md for R1 to R15.
+ * unseeded unless a seed is named. See GLOSSARY.md for terms, and INVARIANTS.md for R1 to R16.
  *
  * client/doc/protocol-limits.md gives the limit of every number in these messages, and
  * tests/unit/include/internal/proto/wire_vectors.txt has examples of their bytes.
@@ -20,19 +20,20 @@
  * HELLO from the client (64 bytes)
  *   off len field
  *     0   4 magic "khoH"
- *     4   2 protocol     6. A node refuses any other version with KHO_EVERSION
+ *     4   2 protocol     7. A node refuses any other version with KHO_EVERSION
  *     6   2 reserved
  *     8  16 cluster      zero if the client does not know it yet
  *    24   4 shard
  *    28   4 flags        KHO_CLIENT_*
  *    32   8 epoch        of the client's map
  *    40   8 purpose      purpose_id() of all requests on this connection, or 0 if none is stated
- *    48   8 reserved
+ *    48   4 known_epoch  the epoch that this shard last reported to the client, or 0
+ *    52   4 known_boot   with KHO_CLIENT_ROLLBACK, the first bytes of `boot` in its last HELLO
  *    56   8 XXH3-64 of the 56 bytes before
  *
  * HELLO from the node (128 bytes)
  *     0   4 magic "khoH"
- *     4   2 protocol     6
+ *     4   2 protocol     7
  *     6   2 flags        KHO_HELLO_*
  *     8   4 status       0, or a code of error.h, after which the node closes the connection
  *    12   4 shard_count
@@ -345,6 +346,11 @@
  * FLUSH has an empty request. The node sends an empty response when all writes that it accepted
  * earlier are durable.
  *
+ * STAMP has an empty request. With count 1, the shard makes its epoch its stamp (R16). With count
+ * 0, it stores its present stamp again. It sends an empty response when the stamp is durable. A
+ * shard whose stamp is below its node's witness in the map refuses every request with
+ * KHO_EROLLEDBACK, except for MAP, MAP_PUSH, LEASE and AUDIT.
+ *
  * LEASE selects one of several repair daemons. `holder` gets the lease for ttl_ms unless another
  * holder has it, and ttl_ms 0 releases it. A ttl_ms above WIRE_LEASE_MS_MAX is shortened to that.
  * If `held` is 0, the holder called `name` has the lease for another left_ms. The lease is
@@ -382,7 +388,7 @@
 #include <kho/limits.h>
 #include <kho/security.h>
 
-#define KHO_PROTOCOL               6u
+#define KHO_PROTOCOL               7u
 #define KHO_HELLO_MAGIC            0x486F686Bu /* "khoH" */
 #define KHO_HELLO_CLIENT_SIZE      64u
 #define KHO_HELLO_NODE_SIZE        128u
@@ -403,12 +409,15 @@
 /* HELLO flags of a client. A node ignores the flags that it does not know. */
 #define KHO_CLIENT_NOTICES 1u /* the client accepts NOTICE frames */
 #define KHO_CLIENT_ADMIN   2u /* asks for a connection slot kept for admins; ignored if secured */
+/* The shard's last HELLO had a lower durable sequence than the client had seen before. If an admin
+ * reports this, the shard sets a damage marker on all its partitions (R16.6). */
+#define KHO_CLIENT_ROLLBACK 4u
 
 /* HELLO flags of a node. */
 #define KHO_HELLO_SUSPECT  1u /* a damage marker covers the whole shard (R3) */
 #define KHO_HELLO_READONLY 2u /* a disk write failed (R4) */
-/* The shard has a damage marker, so it already knows that it may have lost commits. The client then
- * accepts a durable sequence below the one that it saw earlier (R2). */
+/* The shard has a damage marker, or has cleared one after `known_epoch`. That explains lost
+ * commits, so the client accepts a durable sequence below the one that it saw earlier (R2). */
 #define KHO_HELLO_DAMAGED 4u
 
 /* Frame flags. */
@@ -460,6 +469,7 @@ enum wire_type {
     WIRE_AUDIT = 25,
     WIRE_ERASE = 26,
     WIRE_CLOCK = 27,
+    WIRE_STAMP = 28,
     WIRE_TYPE_END
 };
 
@@ -491,7 +501,7 @@ enum wire_refusal {
 enum wire_marker_kind {
     WIRE_MARKER_SUSPECT = 1,    /* the log's tail was neither complete nor clearly torn (R3) */
     WIRE_MARKER_CORRUPTION = 2, /* blocks are corrupt (R2) */
-    WIRE_MARKER_WIPED = 3       /* the data directory was reinitialised and readmitted */
+    WIRE_MARKER_WIPED = 3       /* the data directory was readmitted, either new or salvaged */
 };
 
 /* The thresholds of the health statistics; see node/doc/health.md.
@@ -511,6 +521,7 @@ struct wire_hello_client {
     uint32_t flags;
     uint64_t epoch;
     uint64_t purpose;
+    uint32_t known_epoch, known_boot;
 };
 
 struct wire_hello_node {

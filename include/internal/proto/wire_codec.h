@@ -30,6 +30,8 @@ static inline void wire_hello_client_encode(const struct wire_hello_client *h, u
     kho_store32(to + 28, h->flags);
     kho_store64(to + 32, h->epoch);
     kho_store64(to + 40, h->purpose);
+    kho_store32(to + 48, h->known_epoch);
+    kho_store32(to + 52, h->known_boot);
     kho_store64(to + 56, XXH3_64bits(to, 56));
 }
 /* Decodes a client's HELLO. Returns 0, KHO_EMALFORMED (wrong magic or checksum) or KHO_EVERSION
@@ -44,6 +46,8 @@ static inline int wire_hello_client_decode(const uint8_t *from, struct wire_hell
         .flags = kho_load32(from + 28),
         .epoch = kho_load64(from + 32),
         .purpose = kho_load64(from + 40),
+        .known_epoch = kho_load32(from + 48),
+        .known_boot = kho_load32(from + 52),
     };
     memcpy(h.cluster.bytes, from + 8, 16);
     if (h.protocol != KHO_PROTOCOL)

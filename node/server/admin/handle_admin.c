@@ -1,5 +1,5 @@
 /* handle_admin.c: the requests of admin tools: statistics, getting and pushing the map, flushing,
- * listing and clearing damage markers, and discarding lost versions.
+ * stamping, listing and clearing damage markers, and discarding lost versions.
  *
  * Statistics and the map are returned immediately. Clearing a marker is acknowledged once the store
  * has persisted it. A pushed map is acknowledged once the node's other shards have persisted it
@@ -297,6 +297,30 @@ enum frame_result handle_flush(struct conn *conn, const struct wire_header *head
     return FRAME_DONE;
 }
 
+/* --- Stamps ----------------------------------------------------------------------------------- */
+
+static void stamp_end(struct request *request, int status)
+{
+    request_respond(request, status);
+    request_end(request);
+}
+
+enum frame_result handle_stamp(struct conn *conn, const struct wire_header *header,
+                               const uint8_t *body, uint32_t len)
+{
+    (void)body;
+    if (len != 0)
+        return FRAME_MALFORMED;
+    struct request *request = request_begin(conn, header);
+    if (request == NULL)
+        return backpressure_wait(conn, CONN_WAIT_POOL);
+    int status =
+        store_stamp(server_of(conn)->store, header->count > 0 ? header->epoch : 0, request);
+    if (status != 0)
+        stamp_end(request, status);
+    return FRAME_DONE;
+}
+
 /* --- Damage markers --------------------------------------------------------------------------- */
 
 enum frame_result handle_damage_markers(struct conn *conn, const struct wire_header *header,
@@ -458,6 +482,10 @@ void handle_admin_done(const struct store_done *done)
         return;
     if (done->kind == STORE_DONE_MAP) {
         map_push_end(request, done->status);
+        return;
+    }
+    if (done->kind == STORE_DONE_STAMP) {
+        stamp_end(request, done->status);
         return;
     }
     KHO_ASSERT(done->context < request->count && request->pending_count > 0);

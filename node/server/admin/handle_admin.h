@@ -10,6 +10,8 @@ enum frame_result handle_map(struct conn *conn, const struct wire_header *header
                              const uint8_t *body, uint32_t len);
 enum frame_result handle_map_push(struct conn *conn, const struct wire_header *header,
                                   const uint8_t *body, uint32_t len);
+enum frame_result handle_stamp(struct conn *conn, const struct wire_header *header,
+                               const uint8_t *body, uint32_t len);
 enum frame_result handle_flush(struct conn *conn, const struct wire_header *header,
                                const uint8_t *body, uint32_t len);
 enum frame_result handle_damage_markers(struct conn *conn, const struct wire_header *header,
@@ -19,7 +21,7 @@ enum frame_result handle_marker_clear(struct conn *conn, const struct wire_heade
 enum frame_result handle_discard(struct conn *conn, const struct wire_header *header,
                                  const uint8_t *body, uint32_t len);
 
-/* Handles the store's result of persisting a map or of clearing a damage marker. */
+/* Handles the store's result of persisting a map or a stamp, or of clearing a damage marker. */
 void handle_admin_done(const struct store_done *done);
 /* Implements shard_map_propagated(). */
 void handle_map_propagated(struct server *server, uint64_t epoch);

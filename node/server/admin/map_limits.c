@@ -136,6 +136,18 @@ static bool replica_count_may_follow(const struct map *current, const struct map
     return next->width == current->width || next->width == current->previous_width;
 }
 
+/* Returns true if `next` has forgotten a witness of its own authority. That node was then rolled
+ * back, and has derived the map from an outdated one (R16.4). */
+static bool is_fork(const struct map *current, const struct map *next)
+{
+    struct map_node authority;
+    map_node(next, next->authority, &authority);
+    int index = map_node_by_incarnation(current, &authority.incarnation);
+    uint64_t witness = index >= 0 ? map_node_witness(current, (uint32_t)index) : 0;
+    return !map_in_etcd(next) && next->term <= current->term &&
+           kho_max(authority.witness, authority.readmitted) < witness;
+}
+
 static const char *fields_refusal(const struct map *current, const struct map *next,
                                   enum map_trust trust, uint64_t wall_ms)
 {
@@ -147,6 +159,8 @@ static const char *fields_refusal(const struct map *current, const struct map *n
         reason = legal_hold_refusal(current, next, trust);
     if (reason != NULL || current == NULL)
         return reason;
+    if (is_fork(current, next))
+        return "its authority has returned to a snapshot, and must be reinitialised";
     if ((next->epoch == current->epoch + 1 || trust == MAP_PROPOSED) &&
         !replica_count_may_follow(current, next))
         return "it changes the number of replicas without a rebalance";

@@ -624,6 +624,8 @@ void manifest_encode(const struct manifest *m, uint8_t *to)
     kho_store64(to + 136, m->base);
     memcpy(to + AT_BASE_CHECKSUM, m->base_checksum.bytes, 16);
     kho_store64(to + AT_PROMISE_MARK, m->promise_mark);
+    kho_store32(to + 168, m->stamp);
+    kho_store32(to + 172, m->cleared_epoch);
     encode_erasure(m, to);
     to[AT_ENCRYPTED] = manifest_encrypts(m);
     uint8_t *end = encode_lists(m, to + MANIFEST_HEADER);
@@ -800,6 +802,8 @@ static int decode_plain_part(struct manifest *m, const uint8_t *from, uint64_t l
     m->next_segment = kho_load64(from + 88);
     m->next_marker = kho_load64(from + 96);
     m->readmitted = kho_load64(from + 104);
+    m->stamp = kho_load32(from + 168);
+    m->cleared_epoch = kho_load32(from + 172);
     uint32_t partitions = kho_load32(from + 112), segments = kho_load32(from + 116);
     uint32_t markers = kho_load32(from + 120), damages = kho_load32(from + 124);
     uint32_t watermarks = kho_load32(from + 128), reclaimed = kho_load32(from + 132);

@@ -10,7 +10,7 @@
  * Header (256 bytes)
  *    off len field
  *      0   4 magic "khoN"
- *      4   2 format       9
+ *      4   2 format       10
  *      6   2 reserved
  *      8   8 length       of the header, the five lists and the envelope
  *     16  16 checksum     XXH3-128, canonical byte order, of the bytes from 32 to `length`,
@@ -35,7 +35,9 @@
  *    144  16 base_checksum  header checksum of the last intact commit up to `base`, which is the
  *                         predecessor of the first listed commit
  *    160   8 promise_mark a counter above every ballot that the shard has promised (R8)
- *    168  24 reserved
+ *    168   4 stamp        the epoch of the latest STAMP request, or 0 (R16)
+ *    172   4 cleared_epoch  the latest epoch in which a damage marker was cleared, or 0
+ *    176  16 reserved
  *    192   8 rewrite_below  the files whose `erase_by` is at most this boundary are being replaced
  *                         (rewrite.h); at most `next_segment`
  *    200   8 erasures     the erasure generation (R14); 0 until a boundary was requested, and the
@@ -133,7 +135,7 @@ struct shard_env;
 
 enum {
     MANIFEST_HEADER = 256,
-    MANIFEST_FORMAT = 9,
+    MANIFEST_FORMAT = 10,
     MANIFEST_CHECKPOINT = 4096,
     MANIFEST_SEGMENT = 160,
     MANIFEST_MARKER = 32,
@@ -293,6 +295,7 @@ struct manifest {
     uint32_t shard_count;
     uint64_t generation, durable, next_segment, next_marker, readmitted;
     uint64_t promise_mark;
+    uint32_t stamp, cleared_epoch;
     /* The HMAC key for the file "map", and the current map's HMAC (manifest_keys.h). */
     struct cipher_key map_key, map_tag;
     uint64_t map_epoch;

@@ -68,6 +68,15 @@ void state_map_adopt(struct store_state *shared, const struct map *map)
     shared->watermark_above_map = false;
     for (uint32_t p = 0; p < shared->manifest.partitions; p++)
         shared->watermark_above_map |= shared->manifest.watermarks[p].counter > map->watermark;
+    bool was_rolled_back = shared->rolled_back;
+    uint64_t witness = shared->self >= 0 ? map_node_witness(map, (uint32_t)shared->self) : 0;
+    shared->rolled_back = shared->manifest.stamp < witness && !KHO_MUTATION(rolled_back_serves);
+    if (shared->rolled_back && !was_rolled_back)
+        env_log(
+            shared->env, EVENT_ERROR,
+            "the data directory is a snapshot or an outdated copy: its stamp is %u, but the map "
+            "shows that it had %llu; the shard serves no records; run 'kho repair' for the remedy",
+            shared->manifest.stamp, (unsigned long long)witness);
 }
 
 uint64_t state_replica_since(const struct store_state *shared, const struct map *map,

@@ -63,6 +63,7 @@ struct store_state {
     /* Set if some partition's purge watermark is higher than the map's, which is unusual. Writes
      * are then checked against both watermarks. */
     bool watermark_above_map;
+    bool rolled_back;          /* the manifest's stamp is below the map's witness (R16) */
     struct index *index;       /* created with the first map */
     struct recent recent;      /* the latest writes, for the feed */
     struct zstd_decoder *zstd; /* for block_unpack() */

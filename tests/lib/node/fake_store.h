@@ -629,6 +629,27 @@ int store_marker_clear(struct store *store, uint64_t id, uint32_t partition, voi
     fake_done((struct store_done){.kind = STORE_DONE_MARKER, .owner = owner, .context = context});
     return 0;
 }
+bool store_rolled_back(const struct store *store)
+{
+    (void)store;
+    return false;
+}
+int store_stamp(struct store *store, uint64_t stamp, void *owner)
+{
+    (void)store, (void)stamp;
+    fake_done((struct store_done){.kind = STORE_DONE_STAMP, .owner = owner});
+    return 0;
+}
+bool store_damaged_since(const struct store *store, uint64_t epoch)
+{
+    (void)epoch;
+    return store->marker != 0 || store_suspect(store);
+}
+void store_report_rollback(struct store *store, struct kho_now now)
+{
+    (void)now;
+    store->marker++;
+}
 int store_discard(struct store *store, uint32_t collection, uint32_t partition,
                   struct key_hash hash, struct version version, struct kho_now now)
 {

@@ -20,7 +20,7 @@ enum { SEARCH_TRACE_MAX = 64, SEARCH_STATE_MAX = 256, CLAUSES_MAX = 64 };
 
 struct search;
 
-/* One condition of an invariant (R1 to R15 in INVARIANTS.md). A search with the clause disabled
+/* One condition of an invariant (R1 to R16 in INVARIANTS.md). A search with the clause disabled
  * should find a violation, which shows that the clause is needed. */
 struct clause {
     const char *name;

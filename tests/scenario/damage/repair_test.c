@@ -98,7 +98,7 @@ static void test_nothing_to_do(void **state)
     story_fill(s, "r", 20);
     assert_int_equal(story_write(s, s->client, CLIENT_DEL, "r3", NULL, NULL, 0).status, 0);
     story_flush(s);
-    uint64_t epoch = client_map(s->client->client)->epoch;
+    uint64_t epoch = client_map(s->client->client)->epoch + 2; /* for the first witnesses */
     assert_int_equal(story_repair(s, &repaired), 0);
     assert_int_equal(repaired.partitions, 0);
     assert_int_equal(repaired.records_copied, 0);

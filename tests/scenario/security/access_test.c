@@ -96,6 +96,7 @@ static const struct row {
     {WIRE_MAP_PUSH, PLAIN, "A"},
     {WIRE_MAP_PUSH, COMMIT, "A"},
     {WIRE_FENCE, PLAIN, "A"},
+    {WIRE_STAMP, PLAIN, "A"},
     {WIRE_LEASE, PLAIN, "A"},
     {WIRE_MARKER_CLEAR, PLAIN, "A"},
     {WIRE_DISCARD, PLAIN, "A"},
@@ -219,6 +220,7 @@ static struct message build(const struct story *s, const struct row *row)
         break;
     case WIRE_MAP:
     case WIRE_FLUSH:
+    case WIRE_STAMP:
     case WIRE_CLOCK:
     case WIRE_DAMAGE_MARKERS:
     case WIRE_PRINCIPALS:

@@ -63,7 +63,7 @@ class Description:
 WIRE, RECORD, MAP = (Description(name) for name in ("wire.h", "record.h", "map.h"))
 CLUSTER, INCARNATION, BOOT = (bytes(range(first, first + 16)) for first in (0x10, 0x20, 0x30))
 WALL_MS = 1700000000000
-PROTOCOL = (4, 2, "protocol", 6)
+PROTOCOL = (4, 2, "protocol", 7)
 
 
 def hello(size, *fields):
@@ -149,13 +149,13 @@ def cluster_map():
     MAP.says("for each partition `width` x { since 4 }")
     rest = node + collection + bytes(4) + (1).to_bytes(4, "little") + (4).to_bytes(4, "little") + b"127.0.0.1"
     data = MAP.pack(
-        128, (0, 4, 'magic "khoM"', b"khoM"), (4, 2, "format", 12),
+        144, (0, 4, 'magic "khoM"', b"khoM"), (4, 2, "format", 13),
         (8, 16, "cluster", CLUSTER), (24, 8, "epoch", 7), (48, 8, "seed", 77),
         (56, 4, "partitions", 2),
         (60, 1, "R", 1), (63, 1, "width", 1),
         (64, 2, "node_count", 1),
         (66, 2, "collection_count", 1), (68, 2, "authority", 0), (70, 2, "flags", 0),
-        (76, 4, "length", 128 + len(rest)),
+        (76, 4, "length", 144 + len(rest)),
         (80, 8, "changed_ms", WALL_MS),
         (108, 8, "change_id", 11), (116, 8, "watermark", 12345)) + rest
     MAP.says("32 16 hash XXH3-128, canonical order (big-endian, high half first), of all that "

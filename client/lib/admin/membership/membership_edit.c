@@ -575,10 +575,9 @@ static int member_check_allowed_in_rebalance(struct client *client, const struct
     return member_check_unreachable(client, (uint32_t)index, KHO_EREBALANCING, now);
 }
 
-/* Checks whether a set-address may proceed. It always may if the node has kept its data directory.
- * A new, empty directory may replace the node's data only if the node is unreachable at its old
- * address. Returns 0, -EBUSY if the node still responds there, or another error of
- * member_check_unreachable(). */
+/* Checks whether a set-address may proceed. The node must be unreachable at its old address, unless
+ * the same process responds at both. Otherwise returns -EBUSY if the new address has an empty data
+ * directory, KHO_EROLLEDBACK if it has a clone, or another error of member_check_unreachable(). */
 static int member_check_old_address(struct client *client, const struct member *member,
                                     struct kho_now now)
 {
@@ -586,9 +585,14 @@ static int member_check_old_address(struct client *client, const struct member *
     int index = map_node_by_name(&client->map, member->subject->name);
     KHO_ASSERT(index >= 0);
     map_node(&client->map, (uint32_t)index, &node);
-    if (kho_id_equal(&node.incarnation, &member->subject->hello.incarnation))
-        return 0;
-    return member_check_unreachable(client, (uint32_t)index, -EBUSY, now);
+    const struct wire_hello_node *hello = &member->subject->hello;
+    if (!kho_id_equal(&node.incarnation, &hello->incarnation))
+        return member_check_unreachable(client, (uint32_t)index, -EBUSY, now);
+    int status = member_check_unreachable(client, (uint32_t)index, KHO_EROLLEDBACK, now);
+    bool same_process =
+        status == KHO_EROLLEDBACK &&
+        kho_id_equal(&client->endpoints[index]->sessions[0]->hello.boot, &hello->boot);
+    return same_process ? 0 : status;
 }
 
 /* Checks a requested change of the map authority, and selects a new authority if the current one is

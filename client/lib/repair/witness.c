@@ -1,0 +1,205 @@
+/* witness.c: advances the nodes' witnesses (witness.h, R16). A round has two phases:
+ *   STAMP    Every reachable shard durably stores the current epoch as its stamp.
+ *   WITNESS  Commit a map with that epoch as the witness of each node whose shards all did so.
+ *
+ * Only the admin that began an epoch may stamp in it. Otherwise a second admin with a replayed map
+ * could give a rolled-back shard the stamp that it has lost. Unless a purge has just raised the
+ * epoch, a trial round therefore comes first. Its STAMP only shows which shards can still write,
+ * and its map only raises the epoch.
+ *
+ * An advance happens before a purge, after a rebalance, once per KHO_WITNESS_INTERVAL_MS, and if
+ * the reachable nodes are not those of the latest round. The map alone thus shows what is due, so
+ * the schedule survives restarts and is shared by all admins.
+ *
+ * A round that fails changes no witness, and does not fail the repair. The next repair tries again.
+ * tests/model/rollback.c shows why each step is needed. */
+#include "client/lib/repair/witness.h"
+
+/* The least time between two periodic advances by one repair. Two admins that reach different nodes
+ * would otherwise keep restarting each other's passes. */
+#define WITNESS_PAUSE_NS (600000 * CLIENT_MS_NS)
+
+struct witness {
+    witness_end_fn end;
+    bool trial;
+    uint64_t epoch, map_hash; /* of the map in which the current round stamps */
+    bool stamped[KHO_MAP_NODES_MAX];
+    uint32_t waiting, request_count;
+    struct request requests[];
+};
+
+void witness_stop(struct client *client, struct repair *repair)
+{
+    for (uint32_t i = 0; repair->witness != NULL && i < repair->witness->request_count; i++)
+        request_drop(client, &repair->witness->requests[i]);
+    client_release(client, repair->witness);
+    repair->witness = NULL;
+}
+
+static bool is_member(const struct map *map, uint32_t index)
+{
+    struct map_node node;
+    map_node(map, index, &node);
+    return node.state != MAP_NODE_OUT;
+}
+
+bool witness_is_due(const struct client *client, const struct repair *repair, struct kho_now now)
+{
+    const struct map *map = &client->map;
+    KHO_ASSERT(repair->node_count == map->node_count);
+    int authority_status = map_in_etcd(map) ? 0 : repair->skip_reasons[map->authority];
+    if (now.mono_ns < repair->next_witness_ns || repair->map_conflict ||
+        (authority_status != 0 && authority_status != KHO_EROLLEDBACK))
+        return false;
+    /* A new map would void the proofs of a rebalance that is under way. */
+    if (repair->pass > 0 && map->partitions_rebalancing > 0)
+        return false;
+    uint64_t latest = map_latest_witness(map);
+    bool due = now.wall_ms >= map->witnessed_ms + KHO_WITNESS_INTERVAL_MS ||
+               now.wall_ms + KHO_WITNESS_INTERVAL_MS < map->witnessed_ms;
+    for (uint32_t i = 0; i < map->node_count; i++) {
+        bool reachable = repair->skip_reasons[i] == 0;
+        due |= is_member(map, i) && reachable != (map_node_witness(map, i) == latest);
+    }
+    return due;
+}
+
+/* --- Committing the witnesses ----------------------------------------------------------------- */
+
+static int witness_edit(struct client *client, struct map_update *change,
+                        struct map_update_parts *parts)
+{
+    const struct repair *repair = change->owner;
+    const struct witness *witness = repair->witness;
+    if (client->map.hash != witness->map_hash)
+        return KHO_EEPOCHOLD; /* a node may have another data directory by now */
+    parts->parts.configured_ms = client->map.configured_ms;
+    if (witness->trial)
+        return 0;
+    for (uint32_t i = 0; i < parts->parts.node_count; i++)
+        if (witness->stamped[i])
+            parts->nodes[i].witness = client->map.epoch;
+    parts->parts.witnessed_ms = change->now.wall_ms;
+    return 0;
+}
+
+static void round_end(struct client *client, struct repair *repair, bool committed,
+                      struct kho_now now)
+{
+    const struct witness *witness = repair->witness;
+    witness_end_fn end = witness->end;
+    bool continues = committed && witness->trial;
+    bool complete = committed;
+    for (uint32_t i = 0; i < client->map.node_count; i++)
+        complete &=
+            map_node_witness(&client->map, i) == witness->epoch || !is_member(&client->map, i);
+    witness_stop(client, repair);
+    if (continues)
+        witness_advance(client, repair, true, end, now);
+    else
+        end(client, repair, complete, now);
+}
+
+static void witness_committed(struct client *client, struct map_update *change, int status,
+                              struct kho_now now)
+{
+    struct repair *repair = change->owner;
+    if (status == -ENOMEM)
+        repair_end(client, repair, status);
+    else if (client->map.hash != (status == 0 ? change->hash : repair->witness->map_hash))
+        repair_restart(client, repair, now); /* another admin has also changed the map */
+    else
+        round_end(client, repair, status == 0, now);
+}
+
+/* --- Stamping --------------------------------------------------------------------------------- */
+
+/* Returns true if a new map cannot cost a quorum. A node that could not store its stamp may still
+ * serve reads, but cannot store the map either, and would drop out. */
+static bool may_commit(const struct map *map, const struct repair *repair)
+{
+    uint32_t stamped = 0, missing = 0, replicas = map->previous_width;
+    bool drops_out = false;
+    for (uint32_t i = 0; i < map->node_count; i++) {
+        bool misses = !repair->witness->stamped[i] && is_member(map, i);
+        stamped += repair->witness->stamped[i];
+        missing += misses;
+        drops_out |= misses && repair->skip_reasons[i] == 0;
+    }
+    for (uint32_t i = 0; i < map->collection_count; i++) {
+        struct map_collection collection;
+        map_collection(map, i, &collection);
+        replicas = (uint32_t)kho_min(replicas, collection.replicas);
+    }
+    return stamped > missing && (!drops_out || missing <= replicas - quorum_of(replicas));
+}
+
+static void stamp_ended(struct client *client, struct request *request, int status,
+                        struct kho_now now)
+{
+    struct repair *repair = request->owner;
+    struct witness *witness = repair->witness;
+    KHO_ASSERT(repair->phase == REPAIR_STAMP && witness->waiting > 0);
+    if (status == KHO_EEPOCHOLD) {
+        repair_restart(client, repair, now);
+        return;
+    }
+    witness->stamped[request->user_data] &= status == 0;
+    if (--witness->waiting > 0)
+        return;
+    if (!may_commit(&client->map, repair)) {
+        round_end(client, repair, false, now);
+        return;
+    }
+    repair_set_phase(repair, REPAIR_WITNESS);
+    repair_update_map(client, repair, witness_edit, witness_committed, now);
+}
+
+static int stamp_node(struct client *client, struct repair *repair, uint32_t node,
+                      struct kho_now now)
+{
+    struct witness *witness = repair->witness;
+    for (uint32_t shard = 0; shard < client->endpoints[node]->shards; shard++) {
+        struct request *request = &witness->requests[witness->request_count++];
+        *request = (struct request){.type = WIRE_STAMP,
+                                    .count = witness->trial ? 0 : 1,
+                                    .deadline_ns = now.mono_ns + REPAIR_TIMEOUT_NS,
+                                    .end = stamp_ended,
+                                    .owner = repair,
+                                    .user_data = node};
+        if (request_send(client, request, node, shard, now) != 0)
+            return -ENOMEM;
+        witness->waiting++;
+    }
+    return 0;
+}
+
+void witness_advance(struct client *client, struct repair *repair, bool own_epoch,
+                     witness_end_fn end, struct kho_now now)
+{
+    KHO_ASSERT(repair->witness == NULL);
+    size_t shards = 0;
+    for (uint32_t i = 0; i < client->map.node_count; i++)
+        shards += client->endpoints[i]->shards;
+    repair_set_phase(repair, REPAIR_STAMP);
+    repair->next_witness_ns = now.mono_ns + WITNESS_PAUSE_NS;
+    struct witness *witness = repair->witness =
+        client_allocate_zeroed(client, sizeof *witness + shards * sizeof(struct request));
+    if (witness == NULL) {
+        repair_end(client, repair, -ENOMEM);
+        return;
+    }
+    witness->end = end;
+    witness->trial = !own_epoch;
+    witness->epoch = client->map.epoch;
+    witness->map_hash = client->map.hash;
+    for (uint32_t i = 0; i < client->map.node_count; i++) {
+        witness->stamped[i] = repair->skip_reasons[i] == 0 && is_member(&client->map, i);
+        if (witness->stamped[i] && stamp_node(client, repair, i, now) != 0) {
+            repair_end(client, repair, -ENOMEM);
+            return;
+        }
+    }
+    if (witness->waiting == 0)
+        round_end(client, repair, false, now);
+}

@@ -1,0 +1,54 @@
+/* store_rollback.c: the shard's part in detecting that its files have returned to an earlier state,
+ * such as a snapshot or an outdated clone (store.h, R16).
+ *
+ * No file can reveal that, because all of them return together. An admin therefore has the shard
+ * store a stamp, and then records it in the map as the node's witness. The comparison of the two
+ * needs no further state, so it has the same result after every restart.
+ *
+ * A rollback to a state after the latest stamp is seen only by a client that knew the longer log.
+ * No purge lies in between, so the shard has merely lost writes, which is ordinary damage (R2). */
+#include "node/store/store_internal.h"
+
+bool store_rolled_back(const struct store *store)
+{
+    return store->shared.rolled_back;
+}
+
+int store_stamp(struct store *store, uint64_t stamp, void *owner)
+{
+    struct store_state *shared = &store->shared;
+    KHO_ASSERT(stamp <= shared->epoch && !store_rolled_back(store));
+    if (store->phase != STORE_READY)
+        return KHO_ESTOPPING;
+    int error =
+        store_await_manifest(store, (struct store_done){.kind = STORE_DONE_STAMP, .owner = owner});
+    if (error == 0)
+        shared->manifest.stamp = (uint32_t)kho_max(shared->manifest.stamp, stamp);
+    return error;
+}
+
+bool store_damaged_since(const struct store *store, uint64_t epoch)
+{
+    const struct manifest *manifest = &store->shared.manifest;
+    return manifest->markers.count > 0 || manifest->cleared_epoch > epoch;
+}
+
+void store_report_rollback(struct store *store, struct kho_now now)
+{
+    struct store_state *shared = &store->shared;
+    if (store->phase != STORE_READY || shared->options.shard >= shared->map.partitions)
+        return;
+    struct damage_marker *marker = manifest_open_marker(&shared->manifest, WIRE_MARKER_CORRUPTION,
+                                                        shared->epoch, now.wall_ms, false);
+    if (marker == NULL)
+        return; /* the client keeps refusing the shard, and reports it again */
+    /* The shard's map may have been rolled back too, so it cannot tell which partitions it had. */
+    for (uint32_t p = shared->options.shard; p < shared->map.partitions;
+         p += shared->options.shard_count)
+        manifest_marker_set(&shared->manifest, marker, p);
+    shared->manifest_dirty = true;
+    env_log(shared->env, EVENT_ERROR,
+            "an admin's client has seen a longer log of this shard, so the data directory is a "
+            "snapshot or an outdated copy, or its disk has lost writes; the shard does not vote "
+            "until 'kho repair' has restored them");
+}

@@ -1,0 +1,297 @@
+/* rollback_test.c: a node of a secured cluster returns to a snapshot (R16). It revives no purged
+ * deletion and causes no stale read, and a crash is never mistaken for a rollback. */
+#include "tests/scenario/lib/story.h"
+
+enum { AUTHORITY = 0, NODES = 3, RECORDS = 20 };
+
+static struct sim_client *admin_of(struct story *s)
+{
+    return s->client;
+}
+
+static struct story *begin(void)
+{
+    struct cluster_options options;
+    cluster_options_init(&options);
+    options.level = KHO_SECURITY_ENFORCED;
+    options.shards = 2;
+    options.tombstone_ms = 1000;
+    options.scrub_ms = 2000;
+    options.segment_bytes = 1 << 20;
+    struct story *s = story_begin(&options, 16);
+    story_fill(s, "r", RECORDS);
+    story_put(s, "a", "old");
+    story_flush(s);
+    assert_int_equal(story_repair(s, NULL), 0);
+    return s;
+}
+
+static void start(struct story *s, unsigned node)
+{
+    story_start(s, node);
+    story_run_ms(s, 5000); /* the clients reconnect */
+}
+
+/* Lets the node continue on a copy of its data directory. The original is the snapshot. */
+static void take_snapshot(struct story *s, unsigned node)
+{
+    node_kill(&s->nodes[node]);
+    node_dir_clone(&s->nodes[node], &s->nodes[node]);
+    start(s, node);
+}
+
+static void roll_back(struct story *s, unsigned node)
+{
+    node_kill(&s->nodes[node]);
+    node_dir_restore(&s->nodes[node]);
+    start(s, node);
+}
+
+/* New clients know nothing about the nodes' logs, and retain no writes. */
+static void restart_clients(struct story *s)
+{
+    for (uint32_t i = 0; i < s->cluster->client_count; i++) {
+        sim_client_crash(&s->cluster->clients[i]);
+        sim_client_start(&s->cluster->clients[i]);
+    }
+}
+
+static uint64_t epoch_of(struct story *s, unsigned node)
+{
+    return shard_map(s->nodes[node].shards[0].shard)->epoch;
+}
+
+static int status_of(struct story *s, struct call_result *result)
+{
+    assert_true(call_result_wait(result, admin_of(s), 120 * SIM_S));
+    int status = result->status;
+    call_result_fini(result);
+    return status;
+}
+
+static int accept_loss(struct story *s)
+{
+    struct call_result result = {0};
+    const struct kho_repair_options options = {.struct_size = sizeof options, .accept_loss = 1};
+    assert_int_equal(submit_repair_with(&result, admin_of(s), &options), 0);
+    return status_of(s, &result);
+}
+
+static int create_collection(struct story *s, const char *name, unsigned replicas)
+{
+    struct call_result result = {0};
+    const struct kho_collection_info info = {.name = name, .replicas = replicas, .separator = -1};
+    assert_int_equal(submit_collection_create_with(&result, admin_of(s), &info, 10000), 0);
+    return status_of(s, &result);
+}
+
+static void delete_and_purge(struct story *s)
+{
+    struct kho_repair_result repaired;
+    assert_int_equal(story_write(s, s->client, CLIENT_DEL, "a", NULL, NULL, 0).status, 0);
+    story_run_ms(s, 20000);
+    assert_int_equal(story_repair(s, &repaired), 0);
+    assert_int_equal(repaired.tombstones_purged, 1);
+}
+
+/* Whichever node returns to a state before a purge, it is refused until it is reinitialised. */
+static void test_purged_deletion_stays(void **state)
+{
+    (void)state;
+    for (unsigned node = 0; node < NODES; node++) {
+        struct story *s = begin();
+        struct call_result readmit = {0};
+        take_snapshot(s, node);
+        delete_and_purge(s);
+        restart_clients(s);
+        roll_back(s, node);
+        assert_int_equal(story_repair(s, NULL), KHO_EROLLEDBACK);
+        assert_int_equal(accept_loss(s), KHO_EROLLEDBACK); /* nothing is lost */
+        story_expect(s, "a", NULL);
+        story_expect_filled(s, s->client, "r", RECORDS);
+        story_put(s, "b", "new");
+
+        node_power_cut(&s->nodes[node]);
+        restart_clients(s);
+        start(s, node);
+        assert_int_equal(story_repair(s, NULL), KHO_EROLLEDBACK);
+        assert_int_equal(node_stat(&s->nodes[node], STAT_records), RECORDS + 1);
+
+        node_kill(&s->nodes[node]);
+        node_wipe(&s->nodes[node]);
+        start(s, node);
+        assert_int_equal(submit_readmit(&readmit, admin_of(s), s->nodes[node].name, 10000), 0);
+        assert_int_equal(status_of(s, &readmit), 0);
+        assert_int_equal(story_repair(s, NULL), 0);
+        story_expect_verified(s);
+        story_expect(s, "a", NULL);
+        story_end(s);
+    }
+}
+
+/* A node is salvaged for a collection with one replica. That revives nothing in the others. */
+static void test_salvage(void **state)
+{
+    (void)state;
+    struct story *s = begin();
+    assert_int_equal(create_collection(s, "single", 1), 0);
+    take_snapshot(s, 2);
+    delete_and_purge(s);
+    roll_back(s, 2);
+    assert_int_equal(story_repair(s, NULL), KHO_EOVERLAP);
+    assert_int_equal(accept_loss(s), 0);
+    story_expect_verified(s);
+    node_kill(&s->nodes[0]);
+    story_expect(s, "a", NULL);
+    story_expect_filled(s, s->client, "r", RECORDS);
+    story_end(s);
+}
+
+/* A rolled-back authority commits maps alone until its epoch is the highest. The others refuse. */
+static void test_authority_forks(void **state)
+{
+    (void)state;
+    struct story *s = begin();
+    take_snapshot(s, AUTHORITY);
+    delete_and_purge(s);
+    uint64_t epoch = epoch_of(s, 1);
+    node_kill(&s->nodes[1]);
+    node_kill(&s->nodes[2]);
+    restart_clients(s);
+    roll_back(s, AUTHORITY);
+    for (char name[] = "a"; name[0] <= 'c'; name[0]++)
+        assert_int_equal(create_collection(s, name, 0), KHO_EUNAVAILABLE);
+    assert_true(epoch_of(s, AUTHORITY) > epoch);
+    start(s, 1);
+    start(s, 2);
+    assert_int_not_equal(story_repair(s, NULL), 0);
+    assert_int_equal(epoch_of(s, 1), epoch);
+    story_expect(s, "a", NULL);
+    story_end(s);
+}
+
+/* A write that one node has missed survives another's return to a state before that outage. */
+static void test_outage_is_witnessed(void **state)
+{
+    (void)state;
+    struct story *s = begin();
+    take_snapshot(s, 2);
+    node_kill(&s->nodes[1]);
+    story_put(s, "a", "new");
+    assert_int_equal(story_repair(s, NULL), KHO_EUNAVAILABLE);
+    node_kill(&s->nodes[2]);
+    restart_clients(s);
+    roll_back(s, 2);
+    start(s, 1);
+    story_expect(s, "a", "new");
+    assert_int_equal(story_repair(s, NULL), KHO_EROLLEDBACK);
+    story_end(s);
+}
+
+/* An admin that knew the longer log records a rollback on the node, even without the authority. */
+static void test_admin_reports(void **state)
+{
+    (void)state;
+    struct story *s = begin();
+    take_snapshot(s, 2);
+    node_kill(&s->nodes[AUTHORITY]);
+    for (unsigned i = 0; i < 5; i++)
+        story_put(s, "a", "new");
+    assert_int_equal(story_repair(s, NULL), KHO_EUNAVAILABLE);
+    roll_back(s, 2);
+    restart_clients(s);
+    node_power_cut(&s->nodes[2]);
+    start(s, 2);
+    assert_int_equal(story_probe(s, 2, "a").state, WIRE_UNKNOWN);
+    start(s, AUTHORITY);
+    assert_int_equal(story_repair(s, NULL), 0);
+    node_kill(&s->nodes[1]);
+    story_expect(s, "a", "new");
+    story_end(s);
+}
+
+/* A service refuses the shorter log too, but cannot take the replica away from the others. */
+static void test_service_cannot_report(void **state)
+{
+    (void)state;
+    struct story *s = begin();
+    take_snapshot(s, 2);
+    static struct fake_crypto service;
+    fake_crypto_init(&service, KHO_ROLE_SERVICE, "registry", 0);
+    story_grant(s, "registry", 1, KHO_RIGHT_READ | KHO_RIGHT_WRITE);
+    sim_client_restart_as(s->client, &service.crypto);
+    for (unsigned i = 0; i < 5; i++)
+        story_put(s, "a", "new");
+    story_flush(s);
+    roll_back(s, 2);
+    assert_int_equal(node_stat(&s->nodes[2], STAT_damage_markers), 0);
+    node_kill(&s->nodes[1]);
+    assert_int_equal(story_read(s, s->client, CLIENT_GET, "a", 0).status, KHO_EUNAVAILABLE);
+    story_end(s);
+}
+
+/* Returns by how many epochs two repairs, with a restart of the admin, raise the map. */
+static uint64_t epochs_of_repairs(struct story *s, int status)
+{
+    uint64_t before = epoch_of(s, AUTHORITY);
+    assert_int_equal(story_repair(s, NULL), status);
+    restart_clients(s);
+    assert_int_equal(story_repair(s, NULL), status);
+    return epoch_of(s, AUTHORITY) - before;
+}
+
+/* The witnesses advance hourly, when a node fails and when it returns, and at no other time. */
+static void test_schedule(void **state)
+{
+    (void)state;
+    struct story *s = begin();
+    uint64_t configured_ms = client_map(admin_of(s)->client)->configured_ms;
+    assert_int_equal(epochs_of_repairs(s, 0), 0);
+    s->cluster->wall_ms += KHO_WITNESS_INTERVAL_MS;
+    assert_int_equal(epochs_of_repairs(s, 0), 2);
+    node_kill(&s->nodes[1]);
+    assert_int_equal(epochs_of_repairs(s, KHO_EUNAVAILABLE), 2);
+    start(s, 1);
+    assert_int_equal(epochs_of_repairs(s, 0), 2);
+    assert_int_equal(client_map(admin_of(s)->client)->configured_ms, configured_ms);
+    story_end(s);
+}
+
+/* A power cut of the whole site, at any moment of an advance, raises no false alarm. */
+static void test_power_cuts(void **state)
+{
+    (void)state;
+    struct story *s = begin();
+    for (uint64_t delay_ns = 0, done = 0; !done; delay_ns += SIM_MS / 4) {
+        struct call_result repair = {0};
+        s->cluster->wall_ms += KHO_WITNESS_INTERVAL_MS;
+        assert_int_equal(submit_repair(&repair, admin_of(s), NULL), 0);
+        done = call_result_wait(&repair, admin_of(s), delay_ns);
+        for (unsigned node = 0; node < NODES; node++) {
+            node_power_cut(&s->nodes[node]);
+            node_start(&s->nodes[node]);
+        }
+        assert_int_not_equal(status_of(s, &repair), KHO_EROLLEDBACK);
+        restart_clients(s);
+        story_run_ms(s, 5000);
+        for (unsigned node = 0; node < NODES; node++)
+            assert_int_equal(story_probe(s, node, "a").state, WIRE_PRESENT);
+        assert_int_equal(story_repair(s, NULL), 0);
+    }
+    story_end(s);
+}
+
+int main(void)
+{
+    const struct CMUnitTest tests[] = {
+        cmocka_unit_test(test_purged_deletion_stays),
+        cmocka_unit_test(test_salvage),
+        cmocka_unit_test(test_authority_forks),
+        cmocka_unit_test(test_outage_is_witnessed),
+        cmocka_unit_test(test_admin_reports),
+        cmocka_unit_test(test_service_cannot_report),
+        cmocka_unit_test(test_schedule),
+        cmocka_unit_test(test_power_cuts),
+    };
+    return cmocka_run_group_tests(tests, NULL, NULL);
+}
