@@ -355,7 +355,7 @@ bool store_rolled_back(const struct store *store);
  * store_next_done() then reports the result, with `owner`. Fails with KHO_ESTOPPING, KHO_EREADONLY
  * or -ENOMEM. */
 int store_stamp(struct store *store, uint64_t stamp, void *owner);
-/* Returns true if a damage marker is open, or one was cleared in a later epoch than `epoch`. */
+/* Returns true if a damage marker is open, or if `epoch` is not 0 and one was cleared later. */
 bool store_damaged_since(const struct store *store, uint64_t epoch);
 /* Opens a damage marker in all partitions, because an admin has seen a longer log of this shard. */
 void store_report_rollback(struct store *store, struct kho_now now);

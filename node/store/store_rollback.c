@@ -30,7 +30,7 @@ int store_stamp(struct store *store, uint64_t stamp, void *owner)
 bool store_damaged_since(const struct store *store, uint64_t epoch)
 {
     const struct manifest *manifest = &store->shared.manifest;
-    return manifest->markers.count > 0 || manifest->cleared_epoch > epoch;
+    return manifest->markers.count > 0 || (epoch != 0 && manifest->cleared_epoch > epoch);
 }
 
 void store_report_rollback(struct store *store, struct kho_now now)

@@ -462,7 +462,7 @@ static void session_hello_received(struct client *client, struct session *sessio
 
 void session_distrust(struct client *client, struct session *session, struct kho_now now)
 {
-    session->epoch = session->map_hash = 0;
+    session->epoch = session->map_hash = session->durable_sequence = 0;
     session_break(client, session, KHO_EUNSIGNED, now);
     session_give_up(session);
 }
