@@ -29,7 +29,7 @@ bool mutation_promises_of_one_epoch(struct client *client, struct key_op *key_op
     if (proposer_of(key_op)->step != PROPOSER_PREPARING)
         return false;
     key_op_set_phase(client, key_op, KEY_OP_QUERY);
-    for (struct replica_op *r = replica_ops_begin(key_op); r < replica_ops_end(key_op); r++)
+    REPLICA_FOREACH (r, key_op)
         replica_op_submit(client, r, REPLICA_OP_PREPARE, now);
     return true;
 }

@@ -85,16 +85,17 @@ static struct ballot_view ballot_summarise(const struct client *client, const st
 {
     struct ballot_view view = {0};
     bool patient = !proposer_of(key_op)->contended;
-    for (struct replica_op *r = replica_ops_begin(key_op); r < replica_ops_end(key_op); r++) {
+    REPLICA_FOREACH (r, key_op) {
         if (r->session->unavailable)
             continue;
         replica_mask_t bit = replica_op_bit(r);
-        bool able = key_op->phase == KEY_OP_QUERY ? !r->unknown
-                                                  : !r->refused || ballot_was_overtaken(r->error);
+        bool able = key_op->phase == KEY_OP_QUERY
+                        ? r->report != REPORT_UNKNOWN
+                        : r->proposal != PROPOSAL_REFUSED || ballot_was_overtaken(r->error);
         view.available |= bit;
         view.able |= able ? bit : 0;
         view.trusted |= able && !r->suspect ? bit : 0;
-        view.sent |= r->stage == REPLICA_OP_SENT && !r->sent_twice ? bit : 0;
+        view.sent |= r->stage == REPLICA_OP_SENT && r->sends == 1 ? bit : 0;
         if (r->stage != REPLICA_OP_IDLE && (patient || ballot_expects(client, r, now)))
             view.awaited |= bit;
     }
@@ -319,7 +320,7 @@ void ballot_begin(struct client *client, struct key_op *key_op, struct kho_now n
     if (proposer->ballot.writer == KHO_WRITER_UNPREPARED)
         proposer->ballot.writer++;
     /* If the nodes' time is unknown, send PROBEs: every response carries its node's time. */
-    for (struct replica_op *r = replica_ops_begin(key_op); r < replica_ops_end(key_op); r++)
+    REPLICA_FOREACH (r, key_op)
         replica_op_submit(client, r, wall_ms != 0 ? REPLICA_OP_PREPARE : REPLICA_OP_PROBE, now);
     ballot_advance(client, key_op, now);
 }
@@ -371,8 +372,8 @@ void ballot_back_off(struct client *client, struct key_op *key_op, struct kho_no
     key_op->call->has_backed_off = true;
     client->writes_due = true; /* do not defer the call's other writes during this pause */
     proposer->step = PROPOSER_BACKING_OFF;
-    for (struct replica_op *r = replica_ops_begin(key_op); r < replica_ops_end(key_op); r++) {
-        if (may_hold && (r->replied || r->stage == REPLICA_OP_SENT))
+    REPLICA_FOREACH (r, key_op) {
+        if (may_hold && (r->report == REPORT_VERSION || r->stage == REPLICA_OP_SENT))
             replica_op_submit(client, r, REPLICA_OP_PREPARE, now);
         else
             replica_op_detach(client, r);
@@ -531,7 +532,7 @@ static void ballot_note_promise(struct replica_op *replica_op,
     key_op->responded |= replica_op_bit(replica_op);
     if (!replica_op->suspect)
         key_op->votes |= replica_op_bit(replica_op);
-    replica_op->replied = true;
+    replica_op->report = REPORT_VERSION;
 }
 
 /* Returns true if a replica's record suggests that KHO_IF_ABSENT is false, so that the write should
@@ -586,7 +587,7 @@ static void ballot_note_refusal(struct replica_op *replica_op, enum wire_refusal
     struct proposer *proposer = proposer_of(key_op);
     KHO_ASSERT(refusal != WIRE_PROMISED && proposer->step == PROPOSER_PREPARING);
     if (refusal == WIRE_REFUSED_UNABLE) {
-        replica_op->unknown = true;
+        replica_op->report = REPORT_UNKNOWN;
         return;
     }
     replica_op_note_error(replica_op,
@@ -651,7 +652,7 @@ void ballot_propose(struct client *client, struct key_op *key_op, struct kho_now
     proposer->step = PROPOSER_PROPOSING;
     proposer->wake_ns = 0;
     proposer->contended = proposer->overtaken = false;
-    for (struct replica_op *r = replica_ops_begin(key_op); r < replica_ops_end(key_op); r++)
+    REPLICA_FOREACH (r, key_op)
         replica_op_submit(client, r, REPLICA_OP_WRITE, now);
     ballot_advance(client, key_op, now);
 }
@@ -691,7 +692,7 @@ static void ballot_check_acks(struct client *client, struct key_op *key_op, stru
     if (!proposer->rewriting && key_op_attempt_may_be_stored(key_op)) {
         /* Read at once to learn if the write was applied. The record's lineage shows that only
          * until the key has been written twice more. */
-        key_op->sent_before = true;
+        key_op->doubt = DOUBT_SENT;
         cas_attempt(client, key_op, now);
     } else {
         ballot_back_off(client, key_op, now);

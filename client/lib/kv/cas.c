@@ -65,10 +65,9 @@ static void cas_set_lineage(struct key_op *key_op, struct version ballot, struct
 static void cas_count_holders(struct client *client, struct key_op *key_op)
 {
     key_op->acks = 0;
-    for (struct replica_op *r = replica_ops_begin(key_op); r < replica_ops_end(key_op); r++) {
+    REPLICA_FOREACH (r, key_op) {
         replica_op_detach(client, r);
-        r->acked |= reader_replica_has(r, key_op->version);
-        key_op->acks |= r->acked ? replica_op_bit(r) : 0;
+        key_op->acks |= reader_replica_has(r, key_op->version) ? replica_op_bit(r) : 0;
     }
 }
 
@@ -172,10 +171,10 @@ void cas_attempt(struct client *client, struct key_op *key_op, struct kho_now no
 {
     struct proposer *proposer = proposer_of(key_op);
     /* A verdict may need a tombstone, which a ledger refuses, so its entry is simply put again. */
-    if (key_op->call->in_ledger)
-        key_op->sent_before = false;
+    if (key_op->call->in_ledger && key_op->doubt == DOUBT_SENT)
+        key_op->doubt = DOUBT_NONE;
     bool in_doubt = key_op_in_doubt(key_op);
-    KHO_ASSERT(key_op_running(key_op) && key_op->replica_ops != NULL);
+    KHO_ASSERT(key_op_running(key_op) && key_op->replica_count > 0);
     if (!kv_call_is_write(key_op->call)) {
         /* After a lost rewrite, a read leaves the key queue, so that it does not block writes. */
         if (proposer->step == PROPOSER_BACKING_OFF)
@@ -203,7 +202,7 @@ static void cas_propose(struct client *client, struct key_op *key_op, struct ver
                         struct kho_now now)
 {
     /* Proposing again could apply the write twice. A retry with a token must never write. */
-    KHO_ASSERT(!key_op->sent_before && !key_op->has_token);
+    KHO_ASSERT(!key_op_in_doubt(key_op));
     KHO_ASSERT(!proposer_of(key_op)->rewriting && !key_op->attested);
     cas_restore_own(key_op);
     cas_set_lineage(key_op, proposer_of(key_op)->ballot, parent);
@@ -224,8 +223,8 @@ static void cas_read_parent(struct client *client, struct key_op *key_op, struct
     proposer->step = PROPOSER_READING_PARENT;
     proposer->wake_ns = 0;
     key_op->want_value = false;
-    for (struct replica_op *r = replica_ops_begin(key_op); r < replica_ops_end(key_op); r++)
-        if (r->replied)
+    REPLICA_FOREACH (r, key_op)
+        if (r->report == REPORT_VERSION)
             replica_op_submit(client, r, REPLICA_OP_READ, now);
     /* Limit the wait, so that we propose before our promises time out (R8.1) or the call does. */
     uint64_t wait_ns = kho_max(2 * (uint64_t)proposer->round_trip_ns, CAS_PARENT_WAIT_MIN_NS);
@@ -337,11 +336,11 @@ void cas_read_done(struct client *client, struct key_op *key_op, struct kho_now 
     key_op_reset_replicas(client, key_op);
     if (verdict == KHO_IN_DOUBT) {
         key_op_abort(client, key_op, KHO_EUNDECIDABLE, now);
-    } else if (key_op->has_token) {
-        key_op->has_token = false;
+    } else if (key_op->doubt == DOUBT_TOKEN) {
+        key_op->doubt = DOUBT_NONE;
         key_op_abort(client, key_op, KHO_ENOTAPPLIED, now);
     } else {
-        key_op->sent_before = false;
+        key_op->doubt = DOUBT_NONE;
         cas_check_condition(client, key_op, now);
     }
 }
@@ -366,7 +365,7 @@ void cas_sleep(struct client *client, struct key_op *key_op, uint64_t pause_ns, 
 
 void cas_timer(struct client *client, struct kv_call *call, struct kho_now now)
 {
-    for (uint32_t i = 0; i < call->count && !call->all_ended; i++) {
+    for (uint32_t i = 0; i < call->count && !call->call.ended; i++) {
         struct key_op *key_op = &call->key_ops[i];
         struct proposer *proposer = proposer_of(key_op);
         if (!key_op_running(key_op) || proposer->wake_ns == 0)
@@ -394,7 +393,7 @@ static bool cas_sets_expiry(const struct kv_call *call)
 {
     for (uint32_t i = 0; call->has_expiry && i < call->count; i++) {
         const struct key_op *key_op = &call->key_ops[i];
-        if (key_op->expires_s != 0 && !key_op->has_token &&
+        if (key_op->expires_s != 0 && key_op->doubt != DOUBT_TOKEN &&
             key_op_condition(key_op).kind != KHO_IF_NEWER)
             return true;
     }
@@ -404,7 +403,7 @@ static bool cas_sets_expiry(const struct kv_call *call)
 bool cas_copy_is_late(const struct client *client, const struct kv_call *call,
                       const struct map_collection *collection)
 {
-    if (client->copy_into_live || collection->state != KHO_COLLECTION_LIVE || call->all_ended)
+    if (client->copy_into_live || collection->state != KHO_COLLECTION_LIVE || call->call.ended)
         return false;
     for (uint32_t i = 0; i < call->count && kv_call_is_write(call); i++)
         if (cas_required(&call->key_ops[i]).kind == KHO_IF_NEWER)
@@ -431,7 +430,7 @@ int cas_bind(struct client *client, struct kv_call *call, const struct map_colle
         struct proposer *proposer = proposer_of(key_op);
         memset(proposer, 0, offsetof(struct proposer, base_origin));
         key_op->lineage = proposer->lineage;
-        if (key_op->has_token)
+        if (key_op->doubt == DOUBT_TOKEN)
             cas_set_lineage(key_op, key_op->version, (struct version){0});
     }
     return 0;
@@ -450,7 +449,7 @@ void cas_start(struct client *client, struct key_op *key_op, struct kho_now now)
 
 void cas_withdraw(struct key_op *key_op)
 {
-    if (!proposer_of(key_op)->rewriting)
-        key_op->sent_before |= key_op_attempt_may_be_stored(key_op);
+    if (!proposer_of(key_op)->rewriting && key_op_attempt_may_be_stored(key_op))
+        key_op->doubt = DOUBT_SENT;
     cas_restore_own(key_op);
 }

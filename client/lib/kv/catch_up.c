@@ -23,12 +23,12 @@ bool catch_up_schedule(struct client *client, struct key_op *key_op, struct kho_
         return false;
     if (call->internal_end != NULL && !call->is_catch_up)
         return false; /* the call belongs to an erasure, which checks the replicas itself */
-    for (struct replica_op *r = replica_ops_begin(key_op); r < replica_ops_end(key_op); r++)
-        if (r->refused && r->error != KHO_EPROMISED)
+    REPLICA_FOREACH (r, key_op)
+        if (r->proposal == PROPOSAL_REFUSED && r->error != KHO_EPROMISED)
             return false;
     call->catch_up_ns =
         kho_min(call->catch_up_ns, now.mono_ns + proposer_patience_ns(proposer_of(key_op)));
-    if (call->all_ended)
+    if (call->call.ended)
         kv_call_set_retained_timer(client, call);
     return true;
 }
@@ -76,7 +76,7 @@ void catch_up_start(struct client *client, struct kv_call *call, struct kho_now 
 {
     uint32_t count = 0, index = 0;
     uint64_t key_bytes = 0;
-    KHO_ASSERT(call->all_ended && call->retained_count > 0);
+    KHO_ASSERT(call->call.ended && call->retained_count > 0);
     call->catch_up_ns = CLIENT_NEVER;
     for (uint32_t i = 0; i < call->count; i++) {
         if (catch_up_awaited_by(&call->key_ops[i])) {
@@ -108,11 +108,12 @@ bool catch_up_needs_rewrite(struct client *client, struct key_op *key_op, struct
     bool pending = false, hopeless = false;
     reader_probe_all(client, key_op, now);
     key_op->acks = 0;
-    for (struct replica_op *r = replica_ops_begin(key_op); r < replica_ops_end(key_op); r++) {
-        if (r->replied && version_compare(r->version, proposer->at_least) >= 0)
+    REPLICA_FOREACH (r, key_op) {
+        if (r->report == REPORT_VERSION && version_compare(r->version, proposer->at_least) >= 0)
             key_op->acks |= replica_op_bit(r);
-        pending |= !r->replied;
-        hopeless |= r->session->unavailable || (!r->replied && r->stage == REPLICA_OP_IDLE);
+        pending |= r->report != REPORT_VERSION;
+        hopeless |=
+            r->session->unavailable || (r->report != REPORT_VERSION && r->stage == REPLICA_OP_IDLE);
     }
     if (key_op->acks == placements_all(key_op->placements))
         key_op_end_read(client, key_op, 0);

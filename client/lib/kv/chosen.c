@@ -67,8 +67,9 @@ static bool chosen_in_hand(const struct key_op *key_op, struct version version)
  * promise a ballot for rewriting it. */
 static bool chosen_rewritable(const struct key_op *key_op, const struct reader_view *view)
 {
-    for (struct replica_op *r = replica_ops_begin(key_op); r < replica_ops_end(key_op); r++)
-        if (reader_replica_has(r, view->highest) && !r->no_value && !r->session->unavailable &&
+    REPLICA_FOREACH (r, key_op)
+        if (reader_replica_has(r, view->highest) && r->value_error == 0 &&
+            !r->session->unavailable &&
             (proposer_of(key_op)->far_replicas & replica_op_bit(r)) == 0)
             return true;
     return false;
@@ -129,7 +130,7 @@ static bool chosen_take_turn(struct client *client, struct key_op *key_op, struc
     if (key_queue_join_read(client, key_op))
         return true;
     key_op_reset_replicas(client, key_op);
-    key_op->replica_ops = NULL;
+    key_op->replica_count = 0;
     key_op_set_phase(client, key_op, KEY_OP_QUEUED);
     return false;
 }

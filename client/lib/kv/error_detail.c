@@ -57,19 +57,18 @@ static int detail_replica_cause(const struct client *client, const struct replic
                                 bool waited)
 {
     const struct key_op *key_op = r->key_op;
-    if (r->acked)
+    if (r->proposal == PROPOSAL_ACKED)
         return 0;
     if (r->session->unavailable || (waited && r->stage != REPLICA_OP_IDLE && r->error == 0))
         return detail_silence_cause(client, r->session);
     if (key_op->phase == KEY_OP_WRITE)
         return r->error;
-    if (key_op->phase == KEY_OP_QUERY && r->replied) /* a suspect's response is not a vote (R3) */
+    if (key_op->phase == KEY_OP_QUERY &&
+        r->report == REPORT_VERSION) /* a suspect's response is not a vote (R3) */
         return (key_op->votes & replica_op_bit(r)) == 0 ? KHO_EUNKNOWN : 0;
     if (r->error != 0)
         return r->error;
-    if (r->no_value && r->collides)
-        return KHO_ECOLLISION;
-    return r->no_value ? KHO_EDAMAGED : r->suspect ? KHO_EUNKNOWN : 0;
+    return r->value_error != 0 ? r->value_error : r->suspect ? KHO_EUNKNOWN : 0;
 }
 
 /* Adds the peers from which the client expects a map: all seeds, or the nodes of a map refresh. */
@@ -191,8 +190,8 @@ const char *key_op_detail(struct client *client, const struct key_op *key_op, in
     if (key_op->phase == KEY_OP_UNRESOLVED) {
         if (waited || status == KHO_EUNAVAILABLE || cause_is_refusal(status))
             detail_add_map_sources(client, &culprits);
-    } else if (key_op->phase != KEY_OP_QUEUED && key_op->replica_ops != NULL && status != -ENOMEM) {
-        for (struct replica_op *r = replica_ops_begin(key_op); r < replica_ops_end(key_op); r++)
+    } else if (status != -ENOMEM) {
+        REPLICA_FOREACH (r, key_op)
             culprits_add(&culprits, r->session->endpoint, detail_replica_cause(client, r, waited));
     }
     if (culprits.count == 0 && culprits.limit == NULL)

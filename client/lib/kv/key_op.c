@@ -61,7 +61,7 @@ static bool key_op_init_replicas(struct client *client, struct key_op *key_op, s
 
 void key_op_reset_replicas(struct client *client, struct key_op *key_op)
 {
-    for (struct replica_op *r = replica_ops_begin(key_op); r < replica_ops_end(key_op); r++) {
+    REPLICA_FOREACH (r, key_op) {
         replica_op_detach(client, r);
         replica_op_reset(r, key_op, r->session);
     }
@@ -73,7 +73,7 @@ void key_op_start(struct client *client, struct key_op *key_op, struct kho_now n
     if (key_op_init_replicas(client, key_op, now)) {
         cas_start(client, key_op, now);
     } else {
-        key_op->replica_ops = NULL;
+        key_op->replica_count = 0;
         key_op_abort(client, key_op, -ENOMEM, now);
     }
 }
@@ -138,16 +138,14 @@ void key_ops_run_ready(struct client *client, struct kho_now now)
 uint32_t key_op_pending_replicas(const struct key_op *key_op)
 {
     uint32_t pending = 0;
-    for (struct replica_op *r = replica_ops_begin(key_op); r < replica_ops_end(key_op); r++)
+    REPLICA_FOREACH (r, key_op)
         pending += r->stage != REPLICA_OP_IDLE;
     return pending;
 }
 
 static void key_op_detach_all(struct client *client, struct key_op *key_op)
 {
-    if (key_op->replica_ops == NULL)
-        return;
-    for (struct replica_op *r = replica_ops_begin(key_op); r < replica_ops_end(key_op); r++)
+    REPLICA_FOREACH (r, key_op)
         replica_op_detach(client, r);
 }
 
@@ -173,8 +171,7 @@ static void key_op_abandoned(struct client *client, const struct key_op *key_op)
     client->writes_abandoned++;
     observed->abandoned.count++;
     observed->lagging_node[0] = '\0';
-    for (uint32_t i = 0; key_op->replica_ops != NULL && i < key_op->replica_count; i++) {
-        const struct replica_op *r = &key_op->replica_ops[i];
+    REPLICA_FOREACH (r, key_op) {
         if ((key_op->acks & replica_op_bit(r)) == 0 && r->session->endpoint != NULL)
             memcpy(observed->lagging_node, r->session->endpoint->name,
                    sizeof observed->lagging_node);
@@ -201,10 +198,10 @@ void key_op_applied(struct client *client, struct key_op *key_op, struct kho_now
 
 bool key_op_attempt_may_be_stored(const struct key_op *key_op)
 {
-    if (key_op->phase != KEY_OP_WRITE || key_op->replica_ops == NULL)
+    if (key_op->phase != KEY_OP_WRITE)
         return false;
-    for (struct replica_op *r = replica_ops_begin(key_op); r < replica_ops_end(key_op); r++)
-        if (r->acked || r->maybe_stored)
+    REPLICA_FOREACH (r, key_op)
+        if (r->sends > 0)
             return true;
     return false;
 }
@@ -258,12 +255,11 @@ static int key_op_precise_status(const struct client *client, const struct key_o
         return seeds_refusal(client) != 0 ? seeds_refusal(client) : status;
     if (status == KHO_ENOCOLLECTION && client_has_map(client) && nodes_refusal(client) != 0)
         return nodes_refusal(client); /* the client gets no new map, which may have the name */
-    if ((status != KHO_EUNAVAILABLE && status != KHO_EDAMAGED) || key_op->phase < KEY_OP_QUERY ||
-        key_op->replica_ops == NULL)
+    if (status != KHO_EUNAVAILABLE && status != KHO_EDAMAGED)
         return status;
     replica_mask_t accepted = 0;
     int refusal = status;
-    for (struct replica_op *r = replica_ops_begin(key_op); r < replica_ops_end(key_op); r++) {
+    REPLICA_FOREACH (r, key_op) {
         if (r->error == KHO_EDENIED)
             return KHO_EDENIED;
         if (r->error == KHO_EAUDIT)
@@ -283,9 +279,9 @@ static int key_op_precise_status(const struct client *client, const struct key_o
 static void key_op_suspect_map(struct client *client, const struct key_op *key_op,
                                struct kho_now now)
 {
-    if (key_op->phase < KEY_OP_QUERY || key_op->replica_ops == NULL)
+    if (key_op->replica_count == 0)
         return;
-    for (struct replica_op *r = replica_ops_begin(key_op); r < replica_ops_end(key_op); r++)
+    REPLICA_FOREACH (r, key_op)
         if (r->session->state == SESSION_UP &&
             now.mono_ns < r->session->last_received_ns + KEY_OP_SILENCE_NS)
             return;
@@ -299,7 +295,7 @@ void key_op_abort(struct client *client, struct key_op *key_op, int status, stru
     if (status == KHO_EUNAVAILABLE)
         key_op_suspect_map(client, key_op, now);
     status = key_op_precise_status(client, key_op, status);
-    if (key_op->phase >= KEY_OP_QUERY && key_op->replica_ops != NULL)
+    if (key_op->replica_count > 0)
         cas_withdraw(key_op);
     if (kv_call_is_write(key_op->call))
         key_op_end_write(client, key_op, status);
@@ -321,7 +317,7 @@ void key_op_fail(struct client *client, struct key_op *key_op, int status, struc
     bool revived = false;
     /* A denial is reported at once, because a slow node has the same grants as the others. */
     bool waits = !call->is_catch_up && key_op_precise_status(client, key_op, status) != KHO_EDENIED;
-    for (struct replica_op *r = replica_ops_begin(key_op); r < replica_ops_end(key_op); r++)
+    REPLICA_FOREACH (r, key_op)
         if (r->session->unavailable && waits)
             revived |= session_require(r->session, call->call.deadline_ns);
     if (revived)
@@ -334,10 +330,7 @@ void key_op_retained_end(struct client *client, struct key_op *key_op)
 {
     KHO_ASSERT(key_op->retained && key_op->phase == KEY_OP_ENDED);
     key_op_detach_all(client, key_op);
-    bool all = key_op->replica_ops != NULL;
-    for (struct replica_op *r = replica_ops_begin(key_op); all && r < replica_ops_end(key_op); r++)
-        all = r->acked;
-    if (!all)
+    if (key_op->acks != placements_all(key_op->placements))
         key_op_abandoned(client, key_op);
     key_op->retained = false;
     kv_call_key_op_settled(client, key_op->call);
@@ -347,7 +340,7 @@ void key_op_retained_restart(struct client *client, struct key_op *key_op, struc
 {
     KHO_ASSERT(key_op->retained && key_op->phase == KEY_OP_ENDED);
     if (!key_op_init_replicas(client, key_op, now)) {
-        key_op->replica_ops = NULL;
+        key_op->replica_count = 0;
         key_op_retained_end(client, key_op);
         return;
     }
@@ -400,9 +393,9 @@ static bool key_op_refusal_is_transient(int status)
 static void key_op_refused(struct replica_op *replica_op, int status)
 {
     struct key_op *key_op = replica_op->key_op;
-    replica_op->refused = true;
-    if (key_op_refusal_is_certain(status) && !replica_op->sent_twice)
-        replica_op->maybe_stored = false;
+    replica_op->proposal = PROPOSAL_REFUSED;
+    if (key_op_refusal_is_certain(status) && replica_op->sends == 1)
+        replica_op->sends = 0;
     /* Keep an earlier KHO_ECONFLICT (two values have the same version, which violates R6). Do not
      * record KHO_EPROMISED, because it leads to a new ballot and not to a failure. */
     if (key_op->refusal != KHO_ECONFLICT && status != KHO_EPROMISED)
@@ -413,7 +406,7 @@ bool key_op_note_write(struct client *client, struct replica_op *replica_op, int
                        struct kho_now now)
 {
     if (status == 0) {
-        replica_op->acked = true;
+        replica_op->proposal = PROPOSAL_ACKED;
         replica_op->key_op->acks |= replica_op_bit(replica_op);
     } else if (key_op_refusal_is_transient(status)) {
         session_pause_key_ops(replica_op->session, now);
@@ -432,9 +425,7 @@ bool key_op_note_write(struct client *client, struct replica_op *replica_op, int
 
 static bool key_op_on_session(const struct key_op *key_op, const struct session *session)
 {
-    if (key_op->replica_ops == NULL)
-        return false;
-    for (struct replica_op *r = replica_ops_begin(key_op); r < replica_ops_end(key_op); r++)
+    REPLICA_FOREACH (r, key_op)
         if (r->session == session)
             return true;
     return false;
@@ -445,9 +436,9 @@ static void key_ops_check_quorums(struct client *client, struct queue *calls,
 {
     QUEUE_FOREACH_SAFE (link, calls) {
         struct kv_call *call = kv_call_of(KHO_CONTAINER_OF(link, struct call, link));
-        if (call == NULL || !call->resolved)
+        if (call == NULL || call->state != KV_CALL_RUNNING)
             continue;
-        for (uint32_t i = 0; i < call->count && !call->all_ended; i++) {
+        for (uint32_t i = 0; i < call->count && !call->call.ended; i++) {
             struct key_op *key_op = &call->key_ops[i];
             if (key_op_running(key_op) && key_op_on_session(key_op, session))
                 key_op_advance(client, key_op, now);

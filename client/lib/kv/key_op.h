@@ -64,7 +64,7 @@ static inline void key_op_set_phase(struct client *client, struct key_op *key_op
 /* Returns true if a replica may have stored an earlier attempt of the write. */
 static inline bool key_op_in_doubt(const struct key_op *key_op)
 {
-    return key_op->has_token || key_op->sent_before;
+    return key_op->doubt != DOUBT_NONE;
 }
 
 /* --- Prefetching ------------------------------------------------------------------------------ */

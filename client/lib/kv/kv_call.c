@@ -68,9 +68,9 @@ static void kv_call_free_proposers(struct client *client, struct kv_call *call)
 
 static void kv_call_free(struct client *client, struct kv_call *call)
 {
-    /* Until the call's collection has been found in a map (`resolved`), no key op is in a write
+    /* Until the call's collection has been found in a map, no key op is in a write
      * block, and some key ops may be uninitialised. */
-    for (uint32_t i = 0; call->resolved && i < call->count; i++)
+    for (uint32_t i = 0; call->state != KV_CALL_UNRESOLVED && i < call->count; i++)
         write_block_leave(client, &call->key_ops[i]);
     arena_release(client, &call->arena);
     client_release(client, call->replica_ops_allocated);
@@ -176,6 +176,7 @@ int kv_call_set_item(struct client *client, struct kv_call *call, uint32_t index
     queue_init(&key_op->waiters);
     key_op->call = call;
     key_op->index = index;
+    key_op->replica_ops = call->replica_ops;
     key_op->phase = KEY_OP_UNRESOLVED;
     key_op->key = *to;
     key_op->key_len = (uint16_t)from->key_len;
@@ -208,7 +209,7 @@ int kv_call_set_item(struct client *client, struct kv_call *call, uint32_t index
         call->conditions[index] = kv_call_condition_of(from);
     if (from->token == NULL || !kv_call_is_write(call))
         return 0;
-    key_op->has_token = !KHO_MUTATION(token_gets_new_version);
+    key_op->doubt = KHO_MUTATION(token_gets_new_version) ? DOUBT_NONE : DOUBT_TOKEN;
     return token_check(from->token, key_op);
 }
 
@@ -324,7 +325,7 @@ int client_records(struct client *client, enum client_verb verb, const char *col
 static void kv_call_abort(struct client *client, struct kv_call *call, int status,
                           struct kho_now now)
 {
-    for (uint32_t i = 0; i < call->count && !call->all_ended; i++)
+    for (uint32_t i = 0; i < call->count && !call->call.ended; i++)
         key_op_abort(client, &call->key_ops[i], status, now);
 }
 
@@ -356,7 +357,7 @@ static int kv_call_resolve(struct client *client, struct kv_call *call,
         return status;
     call->collection = collection->id;
     call->key_scheme = map_key_scheme(&client->map, collection->id);
-    call->resolved = true;
+    call->state = KV_CALL_RUNNING;
     kv_call_apply_settings(call, collection);
     return 0;
 }
@@ -433,7 +434,7 @@ static void kv_call_resolve_and_start(struct client *client, struct kv_call *cal
     }
     for (uint32_t i = 0; i < call->count; i++)
         kv_call_locate(client, call, &call->key_ops[i]);
-    for (uint32_t i = 0; i < call->count && !call->all_ended; i++) {
+    for (uint32_t i = 0; i < call->count && !call->call.ended; i++) {
         if (kv_call_is_write(call) && i + PREFETCH_DISTANCE < call->count)
             key_queue_prefetch_chain(client, &call->key_ops[i + PREFETCH_DISTANCE]);
         prefetch_later_key_op(client, &call->key_ops[i]);
@@ -446,7 +447,7 @@ void kv_calls_refreshed(struct client *client, struct kho_now now)
     client->refresh_has_waiters = false;
     QUEUE_FOREACH_SAFE (link, &client->calls) {
         struct kv_call *call = kv_call_of(KHO_CONTAINER_OF(link, struct call, link));
-        if (call != NULL && !call->resolved)
+        if (call != NULL && call->state == KV_CALL_UNRESOLVED)
             kv_call_abort(client, call, call->unresolved_error, now);
     }
 }
@@ -503,11 +504,11 @@ static void kv_call_detach(struct client *client, struct kv_call *call)
         struct key_op *key_op = &call->key_ops[i];
         bool active =
             key_op->phase >= KEY_OP_QUERY && (key_op->phase < KEY_OP_ENDED || key_op->retained);
-        if (key_op->replica_ops == NULL || !active)
+        if (!active)
             continue;
         if (!key_op->retained)
             cas_withdraw(key_op);
-        for (struct replica_op *r = replica_ops_begin(key_op); r < replica_ops_end(key_op); r++)
+        REPLICA_FOREACH (r, key_op)
             replica_op_detach(client, r);
     }
 }
@@ -516,7 +517,7 @@ void kv_calls_detach_all(struct client *client)
 {
     QUEUE_FOREACH (link, &client->calls) {
         struct kv_call *call = kv_call_of(KHO_CONTAINER_OF(link, struct call, link));
-        if (call != NULL && call->resolved)
+        if (call != NULL && call->state == KV_CALL_RUNNING)
             kv_call_detach(client, call);
     }
     QUEUE_FOREACH (link, &client->internal_calls) {
@@ -535,7 +536,8 @@ void kv_calls_detach_all(struct client *client)
  * map. A retry with a token never may, because its first attempt may have been applied. */
 static bool kv_call_may_follow_name(const struct client *client, const struct key_op *key_op)
 {
-    return !kv_call_is_write(key_op->call) || (!client->has_written && !key_op->has_token);
+    return !kv_call_is_write(key_op->call) ||
+           (!client->has_written && key_op->doubt != DOUBT_TOKEN);
 }
 
 /* Restarts the call's unfinished key ops in `collection`, which has taken over the name of the
@@ -570,13 +572,13 @@ static void kv_call_follow_name(struct client *client, struct kv_call *call,
 static void kv_call_lost_collection(struct client *client, struct kv_call *call,
                                     const struct map_collection *successor, struct kho_now now)
 {
-    uint32_t left = call->all_ended ? call->retained_count : call->count;
-    bool ended = call->all_ended;
+    uint32_t left = call->call.ended ? call->retained_count : call->count;
+    bool ended = call->call.ended;
     for (uint32_t i = 0; left > 0; i++) {
         struct key_op *key_op = &call->key_ops[i];
         left -= !ended || key_op->retained;
         if (key_op->retained || key_op->phase < KEY_OP_ENDED)
-            key_op->replica_ops = NULL;
+            key_op->replica_count = 0;
         if (key_op->retained)
             key_op_retained_end(client, key_op);
         else if (successor == NULL)
@@ -584,7 +586,7 @@ static void kv_call_lost_collection(struct client *client, struct kv_call *call,
         else if (!kv_call_may_follow_name(client, key_op))
             key_op_abort(client, key_op, KHO_ECOLLECTIONGONE, now);
     }
-    if (successor != NULL && !ended && !call->all_ended)
+    if (successor != NULL && !ended && !call->call.ended)
         kv_call_follow_name(client, call, successor, now);
 }
 
@@ -602,7 +604,7 @@ static void kv_call_restart(struct client *client, struct kv_call *call, struct 
     /* If the call's result was already delivered, the call is freed when its last retained key op
      * ends. For an ended call, the loop therefore counts the retained key ops and stops after the
      * last one. `ended` is read first, because the call may end during the loop. */
-    bool ended = call->all_ended;
+    bool ended = call->call.ended;
     uint32_t left = ended ? call->retained_count : call->count;
     for (uint32_t i = 0; left > 0; i++) {
         struct key_op *key_op = &call->key_ops[i];
@@ -610,9 +612,9 @@ static void kv_call_restart(struct client *client, struct kv_call *call, struct 
         bool queued = key_op->phase == KEY_OP_QUEUED;
         left -= !ended || key_op->retained;
         if (key_op->retained || active)
-            key_op->replica_ops = NULL;
-        if (KHO_MUTATION(restart_gets_new_version) && active)
-            key_op->sent_before = false;
+            key_op->replica_count = 0;
+        if (KHO_MUTATION(restart_gets_new_version) && active && key_op->doubt == DOUBT_SENT)
+            key_op->doubt = DOUBT_NONE;
         if (key_op->retained && has_replica_ops)
             key_op_retained_restart(client, key_op, now);
         else if (key_op->retained)
@@ -634,7 +636,7 @@ void kv_calls_map_changed(struct client *client, struct kho_now now)
     }
     QUEUE_FOREACH_SAFE (link, &client->calls) {
         struct kv_call *call = kv_call_of(KHO_CONTAINER_OF(link, struct call, link));
-        if (call != NULL && call->resolved)
+        if (call != NULL && call->state == KV_CALL_RUNNING)
             kv_call_restart(client, call, now);
         else if (call != NULL)
             kv_call_resolve_and_start(client, call, now);
@@ -643,27 +645,24 @@ void kv_calls_map_changed(struct client *client, struct kho_now now)
 
 /* --- Ending ----------------------------------------------------------------------------------- */
 
-static void kv_call_check_settled(struct client *client, struct kv_call *call)
+static void kv_call_free_if_unused(struct client *client, struct kv_call *call)
 {
-    if (!call->all_ended || call->retained_count > 0)
+    if (call->state != KV_CALL_SETTLED || !call->delivered)
         return;
-    if (call->in_retained_list) {
-        call->in_retained_list = false;
-        queue_remove(&call->retained_link);
-        KHO_ASSERT(client->retained_bytes >= call->bytes);
-        client->retained_bytes -= call->bytes;
-        call_timer_set(client, &call->call, CLIENT_NEVER);
-    }
-    if (kv_call_stores(call) && !call->settled) {
-        call->settled = true;
+    call_unregister(client, &call->call);
+    kv_call_free(client, call);
+}
+
+static void kv_call_settle(struct client *client, struct kv_call *call)
+{
+    KHO_ASSERT(call->call.ended && call->retained_count == 0 && call->state != KV_CALL_SETTLED);
+    call->state = KV_CALL_SETTLED;
+    if (kv_call_stores(call)) {
         KHO_ASSERT(client->unsettled_writes > 0);
         client->unsettled_writes--;
         flush_settled(client, call->serial);
     }
-    if (call->delivered) {
-        call_unregister(client, &call->call);
-        kv_call_free(client, call);
-    }
+    kv_call_free_if_unused(client, call);
 }
 
 void kv_call_set_retained_timer(struct client *client, struct kv_call *call)
@@ -676,7 +675,6 @@ void kv_call_key_op_ended(struct client *client, struct kv_call *call)
     KHO_ASSERT(call->ended_count < call->count);
     if (++call->ended_count < call->count)
         return;
-    call->all_ended = true;
     queue_remove(&call->window_link);
     KHO_ASSERT(client->inflight_bytes >= call->bytes);
     client->inflight_bytes -= call->bytes;
@@ -686,19 +684,25 @@ void kv_call_key_op_ended(struct client *client, struct kv_call *call)
         queue_push(&client->internal_ended, &call->call.link);
     }
     if (call->retained_count > 0) {
-        call->in_retained_list = true;
+        call->state = KV_CALL_RETAINED;
         client->retained_bytes += call->bytes;
         queue_push(&client->retained, &call->retained_link);
         kv_call_set_retained_timer(client, call);
+    } else {
+        kv_call_settle(client, call);
     }
-    kv_call_check_settled(client, call);
 }
 
 void kv_call_key_op_settled(struct client *client, struct kv_call *call)
 {
     KHO_ASSERT(call->retained_count > 0);
-    call->retained_count--;
-    kv_call_check_settled(client, call);
+    if (--call->retained_count > 0 || call->state != KV_CALL_RETAINED)
+        return;
+    queue_remove(&call->retained_link);
+    KHO_ASSERT(client->retained_bytes >= call->bytes);
+    client->retained_bytes -= call->bytes;
+    call_timer_set(client, &call->call, CLIENT_NEVER);
+    kv_call_settle(client, call);
 }
 
 /* Abandons the call's writes to lagging replicas. This may free the call. */
@@ -748,10 +752,9 @@ void kv_calls_shorten_retained(struct client *client, uint64_t deadline_ns)
  * KHO_EDEADLINE. */
 static int kv_call_deadline_error(const struct key_op *key_op)
 {
-    if (key_op->replica_ops == NULL || key_op->phase < KEY_OP_QUERY ||
-        key_op->phase >= KEY_OP_ENDED)
+    if (!key_op_running(key_op))
         return KHO_EDEADLINE;
-    for (struct replica_op *r = replica_ops_begin(key_op); r < replica_ops_end(key_op); r++)
+    REPLICA_FOREACH (r, key_op)
         if (r->stage == REPLICA_OP_WAITING && session_overloaded(r->session))
             return r->session->error;
     return KHO_EDEADLINE;
@@ -760,7 +763,7 @@ static int kv_call_deadline_error(const struct key_op *key_op)
 static void kv_call_timer(struct client *client, struct call *base, struct kho_now now)
 {
     struct kv_call *call = KHO_CONTAINER_OF(base, struct kv_call, call);
-    if (!call->resolved && now.mono_ns < base->deadline_ns) {
+    if (call->state == KV_CALL_UNRESOLVED && now.mono_ns < base->deadline_ns) {
         /* The call's collection has not been found in a map yet. If the client has no map, the call
          * keeps waiting while some seed is usable. During a map refresh, it keeps waiting while at
          * least two of the queried nodes have not responded. It does not wait for the last one,
@@ -775,13 +778,13 @@ static void kv_call_timer(struct client *client, struct call *base, struct kho_n
     }
     if (now.mono_ns < base->deadline_ns) {
         call_timer_set(client, base, base->deadline_ns);
-        if (call->all_ended)
+        if (call->call.ended)
             catch_up_start(client, call, now);
         else
             cas_timer(client, call, now);
         return;
     }
-    for (uint32_t i = 0; i < call->count && !call->all_ended; i++)
+    for (uint32_t i = 0; i < call->count && !call->call.ended; i++)
         key_op_abort(client, &call->key_ops[i], kv_call_deadline_error(&call->key_ops[i]), now);
     if (call->retained_count > 0)
         kv_call_drop_retained(client, call);
@@ -796,7 +799,7 @@ static void kv_call_release(struct client *client, struct call *base)
 {
     struct kv_call *call = KHO_CONTAINER_OF(base, struct kv_call, call);
     call->delivered = true;
-    kv_call_check_settled(client, call);
+    kv_call_free_if_unused(client, call);
 }
 
 void kv_call_destroy(struct client *client, struct call *base)

@@ -23,23 +23,24 @@
 
 static bool reader_replica_pending(const struct replica_op *replica_op)
 {
-    return !replica_op->replied && !replica_op->unknown && !replica_op->session->unavailable;
+    return replica_op->report == REPORT_NONE && !replica_op->session->unavailable;
 }
 
 struct reader_view reader_summarise(const struct key_op *key_op, const struct version *below)
 {
     struct reader_view view = {0};
-    for (struct replica_op *r = replica_ops_begin(key_op); r < replica_ops_end(key_op); r++) {
+    REPLICA_FOREACH (r, key_op) {
         if (reader_replica_pending(r))
             view.pending |= replica_op_bit(r);
-        if (!r->replied || (below != NULL && version_compare(r->version, *below) >= 0))
+        if (r->report != REPORT_VERSION ||
+            (below != NULL && version_compare(r->version, *below) >= 0))
             continue;
         view.highest = version_max(view.highest, r->version);
         view.responded |= replica_op_bit(r);
         if (!r->suspect)
             view.votes |= replica_op_bit(r);
     }
-    for (struct replica_op *r = replica_ops_begin(key_op); r < replica_ops_end(key_op); r++)
+    REPLICA_FOREACH (r, key_op)
         if (reader_replica_has(r, view.highest))
             view.holders |= replica_op_bit(r);
     return view;
@@ -66,7 +67,7 @@ static uint32_t reader_rank(const struct client *client, const struct replica_op
 {
     const struct key_op *key_op = replica_op->key_op;
     uint32_t before = 0;
-    for (struct replica_op *r = replica_ops_begin(key_op); r < replica_ops_end(key_op); r++)
+    REPLICA_FOREACH (r, key_op)
         before += r->session->endpoint->node < replica_op->session->endpoint->node;
     return (before + client->read_rotation) % key_op->replica_count +
            (replica_op->session->endpoint->other_zone ? 2 : 0) * key_op->replica_count;
@@ -84,18 +85,19 @@ void readers_rotate(struct client *client)
 static bool reader_can_supply(const struct replica_op *replica_op, const struct version *highest)
 {
     bool reading = replica_op->kind == REPLICA_OP_READ && replica_op->stage != REPLICA_OP_IDLE;
-    if (reading || replica_op->no_value || replica_op->unknown || replica_op->session->unavailable)
+    if (reading || replica_op->value_error != 0 || replica_op->report == REPORT_UNKNOWN ||
+        replica_op->session->unavailable)
         return false;
     if (highest != NULL && !reader_replica_has(replica_op, *highest))
         return false;
-    return !replica_op->replied || replica_op->state == WIRE_PRESENT ||
+    return replica_op->report != REPORT_VERSION || replica_op->state == WIRE_PRESENT ||
            replica_op->state == WIRE_TOMBSTONE;
 }
 
 /* Returns true if the replica has not responded, and no request to it is outstanding. */
 static bool reader_unqueried(const struct replica_op *replica_op)
 {
-    return replica_op->stage == REPLICA_OP_IDLE && !replica_op->replied && !replica_op->unknown;
+    return replica_op->stage == REPLICA_OP_IDLE && replica_op->report == REPORT_NONE;
 }
 
 /* Chooses a replica to READ from, or returns NULL. The replica must not have a READ outstanding,
@@ -109,7 +111,7 @@ static struct replica_op *reader_choose_source(const struct client *client,
 {
     uint32_t replica_count = key_op->replica_count, best_rank = 0;
     struct replica_op *best = NULL;
-    for (struct replica_op *r = replica_ops_begin(key_op); r < replica_ops_end(key_op); r++) {
+    REPLICA_FOREACH (r, key_op) {
         if (!reader_can_supply(r, highest) ||
             (healthy && !reader_session_healthy(client, r->session, now)))
             continue;
@@ -134,7 +136,7 @@ void reader_probe_all(struct client *client, struct key_op *key_op, struct kho_n
     if (key_op->queried_all || key_op->phase != KEY_OP_READ)
         return;
     key_op->queried_all = true;
-    for (struct replica_op *r = replica_ops_begin(key_op); r < replica_ops_end(key_op); r++)
+    REPLICA_FOREACH (r, key_op)
         if (reader_unqueried(r))
             replica_op_submit(client, r, REPLICA_OP_PROBE, now);
 }
@@ -144,8 +146,8 @@ static replica_mask_t reader_votes_expected(const struct client *client,
                                             const struct key_op *key_op, struct kho_now now)
 {
     replica_mask_t votes = 0;
-    for (struct replica_op *r = replica_ops_begin(key_op); r < replica_ops_end(key_op); r++)
-        if (r->replied
+    REPLICA_FOREACH (r, key_op)
+        if (r->report == REPORT_VERSION
                 ? !r->suspect
                 : r->stage != REPLICA_OP_IDLE && reader_session_healthy(client, r->session, now))
             votes |= replica_op_bit(r);
@@ -159,7 +161,7 @@ static bool reader_next_to_probe(const struct client *client, const struct key_o
 {
     uint32_t best = UINT32_MAX;
     *ret_next = NULL;
-    for (struct replica_op *r = replica_ops_begin(key_op); r < replica_ops_end(key_op); r++) {
+    REPLICA_FOREACH (r, key_op) {
         if (!reader_session_healthy(client, r->session, now))
             return false;
         uint32_t rank = reader_rank(client, r);
@@ -195,7 +197,7 @@ static void reader_probe_quorum(struct client *client, struct key_op *key_op, st
 bool reader_read_outstanding(const struct client *client, const struct key_op *key_op, bool healthy,
                              struct kho_now now)
 {
-    for (struct replica_op *r = replica_ops_begin(key_op); r < replica_ops_end(key_op); r++)
+    REPLICA_FOREACH (r, key_op)
         if (r->kind == REPLICA_OP_READ && r->stage != REPLICA_OP_IDLE && !r->session->unavailable &&
             (!healthy || reader_session_healthy(client, r->session, now)))
             return true;
@@ -225,7 +227,7 @@ void reader_source_lost(struct client *client, struct replica_op *replica_op, st
         cas_parent_response(client, key_op, NULL, now);
         return;
     }
-    if (!replica_op->replied)
+    if (replica_op->report != REPORT_VERSION)
         replica_op_submit(client, replica_op, REPLICA_OP_PROBE, now);
     if (!reader_read_outstanding(client, key_op, false, now))
         reader_hedge(client, key_op, now);
@@ -275,7 +277,7 @@ static void reader_read_again(struct client *client, struct key_op *key_op, stru
 {
     key_op->want_value = true;
     key_op->have_record = false;
-    for (struct replica_op *r = replica_ops_begin(key_op); r < replica_ops_end(key_op); r++)
+    REPLICA_FOREACH (r, key_op)
         if (r->kind == REPLICA_OP_READ && r->stage != REPLICA_OP_IDLE)
             replica_op_submit(client, r, REPLICA_OP_READ, now);
 }
@@ -304,8 +306,8 @@ bool reader_want_attestation(struct client *client, struct key_op *key_op, struc
 static void reader_restart_or_end(struct client *client, struct key_op *key_op, int status,
                                   struct kho_now now)
 {
-    for (struct replica_op *r = replica_ops_begin(key_op); r < replica_ops_end(key_op); r++) {
-        if (r->replied && r->session->unavailable) {
+    REPLICA_FOREACH (r, key_op) {
+        if (r->report == REPORT_VERSION && r->session->unavailable) {
             reader_start(client, key_op, now);
             return;
         }
@@ -316,8 +318,8 @@ static void reader_restart_or_end(struct client *client, struct key_op *key_op, 
 /* Returns the reason why no replica can supply the record. */
 static int reader_fetch_error(const struct key_op *key_op)
 {
-    for (struct replica_op *r = replica_ops_begin(key_op); r < replica_ops_end(key_op); r++)
-        if (r->no_value && r->collides)
+    REPLICA_FOREACH (r, key_op)
+        if (r->value_error == KHO_ECOLLISION)
             return KHO_ECOLLISION;
     return KHO_EDAMAGED;
 }
@@ -343,7 +345,7 @@ void reader_fetch(struct client *client, struct key_op *key_op, const struct rea
 static void reader_no_majority(struct client *client, struct key_op *key_op, struct kho_now now)
 {
     int status = KHO_EDAMAGED;
-    for (struct replica_op *r = replica_ops_begin(key_op); r < replica_ops_end(key_op); r++)
+    REPLICA_FOREACH (r, key_op)
         if (r->session->unavailable)
             status = KHO_EUNAVAILABLE;
     key_op_fail(client, key_op, status, now);
@@ -374,12 +376,13 @@ void reader_probe_response(struct client *client, struct replica_op *replica_op,
                            struct kho_now now)
 {
     struct key_op *key_op = replica_op->key_op;
-    replica_op->unknown = response->state == WIRE_UNKNOWN && !KHO_MUTATION(unknown_votes);
-    replica_op->replied = !replica_op->unknown;
+    bool unknown = response->state == WIRE_UNKNOWN && !KHO_MUTATION(unknown_votes);
+    replica_op->report = unknown ? REPORT_UNKNOWN : REPORT_VERSION;
     replica_op->suspect = suspect;
     replica_op->state = response->state;
     replica_op->version = response->state == WIRE_ABSENT ? (struct version){0} : response->version;
-    replica_op->no_value |= response->state == WIRE_VALUE_UNKNOWN;
+    if (response->state == WIRE_VALUE_UNKNOWN && replica_op->value_error == 0)
+        replica_op->value_error = KHO_EDAMAGED;
     reader_advance(client, key_op, now);
 }
 
@@ -420,18 +423,17 @@ void reader_read_response(struct client *client, struct replica_op *replica_op, 
     if (status != 0) {
         /* This replica cannot supply the record. If it has not voted, a PROBE requests its vote. */
         replica_op_note_error(replica_op, status);
-        replica_op->no_value = true;
-        replica_op->collides = status == KHO_ECOLLISION;
+        replica_op->value_error = status == KHO_ECOLLISION ? KHO_ECOLLISION : KHO_EDAMAGED;
         /* After KHO_EUNKNOWN, the replica may have lost the version that it reported earlier, so it
          * has to vote again. */
-        replica_op->replied &= status != KHO_EUNKNOWN;
-        if (!replica_op->replied)
+        if (status == KHO_EUNKNOWN)
+            replica_op->report = REPORT_NONE;
+        if (replica_op->report != REPORT_VERSION)
             replica_op_submit(client, replica_op, REPLICA_OP_PROBE, now);
         if (!reader_read_outstanding(client, key_op, false, now))
             reader_hedge(client, key_op, now);
     } else {
-        replica_op->unknown = false;
-        replica_op->replied = true;
+        replica_op->report = REPORT_VERSION;
         replica_op->suspect = suspect;
         replica_op->state = response->state;
         replica_op->version = read != NULL ? read->record.version : (struct version){0};

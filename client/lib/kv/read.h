@@ -24,7 +24,8 @@ struct reader_record {
 
 static inline bool reader_replica_has(const struct replica_op *replica_op, struct version version)
 {
-    return replica_op->replied && version_compare(replica_op->version, version) == 0;
+    return replica_op->report == REPORT_VERSION &&
+           version_compare(replica_op->version, version) == 0;
 }
 
 void reader_start(struct client *client, struct key_op *key_op, struct kho_now now);

@@ -104,12 +104,11 @@ static void replica_op_write_response(struct client *client, struct replica_op *
 static void replica_op_mark_sent(struct replica_op *replica_op)
 {
     replica_op->stage = REPLICA_OP_SENT;
-    if (!replica_op->no_value) /* a PROBE after a failed READ must not hide why that failed */
+    if (replica_op->value_error ==
+        0) /* a PROBE after a failed READ must not hide why that failed */
         replica_op->error = 0;
-    if (replica_op_writes(replica_op)) {
-        replica_op->sent_twice = replica_op->maybe_stored;
-        replica_op->maybe_stored = true;
-    }
+    if (replica_op_writes(replica_op) && replica_op->sends < 2)
+        replica_op->sends++;
 }
 
 void replica_op_sent(struct replica_op *replica_op, struct request_frame *frame, uint32_t index)
@@ -223,7 +222,7 @@ void replica_op_submit(struct client *client, struct replica_op *replica_op,
             return;
         /* The client is out of memory and sent nothing. Treat it as a refusal by this replica. */
         replica_op->stage = REPLICA_OP_IDLE;
-        replica_op->refused = true;
+        replica_op->proposal = PROPOSAL_REFUSED;
         replica_op->key_op->refusal = -ENOMEM;
         return;
     }
@@ -255,8 +254,8 @@ static void replica_op_failed(struct client *client, struct replica_op *replica_
         bool refused = status != KHO_EUNAVAILABLE && status != KHO_EEPOCHOLD && status != 0;
         if (refused)
             replica_op_note_error(replica_op, status);
-        if (replica_op_writes(replica_op) && refused && !replica_op->sent_twice)
-            replica_op->maybe_stored = false;
+        if (replica_op_writes(replica_op) && refused && replica_op->sends == 1)
+            replica_op->sends = 0;
         if (replica_op->kind == REPLICA_OP_READ) {
             reader_source_lost(client, replica_op, now);
             return;

@@ -134,8 +134,9 @@ bool write_block_make(struct client *client, struct session *session)
 static struct replica_op *replica_op_of(const struct key_op *key_op, const struct session *session)
 {
     /* The loop does not stop at the match, because the CPU could not predict that branch. */
-    struct replica_op *r = replica_ops_begin(key_op);
-    for (struct replica_op *other = r + 1; other < replica_ops_end(key_op); other++)
+    struct replica_op *r = key_op->replica_ops;
+    for (struct replica_op *other = r + 1; other < key_op->replica_ops + key_op->replica_count;
+         other++)
         r = other->session == session ? other : r;
     bool waits = r->stage == REPLICA_OP_WAITING && r->kind == REPLICA_OP_WRITE && r->large == NULL;
     return waits && r->session == session ? r : NULL;
@@ -148,7 +149,7 @@ static bool write_block_all_waiting(const struct write_block *write_block,
     if (write_block->refs < write_block->count)
         return false;
     for (uint32_t i = 0; i < write_block->count; i++)
-        if (write_block->key_ops[i]->replica_ops == NULL ||
+        if (write_block->key_ops[i]->replica_count == 0 ||
             replica_op_of(write_block->key_ops[i], session) == NULL)
             return false;
     return true;

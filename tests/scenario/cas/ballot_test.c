@@ -468,7 +468,7 @@ static void test_parent_read_fails(void **state)
     write_begin(s, 0, item_of("new"), 0, &call);
     const struct key_op *key_op =
         run_to_step(s, &s->client->client->calls, PROPOSER_READING_PARENT);
-    for (struct replica_op *r = replica_ops_begin(key_op); r < replica_ops_end(key_op); r++)
+    REPLICA_FOREACH (r, key_op)
         session_break(s->client->client, r->session, -ECONNRESET, sim_client_now(s->client));
     assert_int_equal(proposer_of(key_op)->step, PROPOSER_PROPOSING);
     sim_client_step_soon(s->client);

@@ -34,6 +34,16 @@ enum replica_op_stage {
     REPLICA_OP_SENT     /* in flight, in a request frame or as a large write */
 };
 
+/* What a replica has told a read or a ballot about the key. */
+enum replica_report {
+    REPORT_NONE,
+    REPORT_VERSION, /* it has reported its version; in a ballot, with a promise */
+    REPORT_UNKNOWN  /* it cannot tell what it has (R2), or can promise no ballot */
+};
+
+/* How a replica has responded to a proposal. */
+enum replica_proposal { PROPOSAL_OPEN, PROPOSAL_ACKED, PROPOSAL_REFUSED };
+
 /* The part of a key op that concerns one replica. */
 struct replica_op {
     struct queue link;
@@ -42,23 +52,19 @@ struct replica_op {
     struct request_frame *frame; /* while SENT: the frame that carries the op, as entry `index` */
     struct large_write *large; /* while WAITING or SENT: the op's own request, for a large value */
     uint32_t index;
-    uint8_t kind;  /* enum replica_op_kind */
-    uint8_t stage; /* enum replica_op_stage */
-    /* What the replica has reported about the key. */
-    uint8_t state;     /* enum wire_state */
-    bool replied : 1;  /* `version` is known */
-    bool suspect : 1;  /* the response is not a vote (R3) */
-    bool unknown : 1;  /* the replica cannot tell what it has for the key (R2) */
-    bool no_value : 1; /* the replica cannot supply the value, although it may still vote */
-    bool collides : 1; /* `no_value` is set because another key has the same fingerprint */
-    /* The outcome of the write at this replica. */
-    bool acked : 1;
-    bool refused : 1;
-    bool maybe_stored : 1; /* the write was sent and not definitely refused */
-    bool sent_twice : 1;   /* an earlier send of the write may have been stored */
-    bool attested : 1;     /* the request needs a frame with KHO_FRAME_ATTESTED */
-    int16_t error; /* why the replica refused the latest request that was sent to it, or 0 */
-    struct version version;
+    uint8_t kind;     /* enum replica_op_kind */
+    uint8_t stage;    /* enum replica_op_stage */
+    bool attested;    /* the request needs a frame with KHO_FRAME_ATTESTED */
+    bool suspect;     /* the report is not a vote (R3) */
+    uint8_t report;   /* enum replica_report */
+    uint8_t state;    /* enum wire_state of `version` */
+    uint8_t proposal; /* enum replica_proposal */
+    /* How often the proposal was sent and may have been stored. The count stops at 2, and then
+     * never falls, because a refusal says nothing about earlier sends. */
+    uint8_t sends;
+    int16_t error;       /* why the replica refused the latest request that was sent to it, or 0 */
+    int16_t value_error; /* why it cannot supply the value, although it may still vote, or 0 */
+    struct version version; /* what it has reported to a read */
 };
 
 enum key_op_phase {
@@ -68,6 +74,13 @@ enum key_op_phase {
     KEY_OP_WRITE,
     KEY_OP_READ,
     KEY_OP_ENDED
+};
+
+/* Why a replica may have stored an earlier proposal of a write, which then needs a verdict (R8). */
+enum write_doubt {
+    DOUBT_NONE,
+    DOUBT_SENT, /* this key op has sent the proposal */
+    DOUBT_TOKEN /* an earlier call has sent it, and the caller presents that call's token */
 };
 
 struct key_op {
@@ -99,16 +112,15 @@ struct key_op {
     uint16_t key_len;
     uint8_t codec;
     uint8_t phase;
-    uint8_t replica_count; /* replicas of either placement */
+    uint8_t doubt;         /* enum write_doubt */
+    uint8_t replica_count; /* replicas of either placement; 0 while it has no replica ops */
     struct placements placements;
     /* `responded` has the replicas that have promised the ballot, and `votes` has those among them
      * that are not suspect (R3). */
     replica_mask_t votes, responded;
     replica_mask_t acks;
     bool tombstone : 1;
-    bool has_token : 1;   /* a retry with a token, so replicas may already have the version */
     bool fresh_key : 1;   /* the client has generated the key, and has drawn no ballot for it */
-    bool sent_before : 1; /* an earlier attempt may have been stored */
     bool have_record : 1; /* read: the value or header of `version` has arrived */
     bool want_value : 1;  /* read: the value is needed, for a get or a rewrite */
     bool queried_all : 1; /* read: every replica has been queried, or is about to be */
@@ -136,10 +148,18 @@ struct key_condition {
     struct version previous;
 };
 
+enum kv_call_state {
+    KV_CALL_UNRESOLVED, /* its collection has not been found in a map yet */
+    KV_CALL_RUNNING,
+    KV_CALL_RETAINED, /* all results are known, but it is in client->retained for lagging replicas
+                       */
+    KV_CALL_SETTLED   /* nothing is left to write, and flushes have been notified */
+};
+
 struct kv_call {
     struct call call; /* must be the first member */
     struct queue retained_link;
-    struct pooled_block proposers; /* one struct proposer per key op, once `resolved` is set */
+    struct pooled_block proposers; /* one struct proposer per key op, once the call is running */
     /* Set for a call that the client makes for its own use (kv_call_start_internal()). */
     void (*internal_end)(struct client *client, struct kv_call *call, struct kho_now now);
     enum client_verb verb;
@@ -152,16 +172,13 @@ struct kv_call {
     uint32_t ended_count;
     uint32_t retained_count;      /* key ops that continue in the background */
     uint32_t replica_ops_per_key; /* replica ops allocated per key op */
-    bool delivered;
-    bool all_ended;
-    bool resolved;         /* the collection was found and the keys are hashed */
-    bool settled;          /* nothing is left to write, and flushes have been notified */
-    bool in_retained_list; /* in client->retained */
-    bool is_catch_up;      /* the call brings writes to replicas that refused them (catch_up.c) */
-    bool has_expiry;       /* some item has an expiry time */
-    bool has_non_object;   /* some item does not fit into a collection of objects */
-    bool has_backed_off;   /* a key op has backed off, so writes are not deferred (send.c) */
-    int unresolved_error;  /* why the current map does not let the call start */
+    enum kv_call_state state;
+    bool delivered;       /* nobody needs the results any more */
+    bool is_catch_up;     /* the call brings writes to replicas that refused them (catch_up.c) */
+    bool has_expiry;      /* some item has an expiry time */
+    bool has_non_object;  /* some item does not fit into a collection of objects */
+    bool has_backed_off;  /* a key op has backed off, so writes are not deferred (send.c) */
+    int unresolved_error; /* why the current map does not let the call start */
     uint32_t collection;
     struct key_scheme key_scheme;
     uint8_t replicas;
@@ -258,14 +275,12 @@ static inline uint32_t key_op_record_size(const struct key_op *key_op)
 {
     return KHO_RECORD_HEADER + key_op->key_len + KHO_LINEAGE_SIZE + key_op->stored_len;
 }
-static inline struct replica_op *replica_ops_begin(const struct key_op *key_op)
-{
-    return key_op->replica_ops;
-}
-static inline struct replica_op *replica_ops_end(const struct key_op *key_op)
-{
-    return key_op->replica_ops + key_op->replica_count;
-}
+
+/* Runs a statement with `r` pointing to each replica op of the key op. */
+#define REPLICA_FOREACH(r, key_op)                                                                 \
+    for (struct replica_op *r = (key_op)->replica_ops;                                             \
+         r < (key_op)->replica_ops + (key_op)->replica_count; r++)
+
 static inline replica_mask_t replica_op_bit(const struct replica_op *replica_op)
 {
     return replica_bit((uint32_t)(replica_op - replica_op->key_op->replica_ops));
