@@ -7,10 +7,13 @@
 #include "client/lib/client.h"
 
 #include "client/lib/base/send_buffer.h"
+#include "client/lib/kv/admission.h"
 #include "client/lib/kv/hedge.h"
 #include "client/lib/kv/key_op.h"
+#include "client/lib/kv/lifetime.h"
 #include "client/lib/kv/proof.h"
 #include "client/lib/kv/read.h"
+#include "client/lib/kv/response.h"
 #include "client/lib/kv/state/types.h"
 #include "client/lib/map/etcd_watch.h"
 #include "client/lib/map/relay.h"
@@ -27,9 +30,9 @@
 
 static const struct rpc_hooks client_hooks = {
     .session_sent = hedge_sent,
-    .session_broke = hedge_move_waiting,
+    .session_broke = response_move_reads,
     .session_became_unavailable = key_ops_session_unavailable,
-    .session_tick = hedge_session,
+    .session_tick = response_tick,
     .session_deadline = hedge_deadline,
     .map_changing = kv_calls_detach_all,
     .map_changed = kv_calls_map_changed,
@@ -143,7 +146,7 @@ static void client_destroy_calls(struct client *client, struct queue *list, bool
             continue;
         queue_remove(link);
         if (kv_calls)
-            kv_call_destroy(client, call);
+            kv_call_free(client, kv_call_of(call));
         else
             call->kind->release(client, call);
     }
@@ -154,7 +157,7 @@ static void client_destroy_retained(struct client *client)
     QUEUE_FOREACH_SAFE (link, &client->retained) {
         struct kv_call *call = KHO_CONTAINER_OF(link, struct kv_call, retained_link);
         if (call->delivered)
-            kv_call_destroy(client, &call->call);
+            kv_call_free(client, call);
     }
 }
 
@@ -303,10 +306,10 @@ void client_step_end(struct client *client, struct kho_now now)
         kv_calls_refreshed(client, now);
     do {
         kv_calls_report_internal(client, now);
-        key_ops_run_ready(client, now);
+        admission_run(client, now);
         kv_calls_limit_retained(client);
         sessions_flush(client, now);
-    } while (key_ops_are_ready(client) || !queue_empty(&client->internal_ended));
+    } while (admission_is_due(client) || !queue_empty(&client->internal_ended));
     readers_rotate(client);
     flushes_end(client);
     client_capacity_check(client);

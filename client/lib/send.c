@@ -19,10 +19,10 @@
 #include "client/lib/base/send_buffer.h"
 #include "client/lib/kv/cas.h"
 #include "client/lib/kv/hedge.h"
-#include "client/lib/kv/key_op.h"
 #include "client/lib/kv/proof.h"
 #include "client/lib/kv/replica_op.h"
-#include "client/lib/kv/state/types.h"
+#include "client/lib/kv/response.h"
+#include "client/lib/kv/state/prefetch.h"
 #include "client/lib/kv/write_block.h"
 
 /* The bytes of a buffer that a large value may use while other frames are waiting. */
@@ -141,7 +141,8 @@ static bool send_large(struct client *client, struct session *session, struct se
     if (inflight == NULL)
         return false;
     queue_remove(&request->link);
-    key_op_large_sent(request);
+    if (request->carries_key_ops)
+        response_expect_large(request);
     send_request(client, block, request, request->data_len > 0 ? KHO_FRAME_MORE : 0, inflight->id);
     session->streaming = request->data_len > 0;
     session->stream_inflight = request->inflight_index;

@@ -11,7 +11,7 @@
 
 #include "client/lib/base/label.h"
 #include "client/lib/io/os.h"
-#include "client/lib/kv/kv_call.h"
+#include "client/lib/kv/items.h"
 
 enum {
     PAGE_MAX = 65536,
@@ -135,8 +135,7 @@ static int group_check(const struct kho_request *request)
     uint64_t bytes;
     for (size_t i = 0; error == 0 && i < item_count(request); i++)
         if (i == 0 || request->items[i].key_len > 0)
-            error = client_records_check(CLIENT_STAT, request->collection, &request->items[i], 1,
-                                         &bytes);
+            error = items_check(CLIENT_STAT, request->collection, &request->items[i], 1, &bytes);
     return error;
 }
 
@@ -159,8 +158,8 @@ int job_check(const struct kho_request *request, uint64_t *ret_cost)
     if (has_items(request) && (request->count > 0 || !is_erasure(request))) {
         uint64_t bytes;
         int verb = is_erasure(request) ? CLIENT_DEL : request->operation;
-        int error = client_records_check((enum client_verb)verb, request->collection,
-                                         request->items, request->count, &bytes);
+        int error = items_check((enum client_verb)verb, request->collection, request->items,
+                                request->count, &bytes);
         if (error == 0)
             *ret_cost = bytes + request->count * RECORD_COST;
         return error;

@@ -20,7 +20,7 @@
 
 #include "client/lib/erasure/erasure_call.h"
 #include "client/lib/erasure/verify.h"
-#include "client/lib/kv/kv_call.h"
+#include "client/lib/kv/items.h"
 #include "client/lib/map/map_draft.h"
 #include "client/lib/rpc/clock_relay.h"
 #include "client/lib/rpc/clock_skew.h"
@@ -708,8 +708,8 @@ static int erasure_check(const struct kho_erasure *erasure)
                        key_name_valid(erasure->collection, strlen(erasure->collection))
                    ? 0
                    : -EINVAL;
-    int status = client_records_check(CLIENT_DEL, erasure->collection, erasure->items,
-                                      erasure->count, &bytes);
+    int status =
+        items_check(CLIENT_DEL, erasure->collection, erasure->items, erasure->count, &bytes);
     for (size_t i = 0; i < erasure->count && status == 0; i++) {
         const struct kho_item *item = &erasure->items[i];
         bool if_newer = item->condition == KHO_IF_NEWER && item->version.counter != 0 && !groups;

@@ -9,8 +9,9 @@
  * A call that fails ends the erasure, and leaves the receipt as it was. */
 #include "client/lib/erasure/erasure_call.h"
 
+#include "client/lib/kv/items.h"
 #include "client/lib/kv/kv_call.h"
-#include "client/lib/kv/state/types.h"
+#include "client/lib/kv/lifetime.h"
 
 static void records_ended(struct client *client, struct kv_call *records, struct kho_now now);
 
@@ -36,9 +37,8 @@ static void set_entry(struct client *client, struct kv_call *records, uint32_t i
     struct ledger_entry entry = ledger_entry_of(separator, key->key, key->key_len, version);
     uint8_t bytes[LEDGER_ENTRY_SIZE];
     ledger_entry_encode(&entry, bytes);
-    int status =
-        kv_call_set_item(client, records, index,
-                         &(struct kho_item){.key = bytes, .key_len = sizeof bytes, .value = ""});
+    int status = items_set(client, records, index,
+                           &(struct kho_item){.key = bytes, .key_len = sizeof bytes, .value = ""});
     KHO_ASSERT(status == 0);
 }
 
@@ -179,7 +179,7 @@ static int delete_start(struct client *client, struct erasure_call *call, struct
                                 .key_len = keys[i].key_len,
                                 .condition = version_is_zero(below) ? KHO_ALWAYS : KHO_IF_NEWER,
                                 .version = {below.counter, below.writer}};
-        int status = kv_call_set_item(client, deletes, index++, &item);
+        int status = items_set(client, deletes, index++, &item);
         KHO_ASSERT(status == 0);
     }
     return records_start(client, call, deletes, id, now);

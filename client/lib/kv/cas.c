@@ -89,15 +89,6 @@ void cas_applied(struct client *client, struct key_op *key_op, struct kho_now no
 
 /* --- Conditions ------------------------------------------------------------------------------- */
 
-/* Returns the condition that the key's present record must meet. */
-static struct key_condition cas_required(const struct key_op *key_op)
-{
-    struct key_condition condition = key_op_condition(key_op);
-    if (version_is_zero(condition.previous))
-        return condition;
-    return (struct key_condition){.kind = KHO_IF_VERSION, .version = condition.previous};
-}
-
 /* Returns true if the promises prove the condition, so that the record need not be read. They
  * report the record's ballot, whereas a condition is about its origin, which is the ballot that
  * first proposed its value. An origin is never above the ballot, so a ballot below the condition's
@@ -106,7 +97,7 @@ static struct key_condition cas_required(const struct key_op *key_op)
 static bool cas_condition_proven(const struct key_op *key_op)
 {
     const struct proposer *proposer = proposer_of(key_op);
-    struct key_condition condition = cas_required(key_op);
+    struct key_condition condition = key_op_requirement(key_op);
     int order = version_compare(proposer->promised_version, condition.version);
     switch (condition.kind) {
     case KHO_IF_VERSION:
@@ -126,7 +117,7 @@ static bool cas_condition_proven(const struct key_op *key_op)
 /* Returns true if the record that the key op has read meets the condition. */
 static bool cas_condition_holds(const struct key_op *key_op)
 {
-    struct key_condition condition = cas_required(key_op);
+    struct key_condition condition = key_op_requirement(key_op);
     int order = version_compare(key_op_origin(key_op), condition.version);
     switch (condition.kind) {
     case KHO_IF_VERSION:
@@ -388,40 +379,8 @@ void cas_timer(struct client *client, struct kv_call *call, struct kho_now now)
 
 /* --- Starting --------------------------------------------------------------------------------- */
 
-/* Returns true if an item sets a new expiry time. KHO_IF_NEWER items only copy an existing one. */
-static bool cas_sets_expiry(const struct kv_call *call)
+int cas_bind(struct client *client, struct kv_call *call)
 {
-    for (uint32_t i = 0; call->has_expiry && i < call->count; i++) {
-        const struct key_op *key_op = &call->key_ops[i];
-        if (key_op->expires_s != 0 && key_op->doubt != DOUBT_TOKEN &&
-            key_op_condition(key_op).kind != KHO_IF_NEWER)
-            return true;
-    }
-    return false;
-}
-
-bool cas_copy_is_late(const struct client *client, const struct kv_call *call,
-                      const struct map_collection *collection)
-{
-    if (client->copy_into_live || collection->state != KHO_COLLECTION_LIVE || call->call.ended)
-        return false;
-    for (uint32_t i = 0; i < call->count && kv_call_is_write(call); i++)
-        if (cas_required(&call->key_ops[i]).kind == KHO_IF_NEWER)
-            return true;
-    return false;
-}
-
-int cas_bind(struct client *client, struct kv_call *call, const struct map_collection *collection)
-{
-    if (!collection->expiry && cas_sets_expiry(call))
-        return KHO_ENOEXPIRY;
-    if (collection->objects &&
-        (call->verb == CLIENT_GET ? client->refuse_objects : call->has_non_object))
-        return KHO_EOBJECTS;
-    if (kv_call_is_write(call) && map_collection_is_sealed(collection))
-        return KHO_EHELD;
-    if (cas_copy_is_late(client, call, collection))
-        return KHO_ECOLLECTIONGONE;
     call->proposers = call_pool_get(client, call->count * sizeof(struct proposer));
     if (call->proposers.block == NULL)
         return -ENOMEM;

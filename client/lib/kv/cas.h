@@ -4,13 +4,8 @@
 
 #include "client/lib/kv/state/types.h"
 
-/* Returns true if the call is an unfinished copy that the option copy_into_live forbids now. */
-bool cas_copy_is_late(const struct client *client, const struct kv_call *call,
-                      const struct map_collection *collection);
-/* Checks that the collection can do what the call's items ask for, and sets up the call's
- * `proposers`. Returns 0, KHO_ENOEXPIRY, KHO_EOBJECTS, KHO_EHELD, KHO_ECOLLECTIONGONE or -ENOMEM.
- */
-int cas_bind(struct client *client, struct kv_call *call, const struct map_collection *collection);
+/* Sets up the call's `proposers`. Returns 0 or -ENOMEM. */
+int cas_bind(struct client *client, struct kv_call *call);
 /* Starts a key op, or restarts it under a new map. Its replica ops must be newly initialised. */
 void cas_start(struct client *client, struct key_op *key_op, struct kho_now now);
 /* Must run before a running key op is aborted or restarted, while its replica ops are intact. For a

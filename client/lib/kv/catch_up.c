@@ -8,8 +8,10 @@
  * so it may get a catch-up of its own.
  *
  * The write is abandoned if the stat fails, or if a replica cannot answer or promise. */
+#include "client/lib/kv/items.h"
 #include "client/lib/kv/key_op.h"
 #include "client/lib/kv/kv_call.h"
+#include "client/lib/kv/lifetime.h"
 #include "client/lib/kv/proof.h"
 #include "client/lib/kv/proposer.h"
 #include "client/lib/kv/read.h"
@@ -58,7 +60,7 @@ static struct kv_call *catch_up_create(struct client *client, const struct kv_ca
         if (!catch_up_awaited_by(key_op))
             continue;
         struct kho_item item = {.key = key_op->key, .key_len = key_op->key_len};
-        int status = kv_call_set_item(client, stat, index++, &item);
+        int status = items_set(client, stat, index++, &item);
         KHO_ASSERT(status == 0);
     }
     if (kv_call_start_internal(client, stat, call->collection, call->call.deadline_ns,

@@ -9,7 +9,6 @@
  * The table and the texts are in the call's memory. Without memory, a record has no detail. */
 #include "client/lib/kv/error_detail.h"
 
-#include "client/lib/kv/kv_call.h"
 #include "client/lib/rpc/cause.h"
 
 #define DETAIL_BUCKETS_MAX 1024u

@@ -19,7 +19,6 @@
 #include "client/lib/kv/hedge.h"
 
 #include "client/lib/kv/read.h"
-#include "client/lib/kv/replica_op.h"
 
 #define HEDGE_AFTER_MIN   CLIENT_MS_NS
 #define HEDGE_COST        20u
@@ -120,30 +119,9 @@ static uint64_t hedge_after(const struct client *client, enum replica_op_kind ki
     return kho_min(kho_max(after, HEDGE_AFTER_MIN), client->hedge_ns);
 }
 
-/* --- Reads that wait to be sent --------------------------------------------------------------- */
+/* --- Late reads ------------------------------------------------------------------------------- */
 
-void hedge_move_waiting(struct client *client, struct session *session, struct kho_now now)
-{
-    struct queue moved, *link;
-    queue_init(&moved);
-    session->reads_moved_ns = session->waiting_since_ns;
-    for (size_t i = 0; i < KHO_COUNT_OF(hedge_kinds); i++) {
-        queue_append_all(&moved, &session->waiting[hedge_kinds[i]]);
-        session->waiting_count[hedge_kinds[i]] = 0;
-    }
-    while ((link = queue_pop(&moved)) != NULL) {
-        struct replica_op *replica_op = KHO_CONTAINER_OF(link, struct replica_op, link);
-        replica_op->stage = REPLICA_OP_IDLE;
-        if (replica_op->kind == REPLICA_OP_READ) {
-            reader_source_lost(client, replica_op, now);
-            continue;
-        }
-        replica_op_submit(client, replica_op, REPLICA_OP_PROBE, now);
-        reader_probe_all(client, replica_op->key_op, now);
-    }
-}
-
-/* Returns true if reads wait to be sent on the session, and hedge_move_waiting() has not run since
+/* Returns true if reads wait to be sent on the session, and none has been moved since
  * the node last responded. Reads are moved to other replicas only once per period of silence,
  * because a read that is queued here again had no other replica to go to. */
 static bool hedge_waiting_stuck(const struct session *session)
@@ -151,8 +129,6 @@ static bool hedge_waiting_stuck(const struct session *session)
     return session->waiting_count[REPLICA_OP_READ] + session->waiting_count[REPLICA_OP_PROBE] > 0 &&
            session->reads_moved_ns != session->waiting_since_ns;
 }
-
-/* --- Reads in flight -------------------------------------------------------------------------- */
 
 /* Returns true if the op belongs to an unfinished read that may have another replica to try. */
 static bool hedge_helps(const struct replica_op *replica_op)
@@ -189,13 +165,18 @@ static bool hedge_possible(const struct client *client, const struct session *se
            client->hedge_ns != CLIENT_NEVER;
 }
 
+bool hedge_must_move_reads(const struct client *client, const struct session *session,
+                           struct kho_now now)
+{
+    return hedge_possible(client, session) && hedge_waiting_stuck(session) &&
+           now.mono_ns - session->waiting_since_ns >= client->hedge_ns;
+}
+
 void hedge_session(struct client *client, struct session *session, struct kho_now now)
 {
     if (!hedge_possible(client, session))
         return;
     bool silent = now.mono_ns - session->waiting_since_ns >= client->hedge_ns;
-    if (silent && hedge_waiting_stuck(session))
-        hedge_move_waiting(client, session, now);
     if (!silent && now.mono_ns < session->hedge_wait_ns)
         return;
     for (size_t i = 0; i < KHO_COUNT_OF(hedge_kinds); i++) {

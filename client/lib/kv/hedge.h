@@ -18,9 +18,9 @@ void hedge_sent(struct session *session, uint64_t send_serial, struct kho_now no
  * latency is recorded, unless the response had a large value or attestations. */
 void hedge_frame_ended(struct client *client, struct request_frame *frame, bool responded,
                        struct kho_now now);
-/* Moves the READs that are queued on a broken or silent session to other replicas. A queued PROBE
- * stays on the session, and its key op probes all other replicas too. */
-void hedge_move_waiting(struct client *client, struct session *session, struct kho_now now);
+/* Returns true if the node is silent, so that the reads in its queue should go elsewhere. */
+bool hedge_must_move_reads(const struct client *client, const struct session *session,
+                           struct kho_now now);
 /* Hedges the reads that are overdue on this session. */
 void hedge_session(struct client *client, struct session *session, struct kho_now now);
 /* Returns when hedge_session() is next due, or CLIENT_NEVER. */

@@ -10,6 +10,7 @@
 
 #include "client/lib/kv/error_detail.h"
 #include "client/lib/kv/kv_call.h"
+#include "client/lib/kv/lifetime.h"
 #include "client/lib/kv/proof.h"
 #include "client/lib/kv/proposer.h"
 #include "client/lib/kv/read.h"
@@ -20,8 +21,6 @@
 #include "client/lib/rpc/routing.h"
 
 #define KEY_OP_SILENCE_NS (10000 * CLIENT_MS_NS)
-
-enum { KEY_OPS_PER_TURN = 256 };
 
 /* --- Starting --------------------------------------------------------------------------------- */
 
@@ -75,61 +74,6 @@ void key_op_start(struct client *client, struct key_op *key_op, struct kho_now n
     } else {
         key_op->replica_count = 0;
         key_op_abort(client, key_op, -ENOMEM, now);
-    }
-}
-
-static void key_op_start_in_window(struct client *client, struct key_op *key_op, struct kho_now now)
-{
-    key_op->window_period = write_window_enter(&client->write_window);
-    key_op_start(client, key_op, now);
-}
-
-void key_op_admit(struct client *client, struct key_op *key_op, struct kho_now now)
-{
-    struct kv_call *call = key_op->call;
-    struct write_window *window = &client->write_window;
-    KHO_ASSERT(key_op->phase == KEY_OP_QUEUED);
-    if (!kv_call_stores(call)) {
-        key_op_start(client, key_op, now);
-    } else if (!write_window_full(window) && queue_empty(&window->calls)) {
-        key_op_start_in_window(client, key_op, now);
-    } else {
-        queue_push(&call->waiters, &key_op->link);
-        if (queue_empty(&call->window_link))
-            queue_push(&window->calls, &call->window_link);
-    }
-}
-
-/* Starts some waiting key ops of the call whose turn it is. Calls take turns, so that a large batch
- * does not delay the small calls behind it. A turn may overfill the window, because the records of
- * a call are sent and compressed best together. */
-static void key_ops_take_turn(struct client *client, struct kho_now now)
-{
-    struct write_window *window = &client->write_window;
-    struct kv_call *call = KHO_CONTAINER_OF(queue_pop(&window->calls), struct kv_call, window_link);
-    struct queue *link;
-    for (int i = 0; i < KEY_OPS_PER_TURN && (link = queue_pop(&call->waiters)) != NULL; i++)
-        key_op_start_in_window(client, KHO_CONTAINER_OF(link, struct key_op, link), now);
-    if (!queue_empty(&call->waiters))
-        queue_push(&window->calls, &call->window_link);
-}
-
-bool key_ops_are_ready(const struct client *client)
-{
-    const struct write_window *window = &client->write_window;
-    return !queue_empty(&client->ready_key_ops) ||
-           (!queue_empty(&window->calls) && !write_window_full(window));
-}
-
-void key_ops_run_ready(struct client *client, struct kho_now now)
-{
-    write_window_tick(&client->write_window, now.mono_ns);
-    while (key_ops_are_ready(client)) {
-        struct queue *link = queue_pop(&client->ready_key_ops);
-        if (link != NULL)
-            key_op_admit(client, KHO_CONTAINER_OF(link, struct key_op, link), now);
-        else
-            key_ops_take_turn(client, now);
     }
 }
 

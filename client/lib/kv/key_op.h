@@ -10,13 +10,6 @@ void key_ops_session_unavailable(struct client *client, struct session *session,
                                  struct kho_now now);
 /* Starts a key op that is at the front of its key queue, or restarts it under a new map. */
 void key_op_start(struct client *client, struct key_op *key_op, struct kho_now now);
-/* Starts a queued key op, or makes it wait for its turn in the client's write window. */
-void key_op_admit(struct client *client, struct key_op *key_op, struct kho_now now);
-/* Starts the key ops that reached the front of their key queue in this step, and the waiting ones
- * for which the write window has room. */
-void key_ops_run_ready(struct client *client, struct kho_now now);
-/* Returns true if key_ops_run_ready() has something to do. */
-bool key_ops_are_ready(const struct client *client);
 /* Withdraws the key op's requests, and forgets what its replicas have reported. */
 void key_op_reset_replicas(struct client *client, struct key_op *key_op);
 /* Ends a write whose record has reached the replicas in `acks`. The write continues in the
@@ -65,41 +58,6 @@ static inline void key_op_set_phase(struct client *client, struct key_op *key_op
 static inline bool key_op_in_doubt(const struct key_op *key_op)
 {
     return key_op->doubt != DOUBT_NONE;
-}
-
-/* --- Prefetching ------------------------------------------------------------------------------ */
-
-/* A write has about 1 KiB of state, which the client visits at submission, at each send and at each
- * response. With thousands of writes in flight, most visits would miss the CPU's cache. Loops over
- * writes therefore prefetch a later one. Reads end too soon to gain from this. */
-enum {
-    PREFETCH_WRITES_MIN = 256, /* with fewer writes in flight, their state fits in the CPU cache */
-    PREFETCH_DISTANCE = 12,    /* how many key ops a loop looks ahead */
-    PREFETCH_LINE_BYTES = 64
-};
-
-static inline bool prefetch_pays(const struct client *client)
-{
-    return client->key_queues.count >= PREFETCH_WRITES_MIN;
-}
-
-static inline void prefetch_bytes(const void *from, size_t len)
-{
-#pragma GCC unroll 4
-    for (size_t at = 0; at < len; at += PREFETCH_LINE_BYTES)
-        kho_prefetch_write((const uint8_t *)from + at);
-}
-
-/* Prefetches a later key op of the same call, and its replica ops. A session's queue is a linked
- * list that is hard to prefetch, but it mostly has the order of `call->key_ops`. */
-static inline void prefetch_later_key_op(const struct client *client, const struct key_op *key_op)
-{
-    const struct kv_call *call = key_op->call;
-    size_t index = key_op->index + PREFETCH_DISTANCE, width = call->replica_ops_per_key;
-    if (!prefetch_pays(client) || index >= call->count)
-        return;
-    prefetch_bytes(&call->key_ops[index], sizeof *key_op);
-    prefetch_bytes(&call->replica_ops[index * width], width * sizeof(struct replica_op));
 }
 
 #endif

@@ -13,26 +13,20 @@
  * them. */
 #include "client/lib/kv/kv_call.h"
 
+#include "client/lib/kv/admission.h"
 #include "client/lib/kv/cas.h"
+#include "client/lib/kv/items.h"
 #include "client/lib/kv/key_op.h"
+#include "client/lib/kv/lifetime.h"
 #include "client/lib/kv/proposer.h"
 #include "client/lib/kv/replica_op.h"
 #include "client/lib/kv/state/flush.h"
 #include "client/lib/kv/state/key_queue.h"
-#include "client/lib/kv/state/token.h"
-#include "client/lib/kv/state/types.h"
-#include "client/lib/kv/write_block.h"
+#include "client/lib/kv/state/prefetch.h"
 
-#include <internal/proto/value_codec.h>
-
-#define KV_CALL_GENERATED_KEY_SIZE 16u                 /* length of a key that append generates */
-#define KV_CALL_POLL_NS            (50 * CLIENT_MS_NS) /* how often to check for a map */
-#define KV_CALL_ARENA_MIN          (4u << 10)
-#define KV_CALL_ARENA_MAX          (256u << 10)
-
+#define KV_CALL_POLL_NS (50 * CLIENT_MS_NS) /* how often to check for a map */
 static void kv_call_timer(struct client *client, struct call *base, struct kho_now now);
 static void kv_call_cancel(struct client *client, struct call *base, struct kho_now now);
-static void kv_call_release(struct client *client, struct call *base);
 
 static const struct call_kind kv_call_kind = {
     .timer = kv_call_timer,
@@ -45,220 +39,7 @@ struct kv_call *kv_call_of(struct call *call)
     return call->kind == &kv_call_kind ? KHO_CONTAINER_OF(call, struct kv_call, call) : NULL;
 }
 
-/* --- Memory ----------------------------------------------------------------------------------- */
-
-uint8_t *kv_call_allocate_value(struct client *client, struct kv_call *call, size_t len)
-{
-    if (len <= call->free_bytes) {
-        uint8_t *value = call->free_at;
-        call->free_at += len;
-        call->free_bytes -= (uint32_t)len;
-        return value;
-    }
-    size_t chunk_bytes = call->arena == NULL ? KV_CALL_ARENA_MIN : call->arena->size * 2;
-    return arena_allocate(client, &call->arena, len, kho_min(chunk_bytes, KV_CALL_ARENA_MAX));
-}
-
-static void kv_call_free_proposers(struct client *client, struct kv_call *call)
-{
-    if (call->proposers.block != NULL)
-        call_pool_put(client, call->proposers);
-    call->proposers = (struct pooled_block){0};
-}
-
-static void kv_call_free(struct client *client, struct kv_call *call)
-{
-    /* Until the call's collection has been found in a map, no key op is in a write
-     * block, and some key ops may be uninitialised. */
-    for (uint32_t i = 0; call->state != KV_CALL_UNRESOLVED && i < call->count; i++)
-        write_block_leave(client, &call->key_ops[i]);
-    arena_release(client, &call->arena);
-    client_release(client, call->replica_ops_allocated);
-    kv_call_free_proposers(client, call);
-    call_pool_put(client, (struct pooled_block){call, call->block_bytes});
-}
-
 /* --- Submission ------------------------------------------------------------------------------- */
-
-/* Returns true if the item's condition, version and expiry time make sense for the verb. */
-static bool kv_call_terms_valid(enum client_verb verb, const struct kho_item *item)
-{
-    bool has_version = item->version.counter != 0 || item->version.writer != 0;
-    if (item->expires_s != 0 && verb != CLIENT_PUT && verb != CLIENT_APPEND)
-        return false;
-    if (item->condition != KHO_ALWAYS && verb != CLIENT_PUT && verb != CLIENT_DEL)
-        return false;
-    switch (item->condition) {
-    case KHO_ALWAYS:
-    case KHO_IF_ABSENT:
-        return !has_version;
-    case KHO_IF_VERSION:
-        return item->version.counter >= 1 && item->version.counter <= KHO_COUNTER_MAX;
-    case KHO_IF_VERSION_KEEP_AGE:
-        return item->version.counter >= 1 && item->version.counter < KHO_COUNTER_CEILING - 1;
-    case KHO_IF_NEWER:
-        return (item->version.counter >= 1 || !has_version) &&
-               item->version.counter < KHO_COUNTER_CEILING;
-    }
-    return false;
-}
-
-static struct key_condition kv_call_condition_of(const struct kho_item *item)
-{
-    const struct version version = {item->version.counter, item->version.writer};
-    const struct version next = {version.counter + (version.writer == UINT32_MAX),
-                                 version.writer + 1};
-    if (item->condition == KHO_IF_VERSION_KEEP_AGE)
-        return (struct key_condition){.kind = KHO_IF_NEWER, .version = next, .previous = version};
-    return (struct key_condition){.kind = item->condition, .version = version};
-}
-
-int client_records_check(enum client_verb verb, const char *collection,
-                         const struct kho_item *items, size_t count, uint64_t *ret_bytes)
-{
-    uint64_t bytes = 0;
-    bool values = verb == CLIENT_PUT || verb == CLIENT_APPEND;
-    if (verb < CLIENT_PUT || verb > CLIENT_STAT || count < 1 || count > KHO_BATCH_MAX ||
-        items == NULL || collection == NULL)
-        return -EINVAL;
-    if (!key_name_valid(collection, strlen(collection)))
-        return KHO_ECOLLECTIONNAME;
-    for (size_t i = 0; i < count; i++) {
-        const struct kho_item *item = &items[i];
-        size_t key_len = item->key_len;
-        if (!reserved_is_zero(item->reserved, KHO_COUNT_OF(item->reserved)) ||
-            !kv_call_terms_valid(verb, item))
-            return -EINVAL;
-        if (verb == CLIENT_APPEND && key_len == 0)
-            key_len = KV_CALL_GENERATED_KEY_SIZE;
-        else if (item->key == NULL || key_len < 1 || key_len > KHO_KEY_MAX ||
-                 (verb == CLIENT_APPEND && key_len != KV_CALL_GENERATED_KEY_SIZE))
-            return KHO_EKEYSIZE;
-        if (values && item->value_len > KHO_VALUE_MAX)
-            return KHO_EVALUESIZE;
-        if (values && item->value == NULL && item->value_len > 0)
-            return -EINVAL;
-        bytes += key_len + (values ? item->value_len : 0);
-    }
-    *ret_bytes = bytes;
-    return 0;
-}
-
-/* Copies a value in the form in which it is sent to all replicas, and computes its content hash.
- * The value is compressed if it has at least client->compress_min bytes and compression saves an
- * eighth. Returns the bytes written, which never exceed the value's length. */
-static uint32_t kv_call_copy_value(const struct client *client, struct key_op *key_op,
-                                   const uint8_t *from, uint8_t *to)
-{
-    uint32_t len = key_op->value_len;
-    key_op->content_hash = content_hash(from, len);
-    key_op->value = to;
-    key_op->stored_len = len >= client->compress_min ? value_pack(from, len, to) : 0;
-    key_op->codec = key_op->stored_len > 0 ? KHO_CODEC_LZ4 : KHO_CODEC_NONE;
-    if (key_op->codec == KHO_CODEC_NONE) {
-        key_op->stored_len = len;
-        if (len > 0)
-            memcpy(to, from, len);
-    }
-    return key_op->stored_len;
-}
-
-int kv_call_set_item(struct client *client, struct kv_call *call, uint32_t index,
-                     const struct kho_item *from)
-{
-    uint8_t **to = &call->copy_at;
-    struct key_op *key_op = &call->key_ops[index];
-    bool values = call->verb == CLIENT_PUT || call->verb == CLIENT_APPEND;
-    if (prefetch_pays(client) && index + PREFETCH_DISTANCE < call->count)
-        prefetch_bytes(key_op + PREFETCH_DISTANCE, sizeof *key_op);
-    memset(key_op, 0, sizeof *key_op);
-    queue_init(&key_op->link);
-    queue_init(&key_op->waiters);
-    key_op->call = call;
-    key_op->index = index;
-    key_op->replica_ops = call->replica_ops;
-    key_op->phase = KEY_OP_UNRESOLVED;
-    key_op->key = *to;
-    key_op->key_len = (uint16_t)from->key_len;
-    if (from->key_len == 0) {
-        struct kho_id id = client_random_id(client);
-        memcpy(*to, id.bytes, KV_CALL_GENERATED_KEY_SIZE);
-        key_op->key_len = KV_CALL_GENERATED_KEY_SIZE;
-        key_op->fresh_key = true;
-    } else {
-        memcpy(*to, from->key, from->key_len);
-    }
-    *to += key_op->key_len;
-    key_op->value = *to;
-    if (values) {
-        key_op->value_len = (uint32_t)from->value_len;
-        *to += kv_call_copy_value(client, key_op, (const uint8_t *)from->value, *to);
-        call->has_non_object =
-            call->has_non_object || call->verb == CLIENT_APPEND ||
-            (from->condition != KHO_IF_NEWER &&
-             object_rejects(from->key, from->key_len, from->value, from->value_len));
-    } else if (call->verb == CLIENT_GET && from->value == NULL) {
-        key_op->value_len_max = (uint32_t)kho_min(from->value_len, KHO_VALUE_MAX);
-    }
-    key_op->tombstone = call->verb == CLIENT_DEL;
-    call->results[index].key = key_op->key;
-    call->results[index].key_len = key_op->key_len;
-    key_op->expires_s = from->expires_s;
-    call->has_expiry |= from->expires_s != 0;
-    if (call->conditions != NULL)
-        call->conditions[index] = kv_call_condition_of(from);
-    if (from->token == NULL || !kv_call_is_write(call))
-        return 0;
-    key_op->doubt = KHO_MUTATION(token_gets_new_version) ? DOUBT_NONE : DOUBT_TOKEN;
-    return token_check(from->token, key_op);
-}
-
-/* Returns the most replica ops that a key op may need under the current map. If there is no map
- * yet, it returns KHO_MAP_REPLICAS_MAX. */
-static uint32_t kv_call_replica_ops_per_key(const struct client *client)
-{
-    if (!client_has_map(client))
-        return KHO_MAP_REPLICAS_MAX;
-    return client->map.previous_count > 0 ? 2u * client->map.width : client->map.width;
-}
-
-struct kv_call *kv_call_create(struct client *client, enum client_verb verb, size_t count,
-                               uint64_t bytes, bool with_conditions)
-{
-    uint32_t width = kv_call_replica_ops_per_key(client);
-    size_t key_ops_at = kho_round_up(sizeof(struct kv_call), 16);
-    size_t results_at = key_ops_at + count * sizeof(struct key_op);
-    size_t replica_ops_at = results_at + count * sizeof(struct kho_result);
-    size_t conditions_at = replica_ops_at + count * width * sizeof(struct replica_op);
-    size_t bytes_at = conditions_at + (with_conditions ? count * sizeof(struct key_condition) : 0);
-    size_t size = bytes_at + (size_t)bytes;
-    struct pooled_block memory = call_pool_get(client, size);
-    uint8_t *block = memory.block;
-    if (block == NULL)
-        return NULL;
-    struct kv_call *call = (struct kv_call *)(void *)block;
-    memset(call, 0, sizeof *call);
-    queue_init(&call->retained_link);
-    queue_init(&call->waiters);
-    queue_init(&call->window_link);
-    call->catch_up_ns = CLIENT_NEVER;
-    call->verb = verb;
-    call->label.sent = client->label.sent;
-    call->count = (uint32_t)count;
-    call->replica_ops_per_key = width;
-    call->bytes = bytes;
-    call->key_ops = (struct key_op *)(void *)(block + key_ops_at);
-    call->results = (struct kho_result *)(void *)(block + results_at);
-    memset(call->results, 0, count * sizeof *call->results);
-    call->replica_ops = (struct replica_op *)(void *)(block + replica_ops_at);
-    if (with_conditions)
-        call->conditions = (struct key_condition *)(void *)(block + conditions_at);
-    call->copy_at = block + bytes_at;
-    call->block_bytes = memory.bytes;
-    call->free_at = block + size;
-    call->free_bytes = (uint32_t)(memory.bytes - size);
-    return call;
-}
 
 static bool kv_call_needs_conditions(const struct kho_item *items, size_t count)
 {
@@ -276,7 +57,7 @@ int client_records(struct client *client, enum client_verb verb, const char *col
                    struct kho_now now, kho_call_id *ret_call)
 {
     uint64_t bytes;
-    int status = client_records_check(verb, collection, items, count, &bytes);
+    int status = items_check(verb, collection, items, count, &bytes);
     if (status != 0)
         return status;
     if (client->closing)
@@ -294,7 +75,7 @@ int client_records(struct client *client, enum client_verb verb, const char *col
     client_label(client, &call->label);
     call->unresolved_error = KHO_ENOCOLLECTION;
     for (uint32_t i = 0; i < count && status == 0; i++)
-        status = kv_call_set_item(client, call, i, &items[i]);
+        status = items_set(client, call, i, &items[i]);
     if (status == 0 && kv_call_is_write(call))
         status = key_queue_reserve(client, call->count);
     if (status == 0)
@@ -348,11 +129,13 @@ static void kv_call_apply_settings(struct kv_call *call, const struct map_collec
     call->replicas = collection->replicas;
 }
 
-/* Binds the call to a collection. Returns 0 or an error of cas_bind(). */
+/* Binds the call to a collection. Returns 0, -ENOMEM or an error of items_check_collection(). */
 static int kv_call_resolve(struct client *client, struct kv_call *call,
                            const struct map_collection *collection)
 {
-    int status = cas_bind(client, call, collection);
+    int status = items_check_collection(client, call, collection);
+    if (status == 0)
+        status = cas_bind(client, call);
     if (status != 0)
         return status;
     call->collection = collection->id;
@@ -377,26 +160,7 @@ static void kv_call_start_key_op(struct client *client, struct kv_call *call, st
 {
     key_op_set_phase(client, key_op, KEY_OP_QUEUED);
     if (!kv_call_is_write(call) || key_queue_join(client, key_op))
-        key_op_admit(client, key_op, now);
-}
-
-/* Replaces the call's array of replica ops with a larger, zeroed one if the current map needs more
- * of them, as during a rebalance. No replica op may be queued or in flight. Returns false if memory
- * runs out. */
-static bool kv_call_grow_replica_ops(struct client *client, struct kv_call *call)
-{
-    uint32_t width = call->replicas * (client->map.previous_count > 0 ? 2u : 1u);
-    if (width <= call->replica_ops_per_key)
-        return true;
-    size_t size = (size_t)call->count * width * sizeof(struct replica_op);
-    struct replica_op *replica_ops = (struct replica_op *)client_allocate_zeroed(client, size);
-    if (replica_ops == NULL)
-        return false;
-    client_release(client, call->replica_ops_allocated);
-    call->replica_ops_allocated = replica_ops;
-    call->replica_ops = replica_ops;
-    call->replica_ops_per_key = width;
-    return true;
+        admission_enter(client, key_op, now);
 }
 
 /* Handles a call whose collection is not in our map, or cannot do what the call asks for. That map
@@ -595,7 +359,7 @@ static void kv_call_restart(struct client *client, struct kv_call *call, struct 
     struct map_collection collection;
     bool found = kv_call_find(client, call, &collection);
     if (!found || collection.id != call->collection ||
-        cas_copy_is_late(client, call, &collection)) {
+        items_copy_is_late(client, call, &collection)) {
         kv_call_lost_collection(client, call, found ? &collection : NULL, now);
         return;
     }
@@ -644,66 +408,6 @@ void kv_calls_map_changed(struct client *client, struct kho_now now)
 }
 
 /* --- Ending ----------------------------------------------------------------------------------- */
-
-static void kv_call_free_if_unused(struct client *client, struct kv_call *call)
-{
-    if (call->state != KV_CALL_SETTLED || !call->delivered)
-        return;
-    call_unregister(client, &call->call);
-    kv_call_free(client, call);
-}
-
-static void kv_call_settle(struct client *client, struct kv_call *call)
-{
-    KHO_ASSERT(call->call.ended && call->retained_count == 0 && call->state != KV_CALL_SETTLED);
-    call->state = KV_CALL_SETTLED;
-    if (kv_call_stores(call)) {
-        KHO_ASSERT(client->unsettled_writes > 0);
-        client->unsettled_writes--;
-        flush_settled(client, call->serial);
-    }
-    kv_call_free_if_unused(client, call);
-}
-
-void kv_call_set_retained_timer(struct client *client, struct kv_call *call)
-{
-    call_timer_set(client, &call->call, kho_min(call->call.deadline_ns, call->catch_up_ns));
-}
-
-void kv_call_key_op_ended(struct client *client, struct kv_call *call)
-{
-    KHO_ASSERT(call->ended_count < call->count);
-    if (++call->ended_count < call->count)
-        return;
-    queue_remove(&call->window_link);
-    KHO_ASSERT(client->inflight_bytes >= call->bytes);
-    client->inflight_bytes -= call->bytes;
-    call_end(client, &call->call, 0);
-    if (call->internal_end != NULL) {
-        queue_remove(&call->call.link);
-        queue_push(&client->internal_ended, &call->call.link);
-    }
-    if (call->retained_count > 0) {
-        call->state = KV_CALL_RETAINED;
-        client->retained_bytes += call->bytes;
-        queue_push(&client->retained, &call->retained_link);
-        kv_call_set_retained_timer(client, call);
-    } else {
-        kv_call_settle(client, call);
-    }
-}
-
-void kv_call_key_op_settled(struct client *client, struct kv_call *call)
-{
-    KHO_ASSERT(call->retained_count > 0);
-    if (--call->retained_count > 0 || call->state != KV_CALL_RETAINED)
-        return;
-    queue_remove(&call->retained_link);
-    KHO_ASSERT(client->retained_bytes >= call->bytes);
-    client->retained_bytes -= call->bytes;
-    call_timer_set(client, &call->call, CLIENT_NEVER);
-    kv_call_settle(client, call);
-}
 
 /* Abandons the call's writes to lagging replicas. This may free the call. */
 static void kv_call_drop_retained(struct client *client, struct kv_call *call)
@@ -793,18 +497,4 @@ static void kv_call_timer(struct client *client, struct call *base, struct kho_n
 static void kv_call_cancel(struct client *client, struct call *base, struct kho_now now)
 {
     kv_call_abort(client, KHO_CONTAINER_OF(base, struct kv_call, call), KHO_ECANCELED, now);
-}
-
-static void kv_call_release(struct client *client, struct call *base)
-{
-    struct kv_call *call = KHO_CONTAINER_OF(base, struct kv_call, call);
-    call->delivered = true;
-    kv_call_free_if_unused(client, call);
-}
-
-void kv_call_destroy(struct client *client, struct call *base)
-{
-    struct kv_call *call = kv_call_of(base);
-    if (call != NULL)
-        kv_call_free(client, call);
 }

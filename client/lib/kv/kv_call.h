@@ -10,24 +10,10 @@ struct kv_call;
 /* The callback for the end of a call from kv_call_start_internal(). The call is then freed. */
 typedef void (*kv_call_end_fn)(struct client *client, struct kv_call *call, struct kho_now now);
 
-/* Checks the arguments of client_records(), except the tokens. Returns 0 and stores the total size
- * of the keys and values in *ret_bytes, or returns the error that client_records() would. */
-int client_records_check(enum client_verb verb, const char *collection,
-                         const struct kho_item *items, size_t count, uint64_t *ret_bytes);
 int client_records(struct client *client, enum client_verb verb, const char *collection,
                    const struct kho_item *items, size_t count, uint32_t deadline_ms, void *context,
                    struct kho_now now, kho_call_id *ret_call);
 
-/* Allocates a call for `count` items whose keys and values have `bytes` in total, or returns NULL.
- * Every item must then be set in order. `with_conditions` is required for conditions and tokens. */
-struct kv_call *kv_call_create(struct client *client, enum client_verb verb, size_t count,
-                               uint64_t bytes, bool with_conditions);
-/* Initialises one key op from an item, whose key and value it copies. Returns 0 or KHO_ETOKEN.
- * If an item of a get has a `value_len` but no `value`, that length is a limit. A longer value is
- * never held in memory. The get then fails with KHO_EVALUESIZE and reports the value's length, even
- * if only a lagging replica has that value. */
-int kv_call_set_item(struct client *client, struct kv_call *call, uint32_t index,
-                     const struct kho_item *from);
 /* Starts a call for the client's own use, in a collection of the current map. The application sees
  * nothing of it. Its key ops start at the end of the step. Returns 0, or -ENOMEM after freeing the
  * call. */
@@ -38,14 +24,6 @@ void kv_calls_report_internal(struct client *client, struct kho_now now);
 
 /* Returns the kv call that contains `call`, or NULL if the call is of another kind. */
 struct kv_call *kv_call_of(struct call *call);
-/* Allocates `len` bytes that live as long as the call. Returns NULL if memory runs out. */
-uint8_t *kv_call_allocate_value(struct client *client, struct kv_call *call, size_t len);
-/* Notes that one key op of the call has ended and has filled in its result. */
-void kv_call_key_op_ended(struct client *client, struct kv_call *call);
-/* Sets the timer of a call that has ended, but is still sending writes to lagging replicas. */
-void kv_call_set_retained_timer(struct client *client, struct kv_call *call);
-/* Notes that one key op of the call has stopped sending its write to lagging replicas. */
-void kv_call_key_op_settled(struct client *client, struct kv_call *call);
 /* Starts the calls that waited for a map, and restarts all other kv calls under the new map. */
 void kv_calls_map_changed(struct client *client, struct kho_now now);
 /* Runs when a map refresh is over. Ends the calls whose collection is still unknown. */
@@ -58,7 +36,5 @@ void kv_calls_detach_all(struct client *client);
 void kv_calls_limit_retained(struct client *client);
 /* Makes all background writes to lagging replicas end at `deadline_ns` at the latest. */
 void kv_calls_shorten_retained(struct client *client, uint64_t deadline_ns);
-/* Frees a kv call in any state. It is for client_destroy(). */
-void kv_call_destroy(struct client *client, struct call *call);
 
 #endif

@@ -9,9 +9,6 @@
  * The only possible failure is lack of memory. */
 #include "client/lib/kv/proof.h"
 
-#include "client/lib/kv/kv_call.h"
-#include "client/lib/kv/replica_op.h"
-
 /* The attestations of a rewrite. It is stored among the call's values, so it may be unaligned. */
 struct proof {
     uint8_t record[ATTESTATION_SIZE];   /* attests the record that the key op holds */

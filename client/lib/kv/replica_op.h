@@ -1,4 +1,4 @@
-/* replica_op.h: the part of a key op that concerns one replica, and the frames that carry it. */
+/* replica_op.h: the part of a key op that concerns one replica. */
 #ifndef KHO_CLIENT_LIB_KV_REPLICA_OP_H
 #define KHO_CLIENT_LIB_KV_REPLICA_OP_H
 
@@ -9,11 +9,10 @@ void replica_op_submit(struct client *client, struct replica_op *replica_op,
                        enum replica_op_kind kind, struct kho_now now);
 /* Withdraws the op's request. A response to it will be ignored. */
 void replica_op_detach(struct client *client, struct replica_op *replica_op);
+/* Notes that the request was packed into a send buffer. */
+void replica_op_mark_sent(struct replica_op *replica_op);
 /* Notes that the op was packed as entry `index` of a frame. */
 void replica_op_sent(struct replica_op *replica_op, struct request_frame *frame, uint32_t index);
-/* Notes that a WRITE_LARGE request was packed into a send buffer, and marks its replica op as sent.
- * It does nothing if the request does not belong to a key op. */
-void key_op_large_sent(struct request *request);
 /* Returns the size of what precedes the record in a write, which is any attestations. */
 uint32_t replica_op_preamble_size(const struct replica_op *replica_op);
 /* Writes what precedes the record (see replica_op_preamble_size()), and returns its size. */
@@ -23,15 +22,6 @@ static inline uint8_t replica_op_frame_flags(const struct replica_op *replica_op
 {
     return replica_op->attested ? KHO_FRAME_ATTESTED : 0;
 }
-struct record key_op_record(const struct key_op *key_op);
-/* Replaces the key op's record, except for its key. The value is borrowed. */
-void key_op_set_record(struct key_op *key_op, const struct record *record);
-/* The `frame` and `end` callbacks (request.h) of a request that carries replica ops. */
-void request_frame_response(struct client *client, struct request *request,
-                            const struct wire_header *header, const uint8_t *body, size_t len,
-                            struct kho_now now);
-void request_frame_end(struct client *client, struct request *request, int status,
-                       struct kho_now now);
 /* Records why the replica could not serve the request, for the result's detail and for the node's
  * counters and events. It has no effect on how the key op continues. */
 void replica_op_note_error(struct replica_op *replica_op, int status);

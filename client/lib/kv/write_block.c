@@ -9,8 +9,8 @@
 
 #include <internal/proto/block_codec.h>
 
-#include "client/lib/kv/key_op.h"
 #include "client/lib/kv/replica_op.h"
+#include "client/lib/kv/state/prefetch.h"
 
 enum {
     WRITE_BLOCK_VALUE_MAX = CLIENT_COMPRESS_MIN - 1, /* a larger value would be alone in a block */

@@ -2,9 +2,10 @@
  * decompressing its value. The errors are those of a get. */
 #include "client/lib/reconcile/settle.h"
 
+#include "client/lib/kv/items.h"
 #include "client/lib/kv/kv_call.h"
+#include "client/lib/kv/lifetime.h"
 #include "client/lib/kv/proposer.h"
-#include "client/lib/kv/replica_op.h"
 
 static void settle_ended(struct client *client, struct kv_call *call, struct kho_now now)
 {
@@ -33,7 +34,7 @@ int settle_start(struct client *client, struct settle *settle, struct kho_now no
         return -ENOMEM;
     for (uint32_t i = 0; i < settle->count; i++) {
         struct kho_item item = {.key = settle->keys[i].key, .key_len = settle->keys[i].key_len};
-        int status = kv_call_set_item(client, call, i, &item);
+        int status = items_set(client, call, i, &item);
         KHO_ASSERT(status == 0 && item.key_len > 0);
     }
     int status = kv_call_start_internal(client, call, settle->collection, settle->deadline_ns,

@@ -1,4 +1,5 @@
 /* condition_test.c: conditions, expiry times and batches on a healthy cluster (R8). */
+#include "client/lib/kv/items.h"
 #include "tests/scenario/cas/cas_story.h"
 
 static const struct kho_version no_version;
@@ -223,7 +224,7 @@ static void test_nonsense(void **state)
         uint64_t bytes;
         item.key = "sixteen byte key";
         item.key_len = 16;
-        assert_int_equal(client_records_check(cases[i].verb, "records", &item, 1, &bytes), -EINVAL);
+        assert_int_equal(items_check(cases[i].verb, "records", &item, 1, &bytes), -EINVAL);
     }
 }
 

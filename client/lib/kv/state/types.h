@@ -22,6 +22,9 @@
 #include "client/lib/base/quorum.h"
 #include "client/lib/rpc/session.h"
 
+#define KV_CALL_ARENA_MIN (4u << 10)
+#define KV_CALL_ARENA_MAX (256u << 10)
+
 struct kv_call;
 struct proof;
 struct request_frame;
@@ -242,10 +245,6 @@ _Static_assert(offsetof(struct request_frame, request) == 0 &&
                    offsetof(struct large_write, request) == 0,
                "session_destroy() frees both through their request");
 
-static inline bool kv_call_is_write(const struct kv_call *call)
-{
-    return call->verb == CLIENT_PUT || call->verb == CLIENT_DEL || call->verb == CLIENT_APPEND;
-}
 /* Returns true if the frame has room for more entries, whose labels need `label_bytes`. `bytes` is
  * the size of the body with those entries, and `capacity` that of the body and all labels. */
 static inline bool request_frame_fits(const struct request_frame *frame, uint32_t bytes,
@@ -255,20 +254,77 @@ static inline bool request_frame_fits(const struct request_frame *frame, uint32_
     return label_bytes <= UINT16_MAX && bytes + label_bytes <= capacity;
 }
 
+static inline bool kv_call_is_write(const struct kv_call *call)
+{
+    return call->verb == CLIENT_PUT || call->verb == CLIENT_DEL || call->verb == CLIENT_APPEND;
+}
+
 /* Returns true if the call's purpose is to store records on all replicas. */
 static inline bool kv_call_stores(const struct kv_call *call)
 {
     return kv_call_is_write(call) || call->is_catch_up;
 }
+/* Allocates `len` bytes that live as long as the call. Returns NULL if memory runs out. */
+static inline uint8_t *kv_call_allocate_value(struct client *client, struct kv_call *call,
+                                              size_t len)
+{
+    if (len <= call->free_bytes) {
+        uint8_t *value = call->free_at;
+        call->free_at += len;
+        call->free_bytes -= (uint32_t)len;
+        return value;
+    }
+    size_t chunk_bytes = call->arena == NULL ? KV_CALL_ARENA_MIN : call->arena->size * 2;
+    return arena_allocate(client, &call->arena, len, kho_min(chunk_bytes, KV_CALL_ARENA_MAX));
+}
+
 static inline struct key_condition key_op_condition(const struct key_op *key_op)
 {
     const struct key_condition *conditions = key_op->call->conditions;
     return conditions != NULL ? conditions[key_op->index] : (struct key_condition){0};
 }
+/* Returns the condition that the key's present record must meet. */
+static inline struct key_condition key_op_requirement(const struct key_op *key_op)
+{
+    struct key_condition condition = key_op_condition(key_op);
+    if (version_is_zero(condition.previous))
+        return condition;
+    return (struct key_condition){.kind = KHO_IF_VERSION, .version = condition.previous};
+}
 /* Returns the version of the key op's record that applications see. */
 static inline struct version key_op_origin(const struct key_op *key_op)
 {
     return key_op->lineage != NULL ? lineage_decode(key_op->lineage).origin : key_op->version;
+}
+static inline struct record key_op_record(const struct key_op *key_op)
+{
+    return (struct record){
+        .collection = key_op->call->collection,
+        .key_len = key_op->key_len,
+        .flags = key_op->tombstone ? KHO_RECORD_TOMBSTONE : 0,
+        .codec = key_op->codec,
+        .version = key_op->version,
+        .raw_len = key_op->value_len,
+        .stored_len = key_op->stored_len,
+        .expires_s = key_op->expires_s,
+        .hash = key_op->content_hash,
+        .key = key_op->key,
+        .lineage = key_op->lineage,
+        .value = key_op->value,
+    };
+}
+/* Replaces the key op's record, except for its key. The value is borrowed. */
+static inline void key_op_set_record(struct key_op *key_op, const struct record *record)
+{
+    key_op->tombstone = record_is_tombstone(record);
+    key_op->codec = record->codec;
+    key_op->version = record->version;
+    key_op->value_len = record->raw_len;
+    key_op->stored_len = record->stored_len;
+    key_op->expires_s = record->expires_s;
+    key_op->content_hash = record->hash;
+    key_op->value = record->value;
+    record_encode_lineage(record, key_op->lineage);
 }
 /* Returns the encoded size of the key op's record. */
 static inline uint32_t key_op_record_size(const struct key_op *key_op)

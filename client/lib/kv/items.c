@@ -1,0 +1,183 @@
+/* items.c: checks the caller's items, and copies them into a call.
+ *
+ * The items are checked twice: by themselves at submission, and against their collection once a map
+ * has it. A large value is compressed here, once for all replicas. */
+#include "client/lib/kv/items.h"
+
+#include "client/lib/kv/state/prefetch.h"
+#include "client/lib/kv/state/token.h"
+
+#include <internal/proto/value_codec.h>
+
+#define ITEM_GENERATED_KEY_SIZE 16u /* length of a key that append generates */
+
+/* Returns true if the item's condition, version and expiry time make sense for the verb. */
+static bool item_terms_valid(enum client_verb verb, const struct kho_item *item)
+{
+    bool has_version = item->version.counter != 0 || item->version.writer != 0;
+    if (item->expires_s != 0 && verb != CLIENT_PUT && verb != CLIENT_APPEND)
+        return false;
+    if (item->condition != KHO_ALWAYS && verb != CLIENT_PUT && verb != CLIENT_DEL)
+        return false;
+    switch (item->condition) {
+    case KHO_ALWAYS:
+    case KHO_IF_ABSENT:
+        return !has_version;
+    case KHO_IF_VERSION:
+        return item->version.counter >= 1 && item->version.counter <= KHO_COUNTER_MAX;
+    case KHO_IF_VERSION_KEEP_AGE:
+        return item->version.counter >= 1 && item->version.counter < KHO_COUNTER_CEILING - 1;
+    case KHO_IF_NEWER:
+        return (item->version.counter >= 1 || !has_version) &&
+               item->version.counter < KHO_COUNTER_CEILING;
+    }
+    return false;
+}
+
+int items_check(enum client_verb verb, const char *collection, const struct kho_item *items,
+                size_t count, uint64_t *ret_bytes)
+{
+    uint64_t bytes = 0;
+    bool values = verb == CLIENT_PUT || verb == CLIENT_APPEND;
+    if (verb < CLIENT_PUT || verb > CLIENT_STAT || count < 1 || count > KHO_BATCH_MAX ||
+        items == NULL || collection == NULL)
+        return -EINVAL;
+    if (!key_name_valid(collection, strlen(collection)))
+        return KHO_ECOLLECTIONNAME;
+    for (size_t i = 0; i < count; i++) {
+        const struct kho_item *item = &items[i];
+        size_t key_len = item->key_len;
+        if (!reserved_is_zero(item->reserved, KHO_COUNT_OF(item->reserved)) ||
+            !item_terms_valid(verb, item))
+            return -EINVAL;
+        if (verb == CLIENT_APPEND && key_len == 0)
+            key_len = ITEM_GENERATED_KEY_SIZE;
+        else if (item->key == NULL || key_len < 1 || key_len > KHO_KEY_MAX ||
+                 (verb == CLIENT_APPEND && key_len != ITEM_GENERATED_KEY_SIZE))
+            return KHO_EKEYSIZE;
+        if (values && item->value_len > KHO_VALUE_MAX)
+            return KHO_EVALUESIZE;
+        if (values && item->value == NULL && item->value_len > 0)
+            return -EINVAL;
+        bytes += key_len + (values ? item->value_len : 0);
+    }
+    *ret_bytes = bytes;
+    return 0;
+}
+
+static struct key_condition item_condition(const struct kho_item *item)
+{
+    const struct version version = {item->version.counter, item->version.writer};
+    const struct version next = {version.counter + (version.writer == UINT32_MAX),
+                                 version.writer + 1};
+    if (item->condition == KHO_IF_VERSION_KEEP_AGE)
+        return (struct key_condition){.kind = KHO_IF_NEWER, .version = next, .previous = version};
+    return (struct key_condition){.kind = item->condition, .version = version};
+}
+
+/* Copies a value in the form in which it is sent to all replicas, and computes its content hash.
+ * The value is compressed if it has at least client->compress_min bytes and compression saves an
+ * eighth. Returns the bytes written, which never exceed the value's length. */
+static uint32_t item_copy_value(const struct client *client, struct key_op *key_op,
+                                const uint8_t *from, uint8_t *to)
+{
+    uint32_t len = key_op->value_len;
+    key_op->content_hash = content_hash(from, len);
+    key_op->value = to;
+    key_op->stored_len = len >= client->compress_min ? value_pack(from, len, to) : 0;
+    key_op->codec = key_op->stored_len > 0 ? KHO_CODEC_LZ4 : KHO_CODEC_NONE;
+    if (key_op->codec == KHO_CODEC_NONE) {
+        key_op->stored_len = len;
+        if (len > 0)
+            memcpy(to, from, len);
+    }
+    return key_op->stored_len;
+}
+
+int items_set(struct client *client, struct kv_call *call, uint32_t index,
+              const struct kho_item *from)
+{
+    uint8_t **to = &call->copy_at;
+    struct key_op *key_op = &call->key_ops[index];
+    bool values = call->verb == CLIENT_PUT || call->verb == CLIENT_APPEND;
+    if (prefetch_pays(client) && index + PREFETCH_DISTANCE < call->count)
+        prefetch_bytes(key_op + PREFETCH_DISTANCE, sizeof *key_op);
+    memset(key_op, 0, sizeof *key_op);
+    queue_init(&key_op->link);
+    queue_init(&key_op->waiters);
+    key_op->call = call;
+    key_op->index = index;
+    key_op->replica_ops = call->replica_ops;
+    key_op->phase = KEY_OP_UNRESOLVED;
+    key_op->key = *to;
+    key_op->key_len = (uint16_t)from->key_len;
+    if (from->key_len == 0) {
+        struct kho_id id = client_random_id(client);
+        memcpy(*to, id.bytes, ITEM_GENERATED_KEY_SIZE);
+        key_op->key_len = ITEM_GENERATED_KEY_SIZE;
+        key_op->fresh_key = true;
+    } else {
+        memcpy(*to, from->key, from->key_len);
+    }
+    *to += key_op->key_len;
+    key_op->value = *to;
+    if (values) {
+        key_op->value_len = (uint32_t)from->value_len;
+        *to += item_copy_value(client, key_op, (const uint8_t *)from->value, *to);
+        call->has_non_object =
+            call->has_non_object || call->verb == CLIENT_APPEND ||
+            (from->condition != KHO_IF_NEWER &&
+             object_rejects(from->key, from->key_len, from->value, from->value_len));
+    } else if (call->verb == CLIENT_GET && from->value == NULL) {
+        key_op->value_len_max = (uint32_t)kho_min(from->value_len, KHO_VALUE_MAX);
+    }
+    key_op->tombstone = call->verb == CLIENT_DEL;
+    call->results[index].key = key_op->key;
+    call->results[index].key_len = key_op->key_len;
+    key_op->expires_s = from->expires_s;
+    call->has_expiry |= from->expires_s != 0;
+    if (call->conditions != NULL)
+        call->conditions[index] = item_condition(from);
+    if (from->token == NULL || !kv_call_is_write(call))
+        return 0;
+    key_op->doubt = KHO_MUTATION(token_gets_new_version) ? DOUBT_NONE : DOUBT_TOKEN;
+    return token_check(from->token, key_op);
+}
+
+/* Returns true if an item sets a new expiry time. KHO_IF_NEWER items only copy an existing one. */
+static bool items_set_expiry(const struct kv_call *call)
+{
+    for (uint32_t i = 0; call->has_expiry && i < call->count; i++) {
+        const struct key_op *key_op = &call->key_ops[i];
+        if (key_op->expires_s != 0 && key_op->doubt != DOUBT_TOKEN &&
+            key_op_condition(key_op).kind != KHO_IF_NEWER)
+            return true;
+    }
+    return false;
+}
+
+bool items_copy_is_late(const struct client *client, const struct kv_call *call,
+                        const struct map_collection *collection)
+{
+    if (client->copy_into_live || collection->state != KHO_COLLECTION_LIVE || call->call.ended)
+        return false;
+    for (uint32_t i = 0; i < call->count && kv_call_is_write(call); i++)
+        if (key_op_requirement(&call->key_ops[i]).kind == KHO_IF_NEWER)
+            return true;
+    return false;
+}
+
+int items_check_collection(const struct client *client, const struct kv_call *call,
+                           const struct map_collection *collection)
+{
+    if (!collection->expiry && items_set_expiry(call))
+        return KHO_ENOEXPIRY;
+    if (collection->objects &&
+        (call->verb == CLIENT_GET ? client->refuse_objects : call->has_non_object))
+        return KHO_EOBJECTS;
+    if (kv_call_is_write(call) && map_collection_is_sealed(collection))
+        return KHO_EHELD;
+    if (items_copy_is_late(client, call, collection))
+        return KHO_ECOLLECTIONGONE;
+    return 0;
+}

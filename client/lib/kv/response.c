@@ -1,0 +1,504 @@
+/* response.c: turns what happens to requests into the events of their key ops (key_op.h).
+ *
+ * It owns the request frames in flight. It decodes and checks a response, and passes each entry to
+ * its key op, unless that has withdrawn the request.
+ *
+ * If the connection breaks, or the node refuses the whole frame temporarily, the requests are
+ * unanswered. Any other refusal of a frame applies to each entry. A response that does not match
+ * the request breaks the session. */
+#include "client/lib/kv/response.h"
+
+#include "client/lib/kv/hedge.h"
+#include "client/lib/kv/key_op.h"
+#include "client/lib/kv/proof.h"
+#include "client/lib/kv/proposer.h"
+#include "client/lib/kv/read.h"
+#include "client/lib/kv/replica_op.h"
+#include "client/lib/kv/state/key_queue.h"
+#include "client/lib/kv/state/prefetch.h"
+
+#include <internal/proto/value_codec.h>
+
+/* Removes entry `index` from the frame. Returns its replica op, or NULL if that was withdrawn. */
+static struct replica_op *request_frame_take(struct request_frame *frame, uint32_t index)
+{
+    struct replica_op *replica_op = frame->replica_ops[index];
+    if (replica_op == NULL)
+        return NULL;
+    frame->replica_ops[index] = NULL;
+    replica_op->frame = NULL;
+    replica_op->stage = REPLICA_OP_IDLE;
+    return replica_op;
+}
+
+/* Passes the response to a PROBE or a PREPARE to its key op. */
+static void replica_op_query_response(struct client *client, struct replica_op *replica_op,
+                                      const struct wire_prepare_response *response, bool suspect,
+                                      uint64_t wall_ms, struct kho_now now)
+{
+    const struct key_op *key_op = replica_op->key_op;
+    if (key_op->phase == KEY_OP_QUERY)
+        ballot_query_response(client, replica_op, response, suspect, wall_ms, now);
+    else if (key_op->phase == KEY_OP_READ)
+        reader_probe_response(client, replica_op, &response->probe, suspect, now);
+}
+
+/* Passes the response to a WRITE to its key op. */
+static void replica_op_write_response(struct client *client, struct replica_op *replica_op,
+                                      int status, struct kho_now now)
+{
+    if (status != 0)
+        replica_op_note_error(replica_op, status);
+    ballot_write_response(client, replica_op, status, now);
+}
+
+/* --- Refusals of whole frames ----------------------------------------------------------------- */
+
+/* Returns true if the node may accept the request later, or on another connection. */
+static bool replica_op_status_is_transient(int status)
+{
+    return status == KHO_EUNAVAILABLE || status == KHO_EEPOCHOLD || status == KHO_EBEHIND ||
+           status == KHO_ENOMAP || status == KHO_ESTOPPING || status == KHO_EBUSY ||
+           status == -ENOMEM || status == 0;
+}
+
+static void replica_op_failed(struct client *client, struct replica_op *replica_op, int status,
+                              struct kho_now now)
+{
+    static const struct wire_prepare_response no_vote = {.probe.state = WIRE_UNKNOWN,
+                                                         .refusal = WIRE_REFUSED_UNABLE};
+    if (replica_op_status_is_transient(status)) {
+        /* If the node refused the whole frame, it did not execute the write. That is not certain if
+         * the connection broke or the response ended early (status 0). Nor is it certain after
+         * KHO_EEPOCHOLD, because the node may have accepted the write before its epoch changed
+         * (R5). */
+        bool refused = status != KHO_EUNAVAILABLE && status != KHO_EEPOCHOLD && status != 0;
+        if (refused)
+            replica_op_note_error(replica_op, status);
+        if (replica_op->kind == REPLICA_OP_WRITE && refused && replica_op->sends == 1)
+            replica_op->sends = 0;
+        if (replica_op->kind == REPLICA_OP_READ) {
+            reader_source_lost(client, replica_op, now);
+            return;
+        }
+        replica_op_submit(client, replica_op, (enum replica_op_kind)replica_op->kind, now);
+        if (replica_op->kind == REPLICA_OP_PROBE && replica_op->key_op->phase == KEY_OP_READ)
+            reader_advance(client, replica_op->key_op, now);
+    } else if (replica_op->kind == REPLICA_OP_PROBE || replica_op->kind == REPLICA_OP_PREPARE) {
+        replica_op_note_error(replica_op, status);
+        if (replica_op->kind == REPLICA_OP_PREPARE && status == KHO_ENOSPACE)
+            replica_op->key_op->refusal = status;
+        replica_op_query_response(client, replica_op, &no_vote, false, UINT64_MAX, now);
+    } else if (replica_op->kind == REPLICA_OP_READ) {
+        reader_read_response(client, replica_op, status, false, NULL, NULL, now);
+    } else {
+        replica_op_write_response(client, replica_op, status, now);
+    }
+}
+
+void request_frame_end(struct client *client, struct request *request, int status,
+                       struct kho_now now)
+{
+    struct request_frame *frame = KHO_CONTAINER_OF(request, struct request_frame, request);
+    bool broken = false;
+    hedge_frame_ended(client, frame, status == 0, now);
+    for (uint32_t i = 0; i < frame->count; i++) {
+        struct replica_op *replica_op = request_frame_take(frame, i);
+        if (replica_op == NULL)
+            continue;
+        broken |= status == 0;
+        replica_op_failed(client, replica_op, status, now);
+    }
+    struct session *session = frame->session;
+    client_release(client, frame);
+    /* A successful response that leaves some entries unanswered is a protocol error. */
+    if (broken)
+        session_break(client, session, KHO_EMALFORMED, now);
+}
+
+/* --- Versions, promises and acknowledgements -------------------------------------------------- */
+
+/* Returns the replica op that is `ahead` entries after the next unanswered one, or NULL. */
+static const struct replica_op *request_frame_peek(const struct request_frame *frame,
+                                                   uint32_t ahead)
+{
+    uint32_t index = frame->responded + ahead;
+    return index < frame->count ? frame->replica_ops[index] : NULL;
+}
+
+/* Prefetches the memory that the next responses will use, assuming that they come in order. There
+ * are three stages. Each follows the pointers in the memory that the previous stage prefetched. */
+static void request_frame_prefetch(const struct client *client, const struct request_frame *frame)
+{
+    if (!prefetch_pays(client))
+        return;
+    const struct replica_op *later = request_frame_peek(frame, PREFETCH_DISTANCE);
+    if (later != NULL)
+        kho_prefetch_write(&later->key_op);
+    later = request_frame_peek(frame, PREFETCH_DISTANCE * 2 / 3);
+    if (later != NULL)
+        prefetch_bytes(later->key_op, sizeof(struct key_op));
+    later = request_frame_peek(frame, PREFETCH_DISTANCE / 3);
+    if (later == NULL)
+        return;
+    const struct key_op *key_op = later->key_op;
+    prefetch_bytes(key_op->replica_ops, key_op->replica_count * sizeof *later);
+    if (key_op->phase == KEY_OP_WRITE && key_op->acks != 0) { /* the response may end the write */
+        prefetch_bytes(&key_op->call->results[key_op->index], offsetof(struct kho_result, token));
+        key_queue_prefetch_leave(key_op);
+    }
+}
+
+static bool request_frame_query_response(struct client *client, struct request_frame *frame,
+                                         const struct wire_header *header, const uint8_t *body,
+                                         size_t len, struct kho_now now)
+{
+    bool prepare = frame->kind == REPLICA_OP_PREPARE;
+    size_t size = prepare ? WIRE_PREPARE_RESPONSE : WIRE_PROBE_RESPONSE;
+    if (frame->attested)
+        size = WIRE_ATTESTED_PREPARE_RESPONSE;
+    if (len != header->count * size || header->count > frame->count - frame->responded)
+        return false;
+    bool suspect = (header->flags & KHO_FRAME_SUSPECT) != 0;
+    for (uint32_t i = 0; i < header->count; i++) {
+        struct wire_prepare_response response = {0};
+        if (prepare)
+            wire_prepare_response_decode(body + i * size, &response);
+        else
+            wire_probe_response_decode(body + i * size, &response.probe);
+        uint8_t state = response.probe.state;
+        if (state > WIRE_DENIED || response.probe.version.counter > KHO_COUNTER_MAX ||
+            response.refusal >= WIRE_REFUSAL_END)
+            return false;
+        request_frame_prefetch(client, frame);
+        struct replica_op *replica_op = request_frame_take(frame, frame->responded++);
+        if (replica_op == NULL)
+            continue;
+        if (state == WIRE_DENIED) {
+            replica_op_failed(client, replica_op, KHO_EDENIED, now);
+            continue;
+        }
+        if (state == WIRE_UNKNOWN || state == WIRE_VALUE_UNKNOWN)
+            replica_op_note_error(replica_op, state == WIRE_UNKNOWN ? KHO_EUNKNOWN : KHO_EDAMAGED);
+        if (frame->attested && response.refusal == WIRE_PROMISED)
+            proof_add_promise(replica_op->key_op, body + i * size + WIRE_PREPARE_RESPONSE);
+        replica_op_query_response(client, replica_op, &response, suspect, header->wall_ms, now);
+    }
+    return true;
+}
+
+static bool request_frame_write_response(struct client *client, struct request_frame *frame,
+                                         const struct wire_header *header, const uint8_t *body,
+                                         size_t len, struct kho_now now)
+{
+    if (len != (size_t)header->count * WIRE_STATUS_RESPONSE ||
+        header->count > frame->count - frame->responded)
+        return false;
+    for (uint32_t i = 0; i < header->count; i++) {
+        int status = (int32_t)kho_load32(body + (size_t)i * WIRE_STATUS_RESPONSE);
+        if (status > 0)
+            return false;
+        request_frame_prefetch(client, frame);
+        struct replica_op *replica_op = request_frame_take(frame, frame->responded++);
+        if (replica_op != NULL)
+            replica_op_write_response(client, replica_op, status, now);
+    }
+    return true;
+}
+
+/* --- Records ---------------------------------------------------------------------------------- */
+
+/* Returns 0, or KHO_EDAMAGED if the record is not the one that was requested. If the read would
+ * keep a value above its limit, this returns KHO_EVALUESIZE and puts the length in its result. */
+static int request_frame_check_header(const struct key_op *key_op, const struct record *record)
+{
+    if (record->collection != key_op->call->collection || record->key_len != key_op->key_len ||
+        memcmp(record->key, key_op->key, key_op->key_len) != 0)
+        return KHO_EDAMAGED;
+    if (key_op->value_len_max == 0 || record->raw_len <= key_op->value_len_max ||
+        key_op->phase != KEY_OP_READ || !reader_needs_version(key_op, record->version))
+        return 0;
+    key_op->call->results[key_op->index].value_len = record->raw_len;
+    return KHO_EVALUESIZE;
+}
+
+/* Checks a record's value against its content hash. `wanted` is true if the read will keep this
+ * record. If the value is compressed, `wanted` is set and the call is a get, it decompresses the
+ * value into the call's memory and points *ret_raw there. Otherwise *ret_raw points to the record's
+ * own bytes. Returns 0, KHO_ECHECKSUM or -ENOMEM. */
+static int request_frame_check_value(struct client *client, const struct key_op *key_op,
+                                     const struct record *record, bool wanted,
+                                     const uint8_t **ret_raw)
+{
+    if (record->codec == KHO_CODEC_NONE || !wanted || key_op->call->verb != CLIENT_GET) {
+        *ret_raw = record->value;
+        return value_matches(record, client->chunk_scratch) ? 0 : KHO_ECHECKSUM;
+    }
+    uint8_t *raw = kv_call_allocate_value(client, key_op->call, record->raw_len);
+    if (raw == NULL)
+        return -ENOMEM;
+    if (value_unpack(record, raw) != 0)
+        return KHO_ECHECKSUM;
+    struct kho_id hash = content_hash(raw, record->raw_len);
+    *ret_raw = raw;
+    return kho_id_equal(&hash, &record->hash) ? 0 : KHO_ECHECKSUM;
+}
+
+/* Handles a record that fits in one response frame. A header-only read gets no value. */
+static void request_frame_record(struct client *client, struct replica_op *replica_op, bool suspect,
+                                 const struct wire_read_response *response,
+                                 struct reader_record *read, struct kho_now now)
+{
+    struct key_op *key_op = replica_op->key_op;
+    struct record *record = &read->record;
+    bool wanted = key_op->want_value && record->value != NULL && !record_is_tombstone(record) &&
+                  reader_needs_version(key_op, record->version);
+    int status = request_frame_check_header(key_op, record);
+    /* Check the hash only if the value was requested. A header-only read still gets an empty value,
+     * but may get no hash (wire.h). */
+    if (status == 0 && record->value != NULL && key_op->want_value)
+        status = request_frame_check_value(client, key_op, record, wanted, &read->raw);
+    if (wanted && status == 0) {
+        uint8_t *value = kv_call_allocate_value(client, key_op->call, record->stored_len);
+        if (value != NULL && record->stored_len > 0)
+            memcpy(value, record->value, record->stored_len);
+        if (value == NULL)
+            status = -ENOMEM;
+        read->raw = read->raw == record->value ? value : read->raw;
+        record->value = value;
+    } else {
+        record->value = NULL;
+    }
+    reader_read_response(client, replica_op, status, suspect, response, status == 0 ? read : NULL,
+                         now);
+}
+
+/* Returns where the record begins in an entry of the frame's response. */
+static uint32_t request_frame_record_offset(const struct request_frame *frame)
+{
+    return WIRE_READ_RESPONSE + (frame->attested ? ATTESTATION_SIZE : 0);
+}
+
+/* Handles one entry of a READ response. Returns its length in bytes, or KHO_EMALFORMED. */
+static int request_frame_read_entry(struct client *client, struct request_frame *frame,
+                                    bool suspect, const uint8_t *from, size_t len,
+                                    struct kho_now now)
+{
+    struct wire_read_response response;
+    struct reader_record read = {0};
+    if (len < WIRE_READ_RESPONSE)
+        return KHO_EMALFORMED;
+    wire_read_response_decode(from, &response);
+    bool has_record = response.status == 0 &&
+                      (response.state == WIRE_PRESENT || response.state == WIRE_TOMBSTONE);
+    uint32_t offset = has_record ? request_frame_record_offset(frame) : WIRE_READ_RESPONSE;
+    if (response.index >= frame->count || len < offset || response.record_len > len - offset ||
+        (response.status == 0 && !has_record && response.state != WIRE_ABSENT) ||
+        (has_record ? response.record_len == 0 : response.record_len != 0))
+        return KHO_EMALFORMED;
+    const uint8_t *bytes = from + offset;
+    if (has_record) {
+        read.attestation = frame->attested ? from + WIRE_READ_RESPONSE : NULL;
+        int used = record_decode(bytes, response.record_len, &read.record);
+        if (used < 0)
+            used = record_decode_header(bytes, response.record_len, &read.record);
+        if (used < 0 || (uint32_t)used != response.record_len ||
+            record_is_tombstone(&read.record) != (response.state == WIRE_TOMBSTONE))
+            return KHO_EMALFORMED;
+    }
+    struct replica_op *replica_op = request_frame_take(frame, response.index);
+    if (replica_op != NULL && has_record)
+        request_frame_record(client, replica_op, suspect, &response, &read, now);
+    else if (replica_op != NULL)
+        reader_read_response(client, replica_op, response.status, suspect, &response, NULL, now);
+    return (int)(offset + response.record_len);
+}
+
+static void request_frame_large_allocate(struct client *client, struct request_frame *frame)
+{
+    struct kv_call *call = frame->large_replica_op->key_op->call;
+    frame->large_bytes = kv_call_allocate_value(client, call, frame->large.stored_len);
+    frame->large_status = frame->large_bytes == NULL ? -ENOMEM : 0;
+}
+
+/* Handles the first frame of a READ response whose value follows in DATA frames. The replica op
+ * stays in `frame->replica_ops` until the value is complete. Returns false if the response is
+ * malformed. */
+static bool request_frame_large_begin(struct client *client, struct request_frame *frame,
+                                      bool suspect, const uint8_t *body, size_t len)
+{
+    struct wire_read_response *response = &frame->large_response;
+    struct record *record = &frame->large;
+    uint32_t offset = request_frame_record_offset(frame);
+    if (len < offset)
+        return false;
+    wire_read_response_decode(body, response);
+    if (response->index >= frame->count || response->status != 0 ||
+        response->state != WIRE_PRESENT ||
+        record_decode_header(body + offset, len - offset, record) < 0)
+        return false;
+    memcpy(frame->large_attestation, body + WIRE_READ_RESPONSE, offset - WIRE_READ_RESPONSE);
+    frame->large_in_progress = true;
+    frame->had_large_value = true;
+    frame->large_suspect = suspect;
+    frame->large_received = 0;
+    frame->large_bytes = NULL;
+    struct replica_op *replica_op = frame->replica_ops[response->index];
+    frame->large_replica_op = replica_op;
+    if (replica_op == NULL)
+        return true;
+    /* An error that makes the value unusable is reported to the key op after the last frame. */
+    frame->large_status = request_frame_check_header(replica_op->key_op, record);
+    if (frame->large_status == 0 && !replica_op->key_op->want_value)
+        return false; /* a protocol error, because only the header was requested */
+    if (frame->large_status == 0 && reader_needs_version(replica_op->key_op, record->version))
+        request_frame_large_allocate(client, frame);
+    memcpy(frame->large_lineage, record->lineage, KHO_LINEAGE_SIZE);
+    record->lineage = frame->large_lineage;
+    record->key = NULL;
+    return true;
+}
+
+static void request_frame_large_done(struct client *client, struct request_frame *frame,
+                                     struct kho_now now)
+{
+    struct record *record = &frame->large;
+    frame->large_in_progress = false;
+    if (frame->large_replica_op == NULL)
+        return;
+    struct replica_op *replica_op = request_frame_take(frame, frame->large_response.index);
+    frame->large_replica_op = NULL;
+    record->value = frame->large_bytes;
+    int status = frame->large_status;
+    struct reader_record read = {.record = *record,
+                                 .attestation = frame->attested ? frame->large_attestation : NULL};
+    bool wanted = reader_needs_version(replica_op->key_op, record->version);
+    if (status == 0 && record->value != NULL)
+        status = request_frame_check_value(client, replica_op->key_op, record, wanted, &read.raw);
+    reader_read_response(client, replica_op, status, frame->large_suspect, &frame->large_response,
+                         status == 0 ? &read : NULL, now);
+}
+
+static bool request_frame_large_data(struct client *client, struct request_frame *frame,
+                                     const struct wire_header *header, const uint8_t *body,
+                                     size_t len, struct kho_now now)
+{
+    if (!frame->large_in_progress || len > frame->large.stored_len - frame->large_received)
+        return false;
+    if (frame->large_replica_op != NULL && frame->large_bytes != NULL && len > 0)
+        memcpy(frame->large_bytes + frame->large_received, body, len);
+    frame->large_received += (uint32_t)len;
+    if ((header->flags & KHO_FRAME_LAST_DATA) == 0)
+        return true;
+    if (frame->large_received != frame->large.stored_len)
+        return false;
+    request_frame_large_done(client, frame, now);
+    return true;
+}
+
+static bool request_frame_read_response(struct client *client, struct request_frame *frame,
+                                        const struct wire_header *header, const uint8_t *body,
+                                        size_t len, struct kho_now now)
+{
+    bool suspect = (header->flags & KHO_FRAME_SUSPECT) != 0;
+    if (header->type == WIRE_DATA)
+        return request_frame_large_data(client, frame, header, body, len, now);
+    if (frame->large_in_progress)
+        return false;
+    if ((header->flags & KHO_FRAME_LARGE) != 0)
+        return header->count == 1 && request_frame_large_begin(client, frame, suspect, body, len);
+    for (uint32_t i = 0; i < header->count; i++) {
+        int used = request_frame_read_entry(client, frame, suspect, body, len, now);
+        if (used < 0)
+            return false;
+        body += used;
+        len -= (size_t)used;
+    }
+    return len == 0;
+}
+
+void request_frame_response(struct client *client, struct request *request,
+                            const struct wire_header *header, const uint8_t *body, size_t len,
+                            struct kho_now now)
+{
+    struct request_frame *frame = KHO_CONTAINER_OF(request, struct request_frame, request);
+    struct session *session = frame->session;
+    bool good;
+    if (frame->kind == REPLICA_OP_PROBE || frame->kind == REPLICA_OP_PREPARE)
+        good = request_frame_query_response(client, frame, header, body, len, now);
+    else if (frame->kind == REPLICA_OP_READ)
+        good = request_frame_read_response(client, frame, header, body, len, now);
+    else
+        good = request_frame_write_response(client, frame, header, body, len, now);
+    if (!good)
+        session_break(client, session, KHO_EMALFORMED, now);
+}
+
+/* --- Large writes ----------------------------------------------------------------------------- */
+
+static void large_write_response(struct client *client, struct request *request,
+                                 const struct wire_header *header, const uint8_t *body, size_t len,
+                                 struct kho_now now)
+{
+    struct large_write *large = KHO_CONTAINER_OF(request, struct large_write, request);
+    struct replica_op *replica_op = large->replica_op;
+    int status = len == WIRE_STATUS_RESPONSE ? (int32_t)kho_load32(body) : KHO_EMALFORMED;
+    if (header->count != 1 || len != WIRE_STATUS_RESPONSE || status > 0) {
+        session_break(client, replica_op->session, KHO_EMALFORMED, now);
+        return;
+    }
+    /* This frame completes the request, so its `end` callback is not needed. */
+    replica_op->large = NULL;
+    replica_op->stage = REPLICA_OP_IDLE;
+    request_drop(client, request);
+    client_release(client, large);
+    replica_op_write_response(client, replica_op, status, now);
+}
+
+static void large_write_end(struct client *client, struct request *request, int status,
+                            struct kho_now now)
+{
+    struct large_write *large = KHO_CONTAINER_OF(request, struct large_write, request);
+    struct replica_op *replica_op = large->replica_op;
+    replica_op->large = NULL;
+    replica_op->stage = REPLICA_OP_IDLE;
+    client_release(client, large);
+    replica_op_failed(client, replica_op, status, now);
+}
+
+void response_expect_large(struct request *request)
+{
+    KHO_ASSERT(request->carries_key_ops && request->type == WIRE_WRITE_LARGE);
+    request->frame = large_write_response;
+    request->end = large_write_end;
+    replica_op_mark_sent(KHO_CONTAINER_OF(request, struct large_write, request)->replica_op);
+}
+
+/* --- Broken and silent sessions --------------------------------------------------------------- */
+
+void response_move_reads(struct client *client, struct session *session, struct kho_now now)
+{
+    struct queue moved, *link;
+    queue_init(&moved);
+    queue_append_all(&moved, &session->waiting[REPLICA_OP_READ]);
+    queue_append_all(&moved, &session->waiting[REPLICA_OP_PROBE]);
+    session->waiting_count[REPLICA_OP_READ] = session->waiting_count[REPLICA_OP_PROBE] = 0;
+    session->reads_moved_ns = session->waiting_since_ns;
+    while ((link = queue_pop(&moved)) != NULL) {
+        struct replica_op *replica_op = KHO_CONTAINER_OF(link, struct replica_op, link);
+        replica_op->stage = REPLICA_OP_IDLE;
+        if (replica_op->kind == REPLICA_OP_READ) {
+            reader_source_lost(client, replica_op, now);
+            continue;
+        }
+        replica_op_submit(client, replica_op, REPLICA_OP_PROBE, now);
+        reader_probe_all(client, replica_op->key_op, now);
+    }
+}
+
+void response_tick(struct client *client, struct session *session, struct kho_now now)
+{
+    if (hedge_must_move_reads(client, session, now))
+        response_move_reads(client, session, now);
+    hedge_session(client, session, now);
+}
