@@ -8,11 +8,10 @@
 
 #include "client/lib/base/send_buffer.h"
 #include "client/lib/kv/admission.h"
-#include "client/lib/kv/hedge.h"
-#include "client/lib/kv/key_op.h"
 #include "client/lib/kv/lifetime.h"
-#include "client/lib/kv/proof.h"
-#include "client/lib/kv/read.h"
+#include "client/lib/kv/quorum/hedge.h"
+#include "client/lib/kv/quorum/read.h"
+#include "client/lib/kv/replica/proof.h"
 #include "client/lib/kv/response.h"
 #include "client/lib/kv/state/types.h"
 #include "client/lib/map/etcd_watch.h"
@@ -31,7 +30,7 @@
 static const struct rpc_hooks client_hooks = {
     .session_sent = hedge_sent,
     .session_broke = response_move_reads,
-    .session_became_unavailable = key_ops_session_unavailable,
+    .session_became_unavailable = kv_calls_session_unavailable,
     .session_tick = response_tick,
     .session_deadline = hedge_deadline,
     .map_changing = kv_calls_detach_all,

@@ -17,13 +17,13 @@
 #include "client/lib/send.h"
 
 #include "client/lib/base/send_buffer.h"
-#include "client/lib/kv/cas.h"
-#include "client/lib/kv/hedge.h"
-#include "client/lib/kv/proof.h"
-#include "client/lib/kv/replica_op.h"
+#include "client/lib/kv/quorum/ballot.h"
+#include "client/lib/kv/quorum/hedge.h"
+#include "client/lib/kv/replica/proof.h"
+#include "client/lib/kv/replica/replica_op.h"
+#include "client/lib/kv/replica/write_block.h"
 #include "client/lib/kv/response.h"
 #include "client/lib/kv/state/prefetch.h"
-#include "client/lib/kv/write_block.h"
 
 /* The bytes of a buffer that a large value may use while other frames are waiting. */
 #define SEND_STREAM_BYTES (64u << 10)
@@ -203,7 +203,7 @@ static void send_entry(const struct replica_op *replica_op, uint8_t *to)
                                            key_op->hash};
         wire_probe_request_encode(&query, to);
     } else if (replica_op->kind == REPLICA_OP_PREPARE) {
-        cas_prepare_encode(key_op, to);
+        ballot_prepare_encode(key_op, to);
     } else if (replica_op->kind == REPLICA_OP_READ) {
         struct wire_read_request query = {
             .collection = key_op->call->collection,
@@ -285,7 +285,7 @@ static bool send_defer_writes(struct client *client, const struct session *sessi
 {
     const struct queue *first = session->waiting[REPLICA_OP_WRITE].next;
     const struct kv_call *call = KHO_CONTAINER_OF(first, struct replica_op, link)->key_op->call;
-    if (client->writes_due || call->querying_count == 0 || call->has_backed_off ||
+    if (client->writes_due || call->preparing_count == 0 || call->has_backed_off ||
         session->waiting_count[REPLICA_OP_WRITE] >= SEND_DEFERRED_MAX)
         return false;
     client->writes_due_ns = kho_min(client->writes_due_ns, now.mono_ns + SEND_DEFER_NS);

@@ -15,8 +15,8 @@
  * put and a delete alike.
  *
  * The implementation is in include/internal/proto/version.h and node/store/store_write.c (the
- * limits of a counter), client/lib/kv/ballot.c (`insist`, which gives a ballot the limits of a
- * copy), and node/store/store_purge.c (the age of a tombstone). */
+ * limits of a counter), client/lib/kv/quorum/ballot.c (`insist`, which gives a ballot the limits of
+ * a copy), and node/store/store_purge.c (the age of a tombstone). */
 #include "tests/model/engine/models.h"
 
 #include <internal/base/base.h>

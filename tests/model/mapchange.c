@@ -23,8 +23,8 @@
  *
  * The implementation is in:
  *
- * - client/lib/base/quorum.h, used by client/lib/kv/ballot.c and client/lib/kv/read.c: majorities
- * in both placements;
+ * - client/lib/base/quorum.h, used by client/lib/kv/quorum/ballot.c and
+ * client/lib/kv/quorum/read.c: majorities in both placements;
  * - client/lib/rpc/epoch.c: chooses the epoch that a client works in;
  * - client/lib/kv/kv_call.c: restarts an operation;
  * - node/server/dispatch.c: refuses requests of another epoch;

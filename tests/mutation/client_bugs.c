@@ -1,35 +1,36 @@
 /* client_bugs.c: the mutations of the client that need more than a changed condition. */
-#include "client/lib/kv/key_op.h"
-#include "client/lib/kv/proposer.h"
-#include "client/lib/kv/replica_op.h"
+#include "client/lib/kv/quorum/ballot.h"
+#include "client/lib/kv/replica/replica_op.h"
 
-/* Sends the record that was read under its own version, as if that had promises. */
-bool mutation_write_back_chosen(struct client *client, struct key_op *key_op, struct kho_now now)
+/* Proposes the key op's ballot as if all replicas had promised it. */
+static bool propose_unpromised(struct client *client, struct key_op *key_op, struct kho_now now)
 {
-    proposer_of(key_op)->ballot = proposer_of(key_op)->promised_version = key_op->version;
-    proposer_of(key_op)->step = PROPOSER_PREPARING;
-    key_op->votes = key_op->responded = placements_all(key_op->placements);
+    ballot_of(key_op)->promised = ballot_of(key_op)->votes = placements_all(key_op->placements);
+    key_op->state = KEY_OP_PROPOSING;
     ballot_propose(client, key_op, now);
     return true;
+}
+
+/* Sends the record that was read under its own version. */
+bool mutation_write_back_chosen(struct client *client, struct key_op *key_op, struct kho_now now)
+{
+    ballot_of(key_op)->version = ballot_of(key_op)->highest = key_op->version;
+    return propose_unpromised(client, key_op, now);
 }
 
 /* Proposes the ballot of the old epoch in the new one. */
 bool mutation_same_epoch(struct client *client, struct key_op *key_op, struct kho_now now)
 {
-    if (proposer_of(key_op)->step != PROPOSER_PROPOSING || proposer_of(key_op)->rewriting)
-        return false;
-    ballot_propose(client, key_op, now);
-    return true;
+    return key_op->state == KEY_OP_PROPOSING && ballot_of(key_op)->kind == BALLOT_WRITE &&
+           propose_unpromised(client, key_op, now);
 }
 
 /* Continues to collect promises for the ballot of the old epoch. */
 bool mutation_promises_of_one_epoch(struct client *client, struct key_op *key_op,
                                     struct kho_now now)
 {
-    if (proposer_of(key_op)->step != PROPOSER_PREPARING)
+    if (key_op->state != KEY_OP_PREPARING)
         return false;
-    key_op_set_phase(client, key_op, KEY_OP_QUERY);
-    REPLICA_FOREACH (r, key_op)
-        replica_op_submit(client, r, REPLICA_OP_PREPARE, now);
+    replica_ops_submit(client, key_op, REPLICA_OP_PREPARE, now);
     return true;
 }

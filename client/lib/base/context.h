@@ -33,8 +33,8 @@
 #define CLIENT_NEVER UINT64_MAX
 
 /* By default, a value of at least this many bytes is compressed on its own. Two or more smaller
- * values fit into one write block (kv/write_block.h). Compressing values together instead of alone
- * gains 25 % at 2 KiB per value, but only 5 % at this size. */
+ * values fit into one write block (kv/replica/write_block.h). Compressing values together instead
+ * of alone gains 25 % at 2 KiB per value, but only 5 % at this size. */
 #define CLIENT_COMPRESS_MIN 8000u
 
 /* The request that a key op makes to one replica (kv/state/types.h). */
@@ -109,7 +109,7 @@ struct client {
         uint32_t left;
     } entropy;
     struct kho_id cluster;  /* the expected cluster id; if zero, the first map received sets it */
-    uint64_t ballot_serial; /* makes our ballots unique (kv/ballot.c) */
+    uint64_t ballot_serial; /* makes our ballots unique (kv/quorum/ballot.c) */
     struct client_clocks {  /* the shards' logical clocks (rpc/clock_relay.c) */
         struct logical_clock latest[LOGICAL_CLOCKS];
         uint8_t statements[LOGICAL_CLOCKS][WIRE_CLOCK_STATEMENT]; /* `latest`, as signed */
@@ -125,9 +125,9 @@ struct client {
     uint32_t default_deadline_ms;
     uint64_t unavailable_after_ns;
     uint64_t hedge_ns; /* the longest delay before a hedge; CLIENT_NEVER disables hedging */
-    /* Both members belong to kv/hedge.c. `hedge_after_ns` is the latency above which a READ or a
-     * PROBE counts as late, or 0 if it is not known yet. It is the median of the sessions' 99th
-     * percentiles. `hedge_budget` is a token bucket that limits the number of hedges. */
+    /* Both members belong to kv/quorum/hedge.c. `hedge_after_ns` is the latency above which a READ
+     * or a PROBE counts as late, or 0 if it is not known yet. It is the median of the sessions'
+     * 99th percentiles. `hedge_budget` is a token bucket that limits the number of hedges. */
     uint64_t hedge_after_ns[REPLICA_OP_KINDS];
     uint64_t hedge_budget;
     uint64_t inflight_bytes_max;

@@ -18,7 +18,7 @@ void admission_enter(struct client *client, struct key_op *key_op, struct kho_no
 {
     struct kv_call *call = key_op->call;
     struct write_window *window = &client->write_window;
-    KHO_ASSERT(key_op->phase == KEY_OP_QUEUED);
+    KHO_ASSERT(key_op->state == KEY_OP_QUEUED);
     if (!kv_call_stores(call)) {
         key_op_start(client, key_op, now);
     } else if (!write_window_full(window) && queue_empty(&window->calls)) {

@@ -9,6 +9,7 @@
  * The table and the texts are in the call's memory. Without memory, a record has no detail. */
 #include "client/lib/kv/error_detail.h"
 
+#include "client/lib/kv/state/proposer.h"
 #include "client/lib/rpc/cause.h"
 
 #define DETAIL_BUCKETS_MAX 1024u
@@ -60,11 +61,11 @@ static int detail_replica_cause(const struct client *client, const struct replic
         return 0;
     if (r->session->unavailable || (waited && r->stage != REPLICA_OP_IDLE && r->error == 0))
         return detail_silence_cause(client, r->session);
-    if (key_op->phase == KEY_OP_WRITE)
+    if (key_op->state == KEY_OP_PROPOSING)
         return r->error;
-    if (key_op->phase == KEY_OP_QUERY &&
+    if (key_op_is_preparing(key_op) &&
         r->report == REPORT_VERSION) /* a suspect's response is not a vote (R3) */
-        return (key_op->votes & replica_op_bit(r)) == 0 ? KHO_EUNKNOWN : 0;
+        return (ballot_of(key_op)->votes & replica_op_bit(r)) == 0 ? KHO_EUNKNOWN : 0;
     if (r->error != 0)
         return r->error;
     return r->value_error != 0 ? r->value_error : r->suspect ? KHO_EUNKNOWN : 0;
@@ -184,9 +185,9 @@ const char *key_op_detail(struct client *client, const struct key_op *key_op, in
         return detail_denial(client, key_op->call);
     if (waited && own_limit(client, &limit))
         culprits.limit = &limit;
-    if (key_op->phase == KEY_OP_QUEUED && culprits.limit == NULL)
+    if (key_op->state == KEY_OP_QUEUED && culprits.limit == NULL)
         return waited ? "an earlier write to the same key had not ended" : NULL;
-    if (key_op->phase == KEY_OP_UNRESOLVED) {
+    if (key_op->state == KEY_OP_UNRESOLVED) {
         if (waited || status == KHO_EUNAVAILABLE || cause_is_refusal(status))
             detail_add_map_sources(client, &culprits);
     } else if (status != -ENOMEM) {

@@ -108,7 +108,7 @@ int items_set(struct client *client, struct kv_call *call, uint32_t index,
     key_op->call = call;
     key_op->index = index;
     key_op->replica_ops = call->replica_ops;
-    key_op->phase = KEY_OP_UNRESOLVED;
+    key_op->state = KEY_OP_UNRESOLVED;
     key_op->key = *to;
     key_op->key_len = (uint16_t)from->key_len;
     if (from->key_len == 0) {

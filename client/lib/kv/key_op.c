@@ -1,397 +1,697 @@
-/* key_op.c: the start and the end of every key op.
+/* key_op.c: the state machine that reads or writes one key (R8). ARCHITECTURE.md has a drawing.
  *
- * key_op_start() sets up one replica op per replica and hands the key op to the protocol (cas.h),
- * which ends it as applied, as read, or with an error. An applied write is retained, and continues
- * in the background until all R replicas have it.
+ * Only this file changes the state of a key op. A transition_to_*() function enters a state and
+ * sends its requests. An event (key_op_on_*()) records a response. Both then call the state's
+ * advance_*() function, which asks quorum/ what the responses amount to, and waits or moves on.
  *
- * A write ends as not applied only if no replica can have the version: it was never sent, or every
- * send was definitely refused. Otherwise it ends in doubt, with a token. */
+ * A write collects promises for a ballot, proposes its record, and ends after two round trips. If
+ * it loses the ballot, it backs off and starts again. It reads if the promises do not prove its
+ * condition, or if it needs the verdict on a proposal that may have been stored.
+ *
+ * A read ends after one round trip if a quorum agrees. If the replicas keep disagreeing, it
+ * rewrites the highest record, and passes through the same states as a write to do so.
+ *
+ * A key op fails if too few replicas are left, or if its call aborts it. A write then ends in doubt
+ * if a replica may have stored its record, and as not applied otherwise. */
 #include "client/lib/kv/key_op.h"
 
-#include "client/lib/kv/error_detail.h"
-#include "client/lib/kv/kv_call.h"
 #include "client/lib/kv/lifetime.h"
-#include "client/lib/kv/proof.h"
-#include "client/lib/kv/proposer.h"
-#include "client/lib/kv/read.h"
-#include "client/lib/kv/replica_op.h"
+#include "client/lib/kv/quorum/ballot.h"
+#include "client/lib/kv/quorum/catch_up.h"
+#include "client/lib/kv/quorum/chosen.h"
+#include "client/lib/kv/quorum/draw.h"
+#include "client/lib/kv/quorum/hedge.h"
+#include "client/lib/kv/quorum/write.h"
+#include "client/lib/kv/replica/proof.h"
+#include "client/lib/kv/replica/replica_op.h"
+#include "client/lib/kv/result.h"
 #include "client/lib/kv/state/key_queue.h"
-#include "client/lib/kv/state/token.h"
-#include "client/lib/rpc/cause.h"
-#include "client/lib/rpc/routing.h"
 
-#define KEY_OP_SILENCE_NS (10000 * CLIENT_MS_NS)
+static void transition_to_preparing(struct client *client, struct key_op *key_op,
+                                    struct kho_now now);
+static void transition_to_reading_parent(struct client *client, struct key_op *key_op,
+                                         struct kho_now now);
+static void transition_to_proposing(struct client *client, struct key_op *key_op,
+                                    struct kho_now now);
+static void transition_to_backing_off(struct client *client, struct key_op *key_op,
+                                      struct kho_now now);
+static void transition_to_reading(struct client *client, struct key_op *key_op, struct kho_now now);
+static void on_chosen(struct client *client, struct key_op *key_op, struct kho_now now);
+static void end_applied(struct client *client, struct key_op *key_op, struct kho_now now);
+static void end_changed(struct client *client, struct key_op *key_op, struct version current,
+                        struct kho_now now);
+static void end_read(struct client *client, struct key_op *key_op, int status);
+static void key_op_fail(struct client *client, struct key_op *key_op, struct kho_now now);
+
+/* --- States ----------------------------------------------------------------------------------- */
+
+#define TO(state) (1u << KEY_OP_##state)
+/* A ballot begins in one of these states. */
+#define TO_BALLOT (TO(AWAITING_CLOCKS) | TO(PREPARING))
+/* An applied write ends in one of these states. */
+#define TO_APPLIED (TO(RETAINED) | TO(AWAITING_CATCH_UP) | TO(ENDED))
+/* A running key op can always meet a new map, which may give it another collection, or fail. */
+#define TO_ALWAYS (TO(STARTING) | TO(QUEUED) | TO(ENDED))
+
+static const uint16_t successors[] = {
+    [KEY_OP_UNRESOLVED] = TO(QUEUED) | TO(ENDED),
+    [KEY_OP_QUEUED] = TO_ALWAYS,
+    [KEY_OP_STARTING] = TO_BALLOT | TO(READING),
+    [KEY_OP_AWAITING_CLOCKS] = TO_ALWAYS | TO(PREPARING),
+    [KEY_OP_PREPARING] = TO_ALWAYS | TO(PROPOSING) | TO(READING_PARENT) | TO(BACKING_OFF),
+    [KEY_OP_READING_PARENT] = TO_ALWAYS | TO(PROPOSING),
+    [KEY_OP_PROPOSING] = TO_ALWAYS | TO_APPLIED | TO(BACKING_OFF) | TO(READING) | TO_BALLOT,
+    [KEY_OP_BACKING_OFF] = TO_ALWAYS,
+    [KEY_OP_READING] = TO_ALWAYS | TO(READING_TO_REWRITE) | TO_BALLOT | TO(AWAITING_CATCH_UP),
+    [KEY_OP_READING_TO_REWRITE] = TO_ALWAYS | TO_BALLOT | TO(AWAITING_CATCH_UP),
+    [KEY_OP_RETAINED] = TO(AWAITING_CATCH_UP) | TO(ENDED),
+    [KEY_OP_AWAITING_CATCH_UP] = TO(AWAITING_CATCH_UP) | TO(ENDED),
+    [KEY_OP_ENDED] = 0,
+};
+
+/* Changes the state, and cancels the pause of the old one. */
+static inline void transition(struct client *client, struct key_op *key_op, enum key_op_state state)
+{
+    struct kv_call *call = key_op->call;
+    bool was_preparing = key_op_is_preparing(key_op);
+    KHO_ASSERT((successors[key_op->state] & 1u << state) != 0);
+    key_op->state = (uint8_t)state;
+
+    /* A call's proposals are sent together, once none of its key ops prepares one (send.c). */
+    call->preparing_count += key_op_is_preparing(key_op);
+    if (was_preparing && --call->preparing_count == 0)
+        client->writes_due = true;
+    if (key_op_is_running(key_op)) {
+        proposer_of(key_op)->wake_ns = 0;
+    } else {
+        write_window_leave(&client->write_window, key_op->window_period);
+        key_op->window_period = 0;
+    }
+}
+
+/* Schedules key_op_on_timer() after `pause_ns`, unless it is already scheduled. */
+static void wake_after(struct client *client, struct key_op *key_op, uint64_t pause_ns,
+                       struct kho_now now)
+{
+    struct proposer *proposer = proposer_of(key_op);
+    KHO_ASSERT(key_op_is_running(key_op));
+    if (proposer->wake_ns != 0)
+        return;
+    proposer->wake_ns = now.mono_ns + pause_ns;
+    kv_call_wake_by(client, key_op->call, proposer->wake_ns);
+}
 
 /* --- Starting --------------------------------------------------------------------------------- */
 
-static void replica_op_reset(struct replica_op *replica_op, struct key_op *key_op,
-                             struct session *session)
+void key_op_enqueue(struct client *client, struct key_op *key_op)
 {
-    memset(replica_op, 0, sizeof *replica_op);
-    queue_init(&replica_op->link);
-    replica_op->key_op = key_op;
-    replica_op->session = session;
+    KHO_ASSERT(key_op->replica_count == 0);
+    transition(client, key_op, KEY_OP_QUEUED);
 }
 
-/* Initialises one replica op per replica under the current map. Returns false if out of memory. */
-static bool key_op_init_replicas(struct client *client, struct key_op *key_op, struct kho_now now)
+/* Begins an attempt. The replica ops must be idle, and must have forgotten all responses. */
+static void transition_to_starting(struct client *client, struct key_op *key_op, struct kho_now now)
 {
-    struct kv_call *call = key_op->call;
-    uint16_t nodes[REPLICA_INDEXES_MAX];
-    key_op->attested = false; /* attestations are valid for one epoch */
-    key_op->replica_ops = call->replica_ops + (size_t)key_op->index * call->replica_ops_per_key;
-    key_op->replica_count = (uint8_t)placements_nodes(&client->map, key_op->partition,
-                                                      call->replicas, nodes, &key_op->placements);
-    KHO_ASSERT(key_op->replica_count <= call->replica_ops_per_key);
-    key_op->replica_set = 0;
-    for (uint32_t k = 0; k < key_op->replica_count; k++) {
-        uint32_t node = nodes[k];
-        uint32_t shard = routing_shard(client, node, key_op->partition);
-        struct session *session = client->endpoints[node]->sessions[shard];
-        if (session == NULL)
-            session = routing_session(client, node, shard, now);
-        if (session == NULL)
-            return false;
-        replica_op_reset(&key_op->replica_ops[k], key_op, session);
-        key_op->replica_set += session->id_hash;
-    }
-    return true;
-}
-
-void key_op_reset_replicas(struct client *client, struct key_op *key_op)
-{
-    REPLICA_FOREACH (r, key_op) {
-        replica_op_detach(client, r);
-        replica_op_reset(r, key_op, r->session);
+    KHO_ASSERT(key_op->replica_count > 0);
+    transition(client, key_op, KEY_OP_STARTING);
+    if (!writer_needs_verdict(key_op))
+        key_op->doubt = DOUBT_NONE;
+    if (!kv_call_is_write(key_op->call) || key_op_in_doubt(key_op) ||
+        writer_of(key_op)->must_read) {
+        transition_to_reading(client, key_op, now);
+    } else {
+        writer_plan_ballot(key_op);
+        transition_to_preparing(client, key_op, now);
     }
 }
 
 void key_op_start(struct client *client, struct key_op *key_op, struct kho_now now)
 {
-    key_op_set_phase(client, key_op, kv_call_is_write(key_op->call) ? KEY_OP_QUERY : KEY_OP_READ);
-    if (key_op_init_replicas(client, key_op, now)) {
-        cas_start(client, key_op, now);
-    } else {
-        key_op->replica_count = 0;
+    KHO_ASSERT(key_op->replica_count == 0);
+    if (!replica_ops_init(client, key_op, now)) {
         key_op_abort(client, key_op, -ENOMEM, now);
+        return;
+    }
+    /* Nothing of an earlier epoch counts: no ballot (R8.6), and no attestation (R11). */
+    key_op->attested = false;
+    ballot_of(key_op)->far_replicas = 0;
+    if (!KHO_MUTATION_RUN(same_epoch, client, key_op, now) &&
+        !KHO_MUTATION_RUN(promises_of_one_epoch, client, key_op, now))
+        transition_to_starting(client, key_op, now);
+}
+
+/* --- Collecting promises (R8.4) --------------------------------------------------------------- */
+
+/* Begins the ballot that writer_plan_ballot() or chosen_plan_rewrite() has set up. It is drawn from
+ * the nodes' time, so the key op first asks for that if necessary. */
+static void transition_to_preparing(struct client *client, struct key_op *key_op,
+                                    struct kho_now now)
+{
+    uint64_t wall_ms = draw_time(client, key_op, now);
+    KHO_ASSERT(key_op->bucket_link != NULL || KHO_MUTATION(order_swapped));
+    if (key_op->attested && proof_begin_ballot(client, key_op) != 0) {
+        key_op_abort(client, key_op, -ENOMEM, now);
+        return;
+    }
+    if (key_op->state != KEY_OP_STARTING)
+        replica_ops_reset(client, key_op);
+    if (wall_ms == 0) {
+        transition(client, key_op, KEY_OP_AWAITING_CLOCKS);
+        ballot_ask_clocks(client, key_op, now);
+    } else {
+        transition(client, key_op, KEY_OP_PREPARING);
+        ballot_prepare(client, key_op, wall_ms, now);
+    }
+    key_op_advance(client, key_op, now);
+}
+
+/* Puts a write in doubt if a replica may have stored its current proposal. */
+static void note_doubt(struct key_op *key_op)
+{
+    if (key_op->state == KEY_OP_PROPOSING && ballot_of(key_op)->kind == BALLOT_WRITE &&
+        replica_ops_may_have_stored(key_op))
+        key_op->doubt = DOUBT_SENT;
+}
+
+static void on_ballot_lost(struct client *client, struct key_op *key_op, struct kho_now now)
+{
+    note_doubt(key_op);
+    if (ballot_of(key_op)->kind == BALLOT_REWRITE || !key_op_in_doubt(key_op)) {
+        transition_to_backing_off(client, key_op, now);
+    } else if (writer_needs_verdict(key_op)) {
+        /* Read at once, because the verdict is lost once the key has been written twice more. */
+        transition_to_reading(client, key_op, now);
+    } else {
+        replica_ops_reset(client, key_op);
+        transition_to_starting(client, key_op, now);
+    }
+}
+
+/* Returns true if a round of the ballot has succeeded. It acts on any other outcome itself. */
+static inline bool ballot_succeeded(struct client *client, struct key_op *key_op,
+                                    enum ballot_outcome outcome, struct kho_now now)
+{
+    switch (outcome) {
+    case BALLOT_SUCCEEDED:
+        return true;
+    case BALLOT_WAITING:
+        break;
+    case BALLOT_WAITING_BRIEFLY:
+        wake_after(client, key_op, PROPOSER_PATIENCE_NS, now);
+        break;
+    case BALLOT_LOST:
+        on_ballot_lost(client, key_op, now);
+        break;
+    case BALLOT_FAILED:
+        key_op_fail(client, key_op, now);
+        break;
+    }
+    return false;
+}
+
+static void advance_awaiting_clocks(struct client *client, struct key_op *key_op,
+                                    struct kho_now now)
+{
+    if (ballot_succeeded(client, key_op, ballot_check_clocks(client, key_op, now), now))
+        transition_to_preparing(client, key_op, now);
+}
+
+static void advance_preparing(struct client *client, struct key_op *key_op, struct kho_now now)
+{
+    if (!ballot_succeeded(client, key_op, ballot_check_promises(client, key_op, now), now))
+        return;
+    if (ballot_of(key_op)->kind == BALLOT_REWRITE) {
+        transition_to_proposing(client, key_op, now);
+        return;
+    }
+    switch (writer_check_promises(key_op)) {
+    case WRITER_READY:
+        transition_to_proposing(client, key_op, now);
+        break;
+    case WRITER_LACKS_PARENT:
+        transition_to_reading_parent(client, key_op, now);
+        break;
+    case WRITER_MUST_READ: /* a condition fails only against a chosen version (R8.5) */
+        if (KHO_MUTATION(condition_chosen))
+            end_changed(client, key_op, ballot_of(key_op)->highest, now);
+        else
+            transition_to_backing_off(client, key_op, now);
+        break;
+    }
+}
+
+/* Gives up a ballot that has stored no new value. key_op_on_timer() then starts again. */
+static void transition_to_backing_off(struct client *client, struct key_op *key_op,
+                                      struct kho_now now)
+{
+    bool release = key_op->state == KEY_OP_PREPARING;
+    KHO_ASSERT(ballot_of(key_op)->kind == BALLOT_REWRITE || !replica_ops_may_have_stored(key_op));
+    transition(client, key_op, KEY_OP_BACKING_OFF);
+    key_op->call->has_backed_off = true;
+    client->writes_due = true; /* do not defer the call's other writes during this pause */
+    wake_after(client, key_op, ballot_give_up(client, key_op, release, now), now);
+}
+
+/* --- Proposing (R8.5, R8.6) ------------------------------------------------------------------- */
+
+static void transition_to_reading_parent(struct client *client, struct key_op *key_op,
+                                         struct kho_now now)
+{
+    transition(client, key_op, KEY_OP_READING_PARENT);
+    wake_after(client, key_op, writer_read_parent(client, key_op, now), now);
+}
+
+static void advance_proposing(struct client *client, struct key_op *key_op, struct kho_now now)
+{
+    if (!ballot_succeeded(client, key_op, ballot_check_acks(client, key_op, now), now))
+        return;
+    if (ballot_of(key_op)->kind == BALLOT_WRITE || key_op->call->is_catch_up)
+        end_applied(client, key_op, now);
+    else
+        on_chosen(client, key_op, now);
+}
+
+static void transition_to_proposing(struct client *client, struct key_op *key_op,
+                                    struct kho_now now)
+{
+    transition(client, key_op, KEY_OP_PROPOSING);
+    if (ballot_of(key_op)->kind == BALLOT_WRITE)
+        writer_make_proposal(client, key_op);
+    else
+        client->observed.cas_rewrites++;
+    ballot_propose(client, key_op, now);
+    advance_proposing(client, key_op, now);
+}
+
+/* --- Reading (R8.7) --------------------------------------------------------------------------- */
+
+/* Forgets the responses, and asks a quorum. */
+static void read_ask(struct client *client, struct key_op *key_op, struct kho_now now)
+{
+    KHO_ASSERT(key_op_is_reading(key_op));
+    hedge_budget_add(client);
+    reader_ask(client, key_op, now);
+    key_op_advance(client, key_op, now);
+}
+
+static void transition_to_reading(struct client *client, struct key_op *key_op, struct kho_now now)
+{
+    transition(client, key_op, KEY_OP_READING);
+    if (kv_call_is_write(key_op->call))
+        writer_begin_read(key_op);
+    chosen_begin(key_op, now);
+    reader_forget_record(key_op);
+    read_ask(client, key_op, now);
+}
+
+/* Returns true if a part of the read has succeeded. It acts on any other outcome itself. */
+static inline bool read_succeeded(struct client *client, struct key_op *key_op,
+                                  enum reader_outcome outcome, struct kho_now now)
+{
+    switch (outcome) {
+    case READER_SUCCEEDED:
+        return true;
+    case READER_WAITING:
+        break;
+    case READER_INTERRUPTED:
+        reader_forget_record(key_op);
+        read_ask(client, key_op, now);
+        break;
+    case READER_FAILED:
+        key_op_fail(client, key_op, now);
+        break;
+    }
+    return false;
+}
+
+/* Fetches the record to rewrite, and then begins its ballot. Only the front of a key queue may run
+ * a ballot. A write is already there. A read may have to queue, and starts again in its turn. */
+static void rewrite(struct client *client, struct key_op *key_op, const struct reader_view *view,
+                    struct kho_now now)
+{
+    bool is_read = !kv_call_is_write(key_op->call);
+    struct reader_view target = chosen_rewrite_target(key_op, view);
+    KHO_ASSERT(key_op->state == KEY_OP_READING_TO_REWRITE || key_op->call->is_catch_up);
+    if (!read_succeeded(client, key_op, chosen_fetch_target(client, key_op, &target, now), now))
+        return;
+    if (is_read && key_queue_reserve(client, 1) != 0) {
+        key_op_abort(client, key_op, -ENOMEM, now);
+    } else if (is_read && !key_queue_join_read(client, key_op)) {
+        replica_ops_fini(client, key_op);
+        key_op_enqueue(client, key_op);
+    } else {
+        chosen_plan_rewrite(key_op, target.highest);
+        if (!KHO_MUTATION_RUN(write_back_chosen, client, key_op, now))
+            transition_to_preparing(client, key_op, now);
+    }
+}
+
+/* The read of a catch-up is satisfied only if all replicas have the write (R8.8). */
+static void advance_catch_up(struct client *client, struct key_op *key_op,
+                             const struct reader_view *view, struct kho_now now)
+{
+    switch (catch_up_check(client, key_op, now)) {
+    case CATCH_UP_COMPLETE:
+        end_read(client, key_op, 0);
+        break;
+    case CATCH_UP_WAITING:
+        key_queue_leave(client, key_op); /* a slow replica must not block this client's writes */
+        break;
+    case CATCH_UP_LAGGING:
+        rewrite(client, key_op, view, now);
+        break;
+    case CATCH_UP_FAILED:
+        key_op_abort(client, key_op, KHO_EUNAVAILABLE, now);
+        break;
+    }
+}
+
+static void advance_reading(struct client *client, struct key_op *key_op, struct kho_now now)
+{
+    struct reader_view view, chosen;
+    if (!read_succeeded(client, key_op, reader_check_votes(client, key_op, &view, now), now))
+        return;
+    if (key_op->call->is_catch_up) {
+        advance_catch_up(client, key_op, &view, now);
+    } else if (chosen_find(key_op, &view, &chosen)) {
+        proposer_of(key_op)->wake_ns = 0; /* there is no need to ask again */
+        if (read_succeeded(client, key_op, reader_fetch(client, key_op, &chosen, now), now))
+            on_chosen(client, key_op, now);
+    } else {
+        chosen_note_disagreement(key_op, now);
+        reader_probe_all(client, key_op, now);
+        if (key_op->state == KEY_OP_READING)
+            wake_after(client, key_op, chosen_pause_ns(key_op, &view), now);
+        else
+            rewrite(client, key_op, &view, now);
+    }
+}
+
+/* The replicas still disagree after a pause. A write is usually in flight, so the read asks again.
+ * After a few round trips, the writer has probably failed. */
+static void on_disagreement_timer(struct client *client, struct key_op *key_op, struct kho_now now)
+{
+    if (chosen_is_overdue(key_op, now)) {
+        transition(client, key_op, KEY_OP_READING_TO_REWRITE);
+        advance_reading(client, key_op, now);
+        return;
+    }
+    chosen_note_repeat(key_op, now);
+    read_ask(client, key_op, now);
+    /* For a frequently written key, the replicas most likely agree if all are asked at once. */
+    reader_probe_all(client, key_op, now);
+}
+
+/* --- The verdict and the condition (R8.5) ----------------------------------------------------- */
+
+/* The key op holds a chosen and current record, which it has read or rewritten. That is the result
+ * of a read. It tells a write whether its earlier proposal was applied, and if not, whether its
+ * condition allows another. */
+static void on_chosen(struct client *client, struct key_op *key_op, struct kho_now now)
+{
+    KHO_ASSERT(key_op_is_reading(key_op) || ballot_of(key_op)->kind == BALLOT_REWRITE);
+    if (!kv_call_is_write(key_op->call)) {
+        end_read(client, key_op, key_op->tombstone ? KHO_ENOTFOUND : 0);
+        return;
+    }
+    enum kho_outcome verdict =
+        key_op_in_doubt(key_op) ? writer_verdict(client, key_op) : KHO_NOT_APPLIED;
+    if (verdict == KHO_APPLIED) {
+        if (key_op_is_reading(key_op))
+            reader_finish(client, key_op);
+        end_applied(client, key_op, now);
+        return;
+    }
+    replica_ops_reset(client, key_op); /* no replica is to blame for the errors below */
+    if (verdict == KHO_IN_DOUBT) {
+        key_op_abort(client, key_op, KHO_EUNDECIDABLE, now);
+        return;
+    }
+    bool has_token = key_op->doubt == DOUBT_TOKEN;
+    key_op->doubt = DOUBT_NONE;
+    if (has_token) { /* a retry with a token never writes */
+        key_op_abort(client, key_op, KHO_ENOTAPPLIED, now);
+    } else if (!writer_condition_holds(key_op)) {
+        end_changed(client, key_op, key_op->tombstone ? (struct version){0} : key_op_origin(key_op),
+                    now);
+    } else {
+        writer_end_read(key_op);
+        writer_plan_ballot(key_op);
+        transition_to_preparing(client, key_op, now);
     }
 }
 
 /* --- Ending ----------------------------------------------------------------------------------- */
 
-uint32_t key_op_pending_replicas(const struct key_op *key_op)
+/* Hands the key to the next key op, and the result to the call. */
+static void report_result(struct client *client, struct key_op *key_op)
 {
-    uint32_t pending = 0;
-    REPLICA_FOREACH (r, key_op)
-        pending += r->stage != REPLICA_OP_IDLE;
-    return pending;
-}
-
-static void key_op_detach_all(struct client *client, struct key_op *key_op)
-{
-    REPLICA_FOREACH (r, key_op)
-        replica_op_detach(client, r);
-}
-
-static void key_op_report_version(const struct key_op *key_op, struct kho_result *result)
-{
-    struct version origin = key_op_origin(key_op);
-    result->version = (struct kho_version){.counter = origin.counter, .writer = origin.writer};
-}
-
-static void key_op_ended(struct client *client, struct key_op *key_op)
-{
-    if (key_op->phase == KEY_OP_QUEUED)
-        queue_remove(&key_op->link);
-    key_op_set_phase(client, key_op, KEY_OP_ENDED);
+    KHO_ASSERT(key_op_has_result(key_op));
     key_queue_leave(client, key_op);
-    kv_call_key_op_ended(client, key_op->call);
+    kv_call_key_op_ended(client, key_op->call, key_op_is_retained(key_op));
 }
 
-/* Counts an applied write that the client stops sending, although some replica lacks it. */
-static void key_op_abandoned(struct client *client, const struct key_op *key_op)
+static void transition_to_ended(struct client *client, struct key_op *key_op)
 {
-    struct client_observations *observed = &client->observed;
-    client->writes_abandoned++;
-    observed->abandoned.count++;
-    observed->lagging_node[0] = '\0';
-    REPLICA_FOREACH (r, key_op) {
-        if ((key_op->acks & replica_op_bit(r)) == 0 && r->session->endpoint != NULL)
-            memcpy(observed->lagging_node, r->session->endpoint->name,
-                   sizeof observed->lagging_node);
-    }
+    KHO_ASSERT(!key_op_has_result(key_op));
+    if (key_op->state == KEY_OP_QUEUED)
+        queue_remove(&key_op->link);
+    replica_ops_fini(client, key_op);
+    transition(client, key_op, KEY_OP_ENDED);
+    report_result(client, key_op);
 }
 
-void key_op_applied(struct client *client, struct key_op *key_op, struct kho_now now)
+static void transition_to_awaiting_catch_up(struct client *client, struct key_op *key_op,
+                                            struct kho_now now)
 {
-    struct kho_result *result = &key_op->call->results[key_op->index];
-    result->status = 0;
-    result->outcome = KHO_APPLIED;
-    key_op_report_version(key_op, result);
-    result->value_len = key_op->value_len;
-    memcpy(result->hash, key_op->content_hash.bytes, 16);
+    transition(client, key_op, KEY_OP_AWAITING_CATCH_UP);
+    kv_call_catch_up_by(client, key_op->call,
+                        now.mono_ns + proposer_patience_ns(proposer_of(key_op)));
+}
+
+/* The key op holds a chosen record, its own or a later one, which the replicas in `acks` have. */
+static void end_applied(struct client *client, struct key_op *key_op, struct kho_now now)
+{
+    KHO_ASSERT(kv_call_stores(key_op->call));
+    KHO_ASSERT(key_op->state == KEY_OP_PROPOSING || key_op_in_doubt(key_op));
+    result_set_applied(key_op);
     write_window_grow(&client->write_window);
-    if (key_op_pending_replicas(key_op) > 0 || catch_up_schedule(client, key_op, now)) {
-        key_op->retained = true;
-        key_op->call->retained_count++;
-    } else if (key_op->acks != placements_all(key_op->placements)) {
-        key_op_abandoned(client, key_op);
+    if (replica_ops_outstanding(key_op)) {
+        transition(client, key_op, KEY_OP_RETAINED);
+        report_result(client, key_op);
+    } else if (catch_up_can_help(key_op)) {
+        transition_to_awaiting_catch_up(client, key_op, now);
+        report_result(client, key_op);
+    } else {
+        if (key_op->acks != placements_all(key_op->placements))
+            result_count_abandoned(client, key_op);
+        transition_to_ended(client, key_op);
     }
-    key_op_ended(client, key_op);
 }
 
-bool key_op_attempt_may_be_stored(const struct key_op *key_op)
+/* The write's condition is false, because the key has the version `current`. */
+static void end_changed(struct client *client, struct key_op *key_op, struct version current,
+                        struct kho_now now)
 {
-    if (key_op->phase != KEY_OP_WRITE)
-        return false;
-    REPLICA_FOREACH (r, key_op)
-        if (r->sends > 0)
-            return true;
-    return false;
+    struct version stored = key_op->version;
+    KHO_ASSERT(!key_op_in_doubt(key_op));
+    client->observed.cas_conflicts++;
+    key_op_abort(client, key_op, KHO_ECHANGED, now);
+    result_set_version(key_op, current);
+    key_op->version = stored; /* an erasure needs the version that the replicas have */
 }
 
-static void key_op_end_write(struct client *client, struct key_op *key_op, int status)
+static void end_read(struct client *client, struct key_op *key_op, int status)
 {
-    struct kho_result *result = &key_op->call->results[key_op->index];
-    bool doubt = key_op_in_doubt(key_op) && !KHO_MUTATION(in_doubt_as_not_applied);
-    /* A write in doubt normally reports KHO_EINDOUBT, which invites a retry. These two errors are
-     * reported unchanged, because a retry cannot help. */
-    bool reportable = status == KHO_ECONFLICT || status == KHO_EUNDECIDABLE;
-    result->status = doubt && !reportable ? KHO_EINDOUBT : status;
-    result->outcome = doubt ? KHO_IN_DOUBT : KHO_NOT_APPLIED;
-    result->detail = key_op_detail(client, key_op, status);
-    if (doubt) {
-        key_op_report_version(key_op, result);
-        token_make(key_op, &result->token);
-        client->writes_abandoned++;
-    }
-    key_op_detach_all(client, key_op);
-    key_op_ended(client, key_op);
-}
-
-void key_op_end_read(struct client *client, struct key_op *key_op, int status)
-{
-    struct kho_result *result = &key_op->call->results[key_op->index];
-    result->status = status;
-    if (status != 0 && key_op->call->is_catch_up)
-        key_op_abandoned(client, key_op);
-    if (status == 0 || status == KHO_ENOTFOUND)
-        key_op_report_version(key_op, result);
-    else
-        result->detail = key_op_detail(client, key_op, status);
-    if (status == 0) {
-        result->value = key_op->call->verb == CLIENT_GET ? key_op->raw : NULL;
-        result->expires_s = key_op->expires_s;
-        result->value_len = key_op->value_len;
-        memcpy(result->hash, key_op->content_hash.bytes, 16);
-    }
-    key_op_detach_all(client, key_op);
-    key_op_ended(client, key_op);
-}
-
-/* Returns a more specific error than `status` (such as KHO_EUNAVAILABLE) if there is one. That is
- * KHO_EDENIED if any replica has denied access. It is KHO_EAUDIT or a certificate or signature
- * error if the replicas with such errors are enough to prevent a quorum. */
-static int key_op_precise_status(const struct client *client, const struct key_op *key_op,
-                                 int status)
-{
-    if (!client_has_map(client) && (status == KHO_EUNAVAILABLE || status == KHO_EDEADLINE))
-        return seeds_refusal(client) != 0 ? seeds_refusal(client) : status;
-    if (status == KHO_ENOCOLLECTION && client_has_map(client) && nodes_refusal(client) != 0)
-        return nodes_refusal(client); /* the client gets no new map, which may have the name */
-    if (status != KHO_EUNAVAILABLE && status != KHO_EDAMAGED)
-        return status;
-    replica_mask_t accepted = 0;
-    int refusal = status;
-    REPLICA_FOREACH (r, key_op) {
-        if (r->error == KHO_EDENIED)
-            return KHO_EDENIED;
-        if (r->error == KHO_EAUDIT)
-            refusal = KHO_EAUDIT;
-        else if (session_refusal(r->session) != 0)
-            refusal = session_refusal(r->session);
-        else
-            accepted |= replica_op_bit(r);
-    }
-    return placements_have_quorum(key_op->placements, accepted) ? status : refusal;
-}
-
-/* A key op whose replicas are known to be down fails without a request, so no node can tell the
- * client that the map has moved the key. If no connected replica has sent anything for
- * KEY_OP_SILENCE_NS, this function therefore requests a newer map. A removed node that has been
- * reinitialised responds to every HELLO, but is never connected. */
-static void key_op_suspect_map(struct client *client, const struct key_op *key_op,
-                               struct kho_now now)
-{
-    if (key_op->replica_count == 0)
-        return;
-    REPLICA_FOREACH (r, key_op)
-        if (r->session->state == SESSION_UP &&
-            now.mono_ns < r->session->last_received_ns + KEY_OP_SILENCE_NS)
-            return;
-    (void)routing_refresh(client, now);
+    KHO_ASSERT(!kv_call_is_write(key_op->call));
+    result_set_read(client, key_op, status);
+    transition_to_ended(client, key_op);
 }
 
 void key_op_abort(struct client *client, struct key_op *key_op, int status, struct kho_now now)
 {
-    if (key_op->phase == KEY_OP_ENDED)
+    if (key_op_has_result(key_op))
         return;
     if (status == KHO_EUNAVAILABLE)
-        key_op_suspect_map(client, key_op, now);
-    status = key_op_precise_status(client, key_op, status);
-    if (key_op->replica_count > 0)
-        cas_withdraw(key_op);
-    if (kv_call_is_write(key_op->call))
-        key_op_end_write(client, key_op, status);
-    else
-        key_op_end_read(client, key_op, status);
+        replica_ops_suspect_map(client, key_op, now);
+    status = result_precise_status(client, key_op, status);
+    if (!kv_call_is_write(key_op->call)) {
+        end_read(client, key_op, status);
+        return;
+    }
+    if (key_op->replica_count > 0) { /* it has started, and has not been withdrawn */
+        note_doubt(key_op);
+        writer_restore_record(key_op);
+    }
+    result_set_failed_write(client, key_op, status);
+    transition_to_ended(client, key_op);
 }
 
-static void key_op_advance(struct client *client, struct key_op *key_op, struct kho_now now)
+/* The available replicas cannot complete the key op. If a replica is unavailable only because it is
+ * slow, the key op waits for it. Otherwise it ends with its `error`. */
+static void key_op_fail(struct client *client, struct key_op *key_op, struct kho_now now)
 {
-    if (key_op->phase == KEY_OP_READ)
-        reader_advance(client, key_op, now);
-    else
-        ballot_advance(client, key_op, now);
-}
-
-void key_op_fail(struct client *client, struct key_op *key_op, int status, struct kho_now now)
-{
-    const struct kv_call *call = key_op->call;
-    bool revived = false;
+    int status = key_op->error != 0 ? key_op->error : KHO_EUNAVAILABLE;
     /* A denial is reported at once, because a slow node has the same grants as the others. */
-    bool waits = !call->is_catch_up && key_op_precise_status(client, key_op, status) != KHO_EDENIED;
-    REPLICA_FOREACH (r, key_op)
-        if (r->session->unavailable && waits)
-            revived |= session_require(r->session, call->call.deadline_ns);
-    if (revived)
+    bool waits =
+        !key_op->call->is_catch_up && result_precise_status(client, key_op, status) != KHO_EDENIED;
+    if (waits && replica_ops_require_slow(key_op))
         key_op_advance(client, key_op, now);
     else
         key_op_abort(client, key_op, status, now);
 }
 
-void key_op_retained_end(struct client *client, struct key_op *key_op)
+/* --- Lagging replicas (R8.8) ------------------------------------------------------------------ */
+
+void key_op_release(struct client *client, struct key_op *key_op)
 {
-    KHO_ASSERT(key_op->retained && key_op->phase == KEY_OP_ENDED);
-    key_op_detach_all(client, key_op);
-    if (key_op->acks != placements_all(key_op->placements))
-        key_op_abandoned(client, key_op);
-    key_op->retained = false;
+    KHO_ASSERT(key_op_is_retained(key_op));
+    replica_ops_fini(client, key_op);
+    transition(client, key_op, KEY_OP_ENDED);
     kv_call_key_op_settled(client, key_op->call);
 }
 
-void key_op_retained_restart(struct client *client, struct key_op *key_op, struct kho_now now)
+void key_op_abandon(struct client *client, struct key_op *key_op)
 {
-    KHO_ASSERT(key_op->retained && key_op->phase == KEY_OP_ENDED);
-    if (!key_op_init_replicas(client, key_op, now)) {
-        key_op->replica_count = 0;
-        key_op_retained_end(client, key_op);
+    result_count_abandoned(client, key_op);
+    key_op_release(client, key_op);
+}
+
+static void advance_retained(struct client *client, struct key_op *key_op, struct kho_now now)
+{
+    if (key_op->acks == placements_all(key_op->placements))
+        key_op_release(client, key_op);
+    else if (replica_ops_outstanding(key_op))
         return;
-    }
-    key_op->acks = 0;
-    if (!catch_up_schedule(client, key_op, now))
-        key_op_retained_end(client, key_op);
+    else if (catch_up_can_help(key_op))
+        transition_to_awaiting_catch_up(client, key_op, now);
+    else
+        key_op_abandon(client, key_op);
 }
 
-/* --- Write ------------------------------------------------------------------------------------ */
+/* --- A new map (R5, R8.6) --------------------------------------------------------------------- */
 
-/* Returns true if this refusal proves that the replica did not store the write. A disk failure does
- * not prove it, because the record may have reached the disk and reappear when the node restarts.
- * Neither does an error that is not listed here. */
-static bool key_op_refusal_is_certain(int status)
+void key_op_withdraw(struct client *client, struct key_op *key_op)
 {
-    switch (status) {
-    case KHO_EFULL:
-    case KHO_ENOSPACE:
-    case KHO_ECONFLICT:
-    case KHO_ETOOFAR:
-    case KHO_ESTALE:
-    case KHO_ECLOCK:
-    case KHO_ENOTREPLICA:
-    case KHO_EMALFORMED:
-    case KHO_ECHECKSUM:
-    case KHO_EDENIED:
-    case KHO_EQUOTA:
-    case KHO_EHELD:
-    case KHO_EAUDIT:
-    case KHO_ENOCOLLECTION:
-    case KHO_EKEYSIZE:
-    case KHO_EVALUESIZE:
-    case KHO_ETOOLARGE:
-    case KHO_EPURGED:
-    case KHO_ECOLLISION:
-    case KHO_EPROMISED:
-        return true;
+    if (key_op_is_running(key_op)) {
+        note_doubt(key_op);
+        writer_restore_record(key_op);
+    }
+    replica_ops_fini(client, key_op);
+}
+
+void key_op_restart(struct client *client, struct key_op *key_op, struct kho_now now)
+{
+    if (key_op_is_running(key_op)) {
+        if (KHO_MUTATION(restart_gets_new_version) && key_op->doubt == DOUBT_SENT)
+            key_op->doubt = DOUBT_NONE;
+        key_op_start(client, key_op, now);
+    } else if (key_op_is_retained(key_op)) {
+        key_op->acks = 0;
+        if (replica_ops_init(client, key_op, now))
+            advance_retained(client, key_op, now);
+        else
+            key_op_abandon(client, key_op);
+    }
+}
+
+/* --- Events ----------------------------------------------------------------------------------- */
+
+void key_op_advance(struct client *client, struct key_op *key_op, struct kho_now now)
+{
+    switch (key_op->state) {
+    case KEY_OP_AWAITING_CLOCKS:
+        advance_awaiting_clocks(client, key_op, now);
+        break;
+    case KEY_OP_PREPARING:
+        advance_preparing(client, key_op, now);
+        break;
+    case KEY_OP_PROPOSING:
+        advance_proposing(client, key_op, now);
+        break;
+    case KEY_OP_READING:
+    case KEY_OP_READING_TO_REWRITE:
+        advance_reading(client, key_op, now);
+        break;
+    case KEY_OP_RETAINED:
+        advance_retained(client, key_op, now);
+        break;
+    default: /* these states need no quorum, and their timer ends them */
+        KHO_ASSERT(key_op->state == KEY_OP_READING_PARENT || key_op->state == KEY_OP_BACKING_OFF);
+    }
+}
+
+void key_op_on_timer(struct client *client, struct key_op *key_op, struct kho_now now)
+{
+    proposer_of(key_op)->wake_ns = 0;
+    switch (key_op->state) {
+    case KEY_OP_READING:
+        on_disagreement_timer(client, key_op, now);
+        break;
+    case KEY_OP_READING_PARENT: /* the write does without the parent's origin */
+        transition_to_proposing(client, key_op, now);
+        break;
+    case KEY_OP_BACKING_OFF:
+        /* After a lost rewrite, a read leaves the key queue, so that it does not block writes. */
+        if (!kv_call_is_write(key_op->call))
+            key_queue_leave(client, key_op);
+        replica_ops_reset(client, key_op);
+        transition_to_starting(client, key_op, now);
+        break;
     default:
-        return false;
+        key_op_advance(client, key_op, now);
     }
 }
 
-/* Returns true if the write should be sent again: the refusal is temporary, or epochs differ. */
-static bool key_op_refusal_is_transient(int status)
-{
-    return status == KHO_EEPOCHOLD || status == KHO_EBEHIND || status == KHO_EBUSY ||
-           status == KHO_ESTOPPING || status == -ENOMEM || status == -EAGAIN;
-}
-
-static void key_op_refused(struct replica_op *replica_op, int status)
+void key_op_on_version(struct client *client, struct replica_op *replica_op,
+                       const struct version_response *response, struct kho_now now)
 {
     struct key_op *key_op = replica_op->key_op;
-    replica_op->proposal = PROPOSAL_REFUSED;
-    if (key_op_refusal_is_certain(status) && replica_op->sends == 1)
-        replica_op->sends = 0;
-    /* Keep an earlier KHO_ECONFLICT (two values have the same version, which violates R6). Do not
-     * record KHO_EPROMISED, because it leads to a new ballot and not to a failure. */
-    if (key_op->refusal != KHO_ECONFLICT && status != KHO_EPROMISED)
-        key_op->refusal = status;
+    if (key_op->state == KEY_OP_PREPARING)
+        ballot_note_prepare_response(client, replica_op, response, now);
+    else if (key_op_is_reading(key_op))
+        reader_note_version(replica_op, response);
+    key_op_advance(client, key_op, now);
 }
 
-bool key_op_note_write(struct client *client, struct replica_op *replica_op, int status,
-                       struct kho_now now)
+void key_op_on_record(struct client *client, struct replica_op *replica_op,
+                      const struct record_response *response, struct kho_now now)
 {
-    if (status == 0) {
-        replica_op->proposal = PROPOSAL_ACKED;
-        replica_op->key_op->acks |= replica_op_bit(replica_op);
-    } else if (key_op_refusal_is_transient(status)) {
-        session_pause_key_ops(replica_op->session, now);
-        replica_op_submit(client, replica_op, (enum replica_op_kind)replica_op->kind, now);
-        return false;
+    struct key_op *key_op = replica_op->key_op;
+    int status = response->status;
+    if (key_op->state == KEY_OP_READING_PARENT) {
+        if (writer_note_parent(client, key_op, response, now))
+            transition_to_proposing(client, key_op, now);
+    } else if (status == -ENOMEM || (status == KHO_EVALUESIZE && key_op->value_len_max != 0)) {
+        key_op_abort(client, key_op, status, now);
     } else {
-        /* A lagging replica's refusal says little about the load of the others. */
-        if (status == KHO_EPROMISED && !replica_op->key_op->retained)
-            write_window_shrink(&client->write_window);
-        key_op_refused(replica_op, status);
-    }
-    return true;
-}
-
-/* --- Session events --------------------------------------------------------------------------- */
-
-static bool key_op_on_session(const struct key_op *key_op, const struct session *session)
-{
-    REPLICA_FOREACH (r, key_op)
-        if (r->session == session)
-            return true;
-    return false;
-}
-
-static void key_ops_check_quorums(struct client *client, struct queue *calls,
-                                  const struct session *session, struct kho_now now)
-{
-    QUEUE_FOREACH_SAFE (link, calls) {
-        struct kv_call *call = kv_call_of(KHO_CONTAINER_OF(link, struct call, link));
-        if (call == NULL || call->state != KV_CALL_RUNNING)
-            continue;
-        for (uint32_t i = 0; i < call->count && !call->call.ended; i++) {
-            struct key_op *key_op = &call->key_ops[i];
-            if (key_op_running(key_op) && key_op_on_session(key_op, session))
-                key_op_advance(client, key_op, now);
-        }
+        reader_note_record(client, replica_op, response, now);
+        advance_reading(client, key_op, now);
     }
 }
 
-void key_ops_session_unavailable(struct client *client, struct session *session, struct kho_now now)
+void key_op_on_ack(struct client *client, struct replica_op *replica_op, int status,
+                   struct kho_now now)
 {
-    key_ops_check_quorums(client, &client->calls, session, now);
-    key_ops_check_quorums(client, &client->internal_calls, session, now);
+    struct key_op *key_op = replica_op->key_op;
+    KHO_ASSERT(key_op->state == KEY_OP_PROPOSING || key_op->state == KEY_OP_RETAINED);
+    if (ballot_note_write_response(client, replica_op, status, now))
+        key_op_advance(client, key_op, now);
+}
+
+void key_op_on_unanswered(struct client *client, struct replica_op *replica_op, struct kho_now now)
+{
+    struct key_op *key_op = replica_op->key_op;
+    if (replica_op->kind != REPLICA_OP_READ) {
+        /* A proposal can be repeated too, because storing a version twice is harmless (R6). */
+        replica_op_submit(client, replica_op, (enum replica_op_kind)replica_op->kind, now);
+        if (key_op_is_reading(key_op))
+            advance_reading(client, key_op, now);
+    } else if (key_op->state == KEY_OP_READING_PARENT) {
+        if (writer_note_parent(client, key_op, NULL, now))
+            transition_to_proposing(client, key_op, now);
+    } else {
+        reader_replace_source(client, replica_op, now);
+        advance_reading(client, key_op, now);
+    }
 }

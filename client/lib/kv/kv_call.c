@@ -1,10 +1,9 @@
 /* kv_call.c: one call of put, del, append, get or stat.
  *
- * It owns one allocation with the call's key ops, results, replica ops, keys and values. That lives
- * until the result has been delivered and no lagging replica needs a value. client_records() copies
- * the caller's keys and values, and compresses the larger values. kv_call_resolve_and_start() finds
- * the collection and starts every key op. The protocol (cas.h) ends the key ops, and the last one
- * ends the call.
+ * client_records() copies the caller's items into one key op each (items.c).
+ * kv_call_resolve_and_start() finds the collection and queues the key ops. From then on, each runs
+ * by itself (key_op.c), and this file only passes on what concerns them all: the timer, a new map,
+ * an unavailable node or a cancellation.
  *
  * Invalid arguments and lack of memory are reported at submission, and nothing else happens. A call
  * submitted before the first map waits for it until all seeds are unreachable. The deadline ends
@@ -14,12 +13,10 @@
 #include "client/lib/kv/kv_call.h"
 
 #include "client/lib/kv/admission.h"
-#include "client/lib/kv/cas.h"
 #include "client/lib/kv/items.h"
 #include "client/lib/kv/key_op.h"
 #include "client/lib/kv/lifetime.h"
-#include "client/lib/kv/proposer.h"
-#include "client/lib/kv/replica_op.h"
+#include "client/lib/kv/quorum/write.h"
 #include "client/lib/kv/state/flush.h"
 #include "client/lib/kv/state/key_queue.h"
 #include "client/lib/kv/state/prefetch.h"
@@ -134,10 +131,18 @@ static int kv_call_resolve(struct client *client, struct kv_call *call,
                            const struct map_collection *collection)
 {
     int status = items_check_collection(client, call, collection);
-    if (status == 0)
-        status = cas_bind(client, call);
     if (status != 0)
         return status;
+    call->proposers = call_pool_get(client, call->count * sizeof(struct proposer));
+    if (call->proposers.block == NULL)
+        return -ENOMEM;
+    for (uint32_t i = 0; i < call->count; i++) {
+        struct key_op *key_op = &call->key_ops[i];
+        memset(proposer_of(key_op), 0, offsetof(struct proposer, writer.own));
+        key_op->lineage = proposer_of(key_op)->lineage;
+        if (key_op->doubt == DOUBT_TOKEN)
+            writer_adopt_token(key_op);
+    }
     call->collection = collection->id;
     call->key_scheme = map_key_scheme(&client->map, collection->id);
     call->state = KV_CALL_RUNNING;
@@ -158,7 +163,7 @@ static void kv_call_locate(const struct client *client, const struct kv_call *ca
 static void kv_call_start_key_op(struct client *client, struct kv_call *call, struct key_op *key_op,
                                  struct kho_now now)
 {
-    key_op_set_phase(client, key_op, KEY_OP_QUEUED);
+    key_op_enqueue(client, key_op);
     if (!kv_call_is_write(call) || key_queue_join(client, key_op))
         admission_enter(client, key_op, now);
 }
@@ -243,7 +248,7 @@ int kv_call_start_internal(struct client *client, struct kv_call *call, uint32_t
     /* The key ops start at the end of the step, because the map may be changing right now. */
     for (uint32_t i = 0; i < call->count; i++) {
         kv_call_locate(client, call, &call->key_ops[i]);
-        call->key_ops[i].phase = KEY_OP_QUEUED;
+        key_op_enqueue(client, &call->key_ops[i]);
         if (!writes || key_queue_join(client, &call->key_ops[i]))
             queue_push(&client->ready_key_ops, &call->key_ops[i].link);
     }
@@ -264,17 +269,8 @@ void kv_calls_report_internal(struct client *client, struct kho_now now)
 
 static void kv_call_detach(struct client *client, struct kv_call *call)
 {
-    for (uint32_t i = 0; i < call->count; i++) {
-        struct key_op *key_op = &call->key_ops[i];
-        bool active =
-            key_op->phase >= KEY_OP_QUERY && (key_op->phase < KEY_OP_ENDED || key_op->retained);
-        if (!active)
-            continue;
-        if (!key_op->retained)
-            cas_withdraw(key_op);
-        REPLICA_FOREACH (r, key_op)
-            replica_op_detach(client, r);
-    }
+    for (uint32_t i = 0; i < call->count; i++)
+        key_op_withdraw(client, &call->key_ops[i]);
 }
 
 void kv_calls_detach_all(struct client *client)
@@ -318,10 +314,10 @@ static void kv_call_follow_name(struct client *client, struct kv_call *call,
     }
     for (uint32_t i = 0; i < call->count; i++) {
         struct key_op *key_op = &call->key_ops[i];
-        if (key_op->phase == KEY_OP_ENDED)
+        if (key_op_has_result(key_op))
             continue;
         /* Key queues are per collection, so a write must leave its queue in the old one. */
-        if (key_op->phase == KEY_OP_QUEUED)
+        if (key_op->state == KEY_OP_QUEUED)
             queue_remove(&key_op->link);
         key_queue_leave(client, key_op);
         kv_call_locate(client, call, key_op);
@@ -340,11 +336,9 @@ static void kv_call_lost_collection(struct client *client, struct kv_call *call,
     bool ended = call->call.ended;
     for (uint32_t i = 0; left > 0; i++) {
         struct key_op *key_op = &call->key_ops[i];
-        left -= !ended || key_op->retained;
-        if (key_op->retained || key_op->phase < KEY_OP_ENDED)
-            key_op->replica_count = 0;
-        if (key_op->retained)
-            key_op_retained_end(client, key_op);
+        left -= !ended || key_op_is_retained(key_op);
+        if (key_op_is_retained(key_op))
+            key_op_abandon(client, key_op);
         else if (successor == NULL)
             key_op_abort(client, key_op, KHO_ENOCOLLECTION, now);
         else if (!kv_call_may_follow_name(client, key_op))
@@ -372,20 +366,12 @@ static void kv_call_restart(struct client *client, struct kv_call *call, struct 
     uint32_t left = ended ? call->retained_count : call->count;
     for (uint32_t i = 0; left > 0; i++) {
         struct key_op *key_op = &call->key_ops[i];
-        bool active = key_op_running(key_op);
-        bool queued = key_op->phase == KEY_OP_QUEUED;
-        left -= !ended || key_op->retained;
-        if (key_op->retained || active)
-            key_op->replica_count = 0;
-        if (KHO_MUTATION(restart_gets_new_version) && active && key_op->doubt == DOUBT_SENT)
-            key_op->doubt = DOUBT_NONE;
-        if (key_op->retained && has_replica_ops)
-            key_op_retained_restart(client, key_op, now);
-        else if (key_op->retained)
-            key_op_retained_end(client, key_op);
-        else if (active && has_replica_ops)
-            key_op_start(client, key_op, now);
-        else if (active || (queued && !has_replica_ops))
+        left -= !ended || key_op_is_retained(key_op);
+        if (has_replica_ops)
+            key_op_restart(client, key_op, now);
+        else if (key_op_is_retained(key_op))
+            key_op_abandon(client, key_op);
+        else
             key_op_abort(client, key_op, -ENOMEM, now);
     }
 }
@@ -407,17 +393,82 @@ void kv_calls_map_changed(struct client *client, struct kho_now now)
     }
 }
 
-/* --- Ending ----------------------------------------------------------------------------------- */
+/* --- Lagging replicas ------------------------------------------------------------------------- */
+
+/* Ignores the results of a catch-up, because result_set_read() has already counted its failures. */
+static void kv_call_catch_up_ended(struct client *client, struct kv_call *call, struct kho_now now)
+{
+    (void)client;
+    (void)call;
+    (void)now;
+}
+
+/* Starts a stat call for the `count` writes that need a catch-up. Returns NULL if out of memory. */
+static struct kv_call *kv_call_create_catch_up(struct client *client, const struct kv_call *call,
+                                               uint32_t count, uint64_t key_bytes,
+                                               struct kho_now now)
+{
+    struct kv_call *stat = kv_call_create(client, CLIENT_STAT, count, key_bytes, false);
+    if (stat == NULL)
+        return NULL;
+    uint32_t index = 0;
+    for (const struct key_op *key_op = call->key_ops; index < count; key_op++) {
+        if (key_op->state != KEY_OP_AWAITING_CATCH_UP)
+            continue;
+        struct kho_item item = {.key = key_op->key, .key_len = key_op->key_len};
+        int status = items_set(client, stat, index++, &item);
+        KHO_ASSERT(status == 0);
+    }
+    if (kv_call_start_internal(client, stat, call->collection, call->call.deadline_ns,
+                               kv_call_catch_up_ended, now) != 0)
+        return NULL;
+    stat->is_catch_up = true;
+    stat->label = call->label;
+    stat->serial = call->serial;
+    client->unsettled_writes++;
+    flush_extend(client, call->serial);
+    return stat;
+}
+
+/* Hands the writes that await a catch-up to an internal stat. This may free the call. */
+static void kv_call_start_catch_up(struct client *client, struct kv_call *call, struct kho_now now)
+{
+    uint32_t count = 0, index = 0;
+    uint64_t key_bytes = 0;
+    KHO_ASSERT(call->call.ended && call->retained_count > 0);
+    call->catch_up_ns = CLIENT_NEVER;
+    for (uint32_t i = 0; i < call->count; i++) {
+        if (call->key_ops[i].state == KEY_OP_AWAITING_CATCH_UP) {
+            count++;
+            key_bytes += call->key_ops[i].key_len;
+        }
+    }
+    if (count == 0)
+        return;
+    struct kv_call *stat = kv_call_create_catch_up(client, call, count, key_bytes, now);
+    for (uint32_t i = 0; index < count; i++) {
+        struct key_op *key_op = &call->key_ops[i];
+        if (key_op->state != KEY_OP_AWAITING_CATCH_UP)
+            continue;
+        if (stat == NULL) {
+            key_op_abandon(client, key_op);
+        } else {
+            proposer_of(&stat->key_ops[index])->search.at_least = key_op->version;
+            key_op_release(client, key_op);
+        }
+        index++;
+    }
+}
 
 /* Abandons the call's writes to lagging replicas. This may free the call. */
 static void kv_call_drop_retained(struct client *client, struct kv_call *call)
 {
     uint32_t left = call->retained_count;
     for (uint32_t i = 0; left > 0; i++) {
-        if (!call->key_ops[i].retained)
+        if (!key_op_is_retained(&call->key_ops[i]))
             continue;
         left--;
-        key_op_retained_end(client, &call->key_ops[i]);
+        key_op_abandon(client, &call->key_ops[i]);
     }
 }
 
@@ -451,17 +502,49 @@ void kv_calls_shorten_retained(struct client *client, uint64_t deadline_ns)
     }
 }
 
-/* Returns the status for a key op that missed its deadline. If the key op was waiting for an
- * overloaded node that refused the connection, the status is that node's error. Otherwise it is
- * KHO_EDEADLINE. */
-static int kv_call_deadline_error(const struct key_op *key_op)
+/* --- Events ----------------------------------------------------------------------------------- */
+
+static bool key_op_uses_session(const struct key_op *key_op, const struct session *session)
 {
-    if (!key_op_running(key_op))
-        return KHO_EDEADLINE;
     REPLICA_FOREACH (r, key_op)
-        if (r->stage == REPLICA_OP_WAITING && session_overloaded(r->session))
-            return r->session->error;
-    return KHO_EDEADLINE;
+        if (r->session == session)
+            return true;
+    return false;
+}
+
+static void kv_calls_check_quorums(struct client *client, struct queue *calls,
+                                   const struct session *session, struct kho_now now)
+{
+    QUEUE_FOREACH_SAFE (link, calls) {
+        struct kv_call *call = kv_call_of(KHO_CONTAINER_OF(link, struct call, link));
+        if (call == NULL || call->state != KV_CALL_RUNNING)
+            continue;
+        for (uint32_t i = 0; i < call->count && !call->call.ended; i++) {
+            struct key_op *key_op = &call->key_ops[i];
+            if (key_op_is_running(key_op) && key_op_uses_session(key_op, session))
+                key_op_advance(client, key_op, now);
+        }
+    }
+}
+
+void kv_calls_session_unavailable(struct client *client, struct session *session,
+                                  struct kho_now now)
+{
+    kv_calls_check_quorums(client, &client->calls, session, now);
+    kv_calls_check_quorums(client, &client->internal_calls, session, now);
+}
+
+/* Continues the key ops whose pause is over, and sets the timer for the others. */
+static void kv_call_wake_key_ops(struct client *client, struct kv_call *call, struct kho_now now)
+{
+    for (uint32_t i = 0; i < call->count && !call->call.ended; i++) {
+        struct key_op *key_op = &call->key_ops[i];
+        uint64_t wake_ns = key_op_is_running(key_op) ? proposer_of(key_op)->wake_ns : 0;
+        if (wake_ns > now.mono_ns)
+            kv_call_wake_by(client, call, wake_ns);
+        else if (wake_ns != 0)
+            key_op_on_timer(client, key_op, now);
+    }
 }
 
 static void kv_call_timer(struct client *client, struct call *base, struct kho_now now)
@@ -483,13 +566,12 @@ static void kv_call_timer(struct client *client, struct call *base, struct kho_n
     if (now.mono_ns < base->deadline_ns) {
         call_timer_set(client, base, base->deadline_ns);
         if (call->call.ended)
-            catch_up_start(client, call, now);
+            kv_call_start_catch_up(client, call, now);
         else
-            cas_timer(client, call, now);
+            kv_call_wake_key_ops(client, call, now);
         return;
     }
-    for (uint32_t i = 0; i < call->count && !call->call.ended; i++)
-        key_op_abort(client, &call->key_ops[i], kv_call_deadline_error(&call->key_ops[i]), now);
+    kv_call_abort(client, call, KHO_EDEADLINE, now);
     if (call->retained_count > 0)
         kv_call_drop_retained(client, call);
 }

@@ -6,6 +6,7 @@
 
 struct call;
 struct kv_call;
+struct session;
 
 /* The callback for the end of a call from kv_call_start_internal(). The call is then freed. */
 typedef void (*kv_call_end_fn)(struct client *client, struct kv_call *call, struct kho_now now);
@@ -24,6 +25,10 @@ void kv_calls_report_internal(struct client *client, struct kho_now now);
 
 /* Returns the kv call that contains `call`, or NULL if the call is of another kind. */
 struct kv_call *kv_call_of(struct call *call);
+/* Notes that a session has become unavailable (session_unavailable()). Each key op that uses it
+ * continues with its other replicas, or ends if they cannot form a quorum. */
+void kv_calls_session_unavailable(struct client *client, struct session *session,
+                                  struct kho_now now);
 /* Starts the calls that waited for a map, and restarts all other kv calls under the new map. */
 void kv_calls_map_changed(struct client *client, struct kho_now now);
 /* Runs when a map refresh is over. Ends the calls whose collection is still unknown. */

@@ -5,8 +5,8 @@
  * needs one of its writes. It is freed once it has settled and its results have been delivered. */
 #include "client/lib/kv/lifetime.h"
 
+#include "client/lib/kv/replica/write_block.h"
 #include "client/lib/kv/state/flush.h"
-#include "client/lib/kv/write_block.h"
 
 /* Returns the most replica ops that a key op may need under the current map. If there is no map
  * yet, it returns KHO_MAP_REPLICAS_MAX. */
@@ -112,14 +112,28 @@ static void kv_call_settle(struct client *client, struct kv_call *call)
     kv_call_free_if_unused(client, call);
 }
 
-void kv_call_set_retained_timer(struct client *client, struct kv_call *call)
+static void kv_call_set_retained_timer(struct client *client, struct kv_call *call)
 {
     call_timer_set(client, &call->call, kho_min(call->call.deadline_ns, call->catch_up_ns));
 }
 
-void kv_call_key_op_ended(struct client *client, struct kv_call *call)
+void kv_call_catch_up_by(struct client *client, struct kv_call *call, uint64_t due_ns)
+{
+    call->catch_up_ns = kho_min(call->catch_up_ns, due_ns);
+    if (call->state == KV_CALL_RETAINED)
+        kv_call_set_retained_timer(client, call);
+}
+
+void kv_call_wake_by(struct client *client, struct kv_call *call, uint64_t due_ns)
+{
+    if (due_ns < call->call.timer_ns)
+        call_timer_set(client, &call->call, due_ns);
+}
+
+void kv_call_key_op_ended(struct client *client, struct kv_call *call, bool retained)
 {
     KHO_ASSERT(call->ended_count < call->count);
+    call->retained_count += retained;
     if (++call->ended_count < call->count)
         return;
     queue_remove(&call->window_link);

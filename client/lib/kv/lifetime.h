@@ -15,10 +15,12 @@ void kv_call_free_proposers(struct client *client, struct kv_call *call);
 /* Frees a call in any state. It is for a call that could not begin, and for client_destroy(). */
 void kv_call_free(struct client *client, struct kv_call *call);
 
-/* Notes that one key op of the call has ended and has filled in its result. */
-void kv_call_key_op_ended(struct client *client, struct kv_call *call);
-/* Sets the timer of a call that has ended, but is still sending writes to lagging replicas. */
-void kv_call_set_retained_timer(struct client *client, struct kv_call *call);
+/* Makes the call's timer run at `due_ns` at the latest. */
+void kv_call_wake_by(struct client *client, struct kv_call *call, uint64_t due_ns);
+/* Makes the call's catch-up start by `due_ns`, but not before the call has ended. */
+void kv_call_catch_up_by(struct client *client, struct kv_call *call, uint64_t due_ns);
+/* Notes that a key op of the call has its result, and whether it is `retained`. */
+void kv_call_key_op_ended(struct client *client, struct kv_call *call, bool retained);
 /* Notes that a key op of the call is no longer retained. This may free the call. */
 void kv_call_key_op_settled(struct client *client, struct kv_call *call);
 /* Notes that the call's results have been delivered. This may free the call. */

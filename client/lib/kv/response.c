@@ -8,12 +8,11 @@
  * the request breaks the session. */
 #include "client/lib/kv/response.h"
 
-#include "client/lib/kv/hedge.h"
 #include "client/lib/kv/key_op.h"
-#include "client/lib/kv/proof.h"
-#include "client/lib/kv/proposer.h"
-#include "client/lib/kv/read.h"
-#include "client/lib/kv/replica_op.h"
+#include "client/lib/kv/quorum/hedge.h"
+#include "client/lib/kv/quorum/read.h"
+#include "client/lib/kv/replica/proof.h"
+#include "client/lib/kv/replica/replica_op.h"
 #include "client/lib/kv/state/key_queue.h"
 #include "client/lib/kv/state/prefetch.h"
 
@@ -31,43 +30,22 @@ static struct replica_op *request_frame_take(struct request_frame *frame, uint32
     return replica_op;
 }
 
-/* Passes the response to a PROBE or a PREPARE to its key op. */
-static void replica_op_query_response(struct client *client, struct replica_op *replica_op,
-                                      const struct wire_prepare_response *response, bool suspect,
-                                      uint64_t wall_ms, struct kho_now now)
-{
-    const struct key_op *key_op = replica_op->key_op;
-    if (key_op->phase == KEY_OP_QUERY)
-        ballot_query_response(client, replica_op, response, suspect, wall_ms, now);
-    else if (key_op->phase == KEY_OP_READ)
-        reader_probe_response(client, replica_op, &response->probe, suspect, now);
-}
-
-/* Passes the response to a WRITE to its key op. */
-static void replica_op_write_response(struct client *client, struct replica_op *replica_op,
-                                      int status, struct kho_now now)
-{
-    if (status != 0)
-        replica_op_note_error(replica_op, status);
-    ballot_write_response(client, replica_op, status, now);
-}
-
 /* --- Refusals of whole frames ----------------------------------------------------------------- */
 
 /* Returns true if the node may accept the request later, or on another connection. */
-static bool replica_op_status_is_transient(int status)
+static bool response_status_is_transient(int status)
 {
     return status == KHO_EUNAVAILABLE || status == KHO_EEPOCHOLD || status == KHO_EBEHIND ||
            status == KHO_ENOMAP || status == KHO_ESTOPPING || status == KHO_EBUSY ||
            status == -ENOMEM || status == 0;
 }
 
-static void replica_op_failed(struct client *client, struct replica_op *replica_op, int status,
-                              struct kho_now now)
+static void response_failed(struct client *client, struct replica_op *replica_op, int status,
+                            struct kho_now now)
 {
-    static const struct wire_prepare_response no_vote = {.probe.state = WIRE_UNKNOWN,
-                                                         .refusal = WIRE_REFUSED_UNABLE};
-    if (replica_op_status_is_transient(status)) {
+    static const struct version_response no_vote = {
+        .entry = {.probe.state = WIRE_UNKNOWN, .refusal = WIRE_REFUSED_UNABLE}};
+    if (response_status_is_transient(status)) {
         /* If the node refused the whole frame, it did not execute the write. That is not certain if
          * the connection broke or the response ended early (status 0). Nor is it certain after
          * KHO_EEPOCHOLD, because the node may have accepted the write before its epoch changed
@@ -77,22 +55,16 @@ static void replica_op_failed(struct client *client, struct replica_op *replica_
             replica_op_note_error(replica_op, status);
         if (replica_op->kind == REPLICA_OP_WRITE && refused && replica_op->sends == 1)
             replica_op->sends = 0;
-        if (replica_op->kind == REPLICA_OP_READ) {
-            reader_source_lost(client, replica_op, now);
-            return;
-        }
-        replica_op_submit(client, replica_op, (enum replica_op_kind)replica_op->kind, now);
-        if (replica_op->kind == REPLICA_OP_PROBE && replica_op->key_op->phase == KEY_OP_READ)
-            reader_advance(client, replica_op->key_op, now);
+        key_op_on_unanswered(client, replica_op, now);
     } else if (replica_op->kind == REPLICA_OP_PROBE || replica_op->kind == REPLICA_OP_PREPARE) {
         replica_op_note_error(replica_op, status);
         if (replica_op->kind == REPLICA_OP_PREPARE && status == KHO_ENOSPACE)
-            replica_op->key_op->refusal = status;
-        replica_op_query_response(client, replica_op, &no_vote, false, UINT64_MAX, now);
+            replica_op->key_op->error = status;
+        key_op_on_version(client, replica_op, &no_vote, now);
     } else if (replica_op->kind == REPLICA_OP_READ) {
-        reader_read_response(client, replica_op, status, false, NULL, NULL, now);
+        key_op_on_record(client, replica_op, &(struct record_response){.status = status}, now);
     } else {
-        replica_op_write_response(client, replica_op, status, now);
+        key_op_on_ack(client, replica_op, status, now);
     }
 }
 
@@ -107,7 +79,7 @@ void request_frame_end(struct client *client, struct request *request, int statu
         if (replica_op == NULL)
             continue;
         broken |= status == 0;
-        replica_op_failed(client, replica_op, status, now);
+        response_failed(client, replica_op, status, now);
     }
     struct session *session = frame->session;
     client_release(client, frame);
@@ -143,7 +115,8 @@ static void request_frame_prefetch(const struct client *client, const struct req
         return;
     const struct key_op *key_op = later->key_op;
     prefetch_bytes(key_op->replica_ops, key_op->replica_count * sizeof *later);
-    if (key_op->phase == KEY_OP_WRITE && key_op->acks != 0) { /* the response may end the write */
+    if (key_op->state == KEY_OP_PROPOSING &&
+        key_op->acks != 0) { /* the response may end the write */
         prefetch_bytes(&key_op->call->results[key_op->index], offsetof(struct kho_result, token));
         key_queue_prefetch_leave(key_op);
     }
@@ -161,28 +134,28 @@ static bool request_frame_query_response(struct client *client, struct request_f
         return false;
     bool suspect = (header->flags & KHO_FRAME_SUSPECT) != 0;
     for (uint32_t i = 0; i < header->count; i++) {
-        struct wire_prepare_response response = {0};
+        struct version_response response = {.suspect = suspect, .wall_ms = header->wall_ms};
         if (prepare)
-            wire_prepare_response_decode(body + i * size, &response);
+            wire_prepare_response_decode(body + i * size, &response.entry);
         else
-            wire_probe_response_decode(body + i * size, &response.probe);
-        uint8_t state = response.probe.state;
-        if (state > WIRE_DENIED || response.probe.version.counter > KHO_COUNTER_MAX ||
-            response.refusal >= WIRE_REFUSAL_END)
+            wire_probe_response_decode(body + i * size, &response.entry.probe);
+        uint8_t state = response.entry.probe.state;
+        if (state > WIRE_DENIED || response.entry.probe.version.counter > KHO_COUNTER_MAX ||
+            response.entry.refusal >= WIRE_REFUSAL_END)
             return false;
         request_frame_prefetch(client, frame);
         struct replica_op *replica_op = request_frame_take(frame, frame->responded++);
         if (replica_op == NULL)
             continue;
         if (state == WIRE_DENIED) {
-            replica_op_failed(client, replica_op, KHO_EDENIED, now);
+            response_failed(client, replica_op, KHO_EDENIED, now);
             continue;
         }
         if (state == WIRE_UNKNOWN || state == WIRE_VALUE_UNKNOWN)
             replica_op_note_error(replica_op, state == WIRE_UNKNOWN ? KHO_EUNKNOWN : KHO_EDAMAGED);
-        if (frame->attested && response.refusal == WIRE_PROMISED)
+        if (frame->attested && response.entry.refusal == WIRE_PROMISED)
             proof_add_promise(replica_op->key_op, body + i * size + WIRE_PREPARE_RESPONSE);
-        replica_op_query_response(client, replica_op, &response, suspect, header->wall_ms, now);
+        key_op_on_version(client, replica_op, &response, now);
     }
     return true;
 }
@@ -201,7 +174,7 @@ static bool request_frame_write_response(struct client *client, struct request_f
         request_frame_prefetch(client, frame);
         struct replica_op *replica_op = request_frame_take(frame, frame->responded++);
         if (replica_op != NULL)
-            replica_op_write_response(client, replica_op, status, now);
+            key_op_on_ack(client, replica_op, status, now);
     }
     return true;
 }
@@ -216,7 +189,7 @@ static int request_frame_check_header(const struct key_op *key_op, const struct 
         memcmp(record->key, key_op->key, key_op->key_len) != 0)
         return KHO_EDAMAGED;
     if (key_op->value_len_max == 0 || record->raw_len <= key_op->value_len_max ||
-        key_op->phase != KEY_OP_READ || !reader_needs_version(key_op, record->version))
+        !key_op_is_reading(key_op) || !reader_needs_version(key_op, record->version))
         return 0;
     key_op->call->results[key_op->index].value_len = record->raw_len;
     return KHO_EVALUESIZE;
@@ -244,12 +217,11 @@ static int request_frame_check_value(struct client *client, const struct key_op 
     return kho_id_equal(&hash, &record->hash) ? 0 : KHO_ECHECKSUM;
 }
 
-/* Handles a record that fits in one response frame. A header-only read gets no value. */
-static void request_frame_record(struct client *client, struct replica_op *replica_op, bool suspect,
-                                 const struct wire_read_response *response,
-                                 struct reader_record *read, struct kho_now now)
+/* Checks a record that fits in one response frame, and moves its value into the call's memory if
+ * the read needs it. Returns the status of the response. */
+static int request_frame_keep_record(struct client *client, const struct key_op *key_op,
+                                     struct record_response *read)
 {
-    struct key_op *key_op = replica_op->key_op;
     struct record *record = &read->record;
     bool wanted = key_op->want_value && record->value != NULL && !record_is_tombstone(record) &&
                   reader_needs_version(key_op, record->version);
@@ -269,8 +241,7 @@ static void request_frame_record(struct client *client, struct replica_op *repli
     } else {
         record->value = NULL;
     }
-    reader_read_response(client, replica_op, status, suspect, response, status == 0 ? read : NULL,
-                         now);
+    return status;
 }
 
 /* Returns where the record begins in an entry of the frame's response. */
@@ -285,10 +256,11 @@ static int request_frame_read_entry(struct client *client, struct request_frame 
                                     struct kho_now now)
 {
     struct wire_read_response response;
-    struct reader_record read = {0};
     if (len < WIRE_READ_RESPONSE)
         return KHO_EMALFORMED;
     wire_read_response_decode(from, &response);
+    struct record_response read = {
+        .status = response.status, .suspect = suspect, .state = response.state};
     bool has_record = response.status == 0 &&
                       (response.state == WIRE_PRESENT || response.state == WIRE_TOMBSTONE);
     uint32_t offset = has_record ? request_frame_record_offset(frame) : WIRE_READ_RESPONSE;
@@ -308,17 +280,17 @@ static int request_frame_read_entry(struct client *client, struct request_frame 
     }
     struct replica_op *replica_op = request_frame_take(frame, response.index);
     if (replica_op != NULL && has_record)
-        request_frame_record(client, replica_op, suspect, &response, &read, now);
-    else if (replica_op != NULL)
-        reader_read_response(client, replica_op, response.status, suspect, &response, NULL, now);
+        read.status = request_frame_keep_record(client, replica_op->key_op, &read);
+    if (replica_op != NULL)
+        key_op_on_record(client, replica_op, &read, now);
     return (int)(offset + response.record_len);
 }
 
 static void request_frame_large_allocate(struct client *client, struct request_frame *frame)
 {
     struct kv_call *call = frame->large_replica_op->key_op->call;
-    frame->large_bytes = kv_call_allocate_value(client, call, frame->large.stored_len);
-    frame->large_status = frame->large_bytes == NULL ? -ENOMEM : 0;
+    frame->large_bytes = kv_call_allocate_value(client, call, frame->large.record.stored_len);
+    frame->large.status = frame->large_bytes == NULL ? -ENOMEM : 0;
 }
 
 /* Handles the first frame of a READ response whose value follows in DATA frames. The replica op
@@ -327,31 +299,33 @@ static void request_frame_large_allocate(struct client *client, struct request_f
 static bool request_frame_large_begin(struct client *client, struct request_frame *frame,
                                       bool suspect, const uint8_t *body, size_t len)
 {
-    struct wire_read_response *response = &frame->large_response;
-    struct record *record = &frame->large;
+    struct wire_read_response response;
+    frame->large =
+        (struct record_response){.suspect = suspect,
+                                 .state = WIRE_PRESENT,
+                                 .attestation = frame->attested ? frame->large_attestation : NULL};
+    struct record *record = &frame->large.record;
     uint32_t offset = request_frame_record_offset(frame);
     if (len < offset)
         return false;
-    wire_read_response_decode(body, response);
-    if (response->index >= frame->count || response->status != 0 ||
-        response->state != WIRE_PRESENT ||
+    wire_read_response_decode(body, &response);
+    if (response.index >= frame->count || response.status != 0 || response.state != WIRE_PRESENT ||
         record_decode_header(body + offset, len - offset, record) < 0)
         return false;
     memcpy(frame->large_attestation, body + WIRE_READ_RESPONSE, offset - WIRE_READ_RESPONSE);
     frame->large_in_progress = true;
     frame->had_large_value = true;
-    frame->large_suspect = suspect;
     frame->large_received = 0;
     frame->large_bytes = NULL;
-    struct replica_op *replica_op = frame->replica_ops[response->index];
+    struct replica_op *replica_op = frame->replica_ops[response.index];
     frame->large_replica_op = replica_op;
     if (replica_op == NULL)
         return true;
     /* An error that makes the value unusable is reported to the key op after the last frame. */
-    frame->large_status = request_frame_check_header(replica_op->key_op, record);
-    if (frame->large_status == 0 && !replica_op->key_op->want_value)
+    frame->large.status = request_frame_check_header(replica_op->key_op, record);
+    if (frame->large.status == 0 && !replica_op->key_op->want_value)
         return false; /* a protocol error, because only the header was requested */
-    if (frame->large_status == 0 && reader_needs_version(replica_op->key_op, record->version))
+    if (frame->large.status == 0 && reader_needs_version(replica_op->key_op, record->version))
         request_frame_large_allocate(client, frame);
     memcpy(frame->large_lineage, record->lineage, KHO_LINEAGE_SIZE);
     record->lineage = frame->large_lineage;
@@ -362,35 +336,32 @@ static bool request_frame_large_begin(struct client *client, struct request_fram
 static void request_frame_large_done(struct client *client, struct request_frame *frame,
                                      struct kho_now now)
 {
-    struct record *record = &frame->large;
+    struct record *record = &frame->large.record;
     frame->large_in_progress = false;
     if (frame->large_replica_op == NULL)
         return;
-    struct replica_op *replica_op = request_frame_take(frame, frame->large_response.index);
+    struct replica_op *replica_op = request_frame_take(frame, frame->large_replica_op->index);
     frame->large_replica_op = NULL;
     record->value = frame->large_bytes;
-    int status = frame->large_status;
-    struct reader_record read = {.record = *record,
-                                 .attestation = frame->attested ? frame->large_attestation : NULL};
     bool wanted = reader_needs_version(replica_op->key_op, record->version);
-    if (status == 0 && record->value != NULL)
-        status = request_frame_check_value(client, replica_op->key_op, record, wanted, &read.raw);
-    reader_read_response(client, replica_op, status, frame->large_suspect, &frame->large_response,
-                         status == 0 ? &read : NULL, now);
+    if (frame->large.status == 0 && record->value != NULL)
+        frame->large.status = request_frame_check_value(client, replica_op->key_op, record, wanted,
+                                                        &frame->large.raw);
+    key_op_on_record(client, replica_op, &frame->large, now);
 }
 
 static bool request_frame_large_data(struct client *client, struct request_frame *frame,
                                      const struct wire_header *header, const uint8_t *body,
                                      size_t len, struct kho_now now)
 {
-    if (!frame->large_in_progress || len > frame->large.stored_len - frame->large_received)
+    if (!frame->large_in_progress || len > frame->large.record.stored_len - frame->large_received)
         return false;
     if (frame->large_replica_op != NULL && frame->large_bytes != NULL && len > 0)
         memcpy(frame->large_bytes + frame->large_received, body, len);
     frame->large_received += (uint32_t)len;
     if ((header->flags & KHO_FRAME_LAST_DATA) == 0)
         return true;
-    if (frame->large_received != frame->large.stored_len)
+    if (frame->large_received != frame->large.record.stored_len)
         return false;
     request_frame_large_done(client, frame, now);
     return true;
@@ -452,7 +423,7 @@ static void large_write_response(struct client *client, struct request *request,
     replica_op->stage = REPLICA_OP_IDLE;
     request_drop(client, request);
     client_release(client, large);
-    replica_op_write_response(client, replica_op, status, now);
+    key_op_on_ack(client, replica_op, status, now);
 }
 
 static void large_write_end(struct client *client, struct request *request, int status,
@@ -463,7 +434,7 @@ static void large_write_end(struct client *client, struct request *request, int 
     replica_op->large = NULL;
     replica_op->stage = REPLICA_OP_IDLE;
     client_release(client, large);
-    replica_op_failed(client, replica_op, status, now);
+    response_failed(client, replica_op, status, now);
 }
 
 void response_expect_large(struct request *request)
@@ -488,7 +459,7 @@ void response_move_reads(struct client *client, struct session *session, struct 
         struct replica_op *replica_op = KHO_CONTAINER_OF(link, struct replica_op, link);
         replica_op->stage = REPLICA_OP_IDLE;
         if (replica_op->kind == REPLICA_OP_READ) {
-            reader_source_lost(client, replica_op, now);
+            key_op_on_unanswered(client, replica_op, now);
             continue;
         }
         replica_op_submit(client, replica_op, REPLICA_OP_PROBE, now);

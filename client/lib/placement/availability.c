@@ -1,8 +1,9 @@
 /* availability.c: predicts the outcome of a get and of a put in every partition (availability.h).
  *
  * The unit of work is a replica set: the nodes that hold one partition, given a replica count.
- * can_read() and can_write() mirror client/lib/kv/chosen.c and client/lib/kv/ballot.c. If a rule
- * changes there, it must change here. tests/scenario/damage/verdict_test.c compares the two.
+ * can_read() and can_write() mirror client/lib/kv/quorum/chosen.c and
+ * client/lib/kv/quorum/ballot.c. If a rule changes there, it must change here.
+ * tests/scenario/damage/verdict_test.c compares the two.
  *
  * The number of failures that a replica set tolerates is found by trying all combinations. That is
  * cheap, because the search stops at the lowest number found so far (1 for three replicas). */

@@ -5,7 +5,7 @@
 #include "client/lib/kv/items.h"
 #include "client/lib/kv/kv_call.h"
 #include "client/lib/kv/lifetime.h"
-#include "client/lib/kv/proposer.h"
+#include "client/lib/kv/state/proposer.h"
 
 static void settle_ended(struct client *client, struct kv_call *call, struct kho_now now)
 {
@@ -43,7 +43,7 @@ int settle_start(struct client *client, struct settle *settle, struct kho_now no
         return status;
     for (uint32_t i = 0; i < settle->count; i++) {
         call->key_ops[i].want_value = !settle->headers_only;
-        proposer_of(&call->key_ops[i])->at_least = settle->keys[i].at_least;
+        proposer_of(&call->key_ops[i])->search.at_least = settle->keys[i].at_least;
     }
     if (settle->label != NULL)
         call->label = *settle->label;

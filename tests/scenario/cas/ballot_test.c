@@ -466,11 +466,10 @@ static void test_parent_read_fails(void **state)
     leave_in_doubt(s, 1, item_of("lone"), N0);
     expect_get(s, 0, N0 | N1, "lone");
     write_begin(s, 0, item_of("new"), 0, &call);
-    const struct key_op *key_op =
-        run_to_step(s, &s->client->client->calls, PROPOSER_READING_PARENT);
+    const struct key_op *key_op = run_to_state(s, &s->client->client->calls, KEY_OP_READING_PARENT);
     REPLICA_FOREACH (r, key_op)
         session_break(s->client->client, r->session, -ECONNRESET, sim_client_now(s->client));
-    assert_int_equal(proposer_of(key_op)->step, PROPOSER_PROPOSING);
+    assert_int_equal(key_op->state, KEY_OP_PROPOSING);
     sim_client_step_soon(s->client);
     expect_result(result_of(s, 0, &call), 0, KHO_APPLIED);
     story_end(s);
@@ -536,7 +535,7 @@ static void test_ballots_differ(void **state)
     struct kho_version future = {counter_in(s, 1000), 0};
     struct settle_key key = {(const uint8_t *)"k", 1, .at_least = {future.counter, 0}};
     settle_begin(s, &settle, &key, value);
-    run_to_step(s, &s->client->client->internal_calls, PROPOSER_PREPARING);
+    run_to_state(s, &s->client->client->internal_calls, KEY_OP_PREPARING);
     expect_result(write_item(s, 0, item_if("new", KHO_IF_NEWER, future)), 0, KHO_APPLIED);
     story_run_ms(s, 200);
     assert_string_not_equal(value, "");
@@ -556,8 +555,8 @@ static void test_raised_ballots_differ(void **state)
     for (unsigned i = 0; i < 2; i++) {
         struct call_result call;
         write_begin(s, 0, item_if("new", KHO_IF_NEWER, future), 5, &call);
-        ballots[i] =
-            proposer_of(run_to_step(s, &s->client->client->calls, PROPOSER_PREPARING))->ballot;
+        ballots[i] = proposer_of(run_to_state(s, &s->client->client->calls, KEY_OP_PREPARING))
+                         ->ballot.version;
         assert_int_equal(result_of(s, 0, &call).outcome, KHO_NOT_APPLIED);
     }
     assert_int_equal(ballots[0].counter, ballots[1].counter);

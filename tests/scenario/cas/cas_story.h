@@ -3,7 +3,7 @@
 #ifndef KHO_TESTS_SCENARIO_CAS_CAS_STORY_H
 #define KHO_TESTS_SCENARIO_CAS_CAS_STORY_H
 
-#include "client/lib/kv/proposer.h"
+#include "client/lib/kv/state/proposer.h"
 #include "tests/scenario/lib/story.h"
 
 enum { N0 = 1, N1 = 2, N2 = 4, ALL_NODES = 0xFF };
@@ -92,19 +92,19 @@ static inline struct kho_result write_item(struct story *s, unsigned client, str
     return result_of(s, client, &call);
 }
 
-/* Runs until the first key op of the oldest call in a client's list is at this step. */
-static inline const struct key_op *run_to_step(struct story *s, const struct queue *calls,
-                                               enum proposer_step step)
+/* Runs until the first key op of the oldest call in a client's list is in this state. */
+static inline const struct key_op *run_to_state(struct story *s, const struct queue *calls,
+                                                enum key_op_state state)
 {
     for (unsigned tries = 0; tries < 20000; tries++) {
         assert_false(queue_empty(calls));
         const struct key_op *key_op =
             KHO_CONTAINER_OF(calls->next, struct kv_call, call.link)->key_ops;
-        if (proposer_of(key_op)->step == step)
+        if (key_op->state == state)
             return key_op;
         cluster_run(s->cluster, 5 * SIM_US);
     }
-    fail_msg("the key op did not reach step %d", step);
+    fail_msg("the key op did not reach state %d", state);
     return NULL;
 }
 
@@ -115,7 +115,7 @@ static inline struct version propose_to(struct story *s, unsigned client, struct
 {
     write_begin(s, client, item, deadline_ms, ret_call);
     const struct queue *calls = &client_of(s, client)->client->calls;
-    struct version ballot = run_to_step(s, calls, PROPOSER_PROPOSING)->version;
+    struct version ballot = run_to_state(s, calls, KEY_OP_PROPOSING)->version;
     reach(s, client, nodes);
     return ballot;
 }

@@ -4,7 +4,7 @@
 
 #include <internal/proto/attestation.h>
 
-#include "client/lib/kv/proposer.h"
+#include "client/lib/kv/state/proposer.h"
 
 enum { LARGE_VALUE = 300000, DATA_MAX = 200000, PROOF_MAX = 4 };
 static const uint64_t SECOND = UINT64_C(1000) << KHO_COUNTER_TIME_BITS;
@@ -599,14 +599,14 @@ static void test_readers_give_way(void **state)
     story_end(s);
 }
 
-/* Returns true if the first client's oldest call is at this step. */
-static bool is_at_step(enum proposer_step step)
+/* Returns true if the first client's oldest call is in this state. */
+static bool is_in_state(enum key_op_state state)
 {
     const struct queue *calls = &s->client->client->calls;
     if (queue_empty(calls))
         return false;
     const struct kv_call *call = KHO_CONTAINER_OF(calls->next, struct kv_call, call.link);
-    return proposer_of(call->key_ops)->step == step;
+    return call->key_ops->state == state;
 }
 
 /* A service's put succeeds with one replica down, while a reader asks the other two for its highest
@@ -628,7 +628,7 @@ static void flood_of_prepares(uint32_t delay_ms)
         assert_int_equal(raw_open(&raws[k], replicas[k], NULL, 0), 0);
     uint64_t promised = node_stat(replicas[0], STAT_promises_given);
     for (uint32_t i = 0, proposing = 0; !result.done; i++) {
-        proposing = is_at_step(PROPOSER_PROPOSING) ? proposing + 1 : 0;
+        proposing = is_in_state(KEY_OP_PROPOSING) ? proposing + 1 : 0;
         for (int k = 0; k < 2; k++)
             vnet_block(s->cluster->net, s->client->index, replicas[k]->index, true,
                        proposing > 0 && proposing < 20 * delay_ms);
@@ -802,7 +802,7 @@ static void begin_with_unchosen_rewrite(void)
 static int run_with_slow_reads(struct call_result *result, uint32_t delay_ms)
 {
     for (uint32_t reading = 0; !result->done; cluster_run(s->cluster, SIM_MS / 100)) {
-        reading = is_at_step(PROPOSER_READING) ? reading + 1 : 0;
+        reading = is_in_state(KEY_OP_READING) ? reading + 1 : 0;
         vnet_block(s->cluster->net, s->client->index, replicas[0]->index, false,
                    reading > 0 && reading < 100 * delay_ms);
     }

@@ -709,7 +709,7 @@ static void a_put_that_follows_a_delete_in_doubt_is_kept(void **state)
     int submitted = submit_erase(&result, officer, &erasure, 30000);
     while (queue_empty(deletes) && !result.done)
         cluster_run(s->cluster, 5 * SIM_US);
-    run_to_step(s, deletes, PROPOSER_PROPOSING);
+    run_to_state(s, deletes, KEY_OP_PROPOSING);
     reach(s, officer->index, N0);
     story_run_ms(s, 30);
     reach(s, s->client->index, N0 | N1);

@@ -168,7 +168,7 @@ static uint32_t writes_running(const struct story *s)
 {
     uint32_t count = 0;
     QUEUE_FOREACH (link, &s->client->client->calls)
-        count += KHO_CONTAINER_OF(link, struct kv_call, call.link)->querying_count;
+        count += KHO_CONTAINER_OF(link, struct kv_call, call.link)->preparing_count;
     return count;
 }
 
@@ -224,9 +224,9 @@ static void test_stalled_writes_leave_the_window(void **state)
     const struct kv_call *call =
         KHO_CONTAINER_OF(s->client->client->calls.prev, struct kv_call, call.link);
     story_run_ms(s, 100);
-    assert_int_equal(call->key_ops[0].phase, KEY_OP_QUEUED);
+    assert_int_equal(call->key_ops[0].state, KEY_OP_QUEUED);
     story_run_ms(s, 2 * WRITE_WINDOW_PERIOD_NS / SIM_MS);
-    assert_in_range(call->key_ops[0].phase, KEY_OP_QUERY, KEY_OP_WRITE);
+    assert_true(key_op_is_running(&call->key_ops[0]));
     assert_true(call_results_wait_all(s->cluster, 121 * SIM_S));
     expect_applied(&stalled, WRITE_WINDOW_MAX);
     expect_applied(&next, 1);

@@ -1,18 +1,8 @@
 /* types.h: the state of put, del, append, get and stat calls in flight.
  *
  * A kv call has one key op per key, and a key op has one replica op per replica. A replica op is
- * idle, waits in its session's queue, or is part of a request frame in flight. A response goes to
- * the replica op and then to its key op, which moves through these phases:
- *
- *   write   QUEUED -> QUERY -> WRITE -> ENDED (then retained until all R replicas have it)
- *   read    READ -> ENDED
- *
- * The protocol (proposer.h) decides on each transition. A write may also read and a read may also
- * write, so a key op can pass through QUERY, WRITE and READ several times.
- *
- * One allocation holds the struct kv_call with its key ops, results, replica ops, keys and values.
- * Only values that are read may need further allocations. The memory lives until the result has
- * been delivered and no replica op is outstanding. */
+ * idle, waits in its session's queue, or is part of a request frame in flight. key_op.c
+ * moves a key op through its states, and lifetime.c does that for a call. */
 #ifndef KHO_CLIENT_LIB_KV_STATE_TYPES_H
 #define KHO_CLIENT_LIB_KV_STATE_TYPES_H
 
@@ -70,12 +60,22 @@ struct replica_op {
     struct version version; /* what it has reported to a read */
 };
 
-enum key_op_phase {
+/* The predicates below depend on the order of these states. */
+enum key_op_state {
     KEY_OP_UNRESOLVED, /* the collection has not been found in a map yet */
-    KEY_OP_QUEUED,     /* behind another key op for its key, or ready to start */
-    KEY_OP_QUERY,
-    KEY_OP_WRITE,
-    KEY_OP_READ,
+    KEY_OP_QUEUED,     /* it waits for its key, or for room in the write window */
+    /* The key op is running. */
+    KEY_OP_STARTING,           /* it decides whether an attempt begins with a ballot or a read */
+    KEY_OP_AWAITING_CLOCKS,    /* it needs the replicas' time to draw a ballot */
+    KEY_OP_PREPARING,          /* it collects promises */
+    KEY_OP_READING_PARENT,     /* it has promises, and reads the origin of the record to replace */
+    KEY_OP_BACKING_OFF,        /* it releases the promises of a ballot, and pauses */
+    KEY_OP_PROPOSING,          /* it has sent a record, and collects acknowledgements */
+    KEY_OP_READING,            /* it looks for a chosen version */
+    KEY_OP_READING_TO_REWRITE, /* it has found none for too long, and fetches the highest record */
+    /* The key op has its result. */
+    KEY_OP_RETAINED,          /* an applied write is still on its way to some replicas */
+    KEY_OP_AWAITING_CATCH_UP, /* it will not reach them without a rewrite (catch_up.h) */
     KEY_OP_ENDED
 };
 
@@ -103,7 +103,7 @@ struct key_op {
     /* The value to write, or the value that was read, in the encoding given by `codec`. */
     const uint8_t *value;
     const uint8_t *raw;  /* get: the uncompressed value for the caller */
-    uint8_t *lineage;    /* the encoded origin and parent; NULL before cas_bind() */
+    uint8_t *lineage;    /* the encoded origin and parent; NULL while unresolved */
     struct proof *proof; /* a rewrite's attestations, in the call's memory; NULL until needed */
     uint32_t value_len;  /* uncompressed length */
     uint32_t stored_len;
@@ -114,24 +114,19 @@ struct key_op {
     uint32_t window_period; /* when it entered the write window, or 0 if it is not in it */
     uint16_t key_len;
     uint8_t codec;
-    uint8_t phase;
+    uint8_t state;         /* enum key_op_state */
     uint8_t doubt;         /* enum write_doubt */
     uint8_t replica_count; /* replicas of either placement; 0 while it has no replica ops */
     struct placements placements;
-    /* `responded` has the replicas that have promised the ballot, and `votes` has those among them
-     * that are not suspect (R3). */
-    replica_mask_t votes, responded;
-    replica_mask_t acks;
+    replica_mask_t acks; /* the replicas that have the write */
     bool tombstone : 1;
     bool fresh_key : 1;   /* the client has generated the key, and has drawn no ballot for it */
     bool have_record : 1; /* read: the value or header of `version` has arrived */
     bool want_value : 1;  /* read: the value is needed, for a get or a rewrite */
     bool queried_all : 1; /* read: every replica has been queried, or is about to be */
-    bool retained : 1;    /* an applied write that is still being sent to lagging replicas */
     bool standalone : 1;  /* write: the record is not sent in a write block */
     bool attested : 1;    /* the record is read and written with attestations (proof.h) */
-    /* The error of the latest refusal by a replica. For a write, an earlier KHO_ECONFLICT stays. */
-    int refusal;
+    int error; /* the status if the read or the ballot fails; 0 stands for KHO_EUNAVAILABLE */
     struct kho_id content_hash; /* the content hash of the value */
     /* A hash of the set of replicas: the sum of their sessions' `id_hash`. Records with equal
      * hashes may share a write block. A collision is harmless, because a session that needs only
@@ -168,7 +163,7 @@ struct kv_call {
     enum client_verb verb;
     uint64_t serial; /* order of submission, for flush */
     uint32_t count;
-    uint32_t querying_count;  /* key ops in the phase QUERY */
+    uint32_t preparing_count; /* key ops for which key_op_is_preparing() is true */
     struct queue waiters;     /* key ops that wait for room in the client's write window */
     struct queue window_link; /* in the write window's `calls`, or in no list */
     uint64_t catch_up_ns;     /* when a catch-up is due, or CLIENT_NEVER */
@@ -205,6 +200,24 @@ struct kv_call {
     uint8_t *free_at;
 };
 
+/* A replica's response to a PREPARE, or to a PROBE, for which `entry` has only `probe`. */
+struct version_response {
+    struct wire_prepare_response entry;
+    bool suspect;
+    uint64_t wall_ms; /* the replica's time */
+};
+
+/* A replica's response to a READ. */
+struct record_response {
+    int status; /* 0, or why the replica cannot supply the record */
+    bool suspect;
+    uint8_t state; /* enum wire_state; `record` is zeroed if this is WIRE_ABSENT */
+    /* If the read needs the value, it is in the call's memory, and its hash has been checked. */
+    struct record record;
+    const uint8_t *raw;         /* for a get, the uncompressed value */
+    const uint8_t *attestation; /* borrowed; NULL unless the READ was attested */
+};
+
 /* A request in flight that carries replica ops of one kind. */
 struct request_frame {
     struct request request; /* must be the first member */
@@ -221,12 +234,8 @@ struct request_frame {
     uint32_t responded;   /* PROBE, PREPARE, WRITE: entries answered so far, which come in order */
     /* READ: the large value being received. It is discarded if `large_replica_op` is NULL. */
     bool large_in_progress;
-    bool large_suspect;
-    int large_status; /* 0, or why the value is unusable */
     struct replica_op *large_replica_op;
-    struct wire_read_response large_response;
-    /* The large record's header. Its key was checked on arrival, so the key pointer is NULL. */
-    struct record large;
+    struct record_response large; /* its key was checked on arrival, so the key pointer is NULL */
     uint8_t large_lineage[KHO_LINEAGE_SIZE];
     uint8_t large_attestation[ATTESTATION_SIZE];
     uint8_t *large_bytes; /* the value, in the call's memory; NULL if the read does not need it */
@@ -276,6 +285,35 @@ static inline uint8_t *kv_call_allocate_value(struct client *client, struct kv_c
     }
     size_t chunk_bytes = call->arena == NULL ? KV_CALL_ARENA_MIN : call->arena->size * 2;
     return arena_allocate(client, &call->arena, len, kho_min(chunk_bytes, KV_CALL_ARENA_MAX));
+}
+
+static inline bool key_op_is_running(const struct key_op *key_op)
+{
+    return key_op->state >= KEY_OP_STARTING && key_op->state < KEY_OP_RETAINED;
+}
+/* Returns true if the key op is on its way to a proposal. */
+static inline bool key_op_is_preparing(const struct key_op *key_op)
+{
+    if (key_op->state == KEY_OP_STARTING)
+        return kv_call_is_write(key_op->call);
+    return key_op->state >= KEY_OP_AWAITING_CLOCKS && key_op->state < KEY_OP_PROPOSING;
+}
+static inline bool key_op_is_reading(const struct key_op *key_op)
+{
+    return key_op->state == KEY_OP_READING || key_op->state == KEY_OP_READING_TO_REWRITE;
+}
+static inline bool key_op_has_result(const struct key_op *key_op)
+{
+    return key_op->state >= KEY_OP_RETAINED;
+}
+static inline bool key_op_is_retained(const struct key_op *key_op)
+{
+    return key_op->state == KEY_OP_RETAINED || key_op->state == KEY_OP_AWAITING_CATCH_UP;
+}
+/* Returns true if a replica may have stored an earlier attempt of the write. */
+static inline bool key_op_in_doubt(const struct key_op *key_op)
+{
+    return key_op->doubt != DOUBT_NONE;
 }
 
 static inline struct key_condition key_op_condition(const struct key_op *key_op)

@@ -3,7 +3,7 @@
 #define FAKE_RECORDS 2560 /* three compression batches of the maximum size */
 #include "tests/lib/client/fake_cluster.h"
 
-#include "client/lib/kv/write_block.h"
+#include "client/lib/kv/replica/write_block.h"
 
 enum { COUNT = 120, VALUE = 300 };
 

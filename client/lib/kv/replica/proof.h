@@ -1,6 +1,6 @@
 /* proof.h: the nodes' signed statements (attestations) that authorise a record's rewrite (R11). */
-#ifndef KHO_CLIENT_LIB_KV_PROOF_H
-#define KHO_CLIENT_LIB_KV_PROOF_H
+#ifndef KHO_CLIENT_LIB_KV_REPLICA_PROOF_H
+#define KHO_CLIENT_LIB_KV_REPLICA_PROOF_H
 
 #include <internal/proto/map_signature.h>
 

@@ -7,7 +7,7 @@
  *
  * Attestations are valid for one epoch. A new map restarts the key op, which clears `attested`.
  * The only possible failure is lack of memory. */
-#include "client/lib/kv/proof.h"
+#include "client/lib/kv/replica/proof.h"
 
 /* The attestations of a rewrite. It is stored among the call's values, so it may be unaligned. */
 struct proof {

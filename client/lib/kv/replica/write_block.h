@@ -8,8 +8,8 @@
  *
  * A write block lives as long as a key op points to it. A key op leaves the block when it gets a
  * new version or when its call is freed. After that, the block is no longer sent. */
-#ifndef KHO_CLIENT_LIB_KV_WRITE_BLOCK_H
-#define KHO_CLIENT_LIB_KV_WRITE_BLOCK_H
+#ifndef KHO_CLIENT_LIB_KV_REPLICA_WRITE_BLOCK_H
+#define KHO_CLIENT_LIB_KV_REPLICA_WRITE_BLOCK_H
 
 #include "client/lib/kv/state/types.h"
 

@@ -16,9 +16,9 @@
  * while.
  *
  * Nothing here can fail. If no other replica is reachable, a hedge sends nothing. */
-#include "client/lib/kv/hedge.h"
+#include "client/lib/kv/quorum/hedge.h"
 
-#include "client/lib/kv/read.h"
+#include "client/lib/kv/quorum/read.h"
 
 #define HEDGE_AFTER_MIN   CLIENT_MS_NS
 #define HEDGE_COST        20u
@@ -133,7 +133,7 @@ static bool hedge_waiting_stuck(const struct session *session)
 /* Returns true if the op belongs to an unfinished read that may have another replica to try. */
 static bool hedge_helps(const struct replica_op *replica_op)
 {
-    return replica_op != NULL && replica_op->key_op->phase == KEY_OP_READ &&
+    return replica_op != NULL && key_op_is_reading(replica_op->key_op) &&
            (replica_op->kind == REPLICA_OP_READ || !replica_op->key_op->queried_all);
 }
 

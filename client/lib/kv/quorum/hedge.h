@@ -1,6 +1,6 @@
 /* hedge.h: sends a read to another replica if the first one responds late. */
-#ifndef KHO_CLIENT_LIB_KV_HEDGE_H
-#define KHO_CLIENT_LIB_KV_HEDGE_H
+#ifndef KHO_CLIENT_LIB_KV_QUORUM_HEDGE_H
+#define KHO_CLIENT_LIB_KV_QUORUM_HEDGE_H
 
 #include "client/lib/kv/state/types.h"
 

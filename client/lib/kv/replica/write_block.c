@@ -5,11 +5,11 @@
  * and at the others.
  *
  * If memory runs out or the records do not compress, they are sent individually. */
-#include "client/lib/kv/write_block.h"
+#include "client/lib/kv/replica/write_block.h"
 
 #include <internal/proto/block_codec.h>
 
-#include "client/lib/kv/replica_op.h"
+#include "client/lib/kv/replica/replica_op.h"
 #include "client/lib/kv/state/prefetch.h"
 
 enum {

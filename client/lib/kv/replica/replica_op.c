@@ -3,10 +3,12 @@
  * replica_op_submit() queues a request on its session, send.c packs it into a frame, and response.c
  * receives the response. A value that is too large for a frame gets a request of its own, and only
  * that can fail for lack of memory. */
-#include "client/lib/kv/replica_op.h"
+#include "client/lib/kv/replica/replica_op.h"
 
-#include "client/lib/kv/proof.h"
+#include "client/lib/kv/replica/proof.h"
+#include "client/lib/rpc/routing.h"
 
+#define REPLICA_OP_SILENCE_NS      (10000 * CLIENT_MS_NS)
 #define REPLICA_OP_VALUE_FRAME_MAX (KHO_FRAME_MAX - KHO_FRAME_HEADER)
 
 uint32_t replica_op_preamble_size(const struct replica_op *replica_op)
@@ -122,10 +124,108 @@ void replica_op_submit(struct client *client, struct replica_op *replica_op,
         /* The client is out of memory and sent nothing. Treat it as a refusal by this replica. */
         replica_op->stage = REPLICA_OP_IDLE;
         replica_op->proposal = PROPOSAL_REFUSED;
-        replica_op->key_op->refusal = -ENOMEM;
+        replica_op->key_op->error = -ENOMEM;
         return;
     }
     replica_op->stage = REPLICA_OP_WAITING;
     queue_push(&replica_op->session->waiting[kind], &replica_op->link);
     replica_op->session->waiting_count[kind]++;
+}
+
+/* --- All replicas of a key op ----------------------------------------------------------------- */
+
+static void replica_op_reset(struct replica_op *replica_op, struct key_op *key_op,
+                             struct session *session)
+{
+    memset(replica_op, 0, sizeof *replica_op);
+    queue_init(&replica_op->link);
+    replica_op->key_op = key_op;
+    replica_op->session = session;
+}
+
+bool replica_ops_init(struct client *client, struct key_op *key_op, struct kho_now now)
+{
+    struct kv_call *call = key_op->call;
+    uint16_t nodes[REPLICA_INDEXES_MAX];
+    key_op->replica_ops = call->replica_ops + (size_t)key_op->index * call->replica_ops_per_key;
+    uint32_t count = placements_nodes(&client->map, key_op->partition, call->replicas, nodes,
+                                      &key_op->placements);
+    KHO_ASSERT(count <= call->replica_ops_per_key);
+    key_op->replica_set = 0;
+    for (uint32_t k = 0; k < count; k++) {
+        uint32_t node = nodes[k];
+        uint32_t shard = routing_shard(client, node, key_op->partition);
+        struct session *session = client->endpoints[node]->sessions[shard];
+        if (session == NULL)
+            session = routing_session(client, node, shard, now);
+        if (session == NULL)
+            return false;
+        replica_op_reset(&key_op->replica_ops[k], key_op, session);
+        key_op->replica_set += session->id_hash;
+    }
+    key_op->replica_count = (uint8_t)count;
+    return true;
+}
+
+void replica_ops_fini(struct client *client, struct key_op *key_op)
+{
+    REPLICA_FOREACH (r, key_op)
+        if (r->stage != REPLICA_OP_IDLE)
+            replica_op_detach(client, r);
+    key_op->replica_count = 0;
+}
+
+void replica_ops_reset(struct client *client, struct key_op *key_op)
+{
+    REPLICA_FOREACH (r, key_op) {
+        replica_op_detach(client, r);
+        replica_op_reset(r, key_op, r->session);
+    }
+}
+
+void replica_ops_submit(struct client *client, struct key_op *key_op, enum replica_op_kind kind,
+                        struct kho_now now)
+{
+    REPLICA_FOREACH (r, key_op)
+        replica_op_submit(client, r, kind, now);
+}
+
+bool replica_ops_outstanding(const struct key_op *key_op)
+{
+    REPLICA_FOREACH (r, key_op)
+        if (r->stage != REPLICA_OP_IDLE)
+            return true;
+    return false;
+}
+
+bool replica_ops_may_have_stored(const struct key_op *key_op)
+{
+    REPLICA_FOREACH (r, key_op)
+        if (r->sends > 0)
+            return true;
+    return false;
+}
+
+bool replica_ops_require_slow(const struct key_op *key_op)
+{
+    bool revived = false;
+    REPLICA_FOREACH (r, key_op)
+        if (r->session->unavailable)
+            revived |= session_require(r->session, key_op->call->call.deadline_ns);
+    return revived;
+}
+
+/* A key op whose replicas are known to be down fails without a request, so no node can tell the
+ * client that the map has moved the key. If no connected replica has sent anything for
+ * REPLICA_OP_SILENCE_NS, this function therefore requests a newer map. A removed node that has been
+ * reinitialised responds to every HELLO, but is never connected. */
+void replica_ops_suspect_map(struct client *client, const struct key_op *key_op, struct kho_now now)
+{
+    if (key_op->replica_count == 0)
+        return;
+    REPLICA_FOREACH (r, key_op)
+        if (r->session->state == SESSION_UP &&
+            now.mono_ns < r->session->last_received_ns + REPLICA_OP_SILENCE_NS)
+            return;
+    (void)routing_refresh(client, now);
 }

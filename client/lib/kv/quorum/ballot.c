@@ -1,0 +1,486 @@
+/* ballot.c: one ballot of a key op, from its creation until it succeeds or is lost (R8.4 to R8.6).
+ *
+ * The key op draws a ballot from the nodes' time (draw.c), and asks all replicas for a promise.
+ * With the promises of a quorum in each placement, it proposes a record to all replicas. Q
+ * acknowledgements make the record chosen. A ballot lives in one epoch, and is used for at most one
+ * proposal. The promise of a suspect replica counts only if all replicas have promised (R3).
+ *
+ * A ballot is lost if other writers, a fence or a restart make too many replicas refuse it. The key
+ * op then releases its promises, so that the next writer need not wait until they time out. It
+ * tries again after a random pause, with a ballot above all that the replicas reported. Once a
+ * replica has refused, the key op limits its wait for a slow replica, because the other replicas
+ * may accept a new ballot.
+ *
+ * The first ballot for a generated key is unprepared: its record is proposed at once (R8.10).
+ *
+ * In an attested rewrite, the replicas sign their promises, and the proposal carries them
+ * (proof.h). Such a promise does not block other writers, so it is never released.
+ *
+ * A ballot fails if no other could succeed, because too many replicas are
+ * unavailable, damaged or full. */
+#include "client/lib/kv/quorum/ballot.h"
+
+#include "client/lib/kv/quorum/draw.h"
+#include "client/lib/kv/replica/proof.h"
+#include "client/lib/kv/replica/replica_op.h"
+#include "client/lib/kv/replica/write_block.h"
+#include "client/lib/rpc/clock_relay.h"
+
+#define BALLOT_BACKOFF_MIN_NS UINT64_C(300000) /* the mean pause after the first lost ballot */
+/* The mean pause after a lost ballot is at most this many round trips. It halves after a tenth of
+ * the time from the first loss to the deadline, or after BALLOT_BACKOFF_HALVING_NS if shorter. */
+#define BALLOT_BACKOFF_ROUND_TRIPS 16u
+#define BALLOT_BACKOFF_HALVING_NS  (1000 * CLIENT_MS_NS)
+/* After a replica has refused a proposal, the extra time to wait for replicas that promised. */
+#define BALLOT_COMMIT_WAIT_NS (1000 * CLIENT_MS_NS)
+
+/* The replicas of a ballot, grouped by what can still be expected from them. */
+struct ballot_view {
+    replica_mask_t available;
+    replica_mask_t able;    /* available, and may still accept a new ballot */
+    replica_mask_t trusted; /* in `able`, and not suspect */
+    replica_mask_t awaited; /* the response is outstanding, and worth waiting for */
+    replica_mask_t sent;    /* the request was sent exactly once, and has no response yet */
+};
+
+/* Returns true if a replica refused a proposal only because its ballot has become too low. */
+static bool ballot_was_overtaken(int status)
+{
+    return status == KHO_EPROMISED || status == KHO_ESTALE;
+}
+
+/* Returns true if this replica's response is worth waiting for after another replica has refused. A
+ * replica that has promised will most likely accept the proposal, however slow its disk is. Without
+ * its response, the write would be in doubt, and later writes could hide its outcome. */
+static bool ballot_expects(const struct client *client, const struct replica_op *replica_op,
+                           struct kho_now now)
+{
+    const struct key_op *key_op = replica_op->key_op;
+    const struct ballot *ballot = ballot_of(key_op);
+    uint64_t wait_ns = PROPOSER_PATIENCE_ROUND_TRIPS * proposer_of(key_op)->round_trip_ns;
+    if (ballot->kind == BALLOT_WRITE && (ballot->promised & replica_op_bit(replica_op)) != 0)
+        wait_ns += BALLOT_COMMIT_WAIT_NS;
+    if (key_op->call->is_catch_up) /* it needs all replicas, so each lost ballot doubles the wait */
+        wait_ns += BALLOT_COMMIT_WAIT_NS >> (BALLOT_LOSSES_MAX - ballot->losses);
+    /* Half of the call's remaining time is kept for another ballot. */
+    wait_ns = kho_min(wait_ns, (key_op->call->call.deadline_ns - ballot->drawn_ns) / 2);
+    return replica_session_healthy(client, replica_op->session, now) ||
+           (replica_op->session->state == SESSION_UP && now.mono_ns < ballot->drawn_ns + wait_ns);
+}
+
+static struct ballot_view ballot_summarise(const struct client *client, const struct key_op *key_op,
+                                           struct kho_now now)
+{
+    struct ballot_view view = {0};
+    bool patient = ballot_of(key_op)->contention == BALLOT_UNCONTENDED;
+    REPLICA_FOREACH (r, key_op) {
+        if (r->session->unavailable)
+            continue;
+        replica_mask_t bit = replica_op_bit(r);
+        bool able = key_op->state != KEY_OP_PROPOSING
+                        ? r->report != REPORT_UNKNOWN
+                        : r->proposal != PROPOSAL_REFUSED || ballot_was_overtaken(r->error);
+        view.available |= bit;
+        view.able |= able ? bit : 0;
+        view.trusted |= able && !r->suspect ? bit : 0;
+        view.sent |= r->stage == REPLICA_OP_SENT && r->sends == 1 ? bit : 0;
+        if (r->stage != REPLICA_OP_IDLE && (patient || ballot_expects(client, r, now)))
+            view.awaited |= bit;
+    }
+    return view;
+}
+
+static void ballot_contend(struct ballot *ballot, enum ballot_contention contention)
+{
+    ballot->contention = (uint8_t)kho_max(ballot->contention, contention);
+}
+
+/* Once a replica has refused, the missing responses are worth waiting for only for a while. */
+static enum ballot_outcome ballot_wait(const struct ballot *ballot)
+{
+    return ballot->contention == BALLOT_UNCONTENDED ? BALLOT_WAITING : BALLOT_WAITING_BRIEFLY;
+}
+
+static enum ballot_outcome ballot_lose(struct client *client, struct key_op *key_op,
+                                       struct kho_now now)
+{
+    client->observed.cas_retries++;
+    draw_note_loss(client, key_op, now);
+    return BALLOT_LOST;
+}
+
+/* Forgets the responses to the previous ballot. */
+static void ballot_reset(struct key_op *key_op, struct kho_now now)
+{
+    struct ballot *ballot = ballot_of(key_op);
+    KHO_ASSERT(ballot->kind == BALLOT_REWRITE ||
+               (kv_call_is_write(key_op->call) && !key_op->attested));
+    /* One replica's counter made the last ballot too high for the others. Forget that counter,
+     * because the replica may have failed before its logical clock was relayed. If the replica is
+     * still up, it reports the counter again. */
+    if (ballot->beyond_limit)
+        key_op->highest_version =
+            ballot->kind == BALLOT_REWRITE ? ballot->bound : (struct version){0};
+    ballot->beyond_limit = false;
+    ballot->promised = ballot->votes = 0;
+    ballot->highest = (struct version){0};
+    ballot->highest_state = WIRE_ABSENT;
+    ballot->contention = BALLOT_UNCONTENDED;
+    ballot->drawn_ns = now.mono_ns;
+    key_op->error = 0;
+}
+
+/* --- The clocks ------------------------------------------------------------------------------- */
+
+void ballot_ask_clocks(struct client *client, struct key_op *key_op, struct kho_now now)
+{
+    ballot_reset(key_op, now);
+    replica_ops_submit(client, key_op, REPLICA_OP_PROBE, now); /* every response has the time */
+}
+
+enum ballot_outcome ballot_check_clocks(struct client *client, struct key_op *key_op,
+                                        struct kho_now now)
+{
+    KHO_ASSERT(key_op->state == KEY_OP_AWAITING_CLOCKS && ballot_of(key_op)->promised == 0);
+    if (draw_time(client, key_op, now) != 0)
+        return BALLOT_SUCCEEDED;
+    if (draw_awaits_clock(key_op, now))
+        return BALLOT_WAITING_BRIEFLY;
+    if (!placements_have_quorum(key_op->placements,
+                                ballot_summarise(client, key_op, now).available))
+        return BALLOT_FAILED;
+    if (key_op->replica_count > 1 || replica_ops_outstanding(key_op))
+        return BALLOT_WAITING;
+    /* A second node must confirm the only replica's time (R15.6). A relay contacts all nodes,
+     * and each response carries its node's time. */
+    (void)clock_relay_start_all(client, now.wall_ms, now);
+    return BALLOT_WAITING_BRIEFLY;
+}
+
+/* --- Promises --------------------------------------------------------------------------------- */
+
+static bool ballot_is_unprepared(const struct ballot *ballot)
+{
+    return ballot->version.writer == KHO_WRITER_UNPREPARED;
+}
+
+void ballot_prepare(struct client *client, struct key_op *key_op, uint64_t wall_ms,
+                    struct kho_now now)
+{
+    struct ballot *ballot = ballot_of(key_op);
+    ballot_reset(key_op, now);
+    draw_ballot(client, key_op, wall_ms, now);
+    if (ballot_is_unprepared(ballot)) {
+        KHO_ASSERT(ballot->kind == BALLOT_WRITE && ballot->losses == 0);
+        /* The record may replace any lower version, so its parent is its own ballot (R8.10). */
+        ballot->highest = ballot->version;
+    } else {
+        replica_ops_submit(client, key_op, REPLICA_OP_PREPARE, now);
+    }
+}
+
+void ballot_prepare_encode(const struct key_op *key_op, uint8_t *to)
+{
+    const struct ballot *ballot = ballot_of(key_op);
+    if (key_op->attested) {
+        proof_prepare_encode(key_op, ballot->version, to);
+        return;
+    }
+    struct wire_prepare_request request = {
+        .key = {key_op->call->collection, key_op->partition, key_op->hash},
+        .ballot = ballot->version,
+        .release = key_op->state == KEY_OP_BACKING_OFF,
+        .insist = ballot->insist && key_op->state == KEY_OP_PREPARING,
+        .bound = ballot->bound.counter,
+    };
+    wire_prepare_request_encode(&request, to);
+}
+
+/* Returns WIRE_PROMISED if the response is a usable promise, and otherwise why it is not. */
+static enum wire_refusal ballot_refusal(const struct ballot *ballot,
+                                        const struct wire_prepare_response *response)
+{
+    const struct wire_probe_response *probe = &response->probe;
+    if (response->refusal != WIRE_PROMISED)
+        return (enum wire_refusal)response->refusal;
+    if (probe->state == WIRE_UNKNOWN && !KHO_MUTATION(unknown_votes))
+        return WIRE_REFUSED_UNABLE;
+    if (version_compare(probe->version, ballot->bound) > 0)
+        return WIRE_REFUSED_BOUND;
+    return version_compare(probe->version, ballot->version) >= 0 ? WIRE_REFUSED_BALLOT
+                                                                 : WIRE_PROMISED;
+}
+
+static void ballot_note_promise(struct replica_op *replica_op,
+                                const struct wire_probe_response *probe)
+{
+    struct key_op *key_op = replica_op->key_op;
+    struct ballot *ballot = ballot_of(key_op);
+    KHO_ASSERT(version_compare(probe->version, ballot->version) < 0); /* R8.4 */
+    KHO_ASSERT(version_compare(probe->version, ballot->bound) <= 0);
+    int order = version_compare(probe->version, ballot->highest);
+    if (order > 0 || (order == 0 && ballot->highest_state == WIRE_VALUE_UNKNOWN)) {
+        ballot->highest = probe->version;
+        ballot->highest_state = probe->state;
+    }
+    ballot->promised |= replica_op_bit(replica_op);
+    if (!replica_op->suspect)
+        ballot->votes |= replica_op_bit(replica_op);
+    replica_op->report = REPORT_VERSION;
+}
+
+/* Returns true if a replica's record suggests that KHO_IF_ABSENT is false, so that the write should
+ * read next. A PREPARE's `bound` cannot express that condition. Without the read, each writer that
+ * lost the race to create the key would queue for promises that it cannot use. */
+static bool ballot_key_exists(const struct key_op *key_op, const struct wire_probe_response *probe)
+{
+    return probe->state == WIRE_PRESENT && ballot_of(key_op)->kind == BALLOT_WRITE &&
+           key_op_condition(key_op).kind == KHO_IF_ABSENT && !writer_of(key_op)->has_base;
+}
+
+static void ballot_note_refusal(struct replica_op *replica_op, enum wire_refusal refusal,
+                                const struct wire_probe_response *probe)
+{
+    struct key_op *key_op = replica_op->key_op;
+    struct ballot *ballot = ballot_of(key_op);
+    KHO_ASSERT(refusal != WIRE_PROMISED && key_op->state == KEY_OP_PREPARING);
+    if (refusal == WIRE_REFUSED_UNABLE) {
+        replica_op->report = REPORT_UNKNOWN;
+        return;
+    }
+    replica_op_note_error(replica_op,
+                          refusal == WIRE_REFUSED_TOO_FAR ? KHO_ETOOFAR : KHO_EPROMISED);
+    ballot_contend(ballot, refusal == WIRE_REFUSED_BALLOT ? BALLOT_OVERTAKEN : BALLOT_CONTENDED);
+    writer_of(key_op)->must_read |=
+        refusal == WIRE_REFUSED_BOUND || ballot_key_exists(key_op, probe);
+}
+
+void ballot_note_prepare_response(struct client *client, struct replica_op *replica_op,
+                                  const struct version_response *response, struct kho_now now)
+{
+    struct key_op *key_op = replica_op->key_op;
+    const struct ballot *ballot = ballot_of(key_op);
+    const struct wire_probe_response *probe = &response->entry.probe;
+    enum wire_refusal refusal = ballot_refusal(ballot, &response->entry);
+    uint64_t heard =
+        kho_max(response->entry.promise, kho_max(probe->version.counter, probe->watermark));
+    proposer_note_round_trip(proposer_of(key_op), ballot->drawn_ns, now);
+    replica_op->suspect = response->suspect;
+    if (heard >= KHO_COUNTER_CEILING) { /* no correct node can have sent this */
+        replica_op_note_error(replica_op, KHO_EMALFORMED);
+        refusal = WIRE_REFUSED_UNABLE;
+    } else if (refusal != WIRE_REFUSED_UNABLE) {
+        draw_note_counter(client, key_op, heard, now);
+        if (key_op->attested)
+            draw_note_reach(client, replica_op, heard, now);
+    }
+    if (refusal == WIRE_REFUSED_TOO_FAR &&
+        !draw_note_too_far(client, key_op, response->wall_ms, now)) {
+        replica_op_note_error(replica_op, KHO_ETOOFAR);
+        key_op->error = KHO_ETOOFAR;
+        refusal = WIRE_REFUSED_UNABLE;
+    }
+    if (refusal == WIRE_PROMISED)
+        ballot_note_promise(replica_op, probe);
+    else
+        ballot_note_refusal(replica_op, refusal, probe);
+}
+
+static bool ballot_has_promises(const struct key_op *key_op)
+{
+    const struct ballot *ballot = ballot_of(key_op);
+    struct placements placements = key_op->placements;
+    if (KHO_MUTATION(both_placements))
+        placements.current = placements.previous;
+    return placements_voted(placements, ballot->votes, ballot->promised) ||
+           (KHO_MUTATION(promise_quorum_one) && ballot->votes != 0);
+}
+
+/* Returns the outcome for a catch-up (catch_up.c) that still lacks the promise of some replica. */
+static enum ballot_outcome ballot_await_all(struct client *client, struct key_op *key_op,
+                                            struct kho_now now)
+{
+    /* Limit the wait, because our promises block other writers. */
+    ballot_contend(ballot_of(key_op), BALLOT_CONTENDED);
+    struct ballot_view view = ballot_summarise(client, key_op, now);
+    if (view.able != placements_all(key_op->placements))
+        return BALLOT_FAILED;
+    return view.awaited != 0 ? BALLOT_WAITING_BRIEFLY : ballot_lose(client, key_op, now);
+}
+
+enum ballot_outcome ballot_check_promises(struct client *client, struct key_op *key_op,
+                                          struct kho_now now)
+{
+    struct ballot *ballot = ballot_of(key_op);
+    KHO_ASSERT(key_op->state == KEY_OP_PREPARING);
+    if (ballot_is_unprepared(ballot))
+        return BALLOT_SUCCEEDED;
+    if (key_op->call->is_catch_up && ballot->promised != placements_all(key_op->placements))
+        return ballot_await_all(client, key_op, now);
+    if (ballot_has_promises(key_op)) {
+        if (draw_is_outdated(client, key_op, now))
+            return ballot_lose(client, key_op, now);
+        if (ballot->kind == BALLOT_WRITE || version_compare(ballot->highest, ballot->bound) == 0)
+            return BALLOT_SUCCEEDED;
+        /* A rewrite needs a promise that reports the version to rewrite, and none has yet. */
+        ballot_contend(ballot, BALLOT_CONTENDED);
+    }
+    struct ballot_view view = ballot_summarise(client, key_op, now);
+    if (!placements_voted(key_op->placements, view.trusted, view.able))
+        return BALLOT_FAILED;
+    if (view.awaited != 0 && placements_voted(key_op->placements, ballot->votes | view.awaited,
+                                              ballot->promised | view.awaited))
+        return ballot_wait(ballot);
+    return ballot_lose(client, key_op, now);
+}
+
+/* --- The proposal ----------------------------------------------------------------------------- */
+
+void ballot_propose(struct client *client, struct key_op *key_op, struct kho_now now)
+{
+    struct ballot *ballot = ballot_of(key_op);
+    KHO_ASSERT(version_compare(ballot->highest, ballot->version) <= 0);
+    KHO_ASSERT((ballot->votes & ~ballot->promised) == 0);
+    KHO_ASSERT(ballot_has_promises(key_op) || ballot_is_unprepared(ballot)); /* R8.4, R8.10 */
+    write_block_leave(client, key_op);
+    key_op->standalone = key_op->attested; /* a write block has no room for attestations */
+    client->writes_due |= key_op->call->has_backed_off;
+    key_op->version = ballot->version;
+    key_op->acks = 0;
+    key_op->error = 0;
+    ballot->contention = BALLOT_UNCONTENDED;
+    replica_ops_submit(client, key_op, REPLICA_OP_WRITE, now);
+}
+
+/* Returns true if this refusal proves that the replica did not store the write. A disk failure does
+ * not prove it, because the record may have reached the disk and reappear when the node restarts.
+ * Neither does an error that is not listed here. */
+static bool ballot_refusal_is_certain(int status)
+{
+    switch (status) {
+    case KHO_EFULL:
+    case KHO_ENOSPACE:
+    case KHO_ECONFLICT:
+    case KHO_ETOOFAR:
+    case KHO_ESTALE:
+    case KHO_ECLOCK:
+    case KHO_ENOTREPLICA:
+    case KHO_EMALFORMED:
+    case KHO_ECHECKSUM:
+    case KHO_EDENIED:
+    case KHO_EQUOTA:
+    case KHO_EHELD:
+    case KHO_EAUDIT:
+    case KHO_ENOCOLLECTION:
+    case KHO_EKEYSIZE:
+    case KHO_EVALUESIZE:
+    case KHO_ETOOLARGE:
+    case KHO_EPURGED:
+    case KHO_ECOLLISION:
+    case KHO_EPROMISED:
+        return true;
+    default:
+        return false;
+    }
+}
+
+/* Returns true if the write should be sent again: the refusal is temporary, or epochs differ. */
+static bool ballot_refusal_is_transient(int status)
+{
+    return status == KHO_EEPOCHOLD || status == KHO_EBEHIND || status == KHO_EBUSY ||
+           status == KHO_ESTOPPING || status == -ENOMEM || status == -EAGAIN;
+}
+
+bool ballot_note_write_response(struct client *client, struct replica_op *replica_op, int status,
+                                struct kho_now now)
+{
+    struct key_op *key_op = replica_op->key_op;
+    if (status == 0) {
+        replica_op->proposal = PROPOSAL_ACKED;
+        key_op->acks |= replica_op_bit(replica_op);
+        return true;
+    }
+    replica_op_note_error(replica_op, status);
+    if (ballot_refusal_is_transient(status)) {
+        session_pause_key_ops(replica_op->session, now);
+        replica_op_submit(client, replica_op, REPLICA_OP_WRITE, now);
+        return false;
+    }
+    replica_op->proposal = PROPOSAL_REFUSED;
+    if (ballot_refusal_is_certain(status) && replica_op->sends == 1)
+        replica_op->sends = 0;
+    /* Keep an earlier KHO_ECONFLICT (two values have the same version, which violates R6). Do not
+     * record KHO_EPROMISED, because it leads to a new ballot and not to a failure. */
+    if (key_op->error != KHO_ECONFLICT && status != KHO_EPROMISED)
+        key_op->error = status;
+    if (ballot_was_overtaken(status))
+        ballot_contend(ballot_of(key_op), BALLOT_OVERTAKEN);
+    /* A lagging replica's refusal says little about the load of the others. */
+    if (status == KHO_EPROMISED && key_op->state == KEY_OP_PROPOSING)
+        write_window_shrink(&client->write_window);
+    if (status == KHO_ETOOFAR)
+        clock_relay_start(client, replica_op->session->wall_ms, now);
+    return true;
+}
+
+enum ballot_outcome ballot_check_acks(struct client *client, struct key_op *key_op,
+                                      struct kho_now now)
+{
+    const struct ballot *ballot = ballot_of(key_op);
+    KHO_ASSERT(key_op->state == KEY_OP_PROPOSING);
+    KHO_ASSERT(version_compare(key_op->version, ballot->version) == 0);
+    if (placements_have_quorum(key_op->placements, key_op->acks) ||
+        (KHO_MUTATION(write_quorum_one) && key_op->acks != 0))
+        return BALLOT_SUCCEEDED;
+    /* Wait while a quorum of acknowledgements is possible. Also wait if the outstanding responses
+     * may all be refusals, which would prove that no replica has stored the record. */
+    struct ballot_view view = ballot_summarise(client, key_op, now);
+    if (placements_have_quorum(key_op->placements, key_op->acks | view.awaited) ||
+        (key_op->acks == 0 && (view.awaited & view.sent) != 0))
+        return ballot_wait(ballot);
+    /* If an unprepared ballot was too far ahead, the clocks may have been set back. Try again,
+     * because only a PREPARE shows whether the replicas would accept another ballot. */
+    if (placements_have_quorum(key_op->placements, view.able) ||
+        (ballot_is_unprepared(ballot) && key_op->error == KHO_ETOOFAR))
+        return ballot_lose(client, key_op, now);
+    return BALLOT_FAILED;
+}
+
+/* --- Backing off ------------------------------------------------------------------------------ */
+
+/* Returns the mean pause before the next ballot. It grows with each lost ballot, so that competing
+ * writers spread out. It shrinks with time, so that the writer that has waited longest is likely to
+ * win. It shrinks slowly, because some writers would starve if all had the shortest pause. */
+static uint64_t ballot_pause_ns(const struct key_op *key_op, struct kho_now now)
+{
+    const struct ballot *ballot = ballot_of(key_op);
+    uint64_t end_ns = kho_max(key_op->call->call.deadline_ns, ballot->first_loss_ns);
+    uint64_t halving_ns =
+        kho_min(1 + (end_ns - ballot->first_loss_ns) / 10, BALLOT_BACKOFF_HALVING_NS);
+    KHO_ASSERT(ballot->losses <= BALLOT_LOSSES_MAX);
+    uint64_t round_trips = kho_min(1u << 2 * ballot->losses, BALLOT_BACKOFF_ROUND_TRIPS);
+    uint64_t halvings = (now.mono_ns - ballot->first_loss_ns) / halving_ns;
+    uint64_t measured_ns = round_trips * proposer_of(key_op)->round_trip_ns >> kho_min(halvings, 5);
+    uint64_t least_ns = kho_min(BALLOT_BACKOFF_MIN_NS << ballot->losses, PROPOSER_PATIENCE_NS);
+    return kho_max(kho_min(measured_ns, halving_ns), least_ns);
+}
+
+uint64_t ballot_give_up(struct client *client, struct key_op *key_op, bool release,
+                        struct kho_now now)
+{
+    struct ballot *ballot = ballot_of(key_op);
+    KHO_ASSERT(key_op->state == KEY_OP_BACKING_OFF); /* in which a PREPARE is a release */
+    REPLICA_FOREACH (r, key_op) {
+        if (release && !key_op->attested &&
+            (r->report == REPORT_VERSION || r->stage == REPLICA_OP_SENT))
+            replica_op_submit(client, r, REPLICA_OP_PREPARE, now);
+        else
+            replica_op_detach(client, r);
+    }
+    if (ballot->losses == 0)
+        ballot->first_loss_ns = now.mono_ns;
+    uint64_t mean_ns = ballot_pause_ns(key_op, now);
+    if (ballot->losses < BALLOT_LOSSES_MAX)
+        ballot->losses++;
+    return 1 + kho_random_below(&client->random, 2 * mean_ns);
+}

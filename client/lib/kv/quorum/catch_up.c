@@ -1,0 +1,49 @@
+/* catch_up.c: decides whether an applied write must be rewritten for a replica (R8.8).
+ *
+ * A healthy replica refuses a write if it has promised a higher ballot, possibly for another key.
+ * A lagging replica also misses a write whose epoch ends (R8.6). The write then stays retained for
+ * a short pause, in which the write of that ballot can arrive. A catch-up is an internal stat of
+ * all such keys of a call, with that call's deadline. A key is done if every replica has the
+ * write's version or a higher one. Otherwise the stat rewrites the record (R8.7), under a ballot
+ * that all replicas have promised. The rewrite is retained like any write, so it may get a catch-up
+ * of its own.
+ *
+ * The write is abandoned if the stat fails, or if a replica cannot answer or promise. */
+#include "client/lib/kv/quorum/catch_up.h"
+
+#include "client/lib/kv/quorum/read.h"
+#include "client/lib/kv/state/proposer.h"
+
+bool catch_up_can_help(const struct key_op *key_op)
+{
+    const struct kv_call *call = key_op->call;
+    if (key_op->acks == placements_all(key_op->placements))
+        return false;
+    if (call->internal_end != NULL && !call->is_catch_up)
+        return false; /* the call belongs to an erasure, which checks the replicas itself */
+    REPLICA_FOREACH (r, key_op)
+        if (r->proposal == PROPOSAL_REFUSED && r->error != KHO_EPROMISED)
+            return false;
+    return true;
+}
+
+enum catch_up_outcome catch_up_check(struct client *client, struct key_op *key_op,
+                                     struct kho_now now)
+{
+    struct version written = proposer_of(key_op)->search.at_least;
+    bool pending = false, hopeless = false;
+    reader_probe_all(client, key_op, now);
+    key_op->acks = 0;
+    REPLICA_FOREACH (r, key_op) {
+        if (r->report == REPORT_VERSION && version_compare(r->version, written) >= 0)
+            key_op->acks |= replica_op_bit(r);
+        pending |= r->report != REPORT_VERSION;
+        hopeless |=
+            r->session->unavailable || (r->report != REPORT_VERSION && r->stage == REPLICA_OP_IDLE);
+    }
+    if (key_op->acks == placements_all(key_op->placements))
+        return CATCH_UP_COMPLETE;
+    if (pending && !hopeless)
+        return CATCH_UP_WAITING;
+    return hopeless || key_op->acks == 0 ? CATCH_UP_FAILED : CATCH_UP_LAGGING;
+}

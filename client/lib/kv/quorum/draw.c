@@ -1,0 +1,247 @@
+/* draw.c: derives a ballot's version from the nodes' clocks (R15).
+ *
+ * Consensus only needs a ballot to be unique. To succeed, it must also be above the replicas'
+ * promises and within their limits (R11.7). It also dates the record, so it stays as close to the
+ * nodes' time as it can. Nothing here can fail. */
+#include "client/lib/kv/quorum/draw.h"
+
+#include "client/lib/kv/replica/proof.h"
+#include "client/lib/rpc/clock_relay.h"
+#include "client/lib/rpc/clock_skew.h"
+
+#define DRAW_CLOCK_RETRIES 3u
+#define DRAW_AHEAD_MAX_MS  10000u
+#define DRAW_RECENT_MS     1000u
+/* If the replicas' clocks disagree, the longest wait for the time of a further replica. */
+#define DRAW_CLOCK_WAIT_NS (500 * CLIENT_MS_NS)
+/* How far a non-admin client's ballot may be ahead of a node's clock (R11.7). */
+#define DRAW_READER_LEAD_MS 15000u
+#define DRAW_WRITER_LEAD_MS 30000u
+/* A node's reported time, or a ballot, is outdated once it is older than this. */
+#define DRAW_AGE_MAX_MS KHO_BALLOT_AGE_MAX_MS
+
+/* --- The nodes' time -------------------------------------------------------------------------- */
+
+/* Returns true if the replica with the index `k` has reported its time recently. */
+static bool draw_has_report(const struct key_op *key_op, uint32_t k, struct kho_now now)
+{
+    const struct ballot *ballot = ballot_of(key_op);
+    const struct session *session = key_op->replica_ops[k].session;
+    /* While waiting for the nodes' times, accept a report that was recent when we asked. */
+    uint64_t asked_ns = key_op->state == KEY_OP_AWAITING_CLOCKS ? ballot->drawn_ns : now.mono_ns;
+    return session->wall_ms != 0 &&
+           session->wall_received_ns + DRAW_AGE_MAX_MS * CLIENT_MS_NS >= asked_ns;
+}
+
+/* Returns the latest time that the clocks of a quorum have reached, or 0 if too few replicas have
+ * reported their time recently. One wrong clock cannot move it in either direction (R15.7).
+ *
+ * The client's clock stands in for a replica without a recent report. So does the replica's old
+ * report, if that gives a later time. Neither can move the result outside the range of the recent
+ * reports, because those are a quorum. */
+static uint64_t draw_node_time(const struct client *client, const struct key_op *key_op,
+                               struct kho_now now)
+{
+    uint64_t times[REPLICA_INDEXES_MAX], latest = 0;
+    replica_mask_t recent = 0;
+    for (uint32_t k = 0; k < key_op->replica_count; k++) {
+        times[k] = skew_node_time(key_op->replica_ops[k].session, now);
+        if (draw_has_report(key_op, k, now))
+            recent |= replica_bit(k);
+        else if (!KHO_MUTATION(version_from_slow_clock))
+            times[k] = kho_max(times[k], now.wall_ms);
+    }
+    if (!placements_have_quorum(key_op->placements, recent))
+        return 0;
+    for (uint32_t k = 0; k < key_op->replica_count; k++) {
+        if (times[k] <= latest)
+            continue;
+        replica_mask_t reached = 0;
+        for (uint32_t other = 0; other < key_op->replica_count; other++)
+            reached |= times[other] >= times[k] ? replica_bit(other) : 0;
+        if (placements_have_quorum(key_op->placements, reached))
+            latest = times[k];
+    }
+    return key_op->replica_count > 1 ? latest : skew_confirmed_time(client, latest, now);
+}
+
+bool draw_awaits_clock(const struct key_op *key_op, struct kho_now now)
+{
+    const struct ballot *ballot = ballot_of(key_op);
+    uint64_t earliest = UINT64_MAX, latest = 0;
+    bool expected = false;
+    for (uint32_t k = 0; k < key_op->replica_count; k++) {
+        const struct session *session = key_op->replica_ops[k].session;
+        if (draw_has_report(key_op, k, now)) {
+            earliest = kho_min(earliest, skew_node_time(session, now));
+            latest = kho_max(latest, skew_node_time(session, now));
+        } else {
+            expected |= !session->unavailable && !session->failing;
+        }
+    }
+    if (!expected || latest - kho_min(earliest, latest) <= KHO_CLOCK_SKEW_MAX_MS)
+        return false;
+    uint64_t wait_ns =
+        kho_min(DRAW_CLOCK_WAIT_NS, (key_op->call->call.deadline_ns - ballot->drawn_ns) / 4);
+    return key_op->state != KEY_OP_AWAITING_CLOCKS || now.mono_ns < ballot->drawn_ns + wait_ns;
+}
+
+uint64_t draw_time(const struct client *client, const struct key_op *key_op, struct kho_now now)
+{
+    if (draw_awaits_clock(key_op, now))
+        return 0;
+    return KHO_MUTATION(version_from_client_clock) ? now.wall_ms
+                                                   : draw_node_time(client, key_op, now);
+}
+
+bool draw_is_outdated(const struct client *client, const struct key_op *key_op, struct kho_now now)
+{
+    uint64_t ballot_ms = ballot_of(key_op)->version.counter >> KHO_COUNTER_TIME_BITS;
+    return ballot_ms + DRAW_AGE_MAX_MS < draw_node_time(client, key_op, now);
+}
+
+/* --- Drawing ---------------------------------------------------------------------------------- */
+
+/* Returns the counter that the next ballot must exceed. */
+static uint64_t draw_floor(const struct client *client, const struct key_op *key_op,
+                           uint64_t wall_ms)
+{
+    const struct ballot *ballot = ballot_of(key_op);
+    struct key_condition condition = key_op_condition(key_op);
+    uint64_t floor = kho_max(key_op->highest_version.counter, client->map.watermark);
+    floor = kho_max(floor, proposer_of(key_op)->search.at_least.counter);
+    /* With KHO_IF_VERSION, starting above the caller's version merely avoids one refused ballot.
+     * That version may be invented, so it is ignored if it is far ahead of the clock. */
+    if (condition.kind == KHO_IF_NEWER ||
+        condition.version.counter < version_counter_at(wall_ms + DRAW_RECENT_MS))
+        floor = kho_max(floor, condition.version.counter);
+    if (ballot->ahead_ms == 0 || key_op->attested || !map_is_signed(&client->map))
+        return floor;
+    /* A hostile reader can keep the key's promised ballot ahead of the clock. To overtake that
+     * ballot, a slow write adds `ahead_ms` to `floor`, as it does to the nodes' time. */
+    uint64_t limit = version_counter_at(wall_ms + DRAW_READER_LEAD_MS + DRAW_AHEAD_MAX_MS);
+    return kho_max(floor, kho_min(floor + version_counter_at(ballot->ahead_ms), limit));
+}
+
+/* Draws a ballot that this client has never used. Several of its key ops may work on one key, so a
+ * ballot from the clock carries a serial number in its low bits and in its writer id. A ballot that
+ * must be raised above `floor` gets a random writer id instead. */
+static struct version draw_unique(struct client *client, uint64_t floor, uint64_t wall_ms)
+{
+    uint64_t serial = client->ballot_serial++;
+    uint64_t counter = version_counter_at(wall_ms) | (serial & ((1u << KHO_COUNTER_TIME_BITS) - 1));
+    uint32_t writer = (uint32_t)(serial >> KHO_COUNTER_TIME_BITS);
+    if (counter > floor)
+        return (struct version){counter, writer};
+    if (!KHO_MUTATION(ballot_unique))
+        writer = (uint32_t)kho_random_next(&client->random);
+    return (struct version){floor + 1, writer};
+}
+
+/* Returns true if the ballot needs no promises (R8.10). The key must be newly generated, and:
+ * - The write did not begin with a read (`own_saved`).
+ * - The ballot is not ahead of `wall_ms`, or it could overrule a later delete by a client that
+ *   knows only the wall clocks.
+ * - The partition is not being rebalanced, because a joining replica may lack a feed's fences. */
+static bool draw_may_skip_promises(const struct key_op *key_op, uint64_t wall_ms)
+{
+    return key_op->fresh_key && !writer_of(key_op)->own_saved &&
+           ballot_of(key_op)->version.counter >> KHO_COUNTER_TIME_BITS == wall_ms &&
+           (!placements_joint(key_op->placements) || KHO_MUTATION(unprepared_in_rebalance));
+}
+
+void draw_ballot(struct client *client, struct key_op *key_op, uint64_t wall_ms, struct kho_now now)
+{
+    struct ballot *ballot = ballot_of(key_op);
+    uint64_t time_ms = clock_relay_time(client, wall_ms, now);
+    ballot->version =
+        draw_unique(client, draw_floor(client, key_op, time_ms), time_ms + ballot->ahead_ms);
+    ballot->version.writer =
+        ballot->version.writer << 1 | (ballot->kind == BALLOT_REWRITE ? BALLOT_WRITER_REWRITE : 0);
+    if (draw_may_skip_promises(key_op, wall_ms))
+        ballot->version.writer = KHO_WRITER_UNPREPARED;
+    else if (ballot->version.writer == KHO_WRITER_UNPREPARED)
+        ballot->version.writer++;
+    key_op->fresh_key = false;
+}
+
+/* --- Learning from the replicas --------------------------------------------------------------- */
+
+/* Returns the ballot counter that corresponds to the cluster's current time plus `lead_ms`. */
+static uint64_t draw_counter_in(const struct client *client, const struct key_op *key_op,
+                                uint64_t lead_ms, struct kho_now now)
+{
+    return version_counter_at(clock_relay_time(client, draw_node_time(client, key_op, now), now) +
+                              lead_ms);
+}
+
+void draw_note_counter(struct client *client, struct key_op *key_op, uint64_t counter,
+                       struct kho_now now)
+{
+    key_op->highest_version.counter = kho_max(key_op->highest_version.counter, counter);
+    if (counter <= ballot_of(key_op)->version.counter)
+        return;
+    uint64_t wall_ms = draw_node_time(client, key_op, now);
+    if (counter > version_counter_at(wall_ms + LOGICAL_LEAD_MIN_MS) &&
+        counter > draw_counter_in(client, key_op, 0, now))
+        clock_relay_start(client, wall_ms, now);
+}
+
+void draw_note_reach(const struct client *client, struct replica_op *replica_op, uint64_t counter,
+                     struct kho_now now)
+{
+    struct ballot *ballot = ballot_of(replica_op->key_op);
+    uint64_t wall_ms = draw_node_time(client, replica_op->key_op, now);
+    uint64_t time_ms =
+        kho_max(wall_ms, logical_clock_read(&client->clocks.latest[LOGICAL_LIMIT], now.mono_ns));
+    ballot->far_replicas &= (replica_mask_t)~replica_op_bit(replica_op);
+    if (counter >= version_counter_at(time_ms + DRAW_READER_LEAD_MS) &&
+        counter >= ballot->bound.counter + KHO_COUNTER_STEP)
+        ballot->far_replicas |= replica_op_bit(replica_op);
+}
+
+bool draw_note_too_far(struct client *client, struct key_op *key_op, uint64_t wall_ms,
+                       struct kho_now now)
+{
+    struct ballot *ballot = ballot_of(key_op);
+    uint64_t counter = ballot->version.counter;
+    clock_relay_start(client, draw_node_time(client, key_op, now), now);
+    uint64_t lead_ms = key_op->attested ? DRAW_READER_LEAD_MS : DRAW_WRITER_LEAD_MS;
+    if (counter <= draw_counter_in(client, key_op, lead_ms, now)) {
+        /* The replica's clock is slow. The relay lifts its limit only for a restricted client. */
+        ballot->insist |= !client_is_restricted(client);
+        return true;
+    }
+    /* `forced` is the highest counter that the ballot had to exceed. For an admin it includes the
+     * caller's version, which may come from another cluster. If the ballot is higher than
+     * necessary, the clocks were set back or the caller's version is wrong. A few retries are
+     * allowed then, because the refusals have reported the nodes' current time. */
+    struct key_condition condition = key_op_condition(key_op);
+    uint64_t forced = key_op->highest_version.counter;
+    if (condition.kind == KHO_IF_NEWER && !client_is_restricted(client))
+        forced = kho_max(forced, condition.version.counter);
+    if (counter > forced + 1)
+        return ballot->losses < DRAW_CLOCK_RETRIES;
+    if (client_is_restricted(client)) {
+        ballot->beyond_limit = true;
+        return true;
+    }
+    /* With `insist`, a replica accepts a ballot that is over a day ahead. If it has refused even
+     * so, a retry is only useful if the replica's limit is about to reach the ballot. */
+    if (ballot->insist && ballot->contention == BALLOT_UNCONTENDED)
+        return counter <= version_counter_limit(wall_ms + KHO_CLOCK_SKEW_MAX_MS, 0);
+    ballot->insist = true;
+    return true;
+}
+
+void draw_note_loss(const struct client *client, struct key_op *key_op, struct kho_now now)
+{
+    struct ballot *ballot = ballot_of(key_op);
+    uint64_t took_ns = now.mono_ns - kho_min(ballot->drawn_ns, now.mono_ns);
+    if (ballot->contention == BALLOT_OVERTAKEN && took_ns > PROPOSER_PATIENCE_NS)
+        ballot->ahead_ms = (uint16_t)kho_min(2 * took_ns / CLIENT_MS_NS, DRAW_AHEAD_MAX_MS);
+    if (ballot->contention == BALLOT_OVERTAKEN && ballot->losses >= 2 &&
+        ballot->version.counter >
+            version_counter_at(draw_node_time(client, key_op, now) + DRAW_RECENT_MS))
+        ballot->ahead_ms = (uint16_t)kho_max(ballot->ahead_ms, 1u << ballot->losses);
+}

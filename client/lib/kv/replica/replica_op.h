@@ -1,0 +1,60 @@
+/* replica_op.h: the part of a key op that concerns one replica. */
+#ifndef KHO_CLIENT_LIB_KV_REPLICA_REPLICA_OP_H
+#define KHO_CLIENT_LIB_KV_REPLICA_REPLICA_OP_H
+
+#include "client/lib/kv/state/types.h"
+
+/* Queues a request of this kind for the replica, and withdraws any earlier one. */
+void replica_op_submit(struct client *client, struct replica_op *replica_op,
+                       enum replica_op_kind kind, struct kho_now now);
+/* Withdraws the op's request. A response to it will be ignored. */
+void replica_op_detach(struct client *client, struct replica_op *replica_op);
+/* Notes that the request was packed into a send buffer. */
+void replica_op_mark_sent(struct replica_op *replica_op);
+/* Notes that the op was packed as entry `index` of a frame. */
+void replica_op_sent(struct replica_op *replica_op, struct request_frame *frame, uint32_t index);
+/* Returns the size of what precedes the record in a write, which is any attestations. */
+uint32_t replica_op_preamble_size(const struct replica_op *replica_op);
+/* Writes what precedes the record (see replica_op_preamble_size()), and returns its size. */
+uint32_t replica_op_preamble_encode(const struct replica_op *replica_op, uint8_t *to);
+/* Returns the flags of a frame that carries the op. */
+static inline uint8_t replica_op_frame_flags(const struct replica_op *replica_op)
+{
+    return replica_op->attested ? KHO_FRAME_ATTESTED : 0;
+}
+/* Records why the replica could not serve the request, for the result's detail and for the node's
+ * counters and events. It has no effect on how the key op continues. */
+void replica_op_note_error(struct replica_op *replica_op, int status);
+
+/* Returns true if the session is healthy: it is up and available, its key ops are not paused, and
+ * no request on it has gone without a response for client->hedge_ns. */
+static inline bool replica_session_healthy(const struct client *client,
+                                           const struct session *session, struct kho_now now)
+{
+    return session->state == SESSION_UP && !session->incarnation_mismatch &&
+           !session->unavailable && session->paused_until_ns == 0 &&
+           (session->inflight_count == 0 ||
+            now.mono_ns - session->waiting_since_ns < client->hedge_ns);
+}
+
+/* --- All replicas of a key op ----------------------------------------------------------------- */
+
+/* Gives the key op one replica op per replica of the current map. Returns false without memory. */
+bool replica_ops_init(struct client *client, struct key_op *key_op, struct kho_now now);
+/* Withdraws the key op's requests, and leaves it without replica ops. */
+void replica_ops_fini(struct client *client, struct key_op *key_op);
+/* Withdraws the key op's requests, and forgets what its replicas have reported. */
+void replica_ops_reset(struct client *client, struct key_op *key_op);
+void replica_ops_submit(struct client *client, struct key_op *key_op, enum replica_op_kind kind,
+                        struct kho_now now);
+/* Returns true if a request is waiting or in flight. */
+bool replica_ops_outstanding(const struct key_op *key_op);
+/* Returns true if the proposal was sent to a replica that has not definitely refused it. */
+bool replica_ops_may_have_stored(const struct key_op *key_op);
+/* Makes the replicas that are merely slow available again. Returns true if there was one. */
+bool replica_ops_require_slow(const struct key_op *key_op);
+/* Requests a newer map if all replicas are silent. */
+void replica_ops_suspect_map(struct client *client, const struct key_op *key_op,
+                             struct kho_now now);
+
+#endif

@@ -1,0 +1,100 @@
+/* result.c: fills in the result of a key op that is about to end. Nothing here can fail. */
+#include "client/lib/kv/result.h"
+
+#include "client/lib/kv/error_detail.h"
+#include "client/lib/kv/state/proposer.h"
+#include "client/lib/kv/state/token.h"
+#include "client/lib/rpc/cause.h"
+
+void result_set_version(struct key_op *key_op, struct version version)
+{
+    key_op->call->results[key_op->index].version =
+        (struct kho_version){.counter = version.counter, .writer = version.writer};
+}
+
+void result_set_applied(struct key_op *key_op)
+{
+    struct kho_result *result = &key_op->call->results[key_op->index];
+    const struct key_writer *writer = writer_of(key_op);
+    struct record own = writer->own_saved ? writer->own : key_op_record(key_op);
+    result->status = 0;
+    result->outcome = KHO_APPLIED;
+    result->value_len = own.raw_len;
+    memcpy(result->hash, own.hash.bytes, sizeof result->hash);
+    result_set_version(key_op, record_origin(&own));
+}
+
+void result_set_failed_write(struct client *client, struct key_op *key_op, int status)
+{
+    struct kho_result *result = &key_op->call->results[key_op->index];
+    bool doubt = key_op_in_doubt(key_op) && !KHO_MUTATION(in_doubt_as_not_applied);
+    /* A write in doubt normally reports KHO_EINDOUBT, which invites a retry. These two errors are
+     * reported unchanged, because a retry cannot help. */
+    bool reportable = status == KHO_ECONFLICT || status == KHO_EUNDECIDABLE;
+    result->status = doubt && !reportable ? KHO_EINDOUBT : status;
+    result->outcome = doubt ? KHO_IN_DOUBT : KHO_NOT_APPLIED;
+    result->detail = key_op_detail(client, key_op, status);
+    if (doubt) {
+        result_set_version(key_op, key_op_origin(key_op));
+        token_make(key_op, &result->token);
+        client->writes_abandoned++;
+    }
+}
+
+void result_set_read(struct client *client, struct key_op *key_op, int status)
+{
+    struct kho_result *result = &key_op->call->results[key_op->index];
+    result->status = status;
+    if (status != 0 && key_op->call->is_catch_up)
+        result_count_abandoned(client, key_op);
+    if (status == 0 || status == KHO_ENOTFOUND)
+        result_set_version(key_op, key_op_origin(key_op));
+    else
+        result->detail = key_op_detail(client, key_op, status);
+    if (status == 0) {
+        result->value = key_op->call->verb == CLIENT_GET ? key_op->raw : NULL;
+        result->expires_s = key_op->expires_s;
+        result->value_len = key_op->value_len;
+        memcpy(result->hash, key_op->content_hash.bytes, 16);
+    }
+}
+
+void result_count_abandoned(struct client *client, const struct key_op *key_op)
+{
+    struct client_observations *observed = &client->observed;
+    client->writes_abandoned++;
+    observed->abandoned.count++;
+    observed->lagging_node[0] = '\0';
+    REPLICA_FOREACH (r, key_op) {
+        if ((key_op->acks & replica_op_bit(r)) == 0 && r->session->endpoint != NULL)
+            memcpy(observed->lagging_node, r->session->endpoint->name,
+                   sizeof observed->lagging_node);
+    }
+}
+
+int result_precise_status(const struct client *client, const struct key_op *key_op, int status)
+{
+    if (!client_has_map(client) && (status == KHO_EUNAVAILABLE || status == KHO_EDEADLINE))
+        return seeds_refusal(client) != 0 ? seeds_refusal(client) : status;
+    if (status == KHO_ENOCOLLECTION && client_has_map(client) && nodes_refusal(client) != 0)
+        return nodes_refusal(client); /* the client gets no new map, which may have the name */
+    REPLICA_FOREACH (r, key_op)
+        if (status == KHO_EDEADLINE && r->stage == REPLICA_OP_WAITING &&
+            session_overloaded(r->session))
+            return r->session->error;
+    if (status != KHO_EUNAVAILABLE && status != KHO_EDAMAGED)
+        return status;
+    replica_mask_t accepted = 0;
+    int refusal = status;
+    REPLICA_FOREACH (r, key_op) {
+        if (r->error == KHO_EDENIED)
+            return KHO_EDENIED;
+        if (r->error == KHO_EAUDIT)
+            refusal = KHO_EAUDIT;
+        else if (session_refusal(r->session) != 0)
+            refusal = session_refusal(r->session);
+        else
+            accepted |= replica_op_bit(r);
+    }
+    return placements_have_quorum(key_op->placements, accepted) ? status : refusal;
+}
