@@ -10,7 +10,7 @@
  * writes to most nodes. A send costs as much CPU time as several records, and each one causes a
  * commit. A session therefore defers a call's writes until all of the call's PREPAREs have
  * finished. The call could not have ended before that anyway. A call that has backed off is exempt,
- * because two calls that compete for promises could wait for each other (ballot.c).
+ * because two calls that compete for promises could wait for each other (key_op.c).
  *
  * The only possible failure is lack of memory. The session then breaks, and queued work stays
  * queued. */
@@ -183,9 +183,9 @@ static uint32_t send_entry_size(const struct replica_op *replica_op)
     case REPLICA_OP_PREPARE:
         return replica_op->attested ? WIRE_ATTESTED_PREPARE_REQUEST : WIRE_PREPARE_REQUEST;
     case REPLICA_OP_READ:
-        return (uint32_t)WIRE_READ_REQUEST + key_op->key_len;
+        return (uint32_t)WIRE_READ_REQUEST + key_op->record.key_len;
     default:
-        return replica_op_preamble_size(replica_op) + key_op_record_size(key_op);
+        return replica_op_preamble_size(replica_op) + (uint32_t)record_size(&key_op->record);
     }
 }
 
@@ -207,18 +207,17 @@ static void send_entry(const struct replica_op *replica_op, uint8_t *to)
     } else if (replica_op->kind == REPLICA_OP_READ) {
         struct wire_read_request query = {
             .collection = key_op->call->collection,
-            .key_len = key_op->key_len,
+            .key_len = key_op->record.key_len,
             .mode = key_op->want_value ? KHO_READ_RECORD : KHO_READ_HEADER,
             .partition = key_op->partition,
             .hash = key_op->hash,
-            .key = key_op->key,
+            .key = key_op->record.key,
         };
         if (replica_op->attested)
             query.mode = KHO_READ_ATTESTED;
         wire_read_request_encode(&query, to);
     } else {
-        struct record record = key_op_record(key_op);
-        record_encode(&record, to + replica_op_preamble_encode(replica_op, to));
+        record_encode(&key_op->record, to + replica_op_preamble_encode(replica_op, to));
     }
 }
 
@@ -250,22 +249,19 @@ static uint32_t send_entries(struct client *client, struct session *session,
         attestations += frame->attested ? send_entry_attestations(replica_op) : 0;
         if (attestations > ATTESTATIONS_PER_FRAME_MAX)
             break;
-        if (write && replica_op->key_op->value_len > KHO_FRAME_VALUES_MAX - values)
+        if (write && replica_op->key_op->record.raw_len > KHO_FRAME_VALUES_MAX - values)
             break;
         if (write && !blocks_attempted)
             blocks_attempted = write_block_make(client, session);
         /* Write blocks need a frame of another type, so end this frame if one is next. */
         if (write && frame->count > 0 && write_block_is_next(session))
             break;
-        values += write ? replica_op->key_op->value_len : 0;
-        queue_remove(&replica_op->link);
-        session->waiting_count[frame->kind]--;
+        values += write ? replica_op->key_op->record.raw_len : 0;
         if (write && replica_op->key_op->write_block == NULL)
             replica_op->key_op->standalone = true;
         send_entry(replica_op, to + used);
         used += size;
-        replica_op_sent(replica_op, frame, frame->count);
-        frame->replica_ops[frame->count++] = replica_op;
+        replica_op_sent(replica_op, frame);
     }
     return used;
 }

@@ -49,21 +49,21 @@ static void check_token(const struct kho_item *given, bool tombstone)
     struct key_condition condition = {0};
     struct kv_call call = {.collection_name = "people", .conditions = &condition};
     struct key_op key_op = {.call = &call,
-                            .key = given->key,
-                            .key_len = (uint16_t)given->key_len,
-                            .value_len = tombstone ? 0 : (uint32_t)given->value_len,
-                            .tombstone = tombstone};
+                            .record = {.key = given->key,
+                                       .key_len = (uint16_t)given->key_len,
+                                       .flags = tombstone ? KHO_RECORD_TOMBSTONE : 0}};
     struct kho_token again;
     kho_call_id id;
     if (!tombstone)
-        key_op.content_hash = content_hash(given->value, given->value_len);
+        key_op.record.hash = content_hash(given->value, given->value_len);
     bool good = token_check(given->token, &key_op) == 0;
     if (good) {
         token_make(&key_op, &again);
         KHO_ASSERT(memcmp(&again, given->token, sizeof again) == 0);
-        KHO_ASSERT(key_op.version.counter >= 1 && key_op.version.counter <= KHO_COUNTER_MAX);
+        KHO_ASSERT(key_op.record.version.counter >= 1 &&
+                   key_op.record.version.counter <= KHO_COUNTER_MAX);
     } else {
-        KHO_ASSERT(key_op.version.counter == 0 && key_op.version.writer == 0);
+        KHO_ASSERT(key_op.record.version.counter == 0 && key_op.record.version.writer == 0);
     }
     int status = client_records(g_client, tombstone ? CLIENT_DEL : CLIENT_PUT, "people", given, 1,
                                 100, NULL, g_now, &id);

@@ -14,7 +14,7 @@ static bool propose_unpromised(struct client *client, struct key_op *key_op, str
 /* Sends the record that was read under its own version. */
 bool mutation_write_back_chosen(struct client *client, struct key_op *key_op, struct kho_now now)
 {
-    ballot_of(key_op)->version = ballot_of(key_op)->highest = key_op->version;
+    ballot_of(key_op)->version = ballot_of(key_op)->highest = key_op->record.version;
     return propose_unpromised(client, key_op, now);
 }
 

@@ -122,10 +122,10 @@ static int delete_result(const struct key_op *key_op, const struct kho_result *r
     bool kept = result->status == KHO_ECHANGED && !version_is_zero(version);
     entry->conditional = key_op_condition(key_op).kind != KHO_ALWAYS;
     if (entry->conditional) {
-        version = key_op->version;
+        version = key_op->record.version;
         /* If the outcome of the delete was unknown at first, `key_op` has the record that was read
          * to find it out. That record may be from a later put. */
-        kept |= result->status == 0 && !key_op->tombstone;
+        kept |= result->status == 0 && !record_is_tombstone(&key_op->record);
     }
     entry->version = (struct kho_version){version.counter, version.writer};
     if (kept)

@@ -78,20 +78,20 @@ static struct key_condition item_condition(const struct kho_item *item)
 /* Copies a value in the form in which it is sent to all replicas, and computes its content hash.
  * The value is compressed if it has at least client->compress_min bytes and compression saves an
  * eighth. Returns the bytes written, which never exceed the value's length. */
-static uint32_t item_copy_value(const struct client *client, struct key_op *key_op,
+static uint32_t item_copy_value(const struct client *client, struct record *record,
                                 const uint8_t *from, uint8_t *to)
 {
-    uint32_t len = key_op->value_len;
-    key_op->content_hash = content_hash(from, len);
-    key_op->value = to;
-    key_op->stored_len = len >= client->compress_min ? value_pack(from, len, to) : 0;
-    key_op->codec = key_op->stored_len > 0 ? KHO_CODEC_LZ4 : KHO_CODEC_NONE;
-    if (key_op->codec == KHO_CODEC_NONE) {
-        key_op->stored_len = len;
+    uint32_t len = record->raw_len;
+    record->hash = content_hash(from, len);
+    record->value = to;
+    record->stored_len = len >= client->compress_min ? value_pack(from, len, to) : 0;
+    record->codec = record->stored_len > 0 ? KHO_CODEC_LZ4 : KHO_CODEC_NONE;
+    if (record->codec == KHO_CODEC_NONE) {
+        record->stored_len = len;
         if (len > 0)
             memcpy(to, from, len);
     }
-    return key_op->stored_len;
+    return record->stored_len;
 }
 
 int items_set(struct client *client, struct kv_call *call, uint32_t index,
@@ -109,21 +109,21 @@ int items_set(struct client *client, struct kv_call *call, uint32_t index,
     key_op->index = index;
     key_op->replica_ops = call->replica_ops;
     key_op->state = KEY_OP_UNRESOLVED;
-    key_op->key = *to;
-    key_op->key_len = (uint16_t)from->key_len;
+    key_op->record.key = *to;
+    key_op->record.key_len = (uint16_t)from->key_len;
     if (from->key_len == 0) {
         struct kho_id id = client_random_id(client);
         memcpy(*to, id.bytes, ITEM_GENERATED_KEY_SIZE);
-        key_op->key_len = ITEM_GENERATED_KEY_SIZE;
+        key_op->record.key_len = ITEM_GENERATED_KEY_SIZE;
         key_op->fresh_key = true;
     } else {
         memcpy(*to, from->key, from->key_len);
     }
-    *to += key_op->key_len;
-    key_op->value = *to;
+    *to += key_op->record.key_len;
+    key_op->record.value = *to;
     if (values) {
-        key_op->value_len = (uint32_t)from->value_len;
-        *to += item_copy_value(client, key_op, (const uint8_t *)from->value, *to);
+        key_op->record.raw_len = (uint32_t)from->value_len;
+        *to += item_copy_value(client, &key_op->record, (const uint8_t *)from->value, *to);
         call->has_non_object =
             call->has_non_object || call->verb == CLIENT_APPEND ||
             (from->condition != KHO_IF_NEWER &&
@@ -131,10 +131,10 @@ int items_set(struct client *client, struct kv_call *call, uint32_t index,
     } else if (call->verb == CLIENT_GET && from->value == NULL) {
         key_op->value_len_max = (uint32_t)kho_min(from->value_len, KHO_VALUE_MAX);
     }
-    key_op->tombstone = call->verb == CLIENT_DEL;
-    call->results[index].key = key_op->key;
-    call->results[index].key_len = key_op->key_len;
-    key_op->expires_s = from->expires_s;
+    key_op->record.flags = call->verb == CLIENT_DEL ? KHO_RECORD_TOMBSTONE : 0;
+    call->results[index].key = key_op->record.key;
+    call->results[index].key_len = key_op->record.key_len;
+    key_op->record.expires_s = from->expires_s;
     call->has_expiry |= from->expires_s != 0;
     if (call->conditions != NULL)
         call->conditions[index] = item_condition(from);
@@ -149,7 +149,7 @@ static bool items_set_expiry(const struct kv_call *call)
 {
     for (uint32_t i = 0; call->has_expiry && i < call->count; i++) {
         const struct key_op *key_op = &call->key_ops[i];
-        if (key_op->expires_s != 0 && key_op->doubt != DOUBT_TOKEN &&
+        if (key_op->record.expires_s != 0 && key_op->doubt != DOUBT_TOKEN &&
             key_op_condition(key_op).kind != KHO_IF_NEWER)
             return true;
     }

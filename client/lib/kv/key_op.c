@@ -411,7 +411,7 @@ static void on_chosen(struct client *client, struct key_op *key_op, struct kho_n
 {
     KHO_ASSERT(key_op_is_reading(key_op) || ballot_of(key_op)->kind == BALLOT_REWRITE);
     if (!kv_call_is_write(key_op->call)) {
-        end_read(client, key_op, key_op->tombstone ? KHO_ENOTFOUND : 0);
+        end_read(client, key_op, record_is_tombstone(&key_op->record) ? KHO_ENOTFOUND : 0);
         return;
     }
     enum kho_outcome verdict =
@@ -432,7 +432,9 @@ static void on_chosen(struct client *client, struct key_op *key_op, struct kho_n
     if (has_token) { /* a retry with a token never writes */
         key_op_abort(client, key_op, KHO_ENOTAPPLIED, now);
     } else if (!writer_condition_holds(key_op)) {
-        end_changed(client, key_op, key_op->tombstone ? (struct version){0} : key_op_origin(key_op),
+        end_changed(client, key_op,
+                    record_is_tombstone(&key_op->record) ? (struct version){0}
+                                                         : record_origin(&key_op->record),
                     now);
     } else {
         writer_end_read(key_op);
@@ -493,12 +495,12 @@ static void end_applied(struct client *client, struct key_op *key_op, struct kho
 static void end_changed(struct client *client, struct key_op *key_op, struct version current,
                         struct kho_now now)
 {
-    struct version stored = key_op->version;
+    struct version stored = key_op->record.version;
     KHO_ASSERT(!key_op_in_doubt(key_op));
     client->observed.cas_conflicts++;
     key_op_abort(client, key_op, KHO_ECHANGED, now);
     result_set_version(key_op, current);
-    key_op->version = stored; /* an erasure needs the version that the replicas have */
+    key_op->record.version = stored; /* an erasure needs the version that the replicas have */
 }
 
 static void end_read(struct client *client, struct key_op *key_op, int status)

@@ -22,6 +22,7 @@
 #include "client/lib/kv/state/prefetch.h"
 
 #define KV_CALL_POLL_NS (50 * CLIENT_MS_NS) /* how often to check for a map */
+
 static void kv_call_timer(struct client *client, struct call *base, struct kho_now now);
 static void kv_call_cancel(struct client *client, struct call *base, struct kho_now now);
 
@@ -107,6 +108,18 @@ static void kv_call_abort(struct client *client, struct kv_call *call, int statu
         key_op_abort(client, &call->key_ops[i], status, now);
 }
 
+/* Abandons the call's writes to lagging replicas. This may free the call. */
+static void kv_call_drop_retained(struct client *client, struct kv_call *call)
+{
+    uint32_t left = call->retained_count;
+    for (uint32_t i = 0; left > 0; i++) {
+        if (!key_op_is_retained(&call->key_ops[i]))
+            continue;
+        left--;
+        key_op_abandon(client, &call->key_ops[i]);
+    }
+}
+
 /* Looks up the call's collection in the current map: by id for an internal call, and otherwise by
  * name. Returns false if there is none. */
 static bool kv_call_find(const struct client *client, const struct kv_call *call,
@@ -139,7 +152,8 @@ static int kv_call_resolve(struct client *client, struct kv_call *call,
     for (uint32_t i = 0; i < call->count; i++) {
         struct key_op *key_op = &call->key_ops[i];
         memset(proposer_of(key_op), 0, offsetof(struct proposer, writer.own));
-        key_op->lineage = proposer_of(key_op)->lineage;
+        key_op->record.collection = collection->id;
+        key_op->record.lineage = proposer_of(key_op)->lineage;
         if (key_op->doubt == DOUBT_TOKEN)
             writer_adopt_token(key_op);
     }
@@ -154,7 +168,8 @@ static int kv_call_resolve(struct client *client, struct kv_call *call,
 static void kv_call_locate(const struct client *client, const struct kv_call *call,
                            struct key_op *key_op)
 {
-    key_op->partition = key_locate(&call->key_scheme, key_op->key, key_op->key_len, &key_op->hash);
+    key_op->partition =
+        key_locate(&call->key_scheme, key_op->record.key, key_op->record.key_len, &key_op->hash);
     map_prefetch(&client->map, key_op->partition);
     if (kv_call_is_write(call))
         key_queue_prefetch(client, key_op);
@@ -306,7 +321,7 @@ static void kv_call_follow_name(struct client *client, struct kv_call *call,
                                 const struct map_collection *collection, struct kho_now now)
 {
     for (uint32_t i = 0; i < call->count; i++)
-        call->key_ops[i].lineage = NULL;
+        call->key_ops[i].record.lineage = NULL;
     kv_call_free_proposers(client, call);
     if (kv_call_resolve(client, call, collection) != 0 || !kv_call_grow_replica_ops(client, call)) {
         kv_call_abort(client, call, KHO_ECOLLECTIONGONE, now);
@@ -332,19 +347,17 @@ static void kv_call_follow_name(struct client *client, struct kv_call *call,
 static void kv_call_lost_collection(struct client *client, struct kv_call *call,
                                     const struct map_collection *successor, struct kho_now now)
 {
-    uint32_t left = call->call.ended ? call->retained_count : call->count;
     bool ended = call->call.ended;
-    for (uint32_t i = 0; left > 0; i++) {
-        struct key_op *key_op = &call->key_ops[i];
-        left -= !ended || key_op_is_retained(key_op);
-        if (key_op_is_retained(key_op))
-            key_op_abandon(client, key_op);
-        else if (successor == NULL)
-            key_op_abort(client, key_op, KHO_ENOCOLLECTION, now);
-        else if (!kv_call_may_follow_name(client, key_op))
-            key_op_abort(client, key_op, KHO_ECOLLECTIONGONE, now);
+    kv_call_drop_retained(client, call);
+    if (ended)
+        return;
+    for (uint32_t i = 0; i < call->count; i++) {
+        if (successor == NULL)
+            key_op_abort(client, &call->key_ops[i], KHO_ENOCOLLECTION, now);
+        else if (!kv_call_may_follow_name(client, &call->key_ops[i]))
+            key_op_abort(client, &call->key_ops[i], KHO_ECOLLECTIONGONE, now);
     }
-    if (successor != NULL && !ended && !call->call.ended)
+    if (successor != NULL && !call->call.ended)
         kv_call_follow_name(client, call, successor, now);
 }
 
@@ -358,7 +371,11 @@ static void kv_call_restart(struct client *client, struct kv_call *call, struct 
         return;
     }
     kv_call_apply_settings(call, &collection);
-    bool has_replica_ops = kv_call_grow_replica_ops(client, call);
+    if (!kv_call_grow_replica_ops(client, call)) {
+        kv_call_abort(client, call, -ENOMEM, now);
+        kv_call_drop_retained(client, call);
+        return;
+    }
     /* If the call's result was already delivered, the call is freed when its last retained key op
      * ends. For an ended call, the loop therefore counts the retained key ops and stops after the
      * last one. `ended` is read first, because the call may end during the loop. */
@@ -367,12 +384,7 @@ static void kv_call_restart(struct client *client, struct kv_call *call, struct 
     for (uint32_t i = 0; left > 0; i++) {
         struct key_op *key_op = &call->key_ops[i];
         left -= !ended || key_op_is_retained(key_op);
-        if (has_replica_ops)
-            key_op_restart(client, key_op, now);
-        else if (key_op_is_retained(key_op))
-            key_op_abandon(client, key_op);
-        else
-            key_op_abort(client, key_op, -ENOMEM, now);
+        key_op_restart(client, key_op, now);
     }
 }
 
@@ -415,7 +427,7 @@ static struct kv_call *kv_call_create_catch_up(struct client *client, const stru
     for (const struct key_op *key_op = call->key_ops; index < count; key_op++) {
         if (key_op->state != KEY_OP_AWAITING_CATCH_UP)
             continue;
-        struct kho_item item = {.key = key_op->key, .key_len = key_op->key_len};
+        struct kho_item item = {.key = key_op->record.key, .key_len = key_op->record.key_len};
         int status = items_set(client, stat, index++, &item);
         KHO_ASSERT(status == 0);
     }
@@ -440,7 +452,7 @@ static void kv_call_start_catch_up(struct client *client, struct kv_call *call, 
     for (uint32_t i = 0; i < call->count; i++) {
         if (call->key_ops[i].state == KEY_OP_AWAITING_CATCH_UP) {
             count++;
-            key_bytes += call->key_ops[i].key_len;
+            key_bytes += call->key_ops[i].record.key_len;
         }
     }
     if (count == 0)
@@ -453,22 +465,10 @@ static void kv_call_start_catch_up(struct client *client, struct kv_call *call, 
         if (stat == NULL) {
             key_op_abandon(client, key_op);
         } else {
-            proposer_of(&stat->key_ops[index])->search.at_least = key_op->version;
+            proposer_of(&stat->key_ops[index])->search.at_least = key_op->record.version;
             key_op_release(client, key_op);
         }
         index++;
-    }
-}
-
-/* Abandons the call's writes to lagging replicas. This may free the call. */
-static void kv_call_drop_retained(struct client *client, struct kv_call *call)
-{
-    uint32_t left = call->retained_count;
-    for (uint32_t i = 0; left > 0; i++) {
-        if (!key_op_is_retained(&call->key_ops[i]))
-            continue;
-        left--;
-        key_op_abandon(client, &call->key_ops[i]);
     }
 }
 
@@ -482,23 +482,21 @@ void kv_calls_limit_retained(struct client *client)
             client, KHO_CONTAINER_OF(client->retained.next, struct kv_call, retained_link));
 }
 
-static void kv_call_shorten(struct client *client, struct call *call, uint64_t deadline_ns)
+static void kv_call_shorten(struct client *client, struct kv_call *call, uint64_t deadline_ns)
 {
-    call->deadline_ns = kho_min(call->deadline_ns, deadline_ns);
-    if (deadline_ns < call->timer_ns)
-        call_timer_set(client, call, deadline_ns);
+    call->call.deadline_ns = kho_min(call->call.deadline_ns, deadline_ns);
+    kv_call_wake_by(client, call, deadline_ns);
 }
 
 void kv_calls_shorten_retained(struct client *client, uint64_t deadline_ns)
 {
     QUEUE_FOREACH_SAFE (link, &client->retained) {
-        struct call *call = &KHO_CONTAINER_OF(link, struct kv_call, retained_link)->call;
-        kv_call_shorten(client, call, deadline_ns);
+        kv_call_shorten(client, KHO_CONTAINER_OF(link, struct kv_call, retained_link), deadline_ns);
     }
     QUEUE_FOREACH (link, &client->internal_calls) {
         struct kv_call *call = KHO_CONTAINER_OF(link, struct kv_call, call.link);
         if (call->is_catch_up)
-            kv_call_shorten(client, &call->call, deadline_ns);
+            kv_call_shorten(client, call, deadline_ns);
     }
 }
 
@@ -572,8 +570,7 @@ static void kv_call_timer(struct client *client, struct call *base, struct kho_n
         return;
     }
     kv_call_abort(client, call, KHO_EDEADLINE, now);
-    if (call->retained_count > 0)
-        kv_call_drop_retained(client, call);
+    kv_call_drop_retained(client, call);
 }
 
 static void kv_call_cancel(struct client *client, struct call *base, struct kho_now now)

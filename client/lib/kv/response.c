@@ -185,8 +185,9 @@ static bool request_frame_write_response(struct client *client, struct request_f
  * keep a value above its limit, this returns KHO_EVALUESIZE and puts the length in its result. */
 static int request_frame_check_header(const struct key_op *key_op, const struct record *record)
 {
-    if (record->collection != key_op->call->collection || record->key_len != key_op->key_len ||
-        memcmp(record->key, key_op->key, key_op->key_len) != 0)
+    if (record->collection != key_op->call->collection ||
+        record->key_len != key_op->record.key_len ||
+        memcmp(record->key, key_op->record.key, key_op->record.key_len) != 0)
         return KHO_EDAMAGED;
     if (key_op->value_len_max == 0 || record->raw_len <= key_op->value_len_max ||
         !key_op_is_reading(key_op) || !reader_needs_version(key_op, record->version))

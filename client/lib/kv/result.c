@@ -16,12 +16,12 @@ void result_set_applied(struct key_op *key_op)
 {
     struct kho_result *result = &key_op->call->results[key_op->index];
     const struct key_writer *writer = writer_of(key_op);
-    struct record own = writer->own_saved ? writer->own : key_op_record(key_op);
+    const struct record *own = writer->own_saved ? &writer->own : &key_op->record;
     result->status = 0;
     result->outcome = KHO_APPLIED;
-    result->value_len = own.raw_len;
-    memcpy(result->hash, own.hash.bytes, sizeof result->hash);
-    result_set_version(key_op, record_origin(&own));
+    result->value_len = own->raw_len;
+    memcpy(result->hash, own->hash.bytes, sizeof result->hash);
+    result_set_version(key_op, record_origin(own));
 }
 
 void result_set_failed_write(struct client *client, struct key_op *key_op, int status)
@@ -35,7 +35,7 @@ void result_set_failed_write(struct client *client, struct key_op *key_op, int s
     result->outcome = doubt ? KHO_IN_DOUBT : KHO_NOT_APPLIED;
     result->detail = key_op_detail(client, key_op, status);
     if (doubt) {
-        result_set_version(key_op, key_op_origin(key_op));
+        result_set_version(key_op, record_origin(&key_op->record));
         token_make(key_op, &result->token);
         client->writes_abandoned++;
     }
@@ -48,14 +48,14 @@ void result_set_read(struct client *client, struct key_op *key_op, int status)
     if (status != 0 && key_op->call->is_catch_up)
         result_count_abandoned(client, key_op);
     if (status == 0 || status == KHO_ENOTFOUND)
-        result_set_version(key_op, key_op_origin(key_op));
+        result_set_version(key_op, record_origin(&key_op->record));
     else
         result->detail = key_op_detail(client, key_op, status);
     if (status == 0) {
         result->value = key_op->call->verb == CLIENT_GET ? key_op->raw : NULL;
-        result->expires_s = key_op->expires_s;
-        result->value_len = key_op->value_len;
-        memcpy(result->hash, key_op->content_hash.bytes, 16);
+        result->expires_s = key_op->record.expires_s;
+        result->value_len = key_op->record.raw_len;
+        memcpy(result->hash, key_op->record.hash.bytes, 16);
     }
 }
 

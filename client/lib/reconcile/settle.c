@@ -16,7 +16,7 @@ static void settle_ended(struct client *client, struct kv_call *call, struct kho
         int status = call->results[i].status;
         struct settle_key *key = &settle->keys[i];
         key->status = status == KHO_ENOTFOUND ? 0 : status;
-        key->record = key->status == 0 ? key_op_record(&call->key_ops[i]) : (struct record){0};
+        key->record = key->status == 0 ? call->key_ops[i].record : (struct record){0};
     }
     settle->call = NULL;
     settle->end(client, settle, now);

@@ -115,7 +115,7 @@ static inline struct version propose_to(struct story *s, unsigned client, struct
 {
     write_begin(s, client, item, deadline_ms, ret_call);
     const struct queue *calls = &client_of(s, client)->client->calls;
-    struct version ballot = run_to_state(s, calls, KEY_OP_PROPOSING)->version;
+    struct version ballot = run_to_state(s, calls, KEY_OP_PROPOSING)->record.version;
     reach(s, client, nodes);
     return ballot;
 }

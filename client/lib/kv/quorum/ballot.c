@@ -345,7 +345,7 @@ void ballot_propose(struct client *client, struct key_op *key_op, struct kho_now
     write_block_leave(client, key_op);
     key_op->standalone = key_op->attested; /* a write block has no room for attestations */
     client->writes_due |= key_op->call->has_backed_off;
-    key_op->version = ballot->version;
+    key_op->record.version = ballot->version;
     key_op->acks = 0;
     key_op->error = 0;
     ballot->contention = BALLOT_UNCONTENDED;
@@ -428,7 +428,7 @@ enum ballot_outcome ballot_check_acks(struct client *client, struct key_op *key_
 {
     const struct ballot *ballot = ballot_of(key_op);
     KHO_ASSERT(key_op->state == KEY_OP_PROPOSING);
-    KHO_ASSERT(version_compare(key_op->version, ballot->version) == 0);
+    KHO_ASSERT(version_compare(key_op->record.version, ballot->version) == 0);
     if (placements_have_quorum(key_op->placements, key_op->acks) ||
         (KHO_MUTATION(write_quorum_one) && key_op->acks != 0))
         return BALLOT_SUCCEEDED;

@@ -17,8 +17,6 @@
 /* How far a non-admin client's ballot may be ahead of a node's clock (R11.7). */
 #define DRAW_READER_LEAD_MS 15000u
 #define DRAW_WRITER_LEAD_MS 30000u
-/* A node's reported time, or a ballot, is outdated once it is older than this. */
-#define DRAW_AGE_MAX_MS KHO_BALLOT_AGE_MAX_MS
 
 /* --- The nodes' time -------------------------------------------------------------------------- */
 
@@ -30,7 +28,7 @@ static bool draw_has_report(const struct key_op *key_op, uint32_t k, struct kho_
     /* While waiting for the nodes' times, accept a report that was recent when we asked. */
     uint64_t asked_ns = key_op->state == KEY_OP_AWAITING_CLOCKS ? ballot->drawn_ns : now.mono_ns;
     return session->wall_ms != 0 &&
-           session->wall_received_ns + DRAW_AGE_MAX_MS * CLIENT_MS_NS >= asked_ns;
+           session->wall_received_ns + KHO_BALLOT_AGE_MAX_MS * CLIENT_MS_NS >= asked_ns;
 }
 
 /* Returns the latest time that the clocks of a quorum have reached, or 0 if too few replicas have
@@ -97,7 +95,7 @@ uint64_t draw_time(const struct client *client, const struct key_op *key_op, str
 bool draw_is_outdated(const struct client *client, const struct key_op *key_op, struct kho_now now)
 {
     uint64_t ballot_ms = ballot_of(key_op)->version.counter >> KHO_COUNTER_TIME_BITS;
-    return ballot_ms + DRAW_AGE_MAX_MS < draw_node_time(client, key_op, now);
+    return ballot_ms + KHO_BALLOT_AGE_MAX_MS < draw_node_time(client, key_op, now);
 }
 
 /* --- Drawing ---------------------------------------------------------------------------------- */

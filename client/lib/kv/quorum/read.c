@@ -17,6 +17,7 @@
 
 #include "client/lib/kv/replica/proof.h"
 #include "client/lib/kv/replica/replica_op.h"
+#include "client/lib/kv/state/proposer.h"
 
 static bool reader_replica_pending(const struct replica_op *replica_op)
 {
@@ -47,18 +48,22 @@ struct reader_view reader_summarise(const struct key_op *key_op, const struct ve
 
 #define READER_ROTATION_READS 64u /* consecutive reads that go to the same replica first */
 
-/* Returns the replica's rank as a source; the lowest is preferred. Replicas in the client's zone
- * come first, and client->read_rotation breaks ties. Up to READER_ROTATION_READS consecutive reads
- * of one step have the same first choice if they have the same replicas. Those reads then share
- * frames, and only one node has to decompress a block that holds neighbouring keys. */
-static uint32_t reader_rank(const struct client *client, const struct replica_op *replica_op)
+/* Returns the replica's rank as a source; the lowest is preferred. Slow replicas come last, those
+ * in the client's zone come first, and client->read_rotation breaks ties. Up to
+ * READER_ROTATION_READS consecutive reads of one step have the same first choice if they have the
+ * same replicas. Those reads then share frames, and only one node has to decompress a block that
+ * holds neighbouring keys. */
+static uint32_t reader_rank(const struct client *client, const struct replica_op *replica_op,
+                            struct kho_now now)
 {
     const struct key_op *key_op = replica_op->key_op;
+    const struct session *session = replica_op->session;
+    uint32_t tier =
+        (now.mono_ns < session->slow_until_ns ? 4 : 0) + (session->endpoint->other_zone ? 2 : 0);
     uint32_t before = 0;
     REPLICA_FOREACH (r, key_op)
-        before += r->session->endpoint->node < replica_op->session->endpoint->node;
-    return (before + client->read_rotation) % key_op->replica_count +
-           (replica_op->session->endpoint->other_zone ? 2 : 0) * key_op->replica_count;
+        before += r->session->endpoint->node < session->endpoint->node;
+    return (before + client->read_rotation) % key_op->replica_count + tier * key_op->replica_count;
 }
 
 void readers_rotate(struct client *client)
@@ -103,9 +108,7 @@ static struct replica_op *reader_choose_source(const struct client *client,
         if (!reader_can_supply(r, highest) ||
             (healthy && !replica_session_healthy(client, r->session, now)))
             continue;
-        uint32_t rank = reader_rank(client, r);
-        if (now.mono_ns < r->session->slow_until_ns)
-            rank += 4 * replica_count;
+        uint32_t rank = reader_rank(client, r, now);
         if (!reader_unqueried(r))
             rank += replica_count;
         /* A joining replica is the least likely to have the record. */
@@ -142,25 +145,23 @@ static replica_mask_t reader_votes_expected(const struct client *client,
     return votes;
 }
 
-/* Stores the most preferred replica that has not been queried yet, or NULL, in `ret_next`. Returns
- * false if the session of any replica is not healthy. */
-static bool reader_next_to_probe(const struct client *client, const struct key_op *key_op,
-                                 struct kho_now now, struct replica_op **ret_next)
+/* Returns the most preferred replica that has not been queried yet. Returns NULL if there is none,
+ * or if the session of any replica is not healthy. */
+static struct replica_op *reader_next_to_probe(const struct client *client,
+                                               const struct key_op *key_op, struct kho_now now)
 {
-    uint32_t best = UINT32_MAX;
-    *ret_next = NULL;
+    uint32_t best_rank = UINT32_MAX;
+    struct replica_op *best = NULL;
     REPLICA_FOREACH (r, key_op) {
         if (!replica_session_healthy(client, r->session, now))
-            return false;
-        uint32_t rank = reader_rank(client, r);
-        if (now.mono_ns < r->session->slow_until_ns)
-            rank += 4 * key_op->replica_count;
-        if (!reader_unqueried(r) || rank >= best)
-            continue;
-        best = rank;
-        *ret_next = r;
+            return NULL;
+        uint32_t rank = reader_unqueried(r) ? reader_rank(client, r, now) : UINT32_MAX;
+        if (rank < best_rank) {
+            best = r;
+            best_rank = rank;
+        }
     }
-    return true;
+    return best;
 }
 
 /* Probes replicas in order of preference, until the votes of a quorum are expected. It probes all
@@ -170,10 +171,8 @@ static void reader_probe_quorum(struct client *client, struct key_op *key_op, st
 {
     replica_mask_t votes = reader_votes_expected(client, key_op, now);
     while (!placements_have_quorum(key_op->placements, votes)) {
-        struct replica_op *next;
-        bool healthy =
-            reader_next_to_probe(client, key_op, now, &next) && client->hedge_ns != CLIENT_NEVER;
-        if (!healthy || next == NULL) {
+        struct replica_op *next = reader_next_to_probe(client, key_op, now);
+        if (next == NULL || client->hedge_ns == CLIENT_NEVER) {
             reader_probe_all(client, key_op, now);
             return;
         }
@@ -197,7 +196,7 @@ void reader_hedge(struct client *client, struct key_op *key_op, struct kho_now n
     KHO_ASSERT(key_op_is_reading(key_op));
     /* A record older than the highest reported version is useless, so another source is needed. */
     struct reader_view view = reader_summarise(key_op, NULL);
-    bool older = key_op->have_record && version_compare(key_op->version, view.highest) < 0;
+    bool older = key_op->have_record && version_compare(key_op->record.version, view.highest) < 0;
     if (!key_op->have_record || older) {
         struct replica_op *replica_op =
             reader_choose_source(client, key_op, older ? &view.highest : NULL, true, now);
@@ -221,8 +220,8 @@ void reader_forget_record(struct key_op *key_op)
     key_op->want_value = key_op->want_value || key_op->call->verb == CLIENT_GET;
     key_op->have_record = false;
     key_op->attested = false;
-    key_op->tombstone = false;
-    key_op->version = (struct version){0};
+    key_op->record.flags = 0;
+    key_op->record.version = (struct version){0};
 }
 
 void reader_ask(struct client *client, struct key_op *key_op, struct kho_now now)
@@ -256,7 +255,7 @@ void reader_note_version(struct replica_op *replica_op, const struct version_res
 
 bool reader_needs_version(const struct key_op *key_op, struct version version)
 {
-    return !key_op->have_record || version_compare(version, key_op->version) > 0;
+    return !key_op->have_record || version_compare(version, key_op->record.version) > 0;
 }
 
 static void reader_accept_record(struct key_op *key_op, const struct record_response *response)
@@ -267,7 +266,7 @@ static void reader_accept_record(struct key_op *key_op, const struct record_resp
     if (!usable || !reader_needs_version(key_op, record->version))
         return;
     key_op->have_record = true;
-    key_op_set_record(key_op, record);
+    key_op_set_record(key_op, *record);
     key_op->raw = response->raw;
     if (response->attestation != NULL)
         proof_set_record(key_op, response->attestation);
@@ -337,7 +336,7 @@ enum reader_outcome reader_fetch(struct client *client, struct key_op *key_op,
                                  const struct reader_view *view, struct kho_now now)
 {
     if (version_is_zero(view->highest)) {
-        key_op_set_record(key_op, &(struct record){.flags = KHO_RECORD_TOMBSTONE});
+        key_op_set_record(key_op, (struct record){.flags = KHO_RECORD_TOMBSTONE});
         key_op->raw = NULL;
         key_op->have_record = true;
     }
@@ -372,6 +371,6 @@ void reader_finish(struct client *client, struct key_op *key_op)
     key_op->acks = 0;
     REPLICA_FOREACH (r, key_op) {
         replica_op_detach(client, r);
-        key_op->acks |= reader_replica_has(r, key_op->version) ? replica_op_bit(r) : 0;
+        key_op->acks |= reader_replica_has(r, key_op->record.version) ? replica_op_bit(r) : 0;
     }
 }

@@ -34,13 +34,13 @@ static void writer_set_lineage(struct key_op *key_op, struct version ballot, str
 {
     struct key_condition condition = key_op_condition(key_op);
     struct version origin = condition.kind == KHO_IF_NEWER ? condition.version : ballot;
-    lineage_encode((struct lineage){origin, parent}, key_op->lineage);
+    lineage_encode((struct lineage){origin, parent}, proposer_of(key_op)->lineage);
 }
 
 void writer_adopt_token(struct key_op *key_op)
 {
     KHO_ASSERT(key_op->doubt == DOUBT_TOKEN);
-    writer_set_lineage(key_op, key_op->version, (struct version){0});
+    writer_set_lineage(key_op, key_op->record.version, (struct version){0});
 }
 
 /* --- From the promises to the proposal -------------------------------------------------------- */
@@ -58,21 +58,17 @@ void writer_plan_ballot(struct key_op *key_op)
     key_op->attested = false;
 }
 
-/* Returns true if the promises prove the condition, so that the record need not be read. They
- * report the record's ballot, whereas a condition is about its origin, which is the ballot that
- * first proposed its value. An origin is never above the ballot, so a ballot below the condition's
- * version proves KHO_IF_NEWER. A ballot equal to that version belongs to the first record with
- * that origin, which proves KHO_IF_VERSION. */
-static bool writer_condition_proven(const struct key_op *key_op)
+/* Returns true if a record with this origin and state meets the condition. */
+static bool writer_condition_met(const struct key_op *key_op, struct version origin,
+                                 enum wire_state state)
 {
-    const struct ballot *ballot = ballot_of(key_op);
     struct key_condition condition = key_op_requirement(key_op);
-    int order = version_compare(ballot->highest, condition.version);
+    int order = version_compare(origin, condition.version);
     switch (condition.kind) {
     case KHO_IF_VERSION:
-        return order == 0 && ballot->highest_state == WIRE_PRESENT;
+        return order == 0 && state == WIRE_PRESENT;
     case KHO_IF_ABSENT:
-        return ballot->highest_state == WIRE_ABSENT || ballot->highest_state == WIRE_TOMBSTONE;
+        return state == WIRE_ABSENT || state == WIRE_TOMBSTONE;
     case KHO_IF_NEWER:
         return order < 0;
     case KHO_ALWAYS:
@@ -87,8 +83,13 @@ enum writer_outcome writer_check_promises(struct key_op *key_op)
     struct key_writer *writer = writer_of(key_op);
     const struct ballot *ballot = ballot_of(key_op);
     KHO_ASSERT(key_op->state == KEY_OP_PREPARING && ballot->kind == BALLOT_WRITE);
-    writer->must_read = writer->has_base ? !versions_equal(ballot->highest, ballot->bound)
-                                         : !writer_condition_proven(key_op);
+    /* The promises report the record's ballot, whereas a condition is about its origin, which is
+     * the ballot that first proposed its value. An origin is never above the ballot, so a ballot
+     * below the condition's version proves KHO_IF_NEWER. A ballot equal to that version belongs to
+     * the first record with that origin, which proves KHO_IF_VERSION. */
+    writer->must_read = writer->has_base
+                            ? !versions_equal(ballot->highest, ballot->bound)
+                            : !writer_condition_met(key_op, ballot->highest, ballot->highest_state);
     if (writer->must_read)
         return WRITER_MUST_READ;
     if (writer->has_base)
@@ -141,8 +142,8 @@ void writer_begin_read(struct key_op *key_op)
 {
     struct key_writer *writer = writer_of(key_op);
     if (!writer->own_saved) {
-        writer->own = key_op_record(key_op);
-        writer->own.lineage = memcpy(writer->own_lineage, key_op->lineage, KHO_LINEAGE_SIZE);
+        writer->own = key_op->record;
+        writer->own.lineage = memcpy(writer->own_lineage, key_op->record.lineage, KHO_LINEAGE_SIZE);
         writer->own_saved = true;
     }
     if (key_op_in_doubt(key_op) && !KHO_MUTATION(verdict_above))
@@ -155,7 +156,7 @@ void writer_restore_record(struct key_op *key_op)
 {
     struct key_writer *writer = writer_of(key_op);
     if (writer->own_saved)
-        key_op_set_record(key_op, &writer->own);
+        key_op_set_record(key_op, writer->own);
     writer->own_saved = false;
 }
 
@@ -181,7 +182,7 @@ enum kho_outcome writer_verdict(const struct client *client, const struct key_op
     const struct record *own = &writer_of(key_op)->own;
     KHO_ASSERT(writer_of(key_op)->own_saved && key_op_in_doubt(key_op));
     struct version origin = record_origin(own);
-    struct lineage found = lineage_decode(key_op->lineage);
+    struct lineage found = lineage_decode(key_op->record.lineage);
     if (versions_equal(found.origin, origin) || versions_equal(found.parent, origin) ||
         versions_equal(found.parent, own->version))
         return KHO_APPLIED;
@@ -192,30 +193,19 @@ enum kho_outcome writer_verdict(const struct client *client, const struct key_op
 
 bool writer_condition_holds(const struct key_op *key_op)
 {
-    struct key_condition condition = key_op_requirement(key_op);
-    int order = version_compare(key_op_origin(key_op), condition.version);
-    switch (condition.kind) {
-    case KHO_IF_VERSION:
-        return order == 0 && !key_op->tombstone;
-    case KHO_IF_ABSENT:
-        return key_op->tombstone;
-    case KHO_IF_NEWER:
-        return order < 0;
-    case KHO_ALWAYS:
-    case KHO_IF_VERSION_KEEP_AGE: /* no key op has this kind */
-        break;
-    }
-    return true;
+    return writer_condition_met(key_op, record_origin(&key_op->record),
+                                record_is_tombstone(&key_op->record) ? WIRE_TOMBSTONE
+                                                                     : WIRE_PRESENT);
 }
 
 void writer_end_read(struct key_op *key_op)
 {
     struct key_writer *writer = writer_of(key_op);
     KHO_ASSERT(writer->own_saved && !key_op_in_doubt(key_op));
-    key_op->highest_version = version_max(key_op->highest_version, key_op->version);
-    ballot_of(key_op)->bound = key_op->version;
+    key_op->highest_version = version_max(key_op->highest_version, key_op->record.version);
+    ballot_of(key_op)->bound = key_op->record.version;
     writer->has_base = key_op_condition(key_op).kind != KHO_ALWAYS;
-    writer->parent = key_op_origin(key_op);
+    writer->parent = record_origin(&key_op->record);
     writer->must_read = false;
     proposer_of(key_op)->search = (struct chosen_search){0};
 }

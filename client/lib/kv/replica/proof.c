@@ -1,7 +1,7 @@
 /* proof.c: keeps the attestations that a restricted client carries from node to node (R11).
  *
  * A key op collects no attestations until it must rewrite a record, so a normal read costs nothing
- * extra. To rewrite, it reads the record again with an attestation (reader_want_attestation()). It
+ * extra. To rewrite, it reads the record again with an attestation (chosen_fetch_target()). It
  * sends that attestation in its PREPAREs, and the resulting signed promises in its WRITEs. Only the
  * nodes check the signatures.
  *
@@ -54,9 +54,8 @@ void proof_set_record(struct key_op *key_op, const uint8_t attestation[ATTESTATI
 int proof_begin_ballot(const struct client *client, struct key_op *key_op)
 {
     KHO_ASSERT(key_op->attested && key_op->have_record);
-    struct record record = key_op_record(key_op);
     key_op->proof->promise_count = 0;
-    return attestation_digest(client->crypto, &record, key_op->proof->digest);
+    return attestation_digest(client->crypto, &key_op->record, key_op->proof->digest);
 }
 
 void proof_prepare_encode(const struct key_op *key_op, struct version ballot,
@@ -64,7 +63,7 @@ void proof_prepare_encode(const struct key_op *key_op, struct version ballot,
 {
     struct wire_attested_prepare request = {
         .record.key = {key_op->call->collection, key_op->partition, key_op->hash},
-        .record.version = key_op->version,
+        .record.version = key_op->record.version,
         .attestation = key_op->proof->record,
         .ballot = ballot,
     };

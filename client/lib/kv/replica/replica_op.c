@@ -42,11 +42,14 @@ void replica_op_mark_sent(struct replica_op *replica_op)
         replica_op->sends++;
 }
 
-void replica_op_sent(struct replica_op *replica_op, struct request_frame *frame, uint32_t index)
+void replica_op_sent(struct replica_op *replica_op, struct request_frame *frame)
 {
     KHO_ASSERT(replica_op->stage == REPLICA_OP_WAITING);
+    queue_remove(&replica_op->link);
+    replica_op->session->waiting_count[replica_op->kind]--;
     replica_op->frame = frame;
-    replica_op->index = index;
+    replica_op->index = frame->count++;
+    frame->replica_ops[replica_op->index] = replica_op;
     frame->label_bytes += label_size(&replica_op->key_op->call->label);
     replica_op_mark_sent(replica_op);
 }
@@ -61,9 +64,8 @@ static bool replica_op_submit_large(struct client *client, struct replica_op *re
         client, sizeof *large + replica_op_preamble_size(replica_op) + KHO_RECORD_PREFIX_MAX);
     if (large == NULL)
         return false;
-    struct record record = key_op_record(key_op);
     uint8_t *to = large->body + replica_op_preamble_encode(replica_op, large->body);
-    to += record_encode_header(&record, to);
+    to += record_encode_header(&key_op->record, to);
     large->replica_op = replica_op;
     large->request.type = WIRE_WRITE_LARGE;
     large->request.flags = replica_op_frame_flags(replica_op);
@@ -71,8 +73,8 @@ static bool replica_op_submit_large(struct client *client, struct replica_op *re
     large->request.label = &key_op->call->label;
     large->request.body = large->body;
     large->request.body_len = (uint32_t)(to - large->body);
-    large->request.data = key_op->value;
-    large->request.data_len = key_op->stored_len;
+    large->request.data = key_op->record.value;
+    large->request.data_len = key_op->record.stored_len;
     large->request.carries_key_ops = true;
     large->request.deadline_ns = CLIENT_NEVER;
     /* Until it is sent, only a new map could end the request, and that withdraws it first. */
@@ -106,7 +108,7 @@ void replica_op_detach(struct client *client, struct replica_op *replica_op)
 static size_t replica_op_record_size(const struct replica_op *replica_op)
 {
     const struct key_op *key_op = replica_op->key_op;
-    return (size_t)replica_op_preamble_size(replica_op) + key_op_record_size(key_op) +
+    return replica_op_preamble_size(replica_op) + record_size(&key_op->record) +
            label_size(&key_op->call->label);
 }
 
@@ -116,20 +118,17 @@ void replica_op_submit(struct client *client, struct replica_op *replica_op,
     replica_op_detach(client, replica_op);
     replica_op->kind = (uint8_t)kind;
     replica_op->attested = replica_op->key_op->attested && kind != REPLICA_OP_PROBE;
-    if (replica_op->kind == REPLICA_OP_WRITE &&
-        replica_op_record_size(replica_op) > REPLICA_OP_VALUE_FRAME_MAX) {
-        replica_op->stage = REPLICA_OP_WAITING;
-        if (replica_op_submit_large(client, replica_op, now))
-            return;
+    replica_op->stage = REPLICA_OP_WAITING;
+    if (kind != REPLICA_OP_WRITE ||
+        replica_op_record_size(replica_op) <= REPLICA_OP_VALUE_FRAME_MAX) {
+        queue_push(&replica_op->session->waiting[kind], &replica_op->link);
+        replica_op->session->waiting_count[kind]++;
+    } else if (!replica_op_submit_large(client, replica_op, now)) {
         /* The client is out of memory and sent nothing. Treat it as a refusal by this replica. */
         replica_op->stage = REPLICA_OP_IDLE;
         replica_op->proposal = PROPOSAL_REFUSED;
         replica_op->key_op->error = -ENOMEM;
-        return;
     }
-    replica_op->stage = REPLICA_OP_WAITING;
-    queue_push(&replica_op->session->waiting[kind], &replica_op->link);
-    replica_op->session->waiting_count[kind]++;
 }
 
 /* --- All replicas of a key op ----------------------------------------------------------------- */

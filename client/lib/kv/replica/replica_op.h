@@ -11,8 +11,8 @@ void replica_op_submit(struct client *client, struct replica_op *replica_op,
 void replica_op_detach(struct client *client, struct replica_op *replica_op);
 /* Notes that the request was packed into a send buffer. */
 void replica_op_mark_sent(struct replica_op *replica_op);
-/* Notes that the op was packed as entry `index` of a frame. */
-void replica_op_sent(struct replica_op *replica_op, struct request_frame *frame, uint32_t index);
+/* Moves the op from its session's queue to the end of a frame. */
+void replica_op_sent(struct replica_op *replica_op, struct request_frame *frame);
 /* Returns the size of what precedes the record in a write, which is any attestations. */
 uint32_t replica_op_preamble_size(const struct replica_op *replica_op);
 /* Writes what precedes the record (see replica_op_preamble_size()), and returns its size. */

@@ -29,8 +29,9 @@ static struct replica_op *replica_op_first(const struct session *session)
 
 static bool key_op_can_join_block(const struct key_op *key_op)
 {
-    return key_op->write_block == NULL && !key_op->standalone && key_op->codec == KHO_CODEC_NONE &&
-           key_op->stored_len <= WRITE_BLOCK_VALUE_MAX;
+    return key_op->write_block == NULL && !key_op->standalone &&
+           key_op->record.codec == KHO_CODEC_NONE &&
+           key_op->record.stored_len <= WRITE_BLOCK_VALUE_MAX;
 }
 
 /* --- Building --------------------------------------------------------------------------------- */
@@ -48,10 +49,10 @@ static uint32_t bytes_available(const struct client *client, const struct sessio
         prefetch_later_key_op(client, key_op);
         if (!key_op_can_join_block(key_op) || key_op->replica_set != first->replica_set)
             continue;
-        if (bytes + key_op_record_size(key_op) > batch_bytes)
+        if (bytes + record_size(&key_op->record) > batch_bytes)
             break;
-        prefetch_bytes(key_op->value, key_op->stored_len);
-        bytes += key_op_record_size(key_op);
+        prefetch_bytes(key_op->record.value, key_op->record.stored_len);
+        bytes += (uint32_t)record_size(&key_op->record);
     }
     return bytes;
 }
@@ -111,13 +112,12 @@ bool write_block_make(struct client *client, struct session *session)
             break;
         if (!key_op_can_join_block(key_op) || key_op->replica_set != first->replica_set)
             continue;
-        uint32_t size = key_op_record_size(key_op);
+        uint32_t size = (uint32_t)record_size(&key_op->record);
         if (used + size > KHO_BLOCK_RAW_MAX || (used >= target && left >= WRITE_BLOCK_RAW_MIN)) {
             write_block_compress(client, key_ops, count, raw, used);
             count = used = 0;
         }
-        struct record record = key_op_record(key_op);
-        used += (uint32_t)record_encode(&record, raw + used);
+        used += (uint32_t)record_encode(&key_op->record, raw + used);
         key_ops[count++] = key_op;
         left -= (uint32_t)kho_min(size, left);
     }
@@ -162,18 +162,6 @@ bool write_block_is_next(const struct session *session)
            write_block_all_waiting(first->key_op->write_block, session);
 }
 
-static void write_block_take(const struct write_block *write_block, struct session *session,
-                             struct request_frame *frame)
-{
-    for (uint32_t i = 0; i < write_block->count; i++) {
-        struct replica_op *replica_op = replica_op_of(write_block->key_ops[i], session);
-        queue_remove(&replica_op->link);
-        session->waiting_count[REPLICA_OP_WRITE]--;
-        replica_op_sent(replica_op, frame, frame->count);
-        frame->replica_ops[frame->count++] = replica_op;
-    }
-}
-
 uint32_t write_block_pack(struct session *session, struct request_frame *frame, uint32_t max,
                           uint8_t *to, uint32_t capacity, uint32_t *raw_bytes)
 {
@@ -191,7 +179,8 @@ uint32_t write_block_pack(struct session *session, struct request_frame *frame, 
                                            .records = write_block->count};
         wire_block_header_encode(&header, to + used);
         memcpy(to + used + WIRE_BLOCK_HEADER, write_block->stored, write_block->stored_len);
-        write_block_take(write_block, session, frame);
+        for (uint32_t i = 0; i < write_block->count; i++)
+            replica_op_sent(replica_op_of(write_block->key_ops[i], session), frame);
         used += size;
         raw += write_block->raw_len;
     } while (write_block_is_next(session));

@@ -122,8 +122,8 @@ static void key_queue_pass_version(struct key_op *front)
         struct key_op *next = KHO_CONTAINER_OF(link, struct key_op, link);
         if (!kv_call_is_write(next->call))
             continue;
-        next->highest_version =
-            version_max(next->highest_version, version_max(front->highest_version, front->version));
+        next->highest_version = version_max(
+            next->highest_version, version_max(front->highest_version, front->record.version));
         return;
     }
 }

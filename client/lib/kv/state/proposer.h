@@ -1,6 +1,4 @@
-/* proposer.h: what the parts in quorum/ remember about a key op (R8).
- *
- * The key op itself holds one record, which is the one that is being sent or was last read. */
+/* proposer.h: what the parts in quorum/ remember about a key op (R8). */
 #ifndef KHO_CLIENT_LIB_KV_STATE_PROPOSER_H
 #define KHO_CLIENT_LIB_KV_STATE_PROPOSER_H
 
@@ -88,6 +86,17 @@ static inline struct ballot *ballot_of(const struct key_op *key_op)
 static inline struct key_writer *writer_of(const struct key_op *key_op)
 {
     return &proposer_of(key_op)->writer;
+}
+
+/* Makes the key op hold another record of its key. The value is borrowed. */
+static inline void key_op_set_record(struct key_op *key_op, struct record record)
+{
+    record_encode_lineage(&record, proposer_of(key_op)->lineage);
+    record.lineage = proposer_of(key_op)->lineage;
+    record.collection = key_op->record.collection;
+    record.key = key_op->record.key;
+    record.key_len = key_op->record.key_len;
+    key_op->record = record;
 }
 
 static inline void proposer_note_round_trip(struct proposer *proposer, uint64_t sent_ns,

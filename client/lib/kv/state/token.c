@@ -27,7 +27,7 @@ static void token_key(const struct key_op *key_op, uint8_t *to)
 {
     const char *name = key_op->call->collection_name;
     uint64_t seed = XXH3_64bits(name, strlen(name));
-    struct key_hash hash = key_hash(0, key_op->key, key_op->key_len, seed);
+    struct key_hash hash = key_hash(0, key_op->record.key, key_op->record.key_len, seed);
     kho_store64(to, hash.low);
     kho_store32(to + 8, (uint32_t)hash.high);
 }
@@ -45,13 +45,13 @@ static void token_encode(const struct key_op *key_op, const struct token_fields 
     memset(to, 0, sizeof(struct kho_token));
     kho_store32(to, TOKEN_MAGIC);
     to[4] = 3;
-    to[5] = key_op->tombstone ? TOKEN_TOMBSTONE : 0;
+    to[5] = record_is_tombstone(&key_op->record) ? TOKEN_TOMBSTONE : 0;
     kho_store64(to + 8, fields->version.counter);
     kho_store32(to + 16, fields->version.writer);
     kho_store32(to + 20, fields->ballot_epoch);
     token_key(key_op, to + 24);
     kho_store32(to + 36, fields->ballot_scope);
-    memcpy(to + 40, key_op->content_hash.bytes, 16);
+    memcpy(to + 40, key_op->record.hash.bytes, 16);
     if (fields->condition.kind == KHO_IF_NEWER) {
         to[5] |= TOKEN_ORIGIN;
         kho_store64(to + 44, fields->condition.version.counter);
@@ -62,8 +62,8 @@ static void token_encode(const struct key_op *key_op, const struct token_fields 
 
 void token_make(const struct key_op *key_op, struct kho_token *ret)
 {
-    struct token_fields fields = {key_op->version, key_op->ballot_epoch, key_op->ballot_scope,
-                                  key_op_condition(key_op)};
+    struct token_fields fields = {key_op->record.version, key_op->ballot_epoch,
+                                  key_op->ballot_scope, key_op_condition(key_op)};
     token_encode(key_op, &fields, ret->bytes);
 }
 
@@ -83,7 +83,7 @@ int token_check(const struct kho_token *token, struct key_op *key_op)
     if (fields.version.counter < 1 || fields.version.counter > KHO_COUNTER_CEILING ||
         memcmp(expected.bytes, from, sizeof expected.bytes) != 0)
         return KHO_ETOKEN;
-    key_op->version = fields.version;
+    key_op->record.version = fields.version;
     key_op->ballot_epoch = fields.ballot_epoch;
     key_op->ballot_scope = fields.ballot_scope;
     key_op->call->conditions[key_op->index] = fields.condition;

@@ -90,8 +90,7 @@ struct key_op {
     /* Hash table links (key_queue.c). They are used only while this key op is first for its key. */
     struct key_op *bucket_next, **bucket_link;
     struct key_hash hash;
-    struct queue
-        link; /* in the `waiters` of another key op or of the call, or in client->ready_key_ops */
+    struct queue link;    /* in some `waiters`, or in client->ready_key_ops */
     struct queue waiters; /* the key ops for the same key that wait for this one to end */
     struct kv_call *call;
     uint32_t index;
@@ -99,40 +98,31 @@ struct key_op {
     struct replica_op *replica_ops;
     /* The write block that holds this record with its current version, or NULL. */
     struct write_block *write_block;
-    const uint8_t *key;
-    /* The value to write, or the value that was read, in the encoding given by `codec`. */
-    const uint8_t *value;
-    const uint8_t *raw;  /* get: the uncompressed value for the caller */
-    uint8_t *lineage;    /* the encoded origin and parent; NULL while unresolved */
-    struct proof *proof; /* a rewrite's attestations, in the call's memory; NULL until needed */
-    uint32_t value_len;  /* uncompressed length */
-    uint32_t stored_len;
-    uint32_t value_len_max; /* get: the limit from its item (kv_call.h), or 0 */
-    uint32_t expires_s;
+    /* The record that is being sent or was last read. It has no collection or lineage while the
+     * call is unresolved. */
+    struct record record;
+    const uint8_t *raw;     /* get: the uncompressed value for the caller */
+    struct proof *proof;    /* a rewrite's attestations, in the call's memory; NULL until needed */
+    uint32_t value_len_max; /* get: the limit from its item (items.h), or 0 */
     uint32_t ballot_epoch;  /* write: the epoch of its proposal (R8), or 0 if it has made none */
     uint32_t ballot_scope;  /* write: identifies its proposal's cluster and collection */
     uint32_t window_period; /* when it entered the write window, or 0 if it is not in it */
-    uint16_t key_len;
-    uint8_t codec;
-    uint8_t state;         /* enum key_op_state */
-    uint8_t doubt;         /* enum write_doubt */
-    uint8_t replica_count; /* replicas of either placement; 0 while it has no replica ops */
+    uint8_t state;          /* enum key_op_state */
+    uint8_t doubt;          /* enum write_doubt */
+    uint8_t replica_count;  /* replicas of either placement; 0 while it has no replica ops */
     struct placements placements;
-    replica_mask_t acks; /* the replicas that have the write */
-    bool tombstone : 1;
+    replica_mask_t acks;  /* the replicas that have the write */
     bool fresh_key : 1;   /* the client has generated the key, and has drawn no ballot for it */
-    bool have_record : 1; /* read: the value or header of `version` has arrived */
+    bool have_record : 1; /* read: the value or header of `record` has arrived */
     bool want_value : 1;  /* read: the value is needed, for a get or a rewrite */
     bool queried_all : 1; /* read: every replica has been queried, or is about to be */
     bool standalone : 1;  /* write: the record is not sent in a write block */
     bool attested : 1;    /* the record is read and written with attestations (proof.h) */
     int error; /* the status if the read or the ballot fails; 0 stands for KHO_EUNAVAILABLE */
-    struct kho_id content_hash; /* the content hash of the value */
     /* A hash of the set of replicas: the sum of their sessions' `id_hash`. Records with equal
      * hashes may share a write block. A collision is harmless, because a session that needs only
      * some records of a block sends them individually. */
     uint32_t replica_set;
-    struct version version;
     /* The next ballot must exceed this version. Its initial value is the version of the previous
      * write in the key queue. */
     struct version highest_version;
@@ -328,46 +318,6 @@ static inline struct key_condition key_op_requirement(const struct key_op *key_o
     if (version_is_zero(condition.previous))
         return condition;
     return (struct key_condition){.kind = KHO_IF_VERSION, .version = condition.previous};
-}
-/* Returns the version of the key op's record that applications see. */
-static inline struct version key_op_origin(const struct key_op *key_op)
-{
-    return key_op->lineage != NULL ? lineage_decode(key_op->lineage).origin : key_op->version;
-}
-static inline struct record key_op_record(const struct key_op *key_op)
-{
-    return (struct record){
-        .collection = key_op->call->collection,
-        .key_len = key_op->key_len,
-        .flags = key_op->tombstone ? KHO_RECORD_TOMBSTONE : 0,
-        .codec = key_op->codec,
-        .version = key_op->version,
-        .raw_len = key_op->value_len,
-        .stored_len = key_op->stored_len,
-        .expires_s = key_op->expires_s,
-        .hash = key_op->content_hash,
-        .key = key_op->key,
-        .lineage = key_op->lineage,
-        .value = key_op->value,
-    };
-}
-/* Replaces the key op's record, except for its key. The value is borrowed. */
-static inline void key_op_set_record(struct key_op *key_op, const struct record *record)
-{
-    key_op->tombstone = record_is_tombstone(record);
-    key_op->codec = record->codec;
-    key_op->version = record->version;
-    key_op->value_len = record->raw_len;
-    key_op->stored_len = record->stored_len;
-    key_op->expires_s = record->expires_s;
-    key_op->content_hash = record->hash;
-    key_op->value = record->value;
-    record_encode_lineage(record, key_op->lineage);
-}
-/* Returns the encoded size of the key op's record. */
-static inline uint32_t key_op_record_size(const struct key_op *key_op)
-{
-    return KHO_RECORD_HEADER + key_op->key_len + KHO_LINEAGE_SIZE + key_op->stored_len;
 }
 
 /* Runs a statement with `r` pointing to each replica op of the key op. */
