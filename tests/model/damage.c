@@ -32,8 +32,7 @@
  * - client/lib/repair/repair_partition.c: proves that a replica's versions are at least as new as
  * those of other replicas, which it then "dominates";
  * - client/lib/repair/repair.c: raises the epoch;
- * - client/lib/kv/quorum/ballot.c and client/lib/kv/quorum/read.c: a suspect's response is not a
- * vote.
+ * - client/lib/kv/quorum/: a suspect's response is not a vote.
  *
  * As in the implementation, repair may list a suspect replica. With three replicas, it always needs
  * both others. */

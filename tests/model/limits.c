@@ -15,7 +15,7 @@
  * put and a delete alike.
  *
  * The implementation is in include/internal/proto/version.h and node/store/store_write.c (the
- * limits of a counter), client/lib/kv/quorum/ballot.c (`insist`, which gives a ballot the limits of
+ * limits of a counter), client/lib/kv/quorum/draw.c (`insist`, which gives a ballot the limits of
  * a copy), and node/store/store_purge.c (the age of a tombstone). */
 #include "tests/model/engine/models.h"
 

@@ -23,10 +23,9 @@
  *
  * The implementation is in:
  *
- * - client/lib/base/quorum.h, used by client/lib/kv/quorum/ballot.c and
- * client/lib/kv/quorum/read.c: majorities in both placements;
+ * - client/lib/base/quorum.h, used by client/lib/kv/quorum/: majorities in both placements;
  * - client/lib/rpc/epoch.c: chooses the epoch that a client works in;
- * - client/lib/kv/kv_call.c: restarts an operation;
+ * - client/lib/kv/key_op.c: restarts an operation;
  * - node/server/dispatch.c: refuses requests of another epoch;
  * - node/server/data/handle_write.c: does not acknowledge a write accepted in a lower epoch;
  * - client/lib/repair/repair_partition.c: proves which replicas were listed, which have all the
