@@ -1,6 +1,10 @@
 # Checks the inventory and the policy file, and contacts no machine. The other playbooks start with it.
 - name: Check the inventory
-  hosts: localhost
+  # With injected facts, any machine could choose its own roles, and commands that run beside the CA's key.
+  # This is not a task, because --limit, --tags and --start-at-task would skip that.
+  hosts: >-
+    {{ 'localhost' if not lookup('config', 'INJECT_FACTS_AS_VARS') else
+       undef(hint='Change to the directory with inventory.yml, and set inject_facts_as_vars = false in its ansible.cfg') }}
   gather_facts: false
   environment: {KHO_CONFIG: /dev/null}
   check_mode: false

@@ -1,4 +1,5 @@
-# Applies only policy.conf and the grants of the jobs. It also works while a machine is down.
+# Applies only policy.conf and the grants of the jobs, and revokes the certificates of removed jobs and
+# gateways. It also works while a machine is down.
 - import_playbook: check.yml
 
 - name: Apply the policy
@@ -6,4 +7,8 @@
   gather_facts: false
   environment: {KHO_CONFIG: /dev/null}
   tasks:
-    - import_tasks: tasks/policy.yml
+    # Both fail if a node has missed their change, which must not keep the other from running.
+    - block:
+        - import_tasks: tasks/policy.yml
+      always:
+        - import_tasks: tasks/retire.yml

@@ -1,5 +1,5 @@
-# Gives the admin, the nodes, the jobs and the gateways new keys and certificates. It restarts nothing, and
-# also works after the certificates have expired.
+# Gives the admin, the nodes, the jobs and the gateways new keys and certificates. It restarts nothing. After
+# the certificates have expired, the revocations cannot be read, so it needs -e expired=true.
 - import_playbook: check.yml
 
 - name: Renew the certificates

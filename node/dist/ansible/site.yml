@@ -13,6 +13,9 @@
       fail: {msg: "This playbook must see all machines, so run it without --limit."}
       when: ansible_limit is defined
       run_once: true
+    # This comes first, so that no machine can prevent it by failing.
+    - import_tasks: tasks/retire.yml
+      when: (cluster_dir ~ '/kho.map') is exists and (pki ~ '/ca.pem') is exists
     - import_tasks: tasks/inspect.yml
     - import_tasks: tasks/compare.yml
     - name: End a run with --check
@@ -29,6 +32,9 @@
       meta: end_play
       when: unlisted | length > 0
 
+    # A new cluster has none of the earlier revocations yet.
+    - import_tasks: tasks/retire.yml
+      tags: jobs
     - import_tasks: tasks/policy.yml
       tags: jobs
     - import_tasks: tasks/jobs.yml

@@ -1,6 +1,7 @@
 """Prints what a machine already has, as JSON, and changes nothing. The argument lists its parties."""
 
 import glob
+import hashlib
 import json
 import os
 import pathlib
@@ -13,7 +14,7 @@ def run(*args):
 
 
 def read(path):
-    return pathlib.Path(path).read_text(encoding="ascii").strip() if os.path.exists(path) else ""
+    return pathlib.Path(path).read_text(encoding="utf-8", errors="replace").strip() if os.path.exists(path) else ""
 
 
 def enabled_instances(unit):
@@ -44,6 +45,17 @@ def node_state(node):
             "has_map": bool(glob.glob(home + "/data/shard-*/map"))}
 
 
+def access_keys(path):
+    """Returns a hash of each key's name and secret."""
+    return {hashlib.sha256(" ".join(line.split()).encode()).hexdigest()
+            for line in read(path).splitlines() if line.strip()[:1] not in ("", "#")}
+
+
+def deleted_access_keys(party):
+    path = party["certs"] + "/access-keys"
+    return [party["name"] + " " + key for key in access_keys(path + ".deployed") - access_keys(path)]
+
+
 parties = json.loads(sys.argv[1])
 print(json.dumps({
     "boot_id": read("/proc/sys/kernel/random/boot_id"),
@@ -55,5 +67,6 @@ print(json.dumps({
                     if run("kho", "cert", "show", party["certs"]).returncode == 0],
     "jobs": enabled_instances("kho-agent"),
     "gateways": enabled_instances("kho-s3"),
+    "deleted_access_keys": [key for party in parties for key in deleted_access_keys(party)],
     "nodes": {party["name"]: node_state(party) for party in parties if party["role"] == "node"},
 }))

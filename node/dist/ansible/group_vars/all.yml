@@ -8,6 +8,14 @@ cluster_dir: "{{ ansible_inventory_sources[0] | dirname }}"
 pki: "{{ [cluster_dir, kho_pki | default('pki')] | path_join }}"
 package_dir: "{{ [cluster_dir, kho_packages] | path_join }}"
 kho: "kho --cluster {{ seeds | quote }} --certs {{ pki | quote }}/admin/{{ kho_admin }}"
+access: "{{ [ansible_playbook_python, playbook_dir ~ '/access.py', access_settings | to_json] | map('quote') | join(' ') }}"
+access_settings:
+  cluster_dir: "{{ cluster_dir }}"
+  pki: "{{ pki }}"
+  admin: "{{ kho_admin | string }}"
+  seeds: "{{ seeds | string }}"
+  targets: "{{ agent_names | map('extract', hostvars, 'mirror_targets') | flatten }}"
+  reissue: "{{ reissue | default('') | string }}"
 
 # --- The cluster ---
 
@@ -16,6 +24,7 @@ agent_names: "{{ groups.agents | default([]) }}"
 gateway_names: "{{ groups.gateways | default([]) }}"
 all_nodes: "{{ server_names | map('extract', hostvars, 'nodes') | flatten }}"
 all_jobs: "{{ agent_names | map('extract', hostvars, 'jobs') | flatten }}"
+all_holders: "{{ groups.all | map('extract', hostvars, 'holders') | flatten }}"
 seeds: "{{ server_names | map('extract', hostvars, ['nodes', 0, 'address']) | join(',') }}"
 init_arguments: >-
   {{ all_nodes | map(attribute='address') | map('quote') | join(' ') }}
@@ -39,6 +48,7 @@ nodes: >-
   {%- endfor -%}
   {{ result }}
 jobs: "{{ kho_jobs | default([]) }}"
+mirror_targets: "{{ [kho_job_options.mirror.to] if 'mirror' in jobs else [] }}"
 gateways: >-
   {%- set result = [] -%}
   {%- for name, options in (kho_gateways | default({})).items() -%}
@@ -53,6 +63,12 @@ uses_key_file: "{{ node_options | select('match', 'key-') | list | length == 0 }
 
 # The certificates of this machine.
 parties: "{{ nodes + gateways + job_parties | selectattr('job', 'in', jobs) | list }}"
+holders: >-
+  {%- set result = [] -%}
+  {%- for party in parties -%}
+    {%- set _ = result.append([inventory_hostname, party.role, party.name] | join(' ')) -%}
+  {%- endfor -%}
+  {{ result }}
 job_parties:
   - {job: repair, role: admin, name: "repair-{{ inventory_hostname }}",
      certs: /etc/kho/certs/repair, group: kho-repair-certs}

@@ -4,6 +4,14 @@
   become: false
   run_once: true
   block:
+    - name: Refuse to replace a revoked certificate
+      command: "{{ access }} review {{ 'optional' if expired | default(false) | bool else 'required' if created else 'absent' }}"
+      args: {stdin: "{{ all_holders | to_json }}"}
+      register: reissued
+      changed_when: false
+      vars:
+        created: "{{ renewing is defined or members | length > 0 }}"
+
     - name: Create the CA
       command: kho cert ca {{ pki | quote }}
       when: (pki ~ '/ca.pem') is not exists
@@ -14,6 +22,16 @@
       vars:
         exists: "{{ (pki ~ '/admin/' ~ kho_admin ~ '/cert.pem') is exists }}"
 
+- name: Choose the certificates to issue
+  set_fact:
+    needed: >-
+      {%- set result = [] -%}
+      {%- for party, holder in parties | zip(holders)
+            if renewing is defined or party.certs not in found.valid_certs or holder in reissued.stdout_lines -%}
+        {%- set _ = result.append(party) -%}
+      {%- endfor -%}
+      {{ result }}
+
 - name: Create the private keys and the requests
   shell: |
     set -e
@@ -21,27 +39,19 @@
     install -d -m 755 /etc/kho/certs
     install -d -m 750 -g {{ item.group }} {{ item.certs }}
     openssl req -new -newkey ed25519 -noenc -subj /CN={{ item.name }} -keyout {{ item.certs }}/key.new
-  loop: "{{ parties if renewing is defined else parties | rejectattr('certs', 'in', found.valid_certs) | list }}"
+  loop: "{{ needed }}"
   loop_control: {label: "{{ item.role }} {{ item.name }}"}
   register: requests
 
-# Two machines with the same job share a directory of the CA, so they take turns.
+# The role and the name come from the inventory. The request supplies only its key.
 - name: Issue the certificates
-  shell: |
-    set -e
-    request=$(mktemp) party={{ item.item.role }}/{{ item.item.name }}
-    trap 'rm "$request"' EXIT
-    cat >"$request"
-    kho cert issue {{ item.item.role }} {{ item.item.name }} --ca . --csr "$request" \
-        $([ ! -e $party/cert.pem ] || echo --renew) >&2
-    cat $party/cert.pem
-  args: {chdir: "{{ pki }}", stdin: "{{ item.stdout }}"}
-  loop: "{{ requests.results }}"
-  loop_control: {label: "{{ item.item.role }} {{ item.item.name }}"}
+  command: "{{ access }} issue {{ inventory_hostname }} {{ item.role }} {{ item.name }}"
+  args: {stdin: "{{ requests.results[index].stdout | kho_text }}"}
+  loop: "{{ needed }}"
+  loop_control: {label: "{{ item.role }} {{ item.name }}", index_var: index}
   register: certificates
   delegate_to: localhost
   become: false
-  throttle: 1
 
 - name: Install the CA's certificate
   copy: {src: "{{ pki }}/ca.pem", dest: "{{ item.certs }}/ca.pem", mode: "644"}
@@ -54,13 +64,13 @@
   shell: |
     set -e
     cat >cert.new
-    chgrp {{ item.item.item.group }} key.new cert.new
+    chgrp {{ item.item.group }} key.new cert.new
     chmod 640 key.new cert.new
     sync key.new cert.new
     mv key.new key.pem
     mv cert.new cert.pem
     sync .
     kho cert show .
-  args: {chdir: "{{ item.item.item.certs }}", stdin: "{{ item.stdout }}"}
+  args: {chdir: "{{ item.item.certs }}", stdin: "{{ item.stdout }}"}
   loop: "{{ certificates.results }}"
-  loop_control: {label: "{{ item.item.item.role }} {{ item.item.item.name }}"}
+  loop_control: {label: "{{ item.item.role }} {{ item.item.name }}"}

@@ -11,6 +11,12 @@
   loop_control: {label: "{{ item[0].name }} {{ item[1] }}"}
   diff: false
 
+- name: Keep a copy of the access keys, which reveals those that an admin deletes on this machine
+  copy: {src: "{{ item.source }}/access-keys", dest: "{{ item.certs }}/access-keys.deployed", mode: "600"}
+  loop: "{{ gateways }}"
+  loop_control: {label: "{{ item.name }}"}
+  diff: false
+
 - name: Configure the gateways
   template: {src: kho-s3.conf.j2, dest: "/etc/kho/kho-s3-{{ item.name }}.conf", mode: "644"}
   loop: "{{ gateways }}"
@@ -19,11 +25,11 @@
 
 - name: Start the gateways, and restart those whose settings have changed
   systemd:
-    name: kho-s3@{{ item.item.name }}
+    name: kho-s3@{{ item.name }}
     enabled: true
-    state: "{{ 'restarted' if item is changed else 'started' }}"
-  loop: "{{ gateway_settings.results }}"
-  loop_control: {label: "{{ item.item.name }}"}
+    state: "{{ 'restarted' if gateway_settings.results[index] is changed else 'started' }}"
+  loop: "{{ gateways }}"
+  loop_control: {label: "{{ item.name }}", index_var: index}
   throttle: 1
 
 - name: Stop the gateways that the inventory no longer lists

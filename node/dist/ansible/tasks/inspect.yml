@@ -9,7 +9,7 @@
 
 - name: Keep the findings
   set_fact:
-    found: "{{ inspection.stdout | from_json }}"
+    found: "{{ inspection.stdout | kho_findings(parties) }}"
 
 # During a rotation of the CA, the two files have only one root in common.
 - name: Refuse a machine that trusts another CA

@@ -51,7 +51,7 @@
   loop_control: {label: "{{ item.name }}"}
 
 - name: Reload the nodes whose settings have changed
-  command: systemctl reload kho-node@{{ item.item.name }}
-  when: item is changed and found.nodes[item.item.name].has_data
-  loop: "{{ configuration.results }}"
-  loop_control: {label: "{{ item.item.name }}"}
+  command: systemctl reload kho-node@{{ item.name }}
+  when: configuration.results[index] is changed and found.nodes[item.name].has_data
+  loop: "{{ nodes }}"
+  loop_control: {label: "{{ item.name }}", index_var: index}

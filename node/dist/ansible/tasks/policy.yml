@@ -1,4 +1,4 @@
-# Applies the policy. The command refuses a change that would delete records.
+# Applies the policy. The command refuses a change that would delete records, or undo a withdrawal.
 - delegate_to: localhost
   become: false
   run_once: true
@@ -13,7 +13,7 @@
       failed_when: false
 
     - name: Apply the policy
-      command: "{{ kho }} policy apply {{ cluster_dir | quote }}/policy-applied.conf"
+      command: "{{ access }} apply {{ cluster_dir | quote }}/policy-applied.conf"
       register: policy
       changed_when: "'nothing to change' not in policy.stdout_lines"
 
