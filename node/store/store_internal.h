@@ -86,7 +86,8 @@ void store_memory_check(struct store *store, struct kho_now now);
 /* Passes the index to the log and the reader, once it exists. */
 void store_share_index(struct store *store);
 /* Recovery loads tombstones from the log even if they were purged before the restart. This function
- * removes them from the index again. The index must be complete. */
+ * removes them from the index again, and finds those that may be purged next. The index must be
+ * complete. */
 void store_purge_after_recovery(struct store *store);
 /* Prepares an encrypted shard for writing. Recovery must be complete. */
 void store_encryption_start(struct store *store);

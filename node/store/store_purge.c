@@ -16,6 +16,8 @@
 #include "node/store/state/usage.h"
 #include "node/store/store_internal.h"
 
+#include <internal/proto/purge_limit.h>
+
 /* --- Summarising tombstones ------------------------------------------------------------------- */
 
 struct tombstone_summary {
@@ -54,7 +56,8 @@ static uint64_t purgeable_up_to(const struct store_state *shared, uint32_t parti
     if (manifest_suspect(manifest) || manifest_marker_of(manifest, partition) != 0 ||
         shared->read_only || shared->metadata_failed)
         return 0;
-    return kho_min(manifest->watermarks[partition].purgeable, purge_check_cutoff(shared, now));
+    return kho_min(manifest->watermarks[partition].purgeable,
+                   purge_limit(now.wall_ms, shared->options.tombstone_ms));
 }
 
 static bool has_tombstones(const struct index *index, uint32_t partition)
@@ -184,4 +187,5 @@ void store_purge_after_recovery(struct store *store)
     for (uint32_t p = 0; p < manifest->partitions; p++)
         if (manifest->watermarks[p].counter > 0)
             partition_purge(store, p, manifest->watermarks[p].counter, false);
+    purge_check_recover(&store->shared);
 }

@@ -27,6 +27,8 @@
  * partition is left for a later repair. That is not an error. */
 #include "client/lib/repair/purge.h"
 
+#include <internal/proto/purge_limit.h>
+
 #include "client/lib/repair/purge_find.h"
 #include "client/lib/repair/repair_diff.h"
 #include "client/lib/repair/witness.h"
@@ -87,15 +89,10 @@ void repair_purge_stop(struct client *client, struct repair *repair)
 
 uint64_t purge_counter_limit(const struct map *map, uint64_t wall_ms)
 {
-    uint64_t keep_ms = 0;
-    for (uint32_t i = 0; i < map->collection_count; i++) {
-        struct map_collection collection;
-        map_collection(map, i, &collection);
-        keep_ms = kho_max(keep_ms, collection.keep_deletes_s * UINT64_C(1000));
-    }
+    uint64_t keep_ms = purge_keep_deletes_ms(map);
     if (keep_ms == 0 || KHO_MUTATION(purge_ignores_keep_deletes))
         return KHO_COUNTER_MAX;
-    return version_counter_at(wall_ms - kho_min(wall_ms, keep_ms));
+    return purge_limit(wall_ms, keep_ms);
 }
 
 /* --- Requests --------------------------------------------------------------------------------- */

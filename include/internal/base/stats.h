@@ -95,7 +95,8 @@
     X(map_percent, "how much of its limit on collections, grants or size the cluster map uses")    \
     X(quota_percent, "the most that a shard uses of its share of a collection's quota")            \
     X(quota_collection,                                                                            \
-      "the id of the collection that uses the most of a shard's share of its quota")
+      "the id of the collection that uses the most of a shard's share of its quota")               \
+    X(purge_overdue, "1 if a tombstone should have been purged weeks ago")
 
 enum wire_stat {
 #define KHO_STAT_ENUM(name, sentence) STAT_##name,

@@ -21,7 +21,7 @@ enum {
     AT_ERASURE = 200,
     AT_ENCRYPTED = 248
 };
-enum { FLAG_RECOVERED = 1, FLAG_SEPARATED = 2 };
+enum { FLAG_RECOVERED = 1, FLAG_SEPARATED = 2, FLAG_SHADOWED = 4 };
 
 static uint32_t bitmap_bytes(uint32_t partitions)
 {
@@ -523,9 +523,10 @@ static uint8_t *encode_lists(const struct manifest *manifest, uint8_t *p)
         kho_store32(p + 16, s->alignment);
         p[20] = s->sealed;
         p[22] = (uint8_t)(kho_min(s->loose_bytes, s->size) * 100 / s->size);
+        p[23] = s->has_shadowed ? FLAG_SHADOWED : 0;
         if (s->sealed) {
             p[21] = copied_percent(s);
-            p[23] = (uint8_t)(s->recovered * FLAG_RECOVERED | s->separated * FLAG_SEPARATED);
+            p[23] |= (uint8_t)(s->recovered * FLAG_RECOVERED | s->separated * FLAG_SEPARATED);
             kho_store64(p + 24, s->end);
             kho_store64(p + 32, s->last_sequence);
             kho_store32(p + 40, s->footer);
@@ -664,6 +665,7 @@ static int decode_segments(struct manifest *manifest, const uint8_t **p, uint32_
             .erase_by = kho_load64(*p + 88),
             .recovered = ((*p)[23] & FLAG_RECOVERED) != 0 || (*p)[20] != 1,
             .separated = ((*p)[23] & FLAG_SEPARATED) != 0,
+            .has_shadowed = ((*p)[23] & FLAG_SHADOWED) != 0,
             .file = -1,
         };
         for (size_t k = 0; k < SUMMARY_ENTRIES && kho_load32(*p + 96 + 4 * k) != 0; k++)

@@ -63,7 +63,8 @@
  *     21   1 copied       percentage of `stored` that compaction wrote; 0 to 100
  *     22   1 loose        percentage of `size` that is loose (usage.h); 0 to 100. It is also valid
  *                         if the segment is not sealed, but may then be too low
- *     23   1 flags        1 recovered, 2 separated (struct segment)
+ *     23   1 flags        1 recovered, 2 separated, 4 has_shadowed (struct segment). The last is
+ *                         also valid if the segment is not sealed
  *     24   8 end          offset at which the commits end
  *     32   8 last         the last sequence that this segment accounts for, including commits
  *                         lost or dropped at its end, and reclaimed segments between it and the
@@ -178,6 +179,8 @@ struct segment {
     /* A restart found the segment unsealed and not empty. It may hold torn commits of any
      * collection, which its summary lacks. */
     bool recovered;
+    /* The segment holds an older version of a key whose tombstone is old enough to purge. */
+    bool has_shadowed;
     bool separated;        /* separation has filled the segment, and does not copy it again */
     struct cipher_key key; /* its data key, if it is encrypted */
     /* The remaining fields are not persisted. */
@@ -197,8 +200,6 @@ struct segment {
     uint64_t retry_ns;
     /* The current purge check has not examined the segment yet (purge_check.h). */
     bool purge_unchecked;
-    /* The segment holds an older version of a key whose tombstone is old enough to purge. */
-    bool has_shadowed;
     /* This segment is loosely packed, mixed or corrupt, so the log must seal it early. */
     bool seal_early;
     bool separating;       /* the segment belongs to the running batch of separation.h */
@@ -265,6 +266,7 @@ struct watermark {
     uint64_t purgeable; /* no tombstone up to this counter hides an older record in the log */
     /* Lowest counter of a tombstone that the current purge check does not cover. */
     uint64_t lowest_unchecked;
+    uint64_t oldest; /* no tombstone in the index has a lower counter */
 };
 
 struct checkpoint {

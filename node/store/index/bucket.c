@@ -44,7 +44,8 @@ static inline uint64_t fingerprint_low64(struct key_fingerprint fingerprint)
 static void entry_pack(const struct index_entry *entry, uint8_t *to)
 {
     uint64_t counter = entry->version.counter;
-    uint32_t value_bytes = (uint32_t)kho_min(entry->value_bytes, INDEX_VALUE_MAX);
+    uint32_t value_bytes =
+        entry->tombstone ? entry->shadows : (uint32_t)kho_min(entry->value_bytes, INDEX_VALUE_MAX);
     KHO_ASSERT(counter >= 1 && counter <= KHO_COUNTER_MAX);
     KHO_ASSERT(entry->location <= LOCATION_UNKNOWN);
     KHO_ASSERT(entry->value_bytes <= KHO_VALUE_MAX);
@@ -73,7 +74,9 @@ static void entry_unpack(const uint8_t *from, uint8_t top, struct index_entry *r
     ret_entry->tombstone = (counter & TOMBSTONE_BIT) != 0;
     ret_entry->location =
         kho_load32(from + ENTRY_LOCATION) | (uint64_t)kho_load16(from + ENTRY_LOCATION + 4) << 32;
-    ret_entry->value_bytes = kho_load16(from + ENTRY_VALUE) | (uint32_t)from[ENTRY_VALUE + 2] << 16;
+    uint32_t length = kho_load16(from + ENTRY_VALUE) | (uint32_t)from[ENTRY_VALUE + 2] << 16;
+    ret_entry->value_bytes = ret_entry->tombstone ? 0 : length;
+    ret_entry->shadows = ret_entry->tombstone && length != 0;
 }
 
 /* Returns the first 8 bits of an entry's fingerprint, from the bucket's prefix and the entry's hash

@@ -19,7 +19,7 @@
  *      8   8 counter     of the version; bit 63 marks a tombstone
  *     16   4 writer
  *     20   6 location
- *     26   3 value length
+ *     26   3 value length; a tombstone has none, and stores `shadows` here
  *
  * Entries are stored in insertion order, so adding one moves no other. Fingerprint order is
  * computed on demand. A full bucket moves to an object with two to four more slots, depending on

@@ -528,10 +528,10 @@ int index_put_if_newer(struct index *index, uint32_t collection, uint32_t partit
         return rc != 0 ? rc : 1;
     }
     bucket_get(slab_object(&index->allocator, bucket), i, ret_old);
-    if (!index_replaces(entry, ret_old) && !KHO_MUTATION(lower_replaces))
-        return 0;
-    replace_entry(index, c, table, bucket, i, ret_old, entry);
-    return 1;
+    const struct index_entry kept =
+        KHO_MUTATION(lower_replaces) ? *entry : index_merge(entry, ret_old);
+    replace_entry(index, c, table, bucket, i, ret_old, &kept);
+    return index_replaces(entry, ret_old) || KHO_MUTATION(lower_replaces);
 }
 
 /* --- Many entries of one table ---------------------------------------------------------------- */
@@ -586,11 +586,10 @@ static void load_replace(struct bulk_load *load, uint8_t *bucket, uint32_t i,
 {
     struct index_entry old;
     bucket_get(bucket, i, &old);
-    if (!index_replaces(entry, &old))
-        return;
+    const struct index_entry kept = index_merge(entry, &old);
     digest_entry(load->index, &load->digest_delta, &old, false);
-    bucket_set(bucket, i, entry);
-    digest_entry(load->index, &load->digest_delta, entry, true);
+    bucket_set(bucket, i, &kept);
+    digest_entry(load->index, &load->digest_delta, &kept, true);
 }
 
 /* Returns the end of the run of entries that belong to the same bucket as the next entry. A run

@@ -48,6 +48,7 @@ struct index_entry {
     struct key_fingerprint fingerprint;
     struct version version;
     bool tombstone;
+    bool shadows; /* it is a tombstone, and the index has been given an older version of its key */
     uint64_t location;
     uint32_t value_bytes; /* uncompressed length */
 };
@@ -97,6 +98,15 @@ static inline bool index_replaces(const struct index_entry *entry, const struct 
 {
     int order = version_compare(entry->version, old->version);
     return order > 0 || (order == 0 && entry->location != LOCATION_UNKNOWN);
+}
+/* Returns the one of two entries of a key that the index keeps, with `shadows` up to date. */
+static inline struct index_entry index_merge(const struct index_entry *entry,
+                                             const struct index_entry *old)
+{
+    struct index_entry kept = index_replaces(entry, old) ? *entry : *old;
+    kept.shadows = kept.tombstone && (entry->shadows || old->shadows ||
+                                      version_compare(entry->version, old->version) != 0);
+    return kept;
 }
 /* Inserts an entry, or replaces the key's existing entry if index_replaces() allows it, with one
  * lookup. Returns 1 if the entry was stored, and 0 if the existing one was kept. *ret_existed tells

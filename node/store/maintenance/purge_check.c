@@ -3,6 +3,12 @@
 
 #include "node/store/state/usage.h"
 
+#include <internal/proto/purge_limit.h>
+
+/* A quick or disabled scrub does not shorten the time after which a tombstone is overdue. */
+static const uint64_t OVERDUE_MIN_MS = 42ull * 24 * 3600 * 1000;
+static const uint64_t WATCH_NS = 1000000000ull, WATCH_AGAIN_NS = 100000000ull;
+
 uint64_t purge_check_cutoff(const struct store_state *shared, struct kho_now now)
 {
     return version_counter_at(now.wall_ms - kho_min(now.wall_ms, shared->options.tombstone_ms));
@@ -19,10 +25,12 @@ static void check_record(struct store_state *shared, struct segment *segment,
     if (!index_get(shared->index, record->collection, partition, key_fingerprint(hash), &entry) ||
         !entry.tombstone || version_compare(record->version, entry.version) >= 0)
         return;
-    if (entry.version.counter <= cutoff)
-        segment->has_shadowed = true;
-    else
+    if (entry.version.counter > cutoff) {
         usage_note_tombstone(&shared->manifest, partition, entry.version.counter);
+    } else if (!segment->has_shadowed) {
+        segment->has_shadowed = true;
+        shared->manifest_dirty = true;
+    }
 }
 
 bool purge_check_has_tombstones(const struct store_state *shared)
@@ -48,6 +56,73 @@ void purge_check_block(struct store_state *shared, uint32_t slot, const struct b
     }
     while (block_next(raw, header->raw_len, &offset, &record) == 1)
         check_record(shared, segment, &record, cutoff);
+}
+
+/* --- The index -------------------------------------------------------------------------------- */
+
+/* Sets the partition's `oldest` exactly. Returns the lowest counter of a tombstone that has the
+ * flag `shadows`, or UINT64_MAX. */
+static uint64_t partition_survey(struct store_state *shared, uint32_t partition)
+{
+    uint32_t ids[KHO_MAP_COLLECTIONS_MAX], count;
+    uint32_t collections = index_collections(shared->index, KHO_ALL, ids, KHO_MAP_COLLECTIONS_MAX);
+    struct index_entry entries[INDEX_BUCKET_MAX];
+    uint64_t oldest = UINT64_MAX, shadowing = UINT64_MAX;
+    for (uint32_t i = 0; i < collections; i++) {
+        struct key_fingerprint from = {0};
+        for (bool more = true; more;) {
+            more = index_tombstones(shared->index, ids[i], partition, KHO_COUNTER_MAX, &from,
+                                    entries, &count);
+            for (const struct index_entry *e = entries; e < entries + count; e++) {
+                oldest = kho_min(oldest, e->version.counter);
+                shadowing = e->shadows ? kho_min(shadowing, e->version.counter) : shadowing;
+            }
+        }
+    }
+    shared->manifest.watermarks[partition].oldest = oldest;
+    return shadowing;
+}
+
+void purge_check_recover(struct store_state *shared)
+{
+    struct manifest *manifest = &shared->manifest;
+    const struct segment *s;
+    /* Without passes, a shard that missed a purge which it had agreed to might never catch up. */
+    bool conclusive = shared->options.scrub_ms > 0 && shared->options.compact_rate > 0 &&
+                      manifest_damage_count(manifest) == 0;
+    for (uint32_t i = manifest->oldest; i != MANIFEST_NO_SLOT; i = s->newer) {
+        s = manifest_segment(manifest, i);
+        conclusive &= s->open && !s->partly_unread;
+    }
+    for (uint32_t p = 0; p < manifest->partitions; p++) {
+        uint64_t shadowing = partition_survey(shared, p);
+        manifest->watermarks[p].purgeable = conclusive ? shadowing - 1 : 0;
+    }
+}
+
+void purge_check_watch(struct purge_check *purge_check, struct store_state *shared,
+                       struct kho_now now)
+{
+    if (shared->index == NULL || now.mono_ns < purge_check->watch_ns)
+        return;
+    uint64_t age_ms =
+        purge_keep_deletes_ms(&shared->map) + kho_max(3 * shared->options.scrub_ms, OVERDUE_MIN_MS);
+    uint64_t limit = version_counter_at(now.wall_ms - kho_min(now.wall_ms, age_ms));
+    purge_check->watch_ns = now.mono_ns + WATCH_NS;
+    purge_check->overdue = false;
+    for (uint32_t p = 0; p < shared->manifest.partitions; p++) {
+        const struct watermark *watermark = &shared->manifest.watermarks[p];
+        if (kho_max(watermark->oldest, watermark->counter) >= limit)
+            continue;
+        /* The oldest tombstone may have been overwritten. A call scans at most one partition. */
+        (void)partition_survey(shared, p);
+        purge_check->overdue = watermark->oldest < limit;
+        if (watermark->oldest == UINT64_MAX)
+            continue;
+        if (!purge_check->overdue)
+            purge_check->watch_ns = now.mono_ns + WATCH_AGAIN_NS;
+        return;
+    }
 }
 
 /* --- Passes ----------------------------------------------------------------------------------- */

@@ -16,7 +16,10 @@
  * are too recent to purge. All tombstones with a counter below the lowest of these can be purged
  * when the pass ends.
  *
- * This state is not persistent. After a restart, nothing can be purged until a pass has ended. */
+ * A restart abandons the pass, but loses no work. Recovery gives every record of the log to the
+ * index, which thereby learns exactly which tombstones still shadow one. The scrub continues with
+ * the segment that it has checked least recently. With or without restarts, a tombstone thus
+ * becomes purgeable within two periods of the scrub after it is old enough. */
 #ifndef KHO_NODE_STORE_MAINTENANCE_PURGE_CHECK_H
 #define KHO_NODE_STORE_MAINTENANCE_PURGE_CHECK_H
 
@@ -28,7 +31,17 @@ struct purge_check {
     uint8_t phase;
     uint64_t sequence;           /* the log's last assigned sequence when the pass began */
     uint64_t running_compaction; /* serial of the compaction running when the pass began, or 0 */
+    bool overdue;      /* the index has a tombstone that should have been purged long ago */
+    uint64_t watch_ns; /* when purge_check_watch() next looks for one */
 };
+
+/* Sets how far each partition is purgeable, from an index that recovery has just built. If a part
+ * of the log was unreadable, nothing is purgeable until a pass has ended. */
+void purge_check_recover(struct store_state *shared);
+/* Updates `overdue`, which allows for the longest keep_deletes_s and three periods of the scrub. It
+ * is cheap, and may be called in every step. */
+void purge_check_watch(struct purge_check *purge_check, struct store_state *shared,
+                       struct kho_now now);
 
 /* Starts or ends a pass if its conditions are met. The last two arguments are the log's highest
  * assigned sequence and its highest durable sequence. */

@@ -197,9 +197,11 @@ static uint64_t pause_ns(const struct scrub *scrub, uint64_t bytes)
     uint64_t total, pass_ms = scrub->shared->options.scrub_ms;
     least_recently_checked(scrub->shared, scrub->now_ms, &total);
     double ns_per_byte = total > 0 ? (double)pass_ms * 1e6 / (double)total : 0;
-    if (scrub_age(scrub) * 1000 > pass_ms + pass_ms / 2 && ns_per_byte > OVERDUE_NS_PER_BYTE)
-        ns_per_byte = OVERDUE_NS_PER_BYTE;
-    return (uint64_t)(ns_per_byte * (double)bytes);
+    double paced_ns = ns_per_byte * (double)bytes;
+    /* The pause ends when a segment becomes overdue. */
+    uint64_t left_ms = pass_ms - kho_min(pass_ms, scrub_age(scrub) * 1000);
+    double longest_ns = (double)left_ms * 1e6 + OVERDUE_NS_PER_BYTE * (double)bytes;
+    return (uint64_t)(paced_ns < longest_ns ? paced_ns : longest_ns);
 }
 
 void scrub_set_period(struct scrub *scrub, uint64_t scrub_ms)
@@ -215,6 +217,7 @@ void scrub_step(struct scrub *scrub, struct kho_now now)
     if (now.wall_ms > scrub->now_ms + shared->options.scrub_ms)
         scrub->next_ns = 0; /* the clock has jumped, so segments may be overdue */
     scrub->now_ms = now.wall_ms;
+    purge_check_watch(&scrub->purge_check, shared, now);
     if (shared->options.scrub_ms == 0 || shared->index == NULL || scrub->read_in_flight ||
         now.mono_ns < scrub->next_ns)
         return;

@@ -5,8 +5,11 @@
  * and footers, and stores the time in the manifest. An unsealed segment is read as far as it was
  * written when its check began. The rate is set so that a full pass takes options.scrub_ms. A
  * segment is not checked again within half of that time. A check time in the future comes from a
- * wrong clock, and counts as never checked. After a long downtime or a clock fault, a segment can
- * be overdue by half a pass or more. The rate is then at least 16 MiB/s, until none is.
+ * wrong clock, and counts as never checked.
+ *
+ * A restart begins the current segment again, which on a small shard takes days. So that restarts,
+ * downtime and clock faults cannot postpone a check, the rate is at least 16 MiB/s while any
+ * segment has gone unchecked for a whole period.
  *
  * A block with a corrupt body is recorded as damage immediately (damage.h). After a corrupt header,
  * the scrub cannot tell which records are lost. In both cases the segment is sealed and marked, so

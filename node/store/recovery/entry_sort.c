@@ -96,8 +96,8 @@ static uint32_t remove_duplicate_keys(struct index_entry *entries, uint32_t coun
         if (kept == 0 ||
             key_fingerprint_compare(entries[kept - 1].fingerprint, entries[i].fingerprint) != 0)
             entries[kept++] = entries[i];
-        else if (index_replaces(&entries[i], &entries[kept - 1]))
-            entries[kept - 1] = entries[i];
+        else
+            entries[kept - 1] = index_merge(&entries[i], &entries[kept - 1]);
     }
     return kept;
 }

@@ -103,6 +103,7 @@ static inline void usage_note_tombstone(struct manifest *manifest, uint32_t part
     KHO_ASSERT(counter > 0);
     watermark->purgeable = kho_min(watermark->purgeable, counter - 1);
     watermark->lowest_unchecked = kho_min(watermark->lowest_unchecked, counter);
+    watermark->oldest = kho_min(watermark->oldest, counter);
 }
 
 #endif

@@ -195,6 +195,78 @@ static void lowered_watermark_is_harmless(void **state)
     rig_run(rig);
 }
 
+/* A tombstone becomes purgeable although the power fails ten times per pass of the scrub, but not
+ * before its older version is gone. */
+static void restarts_do_not_stop_the_check(void **state)
+{
+    struct rig *rig = *state;
+    for (uint32_t i = 0; i < 300; i++) {
+        struct rig_key filler = rig_key(1, 100 + i);
+        assert_int_equal(rig_put(rig, &filler, T0 + OLD, i, 9000, false, NULL), 0);
+        rig_run(rig);
+    }
+    struct rig_key key = deleted(rig);
+    for (uint32_t start = 0; start < 20; start++) {
+        for (uint32_t i = 0; i < 20; i++)
+            rig_pass(rig, PASS_MS / 200);
+        rig_crash(rig);
+        if (start == 2)
+            assert_int_equal(tombstones_of(rig, &key).purgeable, T0 + DELETED - 1);
+    }
+    assert_true(tombstones_of(rig, &key).purgeable >= T0 + DELETED);
+}
+
+/* A restart finds a late tombstone that shadows a record, and ignores one that was overwritten. */
+static void restart_knows_what_is_shadowed(void **state)
+{
+    struct rig *rig = *state;
+    passes(rig, 2);
+    struct rig_key key = deleted(rig);
+    rig_crash(rig);
+    assert_int_equal(tombstones_of(rig, &key).purgeable, T0 + DELETED - 1);
+    assert_int_equal(rig_put(rig, &key, T0 + DELETED + 1, 1, 100, false, NULL), 0);
+    rig_run(rig);
+    rig_crash(rig);
+    assert_true(tombstones_of(rig, &key).purgeable > T0 + DELETED);
+}
+
+static uint64_t overdue_after(struct rig *rig, uint64_t days)
+{
+    rig->now.wall_ms += days * 24 * 3600 * 1000;
+    passes(rig, 1);
+    return rig_stat(rig, STAT_purge_overdue);
+}
+
+/* A tombstone is reported after six weeks, also after a restart, and only while it exists. */
+static void overdue_tombstone_is_reported(void **state)
+{
+    struct rig *rig = *state;
+    struct rig_key key = deleted(rig);
+    assert_int_equal(overdue_after(rig, 41), 0);
+    assert_int_equal(overdue_after(rig, 3), 1);
+    rig_crash(rig);
+    assert_int_equal(overdue_after(rig, 0), 1);
+    assert_int_equal(
+        rig_put(rig, &key, version_counter_at(rig->now.wall_ms), 1, RIG_TOMBSTONE, false, NULL), 0);
+    assert_int_equal(overdue_after(rig, 0), 0);
+}
+
+/* With the default age, more tombstones become purgeable only once per hour. */
+static void limit_advances_hourly(void **state)
+{
+    struct rig *rig = *state;
+    struct rig_key key = rig_key(1, 1);
+    uint32_t advances = 0;
+    rig->options.tombstone_ms = KHO_DEADLINE_MAX_MS;
+    rig_crash(rig);
+    for (uint32_t minute = 0; minute < 180; minute++) {
+        uint64_t before = tombstones_of(rig, &key).purgeable;
+        rig->now.wall_ms += 60000;
+        advances += tombstones_of(rig, &key).purgeable != before;
+    }
+    assert_int_equal(advances, 3);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -205,6 +277,10 @@ int main(void)
         cmocka_unit_test_setup_teardown(written_meanwhile, begin, end),
         cmocka_unit_test_setup_teardown(early_purge_is_refused, begin, end),
         cmocka_unit_test_setup_teardown(lowered_watermark_is_harmless, begin, end),
+        cmocka_unit_test_setup_teardown(restarts_do_not_stop_the_check, begin, end),
+        cmocka_unit_test_setup_teardown(restart_knows_what_is_shadowed, begin, end),
+        cmocka_unit_test_setup_teardown(overdue_tombstone_is_reported, begin, end),
+        cmocka_unit_test_setup_teardown(limit_advances_hourly, begin, end),
     };
     return cmocka_run_group_tests_name("store_purge", tests, NULL, NULL);
 }

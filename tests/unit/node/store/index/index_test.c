@@ -106,6 +106,8 @@ static struct index_entry random_entry(struct fixture *f, struct key_fingerprint
                             .tombstone = below(f, 4) == 0,
                             .location = below(f, LOCATION_UNKNOWN + 1),
                             .value_bytes = (uint32_t)below(f, KHO_VALUE_MAX)};
+    if (e.tombstone)
+        e.value_bytes = 0;
     return e;
 }
 
@@ -779,6 +781,7 @@ static void test_longest_value(void **state)
     (void)state;
     struct fixture *f = fixture_create(UINT64_MAX, 12);
     struct index_entry e = random_entry(f, random_fingerprint(f, 0)), got;
+    e.tombstone = false;
     e.value_bytes = KHO_VALUE_MAX;
     assert_int_equal(put(f->index, 1, 0, &e), 0);
     assert_true(index_get(f->index, 1, 0, e.fingerprint, &got));

@@ -212,6 +212,18 @@ static void overdue(void **state)
     assert_in_range(rig_stat(rig, STAT_scrub_age), 0, 3);
 }
 
+/* Every segment is checked within the period, even if that takes longer than a node stays up. */
+static void frequent_restarts(void **state)
+{
+    struct rig *rig = *state;
+    for (uint32_t start = 0; start < 60; start++) {
+        for (uint32_t i = 0; i < 50; i++)
+            rig_pass(rig, PASS_MS / 1000);
+        assert_in_range(rig_stat(rig, STAT_scrub_age), 0, PASS_MS / 1000 + 5);
+        rig_crash(rig);
+    }
+}
+
 static bool first_commit(const struct op *op)
 {
     return op->kind == OP_WRITE && (op->flags & OP_WRITE_DURABLE) != 0 && op->offset == 4096;
@@ -288,6 +300,7 @@ int main(void)
         SCRUB_TEST(transient_failure),
         SCRUB_TEST(unsealed_header),
         SCRUB_TEST(overdue),
+        SCRUB_TEST(frequent_restarts),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }
