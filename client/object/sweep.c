@@ -5,7 +5,8 @@
  * stands for an unfinished upload, for garbage in its grace period, or for a name that has failed.
  *
  * Memory is bounded. If there are too many groups or reminders, the surplus is forgotten, and the
- * next full pass comes sooner. Nothing is stored, so a restarted sweep begins with a full pass. */
+ * next full pass comes sooner. A restarted sweep knows at most the position of an interrupted
+ * listing. It finishes that pass, and then lists what it has skipped. */
 #include "client/object/sweep.h"
 
 #include <errno.h>
@@ -24,6 +25,7 @@ enum {
     ENTRIES_MAX = 1 << 16,               /* of groups, of reminders and of listed records, each */
     PAGE_RECORDS = 128,                  /* the nodes read up to 1 MiB for each */
     DEFAULT_BYTES_PER_SECOND = 64 << 20,
+    UNSWEPT_MAX_MS = 600 * 1000, /* how long listed records wait for others of their name */
     PAUSE_SLICE_US = 100000
 };
 
@@ -241,12 +243,15 @@ static void pass_throttle(struct pass *pass, uint64_t begun_ns, uint64_t bytes)
         usleep((useconds_t)kho_min((until_ns - now_ns) / 1000 + 1, PAUSE_SLICE_US));
 }
 
-/* Lists and sweeps a group, or the whole collection if `group` is NULL. */
-static int listing_sweep(struct pass *pass, const struct kho_item *group)
+/* Lists and sweeps a group, or the whole collection if `group` is NULL. It starts at `cursor`, and
+ * advances that past the records that it has swept. */
+static int listing_sweep(struct pass *pass, const struct kho_item *group, struct kho_cursor *cursor)
 {
     struct kho_request request = {.operation = group != NULL ? KHO_OP_LIST_GROUP : KHO_OP_LIST,
                                   .items = group,
-                                  .count = PAGE_RECORDS};
+                                  .count = PAGE_RECORDS,
+                                  .cursor = *cursor};
+    uint64_t swept_ms = clock_ms();
     int status = 0;
     for (bool done = false; status == 0 && !done && pass->status == 0;) {
         uint64_t begun_ns = clock_ns(), bytes_before = pass->collector.result->bytes;
@@ -258,6 +263,12 @@ static int listing_sweep(struct pass *pass, const struct kho_item *group)
         request.cursor = page.next;
         done = page.done != 0;
         kho_completions_release(&page, 1);
+        if (clock_ms() >= swept_ms + UNSWEPT_MAX_MS)
+            records_sweep(pass);
+        if (pass->record_count == 0 && status == 0 && pass->status == 0 && !done) {
+            *cursor = request.cursor;
+            swept_ms = clock_ms();
+        }
         pass_throttle(pass, begun_ns, pass->collector.result->bytes - bytes_before);
     }
     records_sweep(pass);
@@ -272,7 +283,8 @@ static void group_visit(const void *node, VISIT order, void *arg)
         return;
     if (pass->status == 0) {
         int status = listing_sweep(
-            pass, &(struct kho_item){.key = reminder->group, .key_len = reminder->len});
+            pass, &(struct kho_item){.key = reminder->group, .key_len = reminder->len},
+            &(struct kho_cursor){{0}});
         pass->status = pass->status != 0 ? pass->status : status;
     }
     if (pass->status != 0)
@@ -292,12 +304,16 @@ static int change_ignore(const struct kho_result *change, void *arg)
 static int full_pass(struct pass *pass)
 {
     struct sweep_collection *state = pass->state;
+    struct sweep_position *position = &pass->collector.result->position;
+    bool resumed = position->collection == state->id;
+    if (!resumed)
+        *position = (struct sweep_position){.collection = state->id};
     state->full_due_ms = pass->begun_ms + FULL_INTERVAL_MS;
     kho_feed_cursor_init(KHO_FEED_FROM_NOW, 0, 1, &state->cursor);
     int status = object_feed_round(&pass->collector.store, &state->cursor, change_ignore, NULL);
     if (status == 0)
-        status = listing_sweep(pass, NULL);
-    if (status != 0 || pass->status != 0)
+        status = listing_sweep(pass, NULL, &position->cursor);
+    if (status != 0 || pass->status != 0 || resumed)
         state->full_due_ms = 0;
     return status;
 }
@@ -349,7 +365,8 @@ int sweep_pass(struct sweep *sweep, struct kho_queue *queue, const struct sweep_
     struct sweep before = *sweep;
     struct found **records = calloc(ENTRIES_MAX, sizeof *records);
     int status = object_call(&cluster, (struct kho_request){.operation = KHO_OP_COLLECTIONS}, &map);
-    *ret_result = (struct sweep_result){.status = records != NULL ? status : -ENOMEM};
+    *ret_result = (struct sweep_result){.status = records != NULL ? status : -ENOMEM,
+                                        .position = options->from};
     if (ret_result->status == 0)
         sweep->collections = NULL;
     else
@@ -370,7 +387,7 @@ int sweep_pass(struct sweep *sweep, struct kho_queue *queue, const struct sweep_
         ret_result->collections++;
         if (pass.state == NULL)
             failure_note(&pass, -ENOMEM, (struct object_name){0});
-        else if (pass_continues(&pass))
+        else if (info->id >= options->from.collection && pass_continues(&pass))
             collection_sweep(&pass);
         if (pass.status == KHO_ECANCELED)
             ret_result->status = KHO_ECANCELED;

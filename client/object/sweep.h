@@ -11,6 +11,12 @@
 
 enum { SWEEP_GRACE_MS = 3600 * 1000, SWEEP_UPLOAD_GRACE_MS = 7 * 24 * 3600 * 1000 };
 
+/* How far the listing of a whole collection has been swept. Zero means that there is none. */
+struct sweep_position {
+    uint32_t collection; /* an id; collections are visited in ascending order */
+    struct kho_cursor cursor;
+};
+
 struct sweep_result {
     int status;              /* 0, or the first error */
     char collection[65];     /* the collection in which that error occurred */
@@ -22,14 +28,16 @@ struct sweep_result {
     uint64_t uploads_aborted;
     uint64_t broken; /* objects with an invalid head or a missing chunk */
     uint64_t failed; /* names, records and collections that could not be examined or swept */
+    struct sweep_position position; /* of the latest such listing */
 };
 
 struct sweep_options {
-    const char *only;          /* the one collection to examine, or NULL for all */
-    uint64_t grace_ms;         /* how long unused records stay */
-    uint64_t upload_grace_ms;  /* the age at which an unfinished upload is aborted */
-    uint64_t bytes_per_second; /* of listed values, as in struct kho_repair_options */
-    bool dry_run;              /* only count what would be deleted and aborted */
+    const char *only;           /* the one collection to examine, or NULL for all */
+    uint64_t grace_ms;          /* how long unused records stay */
+    uint64_t upload_grace_ms;   /* the age at which an unfinished upload is aborted */
+    uint64_t bytes_per_second;  /* of listed values, as in struct kho_repair_options */
+    bool dry_run;               /* only count what would be deleted and aborted */
+    struct sweep_position from; /* the position of an interrupted pass to continue, or zero */
     /* Is called often during a pass. If it returns false, the pass ends with KHO_ECANCELED. */
     bool (*proceed)(const struct sweep_result *so_far, void *arg);
     void *arg;

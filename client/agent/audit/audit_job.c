@@ -6,7 +6,9 @@
  * of another auditor.
  *
  * Without --once, it also verifies the archive when it starts and then at an interval. Every minute
- * it reports that result, and that it is collecting, for `kho status`. */
+ * it reports that result, and that it is collecting, for `kho status`. The report also has
+ * the position of a running verification, which the next process continues. Admins could forge that
+ * position, so a verification from the start follows at once. */
 #include "client/agent/audit/audit_job.h"
 
 #include <internal/base/clock.h>
@@ -52,8 +54,10 @@ static void check_thread(void *arg)
     struct credentials *credentials;
     check->status = credentials_load_cas(check->ca, &credentials, error);
     if (check->status == 0) {
-        struct verification result = {
-            .dir = check->dir, .crypto = credentials_crypto(credentials), .stop = &check->stop};
+        struct verification result = {.dir = check->dir,
+                                      .crypto = credentials_crypto(credentials),
+                                      .stop = &check->stop,
+                                      .intact_volume = &check->intact_volume};
         check->status = verification_run(&result);
         check->flaws = result.change_count + archive_breaks(&result.head);
         if (check->status == 0 && check->flaws > 0)
@@ -64,21 +68,28 @@ static void check_thread(void *arg)
     check->done = true;
 }
 
+static uint64_t check_valid_ms(const struct archive_check *check)
+{
+    return 2 * check->every_ms + HEALTH_JOB_SILENT_MS;
+}
+
 /* Starts a verification that is due, or takes the result of one that has ended. */
 static void check_step(struct audit_state *state)
 {
     struct archive_check *check = &state->check;
     if (!check->running && clock_ms() >= check->due_ms) {
         check->done = false;
+        check->intact_volume = state->verified.next.unit;
+        state->resumed = check->intact_volume != 0;
         check->running = uv_thread_create(&check->thread, check_thread, check) == 0;
     } else if (check->running && check->done) {
         uv_thread_join(&check->thread);
         check->running = false;
-        check->due_ms = clock_ms() + check->every_ms;
-        state->verified = run_record_of(check->status, 2 * check->every_ms + HEALTH_JOB_SILENT_MS);
-        if (check->status == 0)
-            state->intact_ms = state->verified.started_at_ms;
-        state->verified.started_at_ms = state->intact_ms;
+        check->due_ms = state->resumed ? 0 : clock_ms() + check->every_ms;
+        uint64_t intact_ms = state->verified.started_at_ms;
+        state->verified = run_record_of(check->status, check_valid_ms(check));
+        if (check->status != 0)
+            state->verified.started_at_ms = intact_ms;
         state->verified.point = check->flaws;
         state->report_due_ms = 0;
         if (check->status == 0)
@@ -101,6 +112,12 @@ static void report_step(struct audit_state *state)
     const struct run_record alive = run_record_of(0, HEALTH_JOB_SILENT_MS);
     int rc = reserved_put(connection, health_key(HEALTH_PREFIX_AUDIT, name, key),
                           run_record_encode(&alive));
+    if (state->check.running && state->check.intact_volume != 0) {
+        if (state->verified.next.begun_at_ms == 0)
+            state->verified.next.begun_at_ms = alive.started_at_ms;
+        state->verified.next.unit = state->check.intact_volume;
+        state->verified.valid_ms = check_valid_ms(&state->check);
+    }
     if (state->verified.valid_ms != 0)
         (void)reserved_put(connection, health_key(HEALTH_PREFIX_ARCHIVE, name, key),
                            run_record_encode(&state->verified));
@@ -165,7 +182,8 @@ static int collect_until_stopped(struct job *job, struct connection **ret_connec
         return status;
     char key[HEALTH_KEY_SIZE];
     health_key(HEALTH_PREFIX_ARCHIVE, credentials_crypto(collector->credentials)->self.name, key);
-    state->intact_ms = status == 0 ? job_last_success_ms(*ret_connection, key) : 0;
+    if (status == 0)
+        state->verified = job_last_report(*ret_connection, key);
     while (job_supervise(job) && (status = collector_run(collector, *ret_connection, error)) != 0) {
         if (!collector->retryable)
             return status;

@@ -14,6 +14,7 @@ struct archive_check {
     uv_thread_t thread;
     bool running;
     _Atomic bool done, stop;
+    _Atomic uint32_t intact_volume; /* as in struct verification */
     int status;
     uint64_t flaws; /* the changed files and the broken chains */
 };
@@ -21,8 +22,8 @@ struct archive_check {
 struct audit_state {
     struct collector collector;
     struct archive_check check;
-    struct run_record verified; /* the result of the last verification, or zero */
-    uint64_t intact_ms;         /* see job_last_success_ms() */
+    struct run_record verified; /* the result of the last verification; see job_last_report() */
+    bool resumed;               /* the running verification continues that of an earlier process */
     uint64_t report_due_ms;
     bool failing;    /* a failure has been reported, and nothing has been collected since */
     bool has_result; /* a run with --once has ended, and the collector has its totals */

@@ -4,7 +4,7 @@
  * collections that are due. It uses the times in the backup files, so a restart causes no extra
  * backup and skips none. During long work, and while the job waits to retry a failure, a second
  * connection keeps copying the policy and the ledgers. At a longer interval, the job verifies the
- * directory and removes old chains.
+ * directory and removes old chains. A restarted job continues an interrupted point or check.
  *
  * Failure: the job does not start without its keys and its directory. A later failure is logged,
  * and the job retries after a short pause. The pause doubles while the failures last. If a check
@@ -12,6 +12,7 @@
 #include "client/agent/backup/backup_job.h"
 
 #include <errno.h>
+#include <fcntl.h>
 #include <sys/stat.h>
 
 #include <internal/base/base.h>
@@ -29,6 +30,8 @@ enum { WEEK_MS = 7 * DAY_S * 1000, KEEP_S = 30 * DAY_S, RULES_MS = 60000, RULES_
 
 /* The file in the directory whose time is that of the last check. */
 #define CHECKED_FILE "checked"
+/* The journal of an unfinished check (upkeep.h). */
+#define CHECKING_FILE "checking"
 
 struct schedule {
     uint64_t every_ms, full_every_ms, check_every_ms;
@@ -154,12 +157,26 @@ static void broken_cb(void *job, const char *collection)
         run_backup(job, &options);
 }
 
+/* Dates the file by this machine's clock, from which that of a file server may differ. */
+static int mark_checked(const char *path)
+{
+    const struct timespec now = {.tv_sec = (time_t)(wall_clock_ms() / 1000)};
+    int rc = atomic_file_write(path, "", 0);
+    if (rc == 0)
+        (void)utimensat(AT_FDCWD, path, (const struct timespec[]){now, now}, 0);
+    return rc;
+}
+
 static void check_if_due(struct job *job)
 {
     struct schedule *schedule = job->state;
     struct backup_options all = schedule->options;
-    struct upkeep_options options = {
-        .backup = &all, .keep_s = schedule->keep_s, .removed = removed_cb, .broken = broken_cb};
+    char *journal = ops_format("%s/" CHECKING_FILE, all.dir);
+    struct upkeep_options options = {.backup = &all,
+                                     .journal = journal,
+                                     .keep_s = schedule->keep_s,
+                                     .removed = removed_cb,
+                                     .broken = broken_cb};
     char *path = ops_format("%s/" CHECKED_FILE, all.dir);
     struct ops_error error;
     struct stat status;
@@ -171,7 +188,7 @@ static void check_if_due(struct job *job)
         schedule->failure = 0;
         options.now_ms = confirmed_time_ms(&schedule->target);
         int rc = upkeep_run(&options, &error);
-        if (rc == 0 && (rc = atomic_file_write(path, "", 0)) != 0)
+        if (rc == 0 && (rc = mark_checked(path)) != 0)
             ops_fail(&error, rc, "cannot write %s: %s", path, kho_strerror(rc));
         if (rc == 0)
             logger_event(LEVEL_INFO, "backups_checked", 0, NULL, "read all points in %s", all.dir);
@@ -182,6 +199,7 @@ static void check_if_due(struct job *job)
                                 schedule->check_every_ms);
     }
     free(path);
+    free(journal);
 }
 
 /* --- The schedule ----------------------------------------------------------------------------- */
@@ -196,6 +214,7 @@ static int prepare_round(struct job *job, struct ops_error *error)
                                      .unencrypted = args_flag(args, "unencrypted"),
                                      .full_every_ms = schedule->full_every_ms,
                                      .every_ms = schedule->every_ms,
+                                     .resume = true,
                                      .renew_reports = !schedule->current,
                                      .done = done_cb,
                                      .failed = failed_cb,

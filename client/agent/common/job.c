@@ -18,7 +18,6 @@
 #include "client/agent/common/kho_conf.h"
 #include "client/ops/base/memory.h"
 #include "client/ops/cluster/reserved.h"
-#include "client/ops/health/job_record.h"
 
 enum { SIGNAL_POLL_MS = 100, RECONNECT_DELAY_MS = 2000 };
 
@@ -264,7 +263,7 @@ int job_connect(struct job *job, struct connection **ret_connection, struct ops_
 
 struct report_read {
     struct waited_status waited;
-    uint64_t success_ms;
+    struct run_record record;
 };
 
 static void report_cb(struct kho *client, const struct kho_result *results, size_t count, void *arg)
@@ -273,18 +272,18 @@ static void report_cb(struct kho *client, const struct kho_result *results, size
     struct run_record record;
     (void)count;
     if (results->status == 0 && run_record_decode(results->value, results->value_len, &record))
-        read->success_ms = record.started_at_ms;
+        read->record = record;
     waited_status_cb(client, results->status, &read->waited);
 }
 
-uint64_t job_last_success_ms(struct connection *connection, const char *key)
+struct run_record job_last_report(struct connection *connection, const char *key)
 {
     const struct kho_item item = reserved_item(key, NULL);
-    struct report_read read = {.success_ms = wall_clock_ms()};
+    struct report_read read = {.record.started_at_ms = wall_clock_ms()};
     int rc = kho_get(connection->client, HEALTH_COLLECTION, &item, 1, connection->deadline_ms,
                      report_cb, &read, NULL);
     (void)connection_await(connection, rc, &read.waited);
-    return read.success_ms;
+    return read.record;
 }
 
 int job_run(const struct job_type *type, const struct args *command_line, void *state,

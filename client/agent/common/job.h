@@ -14,6 +14,7 @@
 
 #include "client/agent/common/target_args.h"
 #include "client/ops/cluster/connection.h"
+#include "client/ops/health/job_record.h"
 
 /* The entries that the options of every job include. */
 #define JOB_OPTIONS                                                                                \
@@ -83,9 +84,9 @@ int job_target(const struct job *job, struct target *ret_target, struct ops_erro
  * closes *ret_connection, which becomes job->connections[0]. Returns 0, or else fills in `error`
  * and returns KHO_ECANCELED if the job must stop, or another status if an option is invalid. */
 int job_connect(struct job *job, struct connection **ret_connection, struct ops_error *error);
-/* Returns the time of the last success in the report under `key`, or the present time if there is
- * no readable report. A failure must keep it, or the waiver of an earlier failure would apply. */
-uint64_t job_last_success_ms(struct connection *connection, const char *key);
+/* Returns the report under `key`. If there is no readable one, it has only the present time as its
+ * last success. A failure must keep that time, or the waiver of an earlier failure would apply. */
+struct run_record job_last_report(struct connection *connection, const char *key);
 
 /* Reports what the job is doing, or with a negative `status` why it cannot work. `systemctl status`
  * shows the latest report. It is also logged as by logger_event(), unless it repeats the error

@@ -70,6 +70,8 @@ static const struct stat_metric {
     [STAT_encrypted] = {"encrypted_shards", 1, "Shards that encrypt their data."},
     [STAT_erasure_overdue] = {"erasure_overdue_shards", 1,
                               "Shards that have not completed an erasure within 72 hours."},
+    [STAT_purge_overdue] = {"purge_overdue_shards", 1,
+                            "Shards with a tombstone that should have been purged weeks ago."},
 };
 
 /* --- The text format -------------------------------------------------------------------------- */

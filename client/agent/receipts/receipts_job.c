@@ -1,5 +1,8 @@
 /* receipts_job.c: at an interval, verifies the receipts in a directory, advances the open ones, and
- * reports the result for `kho status`. A receipt that fails does not stop the others. */
+ * reports the result for `kho status`. A receipt that fails does not stop the others.
+ *
+ * The directory only grows, so a round holds one receipt at a time. It begins with the newest, so
+ * that the open ones advance even if every round is interrupted. */
 #include "client/agent/receipts/receipts_job.h"
 
 #include <stdlib.h>
@@ -34,20 +37,24 @@ static int advance(struct connection *connection, const struct receipt_file *fil
 /* Returns 0, or the status of the last failure. */
 static int run_round(struct job *job, struct connection *connection, const char *ca)
 {
-    struct receipt_files files = {0};
+    struct path_list list = {0};
     struct ops_error error;
     connection_refresh(connection);
-    int status = receipt_files_load(&files, job->started.words[0], ca, &error);
-    for (size_t i = 0; i < files.count && job_supervise(job); i++)
-        if (advance(connection, &files.files[i], &error) != 0) {
+    int status = receipt_files_list(job->started.words[0], &list, &error);
+    for (size_t i = list.count; i-- > 0 && job_supervise(job);) {
+        struct receipt_files one = {0};
+        if (receipt_files_require(&one, list.paths[i], ca, &error) != 0 ||
+            advance(connection, one.files, &error) != 0) {
             status = error.status;
             logger_event(LEVEL_ERROR, "receipt_failed", status, NULL, "%s", error.message);
         }
+        receipt_files_fini(&one);
+    }
     if (status != 0)
         job_report(job, LEVEL_WARNING, "receipts_behind", status, NULL, "%s", error.message);
     else if (job->failure != 0)
         job_report(job, LEVEL_INFO, "receipts_current", 0, NULL, "no receipt is overdue");
-    receipt_files_fini(&files);
+    path_list_fini(&list);
     return status;
 }
 
@@ -60,9 +67,12 @@ static int run(struct job *job, struct ops_error *error)
     job_report(job, LEVEL_INFO, "started", 0, json_pack("{s:s}", "version", kho_version_string()),
                "completing the receipts in %s", job->started.words[0]);
     int rc = job_connect(job, &connection, error);
-    uint64_t worked_ms = rc == 0 ? job_last_success_ms(connection, HEALTH_KEY_RECEIPTS) : 0;
+    uint64_t worked_ms =
+        rc == 0 ? job_last_report(connection, HEALTH_KEY_RECEIPTS).started_at_ms : 0;
     while (rc == 0 && job_supervise(job)) {
         int status = run_round(job, connection, ca);
+        if (!job_supervise(job))
+            break; /* an interrupted round is not a success */
         struct run_record record = run_record_of(status, 2 * *every_ms + HEALTH_JOB_SILENT_MS);
         record.started_at_ms = worked_ms = status == 0 ? record.started_at_ms : worked_ms;
         char *text = run_record_encode(&record);

@@ -41,6 +41,7 @@
 #include "client/ops/base/text.h"
 #include "client/ops/cluster/reserved.h"
 #include "client/ops/cluster/trash.h"
+#include "client/ops/copy/copy.h"
 #include "client/ops/erasure/ledger.h"
 #include "client/ops/repair/repair_run.h"
 #include "client/ops/repair/replace_node.h"
@@ -82,6 +83,7 @@ struct repaird {
     bool available;       /* all partitions can be read and written */
     bool writes_accepted; /* the cluster and each node that responds accept writes */
     struct record record;
+    bool inheriting; /* the previous daemon's record is being read */
     /* The current repair. */
     bool working; /* a repair or a replacement is running */
     bool ended;   /* the call that the main loop waits for has completed */
@@ -190,8 +192,12 @@ static void on_expiry(struct expiry *expiry)
     const struct expiry_result *r = &expiry->result;
     struct small_text time, deleted, records;
     char error[400] = "";
+    record_pass_reached(&repaird->record.counts.expiry, expiry->position.collection,
+                        &(struct kho_cursor){{expiry->position.part}}, wall_clock_ms());
     if (!expiry->idle)
         return;
+    if (r->status == KHO_ECANCELED)
+        repaird->next_expiry_ms = 0;
     bool failed = r->status != 0 && r->status != KHO_ECANCELED;
     if (failed)
         snprintf(error, sizeof error, "; %s: %s", r->collection, kho_strerror(r->status));
@@ -203,14 +209,30 @@ static void on_expiry(struct expiry *expiry)
     record_expiry_ended(&repaird->record, r->status, r->deleted, wall_clock_ms());
 }
 
+/* Returns true if passes of the expiry and the sweep may run. */
+static bool passes_allowed(const struct repaird *repaird)
+{
+    return repaird->role == ROLE_ACTIVE && !repaird->stopping && repaird->available &&
+           repaird->record.inherited;
+}
+
 /* Starts an expiry pass if one is due. Call it right after a health check, from which the client
  * learns the cluster time. If the pass cannot start or has no work, the next check tries again. */
 static void start_expiry(struct repaird *repaird)
 {
-    bool due = repaird->role == ROLE_ACTIVE && !repaird->stopping && repaird->expiry.idle &&
-               repaird->available && now_ms(repaird) >= repaird->next_expiry_ms;
-    if (due && expiry_start(&repaird->expiry) == 0)
+    struct repair_record *counts = &repaird->record.counts;
+    if (!passes_allowed(repaird) || !repaird->expiry.idle ||
+        now_ms(repaird) < repaird->next_expiry_ms)
+        return;
+    repaird->expiry.position =
+        (struct expiry_position){counts->expiry.unit, counts->expiry.cursor[0]};
+    int rc = expiry_start(&repaird->expiry);
+    if (rc == 0) {
         repaird->next_expiry_ms = now_ms(repaird) + EXPIRY_INTERVAL_MS;
+    } else if (rc == -ENOENT) {
+        counts->expiry = (struct pass_progress){0};
+        counts->expiry_failures = 0;
+    }
 }
 
 /* Describes why a map change failed. Nodes allow an admin, so KHO_EDENIED comes from etcd. */
@@ -300,7 +322,7 @@ static void update_has_work(struct repaird *repaird)
 static void publish_record(struct repaird *repaird)
 {
     struct record *record = &repaird->record;
-    if (repaird->role != ROLE_ACTIVE ||
+    if (repaird->role != ROLE_ACTIVE || !record->inherited ||
         !record_due(record, repaird->writes_accepted, now_ms(repaird)))
         return;
     struct repair_record stored = record_get(record, repaird->name, wall_clock_ms());
@@ -309,6 +331,40 @@ static void publish_record(struct repaird *repaird)
         record->written = true;
         record->written_ms = now_ms(repaird);
     }
+}
+
+static void advance_passes(struct repaird *repaird)
+{
+    /* A pass skips what it cannot read, so it pauses during an outage. */
+    if (!repaird->available) {
+        expiry_cancel(&repaird->expiry);
+        sweeper_cancel(&repaird->sweeper);
+    }
+    sweeper_poll(&repaird->sweeper, repaird->connection, passes_allowed(repaird), &repaird->record);
+    publish_record(repaird);
+    start_expiry(repaird);
+}
+
+static void on_previous_record(struct kho *client, const struct kho_result *results, size_t count,
+                               void *arg)
+{
+    struct repaird *repaird = arg;
+    (void)client;
+    (void)count;
+    repaird->inheriting = false;
+    if (repaird->stopping || copy_is_transient(results->status))
+        return;
+    record_inherit(&repaird->record, results->value, results->value_len);
+    advance_passes(repaird);
+}
+
+/* Starts to read the previous daemon's record, which this one must not overwrite before that. */
+static void inherit_record(struct repaird *repaird)
+{
+    const struct kho_item item = reserved_item(HEALTH_KEY_REPAIR_JOB, NULL);
+    if (repaird->role == ROLE_ACTIVE && !repaird->record.inherited && !repaird->inheriting)
+        repaird->inheriting = kho_get(repaird->connection->client, HEALTH_COLLECTION, &item, 1,
+                                      REQUEST_TIMEOUT_MS, on_previous_record, repaird, NULL) == 0;
 }
 
 /* A node with an outdated map still allows withdrawn access, so it must not wait for a repair. The
@@ -334,11 +390,8 @@ static void process_report(struct repaird *repaird, const struct kho_health_repo
         repaird->writes_accepted &=
             repaird->health.nodes[i].status != 0 || report->node_health[i].can_write;
     deliver_map(repaird, report);
-    sweeper_poll(&repaird->sweeper, repaird->connection,
-                 repaird->role == ROLE_ACTIVE && !repaird->stopping && repaird->available,
-                 &repaird->record);
-    publish_record(repaird);
-    start_expiry(repaird);
+    inherit_record(repaird);
+    advance_passes(repaird);
     delete_overdue_trash(repaird);
     renew_signature(repaird);
 }
@@ -641,7 +694,8 @@ static void work_until_stopped(struct repaird *repaird)
             run_repair(repaird);
     }
     expiry_fini(&repaird->expiry);
-    sweeper_fini(&repaird->sweeper);
+    sweeper_fini(&repaird->sweeper, &repaird->record);
+    repaird->record.written = false; /* the next daemon needs the latest positions */
     publish_record(repaird);
     release_lease(repaird);
     uv_close((uv_handle_t *)&repaird->tick, NULL);

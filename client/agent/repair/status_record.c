@@ -2,9 +2,36 @@
 #include "client/agent/repair/status_record.h"
 
 #include <stdio.h>
+#include <string.h>
 
 #include "client/agent/repair/schedule.h"
 #include "client/ops/base/error.h"
+
+void record_inherit(struct record *record, const void *bytes, size_t len)
+{
+    struct repair_record stored, *counts = &record->counts;
+    record->inherited = true;
+    if (!repair_record_decode(bytes, len, &stored))
+        return;
+    counts->expiry = stored.expiry;
+    counts->expiry_at_ms = stored.expiry_at_ms;
+    counts->expiry_failures = stored.expiry_failures;
+    counts->records_expired = stored.records_expired;
+    counts->sweep = stored.sweep;
+    counts->sweep_at_ms = stored.sweep_at_ms;
+    counts->sweep_failures = stored.sweep_failures;
+}
+
+void record_pass_reached(struct pass_progress *pass, uint32_t collection,
+                         const struct kho_cursor *cursor, uint64_t now_at_ms)
+{
+    if (collection == 0)
+        return;
+    if (pass->begun_at_ms == 0)
+        pass->begun_at_ms = now_at_ms;
+    pass->unit = collection;
+    memcpy(pass->cursor, cursor->bytes, sizeof pass->cursor);
+}
 
 void record_progress(struct record *record, const struct kho_repair_result *result)
 {
@@ -30,6 +57,7 @@ void record_expiry_ended(struct record *record, int status, uint64_t deleted, ui
     if (status == KHO_ECANCELED)
         return;
     record->written = false;
+    record->counts.expiry = (struct pass_progress){0};
     record->counts.expiry_failures = status != 0 ? record->counts.expiry_failures + 1 : 0;
     if (status != 0)
         return;
@@ -46,6 +74,7 @@ void record_sweep_ended(struct record *record, const struct sweep_result *result
         return;
     /* A sweep that has nothing to report waits for the record's next regular write. */
     record->written &= result->status == 0 && result->deleted == 0 && counts->sweep_failures == 0;
+    counts->sweep = (struct pass_progress){0};
     counts->objects_broken = result->broken;
     counts->sweep_failures = result->status != 0 ? counts->sweep_failures + 1 : 0;
     if (result->status == 0)

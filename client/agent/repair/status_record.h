@@ -18,6 +18,7 @@ enum { RECORD_PROGRESS_MS = 10000 };
 
 /* The state from which the job record is built. The caller initialises it to zero. */
 struct record {
+    bool inherited; /* record_inherit() has been called */
     bool running;
     int status;                  /* the status of the last repair, whether or not it found work */
     struct repair_record counts; /* the record's counters and times; record_get() adds the rest */
@@ -27,11 +28,19 @@ struct record {
     uint64_t written_ms;
 };
 
+/* Takes over the results and the unfinished passes of the expiry and the sweep from the `len` bytes
+ * that the previous daemon has stored. They may be missing or malformed. */
+void record_inherit(struct record *record, const void *bytes, size_t len);
+/* Records the position of a running pass, for the next regular write. A `collection` of 0 means
+ * that it has none yet. */
+void record_pass_reached(struct pass_progress *pass, uint32_t collection,
+                         const struct kho_cursor *cursor, uint64_t now_at_ms);
 /* Records the progress of a repair that has found work. */
 void record_progress(struct record *record, const struct kho_repair_result *result);
 /* Records the end of a repair, whether or not it found work. */
 void record_ended(struct record *record, int status, uint64_t now_at_ms);
-/* Records the end of an expiry pass. A cancelled pass is neither a success nor a failure. */
+/* Records the end of an expiry pass. A cancelled pass is neither a success nor a failure, and
+ * remains unfinished. */
 void record_expiry_ended(struct record *record, int status, uint64_t deleted, uint64_t now_at_ms);
 /* The same for a sweep. */
 void record_sweep_ended(struct record *record, const struct sweep_result *result,

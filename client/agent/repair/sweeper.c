@@ -12,6 +12,8 @@
 
 enum { PASSES_PER_GRACE = 6 };
 
+static pthread_mutex_t position_lock = PTHREAD_MUTEX_INITIALIZER;
+
 json_t *sweep_result_json(const struct sweep_result *r)
 {
     return abort_if_null(json_pack(
@@ -38,9 +40,19 @@ char *sweep_error_text(const struct sweep_result *result, bool with_name)
 
 static bool proceed(const struct sweep_result *so_far, void *arg)
 {
-    const struct sweeper *sweeper = arg;
-    (void)so_far;
+    struct sweeper *sweeper = arg;
+    pthread_mutex_lock(&position_lock);
+    sweeper->position = so_far->position;
+    pthread_mutex_unlock(&position_lock);
     return !sweeper->cancelled;
+}
+
+static void position_note(const struct sweeper *sweeper, struct record *record)
+{
+    pthread_mutex_lock(&position_lock);
+    record_pass_reached(&record->counts.sweep, sweeper->position.collection,
+                        &sweeper->position.cursor, wall_clock_ms());
+    pthread_mutex_unlock(&position_lock);
 }
 
 static void *pass_run(void *arg)
@@ -68,24 +80,32 @@ static void pass_report(struct sweeper *sweeper, struct record *record)
     free(error);
     record_sweep_ended(record, r, wall_clock_ms());
     sweeper->status = r->status;
-    sweeper->next_ms = clock_ms() + sweeper->wanted.grace_ms / PASSES_PER_GRACE;
+    if (r->status != KHO_ECANCELED)
+        sweeper->next_ms = clock_ms() + sweeper->wanted.grace_ms / PASSES_PER_GRACE;
 }
 
 /* Starts a pass, if the cluster has something to sweep. Returns 0 or an error. */
-static int pass_start(struct sweeper *sweeper, const struct connection *connection)
+static int pass_start(struct sweeper *sweeper, const struct connection *connection,
+                      struct repair_record *counts)
 {
     struct kho_cluster_info info;
     bool needed = false;
     int status = kho_cluster(connection->client, &info);
     for (size_t i = 0; status == 0 && i < info.collection_count; i++)
         needed |= object_collection_is_live(&info.collections[i]);
-    if (!needed)
+    if (!needed) {
+        counts->sweep = (struct pass_progress){0};
+        counts->sweep_failures = 0;
         return 0;
+    }
     sweeper->begun_ms = clock_ms();
     if (sweeper->queue == NULL &&
         (status = connection_open_queue(connection, &sweeper->queue)) != 0)
         return status;
     sweeper->options = sweeper->wanted;
+    sweeper->position.collection = counts->sweep.unit;
+    memcpy(sweeper->position.cursor.bytes, counts->sweep.cursor, sizeof counts->sweep.cursor);
+    sweeper->options.from = sweeper->position;
     sweeper->options.proceed = proceed;
     sweeper->options.arg = sweeper;
     sweeper->ended = sweeper->cancelled = false;
@@ -97,6 +117,8 @@ static int pass_start(struct sweeper *sweeper, const struct connection *connecti
 void sweeper_poll(struct sweeper *sweeper, const struct connection *connection, bool may_start,
                   struct record *record)
 {
+    if (sweeper->running)
+        position_note(sweeper, record);
     if (sweeper->running && sweeper->ended) {
         pthread_join(sweeper->thread, NULL);
         sweeper->running = false;
@@ -104,7 +126,7 @@ void sweeper_poll(struct sweeper *sweeper, const struct connection *connection, 
     }
     if (sweeper->running || !may_start || clock_ms() < sweeper->next_ms)
         return;
-    int status = pass_start(sweeper, connection);
+    int status = pass_start(sweeper, connection, &record->counts);
     if (status != 0) {
         sweeper->result = (struct sweep_result){.status = status};
         pass_report(sweeper, record);
@@ -116,11 +138,14 @@ void sweeper_cancel(struct sweeper *sweeper)
     sweeper->cancelled = true;
 }
 
-void sweeper_fini(struct sweeper *sweeper)
+void sweeper_fini(struct sweeper *sweeper, struct record *record)
 {
     sweeper_cancel(sweeper);
-    if (sweeper->running)
+    if (sweeper->running) {
         pthread_join(sweeper->thread, NULL);
+        position_note(sweeper, record);
+        record_sweep_ended(record, &sweeper->result, wall_clock_ms());
+    }
     kho_queue_destroy(sweeper->queue);
     sweep_fini(&sweeper->sweep);
 }

@@ -23,7 +23,8 @@ struct sweeper {
     bool running;
     atomic_bool ended, cancelled;
     uint64_t begun_ms, next_ms;
-    int status; /* that of the last pass, so that a failure is logged once */
+    int status;                     /* that of the last pass, so that a failure is logged once */
+    struct sweep_position position; /* a copy of result.position, under a lock */
     /* These belong to the thread while a pass is running. */
     struct sweep sweep;
     struct sweep_options options;
@@ -31,13 +32,14 @@ struct sweeper {
 };
 
 /* Logs a pass that has ended, and notes it in `record`. If `may_start` is set, it then starts a
- * pass if one is due, which is six times per grace period. It does not block. */
+ * pass if one is due, which is six times per grace period. The pass continues the one that
+ * `record` shows as unfinished. It does not block. */
 void sweeper_poll(struct sweeper *sweeper, const struct connection *connection, bool may_start,
                   struct record *record);
 /* Makes a running pass end soon. */
 void sweeper_cancel(struct sweeper *sweeper);
-/* Cancels a running pass, and waits for its end. */
-void sweeper_fini(struct sweeper *sweeper);
+/* Cancels a running pass, and waits for its end, and notes its position in `record`. */
+void sweeper_fini(struct sweeper *sweeper, struct record *record);
 
 /* Returns the counts as a JSON object, which the caller owns. */
 json_t *sweep_result_json(const struct sweep_result *result);

@@ -8,6 +8,9 @@
  * previous point's cursor, and a full one at the beginning. The point is written to a temporary
  * file, which is synced and renamed. Then a report in kho.health tells `kho status` about it.
  *
+ * With `resume`, the file becomes a piece (point.h) after an hour, and if the backup is stopped or
+ * loses the cluster. The next attempt continues at the cursor of the last piece.
+ *
  * Failure: a point that is not complete never gets its name, so no failure can damage a chain. If
  * one collection fails, its report says so, and the others are still backed up. */
 #include "client/ops/backup/backup.h"
@@ -20,6 +23,7 @@
 
 #include "client/ops/backup/succession.h"
 #include "client/ops/base/atomic_file.h"
+#include "client/ops/base/directory.h"
 #include "client/ops/base/memory.h"
 #include "client/ops/cluster/reserved.h"
 #include "client/ops/copy/copy.h"
@@ -28,6 +32,7 @@
 
 /* A ledger can get a point per minute, so its chains are limited in length too. */
 enum { POLL_MS = 250, CHAIN_POINTS_MAX = 1000 };
+enum { PIECE_MS = 3600 * 1000 };
 
 struct backup {
     const struct backup_options *options;
@@ -149,22 +154,30 @@ void backup_report_check(const struct target *target, const char *dir, int statu
 
 /* --- Writing a point -------------------------------------------------------------------------- */
 
-/* Writes the collection's feed to the backup file, up to the end of one round. Returns 0 or an
- * error. Sets *ret_unwritable if the error came from writing the file. */
-static int write_records(struct backup *backup, struct point_writer *writer, bool *ret_unwritable)
+/* One attempt at a point, which writes one or more files. */
+struct attempt {
+    struct point *point; /* its counts and its cursor `to` cover the finished files */
+    struct pages pages;
+    bool in_pieces;
+    bool complete;    /* the current file is the last */
+    int interruption; /* the error for which the current file has become a piece, or 0 */
+    bool unwritable;  /* the latest error came from writing a file */
+};
+
+/* Writes the collection's feed to a file, up to the end of one round or of a piece. */
+static int write_records(struct backup *backup, struct attempt *attempt,
+                         struct point_writer *writer)
 {
     struct point *point = &writer->point;
     const struct backup_options *options = backup->options;
-    struct pages pages;
+    const uint64_t piece_due_ms = clock_ms() + PIECE_MS;
     unsigned failures = 0;
+    bool may_end = false; /* a piece that ended here would save the next attempt some work */
     int rc = 0;
-    pages_init(&pages, &backup->remote, policy_collection(&backup->policy, point->collection),
-               &point->from);
-    pages.follower.observer = options->observer;
-    for (bool done = false; rc == 0 && !done;) {
+    while (rc == 0 && !attempt->complete && !(may_end && clock_ms() >= piece_due_ms)) {
         struct page page;
         bool proceed = options->proceed == NULL || options->proceed(options->arg);
-        rc = proceed ? pages_next(&pages, POLL_MS, &page) : KHO_ECANCELED;
+        rc = proceed ? pages_next(&attempt->pages, POLL_MS, &page) : KHO_ECANCELED;
         if (rc <= 0) {
             rc = rc < 0 && proceed && copy_retry(rc, &failures) ? 0 : rc;
             continue;
@@ -173,17 +186,21 @@ static int write_records(struct backup *backup, struct point_writer *writer, boo
         rc = 0;
         for (size_t i = 0; rc == 0 && i < page.completion.count; i++)
             rc = point_writer_add(writer, &page.completion.records[i]);
-        *ret_unwritable = rc != 0;
-        done = page.completion.done != 0;
+        attempt->unwritable = rc != 0;
+        attempt->complete = page.completion.done != 0;
         kho_completions_release(&page.completion, 1);
+        point->to = attempt->pages.cursor;
+        may_end =
+            attempt->in_pieces && memcmp(&point->to, &attempt->point->to, sizeof point->to) != 0;
         const struct ops_progress progress = {
             .what = point->collection, .records = point->records, .bytes = point->size};
         ops_progress(options->observer, &progress);
     }
-    point->to = pages.cursor;
-    pages_fini(&pages);
     ops_progress(options->observer, NULL);
-    return rc;
+    if (!may_end || attempt->unwritable || (rc != KHO_ECANCELED && !copy_is_transient(rc)))
+        return rc;
+    attempt->interruption = rc;
+    return 0;
 }
 
 /* Returns KHO_ECOLLECTIONGONE if another collection has taken the name during the backup. The point
@@ -195,26 +212,49 @@ static int check_same_collection(struct backup *backup, const struct point *poin
     return rc == 0 && now.id != point->collection_id ? KHO_ECOLLECTIONGONE : rc;
 }
 
-/* Writes the backup point to `out`, and updates *point. Reports errors as write_records() does. */
-static int write_contents(struct backup *backup, FILE *out, struct point *point,
-                          bool *ret_unwritable)
+/* Writes the contents of one file to `out`, and adds them to the attempt's point. */
+static int write_contents(struct backup *backup, struct attempt *attempt, FILE *out)
 {
+    struct point *point = attempt->point;
     struct point_writer writer;
-    bool has_records = point->collection_id != 0;
     int rc = point_writer_init(&writer, out, point, &backup->encoded_map);
-    if (rc == 0 && has_records) {
-        *ret_unwritable = false;
-        rc = write_records(backup, &writer, ret_unwritable);
+    if (rc == 0 && point->collection_id != 0) {
+        attempt->unwritable = false;
+        rc = write_records(backup, attempt, &writer);
+        if (rc == 0 && attempt->complete)
+            rc = check_same_collection(backup, point);
     }
-    if (rc == 0 && has_records)
-        rc = check_same_collection(backup, point);
     if (rc == 0) {
-        *ret_unwritable = true;
+        attempt->unwritable = true;
         rc = point_writer_end(&writer);
     }
-    *point = writer.point;
+    point->records += writer.point.records;
+    point->size += writer.point.size;
+    point->to = writer.point.to;
     point_writer_fini(&writer);
     return rc;
+}
+
+/* Writes the next file of the point whose last file is `path`. */
+static int write_file(struct backup *backup, struct attempt *attempt, const char *path)
+{
+    struct encrypted_writer *encrypter = NULL;
+    struct atomic_file file;
+    int rc = atomic_file_open(&file, path);
+    if (rc != 0)
+        return rc;
+    if (attempt->point->encrypted)
+        rc = encrypted_writer_create(&backup->options->keyring, file.out, ENCRYPTED_HEADER_LAST,
+                                     &encrypter);
+    if (rc == 0)
+        rc = write_contents(backup, attempt,
+                            encrypter != NULL ? encrypted_writer_stream(encrypter) : file.out);
+    if (rc == 0 && !attempt->complete) {
+        free(file.file);
+        file.file = catalog_piece_path(path, attempt->point->pieces++);
+    }
+    rc = atomic_file_close(&file, encrypted_writer_destroy(encrypter, rc));
+    return rc == 0 ? directory_sync(backup->catalog->dir) : rc;
 }
 
 static const char *const DENIED[] = {
@@ -225,32 +265,41 @@ static const char *const DENIED[] = {
     [KHO_COLLECTION_LEDGER] = "access to this erasure ledger is denied; ask an admin to grant list "
                               "on its collection"};
 
-/* Writes the backup point's file, and stores its size, record count and end cursor in *point. */
+/* Writes the remaining files of a point, and stores its size, record count and end cursor in
+ * *point. */
 static int write_point(struct backup *backup, struct point *point, struct ops_error *error)
 {
     char *path = catalog_path(backup->catalog, point);
-    struct encrypted_writer *encrypter = NULL;
-    struct atomic_file file;
-    bool unwritable = true;
-    int rc = atomic_file_open(&file, path);
-    if (rc == 0) {
-        if (point->encrypted)
-            rc = encrypted_writer_create(&backup->options->keyring, file.out, ENCRYPTED_HEADER_LAST,
-                                         &encrypter);
-        if (rc == 0)
-            rc = write_contents(backup,
-                                encrypter != NULL ? encrypted_writer_stream(encrypter) : file.out,
-                                point, &unwritable);
-        rc = atomic_file_close(&file, encrypted_writer_destroy(encrypter, rc));
+    bool has_records = point->collection_id != 0;
+    struct attempt attempt = {.point = point,
+                              .in_pieces =
+                                  backup->options->resume && point->kind != KHO_COLLECTION_LEDGER,
+                              .complete = !has_records,
+                              .unwritable = true};
+    int rc;
+    if (point->pieces == 0) {
+        catalog_remove_pieces(path);
+        point->to = point->from;
     }
-    if (rc != 0 && unwritable)
+    if (has_records)
+        pages_init(&attempt.pages, &backup->remote,
+                   policy_collection(&backup->policy, point->collection), &point->to);
+    attempt.pages.follower.observer = backup->options->observer;
+    do
+        rc = write_file(backup, &attempt, path);
+    while (rc == 0 && !attempt.complete && attempt.interruption == 0);
+    if (has_records)
+        pages_fini(&attempt.pages);
+    bool unwritable = rc != 0 && attempt.unwritable;
+    rc = rc != 0 ? rc : attempt.interruption;
+    if (unwritable)
         ops_fail(error, rc, "cannot write %s: %s; the earlier points are intact", path,
                  kho_strerror(rc));
     else if (rc != 0)
         ops_fail(error, rc, "%s was not backed up: %s", point->collection,
                  rc == KHO_EDENIED ? DENIED[point->kind] : ops_strerror(rc));
     free(path);
-    return rc == 0 ? catalog_sync(backup->catalog, error) : rc;
+    return rc;
 }
 
 /* Returns the header of the full point that would follow the latest point of this name. */
@@ -320,6 +369,21 @@ static int continue_chain(const struct backup *backup, const struct catalog_entr
     return 0;
 }
 
+/* Replaces `point` with an interrupted attempt at it, if one can be continued. */
+static void resume_point(const struct backup *backup, struct point *point)
+{
+    struct point piece;
+    if (catalog_last_piece(backup->catalog, point, &piece) &&
+        point_same_collection(&piece, point) && piece.dataset == point->dataset &&
+        piece.number == point->number && strcmp(piece.collection, point->collection) == 0 &&
+        piece.encrypted == point->encrypted && piece.key_id == point->key_id &&
+        piece.started_ms <= point->started_ms &&
+        (piece.parent == 0 || piece.parent == point->parent)) {
+        *point = piece;
+        point->pieces++;
+    }
+}
+
 static int back_up(struct backup *backup, const struct kho_collection_info *collection,
                    struct ops_error *error)
 {
@@ -344,17 +408,20 @@ static int back_up(struct backup *backup, const struct kho_collection_info *coll
     int rc = options->accept_new
                  ? 0
                  : succession_check_collection(backup->catalog, &backup->map, index, error);
+    const struct point full = point;
     if (rc == 0 && last != NULL && !options->full)
         rc = continue_chain(backup, last, &point, error);
+    if (rc == 0 && options->resume)
+        resume_point(backup, &point);
     if (rc == 0)
         rc = write_point(backup, &point, error);
-    if (rc == KHO_ECURSOR && point.parent != 0) {
+    if (rc == KHO_ECURSOR && (point.parent != 0 || point.id != full.id)) {
         ops_warn(options->observer,
                  "%s: the changes since point %u are no longer known, so this backup is a "
                  "full one; back up more often, or raise the collection's --keep-deletes",
                  point.collection, point.number - 1);
-        point.parent = 0;
-        point.from = (struct kho_feed_cursor){{0}};
+        point = full;
+        point.id = remote_random_id() | 1;
         rc = write_point(backup, &point, error);
     }
     if (rc != 0)
@@ -454,6 +521,11 @@ static int back_up_rules(struct backup *backup, struct ops_error *error)
     return rc;
 }
 
+static bool exists_cb(const void *backup, const char *name)
+{
+    return dataset_of(backup, name) != 0;
+}
+
 static int back_up_all(struct backup *backup, struct ops_error *error)
 {
     const struct backup_options *options = backup->options;
@@ -468,8 +540,10 @@ static int back_up_all(struct backup *backup, struct ops_error *error)
         options->failed(options->arg, error);
     }
     backup->catalog = &catalog;
-    if (rc == 0)
+    if (rc == 0) {
+        catalog_remove_abandoned(&catalog, exists_cb, backup);
         rc = back_up_kind(backup, KHO_COLLECTION_HOLD, error);
+    }
     if (rc == 0)
         rc = back_up_kind(backup, KHO_COLLECTION_ORDINARY, error);
     backup->catalog = NULL;

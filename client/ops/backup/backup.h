@@ -21,6 +21,9 @@ struct backup_options {
     /* Skip a collection until its latest point is this old. A ledger that has changed, and a policy
      * that has changed, are always copied. */
     uint64_t every_ms;
+    /* Keep the work of a point that is interrupted, and continue such a point. It may then lack
+     * writes from before this backup, so it keeps the time of its first attempt. */
+    bool resume;
     /* Also write the reports of skipped collections, which may still show an earlier failure. */
     bool renew_reports;
     /* Receives each point that was written, or that was checked and can be restored. */

@@ -23,6 +23,7 @@
 #include "client/ops/erasure/ledger.h"
 
 #define NAME_FORMAT "%s.%06u.%s"
+#define PIECE_INFIX ".piece."
 #define PART_SUFFIX ".part" /* see atomic_file.h */
 
 static const char *kind_name(bool full)
@@ -140,12 +141,38 @@ char *catalog_path(const struct catalog *catalog, const struct point *point)
                       kind_name(point->parent == 0));
 }
 
-int catalog_sync(const struct catalog *catalog, struct ops_error *error)
+char *catalog_piece_path(const char *point_path, uint32_t index)
 {
-    int rc = directory_sync(catalog->dir);
-    if (rc != 0)
-        ops_fail(error, rc, "cannot sync the directory %s: %s", catalog->dir, kho_strerror(rc));
-    return rc;
+    return ops_format("%.*s" PIECE_INFIX "%u", (int)(strrchr(point_path, '.') - point_path),
+                      point_path, index);
+}
+
+void catalog_remove_pieces(const char *point_path)
+{
+    bool removed = true;
+    for (uint32_t i = 0; removed; i++) {
+        char *path = catalog_piece_path(point_path, i);
+        removed = unlink(path) == 0;
+        free(path);
+    }
+}
+
+void catalog_remove_abandoned(const struct catalog *catalog,
+                              bool (*exists)(const void *arg, const char *collection),
+                              const void *arg)
+{
+    struct path_list list = {0};
+    (void)directory_list(catalog->dir, "*" PIECE_INFIX "0", &list);
+    for (size_t i = 0; i < list.count; i++) {
+        int stem_len = (int)(strlen(list.paths[i]) - strlen(PIECE_INFIX "0"));
+        char *path = ops_format("%.*s.%s", stem_len, list.paths[i], kind_name(true));
+        struct catalog_entry entry;
+        if (name_parse(strrchr(path, '/') + 1, "", &entry) && !exists(arg, entry.collection) &&
+            catalog_find(catalog, entry.collection, entry.number) == NULL)
+            catalog_remove_pieces(path);
+        free(path);
+    }
+    path_list_fini(&list);
 }
 
 const struct catalog_entry *catalog_find(const struct catalog *catalog, const char *collection,
@@ -164,7 +191,7 @@ const struct catalog_entry *catalog_find(const struct catalog *catalog, const ch
 /* Describes the reader's error if `rc` is one, and returns `rc`. */
 static int describe_read(const struct catalog_file *file, int rc, struct ops_error *error)
 {
-    const char *path = file->entry->path, *problem;
+    const char *path = file->path, *problem;
     int refusal =
         rc < 0 && file->decrypter != NULL ? encrypted_reader_error(file->decrypter, &problem) : 0;
     if (refusal != 0)
@@ -200,7 +227,7 @@ static int open_point(struct catalog_file *file)
     const cookie_io_functions_t functions = {.read = read_decrypted};
     uint8_t start[ENCRYPTED_HEADER] = {0};
     struct stat status;
-    file->stored = fopen(file->entry->path, "re");
+    file->stored = fopen(file->path, "re");
     if (file->stored == NULL || fstat(fileno(file->stored), &status) != 0 ||
         pread(fileno(file->stored), start, sizeof start, 0) < 0)
         return -errno;
@@ -219,11 +246,22 @@ static int open_point(struct catalog_file *file)
     return rc;
 }
 
+static void close_point(struct catalog_file *file)
+{
+    point_reader_fini(&file->reader);
+    if (file->decrypter != NULL)
+        fclose(file->reader.in);
+    encrypted_reader_destroy(file->decrypter);
+    if (file->stored != NULL)
+        fclose(file->stored);
+    free(file->path);
+}
+
 int catalog_file_open(struct catalog_file *file, const struct catalog_entry *entry,
                       struct ops_error *error)
 {
     const struct point *point = &file->reader.point;
-    *file = (struct catalog_file){.entry = entry};
+    *file = (struct catalog_file){.entry = entry, .path = ops_format("%s", entry->path)};
     int rc = describe_read(file, open_point(file), error);
     if (rc != 0 || (strcmp(point->collection, entry->collection) == 0 &&
                     point->number == entry->number && (point->parent == 0) == entry->full))
@@ -232,19 +270,69 @@ int catalog_file_open(struct catalog_file *file, const struct catalog_entry *ent
                     entry->path, point->collection, point->number, kind_name(point->parent == 0));
 }
 
+/* Opens piece `index`, and reads its header without comparing it with another. */
+static int open_piece(struct catalog_file *file, const struct catalog_entry *entry, uint32_t index,
+                      struct ops_error *error)
+{
+    *file = (struct catalog_file){.entry = entry, .path = catalog_piece_path(entry->path, index)};
+    int rc = open_point(file);
+    if (rc == -ENOENT)
+        return ops_fail(error, KHO_EDAMAGED, "%s needs %s, which is missing; put that file back",
+                        entry->path, file->path);
+    return describe_read(file, rc, error);
+}
+
+static bool is_piece_of(const struct point *piece, const struct point *point, uint32_t index)
+{
+    return piece->id == point->id && piece->pieces == index &&
+           piece->encrypted == point->encrypted && piece->key_id == point->key_id;
+}
+
+/* Works like catalog_file_open() for piece `index` of `point`, or for its last file. Reading either
+ * returns only that file's blocks. */
+static int catalog_piece_open(struct catalog_file *file, const struct catalog_entry *entry,
+                              const struct point *point, uint32_t index, struct ops_error *error)
+{
+    int rc = index == point->pieces ? catalog_file_open(file, entry, error)
+                                    : open_piece(file, entry, index, error);
+    file->pieces_read = index;
+    if (rc == 0 && !is_piece_of(&file->reader.point, point, index))
+        return ops_fail(error, KHO_EDAMAGED,
+                        "%s does not belong to %s; replace it with an intact copy", file->path,
+                        entry->path);
+    return rc;
+}
+
+static void close_piece(struct catalog_file *file)
+{
+    if (file->piece != NULL)
+        close_point(file->piece);
+    free(file->piece);
+    file->piece = NULL;
+}
+
 int catalog_file_next(struct catalog_file *file, struct point_block *block, struct ops_error *error)
 {
+    for (; file->pieces_read < file->reader.point.pieces; file->pieces_read++) {
+        int rc = 0;
+        if (file->piece == NULL) {
+            file->piece = abort_if_null(malloc(sizeof *file->piece));
+            rc = catalog_piece_open(file->piece, file->entry, &file->reader.point,
+                                    file->pieces_read, error);
+        }
+        if (rc == 0)
+            rc = describe_read(file->piece, point_reader_next(&file->piece->reader, block), error);
+        if (rc != 0)
+            return rc;
+        close_piece(file);
+    }
     return describe_read(file, point_reader_next(&file->reader, block), error);
 }
 
 void catalog_file_close(struct catalog_file *file)
 {
-    point_reader_fini(&file->reader);
-    if (file->decrypter != NULL)
-        fclose(file->reader.in);
-    encrypted_reader_destroy(file->decrypter);
-    if (file->stored != NULL)
-        fclose(file->stored);
+    close_piece(file);
+    close_point(file);
 }
 
 int catalog_check_encrypted(const struct catalog_entry *entry, bool encrypted,
@@ -258,13 +346,13 @@ int catalog_check_encrypted(const struct catalog_entry *entry, bool encrypted,
                     entry->path);
 }
 
-int catalog_read(const struct catalog_entry *entry, catalog_visit_fn visit, void *arg,
-                 const struct ops_observer *observer, struct point *ret_point,
-                 struct ops_error *error)
+int catalog_read_piece(const struct catalog_entry *entry, const struct point *point, uint32_t index,
+                       catalog_visit_fn visit, void *arg, const struct ops_observer *observer,
+                       struct ops_error *error)
 {
     struct point_block *block = abort_if_null(calloc(1, sizeof *block));
     struct catalog_file file;
-    int rc = catalog_file_open(&file, entry, error);
+    int rc = catalog_piece_open(&file, entry, point, index, error);
     if (rc == 0) {
         struct ops_progress progress = {.what = "verify", .total = file.reader.point.size};
         while ((rc = catalog_file_next(&file, block, error)) > 0 && visit(arg, block)) {
@@ -276,11 +364,22 @@ int catalog_read(const struct catalog_entry *entry, catalog_visit_fn visit, void
     }
     if (rc > 0)
         rc = ops_fail(error, KHO_ECANCELED, "reading %s was cancelled", entry->path);
-    if (rc == 0)
-        *ret_point = file.reader.point;
     catalog_file_close(&file);
     point_block_fini(block);
     free(block);
+    return rc;
+}
+
+int catalog_read(const struct catalog_entry *entry, catalog_visit_fn visit, void *arg,
+                 const struct ops_observer *observer, struct point *ret_point,
+                 struct ops_error *error)
+{
+    struct point point;
+    int rc = catalog_header(entry, &point, error);
+    for (uint32_t i = 0; rc == 0 && i <= point.pieces; i++)
+        rc = catalog_read_piece(entry, &point, i, visit, arg, observer, error);
+    if (rc == 0)
+        *ret_point = point;
     return rc;
 }
 
@@ -314,10 +413,40 @@ int catalog_header(const struct catalog_entry *entry, struct point *ret_point,
 {
     struct catalog_file file;
     int rc = catalog_file_open(&file, entry, error);
-    if (rc == 0)
-        *ret_point = file.reader.point;
+    struct point point = file.reader.point;
     catalog_file_close(&file);
+    for (uint32_t i = 0; rc == 0 && i < point.pieces; i++) {
+        rc = catalog_piece_open(&file, entry, &point, i, error);
+        point.records += file.reader.point.records;
+        point.size += file.reader.point.size;
+        catalog_file_close(&file);
+    }
+    if (rc == 0)
+        *ret_point = point;
     return rc;
+}
+
+bool catalog_last_piece(const struct catalog *catalog, const struct point *point,
+                        struct point *ret_piece)
+{
+    const struct catalog_entry entry = {.path = catalog_path(catalog, point),
+                                        .keyring = catalog->keyring};
+    uint32_t count = 0;
+    for (bool intact = true; intact; count += intact) {
+        struct catalog_file file;
+        struct point *piece = &file.reader.point;
+        intact = open_piece(&file, &entry, count, NULL) == 0 &&
+                 is_piece_of(piece, count > 0 ? ret_piece : piece, count);
+        if (intact && count > 0) {
+            piece->records += ret_piece->records;
+            piece->size += ret_piece->size;
+        }
+        if (intact)
+            *ret_piece = *piece;
+        catalog_file_close(&file);
+    }
+    free(entry.path);
+    return count > 0;
 }
 
 int catalog_previous(const struct catalog *catalog, const struct catalog_entry *entry,

@@ -3,6 +3,8 @@
  * Point N of a collection is the file NAME.N.full or NAME.N.incremental, where N has at least six
  * digits. The chain of a point is the latest full point up to it, and all points in between. Other
  * files are ignored. Each change of the policy is a full point of POLICY_POINTS, without records.
+ * If a point has pieces (point.h), they are the files NAME.N.piece.K, from K = 0. The functions
+ * here read them as part of the point, which exists only once its last file does.
  *
  * The functions fail with KHO_ECHECKSUM for a damaged file, KHO_EDAMAGED for an incomplete chain,
  * KHO_EWRONGKEY, KHO_EVERSION or -errno. */
@@ -47,8 +49,10 @@ void catalog_fini(struct catalog *catalog);
 
 /* Returns the path for a point. The caller frees it. */
 char *catalog_path(const struct catalog *catalog, const struct point *point);
-/* Makes the names of new points durable. */
-int catalog_sync(const struct catalog *catalog, struct ops_error *error);
+/* Returns the path for piece `index` of a point. The caller frees it. */
+char *catalog_piece_path(const char *point_path, uint32_t index);
+/* Removes the pieces of a point that does not exist. If one stays, it only wastes space. */
+void catalog_remove_pieces(const char *point_path);
 /* Returns the collection's point `number`, or its latest if that is 0. Returns NULL for none. */
 const struct catalog_entry *catalog_find(const struct catalog *catalog, const char *collection,
                                          uint32_t number);
@@ -59,6 +63,9 @@ struct catalog_file {
     FILE *stored;                       /* the file as it is on the disk */
     struct encrypted_reader *decrypter; /* NULL if the file is not encrypted */
     struct point_reader reader;
+    char *path;
+    struct catalog_file *piece; /* the piece that is being read, or NULL */
+    uint32_t pieces_read;
 };
 /* Reads the header into file->reader.point. Call catalog_file_close() in any case. */
 int catalog_file_open(struct catalog_file *file, const struct catalog_entry *entry,
@@ -72,7 +79,7 @@ void catalog_file_close(struct catalog_file *file);
  * `encrypted`, because it could then be forged. */
 int catalog_check_encrypted(const struct catalog_entry *entry, bool encrypted,
                             struct ops_error *error);
-/* Reads only a point's header. */
+/* Reads only a point's header. Its `records` and `size` include the pieces. */
 int catalog_header(const struct catalog_entry *entry, struct point *ret_point,
                    struct ops_error *error);
 /* Receives a block of records, which is borrowed. Returns false to stop with KHO_ECANCELED. */
@@ -81,6 +88,11 @@ typedef bool (*catalog_visit_fn)(void *arg, const struct point_block *block);
 int catalog_read(const struct catalog_entry *entry, catalog_visit_fn visit, void *arg,
                  const struct ops_observer *observer, struct point *ret_point,
                  struct ops_error *error);
+/* Does the same for piece `index` of the point with the header `point`, or for its last file if
+ * `index` is point->pieces. */
+int catalog_read_piece(const struct catalog_entry *entry, const struct point *point, uint32_t index,
+                       catalog_visit_fn visit, void *arg, const struct ops_observer *observer,
+                       struct ops_error *error);
 struct ledger;
 /* Adds the entries in a point of a ledger to `ledger`. Returns 1 if that has changed it, else 0. */
 int catalog_add_to_ledger(const struct catalog_entry *entry, struct ledger *ledger,
@@ -90,6 +102,16 @@ int catalog_add_to_ledger(const struct catalog_entry *entry, struct ledger *ledg
 int catalog_previous(const struct catalog *catalog, const struct catalog_entry *entry,
                      const struct point *point, struct point *ret_previous,
                      struct ops_error *error);
+
+/* Reads the header of the last intact piece of an interrupted attempt at `point`. Its `records` and
+ * `size` include the earlier pieces. Returns false if there is none. */
+bool catalog_last_piece(const struct catalog *catalog, const struct point *point,
+                        struct point *ret_piece);
+/* Removes the pieces of unfinished points, unless `exists` returns true for their collection.
+ * The caller holds CATALOG_RECORDS. */
+void catalog_remove_abandoned(const struct catalog *catalog,
+                              bool (*exists)(const void *arg, const char *collection),
+                              const void *arg);
 
 struct point_chain {
     const struct catalog_entry *first, *last; /* `first` is a full point */

@@ -17,7 +17,7 @@
 #define POINT_MAGIC 0x426F686Bu /* "khoB" */
 
 enum {
-    POINT_FORMAT = 3,
+    POINT_FORMAT = 4,
     CHECKSUM_AT = POINT_HEADER - 8,
     RECORD_HEADER = 24,
     BLOCK_FULL = 256 << 10, /* a block ends with the record that reaches this size */
@@ -45,7 +45,7 @@ static int stream_error(void)
 static uint64_t block_checksum(const struct point *point, uint64_t offset, const uint8_t *block,
                                size_t len)
 {
-    return XXH3_64bits_withSeed(block + 8, len - 8, point->id + offset);
+    return XXH3_64bits_withSeed(block + 8, len - 8, point_file_id(point) + offset);
 }
 
 bool point_same_collection(const struct point *a, const struct point *b)
@@ -74,6 +74,7 @@ static void header_encode(const struct point *point, uint8_t to[POINT_HEADER])
     memcpy(to + 32, point->cluster, 16);
     memcpy(to + 48, point->collection, strlen(point->collection));
     to[112] = point->kind;
+    kho_store32(to + 116, point->pieces);
     kho_store64(to + 120, point->dataset);
     kho_store64(to + 128, point->started_ms);
     kho_store64(to + 136, point->records);
@@ -92,6 +93,7 @@ static bool header_decode(const uint8_t from[POINT_HEADER], struct point *point)
         .number = kho_load32(from + 24),
         .collection_id = kho_load32(from + 28),
         .kind = from[112],
+        .pieces = kho_load32(from + 116),
         .dataset = kho_load64(from + 120),
         .started_ms = kho_load64(from + 128),
         .records = kho_load64(from + 136),

@@ -8,7 +8,7 @@
  *
  *   off len header
  *     0   4 magic           "khoB"
- *     4   4 format          3. A reader refuses any other format. Later formats keep the size of
+ *     4   4 format          4. A reader refuses any other format. Later formats keep the size of
  *                           the header and the place of its checksum
  *     8   8 id              random; never zero
  *    16   8 parent          the id of the previous point, or zero in a full point
@@ -17,7 +17,8 @@
  *    32  16 cluster         the id of the cluster
  *    48  64 collection      the name, NUL-padded
  *   112   1 kind            enum kho_collection_kind
- *   113   7 reserved        0
+ *   113   3 reserved        0
+ *   116   4 pieces          how many pieces precede this file
  *   120   8 dataset         the id of the collection's data set
  *   128   8 started_ms      when the backup began, by the clock of its machine
  *   136   8 records         including deletions
@@ -27,7 +28,7 @@
  *   248   8 checksum        XXH3-64 of the preceding bytes
  *
  *   off len block
- *     0   8 checksum        XXH3-64 of the rest of the block. The seed is the point's id plus the
+ *     0   8 checksum        XXH3-64 of the rest of the block. The seed is point_file_id() plus the
  *                           block's offset, so a block is valid only in its own place
  *     8   4 stored_len
  *    12   4 raw_len
@@ -41,6 +42,10 @@
  *    16   4 writer
  *    20   4 expires_s
  *    24     the key, then the value
+ *
+ * A point that takes long is written in several files of this format, so that it can be continued
+ * after an interruption. All but the last are *pieces*. They share the point's header, except for
+ * `pieces`, `records`, `size` and `to`, which describe each file.
  *
  * A key can appear more than once in a point. Its record with the highest version counts. Each
  * head of an object comes after all of its chunks, which have the head's version (follower.h). */
@@ -59,7 +64,7 @@ enum { POINT_HEADER = 256, POINT_BLOCK_HEADER = 16, POINT_BLOCK_RECORDS = 1024 }
 /* The header of a point. */
 struct point {
     uint64_t id, parent;
-    uint32_t number;
+    uint32_t number, pieces;
     uint8_t cluster[16];
     char collection[COLLECTION_NAME_SIZE];
     uint32_t collection_id;
@@ -74,6 +79,11 @@ struct point {
 
 /* Returns true if both points are from one collection of one cluster, under whichever names. */
 bool point_same_collection(const struct point *a, const struct point *b);
+/* Returns a number that distinguishes the file with this header from all others. */
+static inline uint64_t point_file_id(const struct point *point)
+{
+    return point->id + ((uint64_t)point->pieces << 48);
+}
 /* Returns true if `point` holds the changes since `previous`. */
 bool point_follows(const struct point *point, const struct point *previous);
 

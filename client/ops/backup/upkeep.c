@@ -8,8 +8,10 @@
 #include "client/ops/backup/upkeep.h"
 
 #include <errno.h>
+#include <fcntl.h>
 #include <unistd.h>
 
+#include "client/ops/base/memory.h"
 #include "client/ops/erasure/ledger.h"
 #include "client/ops/policy/document.h"
 
@@ -21,6 +23,11 @@ struct upkeep {
     struct kho_policy newer;  /* that of the point of the policy that was last examined */
     struct ledger kept;       /* the entries in the points of one ledger that stay */
     bool canceled;
+    /* The journal has the point_file_id() of each intact file, as a line of hexadecimal digits. If
+     * lines are lost or damaged, their files are read again. */
+    FILE *journal;
+    uint64_t *verified; /* the ids that it had at the start, sorted */
+    size_t verified_count;
 };
 
 /* --- Removing --------------------------------------------------------------------------------- */
@@ -95,6 +102,8 @@ static void prune(struct upkeep *upkeep, const struct catalog_entry *first,
             upkeep->backup->failed(upkeep->backup->arg, &failure);
             break;
         }
+        if (!chain_stays)
+            catalog_remove_pieces(entry->path);
         if (!chain_stays && upkeep->options->removed != NULL)
             upkeep->options->removed(upkeep->backup->arg, entry->path);
         chain_stays &= !entry->full;
@@ -160,6 +169,44 @@ static bool proceed_cb(void *arg, const struct point_block *block)
     return !upkeep->canceled;
 }
 
+static int id_compare(const void *left, const void *right)
+{
+    const uint64_t *a = left, *b = right;
+    return (*a > *b) - (*a < *b);
+}
+
+static void journal_open(struct upkeep *upkeep, const char *path)
+{
+    int fd = open(path, O_RDWR | O_APPEND | O_CREAT | O_NOFOLLOW | O_CLOEXEC, 0600);
+    if (fd < 0)
+        return;
+    upkeep->journal = abort_if_null(fdopen(fd, "a+"));
+    for (char line[32]; fgets(line, sizeof line, upkeep->journal) != NULL;)
+        *ARRAY_PUSH(upkeep->verified, upkeep->verified_count) = strtoull(line, NULL, 16);
+    if (upkeep->verified_count > 0)
+        qsort(upkeep->verified, upkeep->verified_count, sizeof *upkeep->verified, id_compare);
+}
+
+/* Verifies the files of a point that the journal lacks, and returns its header. */
+static int check_point(struct upkeep *upkeep, const struct catalog_entry *entry,
+                       struct point *ret_point, struct ops_error *error)
+{
+    int rc = catalog_header(entry, ret_point, error);
+    for (uint32_t i = 0; rc == 0 && i <= ret_point->pieces; i++) {
+        uint64_t id = point_file_id(&(struct point){.id = ret_point->id, .pieces = i});
+        if (upkeep->verified_count > 0 &&
+            bsearch(&id, upkeep->verified, upkeep->verified_count, sizeof id, id_compare) != NULL)
+            continue;
+        rc = catalog_read_piece(entry, ret_point, i, proceed_cb, upkeep, upkeep->backup->observer,
+                                error);
+        if (rc == 0 && upkeep->journal != NULL) {
+            fprintf(upkeep->journal, "%llx\n", (unsigned long long)id);
+            fflush(upkeep->journal);
+        }
+    }
+    return rc;
+}
+
 /* Verifies the `count` points of one collection, and then removes its old ones. */
 static void check_collection(struct upkeep *upkeep, const struct catalog_entry *first, size_t count)
 {
@@ -170,7 +217,7 @@ static void check_collection(struct upkeep *upkeep, const struct catalog_entry *
     struct ops_error failure;
     bool restorable = false, any_failed = false;
     for (const struct catalog_entry *entry = first; entry < first + count; entry++) {
-        int rc = catalog_read(entry, proceed_cb, upkeep, backup->observer, &point, &failure);
+        int rc = check_point(upkeep, entry, &point, &failure);
         if (!proceed_cb(upkeep, NULL))
             return;
         /* Do not check the link to a previous point that has already been reported as failed. */
@@ -215,6 +262,8 @@ int upkeep_run(const struct upkeep_options *options, struct ops_error *error)
     const struct catalog_entry *latest = catalog_find(catalog, POLICY_POINTS, 0);
     if (latest != NULL)
         (void)read_policy(latest, &(struct point){0}, &upkeep.policy);
+    if (rc == 0 && options->journal != NULL)
+        journal_open(&upkeep, options->journal);
     for (size_t at = 0, count; rc == 0 && at < catalog->count; at += count) {
         const struct catalog_entry *first = &catalog->entries[at];
         count = (size_t)(catalog_find(catalog, first->collection, 0) - first) + 1;
@@ -222,6 +271,11 @@ int upkeep_run(const struct upkeep_options *options, struct ops_error *error)
             check_collection(&upkeep, first, count);
         rc = upkeep.canceled ? ops_fail(error, KHO_ECANCELED, "the check was cancelled") : 0;
     }
+    if (upkeep.journal != NULL)
+        fclose(upkeep.journal);
+    if (rc == 0 && options->journal != NULL)
+        (void)unlink(options->journal);
+    free(upkeep.verified);
     policy_fini(&upkeep.policy);
     catalog_fini(&upkeep.catalog);
     return rc;

@@ -17,6 +17,9 @@ struct upkeep_options {
      * gone from the trash for this long. */
     uint32_t keep_s;
     uint64_t now_ms; /* the time by which those ages are measured; 0 removes nothing */
+    /* NULL, or a file that lists what an interrupted check has found intact, which is not read
+     * again. It is removed when the check ends. */
+    const char *journal;
     /* These receive backup->arg, and may be NULL. */
     void (*removed)(void *arg, const char *path);
     void (*broken)(void *arg, const char *collection); /* its latest point cannot be restored */

@@ -50,20 +50,26 @@ static void add_file(struct receipt_files *files, const char *path, const char *
     free(bytes);
 }
 
+int receipt_files_list(const char *path, struct path_list *list, struct ops_error *error)
+{
+    int status = directory_list(path, "?*" SUFFIX, list);
+    if (status == -ENOTDIR)
+        *ARRAY_PUSH(list->paths, list->count) = abort_if_null(strdup(path));
+    else if (status != 0)
+        return ops_fail(error, status, "cannot read the receipts in %s: %s", path,
+                        strerror(-status));
+    return 0;
+}
+
 int receipt_files_load(struct receipt_files *files, const char *path, const char *ca_file,
                        struct ops_error *error)
 {
     struct path_list list = {0};
-    int status = directory_list(path, "?*" SUFFIX, &list);
-    if (status == -ENOTDIR)
-        add_file(files, path, ca_file);
-    else if (status != 0)
-        return ops_fail(error, status, "cannot read the receipts in %s: %s", path,
-                        strerror(-status));
+    int status = receipt_files_list(path, &list, error);
     for (size_t i = 0; i < list.count; i++)
         add_file(files, list.paths[i], ca_file);
     path_list_fini(&list);
-    return 0;
+    return status;
 }
 
 int receipt_files_require(struct receipt_files *files, const char *path, const char *ca_file,

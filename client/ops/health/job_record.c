@@ -10,6 +10,7 @@
 #include <internal/base/clock.h>
 
 #include "client/ops/base/error.h"
+#include "client/ops/base/escape.h"
 #include "client/ops/base/memory.h"
 
 const char *const job_state_names[] = {
@@ -63,6 +64,32 @@ static bool decode_numbers(json_t *json, const struct number *numbers, void *rec
     return true;
 }
 
+/* Returns NULL if no pass is unfinished. */
+static json_t *progress_encode(const struct pass_progress *progress)
+{
+    char cursor[2 * sizeof progress->cursor + 1];
+    if (progress->begun_at_ms == 0)
+        return NULL;
+    hex_encode(progress->cursor, sizeof progress->cursor, cursor);
+    return json_pack("{s:I, s:I, s:s}", "begun_at_ms", (json_int_t)progress->begun_at_ms, "unit",
+                     (json_int_t)progress->unit, "cursor", cursor);
+}
+
+/* Returns zero if the member `name` is missing or malformed. The pass then begins again. */
+static struct pass_progress progress_decode(json_t *json, const char *name)
+{
+    struct pass_progress progress = {0};
+    json_int_t begun_at_ms, unit;
+    const char *cursor;
+    if (json_unpack(json, "{s:{s:I, s:I, s:s}}", name, "begun_at_ms", &begun_at_ms, "unit", &unit,
+                    "cursor", &cursor) != 0 ||
+        begun_at_ms <= 0 || !hex_decode(cursor, progress.cursor, sizeof progress.cursor))
+        return (struct pass_progress){0};
+    progress.begun_at_ms = (uint64_t)begun_at_ms;
+    progress.unit = (uint32_t)unit;
+    return progress;
+}
+
 /* Returns the text if it is short and in printable ASCII, and "" otherwise. */
 static const char *printable(const char *text)
 {
@@ -74,8 +101,10 @@ static const char *printable(const char *text)
 
 char *repair_record_encode(const struct repair_record *record)
 {
-    return encode(json_pack("{s:s, s:s, s:s}", "holder", printable(record->holder), "state",
-                            job_state_names[record->state], "code", printable(record->code)),
+    return encode(json_pack("{s:s, s:s, s:s, s:o*, s:o*}", "holder", printable(record->holder),
+                            "state", job_state_names[record->state], "code",
+                            printable(record->code), "expiry", progress_encode(&record->expiry),
+                            "sweep", progress_encode(&record->sweep)),
                   repair_numbers, record);
 }
 
@@ -92,6 +121,8 @@ bool repair_record_decode(const void *bytes, size_t len, struct repair_record *r
     if (valid) {
         snprintf(record.holder, sizeof record.holder, "%s", printable(holder));
         snprintf(record.code, sizeof record.code, "%s", printable(code));
+        record.expiry = progress_decode(json, "expiry");
+        record.sweep = progress_decode(json, "sweep");
         *ret_record = record;
     }
     json_decref(json);
@@ -121,8 +152,8 @@ bool run_record_is_waived(const struct run_record *record, const void *waiver, s
 
 char *run_record_encode(const struct run_record *record)
 {
-    return encode(json_pack("{s:s, s:s}", "code", printable(record->code), "target",
-                            printable(record->target)),
+    return encode(json_pack("{s:s, s:s, s:o*}", "code", printable(record->code), "target",
+                            printable(record->target), "next", progress_encode(&record->next)),
                   run_numbers, record);
 }
 
@@ -134,6 +165,7 @@ bool run_record_decode(const void *bytes, size_t len, struct run_record *ret_rec
                  json_unpack(json, "{s:s, s?s}", "code", &code, "target", &target) == 0;
     snprintf(ret_record->code, sizeof ret_record->code, "%s", printable(code));
     snprintf(ret_record->target, sizeof ret_record->target, "%s", printable(target));
+    ret_record->next = progress_decode(json, "next");
     json_decref(json);
     return valid;
 }

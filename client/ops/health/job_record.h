@@ -20,6 +20,14 @@ enum { JOB_TEXT_SIZE = 129 };
 enum job_state { JOB_IDLE, JOB_RUNNING, JOB_FAILED, JOB_STATES };
 extern const char *const job_state_names[JOB_STATES];
 
+/* How far an unfinished pass has come, so that the next process can continue it. It is zero if no
+ * pass is unfinished, and is then not stored. */
+struct pass_progress {
+    uint64_t begun_at_ms;
+    uint32_t unit;      /* the id of the current collection, or the number of the current volume */
+    uint8_t cursor[16]; /* the position within that, as the job defines it */
+};
+
 struct repair_record {
     /* A text that is not printable ASCII is stored and read as "". */
     char holder[JOB_TEXT_SIZE]; /* the process that holds the repair lease */
@@ -36,6 +44,7 @@ struct repair_record {
     uint64_t sweep_at_ms, sweep_failures;
     uint64_t bytes_swept;    /* the size of what this daemon's sweeps have deleted */
     uint64_t objects_broken; /* the objects that the last sweep found to be incomplete or invalid */
+    struct pass_progress expiry, sweep;
 };
 
 /* The latest successful run of a job, such as a collection's backup, and any failure since. */
@@ -46,6 +55,7 @@ struct run_record {
     uint64_t failed_at_ms;      /* when a later run last failed, or 0 */
     char code[JOB_TEXT_SIZE];   /* status_code_name() of that failure, or "" */
     char target[JOB_TEXT_SIZE]; /* "", or a job's target, whose hash is then `point` */
+    struct pass_progress next;  /* the following run, if it has begun */
 };
 /* Returns the record of a run that has just ended with `status`. */
 struct run_record run_record_of(int status, uint64_t valid_ms);

@@ -15,6 +15,8 @@ enum {
     CERTIFICATE_LIFE_PARTS = 5,
     CERTIFICATE_LAPSE_PARTS = 20,
     PASS_FAILURES = 3, /* of the expiry or the sweep, in a row */
+    EXPIRY_SLOW_DAYS = 7,
+    SWEEP_SLOW_DAYS = 30,
     GRANT_NOTICE_MS = 14 * 86400 * 1000,
     QUOTA_PERCENT = 90,
     AUDIT_BACKLOG_PERCENT = 25
@@ -67,6 +69,10 @@ static const struct node_warning {
     {"erasure_overdue", STAT_erasure_overdue, 1, STAT_COUNT, true,
      "has not completed an erasure within 72 hours", "check_erasure",
      "Check the free disk space, the option --compact-rate and the log of node {node}.", NULL},
+    {"purge_overdue", STAT_purge_overdue, 1, STAT_COUNT, false,
+     "still has the keys of records that were deleted long ago", "check_purge",
+     "Check that repairs succeed, and that no node has --scrub-days 0 or --compact-rate 0.",
+     "kho repair"},
     {"key_rotating", STAT_old_key_files, 1, STAT_COUNT, false, "still needs an old master key",
      "keep_old_key", "Keep the old master key on node {node} until no file needs it.", NULL},
     {"uring_refused", STAT_uring_refused, 1, STAT_COUNT, false,
@@ -388,6 +394,20 @@ static void warn_auditors_removed(struct snapshot *snapshot)
     }
 }
 
+/* Warns if a pass of the repair daemon has not ended after `days`. */
+static void warn_slow_pass(struct snapshot *snapshot, const char *code, const char *name,
+                           const struct pass_progress *pass, uint64_t days)
+{
+    uint64_t age_s = job_age_s(pass->begun_at_ms, snapshot->taken_at_ms);
+    struct small_text age;
+    if (pass->begun_at_ms == 0 || age_s <= days * 86400 || snapshot->repair_stale)
+        return;
+    struct finding *warning = finding_warn(snapshot, code, NULL,
+                                           ops_format("The %s began %s ago, and has not ended.",
+                                                      name, human_seconds((double)age_s, &age)));
+    finding_advise(warning, "raise_repair_rate", "Raise --max-rate of the repair daemon.");
+}
+
 static void warn_jobs(struct snapshot *snapshot)
 {
     struct finding *warning;
@@ -426,6 +446,10 @@ static void warn_jobs(struct snapshot *snapshot)
         finding_advise(warning, "run_sweep", "Sweep now, to see the object and the cause.");
         finding_command(warning, "kho sweep");
     }
+    warn_slow_pass(snapshot, "expiry_slow", "deletion of expired records", &snapshot->repair.expiry,
+                   EXPIRY_SLOW_DAYS);
+    warn_slow_pass(snapshot, "sweep_slow", "sweep of objects", &snapshot->repair.sweep,
+                   SWEEP_SLOW_DAYS);
 }
 
 /* Warns if a running repair daemon has missed two advances of the witnesses (R16). */

@@ -25,7 +25,9 @@ struct mirror_state {
     uint64_t copied_until_ms;        /* that copy has every write from before this time */
     uint32_t staging_id;             /* the id of a new copy that is being filled, or 0 */
     struct kho_feed_cursor cursor;   /* how far the new copy, or else the complete one, has come */
-    int erasing;                     /* 1 if the target's ledgers may have unapplied entries */
+    uint32_t hold_id; /* the id of the hold's copy that was last being filled, or 0 */
+    struct kho_feed_cursor hold_cursor; /* how far that has come */
+    int erasing;                        /* 1 if the target's ledgers may have unapplied entries */
 };
 
 /* A process that holds states. */

@@ -197,8 +197,11 @@ int protection_match_holds(struct track *track)
             track->hold_since_ms = wall_clock_ms();
         if (copy == NULL)
             return session_create_collection(mirror, hold->name, *hold);
-        /* A hold never changes, so an interrupted copy simply gets all records again. */
-        stream_open(mirror, &track->hold, hold, copy, &(struct kho_feed_cursor){{0}});
+        struct mirror_state *state = &track->claim.state;
+        if (state->hold_id != copy->id)
+            state->hold_cursor = (struct kho_feed_cursor){{0}};
+        state->hold_id = copy->id;
+        stream_open(mirror, &track->hold, hold, copy, &state->hold_cursor);
         return 0;
     }
     stream_close(&track->hold);
@@ -209,13 +212,19 @@ int protection_match_holds(struct track *track)
 static int write_hold_page(struct track *track, const struct page *page)
 {
     static const struct ledger none; /* an erasure never touches a hold */
-    return stream_write(track->mirror, &track->hold, page, &none);
+    int rc = stream_write(track->mirror, &track->hold, page, &none);
+    if (rc == 0)
+        track->claim.state.hold_cursor = *page->completion.feed_cursor;
+    return rc;
 }
 
 int protection_copy_hold(struct track *track)
 {
     struct ops_error *error = track->mirror->error;
     int rc = stream_read(track, &track->hold, write_hold_page);
+    if (rc == KHO_ECURSOR)
+        track->claim.state.hold_id =
+            0; /* a hold never changes, so it simply gets all records again */
     if (rc == KHO_EDENIED)
         return ops_fail(error, rc,
                         "cannot read the hold %s; the mirror's grant of 'list' needs the purpose "

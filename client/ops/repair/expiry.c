@@ -9,8 +9,11 @@
  * through a feed, which unlike a scan can skip the chunks. The age of a head is that of its
  * version, because the time inside it comes from the writer's clock.
  *
+ * A scan cannot be continued. If a pass was interrupted in a collection, the next one therefore
+ * reads that collection in parts, each through a feed, and remembers which parts are done.
+ *
  * Failure: a record that cannot be read or deleted is counted, and is left for the next pass. If a
- * page fails, the pass continues with the next collection. */
+ * page fails, the pass continues with the next part or collection. */
 #include "client/ops/repair/expiry.h"
 
 #include <errno.h>
@@ -30,6 +33,7 @@ enum {
     DEFAULT_BYTES_PER_SECOND = 64 << 20,
     PAUSE_FACTOR = 4, /* ratio of the pause after a page to the time that the page took */
     BUSY_PAUSE_MAX_MS = 5000,
+    RESUMED_PARTS = 64,
     COUNTER_TIME_SHIFT = 20 /* see struct kho_version */
 };
 
@@ -94,7 +98,7 @@ static uint64_t pause_ms(const struct expiry *expiry)
                    expiry->page_bytes * 1000 / rate);
 }
 
-/* Finishes a page of the scan. After an error, the rest of the collection is skipped. */
+/* Finishes a page of the scan. After an error, the rest of the part is skipped. */
 static void page_end(struct expiry *expiry, int status)
 {
     expiry->call = 0;
@@ -138,8 +142,9 @@ static void delete_expired(struct expiry *expiry, const struct kho_collection_in
     for (size_t i = 0; i < count; i++) {
         const struct kho_result *record = &results[i];
         expiry->page_bytes += record->key_len + record->value_len;
-        if (record->status == 0 && settings->objects &&
-            (record->deleted || !object_key_is_head(record->key, record->key_len)))
+        if (record->status == 0 &&
+            (record->deleted ||
+             (settings->objects && !object_key_is_head(record->key, record->key_len))))
             continue;
         expiry->result.records++;
         if (record->status != 0)
@@ -168,10 +173,11 @@ static void on_page(struct kho *client, int status, const struct kho_result *res
                     int done, void *arg)
 {
     struct expiry *expiry = arg;
-    const struct kho_collection_info *settings = find_collection(expiry, expiry->collection);
+    const struct kho_collection_info *settings =
+        find_collection(expiry, expiry->position.collection);
     (void)client;
     /* The collection may have been dropped or renamed, or its expiry may have been turned off. */
-    bool wanted = settings != NULL && settings->id == expiry->collection &&
+    bool wanted = settings != NULL && settings->id == expiry->position.collection &&
                   strcmp(settings->name, expiry->name) == 0;
     expiry->scan_ended = done != 0 || !wanted;
     if (wanted && status == 0 && !expiry->cancelled)
@@ -193,25 +199,48 @@ static void pass_end(struct expiry *expiry)
 {
     if (expiry->cancelled)
         expiry->result.status = KHO_ECANCELED;
+    else
+        expiry->position = (struct expiry_position){0};
     expiry->result.seconds = (double)(now_ms(expiry) - expiry->begun_ms) / 1000;
     expiry->idle = true;
     expiry->report(expiry);
 }
 
-static int collection_open(struct expiry *expiry, const struct kho_collection_info *settings)
+/* Starts to read at the position, or else at the start of the later collection `settings`. */
+static int part_open(struct expiry *expiry, const struct kho_collection_info *settings)
 {
-    expiry->collection = settings->id;
-    snprintf(expiry->name, sizeof expiry->name, "%s", settings->name);
-    expiry->scan_ended = false;
-    expiry->result.collections++;
     struct kho *client = expiry->connection->client;
+    const struct kho_feed_options options = {
+        .disk_order = 1, .value_len_max = settings->objects ? OBJECT_HEAD_MAX : 0};
+    struct kho_feed_cursor start;
+    if (settings->id != expiry->position.collection) {
+        expiry->position = (struct expiry_position){.collection = settings->id};
+        expiry->parts = 1;
+    }
+    snprintf(expiry->name, sizeof expiry->name, "%s", settings->name);
+    expiry->is_open = true;
+    expiry->scan_ended = false;
+    expiry->result.collections += expiry->position.part == 0;
+    kho_feed_cursor_init(KHO_FEED_FROM_START, expiry->position.part, expiry->parts, &start);
     kho_set_actor(client, KHO_ACTOR_EXPIRY);
-    const struct kho_feed_options heads = {.disk_order = 1, .value_len_max = OBJECT_HEAD_MAX};
-    int status = settings->objects
-                     ? kho_feed_open_with(client, expiry->name, NULL, &heads, &expiry->feed)
+    int status = settings->objects || expiry->parts > 1
+                     ? kho_feed_open_with(client, expiry->name, &start, &options, &expiry->feed)
                      : kho_scan_open(client, expiry->name, SCAN_MEMORY_MAX, &expiry->scan);
     kho_set_actor(client, NULL);
     return status;
+}
+
+/* Ends the current part, if there is one. Returns the lowest id of a collection with work left. */
+static uint32_t part_close(struct expiry *expiry)
+{
+    kho_scan_close(expiry->connection->client, expiry->scan);
+    kho_feed_close(expiry->connection->client, expiry->feed);
+    expiry->scan = NULL;
+    expiry->feed = NULL;
+    if (expiry->is_open && !expiry->cancelled)
+        expiry->position.part++;
+    expiry->is_open = false;
+    return expiry->position.collection + (expiry->position.part == expiry->parts);
 }
 
 /* Fetches the next page, of this collection or of the next one. */
@@ -221,16 +250,12 @@ static void on_timer(uv_timer_t *timer)
     struct connection *connection = expiry->connection;
     int status = 0;
     if (expiry->scan_ended || expiry->cancelled) {
-        kho_scan_close(connection->client, expiry->scan);
-        kho_feed_close(connection->client, expiry->feed);
-        expiry->scan = NULL;
-        expiry->feed = NULL;
-        const struct kho_collection_info *next = find_collection(expiry, expiry->collection + 1);
+        const struct kho_collection_info *next = find_collection(expiry, part_close(expiry));
         if (next == NULL || expiry->cancelled) {
             pass_end(expiry);
             return;
         }
-        status = collection_open(expiry, next);
+        status = part_open(expiry, next);
     }
     expiry->page_begun_ms = now_ms(expiry);
     expiry->page_bytes = 0;
@@ -271,7 +296,8 @@ int expiry_start(struct expiry *expiry)
     expiry->result = (struct expiry_result){.status = 0};
     expiry->idle = expiry->cancelled = false;
     expiry->begun_ms = now_ms(expiry);
-    expiry->collection = 0;
+    expiry->parts = RESUMED_PARTS;
+    expiry->position.part %= RESUMED_PARTS;
     expiry->scan_ended = true;
     uv_timer_start(&expiry->timer, on_timer, 0, 0);
     return 0;

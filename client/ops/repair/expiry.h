@@ -22,6 +22,12 @@ struct expiry_result {
     double seconds;
 };
 
+/* The work that a pass has left: a part of one collection, and all that follows it. */
+struct expiry_position {
+    uint32_t collection; /* an id; collections are visited in ascending order */
+    uint8_t part;        /* its first unfinished part (kho_feed_cursor_init()) */
+};
+
 struct expiry {
     /* The owner sets these members. It may change `bytes_per_second` at any time. */
     const char *only;          /* the one collection to examine, or NULL for all; borrowed */
@@ -32,6 +38,9 @@ struct expiry {
     /* Is called after each page, and once more when the pass has ended and `idle` is true. */
     void (*report)(struct expiry *expiry);
     void *owner;
+    /* How far the running or cancelled pass has come, or zero. The next pass continues there. While
+     * none runs, the owner may set the position of another process. */
+    struct expiry_position position;
 
     bool idle;                   /* no pass is running */
     struct expiry_result result; /* the result of the running pass, or else of the last one */
@@ -41,11 +50,11 @@ struct expiry {
     uv_timer_t timer; /* starts the next page */
     uint64_t time_ms; /* the cluster time when the pass began */
     uint64_t begun_ms, page_begun_ms, page_bytes;
-    uint32_t collection; /* the id of the current collection; ids are visited in ascending order */
+    unsigned parts; /* into how many parts the current collection is divided */
     char name[65];
     struct kho_scan *scan; /* one of these two reads the current collection */
     struct kho_feed *feed;
-    bool scan_ended, cancelled;
+    bool is_open, scan_ended, cancelled;
     kho_call_id call;
 };
 

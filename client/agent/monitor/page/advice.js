@@ -52,6 +52,9 @@ const ADVICE = {
   finish_upgrade: "Nâng cấp nốt các nút còn lại, lần lượt từng nút.",
   check_scrub: "Kiểm tra tùy chọn --scrub-days và tải ổ đĩa của nút {node}. Nếu chủ ý rà soát " +
     "chậm như vậy, hãy chạy 'kho waive job/scrub'.",
+  check_purge: "Kiểm tra rằng việc sửa chữa thành công, và không nút nào đặt --scrub-days 0 hoặc " +
+    "--compact-rate 0.",
+  raise_repair_rate: "Tăng --max-rate của dịch vụ sửa chữa.",
   check_certificate: "Các nút từ chối máy khách này. Kiểm tra chứng thư số trong tùy chọn --certs.",
   check_node_certificate: "Kiểm tra các tệp chứng thư số và nhật ký của nút {node}.",
   check_ca: "Máy khách này không tin cậy CA của các nút. Kiểm tra rằng --certs trỏ tới chứng thư" +

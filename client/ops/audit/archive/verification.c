@@ -281,11 +281,17 @@ int verification_run(struct verification *verification)
     for (uint32_t i = 0; i < head->chain_count; i++)
         if (gap_of_chain(head, &head->chains[i], &gap))
             gap_add(verification, gap);
-    struct replay replay = {.result = verification, .comparable = head->first_volume == 1};
+    _Atomic uint32_t *intact = verification->intact_volume;
+    uint32_t first = head->first_volume;
+    if (intact != NULL && *intact > first && *intact <= head->volume)
+        first = *intact;
+    struct replay replay = {.result = verification, .comparable = first == 1};
     status = maps_verify(&replay);
-    for (uint32_t number = head->first_volume;
-         status == 0 && number <= head->volume && !gave_up(&replay); number++) {
+    for (uint32_t number = first; status == 0 && number <= head->volume && !gave_up(&replay);
+         number++) {
         status = volume_verify(&replay, number);
+        if (intact != NULL && status == 0 && verification->change_count == 0)
+            *intact = number;
         const struct ops_progress progress = {.what = "verify",
                                               .records = verification->blocks,
                                               .bytes = verification->bytes,

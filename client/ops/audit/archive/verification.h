@@ -25,6 +25,9 @@ struct verification {
     const struct crypto *crypto;         /* supplies the trusted CAs */
     const struct ops_observer *observer; /* gets the progress after each volume */
     const _Atomic bool *stop; /* another thread sets it to end the run early; may be NULL */
+    /* NULL, or the last volume up to which an interrupted run has found no change, or 0. The run
+     * begins with that volume, and advances the number. Another thread may read it. */
+    _Atomic uint32_t *intact_volume;
 
     struct checkpoint head;
     struct principal signer;    /* who signed the head; zero if the signature is invalid */

@@ -2,8 +2,12 @@
  *
  * The file named by KHO_CLOCK_SHIFT holds an offset in nanoseconds (an int64_t in native byte
  * order), which a test may change at any time. The offset is added to CLOCK_REALTIME and the
- * related clocks, but not to the monotonic clocks. Without the file, no clock is shifted. */
+ * related clocks, but not to the monotonic clocks. A second offset may follow, which applies to
+ * those, and so makes time pass. Without the file, no clock is shifted. */
+#include <dlfcn.h>
 #include <fcntl.h>
+#include <pthread.h>
+#include <stdbool.h>
 #include <stdint.h>
 #include <stdlib.h>
 #include <sys/mman.h>
@@ -14,9 +18,11 @@
 #include <unistd.h>
 
 static const volatile int64_t *shift;
+static __typeof__(pthread_cond_clockwait) *real_clockwait;
 
 __attribute__((constructor)) static void shift_map(void)
 {
+    *(void **)&real_clockwait = dlsym(RTLD_NEXT, "pthread_cond_clockwait");
     const char *path = getenv("KHO_CLOCK_SHIFT");
     struct stat stat;
     int fd = path != NULL ? open(path, O_RDONLY | O_CLOEXEC) : -1;
@@ -29,25 +35,46 @@ __attribute__((constructor)) static void shift_map(void)
     close(fd);
 }
 
+/* Returns the offset of a clock. After the end of the file, its page has zeros. */
+static int64_t offset_ns(clockid_t clock)
+{
+    bool wall = clock == CLOCK_REALTIME || clock == CLOCK_REALTIME_COARSE || clock == CLOCK_TAI;
+    bool monotonic =
+        clock == CLOCK_MONOTONIC || clock == CLOCK_MONOTONIC_COARSE || clock == CLOCK_BOOTTIME;
+    return shift != NULL && (wall || monotonic) ? shift[monotonic] : 0;
+}
+
+static struct timespec shifted(struct timespec time, int64_t by_ns)
+{
+    time.tv_sec += by_ns / 1000000000;
+    time.tv_nsec += by_ns % 1000000000;
+    if (time.tv_nsec < 0) {
+        time.tv_nsec += 1000000000;
+        time.tv_sec--;
+    } else if (time.tv_nsec >= 1000000000) {
+        time.tv_nsec -= 1000000000;
+        time.tv_sec++;
+    }
+    return time;
+}
+
 /* Reads a clock with a direct system call, because looking up the C library's own function could
  * fail or recurse. */
 static int read_clock(clockid_t clock, struct timespec *now)
 {
     int rc = (int)syscall(SYS_clock_gettime, clock, now);
-    if (rc != 0 || shift == NULL ||
-        (clock != CLOCK_REALTIME && clock != CLOCK_REALTIME_COARSE && clock != CLOCK_TAI))
-        return rc;
-    int64_t by = *shift;
-    now->tv_sec += by / 1000000000;
-    now->tv_nsec += by % 1000000000;
-    if (now->tv_nsec < 0) {
-        now->tv_nsec += 1000000000;
-        now->tv_sec--;
-    } else if (now->tv_nsec >= 1000000000) {
-        now->tv_nsec -= 1000000000;
-        now->tv_sec++;
-    }
-    return 0;
+    if (rc == 0)
+        *now = shifted(*now, offset_ns(clock));
+    return rc;
+}
+
+/* The kernel compares an absolute deadline with the real clock. */
+__attribute__((visibility("default"))) int
+pthread_cond_clockwait(pthread_cond_t *restrict cond, pthread_mutex_t *restrict mutex,
+                       clockid_t clock, const struct timespec *restrict until)
+{
+    const struct timespec real = shifted(*until, -offset_ns(clock));
+    return real_clockwait(cond, mutex, clock, &real);
 }
 
 __attribute__((visibility("default"))) int clock_gettime(clockid_t clock, struct timespec *now)

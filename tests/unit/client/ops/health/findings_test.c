@@ -380,6 +380,14 @@ static void test_lapses(void **state)
     snapshot->repair.sweep_failures = 3;
     expect(snapshot, "healthy", "sweep_failing", "kho sweep");
     snapshot = healthy();
+    snapshot->repair.expiry.begun_at_ms = snapshot->repair.sweep.begun_at_ms =
+        NOW_MS + UINT64_C(8) * 86400000;
+    expect(snapshot, "healthy", "expiry_slow", "");
+    snapshot = healthy();
+    snapshot->repair.sweep.begun_at_ms = NOW_MS + UINT64_C(31) * 86400000;
+    expect(snapshot, "healthy", "sweep_slow", "");
+    expect(audited(STAT_purge_overdue, 1), "healthy", "purge_overdue", "kho repair");
+    snapshot = healthy();
     snapshot->restoring = true;
     expect(snapshot, "degraded", "restore_incomplete", "kho collection ls --all");
     expect(fail_node(with_run(PROTECTION_BACKUP, 60001, ""), "b", KHO_EINCARNATION), "degraded",

@@ -472,9 +472,30 @@ static void collection_resumes_after_any_write_has_failed(void **state)
 
 #define TEST(name) cmocka_unit_test_setup_teardown(name, setup, teardown)
 
+/* A verification continues with the last intact volume, and never advances past a changed one. */
+static void test_verification_continues(void **state)
+{
+    (void)state;
+    struct path path;
+    _Atomic uint32_t intact = 2;
+    const struct verification resumed = {
+        .dir = dir, .crypto = site.parties.admin, .intact_volume = &intact};
+    fill();
+    found = resumed;
+    assert_int_equal(verification_run(&found), 0);
+    assert_true(found.volumes == 2 && found.change_count == 0 && intact == 3);
+    verification_fini(&found);
+    assert_int_equal(truncate(volume_path(dir, 2, &path), 10), 0);
+    intact = 0;
+    found = resumed;
+    assert_int_equal(verification_run(&found), 0);
+    assert_true(found.change_count > 0 && intact == 1);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
+        cmocka_unit_test_setup_teardown(test_verification_continues, setup, teardown),
         TEST(an_untouched_archive_is_valid),
         TEST(a_change_of_any_byte_of_a_volume_is_found),
         TEST(an_edited_block_is_named),

@@ -1,0 +1,66 @@
+"""Lets time pass for all programs of a test, and runs jobs that outlive many restarts."""
+
+import ctypes
+import json
+import mmap
+import os
+import subprocess
+import time
+
+from harness import AGENT, BIN, add_cleanup, check, path
+
+MINUTE, HOUR, DAY = 60, 3600, 86400
+
+
+class Clock:
+    """The wall clock and the monotonic clocks of the programs that start after its creation."""
+
+    def __init__(self):
+        with open(path("clock"), "w+b") as file:
+            file.truncate(16)
+            self.offsets_ns = (ctypes.c_int64 * 2).from_buffer(mmap.mmap(file.fileno(), 16))
+        asan = ":".join(filter(None, (os.environ.get("ASAN_OPTIONS"), "verify_asan_link_order=0")))
+        os.environ.update(LD_PRELOAD=os.path.join(os.path.dirname(BIN), "lib", "libclock_shift.so"),
+                          KHO_CLOCK_SHIFT=path("clock"), ASAN_OPTIONS=asan)
+
+    def now(self):
+        return time.time() + self.offsets_ns[0] / 1e9
+
+    def step(self, seconds):
+        """Advances the clocks. As after the pause of a machine, the calls in flight may time out."""
+        check(seconds >= 0, "a monotonic clock never goes back")
+        self.offsets_ns[:] = [self.offsets_ns[0] + int(seconds * 1e9)] * 2
+
+
+class Job:
+    """A job of kho-agent. All its processes append to one log."""
+
+    def __init__(self, name, *args):
+        self.name, self.args, self.process = name, args, None
+        self.log_path = path(name + ".log")
+        add_cleanup(self.kill, before_processes=True)
+
+    def start(self):
+        with open(self.log_path, "ab") as log:
+            self.process = subprocess.Popen([AGENT, *self.args, "--json"], stdout=log, stderr=log)
+        return self
+
+    def running(self):
+        return self.process is not None and self.process.poll() is None
+
+    def stop(self):
+        self.process.terminate()
+        check(self.process.wait(120) == 0, "the job %s stops cleanly:\n%s" % (self.name, self.log()[-3000:]))
+
+    def kill(self):
+        if self.running():
+            self.process.kill()
+            self.process.wait()
+
+    def log(self):
+        with open(self.log_path, errors="replace") as log:
+            return log.read()
+
+    def events(self, name):
+        lines = (line for line in self.log().splitlines(keepends=True) if line.endswith("}\n"))
+        return [event for event in map(json.loads, lines) if event.get("event") == name]
