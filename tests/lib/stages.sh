@@ -12,6 +12,7 @@ abi               ci     the binary interface of libkho is unchanged
 guards            ci     the system tests that guard durability and access
 asan              ci     unit tests and fuzz replays with ASan and UBSan
 system-long       full   the remaining system tests that need the release build
+year              full   a cluster and all jobs live through 400 days
 asan-system       full   all other system tests with ASan and UBSan
 posix             full   the tests of a single node and of TLS on the posix I/O engine
 asan-simulator    full   scenarios, simulator and crash states with ASan and UBSan
@@ -134,8 +135,13 @@ stage_asan() {
 
 stage_system_long() {
     build_release
-    run_pytest "$release" 'unsanitized and not guard and not quick and not alone'
+    run_pytest "$release" 'unsanitized and not guard and not quick and not alone and not year'
     KHO_BIN=$release/bin tests/system/run tests/system -m alone
+}
+
+stage_year() {
+    build_release
+    KHO_BIN=$release/bin tests/system/run tests/system/year -s
 }
 
 stage_asan_system() {
