@@ -7,9 +7,11 @@ import os
 
 import pytest
 
+from clusters import issue
 from copies import check_equal, records, refused
 from harness import KHO, path, run, wait_for
 from passing_time import HOUR, MINUTE, Clock, Job
+from raw_objects import connect
 
 PATIENCE = 150
 
@@ -168,7 +170,7 @@ def test_mirror_continues_a_hold(clusters, cluster):
     spare = one_node(clusters, "b")
     spare.kho("collection", "drop", "records", "--permanent", "--yes")
     fill(cluster, "records", 200, 100000)
-    hold = cluster.kho("hold", "add", "case", "records", "--json", within=PATIENCE).json()["name"]
+    hold = cluster.kho("hold", "add", "case", "records", "--json", within=PATIENCE).json()["copy"]
     cluster.kho("del", "records", *("k%d" % number for number in range(200)))
 
     def read():
@@ -181,6 +183,24 @@ def test_mirror_continues_a_hold(clusters, cluster):
     cluster.kho("mirror", "--to", spare.cluster, "--once", within=PATIENCE)
     assert read() - before < 190
     check_equal(records(spare, hold), records(cluster, hold), "the hold is complete")
+
+
+@pytest.mark.unsanitized
+def test_check_of_the_archive_continues(clock, cluster):
+    """The test stores the position of an interrupted check. Damage shows which volumes are read after that."""
+    cluster.kho("auditor", "add", "main")
+    report = {"code": "", "point": 0, "started_at_ms": 1, "valid_ms": 1, "failed_at_ms": 0,
+              "next": {"begun_at_ms": 1, "unit": 2, "cursor": "00" * 16}}
+    connect(cluster, os.environ["KHO_CERTS"]).put("kho.health", "archive/main", json.dumps(report).encode())
+    options = (path("audit"), "--certs", issue("auditor", "main"))
+    for _ in range(3):
+        clock.step(25 * HOUR)
+        cluster.kho("put", "records", "k", "v")
+        cluster.kho("audit", "collect", *options, "--once")
+    os.truncate(path("audit", "0000000001.log"), 10)
+    job = start(cluster, "audit", "audit", *options)
+    first_event(job, "verification_failed")
+    assert job.events("archive_verified"), "the interrupted check ends before the next one begins"
 
 
 def test_receipts_advance_although_no_round_ends(cluster):

@@ -149,7 +149,8 @@ class Site:
     def settle(self, due_work):
         """Waits until due_work() returns nothing. A job whose call the step has cut off may pause before it
         retries, so the clocks advance further if the work does not end."""
-        for patience, step in ((1.5, MINUTE), (3, MINUTE), (5, HOUR), (5, MINUTE), (20, HOUR), (20, MINUTE), (120, 0)):
+        hurried = False
+        for patience, step in ((3, MINUTE), (3, MINUTE), (5, HOUR), (5, MINUTE), (20, HOUR), (20, MINUTE), (120, 0)):
             end = time.monotonic() + patience
             while time.monotonic() < end:
                 time.sleep(0.3)
@@ -159,6 +160,9 @@ class Site:
                 due = due_work()
                 if not due:
                     return
+                if not hurried and all(str(one).startswith("The mirror") for one in due):
+                    self.clock.step(MINUTE)  # Its first report of the day shows the lag of the step.
+                    hurried = True
             say("  waiting for %s" % due)
             self.clock.step(step)
         fail("this work does not finish: %s\n%s" % (
@@ -243,7 +247,7 @@ def test_a_year(clusters, settings):
     days = settings(days=400).days
     site = Site(clusters)
     services = Services(site.main)
-    hold = site.main.kho("hold", "add", "case", "people", "first-0", "first-1", "--json").json()["name"]
+    hold = site.main.kho("hold", "add", "case", "people", "first-0", "first-1", "--json").json()["copy"]
     held = records(site.main, hold)
     start, begun, weeks = site.clock.now(), time.monotonic(), []
     site.start_jobs()
@@ -268,7 +272,7 @@ def test_a_year(clusters, settings):
         site.settle(lambda: site.due_work(morning - 1))
 
     say("every job has done its work")
-    site.settle(lambda: site.main.kho("receipt", "check", path("receipts"), expect=None).code and "open receipts")
+    site.settle(lambda: site.main.kho("receipt", "check", path("receipts"), expect=None).code and ["open receipts"])
     assert len(os.listdir(path("receipts"))) == sum(day % 30 in ERASURE_DAYS for day in range(days))
     site.settle(lambda: site.status(site.spare)["problems"])
     with urllib.request.urlopen("http://%s/metrics" % site.monitor, timeout=60) as page:

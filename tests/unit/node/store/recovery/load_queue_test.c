@@ -73,6 +73,7 @@ static bool entry_compare(void *arg, uint32_t collection, uint32_t partition,
     struct index_entry found;
     assert_true(index_get(arg, collection, partition, expected->fingerprint, &found));
     assert_int_equal(found.location, expected->location);
+    assert_int_equal(found.shadows, expected->shadows);
     return false;
 }
 
