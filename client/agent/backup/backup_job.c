@@ -36,10 +36,12 @@ enum { WEEK_MS = 7 * DAY_S * 1000, KEEP_S = 30 * DAY_S, RULES_MS = 60000, RULES_
 struct schedule {
     uint64_t every_ms, full_every_ms, check_every_ms;
     uint32_t keep_s;
-    uint64_t retry_ms; /* the pause after the previous round if it failed, else 0 */
-    unsigned failures; /* the number of failures in the current round */
-    int failure;       /* the status of the latest one */
-    bool current;      /* nothing has failed since the start of the previous round */
+    uint64_t retry_ms;     /* the pause after the previous round if it failed, else 0 */
+    unsigned failures;     /* the number of failures in the current round */
+    int failure;           /* the status of the latest one */
+    bool current;          /* nothing has failed since the start of the previous round */
+    bool check_unreported; /* the cluster has yet to get `check_status` */
+    int check_status;
     struct target target;
     struct backup_options options; /* those of the current round */
     uint64_t rules_due_ms;         /* when to copy the policy and the ledgers, by monotonic_ms() */
@@ -184,9 +186,12 @@ static void check_if_due(struct job *job)
     all.done = NULL;
     if (stat(path, &status) != 0 ||
         job_age_s((uint64_t)status.st_mtime * 1000, wall_clock_ms()) * 1000 >
-            schedule->check_every_ms) {
-        schedule->failure = 0;
+            schedule->check_every_ms)
         options.now_ms = confirmed_time_ms(&schedule->target);
+    /* The check waits for the cluster. If the nodes restart whenever this job does, it could
+     * otherwise never remove a chain. */
+    if (options.now_ms != 0) {
+        schedule->failure = 0;
         int rc = upkeep_run(&options, &error);
         if (rc == 0 && (rc = mark_checked(path)) != 0)
             ops_fail(&error, rc, "cannot write %s: %s", path, kho_strerror(rc));
@@ -194,10 +199,12 @@ static void check_if_due(struct job *job)
             logger_event(LEVEL_INFO, "backups_checked", 0, NULL, "read all points in %s", all.dir);
         else if (rc != KHO_ECANCELED && rc != KHO_ENOCOLLECTION)
             failed_cb(job, &error);
-        if (rc != KHO_ECANCELED && rc != KHO_ENOCOLLECTION)
-            backup_report_check(&schedule->target, all.dir, schedule->failure,
-                                schedule->check_every_ms);
+        schedule->check_unreported = rc != KHO_ECANCELED && rc != KHO_ENOCOLLECTION;
+        schedule->check_status = schedule->failure;
     }
+    if (schedule->check_unreported)
+        schedule->check_unreported = !backup_report_check(
+            &schedule->target, all.dir, schedule->check_status, schedule->check_every_ms);
     free(path);
     free(journal);
 }

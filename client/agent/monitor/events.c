@@ -107,8 +107,10 @@ static void compare_map(const struct change *change)
     if (from == 0 || to == 0 || from == to)
         return;
     snprintf(epoch, sizeof epoch, "%llu", (unsigned long long)to);
-    add(change, LEVEL_INFO, "map_changed", NULL, epoch, "The cluster map changed to epoch %s.",
-        epoch);
+    /* The hourly maps of the repair daemon would push all other events out of the list. */
+    if (change->before->map_changed_at_ms != change->after->map_changed_at_ms)
+        add(change, LEVEL_INFO, "map_changed", NULL, epoch, "The cluster map changed to epoch %s.",
+            epoch);
     if (is_rebalancing && !was_rebalancing)
         add(change, LEVEL_INFO, "rebalance_started", NULL, NULL, "A rebalance has started.");
     else if (was_rebalancing && !is_rebalancing)

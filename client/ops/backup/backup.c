@@ -139,17 +139,18 @@ static void report_target(struct remote *remote, const char *prefix, const char 
     free(base);
 }
 
-void backup_report_check(const struct target *target, const char *dir, int status,
+bool backup_report_check(const struct target *target, const char *dir, int status,
                          uint64_t every_ms)
 {
     struct remote remote = {.connection = NULL};
     struct ops_error ignored;
     struct run_record record = run_record_of(status, valid_ms_of(every_ms));
     record.started_at_ms = wall_clock_ms(); /* each check ends the waiver of the previous one */
-    if (remote_init(&remote, target, &ignored) == 0 &&
-        report(&remote, HEALTH_KEY_CHECK, "", record) == 0)
+    int rc = remote_init(&remote, target, &ignored);
+    if (rc == 0 && (rc = report(&remote, HEALTH_KEY_CHECK, "", record)) == 0)
         report_target(&remote, HEALTH_TARGET_CHECK, dir, record);
     remote_fini(&remote);
+    return rc == 0 || rc == KHO_EDENIED;
 }
 
 /* --- Writing a point -------------------------------------------------------------------------- */

@@ -45,8 +45,9 @@ int backup_check_encryption(const struct target *target, const struct backup_opt
  * or an error of the directory or the connection. */
 int backup_run(const struct target *target, const struct backup_options *options,
                struct ops_error *error);
-/* Tries to report, for `kho status`, the result of a check of `dir` that runs every `every_ms`. */
-void backup_report_check(const struct target *target, const char *dir, int status,
+/* Tries to report, for `kho status`, the result of a check of `dir` that runs every `every_ms`.
+ * Returns false if that is worth another attempt. */
+bool backup_report_check(const struct target *target, const char *dir, int status,
                          uint64_t every_ms);
 
 #endif

@@ -117,6 +117,18 @@ def test_check_of_the_backups_continues(cluster):
     wait_for("a new check that reads everything", lambda: first + " is damaged" in job.log(), PATIENCE)
 
 
+def test_old_chains_go_although_the_job_starts_before_the_nodes(clock, cluster):
+    backup = ("backup", path("backup"), "--unencrypted")
+    for _ in range(2):
+        cluster.kho(*backup, "--full")
+    cluster.members[0].stop()
+    clock.step(31 * 24 * HOUR)
+    job = start(cluster, "backup", *backup)
+    first_event(job, "backups_behind")
+    cluster.members[0].start()
+    first_event(job, "backup_removed")
+
+
 def test_expiry_continues_a_pass(clock, cluster):
     cluster.kho("collection", "create", "sessions", "--retention", "1d")
     fill(cluster, "sessions", 640, 1000)

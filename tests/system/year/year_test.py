@@ -149,20 +149,18 @@ class Site:
     def settle(self, due_work):
         """Waits until due_work() returns nothing. A job whose call the step has cut off may pause before it
         retries, so the clocks advance further if the work does not end."""
-        hurried = False
         for patience, step in ((3, MINUTE), (3, MINUTE), (5, HOUR), (5, MINUTE), (20, HOUR), (20, MINUTE), (120, 0)):
             end = time.monotonic() + patience
             while time.monotonic() < end:
-                time.sleep(0.3)
+                time.sleep(0.25)
                 for one in self.processes:
                     if not one.running():
                         fail("%s has exited:\n%s" % (one.name, one.log()[-3000:]))
                 due = due_work()
                 if not due:
                     return
-                if not hurried and all(str(one).startswith("The mirror") for one in due):
-                    self.clock.step(MINUTE)  # Its first report of the day shows the lag of the step.
-                    hurried = True
+                if patience <= 3 and all(str(one).startswith("The mirror") for one in due):
+                    self.clock.step(5)  # Its last report shows the lag of the step, so hurry the next.
             say("  waiting for %s" % due)
             self.clock.step(step)
         fail("this work does not finish: %s\n%s" % (

@@ -200,12 +200,13 @@ static void test_events(void **state)
 
     snapshot_node(changed, "a")->stats[STAT_uptime_ms] = 5;
     changed->nodes.count = 2;
-    changed->epoch = 2;
+    changed->epoch = changed->map_changed_at_ms = 2;
     changed->partitions_rebalancing = 8;
     /* The rebalance started while the earlier snapshot was being taken. */
     quiet->rebalance.measured = true;
     assert_events(quiet, changed, "map_changed rebalance_started node_restarted node_removed");
     assert_events(changed, quiet, "map_changed rebalance_finished node_added");
+    assert_events(&(struct snapshot){.epoch = 1}, &(struct snapshot){.epoch = 3}, ""); /* routine */
 
     const struct snapshot running = {.has_repair = true, .repair.state = JOB_RUNNING};
     const struct snapshot idle = {.has_repair = true, .repair.finished_at_ms = 9};
