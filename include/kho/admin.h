@@ -263,6 +263,8 @@ struct kho_health_report {
     size_t node_count;
     const struct kho_node_status *nodes;       /* as kho_status reports them */
     const struct kho_node_health *node_health; /* parallel to `nodes` */
+    /* Bit p % 8 of byte p / 8 is set if partition p is among `partitions_unavailable`. */
+    const uint8_t *unavailable;
 };
 
 struct kho_health_options {

@@ -60,6 +60,7 @@ struct health {
     struct map_node *entries; /* per node, like `domains` */
     struct domain *domains;
     struct kho_node_health *node_health;
+    uint8_t unavailable[KHO_PARTITIONS_MAX / 8];
     char stopping[];
 };
 
@@ -426,7 +427,8 @@ static void health_compute(struct client *client, struct health *health,
         health->nodes[i].machine = health->domains[i].machine;
         health->nodes[i].zone = health->domains[i].zone;
     }
-    availability_compute(&client->map, health->nodes, report, health->node_health);
+    availability_compute(&client->map, health->nodes, report, health->node_health,
+                         health->unavailable);
     bool machine_seen[KHO_MAP_NODES_MAX] = {false}, zone_seen[KHO_MAP_NODES_MAX] = {false};
     for (uint32_t i = 0; i < count; i++) {
         const struct domain *domain = &health->domains[i];

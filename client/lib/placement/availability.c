@@ -279,7 +279,8 @@ static struct kho_node_health node_health_from_shards(const struct availability_
 }
 
 void availability_compute(const struct map *map, const struct availability_node *nodes,
-                          struct kho_health_report *ret_report, struct kho_node_health *ret_nodes)
+                          struct kho_health_report *ret_report, struct kho_node_health *ret_nodes,
+                          uint8_t ret_unavailable[KHO_PARTITIONS_MAX / 8])
 {
     uint32_t used = replica_counts_used(map);
     *ret_report = (struct kho_health_report){
@@ -290,7 +291,9 @@ void availability_compute(const struct map *map, const struct availability_node 
         .node_failures_tolerated = map->replicas,
         .machine_failures_tolerated = map->replicas,
         .zone_failures_tolerated = map->replicas,
+        .unavailable = ret_unavailable,
     };
+    memset(ret_unavailable, 0, KHO_PARTITIONS_MAX / 8);
     for (uint32_t i = 0; i < map->node_count; i++)
         ret_nodes[i] = node_health_from_shards(&nodes[i]);
     for (uint32_t partition = 0; partition < map->partitions; partition++) {
@@ -306,7 +309,10 @@ void availability_compute(const struct map *map, const struct availability_node 
         count_sharing(&set, nodes, ret_report, ret_nodes);
         ret_report->partitions_unreadable += findings.unreadable;
         ret_report->partitions_unwritable += findings.unwritable;
-        ret_report->partitions_unavailable += findings.unreadable || findings.unwritable;
+        if (findings.unreadable || findings.unwritable) {
+            ret_report->partitions_unavailable++;
+            ret_unavailable[partition / 8] |= (uint8_t)(1u << partition % 8);
+        }
         ret_report->partitions_damaged += findings.unreadable && !findings.no_read_quorum;
         if (findings.wanted != 0)
             count_short_partition(&findings, ret_report);

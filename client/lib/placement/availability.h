@@ -37,8 +37,9 @@ struct availability_node {
 /* Returns true if every partition can be read and written. */
 bool availability_complete(const struct map *map, const struct availability_node *nodes);
 /* Sets the members of `ret_report` that describe partitions and failures, and zeroes the
- * others. `ret_nodes` receives one entry per node. */
+ * others. `ret_nodes` receives one entry per node, and `ret_unavailable` a bit per partition. */
 void availability_compute(const struct map *map, const struct availability_node *nodes,
-                          struct kho_health_report *ret_report, struct kho_node_health *ret_nodes);
+                          struct kho_health_report *ret_report, struct kho_node_health *ret_nodes,
+                          uint8_t ret_unavailable[KHO_PARTITIONS_MAX / 8]);
 
 #endif

@@ -1,5 +1,8 @@
 /* security_checks_test.c: each check of a secured run fails when it should. The tests share one run
  * without faults, which passes all checks, and show the checks what they must report. */
+#include "tests/sim/check/crash_window.h"
+#include "tests/sim/check/medium_check.h"
+#include "tests/sim/workload/actions/calls.h"
 #include "tests/sim/workload/hostile/hostile_internal.h"
 #include "tests/sim/workload/unaided.h"
 #include "tests/sim/workload/workload.h"
@@ -127,7 +130,29 @@ static void test_denials_by_clock(void **state)
     assert_false(access_may_deny(w, reader, &call, need));
 }
 
-/* A service that cannot work fails the run, unless the health verdict reports a problem. */
+/* A loss in the window after a crash excuses a write only if its quorum needed that shard. */
+static void test_crash_window(void **state)
+{
+    (void)state;
+    const struct tracked_key *key = &w->tracked_keys[0];
+    uint32_t partition = medium_partition(w, key), replicas = workload_replica_count(w);
+    const struct node *loser = workload_replica(w, partition, 0);
+    w->weak_node = (int32_t)loser->index;
+    for (int needed = 0; needed < 2; needed++) {
+        uint64_t since_ns = sim.now_ns;
+        size_t write = w->history.count;
+        for (uint32_t k = replicas / 2 + 1; k < replicas; k++)
+            vnet_block(w->cluster->net, 0, workload_replica(w, partition, k)->index, true, needed);
+        assert_int_equal(workload_try_put(w, &w->cluster->clients[0], key, false), 0);
+        cluster_run(w->cluster, SIM_S);
+        crash_window_exempt(w, &loser->shards[partition % loser->shard_count], since_ns,
+                            sim.now_ns);
+        assert_int_equal(w->history.ops[write].exempt, needed);
+    }
+    vnet_heal(w->cluster->net);
+}
+
+/* A service that cannot work fails the run, unless its partition is reported as unavailable. */
 static void test_unaided_service(void **state)
 {
     (void)state;
@@ -136,8 +161,13 @@ static void test_unaided_service(void **state)
         vnet_block(w->cluster->net, 0, node, true, true);
     w->round++;
     unaided_check(w);
-    expect_failed("is called healthy");
+    expect_failed("is called available");
     node_kill(workload_replica(w, 0, 0));
+    w->round++;
+    unaided_check(w);
+    expect_failed("is called available"); /* a degraded cluster is no excuse */
+    for (uint32_t node = 0; node < w->cluster->options.nodes; node++)
+        node_kill(&w->cluster->nodes[node]);
     w->round++;
     unaided_check(w);
     assert_string_equal(sim.failure, "");
@@ -159,8 +189,8 @@ int main(void)
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(test_attacks_ran),      cmocka_unit_test(test_records),
         cmocka_unit_test(test_secrets),          cmocka_unit_test(test_denials),
-        cmocka_unit_test(test_denials_by_clock), cmocka_unit_test(test_unaided_service),
-        cmocka_unit_test(test_ceilings),
+        cmocka_unit_test(test_denials_by_clock), cmocka_unit_test(test_crash_window),
+        cmocka_unit_test(test_unaided_service),  cmocka_unit_test(test_ceilings),
     };
     return cmocka_run_group_tests(tests, run_begin, run_end);
 }

@@ -12,7 +12,7 @@
     /* availability */                                                                             \
     X(unsurvivable, 125, "two nodes are damaged, so reads may fail, but may not be wrong")         \
     X(unaided_unhealthy, 80,                                                                       \
-      "a service fails after the faults, and the health verdict reports a problem")                \
+      "a service fails after the faults, in a partition that is reported as unavailable")          \
     X(unaided_denied, 150,                                                                         \
       "a service fails after the faults, because an admin has withdrawn its grant")                \
     X(readonly_restarted, 180,                                                                     \
@@ -53,7 +53,7 @@
  * ceiling, reason). The ceiling is per 1,000 of `total`. Both are members of struct counts. A short
  * range may exceed it by EXEMPT_VOLUME_SLACK, which a few large runs can reach. */
 #define SIM_EXEMPT_VOLUMES(X)                                                                      \
-    X(checked.excused, records_ok, 100, "an operation falls into a crash_window")                  \
+    X(checked.excused, records_ok, 100, "an operation depends on a crash_window")                  \
     X(checked.audit_lost, checked.audited, 30,                                                     \
       "a crash has lost the audit entry of a response, and the next block declares the gap")       \
     X(checked.audit_dropped, checked.audited, 20,                                                  \

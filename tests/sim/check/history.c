@@ -60,7 +60,9 @@ size_t history_observe(struct history *history, uint32_t key, uint32_t client, u
 {
     size_t at = history_begin(history, key, client, HISTORY_READ, 0);
     history->ops[at].begun_ns = begun_ns;
-    history->ops[at].exempt = begun_ns < history->exempt_until_ns;
+    /* A read that began before the end of a window may have seen an exempt write of its key. */
+    for (size_t i = 0; i < at && begun_ns < history->exempt_until_ns; i++)
+        history->ops[at].exempt |= history->ops[i].key == key && history->ops[i].exempt;
     history_end(history, at, HISTORY_OK, value, version);
     return at;
 }

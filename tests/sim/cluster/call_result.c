@@ -180,6 +180,10 @@ static void copy_completion(struct call_result *result, const struct client_done
         result->health = done->health;
         result->health.nodes = NULL;
         result->health.node_health = NULL;
+        result->health.unavailable = NULL;
+        if (done->health.unavailable != NULL)
+            memcpy(result->unavailable, done->health.unavailable,
+                   (done->health.partitions + 7) / 8);
         for (size_t i = 0; i < done->health.node_count; i++)
             result->node_health[i] = done->health.node_health[i];
         break;

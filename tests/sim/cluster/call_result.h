@@ -33,6 +33,7 @@ struct call_result {
     struct kho_node_status *nodes;
     struct kho_health_report health; /* its pointers are NULL */
     struct kho_node_health node_health[VNET_NODES_MAX];
+    uint8_t unavailable[KHO_PARTITIONS_MAX / 8];
     struct kho_audit_result audit; /* its blocks are a copy */
     struct kho_repair_result repair;
     struct kho_node_change_result node_change;

@@ -5,6 +5,7 @@
  * feeds and repairs need keys that are as the faults left them. */
 #include "tests/sim/workload/unaided.h"
 
+#include "tests/sim/check/medium_check.h"
 #include "tests/sim/workload/actions/calls.h"
 
 enum { NEW_KEYS = 3, RECOVERY_S = 60, PAUSE_S = 5, HEALTH_DEADLINE_MS = 20000 };
@@ -13,14 +14,15 @@ static void check_unhealthy(struct workload *w, const struct tracked_key *key, b
 {
     struct sim_client *admin = &w->cluster->clients[w->plan.first_admin];
     struct call_result result = {0};
+    uint32_t partition = medium_partition(w, key);
     if (submit_health(&result, admin, NULL, HEALTH_DEADLINE_MS) != 0 ||
         !call_result_wait(&result, admin, 60 * SIM_S))
         sim_fail(w->sim, "the health call does not complete");
     else if (!workload_exempts(w, EXEMPT_unaided_unhealthy,
-                               result.status != 0 || result.health.verdict != KHO_HEALTHY))
+                               (result.unavailable[partition / 8] >> partition % 8 & 1) != 0))
         sim_fail(w->sim,
-                 "the cluster is called healthy, but a service's %s of key %u fails with %d",
-                 put ? "put" : "get", key->history_key, status);
+                 "partition %u is called available, but a service's %s of key %u fails with %d",
+                 partition, put ? "put" : "get", key->history_key, status);
     sim_trace(w->sim, "unaided: status %d, verdict %d", status, (int)result.health.verdict);
     call_result_fini(&result);
 }

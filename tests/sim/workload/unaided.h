@@ -5,8 +5,8 @@
 #include "tests/sim/check/run_state.h"
 
 /* Has the workload's own clients read and write old and new keys, before any admin pushes a map,
- * readmits a node or repairs. The run fails if a call still fails after a minute, although the
- * health verdict is KHO_HEALTHY. */
+ * readmits a node or repairs. The run fails if a call still fails after a minute, unless the
+ * health report lists the key's partition as unavailable. */
 void unaided_check(struct workload *workload);
 
 #endif

@@ -1,9 +1,8 @@
 /* faults_disk.c: injects corruption and wrong I/O results, only on the disks of weak nodes. */
 #include "tests/sim/workload/actions/faults_disk.h"
 
-#include "tests/sim/check/medium_check.h"
 #include "tests/sim/disk/damage.h"
-#include "tests/sim/disk/ledger.h"
+#include "tests/sim/disk/medium_file.h"
 #include "tests/sim/workload/actions/admin.h"
 #include "tests/sim/workload/actions/faults_node.h"
 
@@ -134,41 +133,6 @@ void inject_while_down(struct workload *w, struct node *node)
             rng_below(&injector->rng, 8) == 0)
             damage_shorten(w->sim, &injector->rng, pick_disk(injector, node),
                            fault == SIM_FAULT_unlink);
-    }
-}
-
-/* Returns true if the key may belong to the shard. The key of an append is unknown until the append
- * ends, so until then it may belong to any shard. */
-static bool key_in_shard(const struct workload *w, uint32_t key, const struct node_shard *s)
-{
-    for (size_t i = 0; i < w->tracked_count; i++)
-        if (w->tracked_keys[i].history_key == key)
-            return medium_partition(w, &w->tracked_keys[i]) % s->node->shard_count == s->number;
-    return true;
-}
-
-void exempt_ops_in_loss_window(void *workload, const struct node_shard *s, uint64_t since_ns,
-                               uint64_t until_ns)
-{
-    struct workload *w = workload;
-    /* A shard has noticed the loss if it is suspect, or has marked damage within a log that is
-     * otherwise complete. It then does not vote (R2, R3), which is enough if no other node is weak.
-     */
-    bool complete =
-        shard_stat(s->shard, STAT_durable_sequence) >= vdisk_ledger(s->disk)->acknowledged_sequence;
-    bool noticed = shard_stat(s->shard, STAT_suspect) != 0 ||
-                   (complete && shard_stat(s->shard, STAT_damage_markers) != 0);
-    if (noticed && w->second_weak_node < 0)
-        return;
-    w->checked.window_hits++;
-    w->history.exempt_until_ns = kho_max(w->history.exempt_until_ns, until_ns + 1);
-    for (size_t i = 0; i < w->history.count; i++) {
-        const struct history_op *op = &w->history.ops[i];
-        if (op->exempt || op->begun_ns > until_ns || op->ended_ns < since_ns ||
-            !key_in_shard(w, op->key, s))
-            continue;
-        w->checked.excused += op->result == HISTORY_OK || op->result == HISTORY_IN_FLIGHT;
-        history_exempt(&w->history, i);
     }
 }
 

@@ -16,11 +16,6 @@ void inject_zeroing(struct injector *injector);
 /* May zero, truncate or remove a file of `node`, which is about to start. Does nothing unless it is
  * a weak node. */
 void inject_while_down(struct workload *workload, struct node *node);
-/* The callback cluster.on_loss_in_window. It exempts from the checks all operations on the shard's
- * keys that overlap the period from `since_ns` to `until_ns`, because the shard may have lost what
- * it acknowledged then. It exempts nothing if the only weak node has noticed the loss. */
-void exempt_ops_in_loss_window(void *workload, const struct node_shard *shard, uint64_t since_ns,
-                               uint64_t until_ns);
 /* Disables the faults of a node's disks. Existing damage remains. */
 void disk_heal(struct node *node);
 

@@ -1,6 +1,7 @@
 /* faults_node.c: makes nodes crash, pause, fail or become unreachable, one node at a time. */
 #include "tests/sim/workload/actions/faults_node.h"
 
+#include "tests/sim/check/crash_window.h"
 #include "tests/sim/disk/damage.h"
 #include "tests/sim/workload/actions/admin.h"
 #include "tests/sim/workload/actions/faults_disk.h"
@@ -344,7 +345,7 @@ void inject_garbage(struct injector *injector)
 void node_faults_init(struct workload *w)
 {
     w->cluster->may_crash = may_crash;
-    w->cluster->on_loss_in_window = exempt_ops_in_loss_window;
+    w->cluster->on_loss_in_window = crash_window_exempt;
     w->cluster->owner = w;
 }
 

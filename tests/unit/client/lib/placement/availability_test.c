@@ -73,7 +73,12 @@ static void set(struct fixture *f, unsigned node, unsigned abilities)
 static struct kho_health_report expect(struct fixture *f, unsigned unreadable, unsigned unwritable)
 {
     struct kho_health_report report;
-    availability_compute(&f->map, f->nodes, &report, f->health);
+    static uint8_t unavailable[KHO_PARTITIONS_MAX / 8];
+    int bits = 0;
+    availability_compute(&f->map, f->nodes, &report, f->health, unavailable);
+    for (size_t i = 0; i < sizeof unavailable; i++)
+        bits += __builtin_popcount(unavailable[i]);
+    assert_int_equal(bits, report.partitions_unavailable);
     assert_int_equal(report.partitions_unreadable, unreadable);
     assert_int_equal(report.partitions_unwritable, unwritable);
     assert_int_equal(availability_complete(&f->map, f->nodes), unreadable + unwritable == 0);
