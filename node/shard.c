@@ -256,6 +256,18 @@ void shard_report_tls(struct shard *shard, uint64_t handshakes_failed, bool cert
     shard->server.certificate_rejected = certificate_rejected;
 }
 
+bool shard_file_lost(struct shard *shard, struct file_name name)
+{
+    if (name.kind == FILE_AUDIT || name.kind == FILE_AUDIT_STATE)
+        return shard->audit != NULL && audit_log_file_lost(shard->audit, name);
+    return store_file_lost(shard->store, name);
+}
+
+void shard_report_files_lost(struct shard *shard, uint32_t count)
+{
+    shard->server.files_lost = count;
+}
+
 void shard_tune(struct shard *shard, const struct shard_tuning *tuning)
 {
     shard->options.audit_bytes_max = tuning->audit_bytes_max;

@@ -101,6 +101,12 @@ int shard_manifest_key_id(const uint8_t *bytes, size_t len, struct kho_id *ret_i
 /* Sets the statistics that only the driver knows. They describe the whole node, and clients add up
  * the values of all shards, so the driver calls this for only one shard. */
 void shard_report_tls(struct shard *shard, uint64_t handshakes_failed, bool certificate_rejected);
+/* Tells a serving shard that another program has deleted, truncated or replaced a file. The shard
+ * writes what it still has to new files, for which the driver must keep repeating the call. Returns
+ * false if the shard does not need the file, or has nothing of it to save. */
+bool shard_file_lost(struct shard *shard, struct file_name name);
+/* Sets the number of lost files that the shard still needs. */
+void shard_report_files_lost(struct shard *shard, uint32_t count);
 
 /* Adopts the current map of another shard of this node. The bytes are copied, then checked,
  * persisted and installed like a pushed map. Returns 0 if that has started or the map is already

@@ -195,6 +195,9 @@ struct kho_node_status {
         *commit_latency; /* from starting a commit's write until it is durable */
     size_t operation_count;
     const struct kho_operation_stats *operations;
+    /* What the node has warned of since its start, such as an unsuitable file system, or NULL. Each
+     * warning is a line of printable ASCII. */
+    const char *warnings;
 };
 typedef void (*kho_status_cb)(struct kho *client, int status, const struct kho_node_status *nodes,
                               size_t count, void *arg);

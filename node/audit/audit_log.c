@@ -303,6 +303,15 @@ static void write_step(struct audit_log *log, struct kho_now now)
         retry_failed(log, &log->write_retry, "creating one more audit file", KHO_EAUDIT, now);
 }
 
+bool audit_log_file_lost(struct audit_log *log, struct file_name name)
+{
+    if (name.kind == FILE_AUDIT_STATE)
+        log->state_dirty = true;
+    else if (log->file_open && last_file(log)->id == name.id)
+        log->file_failed = true;
+    return name.kind == FILE_AUDIT_STATE;
+}
+
 bool audit_log_failing(const struct audit_log *log)
 {
     return retry_failing(&log->write_retry) ||

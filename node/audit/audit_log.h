@@ -105,6 +105,9 @@ void audit_log_destroy(struct audit_log *log);
 /* Starts recovery; see shard_start(). Recovery ends in AUDIT_IDLE or AUDIT_UNUSABLE. */
 void audit_log_start(struct audit_log *log, const struct file_found *files, size_t count);
 void audit_log_completed(struct audit_log *log, struct op *op, struct kho_now now);
+/* Handles the loss of a file; see shard_file_lost(). The state file is written again. The blocks of
+ * an audit file are not saved, and an auditor that lacks them records a gap. */
+bool audit_log_file_lost(struct audit_log *log, struct file_name name);
 /* Starts the writes that are due, and frees files. */
 void audit_log_step(struct audit_log *log, struct kho_now now);
 /* Keeps the log out of the disk's reserve. While less than 3/4 of the reserve is free, the log

@@ -104,7 +104,7 @@ static void frame_adopt(struct audit_log *log, const struct audit_frame *frame)
     if (!follows || audit_frame_open(log->options, &file->key, frame, log->block) != 0)
         return;
     if (frame->sequence > state->next)
-        env_log(log->env, EVENT_WARNING,
+        env_log(log->env, EVENT_LASTING,
                 "blocks %llu to %llu of the audit log are damaged; check the disk",
                 (unsigned long long)state->next, (unsigned long long)frame->sequence - 1);
     memcpy(state->hash, log->block + frame->length, CRYPTO_DIGEST_SIZE);

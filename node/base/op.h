@@ -123,8 +123,9 @@ struct io_area {
 enum { IO_AREAS_MAX = 128 };
 
 /* An event is a log line that the core outputs. The driver receives a copy and has nothing to
- * free. */
-enum event_level { EVENT_INFO = 1, EVENT_WARNING, EVENT_ERROR };
+ * free. EVENT_LASTING is a warning that no statistic shows, so the driver keeps it for `kho
+ * status`. */
+enum event_level { EVENT_INFO = 1, EVENT_WARNING, EVENT_ERROR, EVENT_LASTING };
 
 struct event {
     uint8_t level;

@@ -58,6 +58,8 @@ struct shard_options {
     /* Sets the process's statistics, such as CPU time, in `stats` (STAT_COUNT entries). The driver
      * supplies it, because the core makes no system calls. NULL is allowed. */
     void (*process_stats)(uint64_t *stats);
+    /* Copies the node's warnings for STATUS (wire.h), and returns their length. NULL is allowed. */
+    uint32_t (*warnings)(char *to);
     /* The node's credentials, or NULL if it has no certificate. They are borrowed until
      * shard_set_crypto() replaces them. */
     const struct crypto *crypto;

@@ -25,6 +25,7 @@
 #include "node/io/datadir.h"
 #include "node/io/listen.h"
 #include "node/io/threads.h"
+#include "node/io/warnings.h"
 
 enum { EXIT_DONE = 0, EXIT_FAILED = 1, EXIT_USAGE = 2, EXIT_NO_URING = 3, EXIT_NO_DATA = 4 };
 
@@ -184,11 +185,11 @@ static void capacity_warn(const struct options *options, const struct shard_opti
 {
     char text[CAPACITY_TEXT_MAX];
     if (!capacity_memory_fits(options, shard, text))
-        logger_write(LEVEL_WARNING, "%s", text);
+        warnings_log(WARNING_MEMORY, "%s", text);
     for (uint32_t i = 0; i < datadir->identity.shard_count; i++)
         if (capacity_first_on_volume(datadir, i) &&
             !capacity_shards_fit(options->data, datadir, i, options->reserve_bytes, text))
-            logger_write(LEVEL_WARNING, "%s", text);
+            warnings_log(WARNING_VOLUME, "%s", text);
 }
 
 static int serve_datadir(struct settings *settings, int listen_fd, const char *address)
@@ -211,7 +212,7 @@ static int serve_datadir(struct settings *settings, int listen_fd, const char *a
     settings->shards = datadir->identity.shard_count;
     options_shard(options, settings->shards, shard, warning);
     if (warning[0] != '\0')
-        logger_write(LEVEL_WARNING, "%s", warning);
+        warnings_log(WARNING_OPEN_FILES, "%s", warning);
     shards.engine = options_engine(options, shard);
     shard->incarnation = datadir->identity.incarnation;
     shard->segment_bytes = datadir->identity.segment_bytes;
@@ -245,7 +246,7 @@ static void huge_pages_disable(void)
     const unsigned long except_advised = 1 << 1; /* PR_THP_DISABLE_EXCEPT_ADVISED */
     if (prctl(PR_SET_THP_DISABLE, 1, except_advised, 0, 0) != 0 &&
         prctl(PR_SET_THP_DISABLE, 1, 0, 0, 0) != 0)
-        logger_write(LEVEL_WARNING,
+        warnings_log(WARNING_HUGE_PAGES,
                      "cannot disable transparent huge pages (%s); latency may be higher",
                      strerror(errno));
 }

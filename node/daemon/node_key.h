@@ -12,8 +12,6 @@
 
 #include "node/io/datadir.h"
 
-#define NODE_KEY_NAME "node-key"
-
 struct node_key {
     uint8_t secret[CREDENTIALS_NODE_SECRET_SIZE];
 };

@@ -29,11 +29,11 @@
 #include <unistd.h>
 
 #include "node/base/blank_manifest.h"
+#include "node/io/warnings.h"
 
-#define IDENTITY_NAME "node"
-#define LOCK_NAME     "lock"
-#define PROBE_NAME    "probe.new"
-#define MIB           ((uint64_t)1 << 20)
+#define LOCK_NAME  "lock"
+#define PROBE_NAME "probe.new"
+#define MIB        ((uint64_t)1 << 20)
 
 enum { IDENTITY_MAX = 512 };
 
@@ -168,10 +168,10 @@ static const char *identity_parse(const char *text, struct identity *ret_identit
 static int identity_read(const char *path, int dir_fd, struct identity *ret, char *error)
 {
     char text[IDENTITY_MAX];
-    int fd = openat(dir_fd, IDENTITY_NAME, O_RDONLY | O_CLOEXEC | O_NOFOLLOW);
+    int fd = openat(dir_fd, DATADIR_IDENTITY, O_RDONLY | O_CLOEXEC | O_NOFOLLOW);
     if (fd < 0) {
         int code = errno;
-        snprintf(error, DATADIR_ERROR_MAX, "%s/%s: %s%s", path, IDENTITY_NAME, strerror(code),
+        snprintf(error, DATADIR_ERROR_MAX, "%s/%s: %s%s", path, DATADIR_IDENTITY, strerror(code),
                  code == ENOENT ? "; this is not a data directory; " MISSING_REMEDY
                                 : datadir_create_remedy(code));
         return -code;
@@ -180,8 +180,8 @@ static int identity_read(const char *path, int dir_fd, struct identity *ret, cha
     int code = errno;
     close(fd);
     if (len < 0) {
-        snprintf(error, DATADIR_ERROR_MAX, "%s/%s: cannot read the file: %s", path, IDENTITY_NAME,
-                 strerror(code));
+        snprintf(error, DATADIR_ERROR_MAX, "%s/%s: cannot read the file: %s", path,
+                 DATADIR_IDENTITY, strerror(code));
         return -code;
     }
     text[len] = '\0';
@@ -191,7 +191,7 @@ static int identity_read(const char *path, int dir_fd, struct identity *ret, cha
                  "%s/%s: the data directory has format version %llu, but this kho-node reads only "
                  "version %d. Nothing was changed. Run the kho-node that created it, and move the "
                  "records to a new cluster with 'kho export' and 'kho import'",
-                 path, IDENTITY_NAME, (unsigned long long)format, DATADIR_FORMAT);
+                 path, DATADIR_IDENTITY, (unsigned long long)format, DATADIR_FORMAT);
         return -EBADMSG;
     }
     const char *problem = identity_parse(text, ret);
@@ -201,7 +201,7 @@ static int identity_read(const char *path, int dir_fd, struct identity *ret, cha
              "%s/%s: %s. Restore only this file, if you have a copy of it, or create a new data "
              "directory with "
              "'kho-node init' and add it to the cluster with 'kho node readmit'",
-             path, IDENTITY_NAME, problem);
+             path, DATADIR_IDENTITY, problem);
     return -EBADMSG;
 }
 
@@ -248,7 +248,7 @@ int datadir_file_system(const char *path, int fd, const struct file_system **ret
 static void file_system_warn(const char *path, const struct file_system *system)
 {
     if (system->warning != NULL)
-        logger_write(LEVEL_WARNING, "%s is on %s: %s", path, system->name, system->warning);
+        warnings_log(WARNING_FILE_SYSTEM, "%s is on %s: %s", path, system->name, system->warning);
 }
 
 /* This reads stx_dio_mem_align and stx_dio_offset_align (Linux 6.1) at their offsets 0x98 and 0x9C
@@ -293,7 +293,7 @@ static int datadir_probe(const char *path, struct shard_dir *shard, char *error)
         unlinkat(shard->fd, PROBE_NAME, 0);
         fd = openat(shard->fd, PROBE_NAME, flags, 0600);
         if (fd >= 0)
-            logger_write(LEVEL_WARNING,
+            warnings_log(WARNING_DIRECT_IO,
                          "%s/%s is on %s, which does not support O_DIRECT: writes use the page "
                          "cache, which is slower, but are still synced before each acknowledgement",
                          path, shard->name, shard->file_system_name);
@@ -345,7 +345,7 @@ static bool shard_is_unused(int parent_fd, const char *name, bool remove)
  * shard directory that is a mount point stays. */
 static bool is_init_leftover(int fd, const char *name, bool remove)
 {
-    if (strcmp(name, IDENTITY_NAME ".new") == 0)
+    if (strcmp(name, DATADIR_IDENTITY ".new") == 0)
         return !remove || unlinkat(fd, name, 0) == 0;
     if (strncmp(name, "shard-", 6) != 0 || !shard_is_unused(fd, name, remove))
         return false;
@@ -405,8 +405,8 @@ static int file_create(int dir_fd, const char *name, const void *bytes, size_t l
 static int identity_write(int dir_fd, const struct identity *identity)
 {
     char text[IDENTITY_MAX];
-    int code = file_create(dir_fd, IDENTITY_NAME ".new", text, identity_format(identity, text));
-    if (code == 0 && renameat(dir_fd, IDENTITY_NAME ".new", dir_fd, IDENTITY_NAME) != 0)
+    int code = file_create(dir_fd, DATADIR_IDENTITY ".new", text, identity_format(identity, text));
+    if (code == 0 && renameat(dir_fd, DATADIR_IDENTITY ".new", dir_fd, DATADIR_IDENTITY) != 0)
         code = -errno;
     return code;
 }
@@ -493,7 +493,7 @@ int datadir_init(const char *path, const struct identity *identity, char *error)
         return -code;
     }
     int result = -EEXIST;
-    if (faccessat(fd, IDENTITY_NAME, F_OK, 0) == 0) {
+    if (faccessat(fd, DATADIR_IDENTITY, F_OK, 0) == 0) {
         snprintf(error, DATADIR_ERROR_MAX,
                  "%s is already a data directory and was not changed; choose another one, or "
                  "remove it first if you no longer need its records",
@@ -576,8 +576,8 @@ static int file_add(const char *path, struct shard_dir *shard, const char *text,
     struct stat st;
     if (!datadir_file_parse(text, &name)) {
         /* Warn only once: a node inspects its directory, then opens it. */
-        if (inspecting && strcmp(text, DATADIR_BALLAST) != 0)
-            logger_write(LEVEL_WARNING, "%s/%s/%s is not a kho file and is ignored", path,
+        if (inspecting && strcmp(text, DATADIR_BALLAST) != 0 && strcmp(text, PROBE_NAME) != 0)
+            warnings_log(WARNING_UNKNOWN_FILE, "%s/%s/%s is not a kho file and is ignored", path,
                          shard->name, text);
         return 0;
     }
@@ -644,6 +644,7 @@ static int shard_open(const char *path, struct datadir *datadir, uint32_t number
     struct shard_dir *shard = &datadir->shards[number];
     const struct file_system *system = NULL;
     shard_name(number, shard->name);
+    shard->parent_path = path;
     shard->fd = openat(datadir->fd, shard->name, O_RDONLY | O_DIRECTORY | O_CLOEXEC | O_NOFOLLOW);
     if (shard->fd < 0 || faccessat(shard->fd, file_kind_name(FILE_MANIFEST), F_OK, 0) != 0) {
         int code = errno;
@@ -698,7 +699,7 @@ static int directory_open(const char *path, bool inspecting, struct datadir *ret
                                 : datadir_create_remedy(code));
         return -code;
     }
-    int result = inspecting ? 0 : owner_check(path, datadir.fd, IDENTITY_NAME, error);
+    int result = inspecting ? 0 : owner_check(path, datadir.fd, DATADIR_IDENTITY, error);
     if (result == 0)
         result = identity_read(path, datadir.fd, &datadir.identity, error);
     if (result == 0 && !inspecting)

@@ -14,7 +14,9 @@
 enum { DATADIR_FORMAT = 6 };
 
 enum { DATADIR_ERROR_MAX = 1024, DATADIR_NAME_MAX = 40, DATADIR_SHARDS_MAX = 256 };
-#define DATADIR_BALLAST "ballast" /* a file in each shard's directory; see disk.c */
+#define DATADIR_IDENTITY "node"
+#define NODE_KEY_NAME    "node-key"
+#define DATADIR_BALLAST  "ballast" /* a file in each shard's directory; see disk.c */
 
 struct identity {
     struct kho_id incarnation;
@@ -25,7 +27,8 @@ struct identity {
 
 /* The directory of one shard. It may be a mount point, so each one is probed separately. */
 struct shard_dir {
-    char name[16]; /* "shard-000" */
+    const char *parent_path; /* DIR, borrowed from the caller of datadir_open() */
+    char name[16];           /* "shard-000" */
     int fd;
     uint32_t alignment;           /* the alignment for direct I/O */
     bool direct;                  /* the file system supports O_DIRECT */

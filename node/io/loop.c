@@ -27,6 +27,8 @@
 
 #include "node/io/disk.h"
 #include "node/io/engine/io_engine.h"
+#include "node/io/file_watch.h"
+#include "node/io/warnings.h"
 
 #define SECOND_NS ((uint64_t)1000000000)
 
@@ -44,6 +46,7 @@ struct driver {
     struct shard *shard;
     struct io_engine *engine;
     struct disk *disk;
+    struct file_watch files;
     struct sockets *sockets;
     struct acceptor *acceptor;
     struct credentials *credentials; /* NULL if the node has no certificate */
@@ -256,8 +259,11 @@ static void inputs_feed(struct driver *driver)
     while ((link = queue_pop(&ended)) != NULL) {
         KHO_ASSERT(driver->ops_in_flight > 0);
         driver->ops_in_flight--;
-        shard_completed(driver->shard, KHO_CONTAINER_OF(link, struct op, link), driver->now);
+        struct op *op = KHO_CONTAINER_OF(link, struct op, link);
+        file_watch_op_completed(&driver->files, op);
+        shard_completed(driver->shard, op, driver->now);
     }
+    file_watch_tick(&driver->files, driver->shard, driver->now);
     sockets_recycle(driver->sockets);
     acceptor_tick(driver->acceptor);
     disk_tick(driver->disk, driver->now);
@@ -273,7 +279,9 @@ static void event_write(const struct driver *driver, const struct event *event)
 {
     const struct shard_options *shard = &driver->options->shard;
     bool omit_shard_index = shard->shard_count == 1 || strncmp(event->text, "shard ", 6) == 0;
-    if (omit_shard_index)
+    if (event->level == EVENT_LASTING)
+        warnings_log(WARNING_RECOVERY, "shard %u: %s", shard->shard, event->text);
+    else if (omit_shard_index)
         logger_write((enum log_level)(event->level - EVENT_INFO), "%s", event->text);
     else
         logger_write((enum log_level)(event->level - EVENT_INFO), "shard %u: %s", shard->shard,
@@ -287,6 +295,7 @@ static void outputs_execute(struct driver *driver)
     while ((op = shard_next_op(driver->shard)) != NULL) {
         driver->ops_in_flight++;
         queue_init(&op->link);
+        file_watch_op_started(&driver->files, op);
         if (op->kind >= OP_SEND)
             sockets_start(driver->sockets, op);
         else
@@ -377,7 +386,7 @@ static void areas_register(const struct driver *driver)
     uint64_t bytes = 0;
     for (uint32_t i = 0; i < count; i++)
         bytes += areas[i].bytes;
-    logger_write(LEVEL_WARNING,
+    warnings_log(WARNING_BUFFERS,
                  "shard %u cannot register its I/O buffers, so writes are slower: %s; raise "
                  "RLIMIT_MEMLOCK (LimitMEMLOCK= in the systemd unit) by %llu KiB per shard",
                  driver->options->shard.shard, strerror(-code), (unsigned long long)(bytes >> 10));
@@ -426,6 +435,7 @@ static enum loop_exit driver_open(struct driver *driver)
     shard.crypto = driver->credentials != NULL ? credentials_crypto(driver->credentials) : NULL;
     shard.advise_huge_pages = advise_huge_pages;
     shard.process_stats = process_stats;
+    shard.warnings = shard.shard == 0 ? warnings_copy : NULL;
     mailbox_keyring(options->mailboxes, &shard.keyring);
     code = shard.keyring.count > 0 ? openssl_cipher_create(&driver->cipher) : 0;
     shard.cipher = driver->cipher;
@@ -465,9 +475,11 @@ enum loop_exit loop_run(const struct loop_options *options)
         mailbox_watch(&driver);
         driver.now = time_read();
         driver.progress_log_ns = driver.now.mono_ns + PROGRESS_LOG_INTERVAL_S * SECOND_NS;
+        file_watch_init(&driver.files, dir, options->shard.shard == 0);
         shard_start(driver.shard, dir->files, dir->file_count, driver.now);
         result = loop(&driver);
         await_pending_ops(&driver);
+        file_watch_fini(&driver.files);
     }
     io_engine_destroy(driver.engine);
     disk_destroy(driver.disk);

@@ -26,6 +26,8 @@
 #include <internal/program/logger.h>
 #include <internal/proto/wire_codec.h>
 
+#include "node/io/warnings.h"
+
 #define SECOND_NS ((uint64_t)1000000000)
 
 enum {
@@ -365,7 +367,7 @@ static void handshakes_continue(struct tls_handshaker *handshaker, int timeout_m
 static void priority_lower(void)
 {
     if (sched_setscheduler(0, SCHED_BATCH, &(struct sched_param){0}) != 0)
-        logger_write(LEVEL_WARNING,
+        warnings_log(WARNING_PRIORITY,
                      "cannot lower the priority of TLS handshakes (%s), so new clients may delay "
                      "requests; allow the system call sched_setscheduler",
                      strerror(errno));

@@ -142,6 +142,7 @@ struct server {
 
     uint64_t handshakes_failed; /* set by shard_report_tls(), as is certificate_rejected */
     bool certificate_rejected;
+    uint32_t files_lost; /* set by shard_report_files_lost() */
 
     uint64_t access_epoch; /* the epoch of the map that access_apply_map() has applied */
     bool frame_denied;     /* a denial has been counted for the current frame */

@@ -40,6 +40,8 @@ void store_completed(struct store *store, struct op *op, struct kho_now now);
 void store_tick(struct store *store, struct kho_now now);
 /* Changes options; see shard_tune(). */
 void store_tune(struct store *store, const struct shard_tuning *tuning);
+/* Handles the loss of a segment, the manifest or the map; see shard_file_lost(). */
+bool store_file_lost(struct store *store, struct file_name name);
 /* Replaces the master keys; see shard_set_keyring(). */
 void store_set_keyring(struct store *store, const struct keyring *keyring);
 /* Finds out which master key a manifest file needs; see shard_manifest_key_id(). */

@@ -94,9 +94,12 @@ static int deep_report(const struct verify_run *run)
         if (check->status != 0 && check->status != KHO_ECANCELED &&
             strcmp(last_failed, check->node) != 0) {
             last_failed = check->node;
-            report_error(KHO_EUNAVAILABLE, "node %s was not checked completely (%s)", check->node,
-                         status_code_name(check->status));
-            code = more_serious_exit_code(code, EXIT_UNAVAILABLE);
+            bool lost = check->status == KHO_EDAMAGED;
+            report_error(lost ? KHO_EDAMAGED : KHO_EUNAVAILABLE,
+                         "node %s was not checked completely (%s)", check->node,
+                         lost ? "it has lost files; do not stop it, and see 'kho status'"
+                              : status_code_name(check->status));
+            code = more_serious_exit_code(code, lost ? EXIT_DAMAGE : EXIT_UNAVAILABLE);
         }
     }
     return code;

@@ -133,7 +133,7 @@ static bool node_is_healthy(const struct kho_node_status *node)
         STAT_disk_stalled_ms,    STAT_suspect,       STAT_readonly,        STAT_damage_markers,
         STAT_disk_full,          STAT_memory_full,   STAT_disk_low,        STAT_writes_stalled_ms,
         STAT_clients_refused_ms, STAT_epochs_behind, STAT_clock_behind_ms, STAT_clock_ahead_ms,
-        STAT_audit_full};
+        STAT_audit_full,         STAT_files_lost};
     for (uint32_t i = 0; i < KHO_COUNT_OF(conditions); i++)
         if (node->stats[conditions[i]] != 0)
             return false;

@@ -10,6 +10,13 @@ static const char *const operation_names[WIRE_OPERATIONS] = {
     [WIRE_OPERATION_PROBE] = "probe",   [WIRE_OPERATION_LIST] = "list",
     [WIRE_OPERATION_STREAM] = "stream", [WIRE_OPERATION_ADMIN] = "admin"};
 
+/* Copies a node's warnings. They may reach a terminal, so it replaces what is not printable. */
+static void warnings_copy(char *to, const uint8_t *from, size_t len)
+{
+    for (size_t i = 0; i < len && i < WIRE_WARNINGS_MAX; i++)
+        to[i] = (char)((from[i] >= ' ' && from[i] <= '~') || from[i] == '\n' ? from[i] : '?');
+}
+
 void status_metrics_add(struct status_metrics *metrics, uint32_t count, const uint8_t *body,
                         size_t len)
 {
@@ -19,6 +26,8 @@ void status_metrics_add(struct status_metrics *metrics, uint32_t count, const ui
         metrics->incomplete = true;
         return;
     }
+    offset += wire_metrics_length(body + offset);
+    warnings_copy(metrics->warnings, body + offset, len - offset);
     memcpy(metrics->sum.version, shard.version, sizeof shard.version);
     wire_histogram_add(&metrics->sum.commit_latency, &shard.commit_latency);
     for (size_t i = 0; i < WIRE_OPERATIONS; i++) {
@@ -36,6 +45,7 @@ void status_metrics_publish(const struct status_metrics *metrics, struct kho_nod
     if (result->status != 0 || metrics->incomplete || metrics->sum.version[0] == '\0')
         return;
     result->version = metrics->sum.version;
+    result->warnings = metrics->warnings[0] != '\0' ? metrics->warnings : NULL;
     result->commit_latency = &metrics->sum.commit_latency;
     result->operation_count = WIRE_OPERATIONS;
     result->operations = metrics->sum.operations;

@@ -23,6 +23,10 @@ uint64_t node_stat(const struct kho_node_status *node, enum wire_stat stat)
 const struct node_condition node_conditions[] = {
     {"map_conflict", STAT_COUNT, true, "map conflict",
      "it holds a different map of the same epoch; run 'kho repair'", NULL},
+    {"files_lost", STAT_files_lost, true, "files lost",
+     "another program has removed or changed its files; do not stop it",
+     "wait while the records are saved to new files. If that does not end, move the files back or "
+     "replace the node"},
     {"disk_stalled", STAT_disk_stalled_ms, false, "disk stalled", "check the device",
      "check the disk, the file system and the kernel log"},
     {"suspect", STAT_suspect, true, "suspect", "the end of its log may be lost; run 'kho repair'",

@@ -47,6 +47,7 @@ struct snapshot_node {
     uint64_t stats[STAT_COUNT];
     bool has_metrics;
     struct wire_metrics metrics;
+    char warnings[WIRE_WARNINGS_MAX + 1]; /* one per line */
 };
 
 struct snapshot_collection {

@@ -40,6 +40,8 @@ static void copy_node(struct snapshot_node *node, const struct kho_node_status *
     memcpy(node->stats, from->stats, sizeof node->stats);
     if (node->stats[STAT_encrypted] > 0)
         snprintf(node->key_id, sizeof node->key_id, "%08x", (unsigned)node->stats[STAT_key_id]);
+    if (from->warnings != NULL)
+        snprintf(node->warnings, sizeof node->warnings, "%s", from->warnings);
     node->has_metrics = from->operation_count >= WIRE_OPERATIONS;
     if (node->has_metrics) {
         snprintf(node->metrics.version, sizeof node->metrics.version, "%s", from->version);

@@ -109,6 +109,26 @@ static void warn_nodes(struct snapshot *snapshot, const struct node_warning *kin
         finding_command(warning, "%s", kind->command);
 }
 
+/* Passes on a node's own warnings. Nodes with the same text share one warning. */
+static void warn_as_node_does(struct snapshot *snapshot, const struct snapshot_node *node)
+{
+    char *lines = ops_format("%s", node->warnings), *rest = lines;
+    for (const char *line; (line = strtok_r(rest, "\n", &rest)) != NULL;) {
+        const struct snapshot_node *first = NULL;
+        size_t count = 0;
+        LIST_EACH (other, snapshot->nodes)
+            if (strstr(other->warnings, line) != NULL && count++ == 0)
+                first = other;
+        if (first != node)
+            continue;
+        struct finding *warning = finding_warn(snapshot, "node_warning", node,
+                                               ops_format("Node %s: %s.", node->name, line));
+        warning->subject = SUBJECT_NODES;
+        count_subjects(warning, count);
+    }
+    free(lines);
+}
+
 /* --- Replicas and nodes ----------------------------------------------------------------------- */
 
 /* Warns of differing replicas, but only if no daemon repairs them. Writes in flight make replicas
@@ -482,6 +502,8 @@ void warnings_add(struct snapshot *snapshot)
     warn_witness_overdue(snapshot);
     for (size_t i = 0; i < KHO_COUNT_OF(node_warnings); i++)
         warn_nodes(snapshot, &node_warnings[i]);
+    LIST_EACH (node, snapshot->nodes)
+        warn_as_node_does(snapshot, node);
     warn_privacy(snapshot);
     warn_zones_unequal(snapshot);
     warn_version_lead(snapshot);

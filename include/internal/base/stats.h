@@ -85,6 +85,7 @@
     X(uring_refused, "1 if the kernel refuses io_uring, so that the node uses the posix engine")   \
     X(version_lead_ms, "how far new versions are ahead of the clock, if more than 60 s")           \
     X(loose_bytes, "bytes of small records that compaction has yet to pack or to recompress")      \
+    X(files_lost, "files that another program has removed or changed, and that are still needed")  \
     X(key_room, "how many more keys the fullest shard can take")                                   \
     X(memory_percent, "how much of its memory for keys the fullest shard uses")                    \
     X(disk_percent,                                                                                \

@@ -286,7 +286,8 @@
  *   request   empty, or { clock_skew_ms 8, epoch 8 }; count 0
  *   response  { value 8 } x count, in the order of KHO_STATS. Then the
  *             metrics: { version 32, operations 4, reserved 4, commit latency 168 }, and
- *             { ok 8, refused 8, failed 8, entries 8, latency 168 } x operations
+ *             { ok 8, refused 8, failed 8, entries 8, latency 168 } x operations. Shard 0 appends
+ *             the node's warnings: at most 4,096 bytes of text, with "\n" after each warning
  *   latency   { sum_us 8, { count 8 } x 20 }
  *
  * `version` is the node's release: 1 to 32 characters from '!' to '~', padded with zeros. The

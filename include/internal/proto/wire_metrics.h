@@ -19,6 +19,7 @@ enum wire_operation {
 
 enum {
     WIRE_VERSION_MAX = 32,
+    WIRE_WARNINGS_MAX = 4096,
     WIRE_METRICS_HEADER = 40,
     WIRE_HISTOGRAM = 168,
     WIRE_OPERATION_ENTRY = 32 + WIRE_HISTOGRAM,
@@ -118,6 +119,13 @@ static inline bool wire_metrics_decode(const uint8_t *from, size_t len, struct w
         wire_histogram_decode(from + 32, &operation->latency);
     }
     return true;
+}
+
+/* Returns the length of metrics that wire_metrics_decode() has accepted. */
+static inline size_t wire_metrics_length(const uint8_t *from)
+{
+    return WIRE_METRICS_HEADER + WIRE_HISTOGRAM +
+           (size_t)kho_load32(from + WIRE_VERSION_MAX) * WIRE_OPERATION_ENTRY;
 }
 
 #endif

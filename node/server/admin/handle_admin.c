@@ -95,13 +95,17 @@ enum frame_result handle_status(struct conn *conn, const struct wire_header *hea
     if (server->env->process_stats != NULL)
         server->env->process_stats(stats);
     health_check(server); /* so that the logged conditions match the response */
-    uint32_t bytes = STAT_COUNT * WIRE_STAT_VALUE + WIRE_METRICS;
+    char warnings[WIRE_WARNINGS_MAX];
+    uint32_t warnings_len =
+        server->options->warnings != NULL ? server->options->warnings(warnings) : 0;
+    uint32_t bytes = STAT_COUNT * WIRE_STAT_VALUE + WIRE_METRICS + warnings_len;
     uint8_t *to = conn_frame_reserve(conn, NULL, header->type, header->request, 0, bytes);
     if (to == NULL)
         return FRAME_DONE;
     for (uint32_t i = 0; i < STAT_COUNT; i++)
         kho_store64(to + (size_t)i * WIRE_STAT_VALUE, stats[i]);
-    status_encode_metrics(server, to + bytes - WIRE_METRICS);
+    status_encode_metrics(server, to + (size_t)STAT_COUNT * WIRE_STAT_VALUE);
+    memcpy(to + bytes - warnings_len, warnings, warnings_len);
     conn_frame_added(conn, bytes, STAT_COUNT);
     conn_frame_end(conn, 0, 0);
     return FRAME_DONE;

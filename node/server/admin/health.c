@@ -39,6 +39,8 @@ static const struct condition {
      "the cluster map is no longer outdated"},
     {STAT_readonly, UNIT_NONE, "the shard is read-only because a disk write failed",
      "; check the disk, then restart or replace the node", "the shard is no longer read-only"},
+    {STAT_files_lost, UNIT_COUNT, "files are missing from the data directory (lost files: ",
+     "); do not stop the node while it saves their contents", "no needed file is missing any more"},
     {STAT_suspect, UNIT_NONE, "recovery found damage, so this replica is suspect and does not vote",
      "; run 'kho repair'", "this replica is no longer suspect"},
     {STAT_damage_markers, UNIT_COUNT, "this replica has unrepaired damage (damage markers: ",
@@ -162,6 +164,7 @@ void health_stats(const struct server *server, uint64_t *stats)
     if (refusing_clients(health, now))
         stats[STAT_clients_refused_ms] = stalled_ms(
             health->refusing_since_ns, (struct kho_now){.mono_ns = health->last_refusal_ns});
+    stats[STAT_files_lost] = server->files_lost;
     wire_clock_stats((int64_t)(wall_clock_offset_ms(now) - health->cluster_clock_offset_ms), stats);
     if (map_lagging(server) && now.mono_ns - health->behind_since_ns >= KHO_MAP_LAG_MS * NS_PER_MS)
         stats[STAT_epochs_behind] = health->cluster_epoch - health->behind_epoch;

@@ -35,6 +35,9 @@ enum frame_result handle_list(struct conn *conn, const struct wire_header *heade
     if (status == 0 && (query.partition_from > query.partition_to ||
                         query.partition_to > store_map(conn->shared->store)->partitions))
         status = KHO_EMALFORMED;
+    /* A deleted file can still be read, so the records would seem to be safe on the disk. */
+    if (status == 0 && query.mode == KHO_LIST_FROM_DISK && server_of(conn)->files_lost > 0)
+        status = KHO_EDAMAGED;
     if (status < 0) {
         request_send_status(conn, header->type, header->request, status);
         return FRAME_DONE;

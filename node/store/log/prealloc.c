@@ -168,6 +168,8 @@ static void abandon(struct prealloc *prealloc, int error)
         shared->recycling_fails = true;
         error = 0;
     }
+    if (step == STEP_RENAME && error == -ENOENT)
+        error = 0; /* another program has removed the file, so the next attempt creates a new one */
     if (error == -ENOSPC || error == -EDQUOT) {
         if (!shared->no_space_logged)
             env_log(shared->env, EVENT_WARNING,

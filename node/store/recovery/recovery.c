@@ -374,7 +374,7 @@ static int unlisted_segment_step(struct recovery *recovery, const struct file_fo
             result < 0 && !manifest_is_reclaimed(&shared->manifest, found->name.id);
         return 0;
     }
-    env_log(shared->env, EVENT_WARNING,
+    env_log(shared->env, EVENT_LASTING,
             "segment-%016llx is not in the manifest, but holds data or is unreadable, so it is "
             "left untouched; check the disk, and whether an old manifest was restored",
             (unsigned long long)found->name.id);

@@ -55,6 +55,34 @@ static void map_drop(struct map_install *map_install)
     map_install->map = (struct map){0};
 }
 
+/* Prepares the contents of the file "map". Returns 0 or -ENOMEM. */
+static int file_prepare(struct map_install *map_install, const struct map *map)
+{
+    const struct manifest *manifest = &map_install->shared->manifest;
+    bool tagged = manifest_encrypts(manifest);
+    uint8_t *to =
+        atomic_file_prepare(&map_install->file, map->length + (tagged ? MAP_TAG_SIZE : 0u));
+    if (to == NULL)
+        return -ENOMEM;
+    memcpy(to, map->bytes, map->length);
+    if (tagged) {
+        struct cipher_key tag = manifest_map_tag(manifest, map);
+        memcpy(to + map->length, &tag, MAP_TAG_SIZE);
+    }
+    return 0;
+}
+
+void map_install_rewrite(struct map_install *map_install)
+{
+    const struct store_state *shared = map_install->shared;
+    if (map_install->busy || shared->metadata_failed || shared->map.bytes == NULL ||
+        shared->epoch < shared->manifest.map_epoch || file_prepare(map_install, &shared->map) != 0)
+        return;
+    KHO_ASSERT(map_install->map.bytes == NULL);
+    map_install->busy = true;
+    atomic_file_start(&map_install->file);
+}
+
 int map_install_start(struct map_install *map_install, const uint8_t *bytes, size_t length,
                       struct kho_now now, bool *ret_done)
 {
@@ -71,16 +99,13 @@ int map_install_start(struct map_install *map_install, const uint8_t *bytes, siz
         shared->manifest.map_epoch == 0)
         state_undo_first_map(shared);
     error = map_check(shared, &map_install->map, ret_done);
-    bool tagged = manifest_encrypts(&shared->manifest);
-    uint8_t *copy = NULL;
     if (error == 0 && !*ret_done) {
         if (shared->metadata_failed)
             error = KHO_EREADONLY;
         else if (map_install->map.epoch < shared->manifest.map_epoch)
             error = KHO_EBUSY; /* a newer map is on disk, and must be installed again */
-        else if ((copy = atomic_file_prepare(&map_install->file,
-                                             length + (tagged ? MAP_TAG_SIZE : 0))) == NULL)
-            error = -ENOMEM;
+        else
+            error = file_prepare(map_install, &map_install->map);
     }
     if (error == 0 && !*ret_done && shared->index == NULL) {
         error = state_prepare_first_map(shared, &map_install->map);
@@ -95,11 +120,6 @@ int map_install_start(struct map_install *map_install, const uint8_t *bytes, siz
     state_handle_compression(shared, &map_install->map);
     state_handle_new_partitions(shared, &map_install->map);
     shared->manifest_dirty |= !state_erasure_generation_durable(shared);
-    memcpy(copy, bytes, length);
-    if (tagged) {
-        struct cipher_key tag = manifest_map_tag(&shared->manifest, &map_install->map);
-        memcpy(copy + length, &tag, MAP_TAG_SIZE);
-    }
     map_install->stored = false;
     map_install->busy = true;
     map_install->awaiting_manifest = shared->manifest_dirty;
@@ -139,6 +159,10 @@ bool map_install_completed(struct map_install *map_install, struct op *op, int *
     KHO_ASSERT(map_install->busy);
     if (state > 0)
         return false;
+    if (map_install->map.bytes == NULL) {
+        map_install->busy = false;
+        return false;
+    }
     if (state < 0 || !manifest_encrypts(&shared->manifest))
         return finish_install(map_install, state, ret_status);
     manifest_record_map(&shared->manifest, &map_install->map);

@@ -244,6 +244,11 @@ uint64_t store_key_room(const struct store *store)
 {
     return FAKE_RECORDS_MAX - store->count;
 }
+bool store_file_lost(struct store *store, struct file_name name)
+{
+    (void)store, (void)name;
+    return true;
+}
 void store_tune(struct store *store, const struct shard_tuning *tuning)
 {
     (void)store, (void)tuning;

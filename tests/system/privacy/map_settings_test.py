@@ -38,7 +38,7 @@ def test_cluster_without_an_auditor_is_healthy_but_has_a_warning(cluster):
         "the auditor is listed"
     cluster.kho("auditor", "rm", "inspectorat", expect=1)
     cluster.kho("auditor", "add", "Thanh tra", expect=2)
-    assert status(cluster)["warnings"] == [], "the warning has ended"
+    assert {one["code"] for one in status(cluster)["warnings"]} <= {"node_warning"}, "the warning has ended"
 
 
 def test_only_kho_health_is_unaudited_by_default(cluster):
@@ -81,7 +81,7 @@ def test_old_directory_of_a_readmitted_node_is_lost_until_it_is_declared_destroy
     cluster.kho("node", "destroyed", "c", expect=2)
     cluster.kho("node", "destroyed", "b", "--yes", expect=7)
     cluster.kho("node", "destroyed", old[:8], "--yes")
-    assert status(cluster)["warnings"] == [], "the warning has ended"
+    assert {one["code"] for one in status(cluster)["warnings"]} <= {"node_warning"}, "the warning has ended"
 
 
 def test_node_that_cannot_write_its_audit_log_does_not_count_as_serving(cluster):

@@ -80,6 +80,8 @@ const ADVICE = {
   keep_old_key: "Giữ khóa chủ cũ trên nút {node} cho đến khi không còn tệp nào cần đến.",
   allow_probe: "Chạy 'kho status' một lần với quyền quản trị để tạo kho.health.",
   disk_stalled: "Kiểm tra ổ đĩa và nhật ký kernel của nút {node}.",
+  files_lost: "Chờ nút {node} lưu các bản ghi sang tệp mới. Nếu không xong, hãy đưa các tệp về " +
+    "chỗ cũ hoặc thay nút.",
   read_only: "Kiểm tra ổ đĩa của nút {node}, rồi khởi động lại hoặc thay nút.",
   audit_full: "Kiểm tra ổ đĩa của nút {node}, chạy 'kho-agent audit' cho từng kiểm toán viên đã " +
     "đăng ký, hoặc tăng --audit-max.",
