@@ -34,6 +34,8 @@ static const struct report {
                {"job/ledgers", ROLE(SERVICE)},
                {"job/holds", ROLE(SERVICE)},
                {"job/check", ROLE(SERVICE)},
+               {"directory/", ROLE(SERVICE)},
+               {"volumes/", ROLE(AUDITOR)},
                {"job/receipts", ROLE(SERVICE)}};
 
 /* A right that no grant can name. It lets a service that may erase in a data set find out which

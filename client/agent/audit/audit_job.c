@@ -19,6 +19,7 @@
 #include "client/ops/base/memory.h"
 #include "client/ops/base/text.h"
 #include "client/ops/cluster/reserved.h"
+#include "client/ops/watch/directory_watch.h"
 
 enum { RETRY_MS = 1000, SKIP_AFTER_S = 600, VERIFY_EVERY_MS = 7 * DAY_S * 1000 };
 
@@ -101,6 +102,20 @@ static void check_step(struct audit_state *state)
     }
 }
 
+static void watch_archive(const struct collector *collector, struct connection *connection)
+{
+    const char *auditor = credentials_crypto(collector->credentials)->self.name;
+    directory_watch(connection, auditor, collector->dir, "+([0-9]).log");
+}
+
+/* Runs the collector. The archive is compared first, or a new volume could hide a lost one. */
+static int collect(struct collector *collector, struct connection *connection,
+                   struct ops_error *error)
+{
+    watch_archive(collector, connection);
+    return collector_run(collector, connection, error);
+}
+
 /* Starts to write the reports if they are due. A collector that keeps failing becomes overdue. */
 static void report_step(struct audit_state *state)
 {
@@ -121,6 +136,7 @@ static void report_step(struct audit_state *state)
     if (state->verified.valid_ms != 0)
         (void)reserved_put(connection, health_key(HEALTH_PREFIX_ARCHIVE, name, key),
                            run_record_encode(&state->verified));
+    watch_archive(&state->collector, connection);
     state->report_due_ms = clock_ms() + (rc == 0 ? HEALTH_JOB_REFRESH_MS : RETRY_MS);
 }
 
@@ -150,9 +166,10 @@ static int collect_once(struct job *job, struct connection **ret_connection,
     int status = connection_create(&target, ret_connection, error);
     target_fini(&target);
     if (status == 0)
-        status = collector_run(collector, *ret_connection, error);
+        status = collect(collector, *ret_connection, error);
     if (status != 0)
         return status;
+    watch_archive(collector, *ret_connection);
     state->has_result = true;
     if (collector->damaged)
         return ops_fail(error, KHO_ECHECKSUM,
@@ -184,7 +201,7 @@ static int collect_until_stopped(struct job *job, struct connection **ret_connec
     health_key(HEALTH_PREFIX_ARCHIVE, credentials_crypto(collector->credentials)->self.name, key);
     if (status == 0)
         state->verified = job_last_report(*ret_connection, key);
-    while (job_supervise(job) && (status = collector_run(collector, *ret_connection, error)) != 0) {
+    while (job_supervise(job) && (status = collect(collector, *ret_connection, error)) != 0) {
         if (!collector->retryable)
             return status;
         job_report(job, LEVEL_ERROR, "collection_failed", status, NULL,

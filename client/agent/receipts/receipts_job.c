@@ -13,6 +13,7 @@
 #include "client/ops/cluster/reserved.h"
 #include "client/ops/erasure/erase.h"
 #include "client/ops/health/job_record.h"
+#include "client/ops/watch/directory_watch.h"
 
 /* The nodes have 72 hours for an erasure, so a receipt should be complete a day after that. */
 enum { EVERY_MS = 3600 * 1000, RETRY_MS = 60000, OVERDUE_MS = 96 * 3600 * 1000 };
@@ -40,6 +41,7 @@ static int run_round(struct job *job, struct connection *connection, const char 
     struct path_list list = {0};
     struct ops_error error;
     connection_refresh(connection);
+    directory_watch(connection, NULL, job->started.words[0], "*.receipt");
     int status = receipt_files_list(job->started.words[0], &list, &error);
     for (size_t i = list.count; i-- > 0 && job_supervise(job);) {
         struct receipt_files one = {0};

@@ -73,7 +73,8 @@ const struct command command_waive = {
                "ends when its job next succeeds.\n\n"
                "A protection is backup/COLLECTION, mirror/COLLECTION, audit/AUDITOR, "
                "archive/AUDITOR, job/ledgers, job/holds, job/check, job/repair, job/receipts or "
-               "job/scrub. 'kho status' also names those of single targets, such as backup/to:2. "
+               "job/scrub. 'kho status' also names those of single targets, such as backup/to:2, "
+               "and of directories, such as directory/1. "
                "The part before the slash names all of that kind that are in use.",
     .examples = "kho waive backup/sessions\n"
                 "kho waive mirror",

@@ -29,6 +29,7 @@
 #include "client/ops/copy/copy.h"
 #include "client/ops/copy/pages.h"
 #include "client/ops/policy/entries.h"
+#include "client/ops/watch/directory_watch.h"
 
 /* A ledger can get a point per minute, so its chains are limited in length too. */
 enum { POLL_MS = 250, CHAIN_POINTS_MAX = 1000 };
@@ -123,20 +124,13 @@ static void report_part(struct backup *backup, const char *key, int status, uint
         (void)report(&backup->remote, key, "", run_record_of(0, valid_ms));
 }
 
-/* Reports about the job that works in `dir`. Links are not resolved, because the target must keep
- * its name while the directory is unreachable. */
+/* Reports about the job that works in `dir`. */
 static void report_target(struct remote *remote, const char *prefix, const char *dir,
                           struct run_record record)
 {
-    char host[HOST_NAME_MAX + 1] = "", *base = dir[0] != '/' ? getcwd(NULL, 0) : NULL;
-    int len = (int)strlen(dir);
-    gethostname(host, sizeof host - 1);
-    char *target =
-        ops_format("%s:%s%s%.*s", host, base != NULL ? base : "", base != NULL ? "/" : "",
-                   len > 1 && dir[len - 1] == '/' ? len - 1 : len, dir);
+    char *target = directory_name(dir);
     remote_report_target(remote, prefix, target, record);
     free(target);
-    free(base);
 }
 
 bool backup_report_check(const struct target *target, const char *dir, int status,
@@ -592,6 +586,9 @@ int backup_run(const struct target *target, const struct backup_options *options
         rc = remote_init(&backup.remote, target, error);
     if (rc == 0)
         rc = fetch_map(&backup, error);
+    bool watched = rc == 0 && !options->rules_only;
+    if (watched)
+        directory_watch(backup.remote.connection, NULL, options->dir, POINT_FILES);
     if (rc == 0)
         rc = options->rules_only ? back_up_rules(&backup, error) : back_up_all(&backup, error);
     /* These reports come last, because they may wait long for a node. Only the job promises to copy
@@ -615,6 +612,8 @@ int backup_run(const struct target *target, const struct backup_options *options
         (rc == 0 || failed))
         report_target(&backup.remote, HEALTH_TARGET_BACKUP, options->dir,
                       run_record_of(status, valid_ms_of(options->every_ms)));
+    if (watched && rc != KHO_ECANCELED)
+        directory_watch(backup.remote.connection, NULL, options->dir, POINT_FILES);
     policy_fini(&backup.policy);
     remote_fini(&backup.remote);
     free(backup.encoded_map.bytes);

@@ -16,6 +16,7 @@
 #include "client/ops/base/observer.h"
 #include "client/ops/encryption/encrypted_file.h"
 
+#define POINT_FILES   "*[0-9].@(full|incremental)" /* a pattern for directory_list() */
 #define POLICY_POINTS "kho.policy"
 
 struct catalog_entry {

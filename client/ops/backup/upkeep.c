@@ -12,6 +12,7 @@
 #include <unistd.h>
 
 #include "client/ops/base/memory.h"
+#include "client/ops/base/tally.h"
 #include "client/ops/erasure/ledger.h"
 #include "client/ops/policy/document.h"
 
@@ -96,8 +97,8 @@ static void prune(struct upkeep *upkeep, const struct catalog_entry *first,
         kept = first;
     for (const struct catalog_entry *entry = kept; entry-- > first;) {
         chain_stays |= !is_unnecessary(upkeep, entry, point->cluster);
-        if (!chain_stays && unlink(entry->path) != 0) {
-            int rc = -errno;
+        int rc = chain_stays ? 0 : tally_unlink(upkeep->catalog.dir, entry->path);
+        if (rc != 0) {
             ops_fail(&failure, rc, "cannot remove %s: %s", entry->path, kho_strerror(rc));
             upkeep->backup->failed(upkeep->backup->arg, &failure);
             break;

@@ -6,6 +6,7 @@
 #include <fcntl.h>
 #include <fnmatch.h>
 #include <libgen.h>
+#include <limits.h>
 #include <stdlib.h>
 #include <string.h>
 #include <sys/stat.h>
@@ -46,6 +47,17 @@ int directory_create(const char *directory)
     return S_ISDIR(info.st_mode) ? 0 : -ENOTDIR;
 }
 
+char *directory_name(const char *directory)
+{
+    char host[HOST_NAME_MAX + 1] = "", *base = directory[0] != '/' ? getcwd(NULL, 0) : NULL;
+    int len = (int)strlen(directory);
+    gethostname(host, sizeof host - 1);
+    char *name = ops_format("%s:%s%s%.*s", host, base != NULL ? base : "", base != NULL ? "/" : "",
+                            len > 1 && directory[len - 1] == '/' ? len - 1 : len, directory);
+    free(base);
+    return name;
+}
+
 int directory_list(const char *directory, const char *pattern, struct path_list *list)
 {
     struct dirent **entries;
@@ -54,7 +66,7 @@ int directory_list(const char *directory, const char *pattern, struct path_list 
         return -errno;
     for (int i = 0; i < count; i++) {
         const char *name = entries[i]->d_name;
-        if (fnmatch(pattern, name, 0) == 0)
+        if (fnmatch(pattern, name, FNM_EXTMATCH) == 0)
             *ARRAY_PUSH(list->paths, list->count) = ops_format("%s/%s", directory, name);
         free(entries[i]);
     }

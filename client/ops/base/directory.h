@@ -13,13 +13,16 @@ int directory_sync_fd(int fd);
 int directory_sync_parent(const char *path);
 /* Durably creates a directory with mode 0700, unless it exists. */
 int directory_create(const char *directory);
+/* Returns "HOST:/PATH", for the caller to free. Links are not resolved, because a directory must
+ * keep its name while it is unreachable. */
+char *directory_name(const char *directory);
 
 struct path_list {
     char **paths;
     size_t count;
 };
-/* Appends the sorted paths of the entries whose names match a shell pattern to `list`, which starts
- * zeroed. */
+/* Appends the sorted paths of the entries whose names match an extended shell pattern to `list`,
+ * which starts zeroed. */
 int directory_list(const char *directory, const char *pattern, struct path_list *list);
 void path_list_fini(struct path_list *list);
 

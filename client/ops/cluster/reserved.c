@@ -5,6 +5,7 @@
 #include <string.h>
 
 const char *const health_targets[] = {"1", "2", "3", "4", "more"};
+const char *const health_directories[] = {"1", "2", "3", "4", "5", "6", "7", "8"};
 
 const char *health_key(const char *prefix, const char *collection, char ret_key[HEALTH_KEY_SIZE])
 {

@@ -8,6 +8,7 @@
  *   backup/NAME  the same for the backup of the collection NAME; also mirror/NAME
  *   backup/to:N  the same for one of the backup jobs' targets; also backup/check:N and mirror/to:N
  *   audit/NAME   the same for the collector of the auditor NAME; also archive/NAME
+ *   directory/N  what a directory holds; also an auditor's volumes/NAME; see directory_watch.h
  *   restore/NAME how far the restore of the collection NAME has come; see backup/restore_plan.h
  *   waived/KEY   the waiver of one of these reports; see health/protection.h
  *
@@ -29,6 +30,7 @@
 #define HEALTH_KEY_SCRUB      "job/scrub"
 #define HEALTH_PREFIX_AUDIT   "audit/"
 #define HEALTH_PREFIX_ARCHIVE "archive/"
+#define HEALTH_PREFIX_VOLUMES "volumes/"
 #define HEALTH_PREFIX_WAIVER  "waived/"
 #define HEALTH_PREFIX_BACKUP  "backup/"
 #define HEALTH_PREFIX_RESTORE "restore/"
@@ -39,6 +41,10 @@
 #define HEALTH_TARGET_MIRROR "mirror/to:"
 enum { HEALTH_TARGETS_MAX = 4 };
 extern const char *const health_targets[HEALTH_TARGETS_MAX + 1];
+/* One of health_directories follows this. */
+#define HEALTH_PREFIX_DIRECTORY "directory/"
+enum { HEALTH_DIRECTORIES_MAX = 8 };
+extern const char *const health_directories[HEALTH_DIRECTORIES_MAX];
 
 enum { HEALTH_KEY_SIZE = 80 };
 /* Writes the key `prefix` + `collection` to `ret_key`, and returns `ret_key`. */

@@ -31,11 +31,10 @@ static const struct number repair_numbers[] = {
     {NUMBER(repair_record, expiry_failures)}, {NUMBER(repair_record, sweep_at_ms)},
     {NUMBER(repair_record, sweep_failures)},  {NUMBER(repair_record, bytes_swept)},
     {NUMBER(repair_record, objects_broken)},  {.name = NULL}};
-static const struct number run_numbers[] = {{NUMBER(run_record, point)},
-                                            {NUMBER(run_record, started_at_ms)},
-                                            {NUMBER(run_record, valid_ms)},
-                                            {NUMBER(run_record, failed_at_ms)},
-                                            {.name = NULL}};
+static const struct number run_numbers[] = {
+    {NUMBER(run_record, point)},        {NUMBER(run_record, started_at_ms)},
+    {NUMBER(run_record, directory)},    {NUMBER(run_record, valid_ms)},
+    {NUMBER(run_record, failed_at_ms)}, {.name = NULL}};
 static const struct number mirror_numbers[] = {{NUMBER(mirror_record, updated_at_ms)},
                                                {NUMBER(mirror_record, copied_until_ms)},
                                                {.name = NULL}};

@@ -53,10 +53,15 @@ struct run_record {
     uint64_t started_at_ms;     /* 0 if there is none */
     uint64_t valid_ms;          /* the next success is overdue this long after that; 0 for never */
     uint64_t failed_at_ms;      /* when a later run last failed, or 0 */
+    uint64_t directory;         /* the id of a watched directory (directory_watch.h), or 0 */
     char code[JOB_TEXT_SIZE];   /* status_code_name() of that failure, or "" */
     char target[JOB_TEXT_SIZE]; /* "", or a job's target, whose hash is then `point` */
     struct pass_progress next;  /* the following run, if it has begun */
 };
+/* The codes of a watched directory. The first ends when the expected directory is back. Only a
+ * waiver ends the second, because new files soon make up for the number of the lost ones. */
+#define DIRECTORY_OTHER  "OTHER"
+#define DIRECTORY_SHRUNK "SHRUNK"
 /* Returns the record of a run that has just ended with `status`. */
 struct run_record run_record_of(int status, uint64_t valid_ms);
 /* Returns the text that a waiver of the record must hold. It changes with each success. */

@@ -20,6 +20,7 @@ static const struct {
     {HEALTH_PREFIX_BACKUP, "backup_lapsed", "The backup of ", "backup"},
     {HEALTH_PREFIX_MIRROR, "mirror_lapsed", "The mirror of ", "mirror"},
     {HEALTH_PREFIX_AUDIT, "audit_lapsed", "The audit collector of ", "audit"},
+    {HEALTH_PREFIX_VOLUMES, "directory_changed", "The audit archive ", NULL},
     {HEALTH_PREFIX_ARCHIVE, "archive_lapsed", "The check of the audit archive of ", "audit"},
     {HEALTH_KEY_LEDGERS, "ledgers_lapsed", "The backup of the policy and the ledgers", "backup"},
     {HEALTH_KEY_HOLDS, "holds_lapsed", "The backup of the legal holds", "backup"},
@@ -30,6 +31,7 @@ static const struct {
     {HEALTH_TARGET_BACKUP, "backup_lapsed", "The backup to ", "backup"},
     {HEALTH_TARGET_CHECK, "check_lapsed", "The check of the backups in ", "backup"},
     {HEALTH_TARGET_MIRROR, "mirror_lapsed", "The mirror to the cluster ", "mirror"},
+    {HEALTH_PREFIX_DIRECTORY, "directory_changed", "The directory ", NULL},
 };
 _Static_assert(KHO_COUNT_OF(kinds) == PROTECTION_KINDS, "each kind has a row, in the enum's order");
 
@@ -86,6 +88,9 @@ void protections_list(struct snapshot *snapshot, const struct kho_map *map)
                 add(snapshot, kind, auditor->name);
         } else if (kind <= PROTECTION_SCRUB) {
             add(snapshot, kind, "");
+        } else if (kind == PROTECTION_DIRECTORY) {
+            for (size_t i = 0; i < HEALTH_DIRECTORIES_MAX; i++)
+                add(snapshot, kind, health_directories[i]);
         } else {
             for (size_t i = 0; i < KHO_COUNT_OF(health_targets); i++)
                 add(snapshot, kind, health_targets[i]);
@@ -318,6 +323,23 @@ static void judge_failover(struct snapshot *snapshot)
     free(command);
 }
 
+static void judge_directory(struct snapshot *snapshot, const struct protection *protection)
+{
+    const struct run_record *report = &protection->report;
+    if (report->failed_at_ms == 0 || protection->waived)
+        return;
+    struct finding *finding =
+        finding_warn(snapshot, kinds[protection->kind].code, NULL,
+                     ops_format("%s%s %s.", kinds[protection->kind].name, report->target,
+                                strcmp(report->code, DIRECTORY_SHRUNK) == 0
+                                    ? "has lost files that kho did not remove"
+                                    : "is not the one that was last used, or was emptied"));
+    finding->protection = protection;
+    finding_advise(finding, "check_directory",
+                   "Mount its volume, or restore its files. To accept the directory as it is then, "
+                   "run 'kho waive {key}'.");
+}
+
 void protections_judge(struct snapshot *snapshot, bool audit_blocked)
 {
     struct reliance reliance = {.audit_blocked = audit_blocked};
@@ -342,7 +364,9 @@ void protections_judge(struct snapshot *snapshot, bool audit_blocked)
         bool counts = one->kind < PROTECTION_SCRUB || in_use[one->kind] > 1;
         if (is_fenced(snapshot, one) || is_outdated(snapshot, one))
             continue;
-        if (!one->waived && counts && (reliance.backups || !part_of_backup))
+        if (one->kind == PROTECTION_VOLUMES || one->kind == PROTECTION_DIRECTORY)
+            judge_directory(snapshot, one);
+        else if (!one->waived && counts && (reliance.backups || !part_of_backup))
             judge(snapshot, one, &reliance);
     }
 }

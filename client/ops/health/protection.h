@@ -21,6 +21,7 @@ enum protection_kind {
     PROTECTION_MIRROR,
     /* Each listed auditor has one of these. */
     PROTECTION_AUDIT,
+    PROTECTION_VOLUMES,
     PROTECTION_ARCHIVE,
     /* The cluster has one of these. The first three are parts of the backup. */
     PROTECTION_LEDGERS,
@@ -33,6 +34,7 @@ enum protection_kind {
     PROTECTION_BACKUP_TARGET,
     PROTECTION_CHECK_TARGET,
     PROTECTION_MIRROR_TARGET,
+    PROTECTION_DIRECTORY, /* one per watched directory of backups or receipts */
     PROTECTION_KINDS
 };
 

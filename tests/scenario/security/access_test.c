@@ -563,6 +563,7 @@ static void a_role_writes_only_its_own_reports(void **state)
                  {0, "job/ledgers", SERVICE},
                  {0, "job/holds", SERVICE},
                  {0, "job/check", SERVICE},
+                 {0, "directory/1", SERVICE},
                  {0, "job/receipts", SERVICE},
                  {0, "job/repair", 0},
                  {0, "waived/backup/people", 0},

@@ -201,7 +201,7 @@ def test_mirror_continues_a_hold(clusters, cluster):
 def test_check_of_the_archive_continues(clock, cluster):
     """The test stores the position of an interrupted check. Damage shows which volumes are read after that."""
     cluster.kho("auditor", "add", "main")
-    report = {"code": "", "point": 0, "started_at_ms": 1, "valid_ms": 1, "failed_at_ms": 0,
+    report = {"code": "", "point": 0, "directory": 0, "started_at_ms": 1, "valid_ms": 1, "failed_at_ms": 0,
               "next": {"begun_at_ms": 1, "unit": 2, "cursor": "00" * 16}}
     connect(cluster, os.environ["KHO_CERTS"]).put("kho.health", "archive/main", json.dumps(report).encode())
     options = (path("audit"), "--certs", issue("auditor", "main"))

@@ -220,4 +220,4 @@ def test_backup_needs_a_key_and_omits_the_trash(cluster):
     cluster.kho("collection", "drop", "drafts", "--yes")
     refused(cluster.kho("backup", DIR, "--json", expect=2), "EUSAGE", "--key-file", "--unencrypted")
     assert set(back_up(cluster)) == {"people"}
-    assert files().keys() == {"people.000001.full", "kho.policy.000001.full", "lock", "lock-rules"}
+    assert files().keys() == {"people.000001.full", "kho.policy.000001.full", "lock", "lock-rules", "tally"}

@@ -135,7 +135,8 @@ class Site:
         """Returns what has yet to happen on the day that began at `morning`."""
         status = self.latest = self.status(self.main)
         due = [finding["message"] for finding in status["problems"]]
-        due += [one["message"] for one in status["warnings"] if one["code"] not in self.expected_warnings]
+        due += [one["message"] for one in status["warnings"]
+                if one["code"] not in {"node_warning", *self.expected_warnings}]
         if due:
             return due
         backups = {one["collection"]: one["started_at_ms"] / 1000 for one in status["jobs"]["backups"]}

@@ -100,6 +100,8 @@ const ADVICE = {
     "'kho waive {key}'.",
   grant_report: "Dịch vụ của tác vụ không có quyền báo cáo. Hãy cấp quyền ghi kho.health. Nếu " +
     "tác vụ đã ngừng hẳn, hãy chạy 'kho waive {key}'.",
+  check_directory: "Gắn ổ đĩa hoặc khôi phục các tệp của thư mục. Để chấp nhận hiện trạng, chạy " +
+    "'kho waive {key}'.",
   verify_archive: "Đề nghị kiểm toán viên xác minh kho lưu trữ và giữ lại làm bằng chứng. Khi đã" +
     " rõ nguyên nhân, hãy chạy 'kho waive {key}'.",
   start_collector: "Đề nghị kiểm toán viên chạy 'kho-agent audit'. Nếu không, nhật ký của các " +

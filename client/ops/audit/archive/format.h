@@ -11,6 +11,7 @@
  *   NUMBER.log  a volume. Volumes are numbered from 1, and only the last one grows
  *   NUMBER.idx  the index of a volume that is not the last one (index.h)
  *   lock        locked by the collector
+ *   tally       see base/tally.h
  *
  * The nodes' signatures prove what is in the archive, and the auditor's signatures on the
  * checkpoints prove that nothing has been left out. Integers are little-endian.

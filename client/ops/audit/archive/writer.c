@@ -23,6 +23,7 @@
 #include "client/ops/audit/archive/index.h"
 #include "client/ops/base/atomic_file.h"
 #include "client/ops/base/directory.h"
+#include "client/ops/base/tally.h"
 
 #define DAY_MS UINT64_C(86400000)
 
@@ -234,7 +235,7 @@ static bool volume_remove(const struct writer *writer, uint32_t number)
 {
     struct path path;
     (void)unlink(index_path(writer->dir, number, &path));
-    return unlink(volume_path(writer->dir, number, &path)) == 0;
+    return tally_unlink(writer->dir, volume_path(writer->dir, number, &path)) == 0;
 }
 
 /* --- Opening ---------------------------------------------------------------------------------- */

@@ -50,7 +50,9 @@ static void test_future(void **state)
 static void test_backups(void **state)
 {
     static const struct run_record records[] = {
-        {1, 999000, 0, 0, "", ""}, {2, 0, 0, 0, "", ""}, {3, 1005000, 0, 1006000, "ENOSPC", ""}};
+        {.point = 1, .started_at_ms = 999000},
+        {.point = 2},
+        {.point = 3, .started_at_ms = 1005000, .failed_at_ms = 1006000, .code = "ENOSPC"}};
     struct snapshot snapshot = {.taken_at_ms = NOW_MS};
     (void)state;
     for (size_t i = 0; i < KHO_COUNT_OF(records); i++) {

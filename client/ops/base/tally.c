@@ -1,0 +1,72 @@
+/* tally.c: see tally.h. The file is locked, so that nobody counts during a removal. It is updated
+ * in place, which needs no free space, and before the removal, so that a crash can only raise the
+ * count. */
+#include "client/ops/base/tally.h"
+
+#include <errno.h>
+#include <fcntl.h>
+#include <sys/file.h>
+#include <sys/random.h>
+#include <unistd.h>
+
+#include <internal/base/base.h>
+
+#include "client/ops/base/directory.h"
+#include "client/ops/base/memory.h"
+
+enum { TALLY_REMOVED = 8, TALLY_SIZE = 16 };
+
+/* Opens, locks and reads the file. Returns its descriptor or -errno. A new file reads as zeros. */
+static int tally_open(const char *dir, int flags, uint8_t ret_bytes[TALLY_SIZE])
+{
+    char *path = ops_format("%s/tally", dir);
+    int fd = open(path, flags | O_RDWR | O_CLOEXEC | O_NOFOLLOW, 0600), rc = fd;
+    memset(ret_bytes, 0, TALLY_SIZE);
+    if (fd < 0 || flock(fd, LOCK_EX) != 0 || pread(fd, ret_bytes, TALLY_SIZE, 0) < 0)
+        rc = -errno;
+    if (rc < 0 && fd >= 0)
+        close(fd);
+    free(path);
+    return rc;
+}
+
+static int tally_store(int fd, const uint8_t bytes[TALLY_SIZE])
+{
+    return pwrite(fd, bytes, TALLY_SIZE, 0) == TALLY_SIZE && fsync(fd) == 0 ? 0 : -EIO;
+}
+
+int tally_take(const char *dir, const char *pattern, struct tally *ret_tally)
+{
+    uint8_t bytes[TALLY_SIZE];
+    struct path_list list = {0};
+    int rc = 0, fd = tally_open(dir, O_CREAT, bytes);
+    if (fd < 0)
+        return fd;
+    if (kho_load64(bytes) == 0)
+        rc = getentropy(bytes, TALLY_REMOVED) == 0 ? tally_store(fd, bytes) : -errno;
+    if (rc == 0)
+        rc = directory_list(dir, pattern, &list);
+    if (rc == 0)
+        rc = directory_sync(dir); /* a power cut must not undo what was counted */
+    if (rc == 0)
+        *ret_tally = (struct tally){.id = kho_load64(bytes) >> 1 | 1,
+                                    .files = kho_load64(bytes + TALLY_REMOVED) + list.count};
+    path_list_fini(&list);
+    close(fd);
+    return rc;
+}
+
+/* The file is removed even if the tally cannot be updated, because that costs only a warning. */
+int tally_unlink(const char *dir, const char *path)
+{
+    uint8_t bytes[TALLY_SIZE];
+    int fd = access(path, F_OK) == 0 ? tally_open(dir, 0, bytes) : -1;
+    if (fd >= 0) {
+        kho_store64(bytes + TALLY_REMOVED, kho_load64(bytes + TALLY_REMOVED) + 1);
+        (void)tally_store(fd, bytes);
+    }
+    int rc = unlink(path) == 0 ? 0 : -errno;
+    if (fd >= 0)
+        close(fd);
+    return rc;
+}

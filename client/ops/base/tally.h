@@ -1,0 +1,21 @@
+/* tally.h: identifies a directory in which kho collects files, and counts those files.
+ *
+ * The file "tally" in the directory has two little-endian numbers of 8 bytes: a random id, and the
+ * number of files that kho itself has removed. The count includes those, so it falls only if
+ * somebody else removes files or restores an older state. The functions return 0 or -errno. */
+#ifndef KHO_CLIENT_OPS_BASE_TALLY_H
+#define KHO_CLIENT_OPS_BASE_TALLY_H
+
+#include <stdint.h>
+
+struct tally {
+    uint64_t id; /* from 1 to 2^63 - 1 */
+    uint64_t files;
+};
+
+/* Counts the files that match a shell pattern. It gives the directory an id if it has none. */
+int tally_take(const char *dir, const char *pattern, struct tally *ret_tally);
+/* Removes the counted file `path`, which is in `dir`, without lowering the count. */
+int tally_unlink(const char *dir, const char *path);
+
+#endif

@@ -1,0 +1,129 @@
+/* directory_watch.c: see directory_watch.h. It reads the report before it counts the files. Another
+ * process may therefore add files and report them at any time, without causing a false warning. */
+#include "client/ops/watch/directory_watch.h"
+
+#include <errno.h>
+
+#include <internal/base/base.h>
+#include <internal/base/clock.h>
+
+#include "client/ops/base/directory.h"
+#include "client/ops/base/tally.h"
+#include "client/ops/cluster/reserved.h"
+#include "client/ops/health/job_record.h"
+
+enum { READ_DEADLINE_MS = 3000 }; /* the caller's own work is waiting */
+
+struct reports {
+    struct waited_status waited;
+    size_t count;
+    struct report {
+        char key[HEALTH_KEY_SIZE], waiver_key[HEALTH_KEY_SIZE];
+        struct run_record record;
+        bool waived;
+    } items[HEALTH_DIRECTORIES_MAX];
+};
+
+static void read_cb(struct kho *client, const struct kho_result *results, size_t count, void *arg)
+{
+    struct reports *reports = arg;
+    int status = 0;
+    for (size_t i = 0; i < count; i++) {
+        struct report *report = &reports->items[i / 2];
+        const struct kho_result *result = &results[i];
+        if (result->status != 0)
+            status = result->status == KHO_ENOTFOUND ? status : result->status;
+        else if (i % 2 == 1)
+            report->waived =
+                run_record_is_waived(&report->record, result->value, result->value_len);
+        else if (!run_record_decode(result->value, result->value_len, &report->record))
+            report->record = (struct run_record){.point = 0};
+    }
+    waited_status_cb(client, status, &reports->waited);
+}
+
+static int reports_read(struct connection *connection, const char *auditor, struct reports *reports)
+{
+    struct kho_item items[2 * HEALTH_DIRECTORIES_MAX];
+    *reports = (struct reports){.count = auditor != NULL ? 1 : HEALTH_DIRECTORIES_MAX};
+    for (size_t i = 0; i < reports->count; i++) {
+        struct report *report = &reports->items[i];
+        if (auditor != NULL)
+            health_key(HEALTH_PREFIX_VOLUMES, auditor, report->key);
+        else
+            health_key(HEALTH_PREFIX_DIRECTORY, health_directories[i], report->key);
+        health_key(HEALTH_PREFIX_WAIVER, report->key, report->waiver_key);
+        items[2 * i] = reserved_item(report->key, NULL);
+        items[2 * i + 1] = reserved_item(report->waiver_key, NULL);
+    }
+    int rc = kho_get(connection->client, HEALTH_COLLECTION, items, 2 * reports->count,
+                     READ_DEADLINE_MS, read_cb, reports, NULL);
+    return connection_await(connection, rc, &reports->waited);
+}
+
+/* Returns the directory's report, or a cleared one that it may take, or NULL. */
+static struct report *report_choose(struct reports *reports, const char *name)
+{
+    struct report *oldest = NULL;
+    for (struct report *one = reports->items; one < reports->items + reports->count; one++) {
+        if (reports->count == 1 || strcmp(one->record.target, name) == 0)
+            return one;
+        if ((one->record.failed_at_ms == 0 || one->waived) &&
+            (oldest == NULL || one->record.started_at_ms < oldest->record.started_at_ms))
+            oldest = one;
+    }
+    if (oldest != NULL)
+        oldest->record = (struct run_record){.point = 0};
+    return oldest;
+}
+
+/* Stores the end of the directory's name, in the characters that a report may have. */
+static void name_of(const char *dir, char ret_name[JOB_TEXT_SIZE])
+{
+    char *name = directory_name(dir);
+    size_t len = strlen(name), kept = kho_min(len, JOB_TEXT_SIZE - 1);
+    memcpy(ret_name, name + len - kept, kept + 1);
+    for (size_t i = 0; i < kept; i++)
+        if (ret_name[i] < ' ' || ret_name[i] > '~')
+            ret_name[i] = '?';
+    free(name);
+}
+
+/* Returns the code of the failure, or NULL if the tally is acceptable. */
+static const char *failure_of(const struct report *last, struct tally tally)
+{
+    if (last->record.directory == 0 || last->waived)
+        return NULL;
+    if (strcmp(last->record.code, DIRECTORY_SHRUNK) == 0)
+        return DIRECTORY_SHRUNK;
+    if (tally.id != last->record.directory)
+        return DIRECTORY_OTHER;
+    return tally.files < last->record.point ? DIRECTORY_SHRUNK : NULL;
+}
+
+void directory_watch(struct connection *connection, const char *auditor, const char *dir,
+                     const char *pattern)
+{
+    struct reports reports;
+    struct tally tally = {0};
+    struct run_record record = run_record_of(0, 0);
+    if (!connection_has_collection(connection, HEALTH_COLLECTION) ||
+        reports_read(connection, auditor, &reports) != 0)
+        return;
+    name_of(dir, record.target);
+    const struct report *last = report_choose(&reports, record.target);
+    int rc = tally_take(dir, pattern, &tally);
+    if (last == NULL || (rc != 0 && rc != -ENOENT))
+        return;
+    const char *failure = failure_of(last, tally);
+    record.directory = tally.id;
+    record.point = tally.files;
+    if (failure != NULL) {
+        record = last->record;
+        record.failed_at_ms = wall_clock_ms();
+        snprintf(record.code, sizeof record.code, "%s", failure);
+    }
+    char *text = run_record_encode(&record);
+    (void)reserved_store(connection, last->key, text);
+    free(text);
+}

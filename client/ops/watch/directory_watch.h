@@ -1,0 +1,23 @@
+/* directory_watch.h: makes `kho status` warn if a directory of backups, audit volumes or receipts
+ * is not the expected one, or has lost files.
+ *
+ * A directory cannot show that by itself, so its tally (tally.h) is compared with its last report
+ * in the cluster. In that run_record, `point` is the number of files. A failure keeps the last good
+ * tally, and has a code of job_record.h. A waiver (protection.h) accepts the directory as it is.
+ *
+ * No other directory of a client needs this. The repair job and the mirror keep their state in the
+ * clusters, the monitor keeps none, and a gateway brings its key tables up to date from the feed.
+ */
+#ifndef KHO_CLIENT_OPS_WATCH_DIRECTORY_WATCH_H
+#define KHO_CLIENT_OPS_WATCH_DIRECTORY_WATCH_H
+
+#include "client/ops/cluster/connection.h"
+
+/* Compares and reports the files of `dir` that match a shell pattern. Call it before and after
+ * adding files. An `auditor` has one report. Others pass NULL, and share HEALTH_DIRECTORIES_MAX
+ * reports, of which a new directory takes the oldest without a failure. If the cluster or the
+ * directory cannot be read, it does nothing, because the job's own report then lapses. */
+void directory_watch(struct connection *connection, const char *auditor, const char *dir,
+                     const char *pattern);
+
+#endif

@@ -1,0 +1,74 @@
+"""`kho status` warns if a directory of backups, audit logs or receipts is not the expected one, or has
+lost files that kho did not remove."""
+
+import glob
+import os
+import shutil
+
+import pytest
+
+from clusters import issue
+from harness import AGENT, STATUS, Program, path, wait_for
+
+
+@pytest.fixture
+def cluster(clusters):
+    cluster = clusters.loopback("a")
+    cluster.kho("put", "records", "k", "v")
+    cluster.kho("status", "--deadline", "20s")
+    cluster.grant(cluster.SERVICE, "kho.health", "write")
+    return cluster
+
+
+def warnings(cluster):
+    found = cluster.kho(*STATUS, "--json", expect=None).json()["warnings"]
+    return {one["key"]: one["message"] for one in found if one["code"] == "directory_changed"}
+
+
+@pytest.mark.guard
+def test_backups_on_an_unmounted_or_rolled_back_volume(cluster):
+    def back_up(directory="backup"):
+        cluster.kho("backup", path(directory), "--unencrypted", "--certs", cluster.service)
+        return warnings(cluster)
+
+    assert back_up() == back_up("second") == {}
+    os.rename(path("backup"), path("volume"))
+    assert "backup is not the one" in back_up()["directory/1"]
+    shutil.rmtree(path("backup"))
+    shutil.copytree(path("volume"), path("backup"))
+    assert back_up() == {}, "the volume is back"
+
+    shutil.rmtree(path("backup"))
+    os.rename(path("volume"), path("backup"))
+    for _ in range(2):
+        assert "has lost files" in back_up()["directory/1"], "new points do not hide a rollback"
+    cluster.kho("waive", "directory/1")
+    assert back_up() == {}
+    os.unlink(max(glob.glob(path("backup", "records.*"))))
+    assert back_up(), "a waiver covers only one loss"
+
+
+def test_an_audit_archive_that_is_cleaned_or_new(cluster):
+    def collect(directory):
+        cluster.kho("audit", "collect", path(directory), "--once", "--certs", auditor, expect=None)
+        return warnings(cluster)
+
+    auditor = issue("auditor", "main")
+    cluster.kho("auditor", "add", "main")
+    assert collect("archive") == {}
+    assert "is not the one" in collect("elsewhere")["volumes/main"]
+    assert collect("archive") == {}
+    os.unlink(min(glob.glob(path("archive", "*.log"))))
+    Program(AGENT, "audit", path("archive"), "--cluster", cluster.cluster, "--certs", auditor)
+    wait_for("the warning", lambda: "has lost files" in warnings(cluster).get("volumes/main", ""))
+
+
+def test_a_removed_receipt(cluster):
+    os.mkdir(path("receipts"))
+    open(path("receipts", "old.receipt"), "w").close()
+    Program(AGENT, "receipts", path("receipts"), "--every", "1s", "--cluster", cluster.cluster,
+            "--certs", cluster.service)
+    wait_for("the report", lambda: cluster.kho("get", "kho.health", "directory/1", expect=None).code == 0)
+    assert warnings(cluster) == {}
+    os.unlink(path("receipts", "old.receipt"))
+    wait_for("the warning", lambda: "has lost files" in warnings(cluster).get("directory/1", ""))
