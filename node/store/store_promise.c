@@ -215,17 +215,18 @@ static bool write_in_flight(const struct store *store, const struct wire_probe_r
 
 /* Returns true if the key is briefly reserved for another ballot. The reservation ends once the
  * key's `version` has reached that ballot, so the write path does not have to release it. */
-static bool held_by_another(const struct store *store, const struct wire_prepare_request *request,
-                            const struct store_proposer *proposer, struct version version,
-                            struct kho_now now)
+static bool reserved_by_another(const struct store *store,
+                                const struct wire_prepare_request *request,
+                                const struct store_proposer *proposer, struct version version,
+                                struct kho_now now)
 {
     uint32_t collection = request->key.collection;
     struct key_fingerprint key = key_fingerprint(request->key.hash);
     if (proposer->rewrites != NULL)
         return promises_reader_waits(&store->promises, collection, key, version, now.mono_ns) &&
                !KHO_MUTATION(reader_overtakes);
-    struct version holder = promises_holder(&store->promises, collection, key, now.mono_ns);
-    return version_compare(holder, version) > 0 && version_compare(holder, request->ballot) != 0;
+    struct version owner = promises_reserved_for(&store->promises, collection, key, now.mono_ns);
+    return version_compare(owner, version) > 0 && version_compare(owner, request->ballot) != 0;
 }
 
 /* Returns WIRE_PROMISED unless the ballot is too far ahead. */
@@ -288,7 +289,7 @@ static enum wire_refusal refusal_of(const struct store *store,
                                          !KHO_MUTATION(rewrite_older))
         return WIRE_REFUSED_BOUND;
     if (write_in_flight(store, &request->key) ||
-        held_by_another(store, request, proposer, probe->version, now))
+        reserved_by_another(store, request, proposer, probe->version, now))
         return WIRE_REFUSED_WAIT;
     return ballot_high_enough(store, request->ballot, proposer, probe, promise)
                ? WIRE_PROMISED
@@ -320,7 +321,7 @@ void store_promise(struct store *store, const struct wire_prepare_request *reque
         KHO_ASSERT(version_compare(request->ballot, probe->version) > 0);
         KHO_ASSERT(request->ballot.counter > probe->watermark);
         promise = request->ballot;
-        if (proposer->rewrites != NULL && !KHO_MUTATION(reader_holds))
+        if (proposer->rewrites != NULL && !KHO_MUTATION(reader_reserves))
             promises_give_reader(promises, collection, key, promise);
         else
             promises_give(promises, collection, key, promise, now.mono_ns);

@@ -33,7 +33,7 @@
  *
  * Not modelled:
  *
- * - other keys, the hold and the bound of a PREPARE, all of which only cause refusals;
+ * - other keys, the reservation and the bound of a PREPARE, all of which only cause refusals;
  * - the steps of a purge (watermarks.c), and a purge together with a loss or a rebalance;
  * - losses on several replicas, and a loss that an admin accepts;
  * - the pages of a round, the ring of recent writes, and KHO_IF_NEWER;

@@ -112,7 +112,7 @@ static void prepare_steps(struct search *search, const struct state *s, uint32_t
         return;
     if (b >= node->promise && (node->in_flight == 0 || !search_enabled(search, PROMISE_WAITS)))
         respond_step(search, s, b, i, true);
-    /* Any replica may refuse, for example during a hold. */
+    /* Any replica may refuse, for example during a reservation. */
     if (!search_enabled(search, SUSPECT_ALL_PROMISE))
         respond_step(search, s, b, i, false);
 }

@@ -258,7 +258,7 @@
     X(rewrite_below_record, "a node signs a ballot that is not above the named record")            \
     X(ballot_promised_twice, "a node of a secured cluster promises one ballot twice")              \
     X(clone_signs, "a node signs with the key in another node's data directory")                   \
-    X(reader_holds, "a signed promise makes writers wait")                                         \
+    X(reader_reserves, "a signed promise makes writers wait")                                      \
     X(reader_overtakes, "readers may overtake a writer again and again")                           \
     X(promises_shared, "the collections of a secured cluster share promises")                      \
     X(clock_not_adopted, "a shard ignores the logical clocks that a client relays")                \

@@ -33,7 +33,7 @@ static const struct known_scenario {
     {MUTATION_rewrite_below_record, "hostile_reader_test"},
     {MUTATION_ballot_promised_twice, "hostile_reader_test"},
     {MUTATION_clone_signs, "hostile_reader_test"},
-    {MUTATION_reader_holds, "hostile_reader_test"},
+    {MUTATION_reader_reserves, "hostile_reader_test"},
     {MUTATION_reader_overtakes, "hostile_reader_test"},
     {MUTATION_promises_shared, "hostile_reader_test"},
     {MUTATION_clock_not_adopted, "clock_fault_test"},

@@ -9,7 +9,7 @@
 
 #include "client/ops/base/memory.h"
 
-enum { HOLD_MAX_S = 3600, RETRIES = 7, FIRST_PAUSE_MS = 100 };
+enum { PAGE_AGE_MAX_S = 3600, RETRIES = 7, FIRST_PAUSE_MS = 100 };
 
 double copy_now_s(void)
 {
@@ -43,7 +43,7 @@ void copy_start(struct copy *copy)
 {
     static const int operations[] = {KHO_OP_PUT, KHO_OP_DEL};
     struct kho_item *items = abort_if_null(malloc((copy->count + 1) * sizeof *items));
-    copy->status = copy_now_s() - copy->read_s > HOLD_MAX_S ? -ETIME : 0;
+    copy->status = copy_now_s() - copy->read_s > PAGE_AGE_MAX_S ? -ETIME : 0;
     for (size_t i = 0; copy->status == 0 && i < KHO_COUNT_OF(operations); i++) {
         const struct kho_request request = {
             .operation = operations[i],

@@ -93,7 +93,7 @@
  * answered like a PROBE, whether or not the promise is given. `refusal` is enum wire_refusal.
  * `promise` is the counter that the next ballot must exceed: the highest of the key's promise, its
  * version and the purge watermark. `bound` is the highest counter that the proposer expects the key
- * to have, or KHO_COUNTER_MAX. A promise briefly reserves the key for its ballot (the hold). With
+ * to have, or KHO_COUNTER_MAX. A promise briefly reserves the key for its ballot. With
  * `release` 1, the entry only ends that hold. With `insist` 1, the ballot may be up to 100 years
  * ahead of the clock (R6). A proposer sets `insist` only if another replica's version or promise
  * has forced its ballot that high.
@@ -495,7 +495,7 @@ enum wire_refusal {
     WIRE_REFUSED_BOUND = 3,   /* the key's version is above `bound` */
     WIRE_REFUSED_TOO_FAR = 4, /* the ballot is too far ahead of the node's clock (R6) */
     WIRE_REFUSED_UNABLE = 5, /* the key's state is unknown (R2), the shard cannot write to its disk,
-                                or the request only releases a hold */
+                                or the request only releases a reservation */
     WIRE_REFUSAL_END
 };
 

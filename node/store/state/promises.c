@@ -15,7 +15,7 @@
 #include <assert.h>
 #include <errno.h>
 
-enum { HUGE_PAGE = 2 << 20, HOLD_FACTOR = 4, HOLD_HALVING_S = 10 };
+enum { HUGE_PAGE = 2 << 20, RESERVATION_FACTOR = 4, RESERVATION_HALVING_S = 10 };
 
 static_assert(sizeof(struct promise_bucket) == 64, "a bucket is one CPU cache line");
 
@@ -70,7 +70,7 @@ void promises_separate(struct promises *promises, const struct map *map)
         struct map_collection collection;
         map_collection(map, i, &collection);
         if (promises->regions[count] != collection.id) {
-            promises->holds[count] = (struct promise_hold){0};
+            promises->reservations[count] = (struct promise_reservation){0};
             moved = true;
         }
         promises->regions[count++] = collection.id;
@@ -159,40 +159,42 @@ static uint16_t short_ms(uint64_t mono_ns)
     return (uint16_t)(mono_ns / 1000000u);
 }
 
-static uint32_t hold_index(const struct promises *promises, uint32_t collection)
+static uint32_t reservation_index(const struct promises *promises, uint32_t collection)
 {
     return promises->region_count > 0 ? region_of(promises, collection)
                                       : collection % KHO_MAP_COLLECTIONS_MAX;
 }
 
-static void hold_begin(struct promise_entry *entry, uint64_t mono_ns)
+static void reservation_begin(struct promise_entry *entry, uint64_t mono_ns)
 {
-    KHO_ASSERT(entry->hold_start_ms == 0); /* a hold is never extended */
+    KHO_ASSERT(entry->reservation_start_ms == 0); /* a reservation is never extended */
     uint16_t start_ms = short_ms(mono_ns);
-    entry->hold_start_ms = start_ms != 0 ? start_ms : UINT16_MAX;
+    entry->reservation_start_ms = start_ms != 0 ? start_ms : UINT16_MAX;
 }
 
-static uint32_t hold_age_ms(const struct promise_entry *entry, uint64_t mono_ns)
+static uint32_t reservation_age_ms(const struct promise_entry *entry, uint64_t mono_ns)
 {
-    KHO_ASSERT(entry->hold_start_ms != 0);
-    return (uint16_t)(short_ms(mono_ns) - entry->hold_start_ms);
+    KHO_ASSERT(entry->reservation_start_ms != 0);
+    return (uint16_t)(short_ms(mono_ns) - entry->reservation_start_ms);
 }
 
-/* Returns true if the entry's hold is running, or has ended less than `extra_ms` ago.
+/* Returns true if the entry's reservation is running, or has ended less than `extra_ms` ago.
  *
- * An expired hold looks active again whenever the 16-bit clock wraps around. A client then waits
- * briefly. This affects a writer only if the promised write never arrived. */
-static bool hold_running(const struct promises *promises, uint32_t collection,
-                         const struct promise_entry *entry, uint32_t extra_ms, uint64_t mono_ns)
+ * An expired reservation looks active again whenever the 16-bit clock wraps around. A client then
+ * waits briefly. This affects a writer only if the promised write never arrived. */
+static bool reservation_running(const struct promises *promises, uint32_t collection,
+                                const struct promise_entry *entry, uint32_t extra_ms,
+                                uint64_t mono_ns)
 {
-    if (entry->hold_start_ms == 0)
+    if (entry->reservation_start_ms == 0)
         return false;
     if (!given_to_reader(entry))
-        extra_ms += promises->holds[hold_index(promises, collection)].extra_ms;
-    return hold_age_ms(entry, mono_ns) < PROMISE_HOLD_MS + extra_ms;
+        extra_ms += promises->reservations[reservation_index(promises, collection)].extra_ms;
+    return reservation_age_ms(entry, mono_ns) < PROMISE_RESERVATION_MS + extra_ms;
 }
 
-/* Raises the key's promise to `ballot`, and returns its entry with `hold_start_ms` cleared. */
+/* Raises the key's promise to `ballot`, and returns its entry with `reservation_start_ms` cleared.
+ */
 static struct promise_entry *entry_raise(struct promises *promises, uint32_t collection,
                                          struct key_fingerprint key, struct version ballot)
 {
@@ -221,38 +223,41 @@ struct version promises_get(const struct promises *promises, uint32_t collection
                        (struct version){.counter = below});
 }
 
-struct version promises_holder(const struct promises *promises, uint32_t collection,
-                               struct key_fingerprint key, uint64_t mono_ns)
+struct version promises_reserved_for(const struct promises *promises, uint32_t collection,
+                                     struct key_fingerprint key, uint64_t mono_ns)
 {
     const struct promise_entry *entry = entry_with_tag(place_of(promises, collection, key));
-    bool held = entry != NULL && !given_to_reader(entry) &&
-                hold_running(promises, collection, entry, 0, mono_ns);
-    return held ? ballot_of(entry) : (struct version){0};
+    bool reserved = entry != NULL && !given_to_reader(entry) &&
+                    reservation_running(promises, collection, entry, 0, mono_ns);
+    return reserved ? ballot_of(entry) : (struct version){0};
 }
 
 void promises_give(struct promises *promises, uint32_t collection, struct key_fingerprint key,
                    struct version ballot, uint64_t mono_ns)
 {
-    hold_begin(entry_raise(promises, collection, key, ballot), mono_ns);
+    reservation_begin(entry_raise(promises, collection, key, ballot), mono_ns);
 }
 
 void promises_note_write(struct promises *promises, uint32_t collection, struct key_fingerprint key,
                          struct version ballot, uint64_t mono_ns)
 {
     const struct promise_entry *entry = entry_with_tag(place_of(promises, collection, key));
-    if (entry == NULL || entry->hold_start_ms == 0 || given_to_reader(entry) ||
+    if (entry == NULL || entry->reservation_start_ms == 0 || given_to_reader(entry) ||
         version_compare(ballot_of(entry), ballot) != 0)
         return;
-    uint64_t needed_ms =
-        kho_max((uint64_t)HOLD_FACTOR * hold_age_ms(entry, mono_ns), PROMISE_HOLD_MS);
-    struct promise_hold *hold = &promises->holds[hold_index(promises, collection)];
-    uint32_t hold_ms = PROMISE_HOLD_MS + hold->extra_ms;
+    uint64_t needed_ms = kho_max((uint64_t)RESERVATION_FACTOR * reservation_age_ms(entry, mono_ns),
+                                 PROMISE_RESERVATION_MS);
+    struct promise_reservation *reservation =
+        &promises->reservations[reservation_index(promises, collection)];
+    uint32_t reservation_ms = PROMISE_RESERVATION_MS + reservation->extra_ms;
     uint16_t now_s = (uint16_t)(mono_ns / 1000000000u);
-    KHO_ASSERT(hold_ms <= PROMISE_HOLD_MAX_MS);
-    if (needed_ms < hold_ms && (uint16_t)(now_s - hold->set_s) < HOLD_HALVING_S)
+    KHO_ASSERT(reservation_ms <= PROMISE_RESERVATION_MAX_MS);
+    if (needed_ms < reservation_ms &&
+        (uint16_t)(now_s - reservation->set_s) < RESERVATION_HALVING_S)
         return;
-    needed_ms = kho_min(kho_max(needed_ms, hold_ms / 2), PROMISE_HOLD_MAX_MS);
-    *hold = (struct promise_hold){(uint16_t)(needed_ms - PROMISE_HOLD_MS), now_s};
+    needed_ms = kho_min(kho_max(needed_ms, reservation_ms / 2), PROMISE_RESERVATION_MAX_MS);
+    *reservation =
+        (struct promise_reservation){(uint16_t)(needed_ms - PROMISE_RESERVATION_MS), now_s};
 }
 
 void promises_release(struct promises *promises, uint32_t collection, struct key_fingerprint key,
@@ -260,7 +265,7 @@ void promises_release(struct promises *promises, uint32_t collection, struct key
 {
     struct promise_entry *entry = entry_with_tag(place_of(promises, collection, key));
     if (entry != NULL && version_compare(ballot_of(entry), ballot) == 0)
-        entry->hold_start_ms = 0;
+        entry->reservation_start_ms = 0;
 }
 
 /* --- Readers ---------------------------------------------------------------------------------- */
@@ -271,14 +276,15 @@ void promises_give_reader(struct promises *promises, uint32_t collection,
     entry_raise(promises, collection, key, ballot)->counter |= READER_BIT;
 }
 
-/* If a reader has the key's promise, this starts a short wait (a hold) for other readers. Each
- * promise gets at most one hold, so that refused writers cannot block readers for ever. */
+/* If a reader has the key's promise, this starts a short wait (a reservation) for other readers.
+ * Each promise gets at most one reservation, so that refused writers cannot block readers for ever.
+ */
 void promises_note_refused_writer(struct promises *promises, uint32_t collection,
                                   struct key_fingerprint key, uint64_t mono_ns)
 {
     struct promise_entry *entry = entry_at(place_of(promises, collection, key));
-    if (given_to_reader(entry) && entry->hold_start_ms == 0)
-        hold_begin(entry, mono_ns);
+    if (given_to_reader(entry) && entry->reservation_start_ms == 0)
+        reservation_begin(entry, mono_ns);
 }
 
 bool promises_reader_waits(const struct promises *promises, uint32_t collection,
@@ -289,7 +295,7 @@ bool promises_reader_waits(const struct promises *promises, uint32_t collection,
     bool writer_finished = entry->tag == place.tag && !given_to_reader(entry) &&
                            version_compare(version, ballot_of(entry)) >= 0;
     return !writer_finished &&
-           hold_running(promises, collection, entry, PROMISE_READER_WAIT_MS, mono_ns);
+           reservation_running(promises, collection, entry, PROMISE_READER_WAIT_MS, mono_ns);
 }
 
 /* --- Many keys at once ------------------------------------------------------------------------ */

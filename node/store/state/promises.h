@@ -20,8 +20,8 @@
 #include "node/base/env.h"
 
 enum {
-    PROMISE_HOLD_MS = 20, /* the shortest hold; see promises_note_write() */
-    PROMISE_HOLD_MAX_MS = 500,
+    PROMISE_RESERVATION_MS = 20, /* the shortest reservation; see promises_note_write() */
+    PROMISE_RESERVATION_MAX_MS = 500,
     PROMISE_READER_WAIT_MS = 100,  /* how long readers give way to a writer */
     PROMISE_WAYS = 4,              /* entries per bucket, which fill one CPU cache line */
     PROMISE_BUCKETS_MIN = 1 << 6,  /* 4 KiB */
@@ -32,17 +32,18 @@ enum {
 struct promise_entry {
     uint64_t counter; /* the promised ballot's counter; the top bit marks a reader's promise */
     uint32_t writer;
-    uint16_t tag;           /* part of the key's hash, to tell the keys in a bucket apart */
-    uint16_t hold_start_ms; /* when the hold began (monotonic, modulo 2^16), or 0 for no hold */
+    uint16_t tag;                  /* part of the key's hash, to tell the keys in a bucket apart */
+    uint16_t reservation_start_ms; /* when the reservation began (monotonic, modulo 2^16), or 0 for
+                                      no reservation */
 };
 
 struct promise_bucket {
     struct promise_entry entries[PROMISE_WAYS];
 };
 
-/* How long a promise reserves its key for the writer (a "hold") in one collection. */
-struct promise_hold {
-    uint16_t extra_ms; /* a hold lasts PROMISE_HOLD_MS + extra_ms */
+/* How long a promise reserves its key for the writer in one collection. */
+struct promise_reservation {
+    uint16_t extra_ms; /* a reservation lasts PROMISE_RESERVATION_MS + extra_ms */
     uint16_t set_s;    /* when `extra_ms` was last set, in monotonic seconds modulo 2^16 */
 };
 
@@ -59,8 +60,9 @@ struct promises {
     uint32_t region_count; /* 0 if all collections share the whole table */
     /* The id of each region's collection, in ascending order. */
     uint32_t regions[KHO_MAP_COLLECTIONS_MAX];
-    /* Hold lengths, indexed by region or, without regions, by collection id % the array size. */
-    struct promise_hold holds[KHO_MAP_COLLECTIONS_MAX];
+    /* Reservation lengths, indexed by region or, without regions, by collection id % the array
+     * size. */
+    struct promise_reservation reservations[KHO_MAP_COLLECTIONS_MAX];
 };
 
 /* Starts with the small built-in table. Nodes need different seeds, so that keys that share a
@@ -79,34 +81,34 @@ void promises_prefetch(const struct promises *promises, uint32_t collection,
 struct version promises_get(const struct promises *promises, uint32_t collection,
                             struct key_fingerprint key);
 /* Returns the ballot for which the key is reserved at `mono_ns`, or version zero if none. */
-struct version promises_holder(const struct promises *promises, uint32_t collection,
-                               struct key_fingerprint key, uint64_t mono_ns);
+struct version promises_reserved_for(const struct promises *promises, uint32_t collection,
+                                     struct key_fingerprint key, uint64_t mono_ns);
 /* Raises the key's promise to `ballot`, which must not be below it, and briefly reserves the key
- * for that ballot (a "hold"). */
+ * for that ballot. */
 void promises_give(struct promises *promises, uint32_t collection, struct key_fingerprint key,
                    struct version ballot, uint64_t mono_ns);
 /* Notes that the write for a ballot has arrived, and measures the delay since the promise. The
- * collection's holds last four times the longest recent delay, but at least PROMISE_HOLD_MS and at
- * most PROMISE_HOLD_MAX_MS. */
+ * collection's reservations last four times the longest recent delay, but at least
+ * PROMISE_RESERVATION_MS and at most PROMISE_RESERVATION_MAX_MS. */
 void promises_note_write(struct promises *promises, uint32_t collection, struct key_fingerprint key,
                          struct version ballot, uint64_t mono_ns);
-/* Ends the key's reservation (hold) if it belongs to `ballot`. The promise remains. */
+/* Ends the key's reservation if it belongs to `ballot`. The promise remains. */
 void promises_release(struct promises *promises, uint32_t collection, struct key_fingerprint key,
                       struct version ballot);
 
 /* A reader is a client that gets a signed promise (R11). Readers give way to writers, so that no
  * flood of their requests can stop a writer. */
 
-/* Like promises_give(), but marks the promise as a reader's and starts no hold. */
+/* Like promises_give(), but marks the promise as a reader's and starts no reservation. */
 void promises_give_reader(struct promises *promises, uint32_t collection,
                           struct key_fingerprint key, struct version ballot);
 /* Notes that a writer was refused. If the key's promise is a reader's, readers may not raise it for
- * PROMISE_HOLD_MS + PROMISE_READER_WAIT_MS, so that the writer's next ballot succeeds. */
+ * PROMISE_RESERVATION_MS + PROMISE_READER_WAIT_MS, so that the writer's next ballot succeeds. */
 void promises_note_refused_writer(struct promises *promises, uint32_t collection,
                                   struct key_fingerprint key, uint64_t mono_ns);
 /* Returns true if a reader must wait: a writer was recently refused, or an unfinished writer has
- * the promise. A writer keeps readers waiting for its hold plus PROMISE_READER_WAIT_MS. `version`
- * is the key's current version, which shows whether that writer has finished. */
+ * the promise. A writer keeps readers waiting for its reservation plus PROMISE_READER_WAIT_MS.
+ * `version` is the key's current version, which shows whether that writer has finished. */
 bool promises_reader_waits(const struct promises *promises, uint32_t collection,
                            struct key_fingerprint key, struct version version, uint64_t mono_ns);
 

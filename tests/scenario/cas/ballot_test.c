@@ -457,7 +457,8 @@ static void test_settle(void **state)
     story_end(s);
 }
 
-/* A write whose reads of its parent have all failed proposes at once, while its hold lasts. */
+/* A write whose reads of its parent have all failed proposes at once, while its reservation lasts.
+ */
 static void test_parent_read_fails(void **state)
 {
     struct call_result call;
@@ -660,7 +661,7 @@ static void test_clocks_later_than_expected(void **state)
 }
 
 /* The loser of a race to create a key learns from a refusal that the key exists. It reads at once,
- * and does not queue for the hold with all other losers. */
+ * and does not queue for the reservation with all other losers. */
 static void test_loser_does_not_wait(void **state)
 {
     (void)state;

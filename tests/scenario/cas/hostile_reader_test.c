@@ -659,8 +659,9 @@ static void test_flood_of_prepares(void **state)
     flood_of_prepares(200); /* longer than a reader gives way */
 }
 
-/* Another tenant names the same key hash, but neither raises the key's promise nor takes its hold.
- * After a crash its ballot is the floor of all keys, which stay writable with a replica down. */
+/* Another tenant names the same key hash, but neither raises the key's promise nor takes its
+ * reservation. After a crash its ballot is the floor of all keys, which stay writable with a
+ * replica down. */
 static void test_other_tenant(void **state)
 {
     (void)state;

@@ -88,7 +88,7 @@ static void test_write_in_flight(void **state)
     disk_hang(s);
     size_t len = raw_write_encode("k", "slow", ballot, false, body);
     raw_send(&raw, WIRE_WRITE, 0, 1, raw.hello.epoch, raw.hello.map_hash, body, len);
-    story_run_ms(s, 100); /* the hold is over */
+    story_run_ms(s, 100); /* the reservation is over */
     assert_int_equal(prepare(s, &raw, ballot + 1).refusal, WIRE_REFUSED_WAIT);
     raw_close(&raw);
     story_end(s);

@@ -54,7 +54,7 @@ static void promise_refuses_lower(void **state)
     cas_ready(rig);
     assert_int_equal(prepare(rig, 1, T0 + 10), WIRE_PROMISED);
     assert_int_equal(prepare(rig, 1, T0 + 10), WIRE_PROMISED);
-    rig_pass(rig, PROMISE_HOLD_MS);
+    rig_pass(rig, PROMISE_RESERVATION_MS);
     lower_writer.ballot.writer--;
     assert_int_equal(rig_prepare(rig, lower_writer).refusal, WIRE_REFUSED_BALLOT);
     assert_int_equal(promise_of(rig, 1), T0 + 10);
@@ -122,7 +122,7 @@ static void write_in_flight(void **state)
     cas_ready(rig);
     rig->hold_commits = true;
     assert_int_equal(write_as(rig, 1, T0 + 5, false), 0);
-    rig_pass(rig, 2 * PROMISE_HOLD_MS);
+    rig_pass(rig, 2 * PROMISE_RESERVATION_MS);
     assert_int_equal(prepare(rig, 1, T0 + 6), WIRE_REFUSED_WAIT);
     assert_int_equal(prepare(rig, 2, T0 + 6), WIRE_PROMISED);
     rig_release(rig);
@@ -131,13 +131,14 @@ static void write_in_flight(void **state)
     assert_int_equal(response.probe.version.counter, T0 + 5);
 }
 
-/* A hold ends with time, with its own release and with its own write. The promise outlasts it. */
-static void hold(void **state)
+/* A reservation ends with time, with its own release and with its own write. The promise outlasts
+ * it. */
+static void reservation(void **state)
 {
     struct rig *rig = *state;
     cas_ready(rig);
     assert_int_equal(prepare(rig, 1, T0 + 1), WIRE_PROMISED);
-    rig_pass(rig, PROMISE_HOLD_MS - 1);
+    rig_pass(rig, PROMISE_RESERVATION_MS - 1);
     assert_int_equal(prepare(rig, 1, T0 + 3), WIRE_REFUSED_WAIT);
     rig_pass(rig, 1);
     assert_int_equal(prepare(rig, 1, T0 + 3), WIRE_PROMISED);
@@ -495,7 +496,7 @@ int main(void)
         STORE_TEST(repeated_write),
         STORE_TEST(block_below_promise),
         STORE_TEST(write_in_flight),
-        STORE_TEST(hold),
+        STORE_TEST(reservation),
         STORE_TEST(useless_ballots),
         STORE_TEST(ballot_limits),
         STORE_TEST(wiped),

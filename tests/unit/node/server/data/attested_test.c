@@ -128,7 +128,7 @@ static uint64_t send_malformed(struct serving *s, enum malformation malformation
 }
 
 /* A frame with more signatures than a step has time for is malformed. So is a reader's attempt to
- * release a hold, or to get signatures without the flag that pays for them. */
+ * release a reservation, or to get signatures without the flag that pays for them. */
 static void malformed_frames(void **state)
 {
     (void)state;

@@ -94,46 +94,49 @@ static void keys_rarely_collide(void **state)
     assert_true(both < counts[0] / 2);
 }
 
-/* A hold lasts PROMISE_HOLD_MS whenever it begins, even when the 16-bit clock wraps around. */
-static void hold_expires(void **state)
+/* A reservation lasts PROMISE_RESERVATION_MS whenever it begins, even when the 16-bit clock wraps
+ * around. */
+static void reservation_expires(void **state)
 {
     (void)state;
     for (uint64_t ms = 65500; ms < 65560; ms++) {
         promises_give(&promises, 1, key(1), ballot(ms), ms * MS);
-        assert_int_equal(promises_holder(&promises, 1, key(1), ms * MS).counter, ms);
-        assert_int_equal(promises_holder(&promises, 1, key(1), (ms + 18) * MS).counter, ms);
-        assert_int_equal(promises_holder(&promises, 1, key(1), (ms + 20) * MS).counter, 0);
+        assert_int_equal(promises_reserved_for(&promises, 1, key(1), ms * MS).counter, ms);
+        assert_int_equal(promises_reserved_for(&promises, 1, key(1), (ms + 18) * MS).counter, ms);
+        assert_int_equal(promises_reserved_for(&promises, 1, key(1), (ms + 20) * MS).counter, 0);
         promises_release(&promises, 1, key(1), ballot(ms));
-        assert_int_equal(promises_holder(&promises, 1, key(1), ms * MS).counter, 0);
+        assert_int_equal(promises_reserved_for(&promises, 1, key(1), ms * MS).counter, 0);
     }
 }
 
-/* A slow writer lengthens the holds up to their limit, and fast ones shorten them gradually. */
-static void hold_follows_writers(void **state)
+/* A slow writer lengthens the reservations up to their limit, and fast ones shorten them gradually.
+ */
+static void reservation_follows_writers(void **state)
 {
     static const struct {
-        uint64_t at_ms, took_ms, hold_ms;
+        uint64_t at_ms, took_ms, reservation_ms;
     } steps[] = {{1000, 1, 20}, {2000, 30, 120}, {3000, 1, 120}, {13000, 1, 60}, {14000, 900, 500}};
     (void)state;
     for (size_t i = 0; i < KHO_COUNT_OF(steps); i++) {
-        uint64_t ms = steps[i].at_ms, end_ms = ms + steps[i].hold_ms;
+        uint64_t ms = steps[i].at_ms, end_ms = ms + steps[i].reservation_ms;
         promises_give(&promises, 1, key(1), ballot(ms), ms * MS);
         promises_note_write(&promises, 1, key(1), ballot(ms), (ms + steps[i].took_ms) * MS);
-        assert_int_equal(promises_holder(&promises, 1, key(1), (end_ms - 1) * MS).counter, ms);
-        assert_int_equal(promises_holder(&promises, 1, key(1), end_ms * MS).counter, 0);
+        assert_int_equal(promises_reserved_for(&promises, 1, key(1), (end_ms - 1) * MS).counter,
+                         ms);
+        assert_int_equal(promises_reserved_for(&promises, 1, key(1), end_ms * MS).counter, 0);
     }
 }
 
-/* A slow writer lengthens neither the holds of another collection, nor the time for which readers
- * give way to a refused writer. */
+/* A slow writer lengthens neither the reservations of another collection, nor the time for which
+ * readers give way to a refused writer. */
 static void slow_writer_is_contained(void **state)
 {
     (void)state;
     promises_give(&promises, 1, key(1), ballot(1), 1000 * MS);
     promises_note_write(&promises, 1, key(1), ballot(1), 1900 * MS);
     promises_give(&promises, 2, key(2), ballot(2), 2000 * MS);
-    assert_int_equal(promises_holder(&promises, 2, key(2), 2019 * MS).counter, 2);
-    assert_int_equal(promises_holder(&promises, 2, key(2), 2020 * MS).counter, 0);
+    assert_int_equal(promises_reserved_for(&promises, 2, key(2), 2019 * MS).counter, 2);
+    assert_int_equal(promises_reserved_for(&promises, 2, key(2), 2020 * MS).counter, 0);
     promises_give_reader(&promises, 1, key(1), ballot(3));
     promises_note_refused_writer(&promises, 1, key(1), 3000 * MS);
     assert_true(promises_reader_waits(&promises, 1, key(1), ballot(1), 3119 * MS));
@@ -141,13 +144,13 @@ static void slow_writer_is_contained(void **state)
 }
 
 /* A key is not held by the ballots of other keys, even if they fill its bucket. */
-static void hold_is_per_key(void **state)
+static void reservation_is_per_key(void **state)
 {
     (void)state;
     for (uint32_t n = 0; n < 2000; n++)
         promises_give(&promises, 1, key(n), ballot(1 + n), 0);
     assert_true(promises_get(&promises, 1, key(5000)).counter > 0);
-    assert_int_equal(promises_holder(&promises, 1, key(5000), 0).counter, 0);
+    assert_int_equal(promises_reserved_for(&promises, 1, key(5000), 0).counter, 0);
 }
 
 /* A table that cannot grow keeps its promises. */
@@ -185,10 +188,14 @@ int main(void)
 {
 #define PROMISES_TEST(name) cmocka_unit_test_setup_teardown(name, setup, teardown)
     const struct CMUnitTest tests[] = {
-        PROMISES_TEST(never_falls),          PROMISES_TEST(keys_rarely_collide),
-        PROMISES_TEST(hold_expires),         PROMISES_TEST(hold_is_per_key),
-        PROMISES_TEST(hold_follows_writers), PROMISES_TEST(slow_writer_is_contained),
-        PROMISES_TEST(growth_fails),         PROMISES_TEST(large_table_uses_huge_pages),
+        PROMISES_TEST(never_falls),
+        PROMISES_TEST(keys_rarely_collide),
+        PROMISES_TEST(reservation_expires),
+        PROMISES_TEST(reservation_is_per_key),
+        PROMISES_TEST(reservation_follows_writers),
+        PROMISES_TEST(slow_writer_is_contained),
+        PROMISES_TEST(growth_fails),
+        PROMISES_TEST(large_table_uses_huge_pages),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }
