@@ -21,7 +21,7 @@
 
 #include "client/object/commit.h"
 
-enum { REWRITE_ATTEMPTS = 3, DELETE_BATCH = 128, LEAD_MAX_MS = 60000 };
+enum { TOUCH_ATTEMPTS = 3, DELETE_BATCH = 128, LEAD_MAX_MS = 60000 };
 
 uint64_t garbage_time_ms(const struct collector *collector)
 {
@@ -99,7 +99,7 @@ static int current_read(struct collector *collector, struct object_name name, st
 
 /* Step 3. The head keeps its age, because this cluster may have missed an erasure that must still
  * reach it. */
-static int current_rewrite(struct collector *collector, const struct current *current)
+static int current_touch(struct collector *collector, const struct current *current)
 {
     const struct kho_result *record = current->completion.records;
     struct kho_item item = {.key = record->key, .key_len = record->key_len};
@@ -157,16 +157,16 @@ static int batch_delete(struct collector *collector, const struct kho_item *item
     return status;
 }
 
-/* Step 4, if the head was `rewritten`. The garbage that stays is postponed. */
+/* Step 4, if the head was `touched`. The garbage that stays is postponed. */
 static int garbage_delete(struct collector *collector, struct found *const *records, size_t count,
-                          const struct current *current, bool rewritten)
+                          const struct current *current, bool touched)
 {
     struct kho_item items[DELETE_BATCH];
     size_t lens[DELETE_BATCH], batched = 0;
     int status = 0;
     for (size_t i = 0; status == 0 && i < count; i++) {
         const struct found *record = records[i];
-        if (rewritten && is_due(collector, record, current)) {
+        if (touched && is_due(collector, record, current)) {
             lens[batched] = record->value_len;
             items[batched++] = (struct kho_item){.key = record->key,
                                                  .key_len = record->key_len,
@@ -219,13 +219,13 @@ int garbage_collect(struct collector *collector, struct found *const *records, s
     if (status != 0)
         return status;
     status = KHO_ECHANGED;
-    for (unsigned attempt = 0; status == KHO_ECHANGED && attempt < REWRITE_ATTEMPTS; attempt++) {
+    for (unsigned attempt = 0; status == KHO_ECHANGED && attempt < TOUCH_ATTEMPTS; attempt++) {
         status = current_read(collector, records[0]->fields.name, &current);
         due = false;
         for (size_t i = 0; status == 0 && !due && i < count; i++)
             due = is_due(collector, records[i], &current);
         if (due)
-            status = current_rewrite(collector, &current);
+            status = current_touch(collector, &current);
     }
     if (status == 0 || status == KHO_ECHANGED)
         status = garbage_delete(collector, records, count, &current, due && status == 0);

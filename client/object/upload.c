@@ -205,7 +205,7 @@ int object_upload_complete(const struct object_upload *upload, const struct obje
     free(runs);
     if (status != 0)
         return status;
-    /* If the part records stayed, the sweep would have to rewrite the head of every upload. */
+    /* If the part records stayed, the sweep would have to touch the head of every upload. */
     records_discard(upload->store, count, used_part_key, &(struct used_parts){upload, parts});
     *ret_info = head.info;
     return 0;

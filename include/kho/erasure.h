@@ -1,7 +1,7 @@
 /* erasure.h: erasing records from the disks of a secured cluster, with a receipt that proves it.
  *
  * kho_erase deletes records in a collection and in its copies in the trash. It records them in the
- * data set's ledger, so that no restore brings them back. It then asks every node to rewrite the
+ * data set's ledger, so that no restore brings them back. It then asks every node to recompact the
  * files that may still hold them. By default a node starts that within a day, and aims to finish
  * within 72 hours. Until then the receipt is open. kho_receipt_advance collects the nodes' signed
  * statements until the receipt is complete (R14). kho_receipt_read verifies a receipt without a
@@ -29,9 +29,10 @@ extern "C" {
 #define KHO_ERASE_WAIT_MAX_MS 60000u
 
 enum {
-    KHO_ERASE_NOW = 1, /* the nodes start their rewrites at once; only an admin may ask for that */
+    KHO_ERASE_NOW =
+        1, /* the nodes start their recompactions at once; only an admin may ask for that */
     KHO_ERASE_GROUPS = 2,  /* each item selects its whole group, as in kho_list_group */
-    KHO_ERASE_NO_KEYS = 4, /* there are no items; the nodes only rewrite their files */
+    KHO_ERASE_NO_KEYS = 4, /* there are no items; the nodes only recompact their files */
     /* With KHO_ERASE_GROUPS: the call ends with -EINVAL and deletes nothing if the collection has
      * no separator, or if an item's group is empty, or if the item continues after it. */
     KHO_ERASE_EXACT = 8
@@ -65,7 +66,8 @@ enum kho_receipt_state {
 /* What a receipt still needs from a node. If its shards differ, the highest value applies. */
 enum kho_erasure_wait {
     KHO_WAIT_NOTHING = 0,
-    KHO_WAIT_REWRITE = 1,   /* the node has not finished its rewrite, which starts at `due_ms` */
+    KHO_WAIT_RECOMPACTION =
+        1, /* the node has not finished its recompaction, which starts at `due_ms` */
     KHO_WAIT_STATEMENT = 2, /* a statement is missing or outdated; `cause` may give the reason */
     KHO_WAIT_DELETION = 3,  /* the node may lack a tombstone, until a repair has run */
     KHO_WAIT_UNREACHABLE = 4,
@@ -76,8 +78,8 @@ struct kho_receipt_node {
     char name[KHO_PRINCIPAL_NAME_MAX + 1];
     uint8_t incarnation[16];
     enum kho_erasure_wait wait;
-    int cause;        /* the error of the latest request to the node, or 0; it is not signed */
-    uint64_t due_ms;  /* for KHO_WAIT_REWRITE, in milliseconds since 1970; it may have passed */
+    int cause;       /* the error of the latest request to the node, or 0; it is not signed */
+    uint64_t due_ms; /* for KHO_WAIT_RECOMPACTION, in milliseconds since 1970; it may have passed */
     uint64_t time_ms; /* when the node signed its latest statement, or 0 */
     uint64_t reserved[2];
 };
@@ -169,7 +171,7 @@ KHO_API int kho_erase(struct kho *client, const struct kho_erasure *erasure, uin
  * groups. The call deletes those that are older than the erasure, provided that the ledger has that
  * erasure. `flags` is 0 or KHO_ERASE_NOW, and the bytes are copied.
  *
- * It needs KHO_RIGHT_ERASE. An auditor can advance a receipt that waits only for rewrites. The
+ * It needs KHO_RIGHT_ERASE. An auditor can advance a receipt that waits only for recompactions. The
  * call can return KHO_ERECEIPT. The status can be one of kho_erase, KHO_ECLUSTER (the receipt is
  * from another cluster) or KHO_ERECEIPT (it is invalid, too few of the current nodes have signed
  * it, or the ledger lacks it). */

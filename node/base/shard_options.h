@@ -69,7 +69,7 @@ struct shard_options {
     struct cipher *cipher;
     /* The limit on the size of the shard's audit log on disk (R13); at least 1 MiB. */
     uint64_t audit_bytes_max;
-    /* The minimum time between the starts of two segment rewrites that erase data (R14). */
+    /* The minimum time between the starts of two segment recompactions that erase data (R14). */
     uint64_t erasure_period_ms;
 };
 

@@ -165,7 +165,7 @@ static const struct spec run_specs[] = {
       "requests are refused. Default: 4G."},
      KIND_SIZE, FILE_RELOADED, FIELD(audit_bytes_max), MIB, 16384 * GIB},
     {{"erasure-period", "TIME",
-      "Shortest time between two rewrites of a shard's data for erasures, up to 48h. Default: "
+      "Shortest time between two recompactions of a shard's data for erasures, up to 48h. Default: "
       "24h."},
      KIND_DURATION, FILE_RELOADED, FIELD(erasure_period_ms), 0, 2 * DAY_MS},
     {{"empty-commit-ms", "N",

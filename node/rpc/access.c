@@ -119,7 +119,8 @@ static enum access_kind request_kind(uint8_t type, const uint8_t *body, uint32_t
         return ACCESS_ADMIN;
     if (type == WIRE_LIST && len >= WIRE_LIST_REQUEST && body[13] == KHO_LIST_GROUP)
         return ACCESS_GROUP;
-    /* Rewriting segments is expensive, so only an admin may start that early (the `now` byte). */
+    /* Recompacting segments is expensive, so only an admin may start that early (the `now` byte).
+     */
     if (type == WIRE_ERASE && len >= 2 && body[1] != 0 && !KHO_MUTATION(erase_now_by_anyone))
         return ACCESS_ADMIN;
     if (type == WIRE_ERASE && len >= 2 && body[0] == ERASURE_PROGRESS)

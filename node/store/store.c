@@ -62,7 +62,8 @@ int store_create(const struct shard_options *options, struct shard_env *env,
     prealloc_init(&store->prealloc, shared);
     map_install_init(&store->map_install, shared);
     compaction_init(&store->compaction, shared, &store->log, &store->reader);
-    store->rewrite = (struct rewrite){shared, &store->compaction.reclaim, &store->prealloc, 0};
+    store->recompaction =
+        (struct recompaction){shared, &store->compaction.reclaim, &store->prealloc, 0};
     scrub_init(&store->scrub, shared, &store->log, &store->reader.cache);
     stream_init(&store->stream, shared);
     state_atomic_file_init(shared, &store->manifest_file, FILE_MANIFEST, STORE_FILE_MANIFEST);
@@ -392,7 +393,7 @@ static void checkpoint_schedule(struct store *store, struct kho_now now)
 }
 
 /* Updates the checkpoint in place if it is due. If its offset in the manifest file is unknown, a
- * rewrite of the whole manifest is scheduled instead. */
+ * write of the whole manifest is scheduled instead. */
 static void checkpoint_write(struct store *store, struct kho_now now)
 {
     struct store_state *shared = &store->shared;
@@ -599,7 +600,7 @@ static void segment_throttle(struct store *store, struct kho_now now)
     if (!prealloc_busy(&store->prealloc))
         return;
     struct prealloc_pace pace = log_prealloc_pace(&store->log, store->prealloc.size, now);
-    if (log_rewrite_waits(&store->log))
+    if (log_recompaction_waits(&store->log))
         pace.zeroed_bytes = kho_max(pace.zeroed_bytes, prealloc_hurry(&store->prealloc, now));
     prealloc_throttle(&store->prealloc, pace, now);
 }
@@ -748,7 +749,7 @@ void store_step_end(struct store *store, struct kho_now now)
     damage_record_list(&store->shared, &store->reader.damaged);
     if (store->phase == STORE_READY) {
         store_erasure_step(store, now);
-        rewrite_step(&store->rewrite, now);
+        recompaction_step(&store->recompaction, now);
         compaction_step(&store->compaction, now);
         scrub_step(&store->scrub, now);
         stream_step(&store->stream, now);

@@ -329,16 +329,16 @@ struct store_boundary {
     uint64_t sequence, manifest;
 };
 /* Starts finding an erasure boundary: a segment id from which on no segment holds an older version
- * of a key that is deleted now. The rewrite covers `collection` and its family (lineage.h), or
+ * of a key that is deleted now. The recompaction covers `collection` and its family (lineage.h), or
  * KHO_ALL. The store must have a map. Returns 0, KHO_ESTOPPING, KHO_EREADONLY, or KHO_EBUSY while a
  * map is being installed. The caller may give up at any time. */
 int store_boundary_begin(struct store *store, uint32_t collection,
                          struct store_boundary *ret_boundary);
-/* Returns 0 once the boundary is durable and its rewrite is scheduled, or -EAGAIN; ask again in the
- * next step. The errors are KHO_ESTOPPING, KHO_EREADONLY, KHO_ENOSPACE and -ENOMEM. */
+/* Returns 0 once the boundary is durable and its recompaction is scheduled, or -EAGAIN; ask again
+ * in the next step. The errors are KHO_ESTOPPING, KHO_EREADONLY, KHO_ENOSPACE and -ENOMEM. */
 int store_boundary_advance(struct store *store, struct store_boundary *boundary,
                            struct kho_now now);
-/* Starts rewriting segments for all pending erasures now, ignoring options.erasure_period_ms. */
+/* Starts recompacting segments for all pending erasures now, ignoring options.erasure_period_ms. */
 void store_erasure_start(struct store *store, struct kho_now now);
 
 /* The fields of a PROGRESS statement (proto/erasure.h). */

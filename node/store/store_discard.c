@@ -53,8 +53,8 @@ static void flag_damaged_segments(struct manifest *manifest)
     struct segment *s;
     for (uint32_t i = manifest->oldest; i != MANIFEST_NO_SLOT; i = s->newer) {
         s = manifest_segment(manifest, i);
-        for (uint32_t d = 0; d < manifest->damages.count && !s->needs_rewrite; d++)
-            s->needs_rewrite = manifest_damage(manifest, d)->segment == s->id;
+        for (uint32_t d = 0; d < manifest->damages.count && !s->needs_recompaction; d++)
+            s->needs_recompaction = manifest_damage(manifest, d)->segment == s->id;
     }
 }
 

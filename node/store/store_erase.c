@@ -1,19 +1,19 @@
-/* store_erase.c: sets erasure boundaries, and schedules the rewrites that follow them (store.h,
- * R14).
+/* store_erase.c: sets erasure boundaries, and schedules the recompactions that follow them
+ * (store.h, R14).
  *
  * Once the index has a key's tombstone, the store accepts no older version of that key. Such a
  * version can still reach the disk in two ways: in a commit that was accepted earlier, and from
  * compaction's buffers. A boundary therefore makes compaction check its buffers again, and waits
  * for those commits. It is then the first segment that has not been written to, and marks the
- * earlier files that may hold the erased collection (rewrite.h).
+ * earlier files that may hold the erased collection (recompaction.h).
  *
- * A boundary waits until a rewrite (rewrite.h) starts that covers it. One rewrite serves all
- * boundaries that have arrived by then. It starts when the previous one has ended and
+ * A boundary waits until a recompaction (recompaction.h) starts that covers it. One recompaction
+ * serves all boundaries that have arrived by then. It starts when the previous one has ended and
  * options.erasure_period_ms has passed since that one started. The times are in the manifest, so a
  * restart neither resets the period nor extends the deadline.
  *
- * If the manifest cannot be written, the boundary is not reported, but its rewrite may still run.
- * A rewrite that cannot end makes the erasure overdue. */
+ * If the manifest cannot be written, the boundary is not reported, but its recompaction may still
+ * run. A recompaction that cannot end makes the erasure overdue. */
 #include "node/store/state/damage.h"
 #include "node/store/store_internal.h"
 
@@ -21,7 +21,7 @@
 
 static const uint64_t HOUR_MS = 3600000;
 static const uint64_t CHECK_NS = 1000000000;
-/* The rewrite for an erasure aims to end this long before the erasure's deadline. */
+/* The recompaction for an erasure aims to end this long before the erasure's deadline. */
 static const uint64_t MARGIN_MS = UINT64_C(12) * 3600000;
 /* While compaction is slowed, each byte of a segment uses up to this many bytes of its rate. */
 enum { THROTTLE_COST = 3 };
@@ -85,7 +85,7 @@ static void boundary_set(struct store *store, struct store_boundary *boundary, s
     boundary->segment = first_unwritten_segment(store);
     boundary->manifest = shared->manifest.generation + 1;
     shared->manifest_dirty = true;
-    bool marked = rewrite_mark(shared, boundary->segment, boundary->collection);
+    bool marked = recompaction_mark(shared, boundary->segment, boundary->collection);
     if (!marked && boundary->segment <= erasure->boundary)
         return;
     erasure->boundary = kho_max(erasure->boundary, boundary->segment);
@@ -112,7 +112,8 @@ int store_boundary_advance(struct store *store, struct store_boundary *boundary,
 
 /* --- The schedule ----------------------------------------------------------------------------- */
 
-/* Returns the earliest start time of the next rewrite, or now if the clock was set far back. */
+/* Returns the earliest start time of the next recompaction, or now if the clock was set far back.
+ */
 static uint64_t next_start_ms(const struct store_state *shared, struct kho_now now)
 {
     uint64_t started_ms = shared->manifest.erasure.started_ms;
@@ -129,27 +130,27 @@ void store_erasure_start(struct store *store, struct kho_now now)
     struct manifest_erasure *erasure = &shared->manifest.erasure;
     if (erasure->waiting_ms == 0)
         return;
-    rewrite_extend(&store->rewrite, erasure->boundary);
+    recompaction_extend(&store->recompaction, erasure->boundary);
     if (erasure->running_ms == 0)
         erasure->running_ms = erasure->waiting_ms;
     erasure->waiting_ms = 0;
     erasure->started_ms = kho_max(now.wall_ms, 1);
     shared->manifest_dirty = true;
     env_log(shared->env, EVENT_INFO,
-            "shard %u: erasure started: rewriting %llu bytes below segment-%016llx",
+            "shard %u: erasure started: recompacting %llu bytes below segment-%016llx",
             shared->options.shard,
-            (unsigned long long)rewrite_marked_bytes(shared, erasure->boundary),
+            (unsigned long long)recompaction_marked_bytes(shared, erasure->boundary),
             (unsigned long long)erasure->boundary);
 }
 
-/* Records the end of the running rewrite. It also cancels a waiting one if compaction has already
- * removed all marked files. */
+/* Records the end of the running recompaction. It also cancels a waiting one if compaction has
+ * already removed all marked files. */
 static void notice_end(struct store_state *shared)
 {
     struct manifest_erasure *erasure = &shared->manifest.erasure;
-    uint64_t progress = rewrite_progress(shared);
+    uint64_t progress = recompaction_progress(shared);
     bool all_removed = progress >= erasure->boundary;
-    if (!all_removed && (erasure->running_ms == 0 || progress < shared->manifest.rewrite_below))
+    if (!all_removed && (erasure->running_ms == 0 || progress < shared->manifest.recompact_below))
         return;
     erasure->running_ms = 0;
     if (all_removed)
@@ -161,7 +162,8 @@ static void notice_end(struct store_state *shared)
             shared->options.shard, (unsigned long long)progress);
 }
 
-/* Returns the rate needed to rewrite `bytes` in time for an erasure requested at `requested_ms`. */
+/* Returns the rate needed to recompact `bytes` in time for an erasure requested at `requested_ms`.
+ */
 static uint64_t rate_for(uint64_t bytes, uint64_t requested_ms, struct kho_now now)
 {
     uint64_t target_ms = requested_ms + ERASURE_DEADLINE_MS - MARGIN_MS;
@@ -170,17 +172,18 @@ static uint64_t rate_for(uint64_t bytes, uint64_t requested_ms, struct kho_now n
 }
 
 /* Returns the compaction rate that meets the deadlines of all erasures. An erasure that is still
- * waiting needs the rest of the running rewrite, and then another one of all marked segments. */
+ * waiting needs the rest of the running recompaction, and then another one of all marked segments.
+ */
 static uint64_t rate_needed(const struct store_state *shared, struct kho_now now)
 {
     const struct manifest_erasure *erasure = &shared->manifest.erasure;
     if (erasure->running_ms == 0)
         return 0;
-    uint64_t bytes = rewrite_marked_bytes(shared, shared->manifest.rewrite_below);
+    uint64_t bytes = recompaction_marked_bytes(shared, shared->manifest.recompact_below);
     uint64_t rate = rate_for(bytes, erasure->running_ms, now);
     if (erasure->waiting_ms == 0)
         return rate;
-    bytes += rewrite_marked_bytes(shared, UINT64_MAX);
+    bytes += recompaction_marked_bytes(shared, UINT64_MAX);
     return kho_max(rate, rate_for(bytes, erasure->waiting_ms, now));
 }
 
@@ -225,7 +228,7 @@ void store_erasure_progress(struct store *store, struct kho_now now,
     const struct manifest_erasure *erasure = &shared->manifest.erasure;
     damage_record_list(shared, &store->reader.damaged);
     *ret_progress = (struct store_erasure_progress){.generation = erasure->generation,
-                                                    .segment = rewrite_progress(shared)};
+                                                    .segment = recompaction_progress(shared)};
     if (ret_progress->segment < erasure->boundary)
         ret_progress->due_ms =
             erasure->waiting_ms != 0 ? next_start_ms(shared, now) : erasure->started_ms;

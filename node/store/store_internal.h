@@ -5,7 +5,7 @@
 #include "node/store/log/log.h"
 #include "node/store/log/prealloc.h"
 #include "node/store/maintenance/compaction.h"
-#include "node/store/maintenance/rewrite.h"
+#include "node/store/maintenance/recompaction.h"
 #include "node/store/maintenance/scrub.h"
 #include "node/store/read/reader.h"
 #include "node/store/read/stream.h"
@@ -28,7 +28,7 @@ struct store {
     struct prealloc prealloc;
     struct recovery recovery;
     struct compaction compaction;
-    struct rewrite rewrite;
+    struct recompaction recompaction;
     struct scrub scrub;
     struct stream stream;
     struct map_install map_install;
@@ -101,7 +101,7 @@ void store_clocks_update(struct store *store, struct kho_now now);
 void store_promises_allocate(struct store *store, struct kho_now now);
 /* Lowers manifest.promise_mark to just above the highest promise. The store must be stopping. */
 void store_mark_lower(struct store *store);
-/* Starts, paces and ends the rewrites for erasures. */
+/* Starts, paces and ends the recompactions for erasures. */
 void store_erasure_step(struct store *store, struct kho_now now);
 /* Ends a map installation. If `status` is 0, the new map becomes current. */
 void store_finish_map_install(struct store *store, int status);

@@ -310,7 +310,8 @@ void store_stats(const struct store *store, uint64_t *stats)
     stats[STAT_scrubbed_bytes] += store->scrub.bytes;
     stats[STAT_scrub_age] = kho_max(stats[STAT_scrub_age], scrub_age(&store->scrub));
     stats[STAT_purge_overdue] += store->scrub.purge_check.overdue;
-    stats[STAT_erasure_pending_bytes] += rewrite_marked_bytes(shared, manifest->erasure.boundary);
+    stats[STAT_erasure_pending_bytes] +=
+        recompaction_marked_bytes(shared, manifest->erasure.boundary);
     room_stats(shared, store_key_room(store), stats);
     store_health_stats(store, stats);
 }

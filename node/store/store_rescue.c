@@ -17,7 +17,7 @@ static bool segment_rescue(struct store *store, uint64_t id)
         return false;
     struct segment *segment = manifest_segment(manifest, slot);
     if (segment->sealed) {
-        segment->needs_rewrite = true;
+        segment->needs_recompaction = true;
         segment->read_retried = true; /* a failed read has a known cause, so it is damage at once */
     } else if (slot == store->log.current || slot == store->log.next) {
         /* New writes are at risk too, so the log must leave the segment as soon as it can. */
@@ -33,7 +33,7 @@ bool store_file_lost(struct store *store, struct file_name name)
     if (name.kind == FILE_SEGMENT)
         return segment_rescue(store, name.id);
     if (name.kind == FILE_MAP)
-        map_install_rewrite(&store->map_install);
+        map_install_repeat(&store->map_install);
     else
         store->shared.manifest_dirty = true;
     return true;

@@ -345,7 +345,7 @@ class Nodes:
     """The cluster, with one method per action of the suite."""
 
     ACTIONS = {"kill", "start", "pause", "resume", "fill_disk", "fail_large_writes",
-              "fail_audit_log", "grant", "grant_erase", "hold", "rewrite"}
+              "fail_audit_log", "grant", "grant_erase", "hold", "recompaction"}
 
     def __init__(self, clusters):
         self.nodes = {name: clusters.member(name, options=("--config", self.configure(name, "")))
@@ -370,10 +370,10 @@ class Nodes:
     def hold(self, key):
         self.cluster.kho("hold", "add", "case-17", "erased", key)
 
-    def rewrite(self, receipt):
-        """Has the nodes rewrite their files for a saved receipt. Only its file is advanced."""
+    def recompaction(self, receipt):
+        """Has the nodes recompact their files for a saved receipt. Only its file is advanced."""
         command = ("receipt", "check", path(receipt + ".receipt"), "--online", "--now")
-        wait_for("the nodes have rewritten their files", lambda: self.cluster.kho(*command, expect=None).code == 0)
+        wait_for("the nodes have recompacted their files", lambda: self.cluster.kho(*command, expect=None).code == 0)
 
     def kill(self, name):
         self.nodes[name].kill()

@@ -157,7 +157,7 @@ size_t fuzz_seed(unsigned n, uint8_t *to, size_t max)
         KHO_ASSERT(manifest_reclaim(&manifest, 0) == 0);
     }
     if (n == 3) {
-        manifest.rewrite_below = 3;
+        manifest.recompact_below = 3;
         manifest.erasure = (struct manifest_erasure){
             .generation = 2, .boundary = 8, .gained_epoch = 2, .started_ms = 9, .waiting_ms = 10};
         manifest_segment(&manifest, 1)->erase_by = 8;

@@ -1,7 +1,7 @@
 /* objects.c: models the uploads of one object's name, and the sweep. An acknowledged object never
  * lacks a chunk while it is current. No grace period is modelled, so this holds whatever the clocks
  * do. A head can lack its chunks only if its upload was aborted, and it was written under a free
- * name. Its writer then deletes it, unless it stops or a sweep rewrites the head first.
+ * name. Its writer then deletes it, unless it stops or a sweep touches the head first.
  *
  * Two uploads of one chunk each race with a delete, with aborts and with two sweeps. Each record is
  * a linearizable register (R8). A writer may stop for ever before any step. A write of the head
@@ -28,7 +28,7 @@ enum objects_clause {
     SWEEP_CHECKS_MARKER,
     SWEEP_MARKER_FIRST,
     SWEEP_KEEPS_NAMED,
-    SWEEP_REWRITES,
+    SWEEP_TOUCHES,
     SWEEP_CONDITIONAL,
     ERASE_ADDS_MARKER,
     ERASE_MARKERS_FIRST,
@@ -49,11 +49,11 @@ static const struct clause objects_clauses[] = {
                   "race", NULL},
     [SWEEP_CHECKS_MARKER] = {"sweep-checks-marker", "the sweep spares an upload with a marker",
                              "race", NULL},
-    [SWEEP_MARKER_FIRST] = {"sweep-marker-first",
-                            "it checks the marker before it rewrites the head", "race", NULL},
+    [SWEEP_MARKER_FIRST] = {"sweep-marker-first", "it checks the marker before it touches the head",
+                            "race", NULL},
     [SWEEP_KEEPS_NAMED] = {"sweep-keeps-named", "it keeps what the head names", "race", NULL},
-    [SWEEP_REWRITES] = {"sweep-rewrites", "it gives the head a new version before it deletes",
-                        "race", NULL},
+    [SWEEP_TOUCHES] = {"sweep-touches", "it gives the head a new version before it deletes", "race",
+                       NULL},
     [SWEEP_CONDITIONAL] = {"sweep-conditional", "it does so only if the head has not changed",
                            "race", NULL},
     [ERASE_ADDS_MARKER] = {"erase-adds-marker",
@@ -73,7 +73,7 @@ static const struct scenario objects_scenarios[] = {
 
 /* The phases name the next step. */
 enum writer_phase { BEGIN, SEND, READ, CHECK, WRITE, CONFIRM, UNDO, ACKNOWLEDGED, FAILED };
-enum sweep_phase { FIND, CHECK_MARKER, READ_HEAD, REWRITE, DELETE, ENDED };
+enum sweep_phase { FIND, CHECK_MARKER, READ_HEAD, TOUCH, DELETE, ENDED };
 enum eraser_phase {
     NO_ERASURE,
     LIST_MARKERS,
@@ -95,7 +95,7 @@ struct upload {
     bool marker, chunk;
     bool marker_listed, chunk_listed; /* by the erasure */
     bool was_free;                    /* its head was written under a free name */
-    bool rewritten; /* a sweep has rewritten its head, so that it could not be withdrawn */
+    bool touched; /* a sweep has touched its head, so that it could not be withdrawn */
     struct view view;
 };
 
@@ -177,7 +177,7 @@ static void writer_step(struct search *search, const struct state *s, uint8_t i)
     case UNDO:
         if (u->was_free && condition_holds(s, u->view) && search_enabled(search, WITHDRAW))
             head_write(&next, FREE);
-        u->rewritten = u->view.changed && s->head == i;
+        u->touched = u->view.changed && s->head == i;
         u->phase = FAILED;
         break;
     default:
@@ -189,7 +189,7 @@ static void writer_step(struct search *search, const struct state *s, uint8_t i)
 static void sweep_step(struct search *search, const struct state *s, uint8_t i)
 {
     static const char *const actions[] = {"", "checks the marker", "reads the head",
-                                          "rewrites the head", "deletes the chunk"};
+                                          "touches the head", "deletes the chunk"};
     struct state next = *s;
     struct sweep *w = &next.sweeps[i];
     uint8_t phase = w->phase++;
@@ -213,8 +213,8 @@ static void sweep_step(struct search *search, const struct state *s, uint8_t i)
         if (s->head == w->upload && search_enabled(search, SWEEP_KEEPS_NAMED))
             w->phase = ENDED;
         break;
-    case REWRITE:
-        if (!search_enabled(search, SWEEP_REWRITES))
+    case TOUCH:
+        if (!search_enabled(search, SWEEP_TOUCHES))
             break;
         if (condition_holds(s, w->view) || !search_enabled(search, SWEEP_CONDITIONAL))
             head_write(&next, w->view.head);
@@ -306,8 +306,8 @@ static const char *objects_violation(const void *state)
         return "an acknowledged object is current, and lacks its chunk";
     if (!u->was_free)
         return "the current object lacks its chunk, and has replaced another";
-    return u->phase == FAILED && !u->rewritten ? "a failed writer has left a head without its chunk"
-                                               : NULL;
+    return u->phase == FAILED && !u->touched ? "a failed writer has left a head without its chunk"
+                                             : NULL;
 }
 
 const struct model model_objects = {

@@ -122,7 +122,7 @@
     X(receipt_text_unbound, "the boundaries do not cover the groups and the time of a receipt")    \
     X(receipt_epoch, "a receipt is complete with the progress of different epochs")                \
     X(receipt_generation, "a boundary stays valid after its shard's generation has risen")         \
-    X(receipt_segment, "a receipt is complete before the rewrites have ended")                     \
+    X(receipt_segment, "a receipt is complete before the recompactions have ended")                \
     X(receipt_absent_shard, "a receipt is complete without the statements of some shard")          \
     X(receipt_lost_directory, "a receipt is complete although a data directory is lost")           \
     X(receipt_late_keys, "the keys of a group that only an absent node had are not erased")        \
@@ -192,8 +192,8 @@
     X(erasure_skips_dead, "an erasure skips a segment without live records of its collection")     \
     X(erasure_skips_dropped, "an erasure skips the segments of a dropped collection")              \
     X(erasure_skips_recovered, "an erasure trusts the summary of a recovered segment")             \
-    X(erasure_period_ignored, "every erasure starts a rewrite at once")                            \
-    X(erase_now_by_anyone, "a service may start a rewrite at once")                                \
+    X(erasure_period_ignored, "every erasure starts a recompaction at once")                       \
+    X(erase_now_by_anyone, "a service may start a recompaction at once")                           \
     X(group_lists_others, "the listing of a group includes keys of other groups")                  \
     X(group_lists_values, "the listing of a group includes values")                                \
     X(held_written, "a sealed legal hold accepts puts and deletes")                                \

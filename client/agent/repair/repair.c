@@ -91,7 +91,7 @@ struct repaird {
     int status;
     struct kho_repair_result result;
     uint64_t begun_ms;
-    struct kho_version rewrite_seen; /* the state of ledger_catch_up() */
+    struct kho_version recompaction_seen; /* the state of ledger_catch_up() */
     /* Replacement of lost nodes. */
     uint64_t replace_after_ms; /* replace a node that is unreachable for this long; 0: never */
     struct rebalance rebalance;
@@ -551,7 +551,7 @@ static void run_repair(struct repaird *repaird)
         log_repair_end(&repaird->result, repaird->status, took_ms);
     record_ended(&repaird->record, repaird->status, wall_clock_ms());
     if (repaird->status == 0 && repaird->options.collection == NULL && !repaird->stopping)
-        ledger_catch_up(repaird->connection, &repaird->rewrite_seen);
+        ledger_catch_up(repaird->connection, &repaird->recompaction_seen);
     repaird->next_repair_ms =
         now_ms(repaird) + (repaird->nodes_changed ? 0 : repaird->schedule.pause_ms);
 }

@@ -291,7 +291,7 @@ const struct command command_collection_set = {
         "A retention also applies to the records that already exist. If it would delete some at "
         "once, or if a quota is already exceeded, the command asks first. The repair daemon "
         "deletes expired records once per hour. A year has 365.25 days.\n\n"
-        "After a change of --compression, each node rewrites its small records once, while "
+        "After a change of --compression, each node recompacts its small records once, while "
         "its load is low.",
     .examples = "kho collection set permits --retention 5y\n"
                 "kho collection set permits --compression zstd\n"

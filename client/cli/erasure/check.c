@@ -115,7 +115,7 @@ static int check_run(const struct args *args)
 
 static const struct option_spec check_options[] = {
     {"online", NULL, "Ask the nodes for what the open receipts lack, and store the result."},
-    {"now", NULL, "Like --online, and start the nodes' rewrites at once (admins only)."},
+    {"now", NULL, "Like --online, and start the nodes' recompactions at once (admins only)."},
     RECEIPT_CA_OPTION,
     {"show-keys", NULL, "List the erased keys and groups."},
     {NULL, NULL, NULL},

@@ -119,7 +119,7 @@ static const struct option_spec erase_options[] = {
     {"receipt", "DIR", "Store the receipt in this directory, which may hold others (required)."},
     {"group", NULL, "Each KEY is the name of a group, such as all records of one person."},
     {"keys", "FILE", "Read keys from FILE, one per line; '-' is standard input."},
-    {"now", NULL, "Start the nodes' rewrites at once, instead of within a day (admins only)."},
+    {"now", NULL, "Start the nodes' recompactions at once, instead of within a day (admins only)."},
     {"escaped", NULL, "In keys, %XX stands for one byte."},
     {"literal", NULL, "A key in the form of a UUID is only that text."},
     {"show-keys", NULL, "List the erased keys and groups."},
@@ -133,7 +133,7 @@ const struct command command_erase = {
     .details =
         "The records are deleted at once, also in the collection's copies in the trash. A ledger "
         "keeps them out of every later restore, and passes the erasure on to mirrors. Each node "
-        "then rewrites the files that may hold their "
+        "then recompacts the files that may hold their "
         "values, which starts within a day. 'kho receipt check' shows when all nodes have "
         "finished. The command needs a secured cluster and the right 'erase', and works while a "
         "majority of the nodes is up. It refuses records that a legal hold preserves.\n\n"

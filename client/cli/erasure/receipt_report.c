@@ -14,7 +14,7 @@ static const char *receipt_time(uint64_t time_ms, struct small_text *text)
 }
 
 static const char *const wait_names[] = {
-    [KHO_WAIT_NOTHING] = "nothing",         [KHO_WAIT_REWRITE] = "rewrite",
+    [KHO_WAIT_NOTHING] = "nothing",         [KHO_WAIT_RECOMPACTION] = "recompaction",
     [KHO_WAIT_STATEMENT] = "statement",     [KHO_WAIT_DELETION] = "deletion",
     [KHO_WAIT_UNREACHABLE] = "unreachable", [KHO_WAIT_LOST_DIRECTORY] = "lost_directory"};
 
@@ -61,14 +61,14 @@ static void print_wait(const struct kho_receipt_node *node)
     switch (node->wait) {
     case KHO_WAIT_NOTHING:
         break;
-    case KHO_WAIT_REWRITE:
+    case KHO_WAIT_RECOMPACTION:
         if (node->due_ms > node->time_ms)
-            printf("  waiting for node %s: its rewrite is due at %s\n", node->name,
+            printf("  waiting for node %s: its recompaction is due at %s\n", node->name,
                    receipt_time(node->due_ms, &time));
         else
             print_wrapped(
                 stdout, 0, 4,
-                "  waiting for node %s: its rewrite has not finished; if that lasts, look "
+                "  waiting for node %s: its recompaction has not finished; if that lasts, look "
                 "for the cause in 'kho status' and in the node's log",
                 node->name);
         break;

@@ -82,7 +82,7 @@ static void privacy_row(struct table *table, const struct snapshot_node *node)
 
 void node_table_privacy(const struct snapshot *snapshot, struct table *ret_table)
 {
-    *ret_table = TABLE("NODE", "MASTER KEY", ">OLD KEY", ">AUDIT LOG", ">BACKLOG", ">TO REWRITE");
+    *ret_table = TABLE("NODE", "MASTER KEY", ">OLD KEY", ">AUDIT LOG", ">BACKLOG", ">TO RECOMPACT");
     LIST_EACH (node, snapshot->nodes)
         if (node->status == 0 && snapshot->security.enforced)
             privacy_row(ret_table, node);

@@ -499,7 +499,7 @@ static void print_erasure(const struct snapshot *snapshot, bool all)
     size_t holds = snapshot->security.holds.count, lines = 0;
     struct small_text bytes, others = {""};
     if (pending > 0)
-        PRINT_ROW("Erasure", "%s of segments left to rewrite%s", human_bytes(pending, &bytes),
+        PRINT_ROW("Erasure", "%s of segments left to recompact%s", human_bytes(pending, &bytes),
                   snapshot_sum(snapshot, STAT_erasure_overdue) > 0 ? "; overdue" : "");
     if (!all && holds > 1)
         snprintf(others.text, sizeof others.text, " and %zu more", holds - 1);

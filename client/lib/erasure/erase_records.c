@@ -143,7 +143,8 @@ static enum erasure_pass pass_of(const struct map_collection *collection,
 }
 
 /* Starts to delete this pass's keys of the next collection. If that has been dropped meanwhile, it
- * forgets its keys instead, because the nodes' rewrite removes all records of a dropped collection.
+ * forgets its keys instead, because the nodes' recompaction removes all records of a dropped
+ * collection.
  */
 static int delete_start(struct client *client, struct erasure_call *call, struct kho_now now)
 {

@@ -142,7 +142,7 @@ static void judge_shard(const struct receipt_slot *slot, struct kho_receipt_node
     if (!has_both || receipt_needs_boundary(slot)) {
         wait = wait_for(cause, KHO_WAIT_STATEMENT);
     } else if (progress.segment < boundary.segment && !KHO_MUTATION(receipt_segment)) {
-        wait = wait_for(cause, KHO_WAIT_REWRITE);
+        wait = wait_for(cause, KHO_WAIT_RECOMPACTION);
         node->due_ms = kho_max(node->due_ms, progress.due_ms);
     }
     node->time_ms = kho_max(node->time_ms, kho_max(boundary.time_ms, progress.time_ms));

@@ -3,7 +3,7 @@
  *
  *   probe/N      a record that probes overwrite and read back; see health/probe.h
  *   nodes/down   since when each node is down; see health/downtime.h
- *   rewrite      present while a node has missed the rewrite for a ledger; see erasure/ledger.h
+ *   recompaction present while a node has missed the one for a ledger; see erasure/ledger.h
  *   job/NAME     the report of a job for the whole cluster; see health/job_record.h
  *   backup/NAME  the same for the backup of the collection NAME; also mirror/NAME
  *   backup/to:N  the same for one of the backup jobs' targets; also backup/check:N and mirror/to:N
@@ -18,23 +18,23 @@
 
 #include "client/ops/cluster/connection.h"
 
-#define LAYOUT_COLLECTION     "kho.imports" /* also reserved; see transfer/csv_layout.h */
-#define RESTORE_JOURNAL       "kho.restore" /* also reserved; see backup/restore.c */
-#define HEALTH_KEY_DOWN       "nodes/down"
-#define HEALTH_KEY_REWRITE    "rewrite"
-#define HEALTH_KEY_REPAIR_JOB "job/repair"
-#define HEALTH_KEY_LEDGERS    "job/ledgers"
-#define HEALTH_KEY_HOLDS      "job/holds"
-#define HEALTH_KEY_CHECK      "job/check"
-#define HEALTH_KEY_RECEIPTS   "job/receipts"
-#define HEALTH_KEY_SCRUB      "job/scrub"
-#define HEALTH_PREFIX_AUDIT   "audit/"
-#define HEALTH_PREFIX_ARCHIVE "archive/"
-#define HEALTH_PREFIX_VOLUMES "volumes/"
-#define HEALTH_PREFIX_WAIVER  "waived/"
-#define HEALTH_PREFIX_BACKUP  "backup/"
-#define HEALTH_PREFIX_RESTORE "restore/"
-#define HEALTH_PREFIX_MIRROR  "mirror/"
+#define LAYOUT_COLLECTION       "kho.imports" /* also reserved; see transfer/csv_layout.h */
+#define RESTORE_JOURNAL         "kho.restore" /* also reserved; see backup/restore.c */
+#define HEALTH_KEY_DOWN         "nodes/down"
+#define HEALTH_KEY_RECOMPACTION "recompaction"
+#define HEALTH_KEY_REPAIR_JOB   "job/repair"
+#define HEALTH_KEY_LEDGERS      "job/ledgers"
+#define HEALTH_KEY_HOLDS        "job/holds"
+#define HEALTH_KEY_CHECK        "job/check"
+#define HEALTH_KEY_RECEIPTS     "job/receipts"
+#define HEALTH_KEY_SCRUB        "job/scrub"
+#define HEALTH_PREFIX_AUDIT     "audit/"
+#define HEALTH_PREFIX_ARCHIVE   "archive/"
+#define HEALTH_PREFIX_VOLUMES   "volumes/"
+#define HEALTH_PREFIX_WAIVER    "waived/"
+#define HEALTH_PREFIX_BACKUP    "backup/"
+#define HEALTH_PREFIX_RESTORE   "restore/"
+#define HEALTH_PREFIX_MIRROR    "mirror/"
 /* One of health_targets follows these. The last says only that a target has found no number. */
 #define HEALTH_TARGET_BACKUP "backup/to:"
 #define HEALTH_TARGET_CHECK  "backup/check:"

@@ -25,7 +25,7 @@ enum { PAGE_RECORDS = 4096, BATCH_RECORDS = 1024, NOTED_MAX = 16384 };
 /* How far an entry has been applied to the collection. */
 enum slot_state {
     SLOT_NEW,
-    SLOT_DELETED, /* its records are deleted, but some node has not accepted the rewrite */
+    SLOT_DELETED, /* its records are deleted, but some node has not accepted the recompaction */
     SLOT_APPLIED
 };
 
@@ -403,7 +403,7 @@ int ledger_store(const struct ledger *ledger, struct connection *connection, uin
 struct applying {
     struct ledger *ledger;
     struct items keys; /* the keys to erase, each on the condition that its record is older */
-    bool node_missing; /* some node has not accepted a rewrite */
+    bool node_missing; /* some node has not accepted a recompaction */
 };
 
 static void applying_add(struct applying *applying, const void *key, size_t key_len)
@@ -451,12 +451,12 @@ static int applying_receipt(int status, const struct kho_receipt *receipt, void 
 {
     struct applying *applying = arg;
     for (size_t i = 0; receipt != NULL && i < receipt->node_count; i++)
-        applying->node_missing |= receipt->nodes[i].wait > KHO_WAIT_REWRITE &&
+        applying->node_missing |= receipt->nodes[i].wait > KHO_WAIT_RECOMPACTION &&
                                   receipt->nodes[i].wait != KHO_WAIT_LOST_DIRECTORY;
     return status;
 }
 
-/* Erases the collected keys, or only asks for the rewrite if there are none. */
+/* Erases the collected keys, or only asks for the recompaction if there are none. */
 static int applying_erase(struct applying *applying, struct connection *connection,
                           const char *name)
 {
@@ -490,22 +490,23 @@ void ledger_mark_applied(struct ledger *ledger)
 }
 
 /* Erases the collected keys and frees them. With `list`, it first adds the keys of all suppressed
- * records. With `rewrite`, the nodes rewrite their files even if there is no key. */
+ * records. With `recompaction`, the nodes recompact their files even if there is no key. */
 static int applying_run(struct applying *applying, struct connection *connection, const char *name,
-                        bool list, bool rewrite, const struct ops_observer *observer,
+                        bool list, bool recompaction, const struct ops_observer *observer,
                         uint64_t *erased, struct ops_error *error)
 {
     struct listing listing = {.visit = applying_visit, .arg = applying, .progress.what = "ledger"};
     int status = list ? list_all(connection, name, listing, observer) : 0;
-    /* A kill could come between the deletes and the rewrite, so first tell ledger_catch_up(). */
-    if (status == 0 && !rewrite && applying->keys.count > 0)
-        (void)reserved_store(connection, HEALTH_KEY_REWRITE, "");
-    if (status == 0 && (rewrite || applying->keys.count > 0))
+    /* A kill could come between the deletes and the recompaction, so first tell ledger_catch_up().
+     */
+    if (status == 0 && !recompaction && applying->keys.count > 0)
+        (void)reserved_store(connection, HEALTH_KEY_RECOMPACTION, "");
+    if (status == 0 && (recompaction || applying->keys.count > 0))
         status = applying_erase(applying, connection, name);
-    /* No receipt will remind anybody of a missed rewrite, so leave it to ledger_catch_up(). */
+    /* No receipt will remind anybody of a missed recompaction, so leave it to ledger_catch_up(). */
     if (applying->node_missing || (status != 0 && applying->keys.count > 0)) {
         (void)connection_create_collection(connection, HEALTH_COLLECTION);
-        int stored = reserved_store(connection, HEALTH_KEY_REWRITE, "");
+        int stored = reserved_store(connection, HEALTH_KEY_RECOMPACTION, "");
         status = status != 0 ? status : stored;
     }
     if (status == 0 && erased != NULL)
@@ -560,7 +561,7 @@ static void request_found_cb(struct kho *client, const struct kho_result *result
 
 void ledger_catch_up(struct connection *connection, struct kho_version *seen)
 {
-    struct kho_item request = reserved_item(HEALTH_KEY_REWRITE, NULL);
+    struct kho_item request = reserved_item(HEALTH_KEY_RECOMPACTION, NULL);
     struct listing lookup = {.arg = &request};
     struct applying applying = {.ledger = NULL};
     if (!connection_has_collection(connection, HEALTH_COLLECTION))
@@ -573,7 +574,7 @@ void ledger_catch_up(struct connection *connection, struct kho_version *seen)
     bool repaired = seen->counter == request.version.counter;
     *seen = request.version;
     request.condition = KHO_IF_VERSION;
-    /* An erasure in one of kho's own collections rewrites all collections (proto/erasure.h). */
+    /* An erasure in one of kho's own collections recompacts all collections (proto/erasure.h). */
     if (repaired && applying_erase(&applying, connection, HEALTH_COLLECTION) == 0 &&
         !applying.node_missing)
         (void)items_write(&(struct items){&request, 1}, connection, HEALTH_COLLECTION, true);

@@ -75,7 +75,7 @@ int ledger_count_at_stake(struct ledger *ledger, struct connection *connection, 
                           uint64_t *count, struct ops_error *error);
 
 /* Erases the records of the ordinary collection `name` that the ledger suppresses: it deletes them
- * with KHO_IF_NEWER, and makes the nodes rewrite their files. The same records are erased in the
+ * with KHO_IF_NEWER, and makes the nodes recompact their files. The same records are erased in the
  * data set's trash, but never in another live collection. It lists all keys of the collection,
  * unless the ledger is empty. It adds the number of erased records to *erased, and reports progress
  * to the observer; both may be NULL. It needs an admin. */
@@ -85,7 +85,7 @@ int ledger_apply(struct ledger *ledger, struct connection *connection, const cha
  * the copies that were made of it (lineage.h). */
 int ledger_apply_to_copies(struct ledger *ledger, struct connection *connection, uint64_t dataset,
                            const struct ops_observer *observer, struct ops_error *error);
-/* Makes all nodes rewrite their files, if one may have missed that in a ledger_apply(). Call it
+/* Makes all nodes recompact their files, if one may have missed that in a ledger_apply(). Call it
  * after each repair that has reached all nodes and collections. *seen starts zeroed, and is kept
  * between the calls. After a failure, the next call tries again. It needs an admin. */
 void ledger_catch_up(struct connection *connection, struct kho_version *seen);
@@ -103,7 +103,7 @@ bool ledger_has_new(const struct ledger *ledger);
  * values that copied deletions have already hidden. Call it after a round of the source's feed that
  * began after the entries were added. The noted deletions then normally supply all keys, so that no
  * listing is needed. It contacts no node if there is no new entry. If a node has not accepted the
- * rewrite, the entries stay new, and the next call asks again. */
+ * recompaction, the entries stay new, and the next call asks again. */
 int ledger_apply_new(struct ledger *ledger, struct connection *connection, const char *name,
                      const struct ops_observer *observer, uint64_t *erased,
                      struct ops_error *error);

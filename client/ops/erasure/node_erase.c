@@ -1,7 +1,7 @@
 /* node_erase.c: erases a node before its removal (node_erase.h).
  *
  * The erasure is a receipt for this one node, which is advanced until it is complete and is not
- * stored. A node that is unreachable from the start, or cannot rewrite its files, is removed
+ * stored. A node that is unreachable from the start, or cannot recompact its files, is removed
  * without an erasure, and its data directory is listed as lost. If a node becomes unreachable
  * later, the command fails instead, because the node may only be restarting. */
 #include "client/ops/erasure/node_erase.h"
@@ -42,9 +42,9 @@ static void warn_if_uncollected(const struct rebalance *rebalance, const char *n
                  human_bytes(bytes, &size), node);
 }
 
-/* Advances the receipt until the node has rewritten its data, or an error blocks the erasure. */
-static int await_rewrite(const struct rebalance *rebalance, const char *node,
-                         struct receipt_call *call)
+/* Advances the receipt until the node has recompacted its data, or an error blocks the erasure. */
+static int await_recompaction(const struct rebalance *rebalance, const char *node,
+                              struct receipt_call *call)
 {
     struct connection *connection = rebalance->connection;
     struct ops_progress progress = {.what = "erase"};
@@ -90,7 +90,7 @@ static int erase_node(const struct rebalance *rebalance, const struct kho_map_no
         return status == KHO_EDEADLINE || status == -ENOMEM ? status : 0;
     }
     if (status == 0)
-        status = await_rewrite(rebalance, change->name, &call);
+        status = await_recompaction(rebalance, change->name, &call);
     if (status == 0 && call.receipt->state == KHO_RECEIPT_COMPLETE) {
         memcpy(change->erased, call.nodes[0].incarnation, sizeof change->erased);
         ops_warn(rebalance->observer, "node %s is erased: its files hold no records", change->name);

@@ -10,7 +10,7 @@
 
 #include "client/ops/base/text.h"
 
-/* The repair job and the mirror rewrite their records at least every HEALTH_JOB_REFRESH_MS, even
+/* The repair job and the mirror renew their records at least every HEALTH_JOB_REFRESH_MS, even
  * while they are idle. */
 enum { HEALTH_JOB_REFRESH_MS = 60000, HEALTH_JOB_STALE_MS = 3 * HEALTH_JOB_REFRESH_MS };
 /* The other jobs that work all the time may be silent for this long. */

@@ -3,7 +3,7 @@
  *
  * The state is a JSON object in the reserved collection kho.mirror, under the data set's id. Every
  * write of it is conditional, so only one process can continue from a given state. That process is
- * the holder. It rewrites the state regularly to show that it lives. The map is a second record.
+ * the holder. It renews the state regularly to show that it lives. The map is a second record.
  *
  * A node could forge these records. The state therefore names no collection to change, and counts
  * only for one that the target's signed map shows as MIRRORED. The map is verified before use. */

@@ -1,7 +1,7 @@
 /* key_table.c: owns the files and the SQL of a key table.
  *
  * The feed delivers keys in the order of their hashes, and inserting them in that order would
- * rewrite a page per key. The first round therefore goes to an unsorted temporary database, and is
+ * write a page per key. The first round therefore goes to an unsorted temporary database, and is
  * sorted into the table when it ends.
  *
  * Keys are personal data. Only the owner can read the files, deleted rows are overwritten, and the

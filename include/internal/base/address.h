@@ -139,7 +139,7 @@ static inline bool address_consists_of(const char *text, size_t len, const char 
 #define ADDRESS_NAME_CHARACTERS                                                                    \
     "abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ" ADDRESS_DIGITS "-_."
 
-/* Checks an IPv6 address, which may end in %INTERFACE, and rewrites it in canonical form.
+/* Checks an IPv6 address, which may end in %INTERFACE, and converts it to canonical form.
  * `brackets` is true if the user wrote it in brackets, which have been removed. Returns NULL, or a
  * static sentence that says what is wrong. */
 static inline const char *address_check_ipv6(char host[KHO_HOST_MAX + 1], bool brackets)

@@ -78,7 +78,7 @@
     X(encrypted, "1 if new data is encrypted on the disk")                                         \
     X(key_id, "the first 32 bits of the id of the current master key; 0 without one")              \
     X(old_key_files, "files that still need a master key other than the current one")              \
-    X(erasure_pending_bytes, "bytes of segments that an erasure has yet to rewrite")               \
+    X(erasure_pending_bytes, "bytes of segments that an erasure has yet to recompact")             \
     X(erasure_overdue, "1 if an erasure has not been completed within 72 hours")                   \
     X(cpu_us, "CPU time of the node's process since start, including its I/O workers")             \
     X(resident_bytes, "resident memory of the node's process")                                     \

@@ -4,7 +4,7 @@
  * The body of an ERASE request (48 bytes, and 36 for each of the frame's `count` keys)
  *   off len field
  *     0   1 kind         enum erasure_kind: the statement that is wanted
- *     1   1 now          1 to start the rewrite without waiting for its period; admins only
+ *     1   1 now          1 to start the recompaction without waiting for its period; admins only
  *     2   2 reserved
  *     4   4 collection   of the keys; KHO_ALL if an admin names no key
  *     8   8 reserved
@@ -37,7 +37,7 @@
  *                        PROGRESS: for each boundary up to this id that the shard has signed, no
  *                        file below that boundary can hold a collection that it covers
  *    80   8 time_ms      the node's wall time
- *    88   8 due_ms       when the pending rewrite starts or has started; 0 if none is pending
+ *    88   8 due_ms       when the pending recompaction starts or has started; 0 if none is pending
  *    96  32 subject      the SHA-256 of the request's body from its fifth byte on
  *   128  32 node_key     the public key, whose id is in the map
  *   160  64 signature    of the preceding bytes
@@ -66,7 +66,8 @@
 #include <kho/error.h>
 #include <stdio.h>
 
-/* A shard should rewrite its old segments within this time after it signs a BOUNDARY statement. */
+/* A shard should recompact its old segments within this time after it signs a BOUNDARY statement.
+ */
 #define ERASURE_DEADLINE_MS (UINT64_C(72) * 3600 * 1000)
 
 enum {

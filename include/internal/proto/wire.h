@@ -325,7 +325,7 @@
  *   response  each frame has { oldest 8, next 8 }, then { block } x count
  *
  * ERASE asks for a signed statement; erasure.h has both formats (R14). For a
- * BOUNDARY, the shard responds once it has durably scheduled the rewrite of the older segments. It
+ * BOUNDARY, the shard responds once it has durably scheduled the recompaction. It
  * refuses a BOUNDARY with KHO_ENOTDELETED if it is a replica of a key and may lack its tombstone,
  * and with KHO_EHELD if the collection is a sealed legal hold. Every ERASE request fails with
  * KHO_EUNSIGNED unless the map is signed.

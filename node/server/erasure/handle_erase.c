@@ -1,4 +1,4 @@
-/* handle_erase.c: ERASE, which signs an erasure boundary or the progress of the rewrite (R14).
+/* handle_erase.c: ERASE, which signs an erasure boundary or the progress of the recompaction (R14).
  * proto/erasure.h has the formats.
  *
  * PROGRESS is answered at once. For a BOUNDARY, the keys are checked when the request arrives, and
@@ -136,8 +136,8 @@ static void erase_finish(struct request *request, int status)
     request_end(request);
 }
 
-/* Adds an audit event if the request starts or schedules a segment rewrite, even if its collection
- * is unaudited. Returns 0 or KHO_EAUDIT. */
+/* Adds an audit event if the request starts or schedules a segment recompaction, even if its
+ * collection is unaudited. Returns 0 or KHO_EAUDIT. */
 static int log_request(const struct request *request, const struct erasure_request *asked)
 {
     struct server *server = server_of(request->conn);
@@ -150,7 +150,7 @@ static int log_request(const struct request *request, const struct erasure_reque
     }
     snprintf(text, sizeof text, "asked for %s with %u keys%s",
              asked->kind == ERASURE_BOUNDARY ? "an erasure boundary" : "an erasure's progress",
-             request->count, asked->now ? ", and for the rewrite to start at once" : "");
+             request->count, asked->now ? ", and for the recompaction to start at once" : "");
     auditing_event(request->conn, AUDIT_ACTION_ADMIN,
                    asked->collection != KHO_ALL ? asked->collection : 0, text);
     return 0;

@@ -17,7 +17,7 @@ enum {
     AT_CHECKSUMMED = 32,
     AT_BASE_CHECKSUM = 144,
     AT_PROMISE_MARK = 160,
-    AT_REWRITE_BELOW = 192,
+    AT_RECOMPACT_BELOW = 192,
     AT_ERASURE = 200,
     AT_ENCRYPTED = 248
 };
@@ -574,7 +574,7 @@ static uint8_t *encode_lists(const struct manifest *manifest, uint8_t *p)
 
 static void encode_erasure(const struct manifest *m, uint8_t *to)
 {
-    kho_store64(to + AT_REWRITE_BELOW, m->rewrite_below);
+    kho_store64(to + AT_RECOMPACT_BELOW, m->recompact_below);
     kho_store64(to + AT_ERASURE, m->erasure.generation);
     kho_store64(to + AT_ERASURE + 8, m->erasure.boundary);
     kho_store64(to + AT_ERASURE + 16, m->erasure.gained_epoch);
@@ -587,7 +587,7 @@ static void encode_erasure(const struct manifest *m, uint8_t *to)
 static bool decode_erasure(struct manifest *m, const uint8_t *from)
 {
     struct manifest_erasure *e = &m->erasure;
-    m->rewrite_below = kho_load64(from + AT_REWRITE_BELOW);
+    m->recompact_below = kho_load64(from + AT_RECOMPACT_BELOW);
     *e = (struct manifest_erasure){.generation = kho_load64(from + AT_ERASURE),
                                    .boundary = kho_load64(from + AT_ERASURE + 8),
                                    .gained_epoch = kho_load64(from + AT_ERASURE + 16),
@@ -595,7 +595,7 @@ static bool decode_erasure(struct manifest *m, const uint8_t *from)
                                    .running_ms = kho_load64(from + AT_ERASURE + 32),
                                    .waiting_ms = kho_load64(from + AT_ERASURE + 40)};
     uint64_t latest_ms = kho_max(e->started_ms, kho_max(e->running_ms, e->waiting_ms));
-    return kho_max(m->rewrite_below, e->boundary) <= m->next_segment &&
+    return kho_max(m->recompact_below, e->boundary) <= m->next_segment &&
            kho_max(e->generation, latest_ms) <= MONOTONIC_MAX &&
            (e->generation != 0 || (e->boundary | e->gained_epoch | latest_ms) == 0);
 }

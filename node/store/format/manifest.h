@@ -38,15 +38,15 @@
  *    168   4 stamp        the epoch of the latest STAMP request, or 0 (R16)
  *    172   4 cleared_epoch  the latest epoch in which a damage marker was cleared, or 0
  *    176  16 reserved
- *    192   8 rewrite_below  the files whose `erase_by` is at most this boundary are being replaced
- *                         (rewrite.h); at most `next_segment`
+ *    192   8 recompact_below  the files whose `erase_by` is at most this are being replaced
+ *                         (recompaction.h); at most `next_segment`
  *    200   8 erasures     the erasure generation (R14); 0 until a boundary was requested, and the
  *                         remaining fields are then 0 too
  *    208   8 boundary     the highest erasure boundary; at most `next_segment`
  *    216   8 gained_epoch the generation covers all partitions that were gained up to this epoch
- *    224   8 started_ms   wall time at which the latest rewrite for an erasure began, or 0
- *    232   8 running_ms   wall time of the first boundary that this rewrite covers; 0 once it has
- *                         ended
+ *    224   8 started_ms   wall time at which the latest recompaction for an erasure began, or 0
+ *    232   8 running_ms   wall time of the first boundary that this recompaction covers; 0 once it
+ *                         has ended
  *    240   8 waiting_ms   wall time of the first boundary that it does not cover, or 0
  *    248   1 encrypted    1 if there is an envelope, else 0
  *    249   7 reserved
@@ -190,7 +190,7 @@ struct segment {
     uint32_t readers; /* scrub and stream reads in flight */
     /* The segment is damaged, so compaction must copy its intact records and its file is not
      * reused. */
-    bool needs_rewrite;
+    bool needs_recompaction;
     /* Startup could not read all of the segment, so it may hold records that the index lacks. */
     bool partly_unread;
     bool read_retried;  /* compaction has failed once to read live records; it retries only once */
@@ -224,7 +224,7 @@ struct segment {
  * current segment, the log then moves on to the next one. */
 static inline bool segment_must_compact(const struct segment *segment)
 {
-    return segment->needs_rewrite || segment->has_shadowed;
+    return segment->needs_recompaction || segment->has_shadowed;
 }
 
 struct damage_marker {
@@ -301,7 +301,7 @@ struct manifest {
     /* The HMAC key for the file "map", and the current map's HMAC (manifest_keys.h). */
     struct cipher_key map_key, map_tag;
     uint64_t map_epoch;
-    uint64_t rewrite_below;
+    uint64_t recompact_below;
     struct manifest_erasure erasure;
     uint32_t partitions;
     struct list segments; /* struct segment, indexed by slot */
@@ -348,11 +348,12 @@ static inline struct identity manifest_segment_identity(const struct manifest *m
     return identity;
 }
 
-/* Returns true if the segment must be compacted and its file deleted for an erasure (rewrite.h). */
-static inline bool manifest_must_rewrite(const struct manifest *manifest,
-                                         const struct segment *segment)
+/* Returns true if the segment must be compacted and its file deleted for an erasure
+ * (recompaction.h). */
+static inline bool manifest_must_recompact(const struct manifest *manifest,
+                                           const struct segment *segment)
 {
-    return segment->erase_by != 0 && segment->erase_by <= manifest->rewrite_below;
+    return segment->erase_by != 0 && segment->erase_by <= manifest->recompact_below;
 }
 /* Returns false if the file of this reclaimed segment must be removed rather than reused. */
 bool manifest_may_recycle(const struct manifest *manifest, uint64_t id);

@@ -444,13 +444,14 @@ static void switch_segment(struct log *log)
     footer_builder_reset(&log->shared->pending_footer);
 }
 
-/* Returns true if the log must leave the current segment so that it can be compacted. A rewrite
- * first waits for one commit in the segment, because an empty segment cannot be sealed. */
+/* Returns true if the log must leave the current segment so that it can be compacted. A
+ * recompaction first waits for one commit in the segment, because an empty segment cannot be
+ * sealed. */
 static bool must_leave_current(const struct log *log)
 {
     const struct segment *current = manifest_segment(&log->shared->manifest, log->current);
     return segment_must_compact(current) ||
-           (log_rewrite_waits(log) && log->position > segment_start(current->alignment));
+           (log_recompaction_waits(log) && log->position > segment_start(current->alignment));
 }
 
 /* Estimates the bytes that repacking a commit would save (usage.h). `c->length` must be set. */
@@ -608,13 +609,13 @@ bool log_idle(const struct log *log)
     return log->shared->read_only || (log->filling == NULL && queue_empty(&log->ready));
 }
 
-/* Returns true if a purge or a rewrite is waiting for the current segment to be compacted, and the
- * next segment is available. */
+/* Returns true if a purge or a recompaction is waiting for the current segment to be compacted, and
+ * the next segment is available. */
 static bool needs_segment_switch(const struct log *log)
 {
     return log->next != LOG_NO_SEGMENT &&
            (manifest_segment(&log->shared->manifest, log->current)->has_shadowed ||
-            log_rewrite_waits(log));
+            log_recompaction_waits(log));
 }
 
 bool log_wants_empty_commit(const struct log *log)

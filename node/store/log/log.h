@@ -188,14 +188,14 @@ void log_start_writes(struct log *log, bool include_filling, struct kho_now now)
  * abandoned do not count. */
 bool log_idle(const struct log *log);
 /* Returns true if the log must move to the next segment, so that compaction can process the current
- * one: for an erasure (rewrite.h), or to pack its records more tightly. */
-static inline bool log_rewrite_waits(const struct log *log)
+ * one: for an erasure (recompaction.h), or to pack its records more tightly. */
+static inline bool log_recompaction_waits(const struct log *log)
 {
     const struct manifest *manifest = &log->shared->manifest;
     if (log->current == LOG_NO_SEGMENT)
         return false;
     const struct segment *current = manifest_segment(manifest, log->current);
-    return manifest_must_rewrite(manifest, current) || current->seal_early;
+    return manifest_must_recompact(manifest, current) || current->seal_early;
 }
 /* Returns true if the log is idle and needs an empty commit: either records were written since the
  * last one, or the log should move on to the next segment so that the current one can be

@@ -143,7 +143,7 @@ bool log_wants_segment(const struct log *log)
         return true;
     const struct segment *segment = manifest_segment(&log->shared->manifest, log->current);
     bool awaited =
-        (segment->has_shadowed || log_rewrite_waits(log)) && !state_disk_low(log->shared);
+        (segment->has_shadowed || log_recompaction_waits(log)) && !state_disk_low(log->shared);
     return log->position >= segment->size / 8 || !queue_empty(&log->ready) || awaited;
 }
 

@@ -153,34 +153,35 @@ static void sample_load(struct compaction *compaction, struct kho_now now)
     compaction->sampled_ns = now.mono_ns;
 }
 
-/* Decides whether compaction frees space, rewrites for an erasure, or reclusters (sorts records).
+/* Decides whether compaction frees space, recompacts for an erasure, or reclusters (sorts records).
  * Each purpose has its own rate. Returns the victim, or MANIFEST_NO_SLOT for reclustering. */
 static uint32_t choose_purpose(struct compaction *compaction, struct kho_now now)
 {
     uint32_t for_space = victim_choose_for_space(compaction->shared, now);
-    uint32_t for_rewrite = victim_choose_for_rewrite(compaction->shared, now);
+    uint32_t for_recompaction = victim_choose_for_recompaction(compaction->shared, now);
     bool frees_space = for_space != MANIFEST_NO_SLOT;
-    compaction->rewriting = !frees_space && for_rewrite != MANIFEST_NO_SLOT;
-    compaction->reclustering = !frees_space && !compaction->rewriting;
+    compaction->recompacting = !frees_space && for_recompaction != MANIFEST_NO_SLOT;
+    compaction->reclustering = !frees_space && !compaction->recompacting;
     compaction->urgent = frees_space && victim_is_urgent(compaction->shared, now);
-    bool rewrite_is_next = compaction->rewrite_next && for_rewrite != MANIFEST_NO_SLOT &&
-                           !state_disk_low(compaction->shared);
-    return frees_space && !rewrite_is_next ? for_space : for_rewrite;
+    bool recompaction_is_next = compaction->recompaction_next &&
+                                for_recompaction != MANIFEST_NO_SLOT &&
+                                !state_disk_low(compaction->shared);
+    return frees_space && !recompaction_is_next ? for_space : for_recompaction;
 }
 
-/* Adapts a running compaction to changed conditions. Reclustering and rewriting become a normal
+/* Adapts a running compaction to changed conditions. Reclustering and recompacting become a normal
  * compaction if there is now space to free, and a normal compaction may become urgent. Reclustering
- * can pause indefinitely, so it also gives way to a rewrite. */
+ * can pause indefinitely, so it also gives way to a recompaction. */
 static void update_purpose(struct compaction *compaction, struct kho_now now)
 {
-    if (compaction->phase != PHASE_IDLE && (compaction->reclustering || compaction->rewriting)) {
+    if (compaction->phase != PHASE_IDLE && (compaction->reclustering || compaction->recompacting)) {
         bool frees_space = victim_choose_for_space(compaction->shared, now) != MANIFEST_NO_SLOT;
         compaction->reclustering =
             compaction->reclustering && !frees_space &&
-            victim_choose_for_rewrite(compaction->shared, now) == MANIFEST_NO_SLOT;
-        compaction->rewriting = !frees_space && !compaction->reclustering;
+            victim_choose_for_recompaction(compaction->shared, now) == MANIFEST_NO_SLOT;
+        compaction->recompacting = !frees_space && !compaction->reclustering;
     }
-    compaction->urgent = !compaction->reclustering && !compaction->rewriting &&
+    compaction->urgent = !compaction->reclustering && !compaction->recompacting &&
                          victim_is_urgent(compaction->shared, now);
 }
 
@@ -234,7 +235,7 @@ static bool can_recluster(struct compaction *compaction)
  * then count as separated too, or the two kinds of compaction would undo each other forever. */
 static bool stays_separated(const struct manifest *manifest, const struct segment *s)
 {
-    return s->separated && s->live_records > 0 && !manifest_must_rewrite(manifest, s) &&
+    return s->separated && s->live_records > 0 && !manifest_must_recompact(manifest, s) &&
            s->size - s->end >= usage_dead_bytes(s) / 2;
 }
 
@@ -288,7 +289,8 @@ static void begin_compaction(struct compaction *compaction, struct kho_now now)
     }
     KHO_ASSERT(compaction->memory != NULL);
     compaction->victim = victim;
-    compaction->rewrite_next = victim != victim_choose_for_rewrite(compaction->shared, now);
+    compaction->recompaction_next =
+        victim != victim_choose_for_recompaction(compaction->shared, now);
     compaction->recheck = false;
     compaction->victim_has_zstd = false;
     compaction->out_of_space = false;
@@ -509,7 +511,7 @@ static uint64_t current_rate(const struct compaction *compaction)
     uint64_t full = full_rate(compaction), needed = 0;
     if (compaction->clients_idle || state_disk_low(compaction->shared))
         needed = full;
-    else if (!compaction->rewriting)
+    else if (!compaction->recompacting)
         needed = compaction->write_rate * KEEP_UP_FACTOR * 100 /
                  kho_max(options->compact_dead_percent, 1);
     return kho_max(kho_min(kho_max(needed, full / SLOWED_FACTOR), full),
@@ -781,14 +783,14 @@ static void apply_zero_rates(struct compaction *compaction)
         memory_release(compaction);
 }
 
-/* Returns false if compaction cannot work, or is turned off and has never had a rewrite. */
+/* Returns false if compaction cannot work, or is turned off and has never had a recompaction. */
 static bool is_enabled(const struct compaction *compaction)
 {
     const struct store_state *shared = compaction->shared;
     if (shared->index == NULL || shared->read_only || shared->metadata_failed)
         return false;
     return shared->options.compact_rate != 0 || compaction->phase != PHASE_IDLE ||
-           shared->manifest.rewrite_below != 0;
+           shared->manifest.recompact_below != 0;
 }
 
 void compaction_step(struct compaction *compaction, struct kho_now now)

@@ -20,9 +20,9 @@
  * Separation (separation.h) is reclustering too, and comes first. It copies only one collection of
  * a victim at a time. With several collections, reclustering also waits for bulk loads to end.
  *
- * Rewriting: the segments that a rewrite covers (rewrite.h) are compacted oldest first, however few
- * dead bytes they have, and even if options.compact_rate is 0. They alternate with the victims that
- * free space. While disk space is low, only empty ones are chosen.
+ * Recompacting: the segments that a recompaction covers (recompaction.h) are compacted oldest
+ * first, however few dead bytes they have, and even if options.compact_rate is 0. They alternate
+ * with the victims that free space. While disk space is low, only empty ones are chosen.
  *
  * Versions and digests do not change. Tombstones are copied like other records until they are
  * purged (R7). A segment is compacted before others if it holds versions that are shadowed by
@@ -50,7 +50,7 @@
  *   free more than they write, but at no less than a sixteenth of compact_rate.
  * - Reclustering runs at options.recluster_rate on an idle shard and at a quarter of that under
  *   light load. It pauses above a few thousand reads and writes per second.
- * - Rewriting runs at a sixteenth of compact_rate while clients are active. If an erasure would
+ * - Recompacting runs at a sixteenth of compact_rate while clients are active. If an erasure would
  *   then miss its deadline, all compaction speeds up, to at most four times compact_rate. */
 #ifndef KHO_NODE_STORE_MAINTENANCE_COMPACTION_H
 #define KHO_NODE_STORE_MAINTENANCE_COMPACTION_H
@@ -84,10 +84,12 @@ struct compaction {
     uint8_t phase;
     /* Disk space is short, so copies are written even while client commits are queued. */
     bool urgent;
-    bool out_of_space; /* no segment has space for copies */
-    bool reclustering; /* the victim is rewritten to sort its records, not to free space */
-    bool rewriting;    /* compaction runs only for a rewrite (rewrite.h), not to free space */
-    bool rewrite_next; /* the next victim should be one that a rewrite needs (rewrite.h) */
+    bool out_of_space;      /* no segment has space for copies */
+    bool reclustering;      /* the victim is recompacted to sort its records, not to free space */
+    bool recompacting;      /* compaction runs only for a recompaction (recompaction.h), not to free
+                               space */
+    bool recompaction_next; /* the next victim should be one that a recompaction needs
+                               (recompaction.h) */
     bool recheck; /* buffered copies are compared with the index again before they are written */
     bool clients_busy, clients_idle; /* client load in the last second: high, or near zero */
     bool draining;               /* the recluster buffer must be drained before reading continues */

@@ -9,8 +9,8 @@
  * every segment that holds records as unchecked.
  *
  * If the scrub finds a record that is shadowed by a tombstone old enough to purge, it flags the
- * segment, and compaction rewrites the segment without that record. The pass ends when every marked
- * segment has been checked or durably removed, and none is flagged.
+ * segment, and compaction recompacts the segment without that record. The pass ends when every
+ * marked segment has been checked or durably removed, and none is flagged.
  *
  * A pass does not cover the tombstones that arrived during it, or those that shadow a record but
  * are too recent to purge. All tombstones with a counter below the lowest of these can be purged

@@ -23,7 +23,7 @@ int reclaim_start(struct reclaim *reclaim, uint32_t slot)
     const struct segment *segment = manifest_segment(&shared->manifest, slot);
     KHO_ASSERT(!reclaim_busy(reclaim) && segment->live_records == 0);
     reclaim->id = segment->id;
-    reclaim->intact = segment->open && !segment->needs_rewrite &&
+    reclaim->intact = segment->open && !segment->needs_recompaction &&
                       segment->size == shared->options.segment_bytes &&
                       !manifest_has_damage(&shared->manifest, segment->id);
     int error = manifest_reclaim(&shared->manifest, slot);
@@ -133,7 +133,7 @@ void reclaim_step(struct reclaim *reclaim)
         return;
     struct segment *segment = manifest_segment(&reclaim->shared->manifest, reclaim->slot);
     /* The last reads may have found damage after the segment was removed from the manifest. */
-    reclaim->intact = reclaim->intact && !segment->needs_rewrite;
+    reclaim->intact = reclaim->intact && !segment->needs_recompaction;
     if (segment->open || segment->foreign) {
         segment->open = segment->foreign = false;
         start_step(reclaim, STEP_CLOSE, OP_CLOSE_FILE);

@@ -8,7 +8,7 @@
  *
  * At most one file is kept, and only if it has the full size, has no damage, and disk space is not
  * low. On most file systems, reusing it avoids allocating new space. If disk space becomes low, or
- * a rewrite or an erasure covers the kept file, it is unlinked even while another reclaim is
+ * a recompaction or an erasure covers the kept file, it is unlinked even while another reclaim is
  * waiting.
  *
  * After a crash, recovery.c unlinks the files that the manifest lists as reclaimed. If that

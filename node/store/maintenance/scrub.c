@@ -180,15 +180,15 @@ static void finish_segment(struct scrub *scrub, struct segment *s, struct kho_no
         s->purge_unchecked = false;
     /* If the segment is already flagged, do not warn again. With compaction disabled, every pass
      * would find the same corruption. */
-    if (!scrub->found_corruption || s->needs_rewrite)
+    if (!scrub->found_corruption || s->needs_recompaction)
         return;
-    s->needs_rewrite = true;
+    s->needs_recompaction = true;
     s->seal_early |= !s->sealed && scrub->shared->options.compact_rate > 0;
     env_log(scrub->shared->env, EVENT_WARNING, "segment-%016llx contains corrupt bytes: %s",
             (unsigned long long)s->id,
             scrub->shared->options.compact_rate > 0
-                ? "compaction will rewrite it without them"
-                : "it will not be rewritten, because --compact-rate 0 disables compaction");
+                ? "compaction will recompact it without them"
+                : "it will not be recompacted, because --compact-rate 0 disables compaction");
 }
 
 /* Returns how long to wait after a slice of this many bytes. */

@@ -13,7 +13,7 @@
  *
  * A block with a corrupt body is recorded as damage immediately (damage.h). After a corrupt header,
  * the scrub cannot tell which records are lost. In both cases the segment is sealed and marked, so
- * that compaction rewrites it. Compaction records as damage what it cannot read in two attempts.
+ * that compaction recompacts it. Compaction records as damage what it cannot read in two attempts.
  *
  * The scrub also drives the purge check (purge_check.h). */
 #ifndef KHO_NODE_STORE_MAINTENANCE_SCRUB_H

@@ -1,5 +1,6 @@
-/* separation.h: gives large collections segments of their own, so that an erasure (rewrite.h) or a
- * scan (stream.h) of another collection can skip them. It is a kind of reclustering (compaction.h).
+/* separation.h: gives large collections segments of their own, so that an erasure (recompaction.h)
+ * or a scan (stream.h) of another collection can skip them. It is a kind of reclustering
+ * (compaction.h).
  *
  * A segment is *mixed* if one collection fills an eighth of it, and it may hold a second one. Up to
  * SEPARATION_BATCH mixed segments form a batch. A collection is *large* if the batch has at least
@@ -46,7 +47,7 @@ void separation_flag_output(struct log *log);
 /* Ends the running batch, if there is one. */
 void separation_stop(struct separation *separation, struct log *log);
 /* Returns true if the current segment should be sealed early, because clients have written much of
- * it, and an erasure in any other collection would have to rewrite that. */
+ * it, and an erasure in any other collection would have to recompact that. */
 bool separation_wants_seal(const struct store_state *shared, const struct segment *current);
 /* Returns the live bytes that wait for separation, except those of victim_unclustered_bytes(). */
 uint64_t separation_pending_bytes(const struct separation *separation,

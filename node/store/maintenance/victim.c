@@ -1,7 +1,7 @@
 /* victim.c: the rules by which compaction chooses a segment (victim.h).
  *
- * A segment is chosen for one of three purposes: to free space, for a rewrite, or to sort and pack
- * small records. No rule may keep choosing its own output, or compaction would never end. */
+ * A segment is chosen for one of three purposes: to free space, for a recompaction, or to sort and
+ * pack small records. No rule may keep choosing its own output, or compaction would never end. */
 #include "node/store/maintenance/victim.h"
 
 #include "node/store/state/usage.h"
@@ -73,14 +73,14 @@ static uint64_t shrinkable_bytes(const struct segment *s)
 
 /* Returns the bytes that compacting a segment would free. If compaction wrote most of the segment,
  * most of its dead bytes may be footers. Those are not counted, because new copies would need
- * footers too. If they were counted, small records would be rewritten endlessly, and on a nearly
+ * footers too. If they were counted, small records would be recompacted endlessly, and on a nearly
  * full disk all records would be. */
 static uint64_t reclaimable_bytes(const struct segment *s)
 {
     if (!mostly_written_by_compaction(s))
         return usage_dead_bytes(s);
-    uint64_t rewritten_bytes = usage_live_bytes(s) + s->live_records * FOOTER_BYTES_PER_RECORD;
-    return shrinkable_bytes(s) - kho_min(rewritten_bytes, shrinkable_bytes(s));
+    uint64_t recompacted_bytes = usage_live_bytes(s) + s->live_records * FOOTER_BYTES_PER_RECORD;
+    return shrinkable_bytes(s) - kho_min(recompacted_bytes, shrinkable_bytes(s));
 }
 
 /* Returns true if a segment must be kept although the index does not point to its records. Data
@@ -180,12 +180,12 @@ uint32_t victim_choose_for_space(const struct store_state *shared, struct kho_no
     return state_disk_low(shared) && best_dead >= min_dead_bytes ? best : very_loose;
 }
 
-uint32_t victim_choose_for_rewrite(const struct store_state *shared, struct kho_now now)
+uint32_t victim_choose_for_recompaction(const struct store_state *shared, struct kho_now now)
 {
     const struct segment *s;
     for (uint32_t i = shared->manifest.oldest; i != MANIFEST_NO_SLOT; i = s->newer) {
         s = manifest_segment(&shared->manifest, i);
-        if (!manifest_must_rewrite(&shared->manifest, s))
+        if (!manifest_must_recompact(&shared->manifest, s))
             continue;
         if (s->sealed && !s->uncompactable && !held_for_repair(shared, s) &&
             now.mono_ns >= s->retry_ns && (s->live_records == 0 || !state_disk_low(shared)))

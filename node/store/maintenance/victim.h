@@ -19,9 +19,9 @@ uint32_t victim_choose_empty(const struct store_state *shared, struct kho_now no
  * then those that must be compacted, then the one with the most dead bytes, and last one that
  * repacking would shrink a lot. */
 uint32_t victim_choose_for_space(const struct store_state *shared, struct kho_now now);
-/* Returns the oldest segment that a rewrite covers and that can be compacted now, or
+/* Returns the oldest segment that a recompaction covers and that can be compacted now, or
  * MANIFEST_NO_SLOT. If disk space is low, only empty segments qualify, since copies need space. */
-uint32_t victim_choose_for_rewrite(const struct store_state *shared, struct kho_now now);
+uint32_t victim_choose_for_recompaction(const struct store_state *shared, struct kho_now now);
 /* Returns true if a segment holds small records that are mostly still in write order. */
 bool victim_is_unclustered(const struct segment *s);
 /* Returns the bytes of small live records that compaction has not yet sorted by partition. */

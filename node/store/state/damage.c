@@ -123,7 +123,7 @@ static void report_range(struct store_state *shared, const struct damage_found *
         manifest_add_damage(&shared->manifest, &damage);
     /* A reclaimed segment is not compacted again. The flag only prevents reuse of its file. */
     if (segment->state == SEGMENT_RECLAIMED)
-        segment->needs_rewrite = true;
+        segment->needs_recompaction = true;
     env_log(shared->env, EVENT_ERROR,
             "segment-%016llx offset %llu: damaged block: %s; %u records have lost their value on "
             "this node (damage marker %llu); run 'kho repair'",

@@ -72,7 +72,7 @@ static int file_prepare(struct map_install *map_install, const struct map *map)
     return 0;
 }
 
-void map_install_rewrite(struct map_install *map_install)
+void map_install_repeat(struct map_install *map_install)
 {
     const struct store_state *shared = map_install->shared;
     if (map_install->busy || shared->metadata_failed || shared->map.bytes == NULL ||

@@ -14,7 +14,7 @@ struct map_install {
     bool awaiting_manifest; /* waiting for manifest `generation` to be durable */
     bool stored;            /* the file "map" is durable */
     uint64_t generation;
-    struct map map; /* a copy of the new map; zero during map_install_rewrite() */
+    struct map map; /* a copy of the new map; zero during map_install_repeat() */
 };
 
 void map_install_init(struct map_install *map_install, struct store_state *shared);
@@ -24,7 +24,7 @@ int map_install_start(struct map_install *map_install, const uint8_t *bytes, siz
                       struct kho_now now, bool *ret_done);
 /* Writes the current map to its file again, if that is possible now. Nobody waits for the result.
  */
-void map_install_rewrite(struct map_install *map_install);
+void map_install_repeat(struct map_install *map_install);
 /* Handles the result of a manifest write (`status` 0 is success). Returns true if that ends the
  * installation; *ret_status is then as for map_install_completed(). */
 bool map_install_manifest_written(struct map_install *map_install, uint64_t generation, int status,

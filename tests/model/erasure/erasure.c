@@ -5,7 +5,7 @@
  * client deletes the key, and asks for boundaries and progress in any order and as often as it
  * likes. A node that takes no steps is absent. A node's files are reduced to two places: the
  * segments below its boundary, and those from its boundary on. erasure_segments.c shows which of
- * the former need no rewrite.
+ * the former need no recompaction.
  *
  * The value can come back from a commit in flight, from compaction's buffer, by a restart that has
  * lost the tombstone, and by a repair from another node. It can also come from a client that still
@@ -171,7 +171,7 @@ static void disk_steps(struct search *search, const struct state *s, uint32_t i)
     } else if (node->below) {
         next.nodes[i].below = false;
         next.nodes[i].above |= node->index == VALUE;
-        search_step(search, &next, "node %u rewrites its older segments", i);
+        search_step(search, &next, "node %u recompacts its older segments", i);
     }
 }
 

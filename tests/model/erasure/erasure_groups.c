@@ -98,7 +98,7 @@ static void node_steps(struct search *search, const struct state *s, uint32_t i)
     if (node->below) {
         next.nodes[i].below = false;
         next.nodes[i].above |= node->live;
-        search_step(search, &next, "node %u rewrites its older segments", i);
+        search_step(search, &next, "node %u recompacts its older segments", i);
     }
     next = *s;
     if (!node->live && (s->nodes[0].live || s->nodes[1].live || s->nodes[2].live)) {

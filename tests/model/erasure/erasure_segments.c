@@ -15,7 +15,7 @@
  * into the wrong file, and the shard has not noticed that by the time of its boundary. The bytes
  * may then remain, but the data key that encrypts them is gone.
  *
- * The implementation is in node/store/store_erase.c and node/store/maintenance/rewrite.c. */
+ * The implementation is in node/store/store_erase.c and node/store/maintenance/recompaction.c. */
 #include "tests/model/engine/models.h"
 
 #include <internal/base/base.h>

@@ -6,7 +6,7 @@
 #include "client/lib/erasure/verify.h"
 #include "tests/scenario/cas/cas_story.h"
 
-enum { RECORDS = 1, REWRITE_MS = 3000 };
+enum { RECORDS = 1, RECOMPACTION_MS = 3000 };
 
 static struct story *s;
 static struct sim_client *officer; /* a service with only the right `erase` */
@@ -74,11 +74,11 @@ static int advance(struct sim_client *client, unsigned flags)
     return await(&result, client, submit_receipt_advance(&result, client, receipt, flags, 30000));
 }
 
-/* The admin starts the rewrites, and the officer collects the last statements. */
+/* The admin starts the recompactions, and the officer collects the last statements. */
 static void complete(void)
 {
     assert_int_equal(advance(s->client, KHO_ERASE_NOW), 0);
-    story_run_ms(s, REWRITE_MS);
+    story_run_ms(s, RECOMPACTION_MS);
     assert_int_equal(advance(officer, 0), 0);
     for (size_t i = 0; i < receipt->node_count; i++)
         assert_int_equal(receipt->nodes[i].wait, KHO_WAIT_NOTHING);
@@ -128,7 +128,7 @@ static void a_service_erases_a_group_with_a_node_away(void **state)
     story_put(s, "42/name", "An again");
     bring_back(2);
     assert_int_equal(advance(s->client, KHO_ERASE_NOW), 0);
-    story_run_ms(s, REWRITE_MS);
+    story_run_ms(s, RECOMPACTION_MS);
     assert_int_equal(advance(officer, 0), 0);
     assert_int_equal(receipt->state, KHO_RECEIPT_OPEN);
     assert_int_equal(receipt->nodes[0].wait, KHO_WAIT_NOTHING);
@@ -146,7 +146,7 @@ static void a_complete_receipt_needs_no_node(void **state)
     (void)state;
     begin(3);
     assert_int_equal(erase(s->client, "42/name", KHO_ERASE_NOW), 0);
-    story_run_ms(s, REWRITE_MS);
+    story_run_ms(s, RECOMPACTION_MS);
     story_grant(s, "tax", RECORDS, KHO_RIGHT_READ); /* the boundaries outlive their epoch */
     fake_crypto_init(&other_keys, KHO_ROLE_AUDITOR, "court", 1);
     sim_client_restart_as(officer, &other_keys.crypto);
@@ -181,11 +181,11 @@ static void erase_without_the_planted_keys(void)
 {
     begin(3);
     plant("42/late");
-    plant("42/rewritten");
+    plant("42/replaced");
     node_kill(&s->nodes[2]);
     assert_int_equal(erase(officer, "42", KHO_ERASE_GROUPS), 0);
     assert_int_equal(receipt->key_count, 2);
-    story_put(s, "42/rewritten", "new");
+    story_put(s, "42/replaced", "new");
     story_put(s, "42/new", "new");
     sim_client_restart_as(s->client, &s->cluster->admin.crypto);
     bring_back(2);
@@ -197,12 +197,12 @@ static void keys_that_only_the_absent_node_had_are_added(void **state)
     erase_without_the_planted_keys();
     assert_int_equal(advance(officer, 0), 0);
     assert_int_equal(receipt->key_count, 5);
-    assert_true(!entry("42/late")->superseded && entry("42/rewritten")->superseded);
+    assert_true(!entry("42/late")->superseded && entry("42/replaced")->superseded);
     assert_int_equal(receipt->nodes[2].wait, KHO_WAIT_DELETION);
     assert_int_equal(story_repair(s, NULL), 0);
     complete();
     story_expect(s, "42/late", NULL);
-    story_expect(s, "42/rewritten", "new");
+    story_expect(s, "42/replaced", "new");
     story_expect(s, "42/new", "new");
     end();
 }
@@ -351,7 +351,7 @@ static void a_high_ballot_is_erased_at_once_if_all_replicas_respond(void **state
 }
 
 /* The other nodes get the old record after they have signed their boundaries, and no listing shows
- * it any more. They must still rewrite the segments that hold it. */
+ * it any more. They must still recompact the segments that hold it. */
 static void a_late_key_that_was_repaired_and_overwritten_needs_new_boundaries(void **state)
 {
     (void)state;
@@ -374,13 +374,13 @@ static void a_late_key_of_a_dropped_collection_needs_new_boundaries(void **state
     struct call_result result = {0};
     (void)state;
     erase_without_the_planted_keys();
-    story_run_ms(s, REWRITE_MS);
+    story_run_ms(s, RECOMPACTION_MS);
     assert_int_equal(story_repair(s, NULL), 0);
     assert_int_equal(
         await(&result, s->client, submit_collection_drop(&result, s->client, "records", 0)), 0);
     assert_int_equal(advance(s->client, 0), 0);
-    assert_int_equal(receipt->nodes[0].wait, KHO_WAIT_REWRITE);
-    assert_int_equal(receipt->nodes[1].wait, KHO_WAIT_REWRITE);
+    assert_int_equal(receipt->nodes[0].wait, KHO_WAIT_RECOMPACTION);
+    assert_int_equal(receipt->nodes[1].wait, KHO_WAIT_RECOMPACTION);
     story_end(s);
     free(receipt);
     receipt = NULL;
@@ -574,7 +574,7 @@ static void a_rebalance_and_a_lost_directory_reopen_the_work(void **state)
     drain();
     assert_int_equal(change_node(KHO_NODE_REMOVE, NULL), 0);
     assert_int_equal(advance(s->client, KHO_ERASE_NOW), 0);
-    story_run_ms(s, REWRITE_MS);
+    story_run_ms(s, RECOMPACTION_MS);
     assert_int_equal(advance(officer, 0), 0);
     assert_true(receipt->state == KHO_RECEIPT_OPEN && receipt->node_count == 4);
     assert_int_equal(receipt->nodes[3].wait, KHO_WAIT_LOST_DIRECTORY);
@@ -621,7 +621,7 @@ static void a_drained_node_is_erased_alone(void **state)
     drain();
     assert_int_equal(erase_with(officer, (struct kho_erasure){.node = erasure.node}), KHO_EDENIED);
     assert_int_equal(erase_with(s->client, erasure), 0);
-    story_run_ms(s, REWRITE_MS);
+    story_run_ms(s, RECOMPACTION_MS);
     assert_int_equal(advance(s->client, 0), 0);
     assert_true(receipt->state == KHO_RECEIPT_COMPLETE && receipt->node_count == 1);
     assert_int_equal(change_node(KHO_NODE_REMOVE, receipt->nodes[0].incarnation), 0);
@@ -751,7 +751,7 @@ static void the_map_may_change_at_any_step(void **state)
         assert_int_equal(await(&result, officer, submitted), 0);
         assert_int_equal(receipt->key_count, 2);
         for (size_t i = 0; i < receipt->node_count; i++)
-            assert_in_range(receipt->nodes[i].wait, KHO_WAIT_NOTHING, KHO_WAIT_REWRITE);
+            assert_in_range(receipt->nodes[i].wait, KHO_WAIT_NOTHING, KHO_WAIT_RECOMPACTION);
     }
     complete();
     end();

@@ -1,6 +1,6 @@
 /* erased_store_test.c: a store's progress never reaches an erasure boundary while any file holds
- * the erased value, unless its generation has changed (R14). It rewrites only the segments that may
- * hold the value's collection. The store runs on an in-memory disk. */
+ * the erased value, unless its generation has changed (R14). It recompacts only the segments that
+ * may hold the value's collection. The store runs on an in-memory disk. */
 #include "node/store/format/location.h"
 #include "tests/lib/node/overwrite_rig.h"
 
@@ -156,7 +156,7 @@ static void release(struct rig *rig)
     rig_run(rig);
 }
 
-/* Keeps rewrites for erasures from starting by themselves for a day. */
+/* Keeps recompactions for erasures from starting by themselves for a day. */
 static void use_up_period(struct rig *rig)
 {
     rig->options.erasure_period_ms = rig->store->shared.options.erasure_period_ms = 24 * HOUR_MS;
@@ -251,7 +251,7 @@ static void buffered_copies_are_dropped(void **state)
     settle(rig);
     manifest_segment(&rig->store->shared.manifest, 0)->erase_by = 2;
     rig->store->shared.manifest.erasure = (struct manifest_erasure){.generation = 1, .boundary = 2};
-    rewrite_extend(&rig->store->rewrite, 2);
+    recompaction_extend(&rig->store->recompaction, 2);
     for (int i = 0; rig->store->compaction.recluster.used == 0; i++) {
         assert_true(i < 100);
         rig_pass(rig, 100);
@@ -425,8 +425,8 @@ static void other_collections_are_skipped(void **state)
     }
 }
 
-/* A segment that was unsealed at a restart is rewritten. Its summary lacks the dead secret. */
-static void a_recovered_segment_is_rewritten(void **state)
+/* A segment that was unsealed at a restart is recompacted. Its summary lacks the dead secret. */
+static void a_recovered_segment_is_recompacted(void **state)
 {
     struct rig *rig = *state;
     rig_ready(rig);
@@ -441,7 +441,7 @@ static void a_recovered_segment_is_rewritten(void **state)
     assert_int_equal(kept_segments(rig), 23);
 }
 
-static void a_damaged_segment_is_rewritten(void **state)
+static void a_damaged_segment_is_recompacted(void **state)
 {
     struct rig *rig = *state;
     rig_ready(rig);
@@ -596,8 +596,9 @@ static void a_new_partition_raises_it(void **state)
 
 /* --- The schedule ----------------------------------------------------------------------------- */
 
-/* A second rewrite waits for the period, also across a restart, unless it is started at once. */
-static void one_rewrite_per_period(void **state)
+/* A second recompaction waits for the period, also across a restart, unless it is started at once.
+ */
+static void one_recompaction_per_period(void **state)
 {
     struct rig *rig = *state;
     rig_ready(rig);
@@ -622,7 +623,8 @@ static void one_rewrite_per_period(void **state)
     await_erased(rig, boundary);
 }
 
-/* Returns the bytes that a rewrite reads in 100 s, while clients look up 200 keys per second. */
+/* Returns the bytes that a recompaction reads in 100 s, while clients look up 200 keys per second.
+ */
 static uint64_t read_under_load(struct rig *rig)
 {
     struct rig_key absent = secret_key();
@@ -635,7 +637,7 @@ static uint64_t read_under_load(struct rig *rig)
     return rig_stat(rig, STAT_compaction_read_bytes) - before;
 }
 
-/* A rewrite is slow while clients are active, and speeds up as its deadline comes near. */
+/* A recompaction is slow while clients are active, and speeds up as its deadline comes near. */
 static void the_deadline_sets_the_pace(void **state)
 {
     enum { RATE = 4096 };
@@ -654,7 +656,7 @@ static void the_deadline_sets_the_pace(void **state)
     assert_in_range(read_under_load(rig), 100 * RATE, 100 * RATE * 5);
 }
 
-/* A clock that was ahead during the previous rewrite does not prolong a short period. */
+/* A clock that was ahead during the previous recompaction does not prolong a short period. */
 static void a_corrected_clock_delays_nothing(void **state)
 {
     struct rig *rig = *state;
@@ -685,12 +687,12 @@ int main(void)
         ERASED_TEST(a_replay_is_never_stored),
         ERASED_TEST(damage_raises_it_first),
         ERASED_TEST(a_new_partition_raises_it),
-        ERASED_TEST(one_rewrite_per_period),
+        ERASED_TEST(one_recompaction_per_period),
         ERASED_TEST(a_corrected_clock_delays_nothing),
         ERASED_TEST(the_deadline_sets_the_pace),
         ERASED_TEST(other_collections_are_skipped),
-        ERASED_TEST(a_recovered_segment_is_rewritten),
-        ERASED_TEST(a_damaged_segment_is_rewritten),
+        ERASED_TEST(a_recovered_segment_is_recompacted),
+        ERASED_TEST(a_damaged_segment_is_recompacted),
         ERASED_TEST(a_dropped_collection_is_erased),
         ERASED_TEST(a_full_summary_proves_nothing),
         ERASED_TEST(wider_erasures_skip_nothing),

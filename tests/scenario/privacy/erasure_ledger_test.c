@@ -4,7 +4,7 @@
 #include "client/lib/feed/feed.h"
 #include "tests/scenario/cas/cas_story.h"
 
-enum { RECORDS = 1, REWRITE_MS = 3000 };
+enum { RECORDS = 1, RECOMPACTION_MS = 3000 };
 
 static struct story *s;
 static struct sim_client *service;
@@ -77,10 +77,10 @@ static int advance(struct sim_client *client, unsigned flags)
     return await(&result, client, submit_receipt_advance(&result, client, receipt, flags, 30000));
 }
 
-static enum kho_receipt_state state_after_rewrite(void)
+static enum kho_receipt_state state_after_recompaction(void)
 {
     assert_int_equal(advance(s->client, KHO_ERASE_NOW), 0);
-    story_run_ms(s, REWRITE_MS);
+    story_run_ms(s, RECOMPACTION_MS);
     assert_int_equal(advance(service, 0), 0);
     return receipt->state;
 }
@@ -319,7 +319,7 @@ static void one_receipt_covers_the_trash(void **state)
     assert_int_equal(stat_in("kho.trash.1", "42/old"), KHO_ENOTFOUND);
     assert_int_equal(stat_in("kho.trash.1", "42/name"), KHO_ENOTFOUND);
     assert_int_equal(stat_in("kho.trash.1", "421/name"), 0);
-    assert_int_equal(state_after_rewrite(), KHO_RECEIPT_COMPLETE);
+    assert_int_equal(state_after_recompaction(), KHO_RECEIPT_COMPLETE);
     end();
 }
 
@@ -334,10 +334,10 @@ static void a_replica_that_lacks_a_delete_in_the_trash_keeps_the_receipt_open(vo
     act_as("officer"); /* it forgets its retained deletes */
     story_start(s, 2);
     story_run_ms(s, 5000);
-    assert_int_equal(state_after_rewrite(), KHO_RECEIPT_OPEN);
+    assert_int_equal(state_after_recompaction(), KHO_RECEIPT_OPEN);
     assert_int_equal(receipt->nodes[2].wait, KHO_WAIT_DELETION);
     assert_int_equal(story_repair(s, NULL), 0);
-    assert_int_equal(state_after_rewrite(), KHO_RECEIPT_COMPLETE);
+    assert_int_equal(state_after_recompaction(), KHO_RECEIPT_COMPLETE);
     end();
 }
 
@@ -349,7 +349,7 @@ static void a_name_that_is_only_in_the_trash_can_be_erased(void **state)
     assert_int_equal(erase(service, "42/name", 0), 0);
     assert_string_equal(receipt->current_name, "records");
     assert_int_equal(stat_in("kho.trash.1", "42/name"), KHO_ENOTFOUND);
-    assert_int_equal(state_after_rewrite(), KHO_RECEIPT_COMPLETE);
+    assert_int_equal(state_after_recompaction(), KHO_RECEIPT_COMPLETE);
     end();
 }
 
@@ -361,7 +361,7 @@ static void a_copy_with_another_separator_allows_only_keys(void **state)
     assert_int_equal(erase(service, "42", KHO_ERASE_GROUPS), -EXDEV);
     assert_int_equal(erase(service, "42/name", 0), 0);
     assert_int_equal(stat_in("kho.trash.1", "42/name"), KHO_ENOTFOUND);
-    assert_int_equal(state_after_rewrite(), KHO_RECEIPT_COMPLETE);
+    assert_int_equal(state_after_recompaction(), KHO_RECEIPT_COMPLETE);
     end();
 }
 

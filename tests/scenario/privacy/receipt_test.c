@@ -167,11 +167,11 @@ static void a_missing_collection_must_be_older_than_the_map(void **state)
     expect_invalid(fake_receipt_build(&fake));
 }
 
-static void an_unfinished_rewrite_keeps_it_open(void **state)
+static void an_unfinished_recompaction_keeps_it_open(void **state)
 {
     (void)state;
     fake.edit = raise_boundary;
-    expect_state(fake_receipt_build(&fake), KHO_RECEIPT_OPEN, KHO_WAIT_REWRITE);
+    expect_state(fake_receipt_build(&fake), KHO_RECEIPT_OPEN, KHO_WAIT_RECOMPACTION);
 }
 
 static void raise_generation(struct erasure_statement *statement, uint32_t node)
@@ -278,7 +278,7 @@ int main(void)
         cmocka_unit_test_setup(progress_must_be_of_the_maps_epoch, begin),
         cmocka_unit_test_setup(the_map_must_not_be_older_than_a_boundary, begin),
         cmocka_unit_test_setup(a_missing_collection_must_be_older_than_the_map, begin),
-        cmocka_unit_test_setup(an_unfinished_rewrite_keeps_it_open, begin),
+        cmocka_unit_test_setup(an_unfinished_recompaction_keeps_it_open, begin),
         cmocka_unit_test_setup(a_new_generation_needs_a_new_boundary, begin),
         cmocka_unit_test_setup(one_missing_statement_keeps_it_open, begin),
         cmocka_unit_test_setup(only_a_drained_node_is_erased_alone, begin),

@@ -419,7 +419,7 @@ static void many_removals_free_nothing(void **state)
 
 /* --- Encryption ------------------------------------------------------------------------------- */
 
-/* A rotation rewrites only the state file. A start with the wrong key, or none, writes nothing. */
+/* A rotation replaces only the state file. A start with the wrong key, or none, writes nothing. */
 static void the_master_key_rotates(void **state)
 {
     struct audit_rig *rig = begin("a");

@@ -89,7 +89,7 @@ bool vdisk_holds_orphaned_write(const struct vdisk *disk, struct file_name name,
 uint64_t vdisk_space_used(const struct vdisk *disk);
 /* Returns the offset just after the last non-zero byte of the file. */
 uint64_t vdisk_used_length(const struct vdisk *disk, struct file_name name);
-/* Makes the sectors of this range unreadable until they are rewritten. For a segment, this marks
+/* Makes the sectors of this range unreadable until they are overwritten. For a segment, this marks
  * the disk as damaged. */
 bool vdisk_make_unreadable(struct vdisk *disk, struct file_name name, uint64_t offset, size_t len);
 /* Returns true if any sector of the range is unreadable. */

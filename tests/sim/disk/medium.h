@@ -14,7 +14,7 @@ struct chunk {
     uint8_t visible[CHUNK];
     uint8_t stable[CHUNK];
     uint64_t written_at[CHUNK_SECTORS]; /* time of the last unstable write, or 0 if stable */
-    uint32_t unreadable_mask; /* a bit per sector that is unreadable until it is rewritten */
+    uint32_t unreadable_mask; /* a bit per sector that is unreadable until it is overwritten */
 };
 _Static_assert(CHUNK_SECTORS <= 32, "chunk.bad needs one bit per sector");
 
@@ -55,7 +55,7 @@ void inode_zero(struct inode *inode, uint64_t offset, uint64_t len, uint64_t now
 size_t inode_read(const struct inode *inode, uint64_t offset, uint8_t *to, size_t len);
 /* Returns the offset just after the last non-zero byte. */
 uint64_t inode_used_length(const struct inode *inode);
-/* Makes the sectors of the range unreadable until they are rewritten. */
+/* Makes the sectors of the range unreadable until they are overwritten. */
 void inode_make_unreadable(struct inode *inode, uint64_t offset, size_t len);
 bool inode_unreadable(const struct inode *inode, uint64_t offset, size_t len);
 /* Makes everything that was written up to `when` stable. */

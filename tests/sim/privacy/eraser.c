@@ -530,7 +530,7 @@ static bool majority_has_signed(const struct eraser *e, const struct kho_receipt
     return signers > kho_min(nodes, map->node_count) / 2 && signers >= 2;
 }
 
-/* Does what the receipt asks for, as its owner would. Nobody asks for an immediate rewrite. */
+/* Does what the receipt asks for, as its owner would. Nobody asks for an immediate recompaction. */
 static void receipt_finish(struct eraser *e, struct receipt_state *state)
 {
     struct workload *w = e->w;

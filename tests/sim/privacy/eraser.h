@@ -2,8 +2,8 @@
  *
  * A person is a group of a few keys in the collection "persons". A service with only the right
  * `erase` erases some of the keys or the whole group, and advances the receipts. An admin writes
- * the records, sometimes asks for an immediate rewrite, erases drained nodes, places a legal hold,
- * and declares lost data directories destroyed. In some runs, the admin also writes documents
+ * the records, sometimes asks for an immediate recompaction, erases drained nodes, places a legal
+ * hold, and declares lost data directories destroyed. In some runs, the admin also writes documents
  * (documents.h). One of their calls is in flight at a time. */
 #ifndef KHO_TESTS_SIM_PRIVACY_ERASER_H
 #define KHO_TESTS_SIM_PRIVACY_ERASER_H

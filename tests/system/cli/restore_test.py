@@ -478,12 +478,12 @@ def test_planted_erasures_need_confirmation(old, new):
     old.kho("collection", "undrop", "people")
     check_equal(records(old, "people"), expected, "nothing was erased")
 
-    say("once confirmed, the erasures reach the trash, and the repair daemon is told of the rewrite")
-    old.kho("stat", "kho.health", "rewrite", expect=1)
+    say("once confirmed, the erasures reach the trash, and the repair daemon is told of the recompaction")
+    old.kho("stat", "kho.health", "recompaction", expect=1)
     result, = old.kho("restore", DIR, "people", "--take-over", *KEY, "--yes", "--accept-erasures",
                       "--json").json()["collections"]
     assert records(old, result["replaced"]).keys() == expected.keys() - {"k/2", "k/3"}
-    old.kho("stat", "kho.health", "rewrite")
+    old.kho("stat", "kho.health", "recompaction")
     assert at_stake(old, "people", "--take-over") == [0]
 
 

@@ -92,7 +92,7 @@ def code_of(cluster, certs, *args):
 
 
 def on_disk(cluster):
-    """Returns the values in the nodes' files, or None if a rewrite has changed the files meanwhile."""
+    """Returns the values in the nodes' files, or None if a recompaction has changed the files meanwhile."""
     try:
         return {value.decode() for node in cluster
                 for value in Decoder(node.data, node.key_file).search(re.compile(rb"marker-\d"))}
@@ -178,7 +178,7 @@ def test_the_runbook_fails_over_and_back(main, spare, certs):
     for cluster in main, spare:
         wait_for("the records", lambda: set(records(cluster, "people")) == expected)
         assert holds(cluster) == ["case-main", "case-spare"]
-        wait_for("the rewrites", lambda: on_disk(cluster) == {"marker-1", "marker-4", "marker-6"}, 120)
+        wait_for("the recompactions", lambda: on_disk(cluster) == {"marker-1", "marker-4", "marker-6"}, 120)
     assert code_of(main, certs["dpo"], "erase", "people", "4/name", "--receipt", "x") == "EHELD"
     assert code_of(spare, certs["registry"], "put", "people", "7/name", "late") == "EDENIED"
 
@@ -848,7 +848,7 @@ def test_the_mirror_erases_its_copy_and_keeps_later_writes(main, spare, certs):
     main.kho("put", "people", "2/name", "marker-7")
     mirror_once(main, spare, certs)
     assert records(spare, "people") == records(main, "people")
-    wait_for("the rewrites", lambda: on_disk(spare) == {"marker-%d" % number for number in range(4, 8)}, 120)
+    wait_for("the recompactions", lambda: on_disk(spare) == {"marker-%d" % number for number in range(4, 8)}, 120)
 
 
 def test_erasures_reach_the_copies_in_the_targets_trash(main, spare, certs):
@@ -868,7 +868,7 @@ def test_erasures_reach_the_copies_in_the_targets_trash(main, spare, certs):
     mirror_once(main, spare, certs)
     main.kho("erase", "people", "9/name", "2/name", "--receipt", "receipts")
     mirror_once(main, spare, certs)
-    wait_for("the rewrites", lambda: on_disk(spare) == {"marker-%d" % number for number in range(3, 7)}, 120)
+    wait_for("the recompactions", lambda: on_disk(spare) == {"marker-%d" % number for number in range(3, 7)}, 120)
 
 
 def test_a_forged_policy_is_refused(main, spare, certs):

@@ -337,7 +337,7 @@ def test_receipts_job_completes_a_receipt_and_reports_an_invalid_one(cluster):
     check = ("receipt", "check", path("receipts"))
     cluster.kho(*check, expect=11)
     shutil.copytree(path("receipts"), path("copy"))
-    cluster.kho("receipt", "check", path("copy"), "--now", expect=None)  # This starts the rewrite.
+    cluster.kho("receipt", "check", path("copy"), "--now", expect=None)  # This starts the recompaction.
     receipts = job(cluster, "receipts", path("receipts"), "--every", "200ms", "--certs", privacy)
     wait_for("a complete receipt", lambda: cluster.kho(*check, expect=None).code == 0, 60)
     await_report(cluster, "job/receipts")

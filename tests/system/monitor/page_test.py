@@ -284,7 +284,7 @@ STATES = (
      ("Chứng thư số của nút hn2", "Yêu cầu không có quyền")),
     ("private", private(), "?lang=en",
      ("hn1 has a large backlog", "2 more nodes", "directory of dn2", "GiB to collect",
-      "1 file left", "GiB to rewrite", "Legal holds 2")),
+      "1 file left", "GiB to recompact", "Legal holds 2")),
     ("no-response", silent_cluster(), "?lang=en", ("No node responds", "Not measured")),
     ("zone-down", troubled("node_down", range(0, 48, 3), zones=MANY), "?lang=en",
      ("13 more are listed", "0 of 16 respond")),

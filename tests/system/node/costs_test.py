@@ -99,7 +99,7 @@ def on_disk(decoders):
     return set().union(*(decoder.search(MARKER) for decoder in decoders))
 
 
-def test_erasure_rewrites_only_the_segments_of_its_collection(clusters):
+def test_erasure_recompacts_only_the_segments_of_its_collection(clusters):
     cluster = new_cluster(clusters, "abc")
     decoders = [Decoder(node.data, node.key_file) for node in cluster]
     write_rounds(cluster, with_scans=True)
@@ -111,9 +111,9 @@ def test_erasure_rewrites_only_the_segments_of_its_collection(clusters):
     before = stat(cluster, "compaction_read_bytes")
     files = [node.segments() for node in cluster]
     erase(cluster, 7)
-    rewritten = [now - then for now, then in zip(stat(cluster, "compaction_read_bytes"), before)]
-    say("rewritten per node: %s" % rewritten)
-    assert 0 < min(rewritten) and max(rewritten) <= 2 * SEGMENT_BYTES, "of 160 MiB: %s" % rewritten
+    recompacted = [now - then for now, then in zip(stat(cluster, "compaction_read_bytes"), before)]
+    say("recompacted per node: %s" % recompacted)
+    assert 0 < min(recompacted) and max(recompacted) <= 2 * SEGMENT_BYTES, "of 160 MiB: %s" % recompacted
     kept = [sum(map(os.path.exists, node)) for node in files]
     assert min(kept) >= 3, "the segments of the objects remain: %s" % kept
     assert on_disk(decoders) == found - {marker(7, 1), marker(7, 2)}, "only that person is gone"

@@ -98,7 +98,7 @@ def test_take_over_erases_older_values_and_keeps_a_new_registration(main):
     assert "removed 2 records" in text, "the admin is told: " + text
     assert set(records(main, "people")) == {"001099012345/name", "3/name"}, "only the older values are gone"
     complete(main, "receipts")
-    assert on_disk(main) == {b"marker-d", b"marker-old3", b"marker-new"}, "the nodes have rewritten their files"
+    assert on_disk(main) == {b"marker-d", b"marker-old3", b"marker-new"}, "the nodes have recompacted their files"
 
 
 def test_import_leaves_out_erased_keys_unless_it_is_told_otherwise(main):

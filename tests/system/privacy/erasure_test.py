@@ -67,8 +67,8 @@ def waits(cluster, *args):
     return waiting
 
 
-def after_rewrites(cluster):
-    wait_for("the end of the rewrites", lambda: "rewrite" not in waits(cluster, "--now").values())
+def after_recompactions(cluster):
+    wait_for("the end of the recompactions", lambda: "recompaction" not in waits(cluster, "--now").values())
     waiting = waits(cluster)
     say("  waiting for: %s" % waiting)
     return waiting
@@ -118,7 +118,7 @@ def test_receipt_completes_only_when_no_file_holds_an_erased_value(clusters, clu
     assert os.stat(path(receipt["file"])).st_mode & 0o777 == 0o600, "only its owner can read it"
     assert erased & on_disk(cluster, "c"), "the absent node still has the values"
     c.start()
-    waiting = after_rewrites(cluster)
+    waiting = after_recompactions(cluster)
     # A service cannot copy a tombstone to a replica that has refused its ballot, so others may wait too.
     assert "c" in waiting and set(waiting.values()) == {"deletion"}, "the returned node is waited for"
     assert not erased & on_disk(cluster, *(set("abd") - set(waiting))), \
@@ -126,7 +126,7 @@ def test_receipt_completes_only_when_no_file_holds_an_erased_value(clusters, clu
 
     say("the receipt completes after a repair, and no file holds a marker")
     cluster.kho("repair")
-    assert not after_rewrites(cluster), "the receipt is complete"
+    assert not after_recompactions(cluster), "the receipt is complete"
     found = on_disk(cluster, *"abcd")
     assert not erased & found, "no erased marker is left, but: %s" % (erased & found)
     assert kept <= found, "the decoder still finds the other records"
@@ -193,6 +193,6 @@ def test_lost_data_directory_keeps_receipts_open_until_it_is_destroyed(clusters,
         "a large group is erased in two parts: %s" % parts
     assert cluster.kho("erase", "citizens", *many, "--receipt", "receipts", "--json").json()["open"] == 2, \
         "4,097 keys get two receipts"
-    assert after_rewrites(cluster) == {"e": "lost_directory"}, "only the lost directory is waited for"
+    assert after_recompactions(cluster) == {"e": "lost_directory"}, "only the lost directory is waited for"
     cluster.kho("node", "destroyed", "e", "--yes")
     assert not waits(cluster, *OFFICER), "all receipts are complete"

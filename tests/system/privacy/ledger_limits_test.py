@@ -108,7 +108,7 @@ def test_a_node_that_misses_a_take_over_erases_its_values_later(clusters):
     def on_disk():
         try:
             return set(Decoder(nodes[2].data, nodes[2].key_file).search(re.compile(rb"marker-\d")))
-        except (AssertionError, FileNotFoundError):  # A rewrite has changed the files meanwhile.
+        except (AssertionError, FileNotFoundError):  # A recompaction has changed the files meanwhile.
             return None
 
     cluster.kho("collection", "create", "older")
@@ -127,8 +127,8 @@ def test_a_node_that_misses_a_take_over_erases_its_values_later(clusters):
     nodes[2].start()
     assert on_disk() == {b"marker-1", b"marker-2"}
     daemon = Program(AGENT, "repair", "--cluster", cluster.cluster, "--interval", "1s")
-    wait_for("the rewrite", lambda: on_disk() == {b"marker-2"}, 90)
-    wait_for("the request's end", lambda: cluster.kho("stat", "kho.health", "rewrite", expect=None).code == 1)
+    wait_for("the recompaction", lambda: on_disk() == {b"marker-2"}, 90)
+    wait_for("the request's end", lambda: cluster.kho("stat", "kho.health", "recompaction", expect=None).code == 1)
     daemon.stop()
 
 

@@ -127,7 +127,7 @@ def test_a_quota_counts_all_shards_and_a_sweep_frees_it(clusters):
                         Body=random.randbytes(5 * MIB))[1] == "QuotaExceeded"
     site.check_no_garbage()
 
-    say("the sweep can rewrite a head although one shard has used up the whole quota")
+    say("the sweep can touch a head although one shard has used up the whole quota")
     site.put("large", 2 * MIB)
     site.kho("collection", "set", "scans", "--quota", "11M", "--yes")
     assert error_of(site.s3.put_object, Bucket="scans", Key="large", Body=bytes(MIB))[1] == "QuotaExceeded"

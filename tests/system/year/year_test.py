@@ -34,7 +34,7 @@ GRANTS = [("registry", COLLECTIONS, "list,write"), ("privacy", ("people",), "era
 PRINCIPALS = {"admin": ["lan"], "auditor": ["main"], "monitor": ["watcher"], "node": "abcm",
               "service": ["registry", "privacy", "backup", "mirror"]}
 PEOPLE, DAILY, SCANS, RETENTION_DAYS = 400, 20, 6, 10
-# The days of each month with an erasure. Its rewrite renews every segment, so the scrub needs the gap.
+# The days of each month with an erasure. Its recompaction renews every segment, so the scrub needs the gap.
 ERASURE_DAYS = (0, 1, 5)
 # These warnings announce the renewal. Any other finding must end by itself.
 BEFORE_RENEWAL = {"certificate_expiring", "signer_expiring", "grant_ending"}

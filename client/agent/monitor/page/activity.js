@@ -94,7 +94,7 @@ function ageRow(key, ageKey, seconds, problems) {
 }
 
 /* Returns the rows of the work for encryption and erasure that the nodes have yet to do. */
-function rewriteRows({encryption = {}, erasure = {}} = {}) {
+function recompactionRows({encryption = {}, erasure = {}} = {}) {
   const files = (key, n) => n > 0 && jobRow(key, html("small", "", text("encryption.files", {n})));
   const pending = text("erasure.pending", {bytes: bytes(erasure.pending_bytes)});
   return [
@@ -114,7 +114,7 @@ function renderJobs(snapshot) {
           repairElement(snapshot.jobs.repair),
           ageRow("backup", "backup.age", snapshot.jobs.backups?.[0]?.age_seconds, snapshot.problems),
           ageRow("mirror", "mirror.lag", snapshot.jobs.mirrors?.[0]?.lag_seconds, snapshot.problems),
-          ...rewriteRows(snapshot.security),
+          ...recompactionRows(snapshot.security),
         ]
       : [html("small", "", text("unmeasured"))],
   );

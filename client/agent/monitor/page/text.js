@@ -300,7 +300,7 @@ const TEXT = {
   "encryption.rotation": ["Key rotation", "Đổi khóa chủ"],
   "encryption.files": ["{n} file left|{n} files left", "còn {n} tệp"],
   "erasure": ["Erasure", "Xóa vĩnh viễn"],
-  "erasure.pending": ["{bytes} to rewrite", "còn {bytes} cần ghi lại"],
+  "erasure.pending": ["{bytes} to recompact", "còn {bytes} cần ghi lại"],
   "erasure.overdue": ["overdue", "quá hạn"],
   "hold": ["Legal holds", "Lưu giữ pháp lý"],
   "role.node": ["node {name}", "nút {name}"],

@@ -39,7 +39,7 @@ static void empty_shard(struct workload *w, const struct node_shard *s)
         vdisk_unlink(s->disk, file.name);
 }
 
-/* The node is killed first, because a running node rewrites its manifest and its map from time to
+/* The node is killed first, because a running node replaces its manifest and its map from time to
  * time, which would hide the damage. */
 void inject_file_damage(struct injector *injector)
 {

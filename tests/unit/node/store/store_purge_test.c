@@ -67,7 +67,7 @@ static void watermark_raise(struct rig *rig, uint64_t epoch)
 }
 
 /* A tombstone becomes purgeable after the scrub has found the older version and compaction has
- * rewritten the segment without it. */
+ * recompacted the segment without it. */
 static void older_versions_go(void **state)
 {
     struct rig *rig = *state;

@@ -5,7 +5,7 @@
 
 #include <errno.h>
 
-/* Rewrites the manifest of a stopped shard with this purge watermark and purge generation for every
+/* Replaces the manifest of a stopped shard with this purge watermark and purge generation for every
  * partition. */
 static void watermarks_set(struct rig *rig, uint64_t watermark, uint64_t purge_generation)
 {

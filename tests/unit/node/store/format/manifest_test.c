@@ -155,14 +155,14 @@ static void erasure_state(void **state)
     make(&encoded, 0, (const uint64_t[]){10, 20, 20, 30});
     manifest_init(&manifest, &encoded.env);
     assert_int_equal(manifest_decode(&manifest, encoded.bytes, encoded.length), 0);
-    manifest.rewrite_below = 3;
+    manifest.recompact_below = 3;
     manifest.erasure = erasure;
     encoded.length = manifest_length(&manifest);
     manifest_encode(&manifest, encoded.bytes);
     manifest_fini(&manifest);
     manifest_init(&manifest, &encoded.env);
     assert_int_equal(manifest_decode(&manifest, encoded.bytes, encoded.length), 0);
-    assert_int_equal(manifest.rewrite_below, 3);
+    assert_int_equal(manifest.recompact_below, 3);
     assert_int_equal(manifest.listed, SEGMENTS);
     assert_memory_equal(&manifest.erasure, &erasure, sizeof erasure);
     manifest_fini(&manifest);

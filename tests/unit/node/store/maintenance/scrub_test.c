@@ -120,7 +120,7 @@ static void body(void **state)
     assert_int_equal(store_markers(rig->store, &marker, 1), 1);
 }
 
-/* A corrupt commit header sets no damage marker if the segment is rewritten before the next
+/* A corrupt commit header sets no damage marker if the segment is recompacted before the next
  * startup. */
 static void corrupt_commit_header(void **state)
 {

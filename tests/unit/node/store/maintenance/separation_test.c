@@ -85,7 +85,7 @@ static uint64_t erasure_cost(struct rig *rig)
     while (store_boundary_advance(rig->store, &boundary, rig->now) != 0)
         rig_run(rig);
     pass_seconds(rig, 60);
-    assert_true(rewrite_progress(&rig->store->shared) >= boundary.segment);
+    assert_true(recompaction_progress(&rig->store->shared) >= boundary.segment);
     return copied(rig) - before;
 }
 

@@ -100,7 +100,7 @@ static void restart_closes_the_window(void **state)
     assert_marker(rig, WIRE_MARKER_CORRUPTION);
 }
 
-/* Under steady writes the checkpoint is updated in place twice per second, without rewriting the
+/* Under steady writes the checkpoint is updated in place twice per second, without replacing the
  * manifest. An idle shard does not update it. */
 static void steady_writes(void **state)
 {

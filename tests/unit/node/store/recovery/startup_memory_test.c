@@ -248,7 +248,7 @@ static void ever_less_memory(void **state)
 
 /* Overwrites an existing key, and retries while the store has no capacity. Returns the last
  * status. */
-static int rewrite(struct rig *rig, uint32_t number, uint64_t version, uint32_t len)
+static int overwrite(struct rig *rig, uint32_t number, uint64_t version, uint32_t len)
 {
     struct rig_key key = rig_key(1, number);
     int status = -EAGAIN;
@@ -312,7 +312,7 @@ static void full_of_keys(void **state)
         rig_map_build(rig, ++epoch, 0, 1);
         assert_int_equal(rig_map_set(rig), 0);
         for (uint32_t i = 0; i < UPDATES; i++)
-            assert_int_equal(rewrite(rig, i, epoch, UPDATE_LEN), 0);
+            assert_int_equal(overwrite(rig, i, epoch, UPDATE_LEN), 0);
         rig_stop(rig);
         end(rig);
     }

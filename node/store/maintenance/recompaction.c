@@ -1,5 +1,6 @@
-/* rewrite.c: marks files, measures a rewrite's progress, and retries its failures (rewrite.h). */
-#include "node/store/maintenance/rewrite.h"
+/* recompaction.c: marks files, measures a recompaction's progress, and retries its failures
+ * (recompaction.h). */
+#include "node/store/maintenance/recompaction.h"
 
 #include "node/store/state/damage.h"
 
@@ -28,7 +29,7 @@ static bool may_hold(const struct store_state *shared, const struct segment *s, 
     if (!s->sealed || (s->recovered && !KHO_MUTATION(erasure_skips_recovered)))
         return true;
     /* Damage may be a write that was meant for another segment. */
-    if (!s->open || s->needs_rewrite || s->partly_unread ||
+    if (!s->open || s->needs_recompaction || s->partly_unread ||
         manifest_has_damage(&shared->manifest, s->id))
         return true;
     for (uint32_t i = 0; i < s->summary.count; i++)
@@ -43,7 +44,7 @@ static bool lacks_mark(uint64_t id, uint64_t erase_by, uint64_t boundary)
     return id < boundary && (erase_by == 0 || erase_by > boundary);
 }
 
-bool rewrite_mark(struct store_state *shared, uint64_t boundary, uint32_t collection)
+bool recompaction_mark(struct store_state *shared, uint64_t boundary, uint32_t collection)
 {
     struct manifest *manifest = &shared->manifest;
     struct map_collection named = {0};
@@ -70,30 +71,31 @@ bool rewrite_mark(struct store_state *shared, uint64_t boundary, uint32_t collec
     return changed;
 }
 
-/* --- Rewriting -------------------------------------------------------------------------------- */
+/* --- Recompacting ----------------------------------------------------------------------------- */
 
-void rewrite_extend(struct rewrite *rewrite, uint64_t id)
+void recompaction_extend(struct recompaction *recompaction, uint64_t id)
 {
-    struct store_state *shared = rewrite->shared;
+    struct store_state *shared = recompaction->shared;
     KHO_ASSERT(id <= shared->manifest.next_segment);
-    if (id <= shared->manifest.rewrite_below)
+    if (id <= shared->manifest.recompact_below)
         return;
-    shared->manifest.rewrite_below = id;
+    shared->manifest.recompact_below = id;
     shared->manifest_dirty = true;
-    rewrite->retry_ns = 0;
+    recompaction->retry_ns = 0;
 }
 
 /* Returns the id of a marked, reclaimed segment whose file no other module will remove or reuse.
  * Returns 0 if there is none. */
-static uint64_t abandoned_file(const struct rewrite *rewrite)
+static uint64_t abandoned_file(const struct recompaction *recompaction)
 {
-    const struct manifest *manifest = &rewrite->shared->manifest;
+    const struct manifest *manifest = &recompaction->shared->manifest;
     for (uint32_t i = 0; i < manifest->reclaimed.count; i++) {
         const struct reclaimed_file *file = manifest_reclaimed(manifest, i);
         bool in_use =
-            file->id == rewrite->shared->spare_segment_id ||
-            (reclaim_busy(rewrite->reclaim) && file->id == rewrite->reclaim->id) ||
-            (prealloc_busy(rewrite->prealloc) && file->id == rewrite->prealloc->recycled_id);
+            file->id == recompaction->shared->spare_segment_id ||
+            (reclaim_busy(recompaction->reclaim) && file->id == recompaction->reclaim->id) ||
+            (prealloc_busy(recompaction->prealloc) &&
+             file->id == recompaction->prealloc->recycled_id);
         if (file->erase_by != 0 && !in_use)
             return file->id;
     }
@@ -106,22 +108,22 @@ static void retry_uncompactable(struct store_state *shared, struct kho_now now)
     struct segment *s;
     for (uint32_t i = shared->manifest.oldest; i != MANIFEST_NO_SLOT; i = s->newer) {
         s = manifest_segment(&shared->manifest, i);
-        if (s->uncompactable && manifest_must_rewrite(&shared->manifest, s) &&
+        if (s->uncompactable && manifest_must_recompact(&shared->manifest, s) &&
             damage_ensure_markers(shared, now) == 0)
             s->uncompactable = false;
     }
 }
 
-void rewrite_step(struct rewrite *rewrite, struct kho_now now)
+void recompaction_step(struct recompaction *recompaction, struct kho_now now)
 {
-    struct store_state *shared = rewrite->shared;
-    if (shared->manifest.erasure.boundary == 0 || now.mono_ns < rewrite->retry_ns ||
+    struct store_state *shared = recompaction->shared;
+    if (shared->manifest.erasure.boundary == 0 || now.mono_ns < recompaction->retry_ns ||
         shared->read_only || shared->metadata_failed)
         return;
-    rewrite->retry_ns = now.mono_ns + RETRY_NS;
-    uint64_t id = abandoned_file(rewrite);
+    recompaction->retry_ns = now.mono_ns + RETRY_NS;
+    uint64_t id = abandoned_file(recompaction);
     if (id != 0)
-        reclaim_remove_file(rewrite->reclaim, id);
+        reclaim_remove_file(recompaction->reclaim, id);
     retry_uncompactable(shared, now);
 }
 
@@ -132,7 +134,7 @@ static uint64_t progress_before(uint64_t progress, uint64_t erase_by)
     return erase_by != 0 ? kho_min(progress, erase_by - 1) : progress;
 }
 
-uint64_t rewrite_progress(const struct store_state *shared)
+uint64_t recompaction_progress(const struct store_state *shared)
 {
     const struct manifest *manifest = &shared->manifest;
     uint64_t progress = manifest->erasure.boundary;
@@ -150,7 +152,7 @@ uint64_t rewrite_progress(const struct store_state *shared)
     return progress;
 }
 
-uint64_t rewrite_marked_bytes(const struct store_state *shared, uint64_t boundary)
+uint64_t recompaction_marked_bytes(const struct store_state *shared, uint64_t boundary)
 {
     const struct segment *s;
     uint64_t bytes = 0;

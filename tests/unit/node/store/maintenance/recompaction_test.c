@@ -1,17 +1,17 @@
-/* rewrite_test.c: tests that a rewrite removes every file below its id and keeps every record,
- * whether or not compaction is on, and despite crashes, damage and failing removals. */
+/* recompaction_test.c: tests that a recompaction removes every file below its id and keeps every
+ * record, whether or not compaction is on, and despite crashes, damage and failing removals. */
 #include "tests/lib/node/overwrite_rig.h"
 
 #include <errno.h>
 
-static uint64_t rewrite_all(struct rig *rig)
+static uint64_t recompaction_all(struct rig *rig)
 {
     struct manifest *manifest = &rig->store->shared.manifest;
     const struct prealloc *prealloc = &rig->store->prealloc;
     uint64_t id = prealloc_busy(prealloc) ? prealloc->id : manifest->next_segment;
-    rewrite_mark(&rig->store->shared, id, KHO_ALL);
+    recompaction_mark(&rig->store->shared, id, KHO_ALL);
     manifest->erasure = (struct manifest_erasure){.generation = 1, .boundary = id};
-    rewrite_extend(&rig->store->rewrite, id);
+    recompaction_extend(&rig->store->recompaction, id);
     return id;
 }
 
@@ -28,13 +28,13 @@ static uint64_t oldest_on_disk(const struct rig *rig)
     return oldest;
 }
 
-static void await_rewrite(struct rig *rig, uint64_t id)
+static void await_recompaction(struct rig *rig, uint64_t id)
 {
-    for (uint32_t i = 0; !rig->crashed && rewrite_progress(&rig->store->shared) < id; i++) {
+    for (uint32_t i = 0; !rig->crashed && recompaction_progress(&rig->store->shared) < id; i++) {
         assert_true(i < 2000);
         rig_pass(rig, 100);
     }
-    assert_true(rewrite_progress(&rig->store->shared) < id || oldest_on_disk(rig) >= id);
+    assert_true(recompaction_progress(&rig->store->shared) < id || oldest_on_disk(rig) >= id);
 }
 
 /* Compaction is off, and does no other work afterwards. No old file is reused. */
@@ -44,10 +44,10 @@ static void without_compaction(void **state)
     struct model model = {0};
     rig_ready(rig);
     fill(rig, &model, 8);
-    uint64_t id = rewrite_all(rig);
-    assert_true(rewrite_marked_bytes(&rig->store->shared, id) > 2u << 20);
-    await_rewrite(rig, id);
-    assert_int_equal(rewrite_marked_bytes(&rig->store->shared, id), 0);
+    uint64_t id = recompaction_all(rig);
+    assert_true(recompaction_marked_bytes(&rig->store->shared, id) > 2u << 20);
+    await_recompaction(rig, id);
+    assert_int_equal(recompaction_marked_bytes(&rig->store->shared, id), 0);
     assert_int_equal(rig_stat(rig, STAT_recycled_segments), 0);
     uint64_t compacted = rig_stat(rig, STAT_compacted_segments);
     fill(rig, &model, 12);
@@ -65,7 +65,7 @@ static void unwritten_segments(void **state)
     struct model model = {0};
     rig_ready(rig);
     for (int round = 0; round < 3; round++) {
-        await_rewrite(rig, rewrite_all(rig));
+        await_recompaction(rig, recompaction_all(rig));
         rig_crash(rig);
         check_all(rig, &model);
         put(rig, &model, 1, 1, 200000);
@@ -84,12 +84,12 @@ static void kept_file(void **state)
     settle(rig);
     assert_int_not_equal(rig->store->shared.spare_segment_id, 0);
     uint64_t recycled = rig_stat(rig, STAT_recycled_segments);
-    await_rewrite(rig, rewrite_all(rig));
+    await_recompaction(rig, recompaction_all(rig));
     assert_int_equal(rig_stat(rig, STAT_recycled_segments), recycled);
     check_all(rig, &model);
 }
 
-/* A rewrite resumes after a power cut at any point. */
+/* A recompaction resumes after a power cut at any point. */
 static void crashes(void **state)
 {
     bool crashed = true;
@@ -100,14 +100,14 @@ static void crashes(void **state)
         struct rig *rig = *state;
         rig_ready(rig);
         fill(rig, &model, 1);
-        uint64_t id = rewrite_all(rig);
+        uint64_t id = recompaction_all(rig);
         rig_run(rig);
         rig->crash_at = rig->disk.executed + at;
-        await_rewrite(rig, id);
+        await_recompaction(rig, id);
         crashed = rig->crashed;
         rig->crash_at = UINT64_MAX;
         rig_crash(rig);
-        await_rewrite(rig, id);
+        await_recompaction(rig, id);
         check_all(rig, &model);
     }
 }
@@ -122,11 +122,11 @@ static void unlink_fails(void **state)
     rig->disk.fail_kind = OP_UNLINK;
     rig->disk.fail_count = 2;
     rig->disk.fail_error = -EIO;
-    uint64_t id = rewrite_all(rig);
+    uint64_t id = recompaction_all(rig);
     settle(rig);
-    assert_int_equal(rewrite_marked_bytes(&rig->store->shared, id), 0);
-    assert_int_equal(rewrite_progress(&rig->store->shared), id - 1);
-    await_rewrite(rig, id);
+    assert_int_equal(recompaction_marked_bytes(&rig->store->shared, id), 0);
+    assert_int_equal(recompaction_progress(&rig->store->shared), id - 1);
+    await_recompaction(rig, id);
 }
 
 /* A corrupt block does not keep its segment, and its records get a damage marker. */
@@ -138,11 +138,11 @@ static void corrupt_block(void **state)
     put(rig, &model, 1, 1, 100000);
     rig_run(rig);
     memory_disk_flip(memory_disk_file(&rig->disk, FILE_SEGMENT, 1), 50000, 1);
-    await_rewrite(rig, rewrite_all(rig));
+    await_recompaction(rig, recompaction_all(rig));
     assert_int_equal(store_markers(rig->store, NULL, 0), 1);
 }
 
-/* Compaction that always has space to free does not keep a rewrite from ending. */
+/* Compaction that always has space to free does not keep a recompaction from ending. */
 static void under_load(void **state)
 {
     struct rig *rig = *state;
@@ -154,8 +154,8 @@ static void under_load(void **state)
     }
     rig->store->shared.options.compact_dead_percent = 1;
     rig->store->shared.options.compact_rate = 2u << 20;
-    uint64_t id = rewrite_all(rig);
-    for (uint32_t i = 0; rewrite_progress(&rig->store->shared) < id; i++) {
+    uint64_t id = recompaction_all(rig);
+    for (uint32_t i = 0; recompaction_progress(&rig->store->shared) < id; i++) {
         assert_true(i < 1000);
         put(rig, &model, 1, i % 8, 30000);
         rig_pass(rig, 20);
@@ -165,12 +165,12 @@ static void under_load(void **state)
 
 int main(void)
 {
-#define REWRITE_TEST(name) cmocka_unit_test_setup_teardown(name, setup, teardown)
+#define RECOMPACTION_TEST(name) cmocka_unit_test_setup_teardown(name, setup, teardown)
     const struct CMUnitTest tests[] = {
-        REWRITE_TEST(without_compaction), REWRITE_TEST(unwritten_segments),
-        REWRITE_TEST(kept_file),          REWRITE_TEST(crashes),
-        REWRITE_TEST(unlink_fails),       REWRITE_TEST(corrupt_block),
-        REWRITE_TEST(under_load),
+        RECOMPACTION_TEST(without_compaction), RECOMPACTION_TEST(unwritten_segments),
+        RECOMPACTION_TEST(kept_file),          RECOMPACTION_TEST(crashes),
+        RECOMPACTION_TEST(unlink_fails),       RECOMPACTION_TEST(corrupt_block),
+        RECOMPACTION_TEST(under_load),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }
