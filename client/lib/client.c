@@ -302,10 +302,12 @@ void client_step_end(struct client *client, struct kho_now now)
     else if (client->seeds != NULL)
         routing_tick(client, now);
     if (client->refresh_has_waiters && client->refreshes_pending == 0)
-        kv_calls_refreshed(client, now);
+        kv_calls_refreshed(client);
     do {
         kv_calls_report_internal(client, now);
         admission_run(client, now);
+        if (epoch_check_end(client, now))
+            kv_calls_session_unavailable(client, NULL, now);
         kv_calls_limit_retained(client);
         sessions_flush(client, now);
     } while (admission_is_due(client) || !queue_empty(&client->internal_ended));

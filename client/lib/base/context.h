@@ -187,6 +187,10 @@ struct client {
     uint64_t refresh_ns;        /* when the refresh began */
     bool refresh_has_waiters;   /* some call waits for the refresh */
 
+    /* A check whether the map is outdated (epoch_check()). */
+    uint64_t check_until_ns; /* when the running check times out, or 0 if none runs */
+    uint64_t next_check_ns;  /* the earliest start of the next one */
+
     /* Calls. */
     struct queue calls;          /* the calls in flight, in order of submission */
     struct queue ended;          /* calls that ended in this step; they become `deliverable` next */

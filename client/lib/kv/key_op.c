@@ -26,6 +26,7 @@
 #include "client/lib/kv/replica/replica_op.h"
 #include "client/lib/kv/result.h"
 #include "client/lib/kv/state/key_queue.h"
+#include "client/lib/rpc/epoch.h"
 
 static void transition_to_preparing(struct client *client, struct key_op *key_op,
                                     struct kho_now now);
@@ -38,8 +39,7 @@ static void transition_to_backing_off(struct client *client, struct key_op *key_
 static void transition_to_reading(struct client *client, struct key_op *key_op, struct kho_now now);
 static void on_chosen(struct client *client, struct key_op *key_op, struct kho_now now);
 static void end_applied(struct client *client, struct key_op *key_op, struct kho_now now);
-static void end_changed(struct client *client, struct key_op *key_op, struct version current,
-                        struct kho_now now);
+static void end_changed(struct client *client, struct key_op *key_op, struct version current);
 static void end_read(struct client *client, struct key_op *key_op, int status);
 static void key_op_fail(struct client *client, struct key_op *key_op, struct kho_now now);
 
@@ -129,7 +129,7 @@ void key_op_start(struct client *client, struct key_op *key_op, struct kho_now n
 {
     KHO_ASSERT(key_op->replica_count == 0);
     if (!replica_ops_init(client, key_op, now)) {
-        key_op_abort(client, key_op, -ENOMEM, now);
+        key_op_abort(client, key_op, -ENOMEM);
         return;
     }
     /* Nothing of an earlier epoch counts: no ballot (R8.6), and no attestation (R11). */
@@ -150,7 +150,7 @@ static void transition_to_preparing(struct client *client, struct key_op *key_op
     uint64_t wall_ms = draw_time(client, key_op, now);
     KHO_ASSERT(key_op->bucket_link != NULL || KHO_MUTATION(order_swapped));
     if (key_op->attested && proof_begin_ballot(client, key_op) != 0) {
-        key_op_abort(client, key_op, -ENOMEM, now);
+        key_op_abort(client, key_op, -ENOMEM);
         return;
     }
     if (key_op->state != KEY_OP_STARTING)
@@ -233,7 +233,7 @@ static void advance_preparing(struct client *client, struct key_op *key_op, stru
         break;
     case WRITER_MUST_READ: /* a condition fails only against a chosen version (R8.5) */
         if (KHO_MUTATION(condition_chosen))
-            end_changed(client, key_op, ballot_of(key_op)->highest, now);
+            end_changed(client, key_op, ballot_of(key_op)->highest);
         else
             transition_to_backing_off(client, key_op, now);
         break;
@@ -335,7 +335,7 @@ static void rewrite(struct client *client, struct key_op *key_op, const struct r
     if (!read_succeeded(client, key_op, chosen_fetch_target(client, key_op, &target, now), now))
         return;
     if (is_read && key_queue_reserve(client, 1) != 0) {
-        key_op_abort(client, key_op, -ENOMEM, now);
+        key_op_abort(client, key_op, -ENOMEM);
     } else if (is_read && !key_queue_join_read(client, key_op)) {
         replica_ops_fini(client, key_op);
         key_op_enqueue(client, key_op);
@@ -361,7 +361,7 @@ static void advance_catch_up(struct client *client, struct key_op *key_op,
         rewrite(client, key_op, view, now);
         break;
     case CATCH_UP_FAILED:
-        key_op_abort(client, key_op, KHO_EUNAVAILABLE, now);
+        key_op_abort(client, key_op, KHO_EUNAVAILABLE);
         break;
     }
 }
@@ -424,18 +424,17 @@ static void on_chosen(struct client *client, struct key_op *key_op, struct kho_n
     }
     replica_ops_reset(client, key_op); /* no replica is to blame for the errors below */
     if (verdict == KHO_IN_DOUBT) {
-        key_op_abort(client, key_op, KHO_EUNDECIDABLE, now);
+        key_op_abort(client, key_op, KHO_EUNDECIDABLE);
         return;
     }
     bool has_token = key_op->doubt == DOUBT_TOKEN;
     key_op->doubt = DOUBT_NONE;
     if (has_token) { /* a retry with a token never writes */
-        key_op_abort(client, key_op, KHO_ENOTAPPLIED, now);
+        key_op_abort(client, key_op, KHO_ENOTAPPLIED);
     } else if (!writer_condition_holds(key_op)) {
         end_changed(client, key_op,
                     record_is_tombstone(&key_op->record) ? (struct version){0}
-                                                         : record_origin(&key_op->record),
-                    now);
+                                                         : record_origin(&key_op->record));
     } else {
         writer_end_read(key_op);
         writer_plan_ballot(key_op);
@@ -492,13 +491,12 @@ static void end_applied(struct client *client, struct key_op *key_op, struct kho
 }
 
 /* The write's condition is false, because the key has the version `current`. */
-static void end_changed(struct client *client, struct key_op *key_op, struct version current,
-                        struct kho_now now)
+static void end_changed(struct client *client, struct key_op *key_op, struct version current)
 {
     struct version stored = key_op->record.version;
     KHO_ASSERT(!key_op_in_doubt(key_op));
     client->observed.cas_conflicts++;
-    key_op_abort(client, key_op, KHO_ECHANGED, now);
+    key_op_abort(client, key_op, KHO_ECHANGED);
     result_set_version(key_op, current);
     key_op->record.version = stored; /* an erasure needs the version that the replicas have */
 }
@@ -510,12 +508,10 @@ static void end_read(struct client *client, struct key_op *key_op, int status)
     transition_to_ended(client, key_op);
 }
 
-void key_op_abort(struct client *client, struct key_op *key_op, int status, struct kho_now now)
+void key_op_abort(struct client *client, struct key_op *key_op, int status)
 {
     if (key_op_has_result(key_op))
         return;
-    if (status == KHO_EUNAVAILABLE)
-        replica_ops_suspect_map(client, key_op, now);
     status = result_precise_status(client, key_op, status);
     if (!kv_call_is_write(key_op->call)) {
         end_read(client, key_op, status);
@@ -530,7 +526,8 @@ void key_op_abort(struct client *client, struct key_op *key_op, int status, stru
 }
 
 /* The available replicas cannot complete the key op. If a replica is unavailable only because it is
- * slow, the key op waits for it. Otherwise it ends with its `error`. */
+ * slow, the key op waits for it. It also waits while the client checks whether its map is
+ * outdated, and is then advanced or restarted. Otherwise it ends with its `error`. */
 static void key_op_fail(struct client *client, struct key_op *key_op, struct kho_now now)
 {
     int status = key_op->error != 0 ? key_op->error : KHO_EUNAVAILABLE;
@@ -539,8 +536,8 @@ static void key_op_fail(struct client *client, struct key_op *key_op, struct kho
         !key_op->call->is_catch_up && result_precise_status(client, key_op, status) != KHO_EDENIED;
     if (waits && replica_ops_require_slow(key_op))
         key_op_advance(client, key_op, now);
-    else
-        key_op_abort(client, key_op, status, now);
+    else if (!waits || status != KHO_EUNAVAILABLE || !epoch_check(client, now))
+        key_op_abort(client, key_op, status);
 }
 
 /* --- Lagging replicas (R8.8) ------------------------------------------------------------------ */
@@ -665,7 +662,7 @@ void key_op_on_record(struct client *client, struct replica_op *replica_op,
         if (writer_note_parent(client, key_op, response, now))
             transition_to_proposing(client, key_op, now);
     } else if (status == -ENOMEM || (status == KHO_EVALUESIZE && key_op->value_len_max != 0)) {
-        key_op_abort(client, key_op, status, now);
+        key_op_abort(client, key_op, status);
     } else {
         reader_note_record(client, replica_op, response, now);
         advance_reading(client, key_op, now);

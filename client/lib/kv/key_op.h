@@ -14,7 +14,7 @@ void key_op_start(struct client *client, struct key_op *key_op, struct kho_now n
 /* Ends a key op with an error, such as a missed deadline, a cancellation or the lack of a quorum. A
  * write that some replica may have stored ends in doubt. It does nothing if the key op already has
  * its result. */
-void key_op_abort(struct client *client, struct key_op *key_op, int status, struct kho_now now);
+void key_op_abort(struct client *client, struct key_op *key_op, int status);
 
 /* Ends a retained write that all replicas have, or that a catch-up has taken over. */
 void key_op_release(struct client *client, struct key_op *key_op);

@@ -101,11 +101,10 @@ int client_records(struct client *client, enum client_verb verb, const char *col
 
 /* --- Starting --------------------------------------------------------------------------------- */
 
-static void kv_call_abort(struct client *client, struct kv_call *call, int status,
-                          struct kho_now now)
+static void kv_call_abort(struct client *client, struct kv_call *call, int status)
 {
     for (uint32_t i = 0; i < call->count && !call->call.ended; i++)
-        key_op_abort(client, &call->key_ops[i], status, now);
+        key_op_abort(client, &call->key_ops[i], status);
 }
 
 /* Abandons the call's writes to lagging replicas. This may free the call. */
@@ -189,7 +188,7 @@ static void kv_call_start_key_op(struct client *client, struct kv_call *call, st
 static void kv_call_await_refresh(struct client *client, struct kv_call *call, struct kho_now now)
 {
     if (call->unresolved_error == -ENOMEM || !routing_refresh(client, now)) {
-        kv_call_abort(client, call, call->unresolved_error, now);
+        kv_call_abort(client, call, call->unresolved_error);
         return;
     }
     client->refresh_has_waiters = true;
@@ -213,7 +212,7 @@ static void kv_call_resolve_and_start(struct client *client, struct kv_call *cal
                        (KHO_MUTATION(deadline_missed) ? 1000 * CLIENT_MS_NS : 0));
     /* The array of replica ops was sized at submission, and the current map may need more. */
     if (!kv_call_grow_replica_ops(client, call)) {
-        kv_call_abort(client, call, -ENOMEM, now);
+        kv_call_abort(client, call, -ENOMEM);
         return;
     }
     for (uint32_t i = 0; i < call->count; i++)
@@ -226,13 +225,13 @@ static void kv_call_resolve_and_start(struct client *client, struct kv_call *cal
     }
 }
 
-void kv_calls_refreshed(struct client *client, struct kho_now now)
+void kv_calls_refreshed(struct client *client)
 {
     client->refresh_has_waiters = false;
     QUEUE_FOREACH_SAFE (link, &client->calls) {
         struct kv_call *call = kv_call_of(KHO_CONTAINER_OF(link, struct call, link));
         if (call != NULL && call->state == KV_CALL_UNRESOLVED)
-            kv_call_abort(client, call, call->unresolved_error, now);
+            kv_call_abort(client, call, call->unresolved_error);
     }
 }
 
@@ -324,7 +323,7 @@ static void kv_call_follow_name(struct client *client, struct kv_call *call,
         call->key_ops[i].record.lineage = NULL;
     kv_call_free_proposers(client, call);
     if (kv_call_resolve(client, call, collection) != 0 || !kv_call_grow_replica_ops(client, call)) {
-        kv_call_abort(client, call, KHO_ECOLLECTIONGONE, now);
+        kv_call_abort(client, call, KHO_ECOLLECTIONGONE);
         return;
     }
     for (uint32_t i = 0; i < call->count; i++) {
@@ -353,9 +352,9 @@ static void kv_call_lost_collection(struct client *client, struct kv_call *call,
         return;
     for (uint32_t i = 0; i < call->count; i++) {
         if (successor == NULL)
-            key_op_abort(client, &call->key_ops[i], KHO_ENOCOLLECTION, now);
+            key_op_abort(client, &call->key_ops[i], KHO_ENOCOLLECTION);
         else if (!kv_call_may_follow_name(client, &call->key_ops[i]))
-            key_op_abort(client, &call->key_ops[i], KHO_ECOLLECTIONGONE, now);
+            key_op_abort(client, &call->key_ops[i], KHO_ECOLLECTIONGONE);
     }
     if (successor != NULL && !call->call.ended)
         kv_call_follow_name(client, call, successor, now);
@@ -372,7 +371,7 @@ static void kv_call_restart(struct client *client, struct kv_call *call, struct 
     }
     kv_call_apply_settings(call, &collection);
     if (!kv_call_grow_replica_ops(client, call)) {
-        kv_call_abort(client, call, -ENOMEM, now);
+        kv_call_abort(client, call, -ENOMEM);
         kv_call_drop_retained(client, call);
         return;
     }
@@ -519,7 +518,8 @@ static void kv_calls_check_quorums(struct client *client, struct queue *calls,
             continue;
         for (uint32_t i = 0; i < call->count && !call->call.ended; i++) {
             struct key_op *key_op = &call->key_ops[i];
-            if (key_op_is_running(key_op) && key_op_uses_session(key_op, session))
+            if (key_op_is_running(key_op) &&
+                (session == NULL || key_op_uses_session(key_op, session)))
                 key_op_advance(client, key_op, now);
         }
     }
@@ -558,7 +558,7 @@ static void kv_call_timer(struct client *client, struct call *base, struct kho_n
         if (has_map ? client->refreshes_pending > spared : !routing_seeds_unusable(client))
             call_timer_set(client, base, kho_min(base->deadline_ns, now.mono_ns + KV_CALL_POLL_NS));
         else
-            kv_call_abort(client, call, has_map ? call->unresolved_error : KHO_EUNAVAILABLE, now);
+            kv_call_abort(client, call, has_map ? call->unresolved_error : KHO_EUNAVAILABLE);
         return;
     }
     if (now.mono_ns < base->deadline_ns) {
@@ -569,11 +569,12 @@ static void kv_call_timer(struct client *client, struct call *base, struct kho_n
             kv_call_wake_key_ops(client, call, now);
         return;
     }
-    kv_call_abort(client, call, KHO_EDEADLINE, now);
+    kv_call_abort(client, call, KHO_EDEADLINE);
     kv_call_drop_retained(client, call);
 }
 
 static void kv_call_cancel(struct client *client, struct call *base, struct kho_now now)
 {
-    kv_call_abort(client, KHO_CONTAINER_OF(base, struct kv_call, call), KHO_ECANCELED, now);
+    (void)now;
+    kv_call_abort(client, KHO_CONTAINER_OF(base, struct kv_call, call), KHO_ECANCELED);
 }

@@ -26,13 +26,14 @@ void kv_calls_report_internal(struct client *client, struct kho_now now);
 /* Returns the kv call that contains `call`, or NULL if the call is of another kind. */
 struct kv_call *kv_call_of(struct call *call);
 /* Notes that a session has become unavailable (session_unavailable()). Each key op that uses it
- * continues with its other replicas, or ends if they cannot form a quorum. */
+ * continues with its other replicas, or ends if they cannot form a quorum. If `session` is NULL,
+ * all key ops do. */
 void kv_calls_session_unavailable(struct client *client, struct session *session,
                                   struct kho_now now);
 /* Starts the calls that waited for a map, and restarts all other kv calls under the new map. */
 void kv_calls_map_changed(struct client *client, struct kho_now now);
 /* Runs when a map refresh is over. Ends the calls whose collection is still unknown. */
-void kv_calls_refreshed(struct client *client, struct kho_now now);
+void kv_calls_refreshed(struct client *client);
 /* Withdraws the queued and in-flight replica ops of all calls, before the map is replaced. */
 void kv_calls_detach_all(struct client *client);
 /* Limits the memory of retained writes, which are applied but still being sent to lagging replicas.

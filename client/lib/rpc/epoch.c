@@ -256,6 +256,42 @@ static bool epoch_map_removes_node(const struct client *client, const struct map
     return false;
 }
 
+/* --- Checking for an outdated map ------------------------------------------------------------- */
+
+/* Returns true if a node has been asked for its epoch or its map, and can be expected to respond.
+ */
+static bool epoch_response_expected(const struct client *client)
+{
+    QUEUE_FOREACH (link, &client->sessions) {
+        const struct session *session = KHO_CONTAINER_OF(link, struct session, link);
+        bool asked = session->epoch_probe.session != NULL || session->map_request.session != NULL;
+        if (asked && !session->failing && !session_unusable(session))
+            return true;
+    }
+    return false;
+}
+
+bool epoch_check(struct client *client, struct kho_now now)
+{
+    if (client->check_until_ns == 0 && now.mono_ns >= client->next_check_ns) {
+        client->check_until_ns = now.mono_ns + ROUTING_REFRESH_NS;
+        epoch_probe(client, true, now);
+        if (!epoch_response_expected(client)) /* no node is connected */
+            (void)routing_refresh(client, now);
+    }
+    return client->check_until_ns != 0;
+}
+
+bool epoch_check_end(struct client *client, struct kho_now now)
+{
+    if (client->check_until_ns == 0 ||
+        (now.mono_ns < client->check_until_ns && epoch_response_expected(client)))
+        return false;
+    client->check_until_ns = 0;
+    client->next_check_ns = now.mono_ns + ROUTING_REFRESH_NS;
+    return true;
+}
+
 /* --- Events ----------------------------------------------------------------------------------- */
 
 int epoch_on_map(struct client *client, struct session *session, const uint8_t *bytes, size_t len,
@@ -304,5 +340,6 @@ void epoch_tick(struct client *client, struct kho_now now)
 
 uint64_t epoch_deadline(const struct client *client)
 {
-    return client->newer_map.bytes != NULL ? client->newer_map.probe_ns : CLIENT_NEVER;
+    return kho_min(client->newer_map.bytes != NULL ? client->newer_map.probe_ns : CLIENT_NEVER,
+                   client->check_until_ns != 0 ? client->check_until_ns : CLIENT_NEVER);
 }

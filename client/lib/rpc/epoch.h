@@ -43,6 +43,13 @@ int epoch_on_map(struct client *client, struct session *session, const uint8_t *
 int epoch_on_node_ahead(struct client *client, struct session *session, struct kho_now now);
 /* Handles a node that has an older epoch than ours, as shown by its HELLO or by an error. */
 void epoch_on_node_behind(struct client *client, struct kho_now now);
+/* A call whose replicas are known to be down sends no request, so no node can tell the client that
+ * they have been removed. Before such a call fails, it calls this function, which asks other nodes
+ * for a newer map. Returns true while they are being asked, and the call must then wait. A check
+ * lasts at most ROUTING_REFRESH_NS, and the next one begins no sooner than that after its end. */
+bool epoch_check(struct client *client, struct kho_now now);
+/* Ends the running check if its nodes have responded or its time is up. Returns true if it did. */
+bool epoch_check_end(struct client *client, struct kho_now now);
 /* Adopts the saved newer map, if there is one, once enough nodes have it. Until then, it probes the
  * nodes for their epoch. */
 void epoch_tick(struct client *client, struct kho_now now);

@@ -27,6 +27,7 @@
  * the status KHO_EDAMAGED. */
 #include "client/lib/scan/list.h"
 
+#include "client/lib/rpc/epoch.h"
 #include "client/lib/scan/list_internal.h"
 
 #include "client/lib/base/arena.h"
@@ -315,7 +316,8 @@ static void list_retry(struct client *client, struct list *list, int status, str
     if (status == -ENOMEM) {
         list_end(client, list, status);
     } else if (status == KHO_EDENIED ||
-               (!fresh_map && !list_quorum_reachable(client, list, now, &returning))) {
+               (!fresh_map && !list_quorum_reachable(client, list, now, &returning) &&
+                !epoch_check(client, now))) {
         list_give_up(client, list, status == KHO_EDENIED ? status : KHO_EUNAVAILABLE);
     } else if (status == KHO_EUNKNOWN && list->range_partitions == 1 && !late && !returning) {
         list_give_up(client, list, status);

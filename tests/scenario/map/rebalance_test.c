@@ -94,7 +94,7 @@ static void test_joins(void **state)
 }
 
 /* An idle client knows that two replicas of a key are down, but not that they have been removed.
- * Its failed get makes it fetch the new map. */
+ * Its get fetches the new map, and succeeds. */
 static void test_idle_client_with_removed_replicas(void **state)
 {
     struct cluster_options options;
@@ -122,20 +122,17 @@ static void test_idle_client_with_removed_replicas(void **state)
         node_kill(gone[i]);
     }
     story_run_ms(s, 20000);
-    (void)story_read(s, idle, CLIENT_GET, "k", 20000);
-    story_run_ms(s, 1000);
     assert_int_equal(story_read(s, idle, CLIENT_GET, "k", 20000).status, 0);
     story_end(s);
 }
 
 /* The only replica that an idle client knows has been removed, and an empty node responds at its
- * address. The client's failed get makes it fetch the new map. */
-static void test_idle_client_with_reinitialised_replica(void **state)
+ * address. The client's next call fetches the new map, and succeeds. */
+static void call_with_reinitialised_replica(enum client_verb verb)
 {
     struct cluster_options options;
     char key[16];
     unsigned number = 0;
-    (void)state;
     cluster_options_init(&options);
     options.replicas = 1;
     options.clients = 2;
@@ -156,10 +153,24 @@ static void test_idle_client_with_reinitialised_replica(void **state)
     node_wipe(&s->nodes[2]);
     node_start(&s->nodes[2]);
     story_run_ms(s, 1000);
-    assert_int_equal(story_read(s, idle, CLIENT_GET, key, 20000).status, KHO_EUNAVAILABLE);
-    story_run_ms(s, 1000);
-    assert_int_equal(story_read(s, idle, CLIENT_GET, key, 20000).status, 0);
+    const struct kho_item item = {.key = key, .key_len = strlen(key)};
+    struct call_result call = {0};
+    if (verb == CLIENT_LIST)
+        submit_list_group(&call, idle, "records", key, NULL, NULL, 10, 0, 0);
+    else
+        submit_records(&call, idle, verb, "records", &item, 1, 0);
+    assert_true(call_result_wait(&call, idle, 60 * SIM_S));
+    assert_true(call.status == 0 && call.count == 1 && call.results[0].status == 0);
+    call_result_fini(&call);
     story_end(s);
+}
+
+static void test_idle_client_with_reinitialised_replica(void **state)
+{
+    (void)state;
+    call_with_reinitialised_replica(CLIENT_GET);
+    call_with_reinitialised_replica(CLIENT_PUT);
+    call_with_reinitialised_replica(CLIENT_LIST);
 }
 
 /* A node is removed while it is down, and then runs again with its old map. A new client gets that

@@ -22,8 +22,6 @@
       "asks")                                                                                      \
     X(doubtful_value_lost, 20,                                                                     \
       "a get fails until the repair, because all copies of a write in doubt are damaged")          \
-    X(outdated_map, 20,                                                                            \
-      "an idle client's first write fails, because the replicas in its map have been removed")     \
     X(verdict_hidden, 50,                                                                          \
       "a race without faults leaves a write in doubt, because later writes hide its verdict")      \
     X(node_loss_skipped, 100,                                                                      \

@@ -8,7 +8,6 @@
 #include "client/lib/kv/replica/proof.h"
 #include "client/lib/rpc/routing.h"
 
-#define REPLICA_OP_SILENCE_NS      (10000 * CLIENT_MS_NS)
 #define REPLICA_OP_VALUE_FRAME_MAX (KHO_FRAME_MAX - KHO_FRAME_HEADER)
 
 uint32_t replica_op_preamble_size(const struct replica_op *replica_op)
@@ -212,19 +211,4 @@ bool replica_ops_require_slow(const struct key_op *key_op)
         if (r->session->unavailable)
             revived |= session_require(r->session, key_op->call->call.deadline_ns);
     return revived;
-}
-
-/* A key op whose replicas are known to be down fails without a request, so no node can tell the
- * client that the map has moved the key. If no connected replica has sent anything for
- * REPLICA_OP_SILENCE_NS, this function therefore requests a newer map. A removed node that has been
- * reinitialised responds to every HELLO, but is never connected. */
-void replica_ops_suspect_map(struct client *client, const struct key_op *key_op, struct kho_now now)
-{
-    if (key_op->replica_count == 0)
-        return;
-    REPLICA_FOREACH (r, key_op)
-        if (r->session->state == SESSION_UP &&
-            now.mono_ns < r->session->last_received_ns + REPLICA_OP_SILENCE_NS)
-            return;
-    (void)routing_refresh(client, now);
 }

@@ -53,8 +53,5 @@ bool replica_ops_outstanding(const struct key_op *key_op);
 bool replica_ops_may_have_stored(const struct key_op *key_op);
 /* Makes the replicas that are merely slow available again. Returns true if there was one. */
 bool replica_ops_require_slow(const struct key_op *key_op);
-/* Requests a newer map if all replicas are silent. */
-void replica_ops_suspect_map(struct client *client, const struct key_op *key_op,
-                             struct kho_now now);
 
 #endif

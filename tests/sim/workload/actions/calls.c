@@ -204,11 +204,7 @@ static void record_cas_result(struct job *job, const struct job_item *item,
                               const struct kho_result *r)
 {
     struct workload *w = job->w;
-    /* The replicas in an outdated map may have been removed (client/doc/connections.md). */
-    bool outdated = job->is_calm && r->status == KHO_EUNAVAILABLE &&
-                    job->result.lowest_epoch < workload_newest_map(w)->epoch;
     if (job->is_calm && r->status != 0 && r->status != KHO_ECHANGED &&
-        !workload_exempts(w, EXEMPT_outdated_map, outdated) &&
         !workload_exempts(w, EXEMPT_verdict_hidden, r->status == KHO_EUNDECIDABLE))
         sim_fail(w->sim, "without faults, a conditional write of key %u fails with %d",
                  item->history_key, r->status);

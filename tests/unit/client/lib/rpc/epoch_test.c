@@ -185,7 +185,8 @@ static void test_nodes_caught_up(void **state)
     client_verify(cluster->client, CLIENT_VERIFY, NULL, 0, &verify, cluster->now, NULL);
     fake_run(cluster, 10, NULL);
     assert_int_equal(client_map(cluster->client)->epoch, 2);
-    assert_int_equal(fake_call(cluster, CLIENT_GET, "k", NULL).first.status, KHO_EUNAVAILABLE);
+    assert_int_equal(fake_call(cluster, CLIENT_GET, "k", NULL).first.status, 0);
+    assert_int_equal(client_map(cluster->client)->epoch, 1);
     fake_run(cluster, 3000, NULL);
     fake_node_map(cluster, 1, 2);
     fake_node_map(cluster, 2, 2);
@@ -283,7 +284,7 @@ static void test_wrong_incarnation_and_rollback(void **state)
     assert_int_equal(fake_holders(cluster, "k", "w"), 2);
     cluster->nodes[1].durable = 1;
     fake_disconnect(cluster, 1);
-    fake_run(cluster, 500, NULL);
+    fake_run(cluster, 300, NULL); /* after 500 ms, a call would wait for the seeds */
     assert_int_equal(cluster->client->endpoints[1]->sessions[0]->error, KHO_EROLLEDBACK);
     uint64_t since = cluster->now.mono_ns;
     put = fake_call(cluster, CLIENT_PUT, "k", "x");
