@@ -1,9 +1,10 @@
 /* disk.c: executes the core's file ops with the I/O engine.
  *
- * Each op gets a job, a pooled struct that contains the engine's task. Most jobs need one request.
- * A short read or write continues where it stopped, rounded down to the direct I/O alignment.
- * Creating a file first unlinks an old file of the same name. OP_CLOSE_FILE waits for all other ops
- * of its file. OP_SPACE calls fstatvfs() directly, because that does not wait for the disk.
+ * Each op gets a call, a pooled struct that contains the engine's task. Most calls need one
+ * request. A short read or write continues where it stopped, rounded down to the direct I/O
+ * alignment. Creating a file first unlinks an old file of the same name. OP_CLOSE_FILE waits for
+ * all other ops of its file. OP_SPACE calls fstatvfs() directly, because that does not wait for the
+ * disk.
  *
  * If a file system discards freed blocks, removing a whole segment stalls the disk for several
  * hundred milliseconds. A gradual unlink therefore frees SHRINK_BYTES at a time, with pauses.
@@ -29,7 +30,7 @@
 enum { RETRIES_MAX = 10, FILES_MAX = 1 << 20, BALLAST_BYTES = 4 << 20, BALLAST_STEP = 512 << 10 };
 enum { SHRINK_BYTES = 4 << 20, SHRINK_PAUSE_NS = 20000000 };
 
-struct job {
+struct disk_call {
     struct task task;
     struct disk *disk;
     struct op *op;
@@ -49,8 +50,8 @@ struct job {
 
 struct file {
     int fd; /* -1 if not open */
-    uint32_t jobs;
-    struct op *closing; /* an OP_CLOSE_FILE that waits for the jobs to complete */
+    uint32_t calls;
+    struct op *closing; /* an OP_CLOSE_FILE that waits for the calls to complete */
 };
 
 struct disk {
@@ -59,8 +60,8 @@ struct disk {
     struct queue *done;
     struct file *files;
     uint32_t file_count;
-    struct queue pool;    /* unused jobs */
-    struct queue waiting; /* jobs that wait for a retry, or pause */
+    struct queue pool;    /* unused calls */
+    struct queue waiting; /* calls that wait for a retry, or pause */
     struct kho_now now;
     int ballast_fd; /* -1 until the file exists */
     uint64_t ballast_bytes;
@@ -69,7 +70,7 @@ struct disk {
     uint32_t manifest_steps;
 };
 
-static void job_ended(struct task *task, int result);
+static void call_ended(struct task *task, int result);
 static void ballast_refill(struct disk *disk, uint64_t free_bytes);
 
 struct disk *disk_create(struct io_engine *engine, const struct shard_dir *dir, struct queue *done)
@@ -87,10 +88,10 @@ struct disk *disk_create(struct io_engine *engine, const struct shard_dir *dir, 
     return disk;
 }
 
-static void jobs_free(struct queue *queue)
+static void calls_free(struct queue *queue)
 {
     QUEUE_FOREACH_SAFE (link, queue)
-        free(KHO_CONTAINER_OF(link, struct job, link));
+        free(KHO_CONTAINER_OF(link, struct disk_call, link));
 }
 
 void disk_destroy(struct disk *disk)
@@ -103,8 +104,8 @@ void disk_destroy(struct disk *disk)
     }
     if (disk->ballast_fd >= 0)
         close(disk->ballast_fd);
-    jobs_free(&disk->pool);
-    jobs_free(&disk->waiting);
+    calls_free(&disk->pool);
+    calls_free(&disk->waiting);
     free(disk->files);
     free(disk);
 }
@@ -149,7 +150,7 @@ static bool op_has_file(const struct op *op)
 static void file_close(struct disk *disk, struct file *file)
 {
     struct op *op = file->closing;
-    KHO_ASSERT(file->jobs == 0 && op != NULL);
+    KHO_ASSERT(file->calls == 0 && op != NULL);
     /* The result of close() is irrelevant: all data that must be durable has been synced. */
     if (file->fd >= 0)
         close(file->fd);
@@ -194,90 +195,94 @@ static bool ballast_release(struct disk *disk, const struct op *op, int result)
     return ftruncate(disk->ballast_fd, (off_t)disk->ballast_bytes) == 0;
 }
 
-/* --- Jobs ------------------------------------------------------------------------------------- */
+/* --- Calls ------------------------------------------------------------------------------------ */
 
-static struct job *job_take(struct disk *disk, struct op *op)
+static struct disk_call *call_take(struct disk *disk, struct op *op)
 {
     struct queue *link = queue_pop(&disk->pool);
-    struct job *job = link != NULL ? KHO_CONTAINER_OF(link, struct job, link) : malloc(sizeof *job);
-    if (job == NULL)
+    struct disk_call *call =
+        link != NULL ? KHO_CONTAINER_OF(link, struct disk_call, link) : malloc(sizeof *call);
+    if (call == NULL)
         return NULL;
-    *job = (struct job){.task = {.ended = job_ended},
-                        .disk = disk,
-                        .op = op,
-                        .shrinking = (op->flags & OP_UNLINK_GRADUAL) != 0,
-                        .shrink_fd = -1};
-    queue_init(&job->link);
+    *call = (struct disk_call){.task = {.ended = call_ended},
+                               .disk = disk,
+                               .op = op,
+                               .shrinking = (op->flags & OP_UNLINK_GRADUAL) != 0,
+                               .shrink_fd = -1};
+    queue_init(&call->link);
     if (op_has_file(op))
-        file_of(disk, op->file)->jobs++;
-    return job;
+        file_of(disk, op->file)->calls++;
+    return call;
 }
 
-static void job_end(struct job *job, int result)
+static void call_end(struct disk_call *call, int result)
 {
-    struct disk *disk = job->disk;
-    struct op *op = job->op;
+    struct disk *disk = call->disk;
+    struct op *op = call->op;
     struct file *file = op_has_file(op) ? file_of(disk, op->file) : NULL;
-    queue_push_front(&disk->pool, &job->link);
+    queue_push_front(&disk->pool, &call->link);
     op_end(disk, op, result);
     if (file == NULL)
         return;
-    file->jobs--;
-    if (file->jobs == 0 && file->closing != NULL)
+    file->calls--;
+    if (file->calls == 0 && file->closing != NULL)
         file_close(disk, file);
 }
 
-static int open_flags(const struct job *job)
+static int open_flags(const struct disk_call *call)
 {
     int flags = O_RDWR | O_CLOEXEC | O_NOFOLLOW;
-    if ((job->op->flags & OP_OPEN_CREATE) != 0)
+    if ((call->op->flags & OP_OPEN_CREATE) != 0)
         flags |= O_CREAT | O_EXCL;
-    if ((job->op->flags & OP_OPEN_DIRECT) != 0 && job->disk->dir->direct)
+    if ((call->op->flags & OP_OPEN_DIRECT) != 0 && call->disk->dir->direct)
         flags |= O_DIRECT;
     return flags;
 }
 
 /* Returns the request for the part of an OP_READ or OP_WRITE that remains. */
-static struct io_request transfer_request(const struct job *job, int fd)
+static struct io_request transfer_request(const struct disk_call *call, int fd)
 {
-    const struct op *op = job->op;
-    struct io_request request = {
-        .fd = fd, .len = op->len - job->request_offset, .offset = op->offset + job->request_offset};
+    const struct op *op = call->op;
+    struct io_request request = {.fd = fd,
+                                 .len = op->len - call->request_offset,
+                                 .offset = op->offset + call->request_offset};
     if (op->kind == OP_READ) {
         request.kind = IO_READ;
-        request.to = op->data + job->request_offset;
+        request.to = op->data + call->request_offset;
     } else {
         request.kind = IO_WRITE;
-        request.from = op->data + job->request_offset;
+        request.from = op->data + call->request_offset;
         request.flags = (op->flags & OP_WRITE_DURABLE) != 0 ? RWF_DSYNC : 0;
     }
     return request;
 }
 
 /* Returns the request that opens a file for a gradual unlink, or that frees its next part. */
-static struct io_request shrink_request(const struct job *job)
+static struct io_request shrink_request(const struct disk_call *call)
 {
-    if (job->shrink_fd < 0)
-        return (struct io_request){
-            .kind = IO_OPEN, .fd = job->disk->dir->fd, .name = job->name, .flags = open_flags(job)};
+    if (call->shrink_fd < 0)
+        return (struct io_request){.kind = IO_OPEN,
+                                   .fd = call->disk->dir->fd,
+                                   .name = call->name,
+                                   .flags = open_flags(call)};
     return (struct io_request){.kind = IO_ALLOCATE,
-                               .fd = job->shrink_fd,
+                               .fd = call->shrink_fd,
                                .flags = FALLOC_FL_PUNCH_HOLE | FALLOC_FL_KEEP_SIZE,
-                               .offset = job->shrink_end - SHRINK_BYTES,
+                               .offset = call->shrink_end - SHRINK_BYTES,
                                .len = SHRINK_BYTES};
 }
 
-static struct io_request job_next_request(const struct job *job)
+static struct io_request call_next_request(const struct disk_call *call)
 {
-    const struct op *op = job->op;
-    int dir_fd = job->disk->dir->fd;
-    int fd = op_has_file(op) ? file_of(job->disk, op->file)->fd : -1;
+    const struct op *op = call->op;
+    int dir_fd = call->disk->dir->fd;
+    int fd = op_has_file(op) ? file_of(call->disk, op->file)->fd : -1;
     switch (op->kind) {
     case OP_OPEN:
-        if ((op->flags & OP_OPEN_CREATE) != 0 && !job->old_file_removed)
-            return (struct io_request){.kind = IO_UNLINK, .fd = dir_fd, .name = job->name};
+        if ((op->flags & OP_OPEN_CREATE) != 0 && !call->old_file_removed)
+            return (struct io_request){.kind = IO_UNLINK, .fd = dir_fd, .name = call->name};
         return (struct io_request){
-            .kind = IO_OPEN, .fd = dir_fd, .name = job->name, .flags = open_flags(job)};
+            .kind = IO_OPEN, .fd = dir_fd, .name = call->name, .flags = open_flags(call)};
     case OP_ALLOCATE: {
         int mode = (op->flags & OP_ALLOCATE_ZEROS) != 0 ? FALLOC_FL_ZERO_RANGE : 0;
         return (struct io_request){
@@ -285,111 +290,111 @@ static struct io_request job_next_request(const struct job *job)
     }
     case OP_READ:
     case OP_WRITE:
-        return transfer_request(job, fd);
+        return transfer_request(call, fd);
     case OP_SYNC:
         return (struct io_request){.kind = IO_SYNC, .fd = fd};
     case OP_SYNC_DIR:
         return (struct io_request){.kind = IO_SYNC, .fd = dir_fd};
     case OP_RENAME:
         return (struct io_request){
-            .kind = IO_RENAME, .fd = dir_fd, .name = job->name, .target = job->target};
+            .kind = IO_RENAME, .fd = dir_fd, .name = call->name, .target = call->target};
     default:
         KHO_ASSERT(op->kind == OP_UNLINK);
-        if (job->shrinking)
-            return shrink_request(job);
-        return (struct io_request){.kind = IO_UNLINK, .fd = dir_fd, .name = job->name};
+        if (call->shrinking)
+            return shrink_request(call);
+        return (struct io_request){.kind = IO_UNLINK, .fd = dir_fd, .name = call->name};
     }
 }
 
-static void job_submit(struct job *job)
+static void call_submit(struct disk_call *call)
 {
-    io_engine_start(job->disk->engine, &job->task, job_next_request(job));
+    io_engine_start(call->disk->engine, &call->task, call_next_request(call));
 }
 
 /* Schedules a retry if the error is transient, and returns true if it did. A sync is retried only
  * after -ECANCELED. That error means that io_uring had no worker thread and never started the
  * sync, so no write error can have been lost. */
-static bool job_retry(struct job *job, int result)
+static bool call_retry(struct disk_call *call, int result)
 {
-    bool sync = job->op->kind == OP_SYNC || job->op->kind == OP_SYNC_DIR;
+    bool sync = call->op->kind == OP_SYNC || call->op->kind == OP_SYNC_DIR;
     bool transient = result == -EINTR || result == -EAGAIN || result == -ENOMEM ||
-                     (!sync && ballast_release(job->disk, job->op, result));
-    if (!(result == -ECANCELED || (transient && !sync)) || job->tries >= RETRIES_MAX)
+                     (!sync && ballast_release(call->disk, call->op, result));
+    if (!(result == -ECANCELED || (transient && !sync)) || call->tries >= RETRIES_MAX)
         return false;
     /* The delays are 1, 2, ... 512 ms, about one second in total. */
-    job->retry_ns = job->disk->now.mono_ns + ((uint64_t)1000000 << job->tries);
-    job->tries++;
-    queue_push(&job->disk->waiting, &job->link);
+    call->retry_ns = call->disk->now.mono_ns + ((uint64_t)1000000 << call->tries);
+    call->tries++;
+    queue_push(&call->disk->waiting, &call->link);
     return true;
 }
 
 /* Handles a read or write request that transferred `result` bytes. */
-static void transfer_ended(struct job *job, uint32_t result)
+static void transfer_ended(struct disk_call *call, uint32_t result)
 {
-    const struct op *op = job->op;
-    uint32_t end = job->request_offset + result;
+    const struct op *op = call->op;
+    uint32_t end = call->request_offset + result;
     KHO_ASSERT(end <= op->len);
-    bool progress = end > job->transferred;
-    job->transferred = progress ? end : job->transferred;
-    if (job->transferred == op->len) {
-        job_end(job, (int)op->len);
+    bool progress = end > call->transferred;
+    call->transferred = progress ? end : call->transferred;
+    if (call->transferred == op->len) {
+        call_end(call, (int)op->len);
         return;
     }
     if (!progress) {
         /* A read that makes no progress has reached the end of the file. */
-        job_end(job, op->kind == OP_READ ? (int)job->transferred : -EIO);
+        call_end(call, op->kind == OP_READ ? (int)call->transferred : -EIO);
         return;
     }
-    job->request_offset = job->transferred & ~(job->disk->dir->alignment - 1);
-    job_submit(job);
+    call->request_offset = call->transferred & ~(call->disk->dir->alignment - 1);
+    call_submit(call);
 }
 
-static void open_ended(struct job *job, int result)
+static void open_ended(struct disk_call *call, int result)
 {
-    struct op *op = job->op;
-    if ((op->flags & OP_OPEN_CREATE) != 0 && !job->old_file_removed) {
+    struct op *op = call->op;
+    if ((op->flags & OP_OPEN_CREATE) != 0 && !call->old_file_removed) {
         if (result < 0 && result != -ENOENT) {
-            job_end(job, result);
+            call_end(call, result);
             return;
         }
-        job->old_file_removed = true;
-        job_submit(job);
+        call->old_file_removed = true;
+        call_submit(call);
         return;
     }
     if (result >= 0)
-        file_of(job->disk, op->file)->fd = result;
-    job_end(job, result < 0 ? result : 0);
+        file_of(call->disk, op->file)->fd = result;
+    call_end(call, result < 0 ? result : 0);
 }
 
 /* Handles the result of shrink_request(). After any failure, the file is unlinked at once. So is a
  * file that has another name, whose contents must stay. */
-static void shrink_ended(struct job *job, int result)
+static void shrink_ended(struct disk_call *call, int result)
 {
     struct stat file;
-    if (result >= 0 && job->shrink_fd < 0) {
-        job->shrink_fd = result;
+    if (result >= 0 && call->shrink_fd < 0) {
+        call->shrink_fd = result;
         if (fstat(result, &file) == 0 && file.st_nlink == 1)
-            job->shrink_end = (uint64_t)file.st_size;
+            call->shrink_end = (uint64_t)file.st_size;
     } else if (result >= 0) {
-        job->shrink_end -= SHRINK_BYTES;
+        call->shrink_end -= SHRINK_BYTES;
     }
-    job->shrinking = result >= 0 && job->shrink_end > SHRINK_BYTES;
-    if (job->shrinking) {
-        job->retry_ns = job->disk->now.mono_ns + SHRINK_PAUSE_NS;
-        queue_push(&job->disk->waiting, &job->link);
+    call->shrinking = result >= 0 && call->shrink_end > SHRINK_BYTES;
+    if (call->shrinking) {
+        call->retry_ns = call->disk->now.mono_ns + SHRINK_PAUSE_NS;
+        queue_push(&call->disk->waiting, &call->link);
         return;
     }
-    if (job->shrink_fd >= 0)
-        close(job->shrink_fd);
-    job_submit(job);
+    if (call->shrink_fd >= 0)
+        close(call->shrink_fd);
+    call_submit(call);
 }
 
-static void job_ended(struct task *task, int result)
+static void call_ended(struct task *task, int result)
 {
-    struct job *job = KHO_CONTAINER_OF(task, struct job, task);
-    struct op *op = job->op;
-    if (job->shrinking) {
-        shrink_ended(job, result);
+    struct disk_call *call = KHO_CONTAINER_OF(task, struct disk_call, task);
+    struct op *op = call->op;
+    if (call->shrinking) {
+        shrink_ended(call, result);
         return;
     }
     /* The block layer (with direct I/O) and the file systems have several error codes for
@@ -397,20 +402,20 @@ static void job_ended(struct task *task, int result)
     if (op->kind == OP_READ && (result == -ENODATA || result == -EILSEQ || result == -EREMOTEIO ||
                                 result == -EUCLEAN || result == -EBADMSG))
         result = -EIO;
-    if (job_retry(job, result))
+    if (call_retry(call, result))
         return;
     if (op->kind == OP_OPEN) {
-        open_ended(job, result);
+        open_ended(call, result);
     } else if ((op->kind == OP_READ || op->kind == OP_WRITE) && result >= 0) {
-        transfer_ended(job, (uint32_t)result);
+        transfer_ended(call, (uint32_t)result);
     } else if (op->kind == OP_ALLOCATE && result == -EOPNOTSUPP &&
                (op->flags & OP_ALLOCATE_ZEROS) == 0) {
         /* The file system lacks fallocate(), so only set the file's size. The core writes zeros to
          * the file before it uses it, which allocates the blocks. */
-        int fd = file_of(job->disk, op->file)->fd;
-        job_end(job, ftruncate(fd, (off_t)(op->offset + op->len)) == 0 ? 0 : -errno);
+        int fd = file_of(call->disk, op->file)->fd;
+        call_end(call, ftruncate(fd, (off_t)(op->offset + op->len)) == 0 ? 0 : -errno);
     } else {
-        job_end(job, result < 0 ? result : 0);
+        call_end(call, result < 0 ? result : 0);
     }
 }
 
@@ -436,7 +441,7 @@ static void close_start(struct disk *disk, struct op *op)
     struct file *file = file_of(disk, op->file);
     KHO_ASSERT(file->closing == NULL);
     file->closing = op;
-    if (file->jobs == 0)
+    if (file->calls == 0)
         file_close(disk, file);
 }
 
@@ -459,24 +464,24 @@ void disk_start(struct disk *disk, struct op *op, struct kho_now now)
         }
         KHO_ASSERT(file_of(disk, op->file)->fd < 0);
     }
-    struct job *job = job_take(disk, op);
-    if (job == NULL) {
+    struct disk_call *call = call_take(disk, op);
+    if (call == NULL) {
         op_end(disk, op, -ENOMEM);
         return;
     }
     if (op->kind == OP_OPEN || op->kind == OP_UNLINK || op->kind == OP_RENAME) {
-        datadir_file_name(&op->name, job->name);
+        datadir_file_name(&op->name, call->name);
         if (op->kind == OP_RENAME)
-            datadir_file_name(&op->target, job->target);
+            datadir_file_name(&op->target, call->target);
     }
-    job_submit(job);
+    call_submit(call);
 }
 
 uint64_t disk_deadline(const struct disk *disk)
 {
     uint64_t first = UINT64_MAX;
     QUEUE_FOREACH (link, &disk->waiting)
-        first = kho_min(first, KHO_CONTAINER_OF(link, struct job, link)->retry_ns);
+        first = kho_min(first, KHO_CONTAINER_OF(link, struct disk_call, link)->retry_ns);
     return first;
 }
 
@@ -484,11 +489,11 @@ void disk_tick(struct disk *disk, struct kho_now now)
 {
     disk->now = now;
     QUEUE_FOREACH_SAFE (link, &disk->waiting) {
-        struct job *job = KHO_CONTAINER_OF(link, struct job, link);
-        if (job->retry_ns > now.mono_ns)
+        struct disk_call *call = KHO_CONTAINER_OF(link, struct disk_call, link);
+        if (call->retry_ns > now.mono_ns)
             continue;
-        queue_remove(&job->link);
-        job_submit(job);
+        queue_remove(&call->link);
+        call_submit(call);
     }
 }
 

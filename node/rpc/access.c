@@ -31,12 +31,12 @@ static const struct report {
                {"archive/", ROLE(AUDITOR)},
                {"backup/", ROLE(SERVICE)},
                {"mirror/", ROLE(SERVICE)},
-               {"job/ledgers", ROLE(SERVICE)},
-               {"job/holds", ROLE(SERVICE)},
-               {"job/check", ROLE(SERVICE)},
+               {"coroutine/ledgers", ROLE(SERVICE)},
+               {"coroutine/holds", ROLE(SERVICE)},
+               {"coroutine/check", ROLE(SERVICE)},
                {"directory/", ROLE(SERVICE)},
                {"volumes/", ROLE(AUDITOR)},
-               {"job/receipts", ROLE(SERVICE)}};
+               {"coroutine/receipts", ROLE(SERVICE)}};
 
 /* A right that no grant can name. It lets a service that may erase in a data set find out which
  * keys its legal holds have. */
@@ -458,13 +458,13 @@ int access_check_request(struct conn *conn, const struct wire_header *header, co
 
 bool access_still_allowed(struct conn *conn, uint32_t collection, enum access_kind kind)
 {
-    if (access_permits(conn, collection, kind) || KHO_MUTATION(job_outlives_grant))
+    if (access_permits(conn, collection, kind) || KHO_MUTATION(coroutine_outlives_grant))
         return true;
     denial_record(conn, collection, kind);
     return false;
 }
 
-bool access_job_may_continue(struct conn *conn, uint8_t type, uint32_t collection)
+bool access_coroutine_may_continue(struct conn *conn, uint8_t type, uint32_t collection)
 {
     return access_still_allowed(conn, collection, REQUESTS[type]);
 }

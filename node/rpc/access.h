@@ -62,7 +62,7 @@ uint32_t access_request_collection(const struct server *server, uint8_t type, co
 /* Counts and logs a denial for a client that sent a map which fails the signature rules (R10). */
 void access_map_refused(struct conn *conn, uint64_t epoch, const char *reason);
 /* Returns false if the client may no longer continue a running LIST, CHANGES, DIGEST or STREAM. */
-bool access_job_may_continue(struct conn *conn, uint8_t type, uint32_t collection);
+bool access_coroutine_may_continue(struct conn *conn, uint8_t type, uint32_t collection);
 /* Returns true if the shard allows the client access `kind` to `collection`, which is KHO_ALL for
  * the whole cluster. It counts and logs nothing. */
 bool access_permits(struct conn *conn, uint32_t collection, enum access_kind kind);

@@ -383,7 +383,7 @@ void auditing_group(const struct request *request, const struct access_policy *p
     range_add(request->conn, policy->collection, AUDIT_ACTION_LIST, 0, first, last);
 }
 
-int auditing_job_begin(struct request *request)
+int auditing_coroutine_begin(struct request *request)
 {
     struct server *server = server_of(request->conn);
     enum treatment treatment = TYPES[request->type].treatment;
@@ -396,7 +396,7 @@ int auditing_job_begin(struct request *request)
     server->auditing.refusals += status == KHO_EAUDIT;
     bool logged = request->type == WIRE_LIST && request->query.mode == KHO_LIST_GROUP;
     if (status == 0 && treatment == BY_RANGE && !logged) {
-        server->auditing.job = request;
+        server->auditing.coroutine = request;
         if (request->type != WIRE_CHANGES || request->page_entries > 0 || !request->audited)
             request->unlogged_from = cursor_of(request);
         request->audited = true;
@@ -404,12 +404,12 @@ int auditing_job_begin(struct request *request)
     return status;
 }
 
-void auditing_job_end(struct request *request)
+void auditing_coroutine_end(struct request *request)
 {
     struct auditing *auditing = &server_of(request->conn)->auditing;
-    if (auditing->job != request)
+    if (auditing->coroutine != request)
         return;
-    auditing->job = NULL;
+    auditing->coroutine = NULL;
     /* A feed that finds no change learns no more than a digest shows. Idle feeds poll many times
      * per second, and would fill the log. A later run that finds a change logs this range too. */
     if (request->type == WIRE_CHANGES && request->page_entries == 0)

@@ -1,14 +1,14 @@
 /* auditing.h: decides what the shard writes to its audit log, and who must wait for the log or is
  * refused (R13).
  *
- * The dispatcher passes every frame and every run of a job through this module first. That makes
- * room for all the entries that it can cause, so adding them cannot fail. They are added in the
- * step that produces the response, and the driver gets the response only after that step.
+ * The dispatcher passes every frame and every run of a coroutine through this module first. That
+ * makes room for all the entries that it can cause, so adding them cannot fail. They are added in
+ * the step that produces the response, and the driver gets the response only after that step.
  *
  * - A handler of keys gets KHO_EAUDIT from access_policy() if it must not serve a key. It passes
  *   each key that it serves or denies to auditing_key().
- * - A job that moves request->query through a range needs no call, because the dispatcher
- *   logs the range that the job has listed.
+ * - A coroutine that moves request->query through a range needs no call, because the dispatcher
+ *   logs the range that the coroutine has listed.
  * - A request of any other type is logged as an event, unless auditing.c lists it as exempt. */
 #ifndef KHO_NODE_RPC_AUDITING_H
 #define KHO_NODE_RPC_AUDITING_H
@@ -28,10 +28,11 @@ int auditing_frame_begin(struct conn *conn, const struct wire_header *header, co
 void auditing_frame_end(struct conn *conn, const struct wire_header *header);
 /* Returns true if a frame of this many entries would no longer have to wait. */
 bool auditing_may_resume(const struct server *server, uint32_t entries);
-/* Like auditing_frame_begin(), for one run of a job. */
-int auditing_job_begin(struct request *request);
-/* Logs the key range that the job listed since auditing_job_begin(). request_end() calls it too. */
-void auditing_job_end(struct request *request);
+/* Like auditing_frame_begin(), for one run of a coroutine. */
+int auditing_coroutine_begin(struct request *request);
+/* Logs the key range that the coroutine listed since auditing_coroutine_begin(). request_end()
+ * calls it too. */
+void auditing_coroutine_end(struct request *request);
 /* Logs, per principal, the number of denials that were not logged singly. Call it periodically. */
 void auditing_count_denials(struct server *server);
 /* Sets the statistics of the audit log. */
@@ -126,8 +127,8 @@ void auditing_writes(struct conn *conn, struct access_policy *policy, enum acces
                      uint32_t count);
 /* Logs that a STREAM exports the wanted partitions; see wire.h for `wanted`. */
 void auditing_stream(struct conn *conn, uint32_t collection, const uint8_t *wanted);
-/* Logs the range of keys that a KHO_LIST_GROUP request may return. Call it before the job begins.
- * request->body must hold the group's placement key (key.h). */
+/* Logs the range of keys that a KHO_LIST_GROUP request may return. Call it before the coroutine
+ * begins. request->body must hold the group's placement key (key.h). */
 void auditing_group(const struct request *request, const struct access_policy *policy);
 /* Logs one of an account's denials, if the shard audits and the log has space. */
 void auditing_denial(struct server *server, struct account *account, const struct principal *peer,

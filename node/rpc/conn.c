@@ -85,7 +85,7 @@ void conn_open(struct conn *conn, struct conn_shared *shared, int32_t handle, ui
     conn->admitted = hello->status == 0;
     conn->accepts_notices = (client_flags & KHO_CLIENT_NOTICES) != 0;
     struct queue *queues[] = {&conn->dirty_link,      &conn->closed_link,     &conn->paused_link,
-                              &conn->work_link,       &conn->send_queue,      &conn->jobs,
+                              &conn->work_link,       &conn->send_queue,      &conn->coroutines,
                               &conn->incoming_values, &conn->large_send_queue};
     for (size_t i = 0; i < KHO_COUNT_OF(queues); i++)
         queue_init(queues[i]);

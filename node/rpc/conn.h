@@ -91,9 +91,10 @@ struct conn {
     bool admitted;        /* counted in shared->admitted_count */
     bool accepts_notices; /* the client accepts NOTICE frames */
     bool admin; /* the client connected as an admin, and has sent no user put or get since */
-    /* Its jobs (job.h) wait for a read slot or for memory, so `work_link` is in server->starved. */
+    /* Its coroutines (coroutine.h) wait for a read slot or for memory, so `work_link` is in
+     * server->starved. */
     bool starved;
-    bool awaits_audit; /* a job waits for the audit log, rather than for a slot or memory */
+    bool awaits_audit; /* a coroutine waits for the audit log, rather than for a slot or memory */
     /* The waiting frame is a repair or admin request, so it may use the capacity that
      * user requests must leave free. */
     bool wait_may_use_reserve;
@@ -147,7 +148,7 @@ struct conn {
     } frame;
 
     /* The state of requests that take several steps, and of values that span several frames. */
-    struct queue jobs;             /* jobs, linked by request.link */
+    struct queue coroutines;       /* coroutines, linked by request.link */
     struct queue incoming_values;  /* incomplete WRITE_LARGE requests, linked by request.link */
     struct queue large_send_queue; /* large values that wait to be sent, linked by read_slot.link */
     struct read_slot *large_slot;  /* the read whose large value is being sent */

@@ -16,7 +16,7 @@
 #include "node/rpc/conn_admission.h"
 
 #include "node/rpc/access.h"
-#include "node/rpc/job.h"
+#include "node/rpc/coroutine.h"
 
 #define SECOND_NS UINT64_C(1000000000)
 

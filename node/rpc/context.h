@@ -16,8 +16,8 @@ enum {
     SERVER_REQUESTS_MAX = 16384,     /* requests in flight per shard */
     /* The limit on STREAM requests per shard: one runs, and the others wait. */
     SERVER_STREAMS_MAX = 8,
-    /* The budget of work per step, which limits how long jobs (job.h) can delay other requests.
-     * Processing one entry of a request costs about one unit. */
+    /* The budget of work per step, which limits how long coroutines (coroutine.h) can delay other
+     * requests. Processing one entry of a request costs about one unit. */
     SERVER_WORK_UNITS = 4096,
     /* Once a step has made or checked this many signatures, requests that need more must wait. */
     SERVER_SIGNATURES = 32,
@@ -84,9 +84,9 @@ struct auditing {
     bool refusing;         /* the current frame's keys in audited collections must be refused */
     bool key_refused;      /* a key of the current frame was refused because of `refusing` */
     uint64_t refusals;
-    struct wire_labels labels; /* those of the current frame or job */
+    struct wire_labels labels; /* those of the current frame or coroutine */
     uint64_t entry;            /* identifies the open KEYS entry (auditing_key()), or is 0 */
-    struct request *job;       /* the audited listing that is running, or NULL */
+    struct request *coroutine; /* the audited listing that is running, or NULL */
     struct request *reading;   /* the AUDIT request that uses the log's reader, or NULL */
 };
 
@@ -118,8 +118,9 @@ struct server {
     struct queue map_pushes;   /* MAP_PUSH requests that wait for the node's other shards */
     uint64_t propagated_epoch; /* the highest epoch that all shards have stored */
 
-    struct queue runnable; /* connections whose jobs can run */
-    struct queue starved; /* connections whose jobs wait for a read slot or for the buffer budget */
+    struct queue runnable; /* connections whose coroutines can run */
+    struct queue
+        starved; /* connections whose coroutines wait for a read slot or for the buffer budget */
     struct read_slot *slots;
     struct queue free_slots;
     uint32_t free_slot_count;
@@ -128,7 +129,7 @@ struct server {
         slot_reserved_bytes;  /* the bytes of the buffer budget that all read slots have reserved */
     uint32_t work_units_left; /* work units left in this step */
     uint32_t signatures_left; /* signatures left in this step */
-    bool more_work;           /* jobs need another step immediately */
+    bool more_work;           /* coroutines need another step immediately */
     bool slot_freed;          /* a slot was freed since the starved connections last ran */
 
     struct auditing auditing;

@@ -80,8 +80,8 @@ struct request *request_begin(struct conn *conn, const struct wire_header *heade
 void request_end(struct request *request)
 {
     struct server *server = server_of(request->conn);
-    if (server->auditing.job != NULL)
-        auditing_job_end(request);
+    if (server->auditing.coroutine != NULL)
+        auditing_coroutine_end(request);
     metrics_count(&server->metrics, &request->tally, server->shared.now.mono_ns);
     request_undo(request);
 }

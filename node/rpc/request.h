@@ -7,7 +7,7 @@
 
 struct request {
     /* In server->free_requests, server->map_pushes, one of the queues server->awaiting_*,
-     * conn->jobs or conn->incoming_values. */
+     * conn->coroutines or conn->incoming_values. */
     struct queue link;
     struct conn *conn;
     uint64_t id;

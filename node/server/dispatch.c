@@ -1,5 +1,5 @@
 /* dispatch.c: splits a connection's bytes into frames, checks them and calls their handlers. It
- * also resumes paused connections and runs jobs.
+ * also resumes paused connections and runs coroutines.
  *
  * Normally a frame is complete within the received bytes, has this node's cluster id and epoch, and
  * is handled without copying.
@@ -15,7 +15,7 @@
 #include "node/rpc/auditing.h"
 #include "node/rpc/backpressure.h"
 #include "node/rpc/conn_admission.h"
-#include "node/rpc/job.h"
+#include "node/rpc/coroutine.h"
 #include "node/rpc/request.h"
 #include "node/server/admin/handle_admin.h"
 #include "node/server/admin/handle_audit.h"
@@ -391,18 +391,18 @@ void dispatch_bytes(struct server *server, struct conn *conn, const uint8_t *byt
         buffer_input(conn, bytes + used, len - used);
 }
 
-/* --- Jobs ------------------------------------------------------------------------------------- */
+/* --- Coroutines ------------------------------------------------------------------------------- */
 
-static bool job_allowed(const struct request *request)
+static bool coroutine_allowed(const struct request *request)
 {
     if (request->type == WIRE_READ) /* a READ checks the right to each record as it delivers it */
         return true;
     if (request->type == WIRE_LIST && request->query.mode == KHO_LIST_GROUP)
         return access_still_allowed(request->conn, request->query.collection, ACCESS_GROUP);
-    return access_job_may_continue(request->conn, request->type, request->query.collection);
+    return access_coroutine_may_continue(request->conn, request->type, request->query.collection);
 }
 
-static enum job_result call_job(struct request *request)
+static enum coroutine_result call_coroutine(struct request *request)
 {
     switch (request->type) {
     case WIRE_READ:
@@ -421,55 +421,56 @@ static enum job_result call_job(struct request *request)
     }
 }
 
-static enum job_result job_run(struct request *request)
+static enum coroutine_result coroutine_run(struct request *request)
 {
     if (server_epoch(server_of(request->conn)) != request->epoch) {
-        job_stop(request, KHO_EEPOCHOLD);
-        return JOB_DONE;
+        coroutine_stop(request, KHO_EEPOCHOLD);
+        return COROUTINE_DONE;
     }
-    /* A job pauses for a rate limit only while it holds nothing that other clients need. */
+    /* A coroutine pauses for a rate limit only while it holds nothing that other clients need. */
     if (request->slots_held == 0 && request->type != WIRE_STREAM && conn_throttled(request->conn))
-        return JOB_STARVED;
-    int status = job_allowed(request) ? auditing_job_begin(request) : KHO_EDENIED;
+        return COROUTINE_STARVED;
+    int status = coroutine_allowed(request) ? auditing_coroutine_begin(request) : KHO_EDENIED;
     if (status == -EAGAIN)
-        return job_await_audit(request);
+        return coroutine_await_audit(request);
     if (status != 0) {
-        job_stop(request, status);
-        return JOB_DONE;
+        coroutine_stop(request, status);
+        return COROUTINE_DONE;
     }
-    enum job_result result = call_job(request);
-    if (result != JOB_DONE)
-        auditing_job_end(request);
+    enum coroutine_result result = call_coroutine(request);
+    if (result != COROUTINE_DONE)
+        auditing_coroutine_end(request);
     return result;
 }
 
-/* Runs each of the connection's jobs once, as far as it can go. */
-static enum job_result conn_run_jobs(struct conn *conn)
+/* Runs each of the connection's coroutines once, as far as it can go. */
+static enum coroutine_result conn_run_coroutines(struct conn *conn)
 {
     struct queue round, *link;
-    enum job_result result = handle_read_send_large(conn) ? JOB_DONE : JOB_STARVED;
+    enum coroutine_result result =
+        handle_read_send_large(conn) ? COROUTINE_DONE : COROUTINE_STARVED;
     queue_init(&round);
-    queue_append_all(&round, &conn->jobs);
-    while (result != JOB_YIELD && (link = queue_pop(&round)) != NULL) {
+    queue_append_all(&round, &conn->coroutines);
+    while (result != COROUTINE_YIELD && (link = queue_pop(&round)) != NULL) {
         struct request *request = KHO_CONTAINER_OF(link, struct request, link);
-        queue_push(&conn->jobs, link);
-        enum job_result outcome = job_run(request);
-        if (outcome == JOB_STARVED || outcome == JOB_YIELD)
+        queue_push(&conn->coroutines, link);
+        enum coroutine_result outcome = coroutine_run(request);
+        if (outcome == COROUTINE_STARVED || outcome == COROUTINE_YIELD)
             result = outcome;
     }
-    /* The jobs that did not run come first next time. */
-    queue_append_all(&round, &conn->jobs);
-    queue_append_all(&conn->jobs, &round);
+    /* The coroutines that did not run come first next time. */
+    queue_append_all(&round, &conn->coroutines);
+    queue_append_all(&conn->coroutines, &round);
     return result;
 }
 
-void dispatch_jobs(struct server *server)
+void dispatch_coroutines(struct server *server)
 {
     struct queue *link;
     server->slot_freed = false;
-    /* Starved connections, whose jobs wait for a read slot or for the buffer budget, go first.
-     * Otherwise the connections that hold slots would take every slot that becomes free. */
-    if (server->free_slot_count > 0 || job_may_write(server, RESPONSE_BUFFER_LARGE)) {
+    /* Starved connections, whose coroutines wait for a read slot or for the buffer budget, go
+     * first. Otherwise the connections that hold slots would take every slot that becomes free. */
+    if (server->free_slot_count > 0 || coroutine_may_write(server, RESPONSE_BUFFER_LARGE)) {
         queue_append_all(&server->starved, &server->runnable);
         queue_append_all(&server->runnable, &server->starved);
     }
@@ -480,13 +481,13 @@ void dispatch_jobs(struct server *server)
     while (server->work_units_left > 0 && (link = queue_pop(&round)) != NULL) {
         struct conn *conn = KHO_CONTAINER_OF(link, struct conn, work_link);
         conn->starved = conn->awaits_audit = false;
-        enum job_result result = conn_run_jobs(conn);
-        if (result == JOB_STARVED) {
+        enum coroutine_result result = conn_run_coroutines(conn);
+        if (result == COROUTINE_STARVED) {
             queue_remove(&conn->work_link);
             queue_push(&server->starved, &conn->work_link);
             conn->starved = true;
-        } else if (result == JOB_YIELD) {
-            job_schedule(conn);
+        } else if (result == COROUTINE_YIELD) {
+            coroutine_schedule(conn);
         }
     }
     if (!queue_empty(&round)) {

@@ -1,4 +1,4 @@
-/* dispatch.h: passes each frame and each runnable job to the handler of its request type.
+/* dispatch.h: passes each frame and each runnable coroutine to the handler of its request type.
  *
  * A handler receives the connection, the decoded header and the body, which is valid only during
  * the call. It returns a frame_result (backpressure.h). The handlers are in the subdirectories. */
@@ -12,7 +12,7 @@
 void dispatch_bytes(struct server *server, struct conn *conn, const uint8_t *bytes, size_t len);
 /* Retries the frames of the paused connections, in order of arrival. */
 void dispatch_resume(struct server *server);
-/* Runs the jobs that can make progress. */
-void dispatch_jobs(struct server *server);
+/* Runs the coroutines that can make progress. */
+void dispatch_coroutines(struct server *server);
 
 #endif

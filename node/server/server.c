@@ -1,15 +1,15 @@
 /* server.c: the server's lifecycle, its connection table, and the order of work within a step.
  *
  * The frames of an accepted connection are handled as they arrive (dispatch.c). Each step then
- * processes the store's completions, resumes paused connections, runs jobs and sends the responses.
- * A connection may be refused (conn_admission.c), and a frame waits if there is no memory for its
- * request. */
+ * processes the store's completions, resumes paused connections, runs coroutines and sends the
+ * responses. A connection may be refused (conn_admission.c), and a frame waits if there is no
+ * memory for its request. */
 #include "node/server/server.h"
 
 #include "node/rpc/access.h"
 #include "node/rpc/auditing.h"
 #include "node/rpc/conn_admission.h"
-#include "node/rpc/job.h"
+#include "node/rpc/coroutine.h"
 #include "node/rpc/request.h"
 #include "node/server/admin/handle_admin.h"
 #include "node/server/admin/health.h"
@@ -69,7 +69,7 @@ int server_init(struct server *server, const struct shard_options *options, stru
     server->chunk_buffer = env_allocate(env, KHO_CHUNK_MAX, 0);
     if (server->entries == NULL || server->raw_blocks == NULL || server->chunk_buffer == NULL)
         return -ENOMEM;
-    return job_slots_init(server);
+    return coroutine_slots_init(server);
 }
 
 void server_attach(struct server *server, struct store *store)
@@ -87,7 +87,7 @@ void server_fini(struct server *server)
     server->shared.store = NULL;
     for (uint32_t i = 0; server->conns != NULL && i < server->options->connections_max; i++)
         conn_fini(&server->conns[i]);
-    job_slots_fini(server);
+    coroutine_slots_fini(server);
     accounts_fini(&server->shared.accounts, server->env);
     env_release(server->env, server->conns, server->conns_bytes);
     env_release(server->env, server->entries, SERVER_ENTRIES_BYTES);
@@ -239,7 +239,7 @@ void server_completed(struct op *op)
     struct conn *conn = op->context;
     conn_completed(conn, op);
     if (conn->phase == CONN_OPEN || conn->phase == CONN_DRAINING)
-        job_schedule(conn);
+        coroutine_schedule(conn);
 }
 
 /* --- One step --------------------------------------------------------------------------------- */
@@ -259,8 +259,9 @@ static void end_closed_requests(struct server *server)
         if (conn->phase != CONN_CLOSING)
             continue;
         handle_read_cancel_large(conn);
-        while (!queue_empty(&conn->jobs))
-            job_stop(KHO_CONTAINER_OF(conn->jobs.next, struct request, link), KHO_ECLOSED);
+        while (!queue_empty(&conn->coroutines))
+            coroutine_stop(KHO_CONTAINER_OF(conn->coroutines.next, struct request, link),
+                           KHO_ECLOSED);
     }
 }
 
@@ -269,7 +270,7 @@ static void server_store_done(struct server *server)
     struct store_done done;
     while (store_next_done(server->store, &done)) {
         if (done.kind == STORE_DONE_STREAM) {
-            job_schedule(((const struct request *)done.owner)->conn);
+            coroutine_schedule(((const struct request *)done.owner)->conn);
             continue;
         }
         if (done.kind != STORE_DONE_READ) {
@@ -298,7 +299,7 @@ void server_step(struct server *server)
     dispatch_resume(server);
     handle_changes_resume(server);
     handle_erase_resume(server);
-    dispatch_jobs(server);
+    dispatch_coroutines(server);
     /* Collect what the store has just completed without disk I/O. */
     server_store_done(server);
     bool starved_may_resume = server->slot_freed && !queue_empty(&server->starved);

@@ -3,9 +3,9 @@
  *
  * A frame is checked and handled in place; its bytes are borrowed for the call. If the response is
  * not immediate, the handler creates a struct request. That applies to a write or flush that waits
- * for its commit, a job that continues in later steps, a value that arrives in several frames, and
- * an admin's change that is being persisted. If a resource is short, the frame stays buffered in
- * its connection, and reading pauses (FRAME_WAIT). */
+ * for its commit, a coroutine that continues in later steps, a value that arrives in several
+ * frames, and an admin's change that is being persisted. If a resource is short, the frame stays
+ * buffered in its connection, and reading pauses (FRAME_WAIT). */
 #ifndef KHO_NODE_SERVER_SERVER_H
 #define KHO_NODE_SERVER_SERVER_H
 
@@ -26,7 +26,7 @@ size_t server_receive_max(struct server *server, int32_t handle);
 void server_received(struct server *server, int32_t handle, const uint8_t *bytes, size_t len);
 void server_disconnected(struct server *server, int32_t handle);
 void server_completed(struct op *op);
-/* Handles the store's completions, resumes paused connections and runs jobs. Call it once per
+/* Handles the store's completions, resumes paused connections and runs coroutines. Call it once per
  * step. */
 void server_step(struct server *server);
 /* Seals and sends the responses of this step. */

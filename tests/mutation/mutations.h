@@ -154,7 +154,7 @@
     X(state_ignored, "a service keeps its rights on a collection in the trash")                    \
     X(grant_never_ends, "a grant stays valid after its end")                                       \
     X(rights_outlive_map, "a connection keeps its rights after the map has changed")               \
-    X(job_outlives_grant, "a request that has begun continues after its grant has ended")          \
+    X(coroutine_outlives_grant, "a request that has begun continues after its grant has ended")    \
     X(read_by_fingerprint, "the right to read is enough to read by fingerprint")                   \
     X(erase_puts, "the right to erase is enough for a put")                                        \
     X(erase_sees_hash, "the right to erase reveals content hashes")                                \

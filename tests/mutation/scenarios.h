@@ -90,7 +90,7 @@ static const struct known_scenario {
     {MUTATION_state_ignored, "access_test"},
     {MUTATION_grant_never_ends, "access_test"},
     {MUTATION_rights_outlive_map, "access_test"},
-    {MUTATION_job_outlives_grant, "access_test"},
+    {MUTATION_coroutine_outlives_grant, "access_test"},
     {MUTATION_read_by_fingerprint, "access_test"},
     {MUTATION_erase_puts, "access_test"},
     {MUTATION_erase_sees_hash, "access_test"},

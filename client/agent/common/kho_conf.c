@@ -26,7 +26,7 @@ const struct option_spec args_globals[] = {
     {"purpose", "NAME", "Use only the grants with this purpose (default: all grants)."},
     {"actor", "TEXT", "The official and the case, for the audit log (default: KHO_ACTOR)."},
     {"deadline", "TIME",
-     "Time limit of one operation, or of a stall in a bulk job (default: 10s)."},
+     "Time limit of one operation, or of a stall in a bulk transfer (default: 10s)."},
     {"etcd", "URL,...", "The etcd that is the map authority (default: KHO_ETCD or kho.conf)."},
     {"etcd-user", "NAME", "User name for etcd."},
     {"etcd-password-file", "FILE", "File whose first line is that user's password."},

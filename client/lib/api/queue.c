@@ -1,19 +1,19 @@
 /* queue.c: implements <kho/queue.h>. It owns the tags, the line of requests that wait for room, and
  * the completions that have not been taken.
  *
- * kho_queue_submit() reserves room under the lock, copies the request outside it, and hands the job
- * to the client's thread (queue_thread.c). That thread collects all accepted jobs at once, and
- * publishes all jobs that end in one step at once. A busy queue therefore makes only a few system
- * calls per batch, and none per request.
+ * kho_queue_submit() reserves room under the lock, copies the request outside it, and hands the
+ * ticket to the client's thread (queue_thread.c). That thread collects all accepted tickets at
+ * once, and publishes all tickets that end in one step at once. A busy queue therefore makes only a
+ * few system calls per batch, and none per request.
  *
  * A program usually answers a burst of completions with a burst of requests. If the first of them
  * woke the client's thread, the burst would break into many small frames and commits. After it has
  * published a burst, the thread is therefore woken only once as many requests have arrived. A short
  * timer ends that wait if they do not come.
  *
- * A job's cost is the number of bytes that it counts towards inflight_bytes_max. A job has "room"
- * once its cost is reserved. The client has the same limit and never counts more for a job, so it
- * never refuses one with KHO_EBUSY.
+ * A ticket's cost is the number of bytes that it counts towards inflight_bytes_max. A ticket has
+ * "room" once its cost is reserved. The client has the same limit and never counts more for a
+ * ticket, so it never refuses one with KHO_EBUSY.
  *
  * A request fails at submission if it is invalid, memory is short or the queue is shutting down. A
  * forked child lacks the client's thread and may have inherited the mutex in its locked state, so
@@ -29,10 +29,11 @@
 
 enum {
     EVENTS_MAX = 256,
-    SPARE_JOBS_MAX = 4096,
+    SPARE_TICKETS_MAX = 4096,
     BUCKET_BITS_MIN = 8,
     BURST_MIN = 32, /* the fewest completions of one step that count as a burst */
-    /* The minimum time between two searches for expired jobs, as each visits all waiting jobs. */
+    /* The minimum time between two searches for expired tickets, as each visits all waiting
+       tickets. */
     EXPIRY_INTERVAL_MS = 10
 };
 
@@ -66,14 +67,15 @@ static void unlock(struct kho_queue *q)
         eventfd_write(q->ready_fd, 1);
 }
 
-/* --- Jobs by tag ------------------------------------------------------------------------------ */
+/* --- Tickets by tag --------------------------------------------------------------------------- */
 
-/* Returns the pointer that points to the tag's job, or the NULL at the end of the tag's bucket. */
-static struct job **table_find(const struct kho_queue *q, uint64_t tag)
+/* Returns the pointer that points to the tag's ticket, or the NULL at the end of the tag's bucket.
+ */
+static struct ticket **table_find(const struct kho_queue *q, uint64_t tag)
 {
     KHO_ASSERT(q->buckets != NULL);
     /* Multiplicative hashing spreads both counters and addresses, which are the usual tags. */
-    struct job **at = &q->buckets[(tag * UINT64_C(0x9E3779B97F4A7C15)) >> (64 - q->bucket_bits)];
+    struct ticket **at = &q->buckets[(tag * UINT64_C(0x9E3779B97F4A7C15)) >> (64 - q->bucket_bits)];
     while (*at != NULL && (*at)->tag != tag)
         at = &(*at)->bucket_next;
     return at;
@@ -82,105 +84,107 @@ static struct job **table_find(const struct kho_queue *q, uint64_t tag)
 /* Resizes the table to 2^bits buckets. Returns false, with nothing changed, if memory runs out. */
 static bool table_resize(struct kho_queue *q, unsigned bits)
 {
-    struct job **old = q->buckets;
+    struct ticket **old = q->buckets;
     size_t old_count = old != NULL ? (size_t)1 << q->bucket_bits : 0;
-    struct job **buckets = os_allocate_zeroed(&q->heap, sizeof(struct job *) << bits);
+    struct ticket **buckets = os_allocate_zeroed(&q->heap, sizeof(struct ticket *) << bits);
     if (buckets == NULL)
         return false;
     q->buckets = buckets;
     q->bucket_bits = bits;
     for (size_t i = 0; i < old_count; i++) {
-        for (struct job *job = old[i], *next; job != NULL; job = next) {
-            next = job->bucket_next;
-            job->bucket_next = NULL;
-            *table_find(q, job->tag) = job;
+        for (struct ticket *ticket = old[i], *next; ticket != NULL; ticket = next) {
+            next = ticket->bucket_next;
+            ticket->bucket_next = NULL;
+            *table_find(q, ticket->tag) = ticket;
         }
     }
     os_release(&q->heap, old);
     return true;
 }
 
-/* Creates a job and, unless `tag` is 0, adds it to the table. Returns NULL if memory runs out. */
-static struct job *job_create(struct kho_queue *q, uint64_t tag, int operation)
+/* Creates a ticket and, unless `tag` is 0, adds it to the table. Returns NULL if memory runs out.
+ */
+static struct ticket *ticket_create(struct kho_queue *q, uint64_t tag, int operation)
 {
     struct queue *spare = queue_pop(&q->spare);
-    struct job *job =
-        spare != NULL ? KHO_CONTAINER_OF(spare, struct job, link) : os_allocate(&q->heap, JOB_SIZE);
-    if (job == NULL)
+    struct ticket *ticket = spare != NULL ? KHO_CONTAINER_OF(spare, struct ticket, link)
+                                          : os_allocate(&q->heap, TICKET_SIZE);
+    if (ticket == NULL)
         return NULL;
     q->spare_count -= spare != NULL;
-    *job = (struct job){.tag = tag, .queue = q, .completion = {.tag = tag, .operation = operation}};
-    queue_init(&job->link);
-    queue_init(&job->line_link);
-    queue_init(&job->cancel_link);
+    *ticket =
+        (struct ticket){.tag = tag, .queue = q, .completion = {.tag = tag, .operation = operation}};
+    queue_init(&ticket->link);
+    queue_init(&ticket->line_link);
+    queue_init(&ticket->cancel_link);
     if (tag == 0)
-        return job;
-    if (++q->job_count > (size_t)1 << q->bucket_bits)
+        return ticket;
+    if (++q->ticket_count > (size_t)1 << q->bucket_bits)
         (void)table_resize(q, q->bucket_bits + 1); /* a failure only makes lookups slower */
-    *table_find(q, tag) = job;
-    return job;
+    *table_find(q, tag) = ticket;
+    return ticket;
 }
 
-/* Frees a job, its tag and any completion not yet taken. Its cost must not be in `q->bytes`. */
-static void job_destroy(struct kho_queue *q, struct job *job)
+/* Frees a ticket, its tag and any completion not yet taken. Its cost must not be in `q->bytes`. */
+static void ticket_destroy(struct kho_queue *q, struct ticket *ticket)
 {
-    if (job->tag != 0) {
-        *table_find(q, job->tag) = job->bucket_next;
-        q->job_count--;
+    if (ticket->tag != 0) {
+        *table_find(q, ticket->tag) = ticket->bucket_next;
+        q->ticket_count--;
     }
-    queue_remove(&job->link);
-    job_release_request(job, &q->heap);
-    kho_completions_release(&job->completion, 1);
-    if (q->spare_count == SPARE_JOBS_MAX) {
-        os_release(&q->heap, job);
+    queue_remove(&ticket->link);
+    ticket_release_request(ticket, &q->heap);
+    kho_completions_release(&ticket->completion, 1);
+    if (q->spare_count == SPARE_TICKETS_MAX) {
+        os_release(&q->heap, ticket);
         return;
     }
-    queue_push_front(&q->spare, &job->link);
+    queue_push_front(&q->spare, &ticket->link);
     q->spare_count++;
 }
 
-/* Makes the job's completion available to the thread that takes it. */
-static void job_announce(struct kho_queue *q, struct job *job, enum job_state state)
+/* Makes the ticket's completion available to the thread that takes it. */
+static void ticket_announce(struct kho_queue *q, struct ticket *ticket, enum ticket_state state)
 {
-    job->state = state;
-    if (job->waiter != NULL)
-        pthread_cond_signal(job->waiter);
-    if (!job->private && queue_empty(&job->link))
-        queue_push(&q->completed, &job->link);
+    ticket->state = state;
+    if (ticket->waiter != NULL)
+        pthread_cond_signal(ticket->waiter);
+    if (!ticket->private && queue_empty(&ticket->link))
+        queue_push(&q->completed, &ticket->link);
 }
 
-static bool job_is_announced(const struct job *job)
+static bool ticket_is_announced(const struct ticket *ticket)
 {
-    return job->state == JOB_OFFERED || job->state == JOB_ENDED;
+    return ticket->state == TICKET_OFFERED || ticket->state == TICKET_ENDED;
 }
 
-/* Waits for job_announce() on this job, with the lock released. Returns false if the monotonic time
- * `until` passes first. If `until` is NULL, it waits without limit. */
-static bool job_await(struct kho_queue *q, struct job *job, const struct timespec *until)
+/* Waits for ticket_announce() on this ticket, with the lock released. Returns false if the
+ * monotonic time `until` passes first. If `until` is NULL, it waits without limit. */
+static bool ticket_await(struct kho_queue *q, struct ticket *ticket, const struct timespec *until)
 {
     pthread_cond_t announced = PTHREAD_COND_INITIALIZER;
     int error = 0;
-    job->waiter = &announced;
+    ticket->waiter = &announced;
     unlock(q); /* unlike the wait below, unlock() also wakes the threads that have new work */
     lock(q);
-    while (error == 0 && !job_is_announced(job))
+    while (error == 0 && !ticket_is_announced(ticket))
         error = until != NULL ? pthread_cond_clockwait(&announced, &q->lock, CLOCK_MONOTONIC, until)
                               : pthread_cond_wait(&announced, &q->lock);
-    job->waiter = NULL;
+    ticket->waiter = NULL;
     pthread_cond_destroy(&announced);
-    return job_is_announced(job);
+    return ticket_is_announced(ticket);
 }
 
-/* Moves the job's completion, which job_announce() has made available, to *ret. */
-static void job_take(struct kho_queue *q, struct job *job, struct kho_completion *ret)
+/* Moves the ticket's completion, which ticket_announce() has made available, to *ret. */
+static void ticket_take(struct kho_queue *q, struct ticket *ticket, struct kho_completion *ret)
 {
-    *ret = job->completion;
-    job->completion.memory = NULL;
-    if (job->state == JOB_OFFERED) {
-        queue_remove(&job->link);
-        job->state = JOB_RESERVED;
+    *ret = ticket->completion;
+    ticket->completion.memory = NULL;
+    if (ticket->state == TICKET_OFFERED) {
+        queue_remove(&ticket->link);
+        ticket->state = TICKET_RESERVED;
     } else {
-        job_destroy(q, job);
+        ticket_destroy(q, ticket);
     }
 }
 
@@ -191,46 +195,49 @@ static bool has_room(const struct kho_queue *q, uint64_t cost)
     return q->bytes == 0 || q->bytes + cost <= q->bytes_max;
 }
 
-/* Reserves bytes for the waiting jobs in order, while they fit, and notifies their submitters. */
+/* Reserves bytes for the waiting tickets in order, while they fit, and notifies their submitters.
+ */
 static void line_advance(struct kho_queue *q)
 {
     while (!queue_empty(&q->line)) {
-        struct job *job = KHO_CONTAINER_OF(q->line.next, struct job, line_link);
-        if (!has_room(q, job->cost))
+        struct ticket *ticket = KHO_CONTAINER_OF(q->line.next, struct ticket, line_link);
+        if (!has_room(q, ticket->cost))
             return;
-        q->bytes += job->cost;
-        queue_remove(&job->line_link);
-        queue_push(&q->reserved, &job->line_link);
-        job->completion.status = KHO_EBUSY;
-        job_announce(q, job, JOB_OFFERED);
+        q->bytes += ticket->cost;
+        queue_remove(&ticket->line_link);
+        queue_push(&q->reserved, &ticket->line_link);
+        ticket->completion.status = KHO_EBUSY;
+        ticket_announce(q, ticket, TICKET_OFFERED);
     }
 }
 
-/* Ends a job in the list `q->line` or `q->reserved`. The caller must then call line_advance(). */
-static void line_leave(struct kho_queue *q, struct job *job, int status)
+/* Ends a ticket in the list `q->line` or `q->reserved`. The caller must then call line_advance().
+ */
+static void line_leave(struct kho_queue *q, struct ticket *ticket, int status)
 {
-    queue_remove(&job->line_link);
-    if (job->state != JOB_IN_LINE)
-        q->bytes -= job->cost;
-    job->completion.status = status;
-    if (job->state == JOB_RESERVED)
-        job_destroy(q, job); /* the caller has taken KHO_EBUSY, and expects no other completion */
+    queue_remove(&ticket->line_link);
+    if (ticket->state != TICKET_IN_LINE)
+        q->bytes -= ticket->cost;
+    ticket->completion.status = status;
+    if (ticket->state == TICKET_RESERVED)
+        ticket_destroy(
+            q, ticket); /* the caller has taken KHO_EBUSY, and expects no other completion */
     else
-        job_announce(q, job, JOB_ENDED);
+        ticket_announce(q, ticket, TICKET_ENDED);
 }
 
-/* Ends the jobs in `line` and `reserved` whose deadlines are at or before `until_ns`. */
+/* Ends the tickets in `line` and `reserved` whose deadlines are at or before `until_ns`. */
 static void line_expire(struct kho_queue *q, uint64_t until_ns, int status)
 {
     struct queue *lists[] = {&q->line, &q->reserved};
     q->expiry_ns = UINT64_MAX;
     for (size_t i = 0; i < KHO_COUNT_OF(lists); i++) {
         QUEUE_FOREACH_SAFE (link, lists[i]) {
-            struct job *job = KHO_CONTAINER_OF(link, struct job, line_link);
-            if (job->deadline_ns <= until_ns)
-                line_leave(q, job, status);
+            struct ticket *ticket = KHO_CONTAINER_OF(link, struct ticket, line_link);
+            if (ticket->deadline_ns <= until_ns)
+                line_leave(q, ticket, status);
             else
-                q->expiry_ns = kho_min(q->expiry_ns, job->deadline_ns);
+                q->expiry_ns = kho_min(q->expiry_ns, ticket->deadline_ns);
         }
     }
     line_advance(q);
@@ -243,89 +250,90 @@ static void line_cancel_scan(struct kho_queue *q, uint64_t scan)
     struct queue *lists[] = {&q->line, &q->reserved};
     for (size_t i = 0; i < KHO_COUNT_OF(lists); i++) {
         QUEUE_FOREACH_SAFE (link, lists[i]) {
-            struct job *job = KHO_CONTAINER_OF(link, struct job, line_link);
-            if (job_has_scan(job->completion.operation) && job->request.scan == scan)
-                line_leave(q, job, KHO_ECANCELED);
+            struct ticket *ticket = KHO_CONTAINER_OF(link, struct ticket, line_link);
+            if (ticket_has_scan(ticket->completion.operation) && ticket->request.scan == scan)
+                line_leave(q, ticket, KHO_ECANCELED);
         }
     }
     line_advance(q);
 }
 
-/* Queues a job that does not fit in `bytes_max` yet. Without `block`, returns KHO_QUEUE_WAITING.
- * With `block`, waits until the job fits and returns 0, or frees the job and returns an error. */
-static int line_join(struct kho_queue *q, struct job *job, bool block)
+/* Queues a ticket that does not fit in `bytes_max` yet. Without `block`, returns KHO_QUEUE_WAITING.
+ * With `block`, waits until the ticket fits and returns 0, or frees the ticket and returns an
+ * error. */
+static int line_join(struct kho_queue *q, struct ticket *ticket, bool block)
 {
-    job->state = JOB_IN_LINE;
-    queue_push(&q->line, &job->line_link);
-    if (job->deadline_ns < q->expiry_ns) {
-        q->expiry_ns = job->deadline_ns;
+    ticket->state = TICKET_IN_LINE;
+    queue_push(&q->line, &ticket->line_link);
+    if (ticket->deadline_ns < q->expiry_ns) {
+        q->expiry_ns = ticket->deadline_ns;
         q->wake_wanted = true;
     }
     if (!block)
         return KHO_QUEUE_WAITING;
-    job->private = true;
-    job_await(q, job, NULL);
-    if (job->state == JOB_OFFERED)
+    ticket->private = true;
+    ticket_await(q, ticket, NULL);
+    if (ticket->state == TICKET_OFFERED)
         return 0;
-    int status = job->completion.status;
-    job_destroy(q, job);
+    int status = ticket->completion.status;
+    ticket_destroy(q, ticket);
     return status;
 }
 
 /* --- Submitting ------------------------------------------------------------------------------- */
 
-/* Finds or creates the request's job, and reserves `cost` bytes for it. Returns the same codes as
- * kho_queue_submit(), and sets *ret_job if the result is 0. */
+/* Finds or creates the request's ticket, and reserves `cost` bytes for it. Returns the same codes
+ * as kho_queue_submit(), and sets *ret_ticket if the result is 0. */
 static int submit_admit(struct kho_queue *q, const struct kho_request *request, uint64_t cost,
-                        uint64_t deadline_ns, struct job **ret_job)
+                        uint64_t deadline_ns, struct ticket **ret_ticket)
 {
     if (q->shutting_down)
         return KHO_ECLOSED;
     bool private = (request->flags & KHO_REQUEST_PRIVATE) != 0;
-    struct job *job = *table_find(q, request->tag);
-    if (job != NULL && (job->state != JOB_RESERVED || job->cost != cost))
+    struct ticket *ticket = *table_find(q, request->tag);
+    if (ticket != NULL && (ticket->state != TICKET_RESERVED || ticket->cost != cost))
         return -EEXIST;
-    if (job == NULL) {
-        job = job_create(q, request->tag, request->operation);
-        if (job == NULL)
+    if (ticket == NULL) {
+        ticket = ticket_create(q, request->tag, request->operation);
+        if (ticket == NULL)
             return -ENOMEM;
-        job->cost = cost;
-        job->deadline_ns = deadline_ns;
-        job->request.scan = request->scan; /* for line_cancel_scan() */
-        job->private = private;
+        ticket->cost = cost;
+        ticket->deadline_ns = deadline_ns;
+        ticket->request.scan = request->scan; /* for line_cancel_scan() */
+        ticket->private = private;
         int status = 0;
         if (cost == 0 || (queue_empty(&q->line) && has_room(q, cost)))
             q->bytes += cost;
         else
-            status = line_join(q, job, (request->flags & KHO_REQUEST_BLOCK) != 0);
+            status = line_join(q, ticket, (request->flags & KHO_REQUEST_BLOCK) != 0);
         if (status != 0)
             return status;
     }
-    queue_remove(&job->line_link);
-    job->state = JOB_COPYING;
-    job->private = private;
-    job->completion.operation = request->operation;
-    *ret_job = job;
+    queue_remove(&ticket->line_link);
+    ticket->state = TICKET_COPYING;
+    ticket->private = private;
+    ticket->completion.operation = request->operation;
+    *ret_ticket = ticket;
     return 0;
 }
 
-static void submit_accept(struct kho_queue *q, struct job *job)
+static void submit_accept(struct kho_queue *q, struct ticket *ticket)
 {
-    job->state = JOB_ACCEPTED;
-    queue_push(&q->accepted, &job->link);
-    if (job->cancelled)
-        queue_push(&q->cancelled, &job->cancel_link);
+    ticket->state = TICKET_ACCEPTED;
+    queue_push(&q->accepted, &ticket->link);
+    if (ticket->cancelled)
+        queue_push(&q->cancelled, &ticket->cancel_link);
     q->burst_expected -= q->burst_expected > 0;
-    q->wake_wanted |= q->burst_expected == 0 || job->private;
+    q->wake_wanted |= q->burst_expected == 0 || ticket->private;
 }
 
 int kho_queue_submit(struct kho_queue *q, const struct kho_request *request)
 {
     uint64_t cost;
-    struct job *job = NULL;
+    struct ticket *ticket = NULL;
     if (!usable(q))
         return q != NULL ? KHO_EFORKED : KHO_ECLOSED;
-    int status = job_check(request, &cost);
+    int status = ticket_check(request, &cost);
     if (status != 0)
         return status;
     uint64_t ms = request->deadline_ms != 0 ? request->deadline_ms : q->deadline_ms;
@@ -334,21 +342,21 @@ int kho_queue_submit(struct kho_queue *q, const struct kho_request *request)
     uint64_t deadline_ns = os_now().mono_ns + kho_min(ms, KHO_DEADLINE_MAX_MS) * MS_NS;
 
     lock(q);
-    status = submit_admit(q, request, cost, deadline_ns, &job);
+    status = submit_admit(q, request, cost, deadline_ns, &ticket);
     unlock(q);
     if (status != 0)
         return status;
 
-    status = job_copy_request(job, &q->heap, request);
+    status = ticket_copy_request(ticket, &q->heap, request);
 
     lock(q);
     if (status == 0 && q->shutting_down)
         status = KHO_ECLOSED;
     if (status == 0) {
-        submit_accept(q, job);
+        submit_accept(q, ticket);
     } else {
-        q->bytes -= job->cost;
-        job_destroy(q, job);
+        q->bytes -= ticket->cost;
+        ticket_destroy(q, ticket);
         line_advance(q);
     }
     unlock(q);
@@ -360,14 +368,14 @@ void kho_queue_cancel(struct kho_queue *q, uint64_t tag)
     if (!usable(q))
         return;
     lock(q);
-    struct job *job = *table_find(q, tag);
-    if (job != NULL && job->state < JOB_COPYING) {
-        line_leave(q, job, KHO_ECANCELED);
+    struct ticket *ticket = *table_find(q, tag);
+    if (ticket != NULL && ticket->state < TICKET_COPYING) {
+        line_leave(q, ticket, KHO_ECANCELED);
         line_advance(q);
-    } else if (job != NULL && !job->cancelled) {
-        job->cancelled = true;
-        if (job->state == JOB_ACCEPTED) {
-            queue_push(&q->cancelled, &job->cancel_link);
+    } else if (ticket != NULL && !ticket->cancelled) {
+        ticket->cancelled = true;
+        if (ticket->state == TICKET_ACCEPTED) {
+            queue_push(&q->cancelled, &ticket->cancel_link);
             q->wake_wanted = true;
         }
     }
@@ -380,11 +388,11 @@ void kho_queue_scan_close(struct kho_queue *q, uint64_t scan)
         return;
     lock(q);
     line_cancel_scan(q, scan);
-    /* If no job can be created, the scan is freed when the client closes. */
-    struct job *job = q->shutting_down ? NULL : job_create(q, 0, JOB_SCAN_CLOSE);
-    if (job != NULL) {
-        job->request = (struct kho_request){.operation = JOB_SCAN_CLOSE, .scan = scan};
-        submit_accept(q, job);
+    /* If no ticket can be created, the scan is freed when the client closes. */
+    struct ticket *ticket = q->shutting_down ? NULL : ticket_create(q, 0, TICKET_SCAN_CLOSE);
+    if (ticket != NULL) {
+        ticket->request = (struct kho_request){.operation = TICKET_SCAN_CLOSE, .scan = scan};
+        submit_accept(q, ticket);
     }
     unlock(q);
 }
@@ -426,15 +434,15 @@ size_t queue_publish(struct kho_queue *q, struct queue *ended)
         return 0;
     lock(q);
     while ((link = queue_pop(ended)) != NULL) {
-        struct job *job = KHO_CONTAINER_OF(link, struct job, link);
-        KHO_ASSERT(job->state == JOB_ACCEPTED && q->bytes >= job->cost);
-        queue_remove(&job->cancel_link);
-        q->bytes -= job->cost;
-        count += !job->private;
-        if (job->tag != 0)
-            job_announce(q, job, JOB_ENDED);
+        struct ticket *ticket = KHO_CONTAINER_OF(link, struct ticket, link);
+        KHO_ASSERT(ticket->state == TICKET_ACCEPTED && q->bytes >= ticket->cost);
+        queue_remove(&ticket->cancel_link);
+        q->bytes -= ticket->cost;
+        count += !ticket->private;
+        if (ticket->tag != 0)
+            ticket_announce(q, ticket, TICKET_ENDED);
         else
-            job_destroy(q, job);
+            ticket_destroy(q, ticket);
     }
     bool burst_begins = q->burst_expected == 0 && count >= BURST_MIN;
     if (burst_begins || q->burst_expected > 0)
@@ -444,29 +452,29 @@ size_t queue_publish(struct kho_queue *q, struct queue *ended)
     return burst_begins ? count : 0;
 }
 
-static struct job *first_job(const struct queue *list)
+static struct ticket *first_ticket(const struct queue *list)
 {
-    return KHO_CONTAINER_OF(list->next, struct job, link);
+    return KHO_CONTAINER_OF(list->next, struct ticket, link);
 }
 
 void queue_publish_event(struct kho_queue *q, const struct kho_event *event)
 {
     lock(q);
-    struct job *job = job_create(q, 0, KHO_OP_EVENT);
+    struct ticket *ticket = ticket_create(q, 0, KHO_OP_EVENT);
     struct kho_event *copy =
-        job != NULL ? completion_allocate(&job->completion, &q->heap, sizeof *copy) : NULL;
+        ticket != NULL ? completion_allocate(&ticket->completion, &q->heap, sizeof *copy) : NULL;
     if (copy != NULL) {
         *copy = *event;
-        job->completion.event = copy;
-        job->completion.count = 1;
-        job->state = JOB_ENDED;
-        queue_push(&q->events, &job->link);
+        ticket->completion.event = copy;
+        ticket->completion.count = 1;
+        ticket->state = TICKET_ENDED;
+        queue_push(&q->events, &ticket->link);
         if (q->event_count == EVENTS_MAX)
-            job_destroy(q, first_job(&q->events));
+            ticket_destroy(q, first_ticket(&q->events));
         else
             q->event_count++;
-    } else if (job != NULL) {
-        job_destroy(q, job);
+    } else if (ticket != NULL) {
+        ticket_destroy(q, ticket);
     }
     unlock(q);
 }
@@ -490,9 +498,9 @@ static int take_available(struct kho_queue *q, struct kho_completion *ret, int c
     int count = 0;
     lock(q);
     for (; count < capacity && q->event_count > 0; q->event_count--)
-        job_take(q, first_job(&q->events), &ret[count++]);
+        ticket_take(q, first_ticket(&q->events), &ret[count++]);
     while (count < capacity && !queue_empty(&q->completed))
-        job_take(q, first_job(&q->completed), &ret[count++]);
+        ticket_take(q, first_ticket(&q->completed), &ret[count++]);
     /* The descriptor is written outside the lock, so it can be readable although `ready_written` is
      * false. Reading it whenever nothing remains keeps a poller from spinning. */
     if (!is_ready(q)) {
@@ -536,12 +544,13 @@ int kho_queue_wait(struct kho_queue *q, uint64_t tag, int timeout_ms,
                              .tv_nsec = (long)(until_ns % (1000 * MS_NS))};
     int status = 0;
     lock(q);
-    struct job *job = *table_find(q, tag);
-    if (ret_completion == NULL || job == NULL || !job->private || job->waiter != NULL ||
-        job->state == JOB_RESERVED || job->state == JOB_COPYING)
+    struct ticket *ticket = *table_find(q, tag);
+    if (ret_completion == NULL || ticket == NULL || !ticket->private || ticket->waiter != NULL ||
+        ticket->state == TICKET_RESERVED || ticket->state == TICKET_COPYING)
         status = -EINVAL;
-    else if (job_is_announced(job) || job_await(q, job, timeout_ms >= 0 ? &until : NULL))
-        job_take(q, job, ret_completion);
+    else if (ticket_is_announced(ticket) ||
+             ticket_await(q, ticket, timeout_ms >= 0 ? &until : NULL))
+        ticket_take(q, ticket, ret_completion);
     else
         status = -ETIMEDOUT;
     unlock(q);
@@ -556,11 +565,11 @@ static void queue_free(struct kho_queue *q)
     struct kho_heap heap = q->heap;
     for (size_t i = 0; q->buckets != NULL && i < (size_t)1 << q->bucket_bits; i++)
         while (q->buckets[i] != NULL)
-            job_destroy(q, q->buckets[i]);
+            ticket_destroy(q, q->buckets[i]);
     while (!queue_empty(&q->events))
-        job_destroy(q, first_job(&q->events));
+        ticket_destroy(q, first_ticket(&q->events));
     QUEUE_FOREACH_SAFE (link, &q->spare)
-        os_release(&heap, KHO_CONTAINER_OF(link, struct job, link));
+        os_release(&heap, KHO_CONTAINER_OF(link, struct ticket, link));
     if (q->wake_fd >= 0)
         close(q->wake_fd);
     if (q->ready_fd >= 0)

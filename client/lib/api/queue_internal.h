@@ -1,13 +1,13 @@
 /* queue_internal.h: the state of a completion queue, which its two halves share.
  *
  * queue.c has the public functions and everything that needs the lock. queue_thread.c has the
- * client's thread, which turns accepted jobs into calls of kho.h. */
+ * client's thread, which turns accepted tickets into calls of kho.h. */
 #ifndef KHO_CLIENT_LIB_API_QUEUE_INTERNAL_H
 #define KHO_CLIENT_LIB_API_QUEUE_INTERNAL_H
 
 #include <uv.h>
 
-#include "client/lib/api/queue_job.h"
+#include "client/lib/api/queue_ticket.h"
 #include "client/lib/base/options.h"
 
 #define MS_NS UINT64_C(1000000)
@@ -17,12 +17,12 @@ struct queue_thread {
     pthread_t id;
     uv_loop_t loop;
     uv_poll_t wake;         /* polls the queue's `wake_fd` */
-    uv_timer_t timer;       /* ends the jobs in `line` and `reserved` at their deadline */
+    uv_timer_t timer;       /* ends the tickets in `line` and `reserved` at their deadline */
     uv_timer_t burst_timer; /* ends the wait for a burst of requests */
     uv_timer_t pause_timer; /* ends the earliest pause in `paused` */
     struct kho *client;
     bool closing;
-    struct queue ended;  /* jobs that ended in this step; they are published together */
+    struct queue ended;  /* tickets that ended in this step; they are published together */
     struct queue paused; /* writes in doubt that wait to present their token again */
     struct queue scans;
 };
@@ -40,29 +40,30 @@ struct kho_queue {
 
     /* The lock protects the remaining members. */
     pthread_mutex_t lock;
-    struct job **buckets; /* all jobs that have a tag, as a hash table */
+    struct ticket **buckets; /* all tickets that have a tag, as a hash table */
     unsigned bucket_bits;
-    size_t job_count;
-    struct queue line;      /* jobs that do not fit in `bytes_max` yet, oldest first */
-    struct queue reserved;  /* jobs that now fit, and that the caller must submit again */
-    struct queue accepted;  /* jobs that the client's thread has yet to start */
-    struct queue cancelled; /* jobs that the client's thread has yet to cancel */
-    struct queue completed; /* jobs whose completions kho_queue_take returns */
-    struct queue events;    /* jobs that carry log events */
-    struct queue spare;     /* jobs for reuse */
+    size_t ticket_count;
+    struct queue line;      /* tickets that do not fit in `bytes_max` yet, oldest first */
+    struct queue reserved;  /* tickets that now fit, and that the caller must submit again */
+    struct queue accepted;  /* tickets that the client's thread has yet to start */
+    struct queue cancelled; /* tickets that the client's thread has yet to cancel */
+    struct queue completed; /* tickets whose completions kho_queue_take returns */
+    struct queue events;    /* tickets that carry log events */
+    struct queue spare;     /* tickets for reuse */
     size_t event_count, spare_count;
-    uint64_t bytes;        /* the bytes that jobs have reserved out of `bytes_max` */
-    uint64_t expiry_ns;    /* when to look for expired jobs in `line` and `reserved` next */
+    uint64_t bytes;        /* the bytes that tickets have reserved out of `bytes_max` */
+    uint64_t expiry_ns;    /* when to look for expired tickets in `line` and `reserved` next */
     size_t burst_expected; /* how many more requests must arrive to wake the client's thread */
     bool wake_wanted, wake_written;
     bool ready_written;
     bool shutting_down;
-    bool closed; /* the client has closed, so no more jobs end */
+    bool closed; /* the client has closed, so no more tickets end */
 };
 
 /* --- queue.c, for the client's thread --------------------------------------------------------- */
 
-/* The jobs that the client's thread must start (linked by `link`) or cancel (by `cancel_link`). */
+/* The tickets that the client's thread must start (linked by `link`) or cancel (by `cancel_link`).
+ */
 struct queue_work {
     struct queue accepted;
     struct queue cancelled;
@@ -70,12 +71,13 @@ struct queue_work {
     bool shutting_down;
 };
 
-/* Ends the jobs that have missed their deadline while waiting to be accepted, and moves the pending
- * work to `ret_work`. The thread must empty both of its lists before it calls queue_publish(). */
+/* Ends the tickets that have missed their deadline while waiting to be accepted, and moves the
+ * pending work to `ret_work`. The thread must empty both of its lists before it calls
+ * queue_publish(). */
 void queue_collect_work(struct kho_queue *q, struct queue_work *ret_work);
-/* Releases the bytes that the `ended` jobs reserved, and publishes their completions. Returns 0, or
- * the number of new requests that must now arrive before the client's thread is woken. If it is not
- * 0, the thread must soon call queue_end_burst() and queue_collect_work() on its own. */
+/* Releases the bytes that the `ended` tickets reserved, and publishes their completions. Returns 0,
+ * or the number of new requests that must now arrive before the client's thread is woken. If it is
+ * not 0, the thread must soon call queue_end_burst() and queue_collect_work() on its own. */
 size_t queue_publish(struct kho_queue *q, struct queue *ended);
 /* Ends the wait for a burst of requests, so that each request wakes the client's thread again. */
 void queue_end_burst(struct kho_queue *q);

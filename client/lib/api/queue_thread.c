@@ -1,11 +1,11 @@
 /* queue_thread.c: the thread of a completion queue, which runs an asynchronous client on a libuv
  * loop of its own.
  *
- * When it is woken, it collects the accepted jobs and starts a call for each. The call's callback
- * copies the results into the job. After each step of the client, the thread publishes the jobs
- * that have ended. It also owns the open scans and feeds, and resolves writes in doubt.
+ * When it is woken, it collects the accepted tickets and starts a call for each. The call's
+ * callback copies the results into the ticket. After each step of the client, the thread publishes
+ * the tickets that have ended. It also owns the open scans and feeds, and resolves writes in doubt.
  *
- * If a call cannot start, or there is no memory for what it has read, its job ends with the
+ * If a call cannot start, or there is no memory for what it has read, its ticket ends with the
  * error. */
 #include <errno.h>
 #include <fcntl.h>
@@ -36,16 +36,16 @@ struct open_scan {
     bool page_lost; /* a page could not be copied, so continuing would skip its records */
 };
 
-/* --- Ending a job ----------------------------------------------------------------------------- */
+/* --- Ending a ticket -------------------------------------------------------------------------- */
 
 /* Sets the completion's detail to a text that names the unusable peers, if there are any. */
-static void job_blame_peers(struct job *job)
+static void ticket_blame_peers(struct ticket *ticket)
 {
     static const char *const kinds[] = {
         [KHO_PEER_NODE] = "node", [KHO_PEER_SEED] = "seed", [KHO_PEER_ETCD] = "etcd"};
     struct kho_peer_error peers[DETAIL_PEERS_MAX];
     char text[DETAIL_SIZE];
-    size_t count = kho_peer_errors(job->queue->thread.client, peers, DETAIL_PEERS_MAX), len = 0;
+    size_t count = kho_peer_errors(ticket->queue->thread.client, peers, DETAIL_PEERS_MAX), len = 0;
     for (size_t i = 0; i < kho_min(count, DETAIL_PEERS_MAX) && len < sizeof text; i++) {
         const struct kho_peer_error *peer = &peers[i];
         const char *cause = cause_sentence(peer->cause);
@@ -57,43 +57,45 @@ static void job_blame_peers(struct job *job)
     if (count > DETAIL_PEERS_MAX && len < sizeof text)
         snprintf(text + len, sizeof text - len, "; and %zu more", count - DETAIL_PEERS_MAX);
     if (count > 0)
-        job->completion.detail = completion_copy_text(&job->completion, &job->queue->heap, text);
+        ticket->completion.detail =
+            completion_copy_text(&ticket->completion, &ticket->queue->heap, text);
 }
 
-static void job_end(struct job *job, int status)
+static void ticket_end(struct ticket *ticket, int status)
 {
-    job->completion.status = status;
-    job->call = 0;
+    ticket->completion.status = status;
+    ticket->call = 0;
     if (status < 0)
-        kho_completions_release(&job->completion, 1);
+        kho_completions_release(&ticket->completion, 1);
     bool refused = status == KHO_EDENIED || status == KHO_EHELD;
-    const char *denial = refused ? kho_denial(job->queue->thread.client) : NULL;
+    const char *denial = refused ? kho_denial(ticket->queue->thread.client) : NULL;
     if (denial != NULL)
-        job->completion.detail = completion_copy_text(&job->completion, &job->queue->heap, denial);
+        ticket->completion.detail =
+            completion_copy_text(&ticket->completion, &ticket->queue->heap, denial);
     else if (status < 0 && (kho_error_is_retryable(status) || cause_is_refusal(status) ||
-                            job->request.operation == KHO_OP_CONNECT))
-        job_blame_peers(job);
-    queue_push(&job->queue->thread.ended, &job->link);
+                            ticket->request.operation == KHO_OP_CONNECT))
+        ticket_blame_peers(ticket);
+    queue_push(&ticket->queue->thread.ended, &ticket->link);
 }
 
 static void on_done(struct kho *client, int status, void *arg)
 {
     (void)client;
-    job_end(arg, status);
+    ticket_end(arg, status);
 }
 
 static void on_list(struct kho *client, int status, const struct kho_result *records, size_t count,
                     const struct kho_cursor *next, int done, void *arg)
 {
-    struct job *job = arg;
+    struct ticket *ticket = arg;
     (void)client;
     if (status == 0)
-        status = job_store_records(job, &job->queue->heap, records, count);
+        status = ticket_store_records(ticket, &ticket->queue->heap, records, count);
     if (status >= 0) {
-        job->completion.next = *next;
-        job->completion.done = done;
+        ticket->completion.next = *next;
+        ticket->completion.done = done;
     }
-    job_end(job, status);
+    ticket_end(ticket, status);
 }
 
 /* --- Records, and writes in doubt ------------------------------------------------------------- */
@@ -106,9 +108,9 @@ static uint32_t ms_until(uint64_t at_ns, struct kho_now now)
     return (uint32_t)((at_ns - kho_min(at_ns, now.mono_ns) + MS_NS - 1) / MS_NS);
 }
 
-static bool job_resolves(const struct job *job)
+static bool ticket_resolves(const struct ticket *ticket)
 {
-    return (job->request.flags & KHO_REQUEST_RESOLVE) != 0 && !job->queue->thread.closing;
+    return (ticket->request.flags & KHO_REQUEST_RESOLVE) != 0 && !ticket->queue->thread.closing;
 }
 
 /* Makes the pause timer run within `ms`. */
@@ -121,73 +123,73 @@ static void pause_timer_advance(struct queue_thread *thread, uint32_t ms)
 
 /* Pauses a write in doubt, because attempts end at once while no quorum is reachable. Half of the
  * pause varies, so that clients which failed together do not retry together. */
-static void resolve_pause(struct job *job)
+static void resolve_pause(struct ticket *ticket)
 {
     struct kho_now now = os_now();
     uint64_t seed = now.mono_ns;
-    job->call = 0;
-    job->pause_ns = kho_min(kho_max(2 * job->pause_ns, RESOLVE_PAUSE_MIN_MS * MS_NS),
-                            RESOLVE_PAUSE_MAX_MS * MS_NS);
-    uint64_t pause_ns = job->pause_ns - kho_splitmix(&seed) % (job->pause_ns / 2);
-    job->resume_ns = kho_min(now.mono_ns + pause_ns, job->deadline_ns);
-    queue_push(&job->queue->thread.paused, &job->link);
-    pause_timer_advance(&job->queue->thread, ms_until(job->resume_ns, now));
+    ticket->call = 0;
+    ticket->pause_ns = kho_min(kho_max(2 * ticket->pause_ns, RESOLVE_PAUSE_MIN_MS * MS_NS),
+                               RESOLVE_PAUSE_MAX_MS * MS_NS);
+    uint64_t pause_ns = ticket->pause_ns - kho_splitmix(&seed) % (ticket->pause_ns / 2);
+    ticket->resume_ns = kho_min(now.mono_ns + pause_ns, ticket->deadline_ns);
+    queue_push(&ticket->queue->thread.paused, &ticket->link);
+    pause_timer_advance(&ticket->queue->thread, ms_until(ticket->resume_ns, now));
 }
 
 static void on_records(struct kho *client, const struct kho_result *records, size_t count,
                        void *arg)
 {
-    struct job *job = arg;
+    struct ticket *ticket = arg;
     (void)client;
-    int status = job_store_records(job, &job->queue->heap, records, count);
-    if (job_resolves(job) && records[0].status == KHO_EINDOUBT)
-        resolve_pause(job);
+    int status = ticket_store_records(ticket, &ticket->queue->heap, records, count);
+    if (ticket_resolves(ticket) && records[0].status == KHO_EINDOUBT)
+        resolve_pause(ticket);
     else
-        job_end(job, status);
+        ticket_end(ticket, status);
 }
 
-/* Ends a pause, and presents the token. If no attempt may or can start, the job ends with the
+/* Ends a pause, and presents the token. If no attempt may or can start, the ticket ends with the
  * result of the previous one. */
-static void resolve_resume(struct job *job, struct kho_now now)
+static void resolve_resume(struct ticket *ticket, struct kho_now now)
 {
-    struct kho *client = job->queue->thread.client;
-    const struct kho_request *request = &job->request;
-    const struct kho_result *doubt = job->completion.records;
-    KHO_ASSERT(job->resume_ns != 0 && doubt->outcome == KHO_IN_DOUBT);
+    struct kho *client = ticket->queue->thread.client;
+    const struct kho_request *request = &ticket->request;
+    const struct kho_result *doubt = ticket->completion.records;
+    KHO_ASSERT(ticket->resume_ns != 0 && doubt->outcome == KHO_IN_DOUBT);
     const struct kho_item item = {.key = doubt->key,
                                   .key_len = doubt->key_len,
                                   .value = request->items[0].value,
                                   .value_len = request->items[0].value_len,
                                   .token = &doubt->token};
-    uint32_t left_ms = ms_until(job->deadline_ns, now);
-    queue_remove(&job->link);
-    job->resume_ns = 0;
+    uint32_t left_ms = ms_until(ticket->deadline_ns, now);
+    queue_remove(&ticket->link);
+    ticket->resume_ns = 0;
     kho_set_actor(client, request->actor);
-    if (!job_resolves(job) || left_ms == 0 ||
+    if (!ticket_resolves(ticket) || left_ms == 0 ||
         async_records(client, (enum client_verb)request->operation, request->collection, &item, 1,
-                      left_ms, on_records, job, &job->call) != 0)
-        job_end(job, 1);
+                      left_ms, on_records, ticket, &ticket->call) != 0)
+        ticket_end(ticket, 1);
 }
 
 /* Ends the pauses that are over, or all if the queue is closing. */
 static void resolve_resume_due(struct queue_thread *thread, struct kho_now now)
 {
     QUEUE_FOREACH_SAFE (link, &thread->paused) {
-        struct job *job = KHO_CONTAINER_OF(link, struct job, link);
-        if (job->resume_ns <= now.mono_ns || thread->closing)
-            resolve_resume(job, now);
+        struct ticket *ticket = KHO_CONTAINER_OF(link, struct ticket, link);
+        if (ticket->resume_ns <= now.mono_ns || thread->closing)
+            resolve_resume(ticket, now);
         else
-            pause_timer_advance(thread, ms_until(job->resume_ns, now));
+            pause_timer_advance(thread, ms_until(ticket->resume_ns, now));
     }
 }
 
-static void job_cancel(struct job *job, struct kho_now now)
+static void ticket_cancel(struct ticket *ticket, struct kho_now now)
 {
-    job->request.flags &= ~(unsigned)KHO_REQUEST_RESOLVE;
-    if (job->resume_ns != 0)
-        resolve_resume(job, now);
+    ticket->request.flags &= ~(unsigned)KHO_REQUEST_RESOLVE;
+    if (ticket->resume_ns != 0)
+        resolve_resume(ticket, now);
     else
-        kho_cancel(job->queue->thread.client, job->call);
+        kho_cancel(ticket->queue->thread.client, ticket->call);
 }
 
 /* --- Scans and feeds -------------------------------------------------------------------------- */
@@ -205,28 +207,28 @@ static struct open_scan *scan_find(struct queue_thread *thread, uint64_t number)
 static void on_scan(struct kho *client, int status, const struct kho_result *records, size_t count,
                     int done, void *arg)
 {
-    struct job *job = arg;
-    on_list(client, status, records, count, &(struct kho_cursor){{0}}, done, job);
+    struct ticket *ticket = arg;
+    on_list(client, status, records, count, &(struct kho_cursor){{0}}, done, ticket);
     /* The scan still exists if `status` is 0, because closing it would have cancelled the page. */
-    if (status == 0 && job->completion.status < 0)
-        scan_find(&job->queue->thread, job->request.scan)->page_lost = true;
+    if (status == 0 && ticket->completion.status < 0)
+        scan_find(&ticket->queue->thread, ticket->request.scan)->page_lost = true;
 }
 
 static void on_feed(struct kho *client, int status, const struct kho_result *records, size_t count,
                     const struct kho_feed_cursor *cursor, int caught_up, void *arg)
 {
-    struct job *job = arg;
+    struct ticket *ticket = arg;
     if (status != 0) {
-        job_end(job, status);
+        ticket_end(ticket, status);
         return;
     }
-    struct open_scan *open = scan_find(&job->queue->thread, job->request.scan);
-    void *copy = completion_allocate(&job->completion, &job->queue->heap, sizeof *cursor);
+    struct open_scan *open = scan_find(&ticket->queue->thread, ticket->request.scan);
+    void *copy = completion_allocate(&ticket->completion, &ticket->queue->heap, sizeof *cursor);
     if (copy != NULL)
-        job->completion.feed_cursor = memcpy(copy, cursor, sizeof *cursor);
+        ticket->completion.feed_cursor = memcpy(copy, cursor, sizeof *cursor);
     on_list(client, copy != NULL ? 0 : -ENOMEM, records, count, &(struct kho_cursor){{0}},
-            caught_up, job);
-    open->page_lost = job->completion.status < 0;
+            caught_up, ticket);
+    open->page_lost = ticket->completion.status < 0;
     if (!open->page_lost)
         open->cursor = *cursor;
 }
@@ -258,12 +260,12 @@ static int scan_open(struct kho_queue *q, const struct kho_request *request,
 }
 
 /* Requests a feed's next page. If `page_lost` is set, it first reopens the feed at `cursor`. */
-static int feed_next(struct kho *client, struct open_scan *open, struct job *job,
+static int feed_next(struct kho *client, struct open_scan *open, struct ticket *ticket,
                      uint32_t deadline_ms)
 {
     if (open->page_lost && open->feed != NULL) {
         struct kho_feed *again;
-        int error = kho_feed_open_with(client, job->request.collection, &open->cursor,
+        int error = kho_feed_open_with(client, ticket->request.collection, &open->cursor,
                                        &open->options, &again);
         if (error != 0)
             return error;
@@ -271,23 +273,23 @@ static int feed_next(struct kho *client, struct open_scan *open, struct job *job
         open->feed = again;
         open->page_lost = false;
     }
-    return kho_feed_next(client, open->feed, deadline_ms, on_feed, job, &job->call);
+    return kho_feed_next(client, open->feed, deadline_ms, on_feed, ticket, &ticket->call);
 }
 
 /* Requests the next page of a scan or a feed. Returns -EINVAL if a scan request names an open feed,
  * or the reverse, because kho_scan_next() or kho_feed_next() is then called with NULL. */
-static int scan_next(struct kho_queue *q, struct job *job, uint32_t deadline_ms)
+static int scan_next(struct kho_queue *q, struct ticket *ticket, uint32_t deadline_ms)
 {
     struct kho *client = q->thread.client;
-    struct open_scan *open = scan_find(&q->thread, job->request.scan);
-    int error = open == NULL ? scan_open(q, &job->request, &open) : 0;
+    struct open_scan *open = scan_find(&q->thread, ticket->request.scan);
+    int error = open == NULL ? scan_open(q, &ticket->request, &open) : 0;
     if (error != 0)
         return error;
-    if (job->request.operation == KHO_OP_FEED)
-        return feed_next(client, open, job, deadline_ms);
+    if (ticket->request.operation == KHO_OP_FEED)
+        return feed_next(client, open, ticket, deadline_ms);
     if (open->page_lost)
         return -ENOMEM;
-    return kho_scan_next(client, open->scan, deadline_ms, on_scan, job, &job->call);
+    return kho_scan_next(client, open->scan, deadline_ms, on_scan, ticket, &ticket->call);
 }
 
 static void scan_close(struct kho_queue *q, struct open_scan *open)
@@ -302,106 +304,107 @@ static void scan_close(struct kho_queue *q, struct open_scan *open)
 
 /* --- Collections and counters ----------------------------------------------------------------- */
 
-static bool collection_is_wanted(const struct job *job, const struct kho *client,
+static bool collection_is_wanted(const struct ticket *ticket, const struct kho *client,
                                  const struct kho_collection_info *collection)
 {
-    const char *name = job->request.collection;
-    return job->request.operation == KHO_OP_COLLECTIONS ||
+    const char *name = ticket->request.collection;
+    return ticket->request.operation == KHO_OP_COLLECTIONS ||
            ((name == NULL || strcmp(name, collection->name) == 0) &&
             client_is_granted(client->core, collection->id, os_now()));
 }
 
-static int collections_store(struct job *job, struct kho *client)
+static int collections_store(struct ticket *ticket, struct kho *client)
 {
     struct kho_cluster_info info;
     int error = kho_cluster(client, &info);
     if (error != 0)
         return error;
     size_t count = info.collection_count;
-    struct kho_collection_info *collections = completion_allocate(
-        &job->completion, &job->queue->heap, count * (sizeof *collections + KHO_NAME_MAX + 1));
+    struct kho_collection_info *collections =
+        completion_allocate(&ticket->completion, &ticket->queue->heap,
+                            count * (sizeof *collections + KHO_NAME_MAX + 1));
     if (collections == NULL)
         return -ENOMEM;
     char *name = (char *)(collections + count);
     for (size_t i = 0; i < count; i++, name += KHO_NAME_MAX + 1) {
-        if (!collection_is_wanted(job, client, &info.collections[i]))
+        if (!collection_is_wanted(ticket, client, &info.collections[i]))
             continue;
         snprintf(name, KHO_NAME_MAX + 1, "%s", info.collections[i].name);
-        collections[job->completion.count] = info.collections[i];
-        collections[job->completion.count++].name = name;
+        collections[ticket->completion.count] = info.collections[i];
+        collections[ticket->completion.count++].name = name;
     }
-    job->completion.collections = collections;
+    ticket->completion.collections = collections;
     return 0;
 }
 
-/* Ends a KHO_OP_COLLECTIONS job after its map refresh. If the map authority is unusable, the job
- * still succeeds, and lists the collections in the newest map of the reachable nodes. */
+/* Ends a KHO_OP_COLLECTIONS ticket after its map refresh. If the map authority is unusable, the
+ * ticket still succeeds, and lists the collections in the newest map of the reachable nodes. */
 static void on_refreshed(struct kho *client, int status, void *arg)
 {
     bool usable = status == 0 || status == KHO_EAUTHORITYUNREACHABLE || status == KHO_EETCD ||
                   status == KHO_EETCDUNREACHABLE;
-    job_end(arg, usable ? collections_store(arg, client) : status);
+    ticket_end(arg, usable ? collections_store(arg, client) : status);
 }
 
-static int counters_store(struct job *job, struct kho *client)
+static int counters_store(struct ticket *ticket, struct kho *client)
 {
     size_t count = kho_counters(client, NULL, 0);
     struct kho_counter *counters =
-        completion_allocate(&job->completion, &job->queue->heap, count * sizeof *counters);
+        completion_allocate(&ticket->completion, &ticket->queue->heap, count * sizeof *counters);
     if (counters == NULL)
         return -ENOMEM;
-    job->completion.count = kho_min(count, kho_counters(client, counters, count));
-    job->completion.counters = counters;
+    ticket->completion.count = kho_min(count, kho_counters(client, counters, count));
+    ticket->completion.counters = counters;
     return 0;
 }
 
 static void on_usage(struct kho *client, int status, const struct kho_verify_result *results,
                      size_t count, void *arg)
 {
-    struct job *job = arg;
+    struct ticket *ticket = arg;
     (void)client;
     if (status != 0) {
-        job_end(job, status);
+        ticket_end(ticket, status);
         return;
     }
     struct kho_counter *size =
-        completion_allocate(&job->completion, &job->queue->heap, sizeof *size);
+        completion_allocate(&ticket->completion, &ticket->queue->heap, sizeof *size);
     if (size != NULL) {
         *size = (struct kho_counter){.name = "bytes", .value = count > 0 ? results[0].bytes : 0};
-        job->completion.counters = size;
-        job->completion.count = 1;
+        ticket->completion.counters = size;
+        ticket->completion.count = 1;
     }
-    job_end(job, size != NULL ? 0 : -ENOMEM);
+    ticket_end(ticket, size != NULL ? 0 : -ENOMEM);
 }
 
 /* --- Erasures --------------------------------------------------------------------------------- */
 
 static void on_receipt(struct kho *client, int status, const struct kho_receipt *receipt, void *arg)
 {
-    struct job *job = arg;
+    struct ticket *ticket = arg;
     (void)client;
     if (status != 0) {
-        job_end(job, status);
+        ticket_end(ticket, status);
         if (status == -E2BIG)
-            job->completion.detail = "too many keys for one receipt; erase fewer, or use parts";
+            ticket->completion.detail = "too many keys for one receipt; erase fewer, or use parts";
         if (status == -EINVAL)
-            job->completion.detail =
+            ticket->completion.detail =
                 "the collection has no separator, or a group is empty or continues after the "
                 "separator; give only the part before the first separator, or erase keys instead";
         return;
     }
-    void *copy = completion_allocate(&job->completion, &job->queue->heap, receipt->len);
+    void *copy = completion_allocate(&ticket->completion, &ticket->queue->heap, receipt->len);
     if (copy != NULL) {
-        job->completion.receipt = memcpy(copy, receipt->bytes, receipt->len);
-        job->completion.count = receipt->len;
-        job->completion.done = receipt->state == KHO_RECEIPT_COMPLETE;
+        ticket->completion.receipt = memcpy(copy, receipt->bytes, receipt->len);
+        ticket->completion.count = receipt->len;
+        ticket->completion.done = receipt->state == KHO_RECEIPT_COMPLETE;
     }
-    job_end(job, copy != NULL ? 0 : -ENOMEM);
+    ticket_end(ticket, copy != NULL ? 0 : -ENOMEM);
 }
 
-static int erasure_start(struct kho *client, struct job *job, uint32_t deadline_ms)
+static int erasure_start(struct kho *client, struct ticket *ticket, uint32_t deadline_ms)
 {
-    const struct kho_request *request = &job->request;
+    const struct kho_request *request = &ticket->request;
     const struct kho_erasure erasure = {
         .collection = request->collection,
         .items = request->items,
@@ -409,21 +412,21 @@ static int erasure_start(struct kho *client, struct job *job, uint32_t deadline_
         .flags = request->operation == KHO_OP_ERASE_GROUPS ? KHO_ERASE_GROUPS | KHO_ERASE_EXACT : 0,
         .part = request->part,
         .parts = request->parts};
-    return kho_erase(client, &erasure, deadline_ms, on_receipt, job, &job->call);
+    return kho_erase(client, &erasure, deadline_ms, on_receipt, ticket, &ticket->call);
 }
 
-/* --- Starting a job --------------------------------------------------------------------------- */
+/* --- Starting a ticket ------------------------------------------------------------------------ */
 
-/* Submits the job's call directly to the core. The public functions for these operations return no
- * call id, and the job needs one to be cancelled. */
-static int job_submit_to_core(struct job *job, struct kho *client, uint32_t deadline_ms,
-                              struct kho_now now)
+/* Submits the ticket's call directly to the core. The public functions for these operations return
+ * no call id, and the ticket needs one to be cancelled. */
+static int ticket_submit_to_core(struct ticket *ticket, struct kho *client, uint32_t deadline_ms,
+                                 struct kho_now now)
 {
-    const struct kho_request *request = &job->request;
+    const struct kho_request *request = &ticket->request;
     kho_done_cb cb = request->operation == KHO_OP_COLLECTIONS ? on_refreshed : on_done;
-    struct callback callback = {.done = cb, .arg = job};
+    struct callback callback = {.done = cb, .arg = ticket};
     if (request->operation == KHO_OP_USAGE)
-        callback = (struct callback){.verify = on_usage, .arg = job};
+        callback = (struct callback){.verify = on_usage, .arg = ticket};
     struct submission s = submission_begin(client, true, callback);
     if (s.error != 0)
         return submission_end(client, &s, NULL);
@@ -449,23 +452,23 @@ static int job_submit_to_core(struct job *job, struct kho *client, uint32_t dead
         s.error = client_collection_create_with(client->core, &settings, deadline_ms, s.callback,
                                                 now, &s.call);
     }
-    return submission_end(client, &s, &job->call);
+    return submission_end(client, &s, &ticket->call);
 }
 
-/* Starts the job's call. Returns 0, or an error, in which case no callback runs. */
-static int job_submit(struct kho_queue *q, struct job *job, struct kho_now now)
+/* Starts the ticket's call. Returns 0, or an error, in which case no callback runs. */
+static int ticket_submit(struct kho_queue *q, struct ticket *ticket, struct kho_now now)
 {
-    const struct kho_request *request = &job->request;
+    const struct kho_request *request = &ticket->request;
     struct kho *client = q->thread.client;
-    uint32_t left_ms = ms_until(job->deadline_ns, now);
+    uint32_t left_ms = ms_until(ticket->deadline_ns, now);
     if (left_ms == 0)
         return KHO_EDEADLINE;
     unsigned list_flags = request->flags & KHO_REQUEST_WITH_VALUES ? KHO_LIST_WITH_VALUES : 0;
-    kho_set_actor(client, request->actor); /* job_problem() has found it valid */
+    kho_set_actor(client, request->actor); /* ticket_problem() has found it valid */
     switch (request->operation) {
     case KHO_OP_LIST:
         return kho_list(client, request->collection, &request->cursor, request->count, list_flags,
-                        left_ms, on_list, job, &job->call);
+                        left_ms, on_list, ticket, &ticket->call);
     case KHO_OP_LIST_GROUP: {
         const struct kho_item *keys = request->items;
         bool ordered = (request->flags & KHO_REQUEST_ORDERED) != 0;
@@ -480,57 +483,58 @@ static int job_submit(struct kho_queue *q, struct job *job, struct kho_now now)
                                        (request->flags & KHO_REQUEST_REVERSE) != 0};
         return kho_list_group(client, request->collection, keys[0].key, keys[0].key_len,
                               ordered ? &range : NULL, &request->cursor, request->count, list_flags,
-                              left_ms, on_list, job, &job->call);
+                              left_ms, on_list, ticket, &ticket->call);
     }
     case KHO_OP_SCAN:
     case KHO_OP_FEED:
-        return scan_next(q, job, left_ms);
+        return scan_next(q, ticket, left_ms);
     case KHO_OP_ERASE:
     case KHO_OP_ERASE_GROUPS:
-        return erasure_start(client, job, left_ms);
+        return erasure_start(client, ticket, left_ms);
     case KHO_OP_RECEIPT_ADVANCE:
         return kho_receipt_advance(client, request->items[0].value, request->items[0].value_len, 0,
-                                   left_ms, on_receipt, job, &job->call);
+                                   left_ms, on_receipt, ticket, &ticket->call);
     case KHO_OP_CONNECT:
-        return async_connect(client, left_ms, on_done, job, &job->call);
+        return async_connect(client, left_ms, on_done, ticket, &ticket->call);
     case KHO_OP_FLUSH:
     case KHO_OP_COLLECTION_CREATE:
     case KHO_OP_COLLECTIONS:
     case KHO_OP_USAGE:
-        return job_submit_to_core(job, client, left_ms, now);
+        return ticket_submit_to_core(ticket, client, left_ms, now);
     default:
         return async_records(client, (enum client_verb)request->operation, request->collection,
-                             request->items, request->count, left_ms, on_records, job, &job->call);
+                             request->items, request->count, left_ms, on_records, ticket,
+                             &ticket->call);
     }
 }
 
-/* Starts the job's call, or ends the job if it is implausible or the call cannot start. */
-static void job_start_call(struct kho_queue *q, struct job *job, struct kho_now now)
+/* Starts the ticket's call, or ends the ticket if it is implausible or the call cannot start. */
+static void ticket_start_call(struct kho_queue *q, struct ticket *ticket, struct kho_now now)
 {
-    const char *problem = job_problem(job, now.wall_ms);
-    int error = problem != NULL ? -EINVAL : job_submit(q, job, now);
+    const char *problem = ticket_problem(ticket, now.wall_ms);
+    int error = problem != NULL ? -EINVAL : ticket_submit(q, ticket, now);
     KHO_ASSERT(error != KHO_EBUSY);
-    if (!job_resolves(job))
-        job_release_request(job, &q->heap);
+    if (!ticket_resolves(ticket))
+        ticket_release_request(ticket, &q->heap);
     if (error != 0)
-        job_end(job, error);
+        ticket_end(ticket, error);
     if (problem != NULL)
-        job->completion.detail = problem;
+        ticket->completion.detail = problem;
 }
 
-static void job_start(struct kho_queue *q, struct job *job, struct kho_now now)
+static void ticket_start(struct kho_queue *q, struct ticket *ticket, struct kho_now now)
 {
-    if (job->request.operation == JOB_SCAN_CLOSE) {
-        scan_close(q, scan_find(&q->thread, job->request.scan));
-        job_end(job, 0);
-    } else if (job->request.operation == KHO_OP_COUNTERS) {
-        job_end(job, counters_store(job, q->thread.client));
-    } else if (job->request.operation == KHO_OP_COLLECTIONS_GRANTED) {
-        int status = collections_store(job, q->thread.client);
-        job_release_request(job, &q->heap);
-        job_end(job, status);
+    if (ticket->request.operation == TICKET_SCAN_CLOSE) {
+        scan_close(q, scan_find(&q->thread, ticket->request.scan));
+        ticket_end(ticket, 0);
+    } else if (ticket->request.operation == KHO_OP_COUNTERS) {
+        ticket_end(ticket, counters_store(ticket, q->thread.client));
+    } else if (ticket->request.operation == KHO_OP_COLLECTIONS_GRANTED) {
+        int status = collections_store(ticket, q->thread.client);
+        ticket_release_request(ticket, &q->heap);
+        ticket_end(ticket, status);
     } else {
-        job_start_call(q, job, now);
+        ticket_start_call(q, ticket, now);
     }
 }
 
@@ -591,9 +595,9 @@ static void thread_work(struct kho_queue *q)
     queue_collect_work(q, &work);
     struct kho_now now = os_now();
     while ((link = queue_pop(&work.accepted)) != NULL)
-        job_start(q, KHO_CONTAINER_OF(link, struct job, link), now);
+        ticket_start(q, KHO_CONTAINER_OF(link, struct ticket, link), now);
     while ((link = queue_pop(&work.cancelled)) != NULL)
-        job_cancel(KHO_CONTAINER_OF(link, struct job, cancel_link), now);
+        ticket_cancel(KHO_CONTAINER_OF(link, struct ticket, cancel_link), now);
     if (work.expiry_ns != UINT64_MAX)
         uv_timer_start(&thread->timer, on_timer, ms_until(work.expiry_ns, now) + 1, 0);
     if (work.shutting_down && !thread->closing) {

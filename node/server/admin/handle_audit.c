@@ -1,8 +1,8 @@
 /* handle_audit.c: AUDIT, which takes an auditor's acknowledgement and returns blocks of the audit
  * log (R13).
  *
- * A job first waits until the entries from before the request are readable, so that the auditor
- * misses no earlier access. It then waits until the log's single reader is free, and copies
+ * A coroutine first waits until the entries from before the request are readable, so that the
+ * auditor misses no earlier access. It then waits until the log's single reader is free, and copies
  * consecutive blocks into the response. It ends the response instead of waiting for the client, so
  * that no auditor can keep another one from reading. For the same reason, an auditor may have only
  * one request in flight.
@@ -46,7 +46,7 @@ enum frame_result handle_audit(struct conn *conn, const struct wire_header *head
     request->release = audit_release;
     request->sequence = kho_load64(body);
     request->mark = log->buffer.next;
-    job_begin(request);
+    coroutine_begin(request);
     return FRAME_DONE;
 }
 
@@ -70,23 +70,23 @@ static bool audit_write(struct request *request, struct crypto_bytes block)
     return true;
 }
 
-static enum job_result audit_finish(struct request *request, int status)
+static enum coroutine_result audit_finish(struct request *request, int status)
 {
     if (status < 0 && request->page_bytes == 0)
         request_respond(request, status);
     else if (audit_write(request, (struct crypto_bytes){0}))
         conn_frame_end(request->conn, 0, 0);
     request_end(request);
-    return JOB_DONE;
+    return COROUTINE_DONE;
 }
 
-enum job_result handle_audit_run(struct request *request)
+enum coroutine_result handle_audit_run(struct request *request)
 {
     struct server *server = server_of(request->conn);
     struct audit_log *log = server->auditing.log;
     if (server->auditing.reading != request &&
         (!audit_log_publish(log, request->mark) || server->auditing.reading != NULL))
-        return job_await_audit(request);
+        return coroutine_await_audit(request);
     server->auditing.reading = request;
     if (request->page_bytes == 0) {
         request->after = audit_log_oldest(log, request->sequence);
@@ -98,13 +98,13 @@ enum job_result handle_audit_run(struct request *request)
     while (request->sequence < request->mark && request->page_bytes < AUDIT_RESPONSE_BYTES) {
         struct crypto_bytes block;
         if (request->page_bytes > 0 && (request->conn->unsent_bytes >= CONN_UNSENT_MAX ||
-                                        !job_may_write(server, RESPONSE_BUFFER_LARGE)))
+                                        !coroutine_may_write(server, RESPONSE_BUFFER_LARGE)))
             break;
-        if (!job_may_write(server, RESPONSE_BUFFER_LARGE))
-            return JOB_STARVED;
+        if (!coroutine_may_write(server, RESPONSE_BUFFER_LARGE))
+            return COROUTINE_STARVED;
         int status = audit_log_read(log, request->sequence, &block);
         if (status == -EAGAIN)
-            return job_await_audit(request);
+            return coroutine_await_audit(request);
         if (status != 1 || !audit_write(request, block))
             return audit_finish(request, status);
         request->page_bytes += (uint32_t)block.len;

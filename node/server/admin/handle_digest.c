@@ -1,8 +1,8 @@
 /* handle_digest.c: returns the count, size and hash sum of each (collection, partition) in a range.
  *
- * A job visits the partitions of which this node is a replica, and writes one entry per collection
- * that has records there. The entries also report the partition's damage marker. If a damaged
- * partition has no records, an entry for KHO_ALL reports the marker. */
+ * A coroutine visits the partitions of which this node is a replica, and writes one entry per
+ * collection that has records there. The entries also report the partition's damage marker. If a
+ * damaged partition has no records, an entry for KHO_ALL reports the marker. */
 #include "node/server/admin/handle_digest.h"
 
 #include "node/rpc/access.h"
@@ -30,7 +30,7 @@ enum frame_result handle_digest(struct conn *conn, const struct wire_header *hea
     request->query.collection = collection;
     request->query.partition_from = from;
     request->query.partition_to = to;
-    job_begin(request);
+    coroutine_begin(request);
     return FRAME_DONE;
 }
 
@@ -78,7 +78,7 @@ static uint32_t digest_partition(struct request *request, uint32_t partition)
     return count;
 }
 
-enum job_result handle_digest_run(struct request *request)
+enum coroutine_result handle_digest_run(struct request *request)
 {
     struct conn *conn = request->conn;
     struct server *server = server_of(conn);
@@ -88,16 +88,16 @@ enum job_result handle_digest_run(struct request *request)
     uint32_t skip_cost = 1 + store_map(server->store)->collection_count / 16;
     while (request->query.partition_from < request->query.partition_to) {
         if (conn->unsent_bytes >= CONN_UNSENT_MAX)
-            return JOB_BLOCKED;
-        if (!job_may_write(server, RESPONSE_BUFFER_MIDDLE))
-            return JOB_STARVED;
+            return COROUTINE_BLOCKED;
+        if (!coroutine_may_write(server, RESPONSE_BUFFER_MIDDLE))
+            return COROUTINE_STARVED;
         if (server->work_units_left == 0)
-            return JOB_YIELD;
+            return COROUTINE_YIELD;
         uint32_t cost = skip_cost + digest_partition(request, request->query.partition_from++);
         server->work_units_left -= (uint32_t)kho_min(cost, server->work_units_left);
     }
     if (conn_frame_reserve(conn, request, WIRE_DIGEST, request->id, 0, 0) != NULL)
         conn_frame_end(conn, 0, 0);
     request_end(request);
-    return JOB_DONE;
+    return COROUTINE_DONE;
 }

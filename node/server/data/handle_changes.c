@@ -3,8 +3,8 @@
  *
  * A fence makes the shard refuse new versions at or below it, from the moment the request arrives.
  * The request waits until the fence is durable and all earlier writes are in the index. After that,
- * only a copy of a version that a quorum has accepted can appear at or below the fence. A job then
- * lists the changes, partition by partition, until the page is full.
+ * only a copy of a version that a quorum has accepted can appear at or below the fence. A coroutine
+ * then lists the changes, partition by partition, until the page is full.
  *
  * If the fence or one of those writes cannot be made durable, the request is refused: a restart
  * might forget the fence, or find the write. A partition with a damage marker is reported as
@@ -87,9 +87,9 @@ void handle_changes_resume(struct server *server)
             continue;
         queue_remove(link);
         if (status == 0)
-            job_begin(request);
+            coroutine_begin(request);
         else
-            job_stop(request, status);
+            coroutine_stop(request, status);
     }
 }
 
@@ -147,7 +147,7 @@ static bool changes_list_batch(struct server *server, struct request *request)
     return count < changes.count || changes.more;
 }
 
-static enum job_result changes_finish(struct request *request)
+static enum coroutine_result changes_finish(struct request *request)
 {
     const struct wire_list_request *cursor = &request->query;
     struct wire_changes_header header = {
@@ -162,21 +162,21 @@ static enum job_result changes_finish(struct request *request)
         conn_frame_end(request->conn, 0, 0);
     }
     request_end(request);
-    return JOB_DONE;
+    return COROUTINE_DONE;
 }
 
-enum job_result handle_changes_run(struct request *request)
+enum coroutine_result handle_changes_run(struct request *request)
 {
     struct server *server = server_of(request->conn);
     struct wire_list_request *cursor = &request->query;
     while (cursor->partition_from < cursor->partition_to && request->page_entries < cursor->limit &&
            request->page_batches < CHANGES_BATCHES_MAX) {
         if (request->conn->unsent_bytes >= CONN_UNSENT_MAX)
-            return JOB_BLOCKED;
-        if (!job_may_write(server, RESPONSE_BUFFER_MIDDLE))
-            return JOB_STARVED;
+            return COROUTINE_BLOCKED;
+        if (!coroutine_may_write(server, RESPONSE_BUFFER_MIDDLE))
+            return COROUTINE_STARVED;
         if (server->work_units_left == 0)
-            return JOB_YIELD;
+            return COROUTINE_YIELD;
         server->work_units_left--;
         request->page_batches++;
         if (access_is_replica(server, cursor->partition_from, request->replicas) &&

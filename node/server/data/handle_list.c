@@ -1,9 +1,9 @@
 /* handle_list.c: LIST, which returns the entries of a range of partitions in order, optionally with
  * their records.
  *
- * A job iterates over the index from the cursor. Cached records are looked up in groups of up to
- * STORE_LOOKUP_BATCH, so that their CPU cache misses overlap. Other records are read ahead, up to
- * SERVER_LIST_WINDOW at a time, and the store sorts those reads by disk location. Entries are
+ * A coroutine iterates over the index from the cursor. Cached records are looked up in groups of up
+ * to STORE_LOOKUP_BATCH, so that their CPU cache misses overlap. Other records are read ahead, up
+ * to SERVER_LIST_WINDOW at a time, and the store sorts those reads by disk location. Entries are
  * always written in the order of (partition, fingerprint). The response to one request is called a
  * page. A page ends at its limit of entries or bytes, or at the end of the range. Its last frame
  * has the next cursor.
@@ -46,7 +46,7 @@ enum frame_result handle_list(struct conn *conn, const struct wire_header *heade
     if (request == NULL)
         return backpressure_wait(conn, CONN_WAIT_POOL);
     if (modes_len > 0 && !request_body_allocate_admitted(request, modes_len)) {
-        job_stop(request, -ENOMEM);
+        coroutine_stop(request, -ENOMEM);
         return FRAME_DONE;
     }
     if (modes_len > 0)
@@ -60,7 +60,7 @@ enum frame_result handle_list(struct conn *conn, const struct wire_header *heade
     request->replicas = policy.replicas;
     if (query.limit == 0 || query.limit > KHO_FRAME_ENTRIES_MAX)
         request->query.limit = KHO_FRAME_ENTRIES_MAX;
-    job_begin(request);
+    coroutine_begin(request);
     return FRAME_DONE;
 }
 
@@ -176,7 +176,7 @@ static void list_deliver_completed(struct request *request)
     }
 }
 
-static enum job_result list_finish(struct request *request)
+static enum coroutine_result list_finish(struct request *request)
 {
     struct conn *conn = request->conn;
     struct wire_list_header header = {.next_partition = request->query.partition_from,
@@ -188,7 +188,7 @@ static enum job_result list_finish(struct request *request)
         conn_frame_end(conn, 0, 0);
     }
     request_end(request);
-    return JOB_DONE;
+    return COROUTINE_DONE;
 }
 
 /* Finds the next entry at the cursor. If the partition has none, it advances the cursor to the next
@@ -220,9 +220,9 @@ static void list_prepare_read(const struct request *request, const struct wire_l
 }
 
 /* Issues the read for an entry, or queues the entry without a record. Returns false and sets
- * *ret_why if the job must wait. */
+ * *ret_why if the coroutine must wait. */
 static bool list_issue(struct request *request, const struct wire_list_entry *entry,
-                       enum job_result *ret_why)
+                       enum coroutine_result *ret_why)
 {
     struct server *server = server_of(request->conn);
     bool readable = entry->state == WIRE_PRESENT || entry->state == WIRE_TOMBSTONE;
@@ -272,7 +272,7 @@ static bool list_group_write(struct request *request, const struct store_read *r
      * refused here and then read one at a time, and each would waste a whole batch of cache
      * lookups. */
     uint64_t outstanding_bytes = conn->unsent_bytes;
-    if (list_page_full(request) || !job_may_write(server_of(conn), bytes) ||
+    if (list_page_full(request) || !coroutine_may_write(server_of(conn), bytes) ||
         (outstanding_bytes > 0 && outstanding_bytes + bytes > CONN_UNSENT_MAX))
         return false;
     if (exists)
@@ -321,20 +321,20 @@ static bool list_write_cached(struct request *request)
     return written > 0 || request->query.partition_from == cursor.partition_to;
 }
 
-enum job_result handle_list_run(struct request *request)
+enum coroutine_result handle_list_run(struct request *request)
 {
     struct server *server = server_of(request->conn);
     struct conn *conn = request->conn;
     list_deliver_completed(request);
     while (!list_page_full(request)) {
         struct wire_list_entry entry;
-        enum job_result why = JOB_BLOCKED;
+        enum coroutine_result why = COROUTINE_BLOCKED;
         if (conn->unsent_bytes >= CONN_UNSENT_MAX)
-            return JOB_BLOCKED;
-        if (!job_may_write(server, RESPONSE_BUFFER_MIDDLE))
-            return JOB_STARVED;
+            return COROUTINE_BLOCKED;
+        if (!coroutine_may_write(server, RESPONSE_BUFFER_MIDDLE))
+            return COROUTINE_STARVED;
         if (server->work_units_left == 0)
-            return JOB_YIELD;
+            return COROUTINE_YIELD;
         if (request->query.mode == KHO_LIST_RECORDS && queue_empty(&request->queued_slots) &&
             list_partition_mode(request, request->query.partition_from) > WIRE_LISTED_INDEX &&
             list_write_cached(request))
@@ -351,7 +351,7 @@ enum job_result handle_list_run(struct request *request)
         list_cursor_after(&entry, &request->query.partition_from, &request->query.fingerprint);
         list_deliver_completed(request);
     }
-    return queue_empty(&request->queued_slots) ? list_finish(request) : JOB_BLOCKED;
+    return queue_empty(&request->queued_slots) ? list_finish(request) : COROUTINE_BLOCKED;
 }
 
 void handle_list_done(struct read_slot *slot)
@@ -361,5 +361,5 @@ void handle_list_done(struct read_slot *slot)
     if (request->error == 0)
         return;
     slot_end(slot);
-    job_finish_if_stopped(request);
+    coroutine_finish_if_stopped(request);
 }

@@ -3,8 +3,8 @@
  * Cached and absent records are served immediately. They are looked up in groups of up to
  * STORE_LOOKUP_BATCH, so that their CPU cache misses overlap. Each record is copied once, from its
  * block into the open frame. The other entries are deferred: they are copied out of the borrowed
- * frame, and a job issues their reads in order, several at a time. Each result is written when its
- * read completes. The last one seals the frame without KHO_FRAME_MORE.
+ * frame, and a coroutine issues their reads in order, several at a time. Each result is written
+ * when its read completes. The last one seals the frame without KHO_FRAME_MORE.
  *
  * A record that does not fit into a frame is announced with KHO_FRAME_LARGE. Its value follows in
  * DATA frames, without copying, as fast as the client reads them. A connection sends one such value
@@ -179,7 +179,7 @@ static void read_large_begin(struct conn *conn, struct read_slot *slot)
     record_encode_header(record, to + read_entry_size(slot->mode));
     conn_frame_added(conn, bytes, 1);
     conn_frame_end(conn, KHO_FRAME_LARGE | KHO_FRAME_MORE, 0);
-    job_schedule(conn);
+    coroutine_schedule(conn);
 }
 
 static bool read_still_allowed(const struct read_slot *slot)
@@ -229,7 +229,7 @@ static void read_large_end(struct read_slot *slot)
         conn->large_slot = NULL;
     slot_end(slot);
     if (request->error != 0) {
-        job_finish_if_stopped(request);
+        coroutine_finish_if_stopped(request);
         return;
     }
     bool ended = read_entry_done(request);
@@ -262,7 +262,7 @@ bool handle_read_send_large(struct conn *conn)
     while (conn->large_slot != NULL && conn->unsent_bytes < LARGE_UNSENT_MAX) {
         /* The read slot has reserved buffer memory for one frame. If the connection has no unsent
          * bytes, the next frame is therefore sent even if the buffer budget is exhausted. */
-        if (conn->unsent_bytes > 0 && !job_may_write(server_of(conn), RESPONSE_BUFFER_LARGE))
+        if (conn->unsent_bytes > 0 && !coroutine_may_write(server_of(conn), RESPONSE_BUFFER_LARGE))
             return false;
         struct read_slot *slot = conn->large_slot;
         const struct request *request = slot->request;
@@ -304,9 +304,9 @@ bool handle_read_done(struct read_slot *slot)
     if (request->error != 0 || stale) {
         slot_end(slot);
         if (request->error != 0)
-            job_finish_if_stopped(request);
+            coroutine_finish_if_stopped(request);
         else
-            job_stop(request, KHO_EEPOCHOLD);
+            coroutine_stop(request, KHO_EEPOCHOLD);
         return true;
     }
     if (request->large_slot != NULL) {
@@ -345,10 +345,10 @@ static void read_prepare(struct store_read *read, const struct wire_read_request
     read->key_len = query->key_len;
 }
 
-/* Takes a read slot (job.h) for an entry that has been looked up in the index. The caller starts
- * the read. If the job must wait, it returns NULL and sets *ret_why. */
+/* Takes a read slot (coroutine.h) for an entry that has been looked up in the index. The caller
+ * starts the read. If the coroutine must wait, it returns NULL and sets *ret_why. */
 static struct read_slot *read_issue(struct request *request, const struct wire_read_request *query,
-                                    const struct store_read *read, enum job_result *ret_why)
+                                    const struct store_read *read, enum coroutine_result *ret_why)
 {
     struct conn *conn = request->conn;
     uint32_t size = read->record_len > 0 ? store_record_size_max(read->record_len) : 0;
@@ -356,7 +356,7 @@ static struct read_slot *read_issue(struct request *request, const struct wire_r
     bool large = size > READ_DATA_MAX && query->mode != KHO_READ_HEADER;
     bool large_busy = conn->large_slot != NULL || !queue_empty(&conn->large_send_queue);
     if (large && (large_busy || request->reads_in_flight > 0)) {
-        *ret_why = JOB_BLOCKED;
+        *ret_why = COROUTINE_BLOCKED;
         return NULL;
     }
     uint32_t expected_bytes = query->mode == KHO_READ_HEADER ? KHO_RECORD_PREFIX_MAX
@@ -373,8 +373,8 @@ static struct read_slot *read_issue(struct request *request, const struct wire_r
 }
 
 /* A deferred entry is stored as its 4-byte position in the request, followed by the encoded entry
- * with the hash and partition from read_locate(). Those stay valid, because the job ends if the
- * epoch changes. */
+ * with the hash and partition from read_locate(). Those stay valid, because the coroutine ends if
+ * the epoch changes. */
 enum { READ_INDEX_BYTES = 4 };
 
 /* Consecutive entries of a frame, and their reads. */
@@ -407,19 +407,19 @@ static void read_lookup_deferred(const struct request *request, struct read_grou
     store_lookup(server->store, ret_group->reads, count);
 }
 
-enum job_result handle_read_run(struct request *request)
+enum coroutine_result handle_read_run(struct request *request)
 {
     struct server *server = server_of(request->conn);
     struct access_policy policy = {0};
     struct read_group group;
     group.count = 0;
     for (uint32_t i = 0; request->body_offset < request->body_len; i++) {
-        enum job_result why = JOB_BLOCKED;
+        enum coroutine_result why = COROUTINE_BLOCKED;
         /* Reads issued after a large value would hold their slots until that value is sent. */
         if (request->large_slot != NULL || (request->reading_large && request->reads_in_flight > 0))
-            return JOB_BLOCKED;
+            return COROUTINE_BLOCKED;
         if (server->work_units_left == 0)
-            return JOB_YIELD;
+            return COROUTINE_YIELD;
         if (i == group.count) {
             read_lookup_deferred(request, &group);
             i = 0;
@@ -438,10 +438,10 @@ enum job_result handle_read_run(struct request *request)
         bool done =
             !slot->read_started || store_read(server->store, &slot->read, server->shared.now);
         if (done && handle_read_done(slot))
-            return JOB_DONE;
+            return COROUTINE_DONE;
     }
     queue_remove(&request->link);
-    return JOB_DONE;
+    return COROUTINE_DONE;
 }
 
 /* --- Immediate responses ---------------------------------------------------------------------- */
@@ -450,7 +450,7 @@ enum job_result handle_read_run(struct request *request)
 static bool read_may_write(const struct server *server, const struct conn *conn, uint32_t bytes)
 {
     uint64_t outstanding_bytes = conn->unsent_bytes + conn->frame.len + conn->expected_bytes;
-    return job_may_write(server, bytes) &&
+    return coroutine_may_write(server, bytes) &&
            (outstanding_bytes == 0 || outstanding_bytes + bytes <= CONN_UNSENT_MAX);
 }
 
@@ -588,7 +588,7 @@ enum frame_result handle_read(struct conn *conn, const struct wire_header *heade
         request->pending_count = 0;
     }
     if (request->pending_count > 0) {
-        job_begin(request);
+        coroutine_begin(request);
         return FRAME_DONE;
     }
     if (conn->frame.owner == request)

@@ -3,11 +3,11 @@
 #define KHO_NODE_SERVER_DATA_HANDLE_READ_H
 
 #include "node/rpc/backpressure.h"
-#include "node/rpc/job.h"
+#include "node/rpc/coroutine.h"
 
 enum frame_result handle_read(struct conn *conn, const struct wire_header *header,
                               const uint8_t *body, uint32_t len);
-enum job_result handle_read_run(struct request *request);
+enum coroutine_result handle_read_run(struct request *request);
 /* Handles a completed read. Returns true if the request has ended or was stopped; the caller must
  * then not use it. */
 bool handle_read_done(struct read_slot *slot);

@@ -1,10 +1,10 @@
 /* handle_stream.c: streams the small records of many partitions in disk order, for backfills and
  * scans (stream.h).
  *
- * The request keeps the list of wanted partitions. A job takes blocks from the store and copies
- * them unchanged into response frames. The response to one request is called a page. A page ends
- * once the requested amount of the log has been examined, and its last frame has the next position.
- * Pages of different requests are served one at a time, in order of arrival.
+ * The request keeps the list of wanted partitions. A coroutine takes blocks from the store and
+ * copies them unchanged into response frames. The response to one request is called a page. A page
+ * ends once the requested amount of the log has been examined, and its last frame has the next
+ * position. Pages of different requests are served one at a time, in order of arrival.
  *
  * The status is KHO_EBUSY if too many requests are waiting or there is no memory. That may happen
  * in the middle of a page. The records sent so far stay valid, and the client restarts the page. */
@@ -12,7 +12,7 @@
 
 #include "node/rpc/access.h"
 #include "node/rpc/auditing.h"
-#include "node/rpc/job.h"
+#include "node/rpc/coroutine.h"
 
 /* A backfill forwards each frame as one WRITE_BLOCKS, which allows at most this many blocks. */
 enum { STREAM_FRAME_BLOCKS = 64 };
@@ -82,8 +82,9 @@ static void stream_release(struct request *request)
     queue->count = remaining;
     if (remaining == 0)
         return;
-    job_schedule(queue->pages[0].request->conn);
-    /* This may run after the step's jobs, when a connection closes, so request another step. */
+    coroutine_schedule(queue->pages[0].request->conn);
+    /* This may run after the step's coroutines, when a connection closes, so request another step.
+     */
     server->more_work = true;
 }
 
@@ -123,7 +124,7 @@ enum frame_result handle_stream(struct conn *conn, const struct wire_header *hea
     request->query.limit = query.frame;
     server->streams.pages[server->streams.count++] =
         (struct stream_page){.request = request, .query = query};
-    job_begin(request);
+    coroutine_begin(request);
     return FRAME_DONE;
 }
 
@@ -154,7 +155,7 @@ static void stream_write(struct request *request, const struct store_stream_bloc
     request->page_entries++;
 }
 
-static enum job_result stream_finish(struct request *request, int32_t status)
+static enum coroutine_result stream_finish(struct request *request, int32_t status)
 {
     struct conn *conn = request->conn;
     struct wire_stream_header header;
@@ -167,26 +168,26 @@ static enum job_result stream_finish(struct request *request, int32_t status)
         request_respond(request, status);
     }
     request_end(request);
-    return JOB_DONE;
+    return COROUTINE_DONE;
 }
 
-static enum job_result stream_continue(struct request *request, uint32_t *units)
+static enum coroutine_result stream_continue(struct request *request, uint32_t *units)
 {
     struct server *server = server_of(request->conn);
     for (;;) {
         struct store_stream_block block;
         if (request->conn->unsent_bytes >= CONN_UNSENT_MAX)
-            return JOB_BLOCKED;
-        if (!job_may_write(server, RESPONSE_BUFFER_LARGE))
-            return JOB_STARVED;
+            return COROUTINE_BLOCKED;
+        if (!coroutine_may_write(server, RESPONSE_BUFFER_LARGE))
+            return COROUTINE_STARVED;
         switch (store_stream_next(server->store, units, &block)) {
         case STORE_STREAM_BLOCK:
             stream_write(request, &block);
             break;
         case STORE_STREAM_WAIT:
-            return JOB_BLOCKED;
+            return COROUTINE_BLOCKED;
         case STORE_STREAM_YIELD:
-            return JOB_YIELD;
+            return COROUTINE_YIELD;
         case STORE_STREAM_END:
             return stream_finish(request, 0);
         case STORE_STREAM_FAILED:
@@ -195,13 +196,13 @@ static enum job_result stream_continue(struct request *request, uint32_t *units)
     }
 }
 
-enum job_result handle_stream_run(struct request *request)
+enum coroutine_result handle_stream_run(struct request *request)
 {
     struct server *server = server_of(request->conn);
     struct stream_page *first = &server->streams.pages[0];
     KHO_ASSERT(server->streams.count > 0 && server->streams.count <= SERVER_STREAMS_MAX);
     if (first->request != request)
-        return JOB_BLOCKED;
+        return COROUTINE_BLOCKED;
     if (!first->begun &&
         store_stream_begin(server->store, request, &first->query, request->body) != 0)
         return stream_finish(request, KHO_EBUSY);
@@ -212,7 +213,7 @@ enum job_result handle_stream_run(struct request *request)
     first->begun = true;
     uint32_t units = (uint32_t)kho_min(server->work_units_left, STREAM_UNITS);
     server->work_units_left -= units;
-    enum job_result result = stream_continue(request, &units);
+    enum coroutine_result result = stream_continue(request, &units);
     server->work_units_left += units;
     return result;
 }
@@ -226,7 +227,7 @@ void handle_stream_preempt(struct server *server)
         return;
     for (uint32_t i = 1; i < queue->count; i++)
         if (queue->pages[i].request->conn->account != running->conn->account) {
-            job_stop(running, KHO_EBUSY);
+            coroutine_stop(running, KHO_EBUSY);
             return;
         }
 }

@@ -1,8 +1,8 @@
 /* handle_group.c: LIST with KHO_LIST_GROUP, which returns the keys of one group, so that a client
  * can erase them without the right to read or list anything else (R14).
  *
- * The index has no keys, so a job reads each record that may belong to the group, and compares its
- * placement key. Those are the records in one short range of fingerprints (key.h).
+ * The index has no keys, so a coroutine reads each record that may belong to the group, and
+ * compares its placement key. Those are the records in one short range of fingerprints (key.h).
  *
  * The client must learn nothing about other groups, and a short key can be guessed from its
  * fingerprint. The returned cursor is therefore never derived from another group's fingerprint. A
@@ -56,7 +56,7 @@ enum frame_result handle_group(struct conn *conn, const struct wire_header *head
     if (status == 0 && !request_body_allocate_admitted(request, group_len))
         status = -ENOMEM;
     if (status != 0) {
-        job_stop(request, status);
+        coroutine_stop(request, status);
         return FRAME_DONE;
     }
     memcpy(request->body, group, group_len);
@@ -64,7 +64,7 @@ enum frame_result handle_group(struct conn *conn, const struct wire_header *head
     if (query->limit == 0 || query->limit > KHO_FRAME_ENTRIES_MAX)
         query->limit = KHO_FRAME_ENTRIES_MAX;
     auditing_group(request, &policy);
-    job_begin(request);
+    coroutine_begin(request);
     return FRAME_DONE;
 }
 
@@ -163,7 +163,7 @@ static int group_deliver_completed(struct request *request)
     return 0;
 }
 
-static enum job_result group_finish(struct request *request)
+static enum coroutine_result group_finish(struct request *request)
 {
     const struct wire_list_request *cursor = &request->query;
     struct wire_list_header header = {.next_partition = cursor->partition_from,
@@ -178,7 +178,7 @@ static enum job_result group_finish(struct request *request)
         conn_frame_end(request->conn, damaged ? KHO_FRAME_DAMAGED : 0, 0);
     }
     request_end(request);
-    return JOB_DONE;
+    return COROUTINE_DONE;
 }
 
 /* --- Reading ---------------------------------------------------------------------------------- */
@@ -198,7 +198,7 @@ static bool group_next(struct request *request, struct wire_list_entry *ret_entr
 }
 
 static bool group_read(struct request *request, const struct wire_list_entry *entry,
-                       enum job_result *ret_why)
+                       enum coroutine_result *ret_why)
 {
     struct server *server = server_of(request->conn);
     struct read_slot *slot = slot_begin(request, store_record_size_max(entry->record_len),
@@ -220,15 +220,15 @@ static bool group_read(struct request *request, const struct wire_list_entry *en
     return true;
 }
 
-enum job_result handle_group_run(struct request *request)
+enum coroutine_result handle_group_run(struct request *request)
 {
     struct server *server = server_of(request->conn);
     int status;
     while ((status = group_deliver_completed(request)) == 0 && !request->done) {
         struct wire_list_entry entry;
-        enum job_result why = JOB_BLOCKED;
+        enum coroutine_result why = COROUTINE_BLOCKED;
         if (server->work_units_left == 0)
-            return JOB_YIELD;
+            return COROUTINE_YIELD;
         server->work_units_left--;
         request->done = !group_next(request, &entry);
         if (request->done)
@@ -238,8 +238,8 @@ enum job_result handle_group_run(struct request *request)
         cursor_after(&request->query, &entry);
     }
     if (status != 0) {
-        job_stop(request, status);
-        return JOB_DONE;
+        coroutine_stop(request, status);
+        return COROUTINE_DONE;
     }
-    return queue_empty(&request->queued_slots) ? group_finish(request) : JOB_BLOCKED;
+    return queue_empty(&request->queued_slots) ? group_finish(request) : COROUTINE_BLOCKED;
 }

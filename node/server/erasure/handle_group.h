@@ -4,11 +4,11 @@
 #define KHO_NODE_SERVER_ERASURE_HANDLE_GROUP_H
 
 #include "node/rpc/backpressure.h"
-#include "node/rpc/job.h"
+#include "node/rpc/coroutine.h"
 
 /* Starts listing the keys of one group. `len` must be at least WIRE_LIST_REQUEST. */
 enum frame_result handle_group(struct conn *conn, const struct wire_header *header,
                                const uint8_t *body, uint32_t len);
-enum job_result handle_group_run(struct request *request);
+enum coroutine_result handle_group_run(struct request *request);
 
 #endif

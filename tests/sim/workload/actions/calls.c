@@ -20,7 +20,7 @@
 
 enum { CALM_RACES = 4, CALM_DEADLINE_MS = 20000, STALE_DEPTH_MAX = 20 };
 
-struct job_item {
+struct ticket_item {
     size_t tracked; /* index in tracked_keys; SIZE_MAX for an append whose key is not known yet */
     uint32_t history_key;
     size_t op;
@@ -29,16 +29,16 @@ struct job_item {
     bool is_retry; /* this is a retry with the token */
 };
 
-struct job {
+struct ticket {
     struct call_result result;
     struct workload *w;
     uint32_t client;
     enum client_verb verb;
     size_t count;
     uint32_t deadline_ms;
-    bool is_rival; /* it races with another job, and does not lead to its client's next call */
+    bool is_rival; /* it races with another ticket, and does not lead to its client's next call */
     bool is_calm;  /* there are no faults, so its writes must not fail */
-    struct job_item items[WORKLOAD_BATCH_MAX];
+    struct ticket_item items[WORKLOAD_BATCH_MAX];
 };
 
 /* --- Values ----------------------------------------------------------------------------------- */
@@ -200,11 +200,11 @@ static bool status_fits_outcome(const struct kho_result *r)
 }
 
 /* Checks and counts false conditions and verdicts. */
-static void record_cas_result(struct job *job, const struct job_item *item,
+static void record_cas_result(struct ticket *ticket, const struct ticket_item *item,
                               const struct kho_result *r)
 {
-    struct workload *w = job->w;
-    if (job->is_calm && r->status != 0 && r->status != KHO_ECHANGED &&
+    struct workload *w = ticket->w;
+    if (ticket->is_calm && r->status != 0 && r->status != KHO_ECHANGED &&
         !workload_exempts(w, EXEMPT_verdict_hidden, r->status == KHO_EUNDECIDABLE))
         sim_fail(w->sim, "without faults, a conditional write of key %u fails with %d",
                  item->history_key, r->status);
@@ -236,13 +236,14 @@ static enum history_result history_result_of(const struct kho_result *r)
                                            : HISTORY_IN_DOUBT;
 }
 
-static void record_write_result(struct job *job, struct job_item *item, const struct kho_result *r)
+static void record_write_result(struct ticket *ticket, struct ticket_item *item,
+                                const struct kho_result *r)
 {
-    struct workload *w = job->w;
+    struct workload *w = ticket->w;
     enum history_result outcome = history_result_of(r);
     if (!status_fits_outcome(r))
         sim_fail(w->sim, "a write ended with status %d and outcome %d", r->status, (int)r->outcome);
-    if (job->verb == CLIENT_APPEND && item->tracked == SIZE_MAX && r->key != NULL &&
+    if (ticket->verb == CLIENT_APPEND && item->tracked == SIZE_MAX && r->key != NULL &&
         r->key_len == 16)
         item->tracked = track_key(w, r->key, r->key_len, item->history_key, true);
     if (outcome == HISTORY_OK && item->tracked == SIZE_MAX)
@@ -255,12 +256,12 @@ static void record_write_result(struct job *job, struct job_item *item, const st
     w->ops_in_doubt += outcome == HISTORY_IN_DOUBT;
     history_end(&w->history, item->op, outcome, 0, version_of(r));
     item->token = r->token;
-    record_cas_result(job, item, r);
+    record_cas_result(ticket, item, r);
 }
 
-/* --- Jobs ------------------------------------------------------------------------------------- */
+/* --- Tickets ---------------------------------------------------------------------------------- */
 
-static void job_start(struct job *job);
+static void ticket_start(struct ticket *ticket);
 static void client_next_call(void *owner, uint64_t client);
 
 static void call_ended(struct workload *w)
@@ -278,69 +279,71 @@ void workload_call_completed(struct workload *w, uint32_t client)
                   client_next_call, w, client);
 }
 
-static void job_finish(struct job *job)
+static void ticket_finish(struct ticket *ticket)
 {
-    if (job->is_rival)
-        call_ended(job->w);
+    if (ticket->is_rival)
+        call_ended(ticket->w);
     else
-        workload_call_completed(job->w, job->client);
-    call_result_fini(&job->result);
-    free(job);
+        workload_call_completed(ticket->w, ticket->client);
+    call_result_fini(&ticket->result);
+    free(ticket);
 }
 
-static struct access_need job_need(const struct job *job)
+static struct access_need ticket_need(const struct ticket *ticket)
 {
-    bool read = job->verb == CLIENT_GET || job->verb == CLIENT_STAT;
-    bool in_events = job->verb == CLIENT_APPEND || job->items[0].tracked >= job->w->plan.keys;
+    bool read = ticket->verb == CLIENT_GET || ticket->verb == CLIENT_STAT;
+    bool in_events =
+        ticket->verb == CLIENT_APPEND || ticket->items[0].tracked >= ticket->w->plan.keys;
     return (struct access_need){in_events ? 2 : 1, read ? KHO_RIGHT_READ : KHO_RIGHT_WRITE};
 }
 
-/* Removes all items from the job except the writes in doubt that will be retried. Returns false if
- * none remain.
+/* Removes all items from the ticket except the writes in doubt that will be retried. Returns false
+ * if none remain.
  *
  * In a run at the memory limit, retries stop when the faults end. A write of a new key to a full
  * replica stays in doubt until the limit is raised, and that happens only after all calls have
  * ended, so the retries would go on forever. The same applies to a client that has lost its grant,
  * and to an unsurvivable run, in which a key may have no quorum until the admin accepts the loss.
  */
-static bool job_keep_retries(struct job *job)
+static bool ticket_keep_retries(struct ticket *ticket)
 {
-    const struct call_result *result = &job->result;
+    const struct call_result *result = &ticket->result;
     size_t kept = 0;
-    if (job->w->faults_stopped && (job->w->plan.at_memory_limit || job->w->plan.unsurvivable ||
-                                   access_may_deny(job->w, job->client, result, job_need(job))))
+    if (ticket->w->faults_stopped &&
+        (ticket->w->plan.at_memory_limit || ticket->w->plan.unsurvivable ||
+         access_may_deny(ticket->w, ticket->client, result, ticket_need(ticket))))
         return false;
-    for (size_t i = 0; i < job->count; i++) {
-        if (result->results[i].outcome != KHO_IN_DOUBT || job->items[i].tracked == SIZE_MAX ||
+    for (size_t i = 0; i < ticket->count; i++) {
+        if (result->results[i].outcome != KHO_IN_DOUBT || ticket->items[i].tracked == SIZE_MAX ||
             result->results[i].status == KHO_EUNDECIDABLE ||
-            !rng_chance(&job->w->rng[job->client], job->w->plan.retry_ppm))
+            !rng_chance(&ticket->w->rng[ticket->client], ticket->w->plan.retry_ppm))
             continue;
-        job->items[kept] = job->items[i];
-        job->items[kept++].is_retry = true;
+        ticket->items[kept] = ticket->items[i];
+        ticket->items[kept++].is_retry = true;
     }
-    job->count = kept;
+    ticket->count = kept;
     return kept > 0;
 }
 
-static void job_retry(void *owner, uint64_t arg)
+static void ticket_retry(void *owner, uint64_t arg)
 {
-    struct job *job = owner;
+    struct ticket *ticket = owner;
     (void)arg;
-    job_start(job);
+    ticket_start(ticket);
 }
 
-/* Ends a job that has no results. If `refused` is set, the call was not submitted, so its writes
+/* Ends a ticket that has no results. If `refused` is set, the call was not submitted, so its writes
  * had no effect, except that a retried write stays in doubt. Otherwise the call was lost, for
  * example in a crash of its client, and all its writes are in doubt. */
-static void job_abandon(struct job *job, bool refused)
+static void ticket_abandon(struct ticket *ticket, bool refused)
 {
-    for (size_t i = 0; i < job->count; i++) {
-        bool no_effect = job->verb == CLIENT_GET || job->verb == CLIENT_STAT ||
-                         (refused && !job->items[i].is_retry);
-        history_end(&job->w->history, job->items[i].op,
+    for (size_t i = 0; i < ticket->count; i++) {
+        bool no_effect = ticket->verb == CLIENT_GET || ticket->verb == CLIENT_STAT ||
+                         (refused && !ticket->items[i].is_retry);
+        history_end(&ticket->w->history, ticket->items[i].op,
                     no_effect ? HISTORY_NO_EFFECT : HISTORY_IN_DOUBT, 0, (struct version){0});
     }
-    job_finish(job);
+    ticket_finish(ticket);
 }
 
 void workload_check_deadline(struct workload *w, uint32_t client, const struct call_result *result,
@@ -351,44 +354,45 @@ void workload_check_deadline(struct workload *w, uint32_t client, const struct c
                  deadline_ms, (unsigned long long)((result->ended_ns - result->begun_ns) / SIM_MS));
 }
 
-static void job_done(struct call_result *result, void *arg)
+static void ticket_done(struct call_result *result, void *arg)
 {
-    struct job *job = arg;
-    struct workload *w = job->w;
-    bool read = job->verb == CLIENT_GET || job->verb == CLIENT_STAT;
+    struct ticket *ticket = arg;
+    struct workload *w = ticket->w;
+    bool read = ticket->verb == CLIENT_GET || ticket->verb == CLIENT_STAT;
     if (result->crashed || w->sim->failed) {
-        job_abandon(job, false);
+        ticket_abandon(ticket, false);
         return;
     }
-    workload_check_deadline(w, job->client, result, job->deadline_ms);
-    if (result->count != job->count) {
-        sim_fail(w->sim, "client %u: a batch of %zu records has %zu results", job->client,
-                 job->count, result->count);
-        job_abandon(job, false);
+    workload_check_deadline(w, ticket->client, result, ticket->deadline_ms);
+    if (result->count != ticket->count) {
+        sim_fail(w->sim, "client %u: a batch of %zu records has %zu results", ticket->client,
+                 ticket->count, result->count);
+        ticket_abandon(ticket, false);
         return;
     }
-    for (size_t i = 0; i < job->count; i++) {
+    for (size_t i = 0; i < ticket->count; i++) {
         const struct kho_result *r = &result->results[i];
-        struct job_item *item = &job->items[i];
+        struct ticket_item *item = &ticket->items[i];
         sim_trace(w->sim,
                   "client %u: verb %d key %u value %llu: status %d outcome %d version %llu.%u",
-                  job->client, (int)job->verb, item->history_key, (unsigned long long)item->value,
-                  r->status, read ? 0 : (int)r->outcome, (unsigned long long)r->version.counter,
-                  r->version.writer);
-        access_check_status(w, job->client, result, job_need(job), r->status);
-        w->checked.reader_records += job->client >= w->plan.writers && r->status == 0;
+                  ticket->client, (int)ticket->verb, item->history_key,
+                  (unsigned long long)item->value, r->status, read ? 0 : (int)r->outcome,
+                  (unsigned long long)r->version.counter, r->version.writer);
+        access_check_status(w, ticket->client, result, ticket_need(ticket), r->status);
+        w->checked.reader_records += ticket->client >= w->plan.writers && r->status == 0;
         if (read)
             record_read_result(w, &w->tracked_keys[item->tracked], item->op, r,
-                               job->verb == CLIENT_STAT);
+                               ticket->verb == CLIENT_STAT);
         else
-            record_write_result(job, item, r);
+            record_write_result(ticket, item, r);
     }
-    if (!read && !w->sim->failed && job_keep_retries(job)) {
+    if (!read && !w->sim->failed && ticket_keep_retries(ticket)) {
         call_result_fini(result);
-        sim_after(w->sim, 1 + rng_below(&w->rng[job->client], 300 * SIM_MS), job_retry, job, 0);
+        sim_after(w->sim, 1 + rng_below(&w->rng[ticket->client], 300 * SIM_MS), ticket_retry,
+                  ticket, 0);
         return;
     }
-    job_finish(job);
+    ticket_finish(ticket);
 }
 
 static void on_cancel_timer(void *owner, uint64_t call)
@@ -409,26 +413,26 @@ void workload_maybe_cancel(struct workload *w, struct sim_client *sim_client, kh
     sim_after(w->sim, rng_below(&cancel->rng, 5 * SIM_MS), on_cancel_timer, sim_client, call);
 }
 
-static void job_start(struct job *job)
+static void ticket_start(struct ticket *ticket)
 {
-    struct workload *w = job->w;
-    struct sim_client *sim_client = &w->cluster->clients[job->client];
+    struct workload *w = ticket->w;
+    struct sim_client *sim_client = &w->cluster->clients[ticket->client];
     struct kho_item items[WORKLOAD_BATCH_MAX];
     uint8_t *values[WORKLOAD_BATCH_MAX] = {0};
     if (w->sim->failed || sim_client->client == NULL) {
-        job_abandon(job, true);
+        ticket_abandon(ticket, true);
         return;
     }
     memset(items, 0, sizeof items);
     bool event = false;
-    for (size_t i = 0; i < job->count; i++) {
-        struct job_item *item = &job->items[i];
+    for (size_t i = 0; i < ticket->count; i++) {
+        struct ticket_item *item = &ticket->items[i];
         if (item->tracked != SIZE_MAX) {
             items[i].key = w->tracked_keys[item->tracked].bytes;
             items[i].key_len = w->tracked_keys[item->tracked].len;
             event = w->tracked_keys[item->tracked].in_events;
         }
-        if (job->verb == CLIENT_PUT || job->verb == CLIENT_APPEND)
+        if (ticket->verb == CLIENT_PUT || ticket->verb == CLIENT_APPEND)
             items[i].value = values[i] = value_make(w, item->value, &items[i].value_len);
         const struct history_op *op = &w->history.ops[item->op];
         items[i].condition = op->keeps_age ? KHO_IF_VERSION_KEEP_AGE : op->condition;
@@ -437,20 +441,20 @@ static void job_start(struct job *job)
         if (item->is_retry)
             items[i].token = &item->token;
     }
-    event |= job->verb == CLIENT_APPEND;
-    job->result = (struct call_result){.on_done = job_done, .arg = job};
-    int rc = submit_records(&job->result, sim_client, job->verb, event ? "events" : "records",
-                            items, job->count, job->deadline_ms);
-    for (size_t i = 0; i < job->count; i++)
+    event |= ticket->verb == CLIENT_APPEND;
+    ticket->result = (struct call_result){.on_done = ticket_done, .arg = ticket};
+    int rc = submit_records(&ticket->result, sim_client, ticket->verb, event ? "events" : "records",
+                            items, ticket->count, ticket->deadline_ms);
+    for (size_t i = 0; i < ticket->count; i++)
         free(values[i]);
     if (rc == KHO_EBUSY || rc == KHO_ECLOSED) {
-        job_abandon(job, true);
+        ticket_abandon(ticket, true);
     } else if (rc != 0) {
-        sim_fail(w->sim, "client %u: a call with verb %d was rejected with error %d", job->client,
-                 (int)job->verb, rc);
-        job_abandon(job, true);
+        sim_fail(w->sim, "client %u: a call with verb %d was rejected with error %d",
+                 ticket->client, (int)ticket->verb, rc);
+        ticket_abandon(ticket, true);
     } else {
-        workload_maybe_cancel(w, sim_client, job->result.call);
+        workload_maybe_cancel(w, sim_client, ticket->result.call);
     }
 }
 
@@ -470,37 +474,38 @@ static enum client_verb pick_verb(struct workload *w, struct kho_random *rng)
     return random_number < p->append_ppm ? CLIENT_APPEND : CLIENT_PUT;
 }
 
-static void pick_item(struct workload *w, struct job *job, struct job_item *item, bool event)
+static void pick_item(struct workload *w, struct ticket *ticket, struct ticket_item *item,
+                      bool event)
 {
-    bool read = job->verb == CLIENT_GET || job->verb == CLIENT_STAT;
-    *item = (struct job_item){.tracked = SIZE_MAX};
-    if (job->verb == CLIENT_APPEND) {
+    bool read = ticket->verb == CLIENT_GET || ticket->verb == CLIENT_STAT;
+    *item = (struct ticket_item){.tracked = SIZE_MAX};
+    if (ticket->verb == CLIENT_APPEND) {
         item->history_key = history_key(&w->history);
     } else {
         /* In `tracked_keys`, the keys of "records" come first, followed by the keys that appends
          * created in "events". */
         size_t from = event ? w->plan.keys : 0;
         size_t count = event ? w->tracked_count - w->plan.keys : w->plan.keys;
-        item->tracked = from + rng_below(&w->rng[job->client], count);
+        item->tracked = from + rng_below(&w->rng[ticket->client], count);
         item->history_key = w->tracked_keys[item->tracked].history_key;
     }
-    if (job->verb == CLIENT_PUT || job->verb == CLIENT_APPEND)
+    if (ticket->verb == CLIENT_PUT || ticket->verb == CLIENT_APPEND)
         item->value = value_new(w);
-    item->op = history_begin(&w->history, item->history_key, job->client,
+    item->op = history_begin(&w->history, item->history_key, ticket->client,
                              read ? HISTORY_READ : HISTORY_WRITE, item->value);
 }
 
-static struct job *job_create(struct workload *w, uint32_t client, enum client_verb verb)
+static struct ticket *ticket_create(struct workload *w, uint32_t client, enum client_verb verb)
 {
-    struct job *job = calloc(1, sizeof *job);
-    KHO_ASSERT(job != NULL);
-    job->w = w;
-    job->client = client;
-    job->verb = verb;
-    job->deadline_ms = w->plan.deadline_ms;
+    struct ticket *ticket = calloc(1, sizeof *ticket);
+    KHO_ASSERT(ticket != NULL);
+    ticket->w = w;
+    ticket->client = client;
+    ticket->verb = verb;
+    ticket->deadline_ms = w->plan.deadline_ms;
     w->calls_in_flight++;
     w->calls_made++;
-    return job;
+    return ticket;
 }
 
 /* --- Conditions and races --------------------------------------------------------------------- */
@@ -561,23 +566,23 @@ static void pick_condition(struct workload *w, struct history_op *write)
     write->keeps_age = rng_below(&w->condition_rng, 4) == 0 && may_keep_age(&w->history, write);
 }
 
-/* Makes every other client write the job's keys under the same conditions. */
-static void rivals_start(const struct job *job)
+/* Makes every other client write the ticket's keys under the same conditions. */
+static void rivals_start(const struct ticket *ticket)
 {
-    struct workload *w = job->w;
+    struct workload *w = ticket->w;
     for (uint32_t client = 0; client < w->plan.writers; client++) {
-        if (client == job->client)
+        if (client == ticket->client)
             continue;
-        struct job *rival =
-            job_create(w, client, rng_below(&w->condition_rng, 4) == 0 ? CLIENT_DEL : CLIENT_PUT);
+        struct ticket *rival = ticket_create(
+            w, client, rng_below(&w->condition_rng, 4) == 0 ? CLIENT_DEL : CLIENT_PUT);
         rival->is_rival = true;
-        rival->is_calm = job->is_calm;
-        rival->deadline_ms = job->deadline_ms;
-        rival->count = job->count;
-        for (size_t i = 0; i < job->count; i++) {
-            struct job_item *item = &rival->items[i];
-            struct history_op *first = &w->history.ops[job->items[i].op];
-            *item = job->items[i];
+        rival->is_calm = ticket->is_calm;
+        rival->deadline_ms = ticket->deadline_ms;
+        rival->count = ticket->count;
+        for (size_t i = 0; i < ticket->count; i++) {
+            struct ticket_item *item = &rival->items[i];
+            struct history_op *first = &w->history.ops[ticket->items[i].op];
+            *item = ticket->items[i];
             if (first->keeps_age && rival->verb == CLIENT_PUT &&
                 rng_below(&w->condition_rng, 2) == 0) {
                 first->shared = true;
@@ -586,40 +591,40 @@ static void rivals_start(const struct job *job)
             item->value = rival->verb == CLIENT_PUT ? value_new(w) : 0;
             item->op =
                 history_begin(&w->history, item->history_key, client, HISTORY_WRITE, item->value);
-            w->history.ops[item->op].condition = w->history.ops[job->items[i].op].condition;
-            w->history.ops[item->op].if_version = w->history.ops[job->items[i].op].if_version;
+            w->history.ops[item->op].condition = w->history.ops[ticket->items[i].op].condition;
+            w->history.ops[item->op].if_version = w->history.ops[ticket->items[i].op].if_version;
             if (w->plan.copying)
                 make_late_copy(w, &w->history.ops[item->op]);
         }
-        job_start(rival);
+        ticket_start(rival);
     }
 }
 
-static void job_add_conditions(struct job *job, bool race)
+static void ticket_add_conditions(struct ticket *ticket, bool race)
 {
-    for (size_t i = 0; i < job->count; i++) {
-        struct history_op *write = &job->w->history.ops[job->items[i].op];
-        if (job->w->plan.copying)
-            make_late_copy(job->w, write);
+    for (size_t i = 0; i < ticket->count; i++) {
+        struct history_op *write = &ticket->w->history.ops[ticket->items[i].op];
+        if (ticket->w->plan.copying)
+            make_late_copy(ticket->w, write);
         else
-            pick_condition(job->w, write);
+            pick_condition(ticket->w, write);
     }
     if (race)
-        rivals_start(job);
+        rivals_start(ticket);
 }
 
 void workload_race_without_faults(struct workload *w, void (*disturb)(struct workload *w))
 {
     for (int race = 0; race < CALM_RACES && !w->sim->failed; race++) {
-        struct job *job = job_create(w, 0, CLIENT_PUT);
-        job->is_calm = true;
-        job->deadline_ms = CALM_DEADLINE_MS;
-        job->count = 1 + rng_below(&w->condition_rng, 4);
-        for (size_t i = 0; i < job->count; i++)
-            pick_item(w, job, &job->items[i], false);
+        struct ticket *ticket = ticket_create(w, 0, CLIENT_PUT);
+        ticket->is_calm = true;
+        ticket->deadline_ms = CALM_DEADLINE_MS;
+        ticket->count = 1 + rng_below(&w->condition_rng, 4);
+        for (size_t i = 0; i < ticket->count; i++)
+            pick_item(w, ticket, &ticket->items[i], false);
         w->calls_completed = false;
-        job_add_conditions(job, true);
-        job_start(job);
+        ticket_add_conditions(ticket, true);
+        ticket_start(ticket);
         disturb(w);
         if (!sim_run(w->sim, w->sim->now_ns + 60 * SIM_S, &w->calls_completed))
             sim_fail(w->sim, "without faults, a race of conditional writes does not end");
@@ -649,16 +654,16 @@ static void client_next_call(void *owner, uint64_t client)
     enum client_verb verb = pick_verb(w, &w->rng[client]);
     if (client >= w->plan.writers && verb != CLIENT_STAT)
         verb = CLIENT_GET;
-    struct job *job = job_create(w, (uint32_t)client, verb);
-    job->count = 1 + rng_below(&w->rng[client], w->plan.batch_max);
-    bool overwrites = job->verb == CLIENT_PUT || job->verb == CLIENT_DEL;
+    struct ticket *ticket = ticket_create(w, (uint32_t)client, verb);
+    ticket->count = 1 + rng_below(&w->rng[client], w->plan.batch_max);
+    bool overwrites = ticket->verb == CLIENT_PUT || ticket->verb == CLIENT_DEL;
     bool event =
         !overwrites && w->tracked_count > w->plan.keys && rng_below(&w->rng[client], 4) == 0;
-    for (size_t i = 0; i < job->count; i++)
-        pick_item(w, job, &job->items[i], event);
+    for (size_t i = 0; i < ticket->count; i++)
+        pick_item(w, ticket, &ticket->items[i], event);
     if (overwrites && (w->plan.copying || rng_chance(&w->condition_rng, w->plan.condition_ppm)))
-        job_add_conditions(job, rng_chance(&w->condition_rng, w->plan.race_ppm));
-    job_start(job);
+        ticket_add_conditions(ticket, rng_chance(&w->condition_rng, w->plan.race_ppm));
+    ticket_start(ticket);
 }
 
 void workload_create_keys(struct workload *w)

@@ -2,7 +2,7 @@
 #include "tests/lib/node/large_value.h"
 
 #include "node/rpc/context.h"
-#include "node/rpc/job.h"
+#include "node/rpc/coroutine.h"
 #include "node/server/dispatch.h"
 
 /* Lists all pages, and checks the order of the entries and their records. Returns the number of
@@ -189,7 +189,7 @@ static void test_list_advances_with_few_units(void **state)
     serving_send(s, 0, &frame, WIRE_LIST, 0);
     for (int step = 0; step < 20; step++) {
         server->work_units_left = 4;
-        dispatch_jobs(server);
+        dispatch_coroutines(server);
     }
     assert_int_equal(fake->read_count, 20);
     while (fake_reads_end(100) > 0)

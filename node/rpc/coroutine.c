@@ -1,17 +1,18 @@
-/* job.c: requests that run over several steps (reads, listings, streams and digests), and the slots
- * for their reads.
+/* coroutine.c: requests that run over several steps (reads, listings, streams and digests), and the
+ * slots for their reads.
  *
- * Jobs run connection by connection, until they have issued all their reads or written all their
- * entries. Reads complete in any order, and the last one ends the job. A job pauses if:
+ * Coroutines run connection by connection, until they have issued all their reads or written all
+ * their entries. Reads complete in any order, and the last one ends the coroutine. A coroutine
+ * pauses if:
  *
  * - the step's work units are used up (the shard then requests another step immediately);
  * - its connection has too many unsent responses;
  * - the responses of all connections exhaust the buffer budget; or
  * - all read slots are in use.
  *
- * If the map changes or the connection closes, the job stops issuing reads and ends when those in
- * flight have completed. */
-#include "node/rpc/job.h"
+ * If the map changes or the connection closes, the coroutine stops issuing reads and ends when
+ * those in flight have completed. */
+#include "node/rpc/coroutine.h"
 
 #include <errno.h>
 
@@ -19,7 +20,7 @@
 enum { SLOT_BLOCK_BYTES = 16 << 10 };
 static const uint64_t PINNED_MIN = 20u << 20;
 
-int job_slots_init(struct server *server)
+int coroutine_slots_init(struct server *server)
 {
     size_t bytes = sizeof *server->slots * SERVER_READS_MAX;
     server->slots = env_allocate(server->env, bytes, 0);
@@ -35,7 +36,7 @@ int job_slots_init(struct server *server)
     return 0;
 }
 
-void job_slots_fini(struct server *server)
+void coroutine_slots_fini(struct server *server)
 {
     env_release(server->env, server->slots, sizeof *server->slots * SERVER_READS_MAX);
     server->slots = NULL;
@@ -54,7 +55,7 @@ static uint32_t slot_budget_needed(uint32_t expected_bytes)
 }
 
 struct read_slot *slot_begin(struct request *request, uint32_t record_bytes,
-                             uint32_t expected_bytes, enum job_result *ret_why)
+                             uint32_t expected_bytes, enum coroutine_result *ret_why)
 {
     struct conn *conn = request->conn;
     struct server *server = server_of(conn);
@@ -66,13 +67,13 @@ struct read_slot *slot_begin(struct request *request, uint32_t record_bytes,
                                            : request->reads_in_flight >= SERVER_READS_PER_REQUEST;
     if (full || (outstanding_bytes > 0 &&
                  outstanding_bytes + expected_bytes + WIRE_READ_RESPONSE > CONN_UNSENT_MAX)) {
-        *ret_why = JOB_BLOCKED;
+        *ret_why = COROUTINE_BLOCKED;
         return NULL;
     }
     uint32_t reserved_bytes = slot_budget_needed(expected_bytes + WIRE_READ_RESPONSE);
-    if (server->free_slot_count == 0 || !job_may_write(server, reserved_bytes) ||
+    if (server->free_slot_count == 0 || !coroutine_may_write(server, reserved_bytes) ||
         (server->pinned_bytes > 0 && server->pinned_bytes + pinned > server->pinned_max)) {
-        *ret_why = JOB_STARVED;
+        *ret_why = COROUTINE_STARVED;
         return NULL;
     }
     struct queue *link = queue_pop(&server->free_slots);
@@ -105,7 +106,7 @@ void slot_completed(struct read_slot *slot)
     slot->completed = true;
     request->reads_in_flight--;
     request->conn->expected_bytes -= slot->expected_bytes;
-    job_schedule(request->conn);
+    coroutine_schedule(request->conn);
 }
 
 void slot_end(struct read_slot *slot)
@@ -126,17 +127,18 @@ void slot_end(struct read_slot *slot)
     KHO_ASSERT(slot->request->slots_held > 0);
     slot->request->slots_held--;
     server->slot_freed = true;
-    job_schedule(slot->request->conn);
+    coroutine_schedule(slot->request->conn);
     slot->request = NULL;
 }
 
-/* --- Jobs ------------------------------------------------------------------------------------- */
+/* --- Coroutines ------------------------------------------------------------------------------- */
 
-void job_schedule(struct conn *conn)
+void coroutine_schedule(struct conn *conn)
 {
-    bool work = !queue_empty(&conn->jobs) || conn->large_slot != NULL;
-    /* A connection that waits for resources (JOB_STARVED) is scheduled too. It may already hold
-     * slots, so the completion of its own reads or sends may be all that it needs to continue. */
+    bool work = !queue_empty(&conn->coroutines) || conn->large_slot != NULL;
+    /* A connection that waits for resources (COROUTINE_STARVED) is scheduled too. It may already
+     * hold slots, so the completion of its own reads or sends may be all that it needs to continue.
+     */
     if (work && conn->starved)
         queue_remove(&conn->work_link);
     conn->starved = false;
@@ -144,13 +146,13 @@ void job_schedule(struct conn *conn)
         queue_push(&server_of(conn)->runnable, &conn->work_link);
 }
 
-void job_begin(struct request *request)
+void coroutine_begin(struct request *request)
 {
-    queue_push(&request->conn->jobs, &request->link);
-    job_schedule(request->conn);
+    queue_push(&request->conn->coroutines, &request->link);
+    coroutine_schedule(request->conn);
 }
 
-bool job_finish_if_stopped(struct request *request)
+bool coroutine_finish_if_stopped(struct request *request)
 {
     if (request->error == 0 || request->reads_in_flight > 0 || request->large_slot != NULL)
         return false;
@@ -159,7 +161,7 @@ bool job_finish_if_stopped(struct request *request)
     return true;
 }
 
-void job_stop(struct request *request, int32_t status)
+void coroutine_stop(struct request *request, int32_t status)
 {
     struct queue *link = request->queued_slots.next;
     KHO_ASSERT(status < 0);
@@ -175,5 +177,5 @@ void job_stop(struct request *request, int32_t status)
             queue_remove(link);
         link = next;
     }
-    job_finish_if_stopped(request);
+    coroutine_finish_if_stopped(request);
 }

@@ -1,8 +1,8 @@
-/* queue_job.c: checks and copies a request, and copies its results into a completion.
+/* queue_ticket.c: checks and copies a request, and copies its results into a completion.
  *
  * A completion owns a chain of blocks. Each block names its heap, so the completion can outlive its
  * queue. A completion usually has one block, with the records followed by their keys and values. */
-#include "client/lib/api/queue_job.h"
+#include "client/lib/api/queue_ticket.h"
 
 #include <errno.h>
 #include <stdalign.h>
@@ -105,7 +105,7 @@ static size_t item_count(const struct kho_request *request)
 
 static bool has_collection(const struct kho_request *request)
 {
-    return request->operation <= KHO_OP_LIST || job_has_scan(request->operation) ||
+    return request->operation <= KHO_OP_LIST || ticket_has_scan(request->operation) ||
            request->operation == KHO_OP_COLLECTION_CREATE || request->operation == KHO_OP_USAGE ||
            (request->operation == KHO_OP_COLLECTIONS_GRANTED && request->collection != NULL) ||
            request->operation == KHO_OP_LIST_GROUP || is_erasure(request);
@@ -117,7 +117,7 @@ static bool has_values(const struct kho_request *request)
            request->operation == KHO_OP_RECEIPT_ADVANCE;
 }
 
-/* Works like job_check() for the item of KHO_OP_RECEIPT_ADVANCE. */
+/* Works like ticket_check() for the item of KHO_OP_RECEIPT_ADVANCE. */
 static int receipt_check(const struct kho_item *item, uint64_t *ret_cost)
 {
     if (item == NULL || item->key_len != 0)
@@ -139,7 +139,7 @@ static int group_check(const struct kho_request *request)
     return error;
 }
 
-int job_check(const struct kho_request *request, uint64_t *ret_cost)
+int ticket_check(const struct kho_request *request, uint64_t *ret_cost)
 {
     if (request == NULL || request->tag == 0 || request->operation < KHO_OP_PUT ||
         request->operation == KHO_OP_EVENT || request->operation > KHO_OP_USAGE ||
@@ -154,7 +154,7 @@ int job_check(const struct kho_request *request, uint64_t *ret_cost)
         return -EINVAL;
     if (request->operation == KHO_OP_RECEIPT_ADVANCE)
         return receipt_check(request->items, ret_cost);
-    /* job_problem() refuses an erasure without items, and can explain why. */
+    /* ticket_problem() refuses an erasure without items, and can explain why. */
     if (has_items(request) && (request->count > 0 || !is_erasure(request))) {
         uint64_t bytes;
         int verb = is_erasure(request) ? CLIENT_DEL : request->operation;
@@ -168,7 +168,7 @@ int job_check(const struct kho_request *request, uint64_t *ret_cost)
         (group && request->items == NULL) ||
         ((request->operation == KHO_OP_LIST || group) &&
          (request->count < 1 || request->count > PAGE_MAX)) ||
-        (job_has_scan(request->operation) && request->scan == 0))
+        (ticket_has_scan(request->operation) && request->scan == 0))
         return -EINVAL;
     if (has_collection(request) &&
         !key_name_valid(request->collection, strlen(request->collection)))
@@ -206,13 +206,13 @@ static uint8_t *items_copy(const struct kho_request *request, struct kho_item *i
     return at;
 }
 
-int job_copy_request(struct job *job, const struct kho_heap *heap,
-                     const struct kho_request *request)
+int ticket_copy_request(struct ticket *ticket, const struct kho_heap *heap,
+                        const struct kho_request *request)
 {
-    job->request = *request;
-    job->actor_invalid = !label_actor_valid(request->actor);
-    if (request->actor != NULL && !job->actor_invalid)
-        job->request.actor = memcpy(job->actor, request->actor, strlen(request->actor) + 1);
+    ticket->request = *request;
+    ticket->actor_invalid = !label_actor_valid(request->actor);
+    if (request->actor != NULL && !ticket->actor_invalid)
+        ticket->request.actor = memcpy(ticket->actor, request->actor, strlen(request->actor) + 1);
     if (!has_collection(request) && item_count(request) == 0)
         return 0;
     const char *name = has_collection(request) ? request->collection : "";
@@ -225,29 +225,29 @@ int job_copy_request(struct job *job, const struct kho_heap *heap,
                       (item->token != NULL ? sizeof *item->token : 0);
         results_size += sizeof(struct kho_result) + kho_max(item->key_len, GENERATED_KEY_SIZE);
     }
-    job->input =
-        input_size <= JOB_SMALL_INPUT_SIZE ? job->small_input : os_allocate(heap, input_size);
-    if (job->input == NULL)
+    ticket->input =
+        input_size <= TICKET_SMALL_INPUT_SIZE ? ticket->small_input : os_allocate(heap, input_size);
+    if (ticket->input == NULL)
         return -ENOMEM;
-    uint8_t *at = items_copy(request, job->input);
-    job->request.items = job->input;
-    job->request.collection = bytes_copy(&at, name, name_size);
+    uint8_t *at = items_copy(request, ticket->input);
+    ticket->request.items = ticket->input;
+    ticket->request.collection = bytes_copy(&at, name, name_size);
     if (request->operation == KHO_OP_COLLECTION_CREATE)
-        job->request.separator = bytes_copy(&at, request->separator, 1);
+        ticket->request.separator = bytes_copy(&at, request->separator, 1);
     if (request->operation == KHO_OP_FEED)
-        job->request.feed_cursor =
+        ticket->request.feed_cursor =
             bytes_copy(&at, request->feed_cursor, sizeof *request->feed_cursor);
     if (request->operation > KHO_OP_APPEND)
         return 0;
-    job->completion.records = completion_allocate(&job->completion, heap, results_size);
-    return job->completion.records != NULL ? 0 : -ENOMEM;
+    ticket->completion.records = completion_allocate(&ticket->completion, heap, results_size);
+    return ticket->completion.records != NULL ? 0 : -ENOMEM;
 }
 
-void job_release_request(struct job *job, const struct kho_heap *heap)
+void ticket_release_request(struct ticket *ticket, const struct kho_heap *heap)
 {
-    if (job->input != job->small_input)
-        os_release(heap, job->input);
-    job->input = NULL;
+    if (ticket->input != ticket->small_input)
+        os_release(heap, ticket->input);
+    ticket->input = NULL;
 }
 
 /* --- Implausible requests --------------------------------------------------------------------- */
@@ -288,10 +288,10 @@ static const char *erasure_problem(const struct kho_request *request)
     return NULL;
 }
 
-const char *job_problem(const struct job *job, uint64_t wall_ms)
+const char *ticket_problem(const struct ticket *ticket, uint64_t wall_ms)
 {
-    const struct kho_request *request = &job->request;
-    if (job->actor_invalid)
+    const struct kho_request *request = &ticket->request;
+    if (ticket->actor_invalid)
         return "the actor is invalid; use at most 128 bytes of UTF-8 without control characters";
     if (request->operation == KHO_OP_PUT || request->operation == KHO_OP_APPEND)
         return expiry_problem(request, wall_ms);
@@ -310,12 +310,12 @@ static size_t records_size(const struct kho_result *records, size_t count)
     return size;
 }
 
-int job_store_records(struct job *job, const struct kho_heap *heap,
-                      const struct kho_result *records, size_t count)
+int ticket_store_records(struct ticket *ticket, const struct kho_heap *heap,
+                         const struct kho_result *records, size_t count)
 {
-    struct kho_completion *completion = &job->completion;
+    struct kho_completion *completion = &ticket->completion;
     struct kho_result *to = (struct kho_result *)completion->records;
-    KHO_ASSERT(to == NULL || count == job->request.count);
+    KHO_ASSERT(to == NULL || count == ticket->request.count);
     if (to != NULL && completion->count > 0 && to->detail != NULL)
         completion_release_block(completion); /* the detail of the previous attempt to resolve */
     if (to == NULL)
