@@ -37,7 +37,7 @@ static const struct known_seed {
     {MUTATION_damage_without_marker, 7, "on"},
     {MUTATION_damaged_partition_votes, 8, "on"},
     {MUTATION_delete_absent, 1, "on"},
-    {MUTATION_emptied_shard_starts, 1, "off"},
+    {MUTATION_emptied_shard_starts, 6, "off"},
     {MUTATION_readmitted_without_marker, 35, "off"},
     {MUTATION_older_map_accepted, 2, "on"},
     {MUTATION_lower_replaces, 4, "off"},

@@ -219,7 +219,7 @@ def test_receipts_advance_although_no_round_ends(cluster):
     """A pipe stands for more old receipts than a process can read."""
     cluster.kho("put", "records", "k", "v")
     cluster.kho("erase", "records", "k", "--receipt", path("receipts"), expect=None)
-    receipt, = glob.glob(path("receipts", "*"))
+    receipt, = glob.glob(path("receipts", "*.receipt"))
     os.link(receipt, path("copy"))
     wait_for("the rewrite", lambda: cluster.kho("receipt", "check", path("copy"), "--now", expect=None).code == 0,
              PATIENCE)

@@ -272,7 +272,7 @@ def test_a_year(clusters, settings):
 
     say("every job has done its work")
     site.settle(lambda: site.main.kho("receipt", "check", path("receipts"), expect=None).code and ["open receipts"])
-    assert len(os.listdir(path("receipts"))) == sum(day % 30 in ERASURE_DAYS for day in range(days))
+    assert len(glob.glob(path("receipts", "*.receipt"))) == sum(day % 30 in ERASURE_DAYS for day in range(days))
     site.settle(lambda: site.status(site.spare)["problems"])
     with urllib.request.urlopen("http://%s/metrics" % site.monitor, timeout=60) as page:
         assert b"kho_node_tombstones" in page.read()
