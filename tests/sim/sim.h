@@ -73,6 +73,7 @@ struct sim_event {
     X(short_write)                                                                                 \
     X(slow_disk)                                                                                   \
     X(manifest_corrupt)                                                                            \
+    X(rollback)                                                                                    \
     X(emptied)                                                                                     \
     X(map_corrupt)                                                                                 \
     X(truncate)                                                                                    \

@@ -246,6 +246,8 @@ struct workload {
     bool outage;               /* a site or zone has no power, so no other node fault may begin */
     int32_t swapped_nodes[2];  /* the nodes whose data directories are swapped, or -1 */
     int32_t cloned_node;       /* the node that runs on a copy of another's directory, or -1 */
+    struct datadir_copy snapshot; /* an earlier state of the weak node, or none */
+    uint64_t snapshot_epoch;      /* the newest epoch at that time */
     /* The end of the latest long pause of a node; the round lasts at least until then. */
     uint64_t paused_until;
     uint64_t ops_ok, ops_failed, ops_in_doubt;

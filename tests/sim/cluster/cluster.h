@@ -127,6 +127,12 @@ struct datadir_identity {
     uint8_t node_key[CRYPTO_NODE_KEY_SIZE];
 };
 
+/* A copy of a data directory. A zeroed struct is none. */
+struct datadir_copy {
+    struct vdisk *disks[NODE_SHARDS_MAX];
+    struct datadir_identity identity;
+};
+
 struct node {
     struct cluster *cluster;
     uint32_t index;
@@ -275,6 +281,11 @@ void node_dirs_swap(struct node *a, struct node *b);
  * gives it its own directory back. The node must be down for both. */
 void node_dir_clone(struct node *node, const struct node *from);
 void node_dir_restore(struct node *node);
+/* Copies a node's current data directory. node_dir_replace() consumes the copy, and otherwise works
+ * like node_dir_clone(). datadir_copy_fini() frees an unused one. */
+void datadir_copy_take(const struct node *node, struct datadir_copy *ret_copy);
+void node_dir_replace(struct node *node, struct datadir_copy *copy);
+void datadir_copy_fini(struct datadir_copy *copy);
 /* Passes node->keys to the shards, as SIGHUP does. The node must be serving. */
 void node_reload_keys(struct node *node);
 void node_pause(struct node *node, uint64_t ns);

@@ -66,19 +66,38 @@ void node_dirs_swap(struct node *a, struct node *b)
     sim_trace(a->cluster->sim, "fault: %s and %s swap their data directories", a->name, b->name);
 }
 
-void node_dir_clone(struct node *node, const struct node *from)
+void datadir_copy_take(const struct node *node, struct datadir_copy *ret_copy)
 {
-    struct vdisk *clones[NODE_SHARDS_MAX];
+    *ret_copy = (struct datadir_copy){.identity = identity_of(node)};
+    for (uint32_t i = 0; i < node->shard_count; i++) {
+        char name[32];
+        snprintf(name, sizeof name, "c%u.%u", node->index, i);
+        ret_copy->disks[i] = vdisk_clone(node->shards[i].disk, name);
+    }
+}
+
+void datadir_copy_fini(struct datadir_copy *copy)
+{
+    for (uint32_t i = 0; i < NODE_SHARDS_MAX && copy->disks[i] != NULL; i++)
+        vdisk_destroy(copy->disks[i]);
+    *copy = (struct datadir_copy){0};
+}
+
+void node_dir_replace(struct node *node, struct datadir_copy *copy)
+{
     KHO_ASSERT(!node->up && !node->cloned);
     datadir_disks(node, node->own_disks);
     node->own_identity = identity_of(node);
     node->cloned = true;
-    for (uint32_t i = 0; i < node->shard_count; i++) {
-        char name[32];
-        snprintf(name, sizeof name, "c%u.%u", node->index, i);
-        clones[i] = vdisk_clone(from->shards[i].disk, name);
-    }
-    datadir_attach(node, clones, identity_of(from));
+    datadir_attach(node, copy->disks, copy->identity);
+    *copy = (struct datadir_copy){0};
+}
+
+void node_dir_clone(struct node *node, const struct node *from)
+{
+    struct datadir_copy copy;
+    datadir_copy_take(from, &copy);
+    node_dir_replace(node, &copy);
     sim_trace(node->cluster->sim, "fault: %s gets a copy of the data directory of %s", node->name,
               from->name);
 }

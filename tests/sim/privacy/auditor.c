@@ -19,6 +19,7 @@ struct auditor {
     bool active;   /* a visit is scheduled or in flight */
     bool map_outdated;
     struct kho_id incarnation; /* in the request in flight */
+    uint64_t generation;       /* of that request's node */
 };
 
 static void visit_next(void *owner, uint64_t arg);
@@ -44,7 +45,10 @@ static void visit_done(struct call_result *result, void *arg)
         call_result_fini(result);
         return;
     }
-    if (result->verb == CLIENT_AUDIT && result->status == 0) {
+    /* A snapshot forks the chain. The real collector reports that, and keeps its own chain. */
+    bool from_snapshot = w->sim->faults[SIM_FAULT_rollback] > 0 &&
+                         (node->cloned || node->generation != a->generation);
+    if (result->verb == CLIENT_AUDIT && result->status == 0 && !from_snapshot) {
         audit_check_blocks(w, &a->incarnation, shard, result->audit.blocks, result->audit.len);
         finished = result->audit.count == 0;
     }
@@ -77,6 +81,7 @@ static void visit_next(void *owner, uint64_t arg)
     while ((a->due >> a->slot & 1) == 0);
     a->due &= ~(1u << a->slot);
     a->incarnation = w->cluster->nodes[a->slot / NODE_SHARDS_MAX].incarnation;
+    a->generation = w->cluster->nodes[a->slot / NODE_SHARDS_MAX].generation;
     struct kho_audit_request request = {.struct_size = sizeof request,
                                         .shard = a->slot % NODE_SHARDS_MAX};
     memcpy(request.incarnation, a->incarnation.bytes, sizeof request.incarnation);

@@ -42,6 +42,7 @@ static const uint8_t interval_factor[SIM_FAULT_COUNT] = {
     [SIM_FAULT_wipe] = 1,
     [SIM_FAULT_swap] = 1,
     [SIM_FAULT_clone] = 1,
+    [SIM_FAULT_rollback] = 1,
     [SIM_FAULT_garbage] = 3,
     [SIM_FAULT_stale] = 1,
     [SIM_FAULT_lost_write] = 8,
@@ -92,6 +93,7 @@ static bool hard_to_trigger(enum sim_fault fault)
     case SIM_FAULT_wipe:
     case SIM_FAULT_swap:
     case SIM_FAULT_clone:
+    case SIM_FAULT_rollback:
     case SIM_FAULT_write_error:
     case SIM_FAULT_sync_error:
     case SIM_FAULT_no_space:
@@ -123,6 +125,7 @@ static bool disables_node(enum sim_fault fault)
     case SIM_FAULT_wipe:
     case SIM_FAULT_swap:
     case SIM_FAULT_clone:
+    case SIM_FAULT_rollback:
     case SIM_FAULT_write_error:
     case SIM_FAULT_sync_error:
     case SIM_FAULT_no_space:
@@ -137,6 +140,12 @@ static bool disables_node(enum sim_fault fault)
     default:
         return false;
     }
+}
+
+static bool needs_reinitialising(enum sim_fault fault)
+{
+    return fault == SIM_FAULT_wipe || fault == SIM_FAULT_emptied ||
+           fault == SIM_FAULT_manifest_corrupt || fault == SIM_FAULT_map_corrupt;
 }
 
 /* Chooses the probability of a fault that has no schedule, from occasional to very frequent. */
@@ -163,6 +172,7 @@ void faults_choose(struct workload *w)
     uint64_t enabled_per_ten = rng_between(&rng, 2, 8);
     uint64_t interval = rng_between(&rng, 2, 60) * SIM_MS * w->plan.time_scale;
     bool none = rng_below(&rng, 16) == 0;
+    bool snapshots = rng_below(&rng, 3) == 0;
     for (int i = 0; i < SIM_FAULT_COUNT; i++) {
         struct injector *injector = &w->injectors[i];
         *injector = (struct injector){.workload = w, .fault = (enum sim_fault)i};
@@ -184,6 +194,11 @@ void faults_choose(struct workload *w)
         if (w->plan.rebalancing && fault_is_damaging(injector->fault))
             /* Disable damaging faults in a run with constant rebalancing. With them, a joining node
              * must be the weak node (membership_begin()), so most nodes could never be added. */
+            injector->enabled = false;
+        /* A snapshot is of no use once its node was reinitialised, so a run has one or the other.
+         */
+        if (snapshots ? needs_reinitialising(injector->fault)
+                      : injector->fault == SIM_FAULT_rollback)
             injector->enabled = false;
         if (plan_has_single_replica(&w->plan) && fault_is_damaging(injector->fault))
             injector->enabled = false;
@@ -466,6 +481,8 @@ void faults_begin(struct workload *w)
         if (w->injectors[i].enabled && interval_factor[i] > 0)
             injector_schedule(&w->injectors[i], false);
     }
+    if (w->injectors[SIM_FAULT_rollback].enabled) /* a snapshot from before the first repair */
+        injector_run(&w->injectors[SIM_FAULT_rollback]);
     const struct injector *cut = &w->injectors[SIM_FAULT_cut];
     const struct injector *short_io = &w->injectors[SIM_FAULT_short_write];
     vnet_options(w->cluster->net)->short_delivery_ppm = cut->enabled ? cut->rate_ppm : 0;

@@ -253,7 +253,7 @@ static void round_begin(struct workload *w)
     /* A slow link is no outage, so it lasts through the repairs, races and checks of its round. */
     vnet_options(w->cluster->net)->distance_ns = 0;
     sim_rng(w->sim, "weak", w->round, &rng);
-    bool may_change = w->round == 1 || weak_node_may_change(w);
+    bool may_change = w->round == 1 || (weak_node_may_change(w) && w->snapshot.disks[0] == NULL);
     if (may_change)
         w->weak_node = (int32_t)rng_below(&rng, nodes);
     membership_begin(w, may_change);
@@ -391,6 +391,7 @@ void workload_fini(struct workload *w)
     /* Destroying the clients ends their calls in flight. Those results are not checked. */
     w->calls_left = 0;
     w->sim->failed = true;
+    datadir_copy_fini(&w->snapshot);
     cluster_destroy(w->cluster);
     consumers_destroy(w);
     privacy_destroy(w);

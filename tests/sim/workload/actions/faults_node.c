@@ -23,6 +23,7 @@ bool fault_is_damaging(enum sim_fault fault)
     case SIM_FAULT_garbage:
     case SIM_FAULT_read_error:
     case SIM_FAULT_wipe:
+    case SIM_FAULT_rollback:
     case SIM_FAULT_manifest_corrupt:
     case SIM_FAULT_emptied:
     case SIM_FAULT_map_corrupt:
@@ -161,6 +162,53 @@ static void inject_datadir_fault(struct injector *injector, uint64_t duration_ns
         node_start(b);
     w->faulty_node = (int32_t)b->index;
     sim_after(w->sim, duration_ns, datadir_fault_end, w, w->round);
+}
+
+/* Returns true if every other node's map has a witness of `node` from after the snapshot. An
+ * earlier rollback would fall into the window that node/doc/durability.md describes. */
+static bool snapshot_is_witnessed(const struct workload *w, const struct node *node)
+{
+    for (uint32_t i = 0; i < w->cluster->options.nodes; i++) {
+        const struct node *other = &w->cluster->nodes[i];
+        if (!node_serving(other))
+            return false;
+        for (uint32_t k = 0; k < other->shard_count && other != node; k++) {
+            const struct map *map = shard_map(other->shards[k].shard);
+            int index = map != NULL ? map_node_by_incarnation(map, &node->incarnation) : -1;
+            if (map != NULL &&
+                (index < 0 || map_node_witness(map, (uint32_t)index) <= w->snapshot_epoch))
+                return false;
+        }
+    }
+    return true;
+}
+
+/* Takes a snapshot of the running weak node. A later call runs the node on that snapshot for a
+ * while, with a repair, until an admin gives it its current directory back. */
+static void inject_rollback(struct injector *injector)
+{
+    struct workload *w = injector->workload;
+    struct node *node = &w->cluster->nodes[w->weak_node];
+    const struct map *map = workload_newest_map(w);
+    if (map == NULL || !admin_may_wipe(w))
+        return;
+    if (!kho_id_equal(&w->snapshot.identity.incarnation, &node->incarnation)) {
+        datadir_copy_fini(&w->snapshot);
+        datadir_copy_take(node, &w->snapshot);
+        w->snapshot_epoch = map->epoch;
+        admin_repair(w);
+    } else if (snapshot_is_witnessed(w, node)) {
+        sim_trace(w->sim, "fault: %s returns to its snapshot of epoch %llu", node->name,
+                  (unsigned long long)w->snapshot_epoch);
+        sim_fault(w->sim, injector->fault);
+        node_kill(node);
+        node_dir_replace(node, &w->snapshot);
+        node_start(node);
+        w->faulty_node = w->cloned_node = w->weak_node;
+        admin_repair(w);
+        sim_after(w->sim, rng_between(&injector->rng, SIM_MS, 3 * SIM_S), datadir_fault_end, w,
+                  w->round);
+    }
 }
 
 static void node_fault_end(void *owner, uint64_t number);
@@ -387,6 +435,9 @@ void inject_node_fault(struct injector *injector)
     case SIM_FAULT_swap:
     case SIM_FAULT_clone:
         inject_datadir_fault(injector, duration_ns);
+        return;
+    case SIM_FAULT_rollback:
+        inject_rollback(injector);
         return;
     case SIM_FAULT_kill:
         node_kill(node);
