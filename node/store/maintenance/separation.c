@@ -183,9 +183,13 @@ void separation_flag_output(struct log *log)
 
 void separation_stop(struct separation *separation, struct log *log)
 {
-    /* The current segment will receive other records too, so it may become mixed. */
-    if (separation->count > 0 && current_segment(log) != NULL)
-        current_segment(log)->separated = false;
+    /* The current segment will receive other records too, so it may become mixed. If the batch
+     * itself has left it mixed, it keeps its flag, because another batch would do the same. */
+    struct segment *current = current_segment(log);
+    if (separation->count > 0 && current != NULL && current->separated) {
+        current->separated = false; /* is_mixed() ignores a flagged segment */
+        current->separated = is_mixed(log->shared, current, UINT64_MAX);
+    }
     for (uint32_t k = 0; k < separation->count; k++)
         manifest_segment(&log->shared->manifest, separation->slots[k])->separating = false;
     separation->count = 0;

@@ -224,6 +224,21 @@ static void it_does_not_fight_for_space(void **state)
     check_interleaved(rig, 14, LARGE_BYTES);
 }
 
+/* That also ends if a pass leaves a nearly half-full segment, which is merged before the last pass.
+ */
+static void merged_during_the_batch(void **state)
+{
+    struct rig *rig = *state;
+    rig->options.compact_dead_percent = 10;
+    start(rig);
+    for (uint32_t i = 0; i < 270; i++) {
+        write_record(rig, i % 40 == 0 ? SMALL : LARGE, i, i % 40 == 0 ? LARGE_BYTES : 3000);
+        if (i % 20 == 0)
+            rig_pass(rig, 1);
+    }
+    settle_for_good(rig);
+}
+
 /* Separation would be in vain while clients write the small collection, so it waits. */
 static void it_waits_for_writers(void **state)
 {
@@ -333,6 +348,7 @@ int main(void)
         SEPARATION_TEST(open_segment_is_sealed),
         SEPARATION_TEST(many_small_collections_stay),
         SEPARATION_TEST(it_does_not_fight_for_space),
+        SEPARATION_TEST(merged_during_the_batch),
         SEPARATION_TEST(it_waits_for_writers),
         SEPARATION_TEST(writes_during_a_batch),
         SEPARATION_TEST(reserved_collections_do_not_count),
