@@ -83,6 +83,13 @@ static void failed_cb(void *arg, const struct ops_error *failure)
                  detail_len > 0 ? "; " : "", detail_len, failure->details);
 }
 
+/* The next round renews the reports. Otherwise the status would be wrong until the next point. */
+static void unreported_cb(void *job)
+{
+    struct schedule *schedule = ((struct job *)job)->state;
+    schedule->failures++;
+}
+
 static void warning_cb(void *arg, const char *message)
 {
     static const char LEVEL[] = "warning: "; /* the log states the level itself */
@@ -225,6 +232,7 @@ static int prepare_round(struct job *job, struct ops_error *error)
                                      .renew_reports = !schedule->current,
                                      .done = done_cb,
                                      .failed = failed_cb,
+                                     .unreported = unreported_cb,
                                      .proceed = proceed_cb,
                                      .arg = job,
                                      .observer = &observer};
@@ -247,7 +255,8 @@ static void run_round(struct job *job)
     check_if_due(job);
     if (schedule->failures > 0)
         job_report(job, LEVEL_WARNING, "backups_behind", OPS_EFAILED, NULL,
-                   "a backup or the check of the directory has failed; the job will try again");
+                   "a backup, its report or the check of the directory has failed; the job will "
+                   "try again");
     else if (!schedule->current && job_supervise(job))
         job_report(job, LEVEL_INFO, "backups_current", 0, NULL, "the backups are up to date");
     schedule->current = schedule->failures == 0;

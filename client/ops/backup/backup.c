@@ -100,6 +100,8 @@ static void report_point(struct backup *backup, const struct point *point)
                  rc == KHO_EDENIED
                      ? "ask an admin to run 'kho status' once, and to grant write on it"
                      : kho_strerror(rc));
+    if (copy_is_transient(rc) && backup->options->unreported != NULL)
+        backup->options->unreported(backup->options->arg);
 }
 
 /* Adds a failure to a report, which keeps its latest point. The caller reports the failure itself

@@ -30,6 +30,8 @@ struct backup_options {
     void (*done)(void *arg, const struct point *point);
     /* Receives the failure of one collection or point. The others are still processed. */
     void (*failed)(void *arg, const struct ops_error *failure);
+    /* Is called if a point's report has failed, and is worth renewing. NULL is allowed. */
+    void (*unreported)(void *arg);
     /* Is called between pages and files, and returns false to cancel. It may start a backup with
      * `rules_only`, unless this is one. NULL is allowed. */
     bool (*proceed)(void *arg);

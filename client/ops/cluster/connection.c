@@ -364,11 +364,18 @@ uint64_t connection_node_stat(struct connection *connection, const char *node, e
 
 uint64_t connection_time_ms(struct connection *connection)
 {
-    enum { TIMEOUT_MS = 2000 };
-    uint64_t time_ms;
+    enum { TIMEOUT_MS = 2000, POLL_MS = 20 };
+    uint64_t time_ms = 0;
     /* The query goes to all nodes, and each response carries its node's time. */
     (void)connection_node_stat(connection, "", STAT_uptime_ms, TIMEOUT_MS);
-    return kho_cluster_time(connection->client, &time_ms) == 0 ? time_ms : 0;
+    /* A service may not query the status. A refresh also reaches all nodes, but waits for one. */
+    if (kho_cluster_time(connection->client, &time_ms) != 0)
+        (void)kho_map_refresh(connection->client, TIMEOUT_MS, NULL, NULL);
+    for (unsigned waited_ms = 0;
+         kho_cluster_time(connection->client, &time_ms) != 0 && waited_ms < TIMEOUT_MS;
+         waited_ms += POLL_MS)
+        connection_sleep(connection, POLL_MS);
+    return time_ms;
 }
 
 uint64_t connection_date_ms(struct connection *connection)

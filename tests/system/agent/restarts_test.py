@@ -117,15 +117,18 @@ def test_check_of_the_backups_continues(cluster):
     wait_for("a new check that reads everything", lambda: first + " is damaged" in job.log(), PATIENCE)
 
 
-def test_old_chains_go_although_the_job_starts_before_the_nodes(clock, cluster):
+def test_old_chains_go_although_the_job_starts_before_the_nodes(clock, clusters):
+    cluster = clusters.loopback(options=("--busy-poll-us", "0"))
     backup = ("backup", path("backup"), "--unencrypted")
     for _ in range(2):
         cluster.kho(*backup, "--full")
-    cluster.members[0].stop()
+    for node in cluster:
+        node.stop()
     clock.step(31 * 24 * HOUR)
-    job = start(cluster, "backup", *backup)
+    job = start(cluster, "backup", *backup, "--certs", cluster.service)
     first_event(job, "backups_behind")
-    cluster.members[0].start()
+    for node in cluster:
+        node.start()
     first_event(job, "backup_removed")
 
 

@@ -150,7 +150,7 @@ class Site:
     def settle(self, due_work):
         """Waits until due_work() returns nothing. A job whose call the step has cut off may pause before it
         retries, so the clocks advance further if the work does not end."""
-        for patience, step in ((3, MINUTE), (3, MINUTE), (5, HOUR), (5, MINUTE), (20, HOUR), (20, MINUTE), (120, 0)):
+        for patience, step in ((6, MINUTE), (6, MINUTE), (10, HOUR), (10, MINUTE), (20, HOUR), (20, MINUTE), (120, 0)):
             end = time.monotonic() + patience
             while time.monotonic() < end:
                 time.sleep(0.25)
@@ -160,7 +160,7 @@ class Site:
                 due = due_work()
                 if not due:
                     return
-                if patience <= 3 and all(str(one).startswith("The mirror") for one in due):
+                if patience < 10 and all(str(one).startswith("The mirror") for one in due):
                     self.clock.step(5)  # Its last report shows the lag of the step, so hurry the next.
             say("  waiting for %s" % due)
             self.clock.step(step)
