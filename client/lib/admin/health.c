@@ -80,15 +80,18 @@ static bool needs_damage_query(const struct status_query *shard)
 /* Returns what a shard can do, apart from the effects of damage to single partitions. An outdated
  * map normally does not matter, because clients send the shard the current one. It does matter if
  * nodes refuse that map, or if the shard has long been behind and its disk cannot store it. */
-static unsigned shard_abilities(const struct status_query *shard, uint64_t epoch, bool map_refused,
-                                uint64_t clock_behind_ms)
+static unsigned shard_abilities(const struct status_query *shard, const struct map *map,
+                                bool map_refused, uint64_t clock_behind_ms)
 {
     const uint64_t *stats = shard->stats;
     unsigned lacks = 0;
     bool bad_disk =
         stats[STAT_disk_stalled_ms] != 0 || stats[STAT_readonly] != 0 || stats[STAT_disk_full] != 0;
+    /* Even a request that needs no data waits for the audit log, if its disk is stalled (R13.3). */
+    bool secured = map->security.level != KHO_SECURITY_OFF;
     if (!shard->served || stats[STAT_audit_full] != 0 ||
-        (stats[STAT_epoch] < epoch &&
+        (secured && stats[STAT_disk_stalled_ms] != 0) ||
+        (stats[STAT_epoch] < map->epoch &&
          (map_refused || (stats[STAT_epochs_behind] != 0 && bad_disk))))
         return 0;
     if (stats[STAT_suspect] != 0)
@@ -115,7 +118,7 @@ static void health_update_shards(const struct client *client, struct health *hea
         const struct status_query *query = &status->shard_queries[i];
         const struct damage_query *damage = health->damage[i];
         unsigned abilities =
-            shard_abilities(query, client->map.epoch, health->map_refused,
+            shard_abilities(query, &client->map, health->map_refused,
                             status->results[query->node].stats[STAT_clock_behind_ms]);
         bool known = damage != NULL && damage->phase == DAMAGE_KNOWN;
         if (needs_damage_query(query) && !known)

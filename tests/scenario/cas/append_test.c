@@ -14,8 +14,7 @@ static struct kho_version append(struct story *s)
 {
     struct call_result put = {0}, get = {0};
     struct kho_item item = {.value = "event", .value_len = 5};
-    assert_int_equal(submit_records(&put, s->client, CLIENT_APPEND, "records", &item, 1, 0), 0);
-    assert_true(call_result_wait(&put, s->client, 60 * SIM_S));
+    story_await(s, &put, submit_records(&put, s->client, CLIENT_APPEND, "records", &item, 1, 0));
     expect_result(put.results[0], 0, KHO_APPLIED);
     item = (struct kho_item){.key = put.results[0].key, .key_len = put.results[0].key_len};
     assert_int_equal(submit_records(&get, s->client, CLIENT_GET, "records", &item, 1, 0), 0);
@@ -29,7 +28,7 @@ static struct kho_version append(struct story *s)
 static void expect_done(struct story *s, struct call_result *call, int submitted)
 {
     assert_int_equal(submitted, 0);
-    assert_true(call_result_wait(call, s->client, 60 * SIM_S));
+    story_await(s, call, 0);
     assert_int_equal(call->status, 0);
     call_result_fini(call);
     story_run_ms(s, 3000);
@@ -69,10 +68,10 @@ static void test_lost_fence(void **state)
     uint64_t counter = counter_in(s, 20000);
     fence(s, 0, counter);
     fence(s, 1, counter);
-    node_kill(&s->nodes[1]);
-    node_wipe(&s->nodes[1]);
-    story_start(s, 1);
-    expect_done(s, &call, submit_readmit(&call, s->client, s->nodes[1].name, 20000));
+    story_wipe(s, 1);
+    expect_done(s, &call, submit_readmit(&call, s->admin, s->nodes[1].name, 20000));
+    story_expect(s, "k", NULL); /* the client gets the new map */
+    story_run_ms(s, 100);
     append(s);
     assert_int_equal(total(s, STAT_writes_outbid), 2);
     assert_int_equal(observed(s, 0)->cas_rewrites, 1);
@@ -83,16 +82,15 @@ static void test_lost_fence(void **state)
 static void test_rebalance(void **state)
 {
     struct call_result call = {0};
-    struct cluster_options options;
+    struct cluster_options options = story_options();
     (void)state;
-    cluster_options_init(&options);
     options.nodes = 4;
     options.partitions = 1;
     struct story *s = story_begin(&options, 1);
     struct kho_node_change drain = {.struct_size = sizeof drain,
                                     .verb = KHO_NODE_DRAIN,
                                     .name = s->nodes[cluster_map_replica(&options, 0, 1)].name};
-    expect_done(s, &call, submit_node_change(&call, s->client, &drain, 10000));
+    expect_done(s, &call, submit_node_change(&call, s->admin, &drain, 10000));
     assert_int_not_equal(append(s).writer, KHO_WRITER_UNPREPARED);
     story_end(s);
 }

@@ -98,8 +98,7 @@ static void test_stat_rewrites(void **state)
     struct kho_result lone = leave_in_doubt(s, 1, item, N0);
     reach(s, 2, N0 | N1);
     expect_version(story_read(s, client_of(s, 2), CLIENT_STAT, "k", 0).version, lone.version);
-    assert_int_equal(submit_records(&get, s->client, CLIENT_GET, "records", &item, 1, 0), 0);
-    assert_true(call_result_wait(&get, s->client, 60 * SIM_S));
+    story_await(s, &get, submit_records(&get, s->client, CLIENT_GET, "records", &item, 1, 0));
     expect_version(get.results[0].version, lone.version);
     assert_memory_equal(get.results[0].value, value, SIZE);
     call_result_fini(&get);
@@ -226,10 +225,11 @@ static void test_other_collection_takes_name(void **state)
     (void)state;
     struct story *s = begin();
     struct kho_result lost = leave_in_doubt(s, 1, item_of("new"), 0);
-    assert_int_equal(submit_collection_rename(&rename, s->client, "events", "records", true, 0), 0);
-    assert_true(call_result_wait(&rename, s->client, 60 * SIM_S));
-    assert_int_equal(rename.status, 0);
-    call_result_fini(&rename);
+    assert_int_equal(
+        story_finish(s, &rename,
+                     submit_collection_rename(&rename, s->admin, "events", "records", true, 0)),
+        0);
+    expect_get(s, 0, ALL_NODES, NULL);
     expect_result(present(s, 0, "new", &lost), KHO_EUNDECIDABLE, KHO_IN_DOUBT);
     expect_get(s, 2, ALL_NODES, NULL);
     story_end(s);
@@ -392,13 +392,9 @@ static void test_rebalance(void **state)
     unsigned leaving = map_replica(client_map(s->client->client), partition, 0);
     unsigned staying = map_replica(client_map(s->client->client), partition, 1);
     memcpy(name, s->nodes[leaving].name, sizeof name);
-    struct kho_node_change drain = {
-        .struct_size = sizeof drain, .verb = KHO_NODE_DRAIN, .name = name};
-    assert_int_equal(submit_node_change(&call, s->client, &drain, 10000), 0);
-    assert_true(call_result_wait(&call, s->client, 60 * SIM_S));
-    assert_int_equal(call.status, 0);
-    call_result_fini(&call);
-    placements_nodes(client_map(s->client->client), partition, 3, nodes, &placements);
+    struct kho_node_change drain = {.verb = KHO_NODE_DRAIN, .name = name};
+    assert_int_equal(story_change(s, drain), 0);
+    placements_nodes(client_map(s->admin->client), partition, 3, nodes, &placements);
     unsigned joining = nodes[__builtin_ctz(placements_joining(placements))];
 
     reach(s, 0, 1u << leaving | 1u << staying);
@@ -481,13 +477,11 @@ static void test_parent_read_fails(void **state)
 static void test_settle_after_relay(void **state)
 {
     static struct fake_crypto reader;
-    struct cluster_options options;
+    struct cluster_options options = story_options();
     struct settle settle;
     char value[16];
     (void)state;
-    cluster_options_init(&options);
     options.clients = 2;
-    options.level = KHO_SECURITY_ENFORCED;
     struct story *s = story_begin(&options, 7);
     fake_crypto_init(&reader, KHO_ROLE_SERVICE, "reader", 0);
     story_grant(s, "reader", 1, KHO_RIGHT_LIST);
@@ -517,7 +511,7 @@ static void test_lost_value(void **state)
     story_fill_value("lost", 0, lost);
     struct story *s = begin();
     struct kho_result lone = leave_in_doubt(s, 1, item, N0);
-    damage_corrupt_bytes(&s->sim, s->nodes[0].disk, lost, sizeof lost);
+    story_corrupt(s, s->nodes[0].disk, lost, sizeof lost);
     struct settle_key key = {(const uint8_t *)"k", 1,
                              .at_least = {lone.version.counter, lone.version.writer}};
     settle_begin(s, &settle, &key, value);
@@ -570,7 +564,8 @@ static void test_raised_ballots_differ(void **state)
 static void test_version_above_limit(void **state)
 {
     (void)state;
-    struct story *s = cas_begin(3, 1);
+    struct cluster_options options = story_insecure_options(); /* a limit clock would hide it */
+    struct story *s = story_begin(&options, 7);
     uint64_t limit = version_counter_limit(node_now(&s->nodes[0]).wall_ms, 0);
     for (unsigned node = 0; node < 3; node++) {
         assert_int_equal(raw_write(&s->nodes[node], "k", "far", limit, true), 0);
@@ -587,8 +582,7 @@ static void test_version_above_limit(void **state)
 static void test_version_at_limit(void **state)
 {
     (void)state;
-    struct cluster_options options;
-    cluster_options_init(&options);
+    struct cluster_options options = story_options();
     struct story *s = story_begin(&options, 74);
     story_put(s, "k", "one");
     s->nodes[1].skew_ms = s->nodes[2].skew_ms = -200;
@@ -604,8 +598,7 @@ static void test_version_at_limit(void **state)
 static void test_clocks_set_back(void **state)
 {
     (void)state;
-    struct cluster_options options;
-    cluster_options_init(&options);
+    struct cluster_options options = story_options();
     struct story *s = story_begin(&options, 74);
     story_put(s, "k", "one");
     story_flush(s);

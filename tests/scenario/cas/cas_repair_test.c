@@ -11,8 +11,7 @@ enum { HOUR_MS = 3600 * 1000 };
 
 static struct cluster_options cas_options(uint32_t nodes)
 {
-    struct cluster_options options;
-    cluster_options_init(&options);
+    struct cluster_options options = story_options();
     options.nodes = nodes;
     return options;
 }
@@ -23,50 +22,33 @@ static struct story *begin(uint32_t nodes, uint64_t seed)
     return story_begin(&options, seed);
 }
 
-/* Waits for a call that has been submitted with the result `rc`, and returns its status. */
-static int wait_status(struct story *s, struct call_result *a, int rc)
-{
-    assert_int_equal(rc, 0);
-    assert_true(call_result_wait(a, s->client, 600 * SIM_S));
-    int status = a->status;
-    call_result_fini(a);
-    return status;
-}
-
 /* Gives a node an empty directory, and readmits it. */
 static void wipe(struct story *s, unsigned node)
 {
-    struct call_result a = {0};
-    node_kill(&s->nodes[node]);
-    story_run_ms(s, 1000); /* let the disk's operations in flight finish */
-    node_wipe(&s->nodes[node]);
-    story_start(s, node);
-    assert_int_equal(wait_status(s, &a, submit_readmit(&a, s->client, s->nodes[node].name, 20000)),
-                     0);
+    story_wipe(s, node);
+    assert_int_equal(story_readmit(s, s->nodes[node].name), 0);
     story_run_ms(s, 3000); /* the client reconnects to the node */
 }
 
 static void change_node(struct story *s, enum kho_node_verb verb, const char *address)
 {
-    struct call_result a = {0};
-    struct kho_node_change change = {
-        .struct_size = sizeof change, .verb = verb, .name = "n3", .address = address};
-    assert_int_equal(wait_status(s, &a, submit_node_change(&a, s->client, &change, 10000)), 0);
+    struct kho_node_change change = {.verb = verb, .name = "n3", .address = address};
+    assert_int_equal(story_change(s, change), 0);
 }
 
 static int repair_accepting_loss(struct story *s)
 {
     const struct kho_repair_options options = {.accept_loss = 1};
     struct call_result a = {0};
-    return wait_status(s, &a, submit_repair_with(&a, s->client, &options));
+    return story_finish(s, &a, submit_repair_with(&a, s->admin, &options));
 }
 
 /* Starts a repair, and runs until it has just entered the phase. */
 static void repair_until(struct story *s, struct call_result *a, enum repair_phase phase)
 {
-    assert_int_equal(submit_repair(a, s->client, NULL), 0);
+    assert_int_equal(submit_repair(a, s->admin, NULL), 0);
     const struct repair *repair =
-        KHO_CONTAINER_OF(s->client->client->calls.prev, struct repair, call.link);
+        KHO_CONTAINER_OF(s->admin->client->calls.prev, struct repair, call.link);
     while (repair->phase != phase) {
         cluster_run(s->cluster, 5 * SIM_US);
         assert_false(a->done);
@@ -104,7 +86,7 @@ static void promise(struct story *s, unsigned node, const char *key, uint64_t co
 static uint32_t loss_epoch(struct story *s, uint32_t index)
 {
     struct map_collection collection;
-    map_collection(client_map(s->client->client), index, &collection);
+    map_collection(client_map(s->admin->client), index, &collection);
     return collection.loss_epoch;
 }
 
@@ -131,14 +113,13 @@ static void test_listing(void **state)
     struct call_result a = {0};
     const struct kho_item item = {"b", 1, "old", 3, .expires_s = UINT32_MAX};
     assert_int_equal(
-        wait_status(s, &a, submit_records(&a, s->client, CLIENT_PUT, "records", &item, 1, 0)), 0);
+        story_finish(s, &a, submit_records(&a, s->client, CLIENT_PUT, "records", &item, 1, 0)), 0);
     story_put(s, "a", "old");
     story_put(s, "c", "old");
     story_flush(s);
     uint64_t put = write_to_one(s, "a", "new"), del = write_to_one(s, "c", NULL);
     node_kill(&s->nodes[2]);
-    assert_int_equal(submit_list(&a, s->client, "records", NULL, 10, KHO_LIST_WITH_VALUES, 0), 0);
-    assert_true(call_result_wait(&a, s->client, 60 * SIM_S));
+    story_await(s, &a, submit_list(&a, s->client, "records", NULL, 10, KHO_LIST_WITH_VALUES, 0));
     assert_int_equal(a.status, 0);
     assert_int_equal(a.count, 2);
     for (size_t i = 0; i < a.count; i++)
@@ -152,8 +133,7 @@ static void test_listing(void **state)
     story_fill(s, "filler", 30); /* a source streams only records that compress */
     assert_int_equal(client_scan_open(s->client->client, "records", 0, &scan), 0);
     for (bool done = false; !done; call_result_fini(&a)) {
-        assert_int_equal(submit_scan(&a, s->client, scan, 0), 0);
-        assert_true(call_result_wait(&a, s->client, 60 * SIM_S));
+        story_await(s, &a, submit_scan(&a, s->client, scan, 0));
         assert_int_equal(a.status, 0);
         for (size_t i = 0; i < a.count; i++)
             if (a.results[i].key_len == 1)
@@ -202,11 +182,11 @@ static void test_highest_version_is_copied(void **state)
         for (unsigned node = 0; node < 3; node++)
             if (node != stale)
                 assert_int_equal(raw_write(&s->nodes[node], "k", "new", counter, false), 0);
-        assert_int_equal(submit_repair(&repair, s->client, NULL), 0);
+        assert_int_equal(submit_repair(&repair, s->admin, NULL), 0);
         while (!repair.done && sim_step(&s->sim))
-            assert_true(queue_empty(&s->client->client->internal_calls));
+            assert_true(queue_empty(&s->admin->client->internal_calls));
         assert_int_equal(repair.repair.records_copied, 1);
-        assert_int_equal(wait_status(s, &repair, 0), 0);
+        assert_int_equal(story_finish(s, &repair, 0), 0);
         assert_int_equal(counter_on(s, stale, "k"), counter);
         story_end(s);
     }
@@ -260,10 +240,10 @@ static void test_write_during_backfill(void **state)
     story_flush(s);
     wipe(s, 1);
     repair_until(s, &a, REPAIR_BACKFILL);
-    reach(s, 0, N1 | N2);
+    reach(s, s->admin->index, N1 | N2);
     uint64_t unchosen = write_to_one(s, "r7", "new");
-    reach(s, 0, ALL_NODES);
-    assert_true(call_result_wait(&a, s->client, 60 * SIM_S));
+    reach(s, s->admin->index, ALL_NODES);
+    story_await(s, &a, 0);
     assert_int_equal(a.status, 0);
     assert_true(a.repair.records_backfilled > 50);
     call_result_fini(&a);
@@ -316,7 +296,7 @@ static void test_writes_in_flight_are_not_rewritten(void **state)
     writer.stopped = true;
     assert_true(call_results_wait_all(s->cluster, 60 * SIM_S));
     assert_true(writer.batches > 10 && compared > 50);
-    assert_int_equal(observed(s, 0)->cas_rewrites, 0);
+    assert_int_equal(observed(s, s->admin->index)->cas_rewrites, 0);
     assert_int_equal(node_stat(&s->nodes[2], STAT_damage_markers), 0);
     story_end(s);
 }
@@ -341,7 +321,7 @@ static void test_rewrite_needs_joining_replica(void **state)
     wipe(s, 3);
     wipe(s, 1);
     assert_int_equal(story_repair(s, NULL), 0);
-    assert_int_equal(client_map(s->client->client)->previous_count, 0);
+    assert_int_equal(client_map(s->admin->client)->previous_count, 0);
     for (unsigned i = 0; i < 40; i++) {
         snprintf(key, sizeof key, "k%u", i);
         story_expect(s, key, "new");
@@ -377,7 +357,7 @@ static void test_source_fails_before_fence(void **state)
     wipe(s, 2);
     repair_until(s, &a, REPAIR_FENCE);
     node_kill(&s->nodes[1]);
-    assert_int_equal(wait_status(s, &a, 0), KHO_EUNAVAILABLE);
+    assert_int_equal(story_finish(s, &a, 0), KHO_EUNAVAILABLE);
     assert_int_equal(story_probe(s, 2, "a").state, WIRE_UNKNOWN);
     story_start(s, 1);
     story_run_ms(s, 3000); /* the client reconnects to the node */
@@ -423,11 +403,11 @@ static void test_lost_value(void **state)
     assert_int_equal(raw_write(&s->nodes[1], "a", value, counter, false), 0);
     story_run_ms(s, 300);
     for (unsigned node = 0; node < 2; node++)
-        assert_true(damage_corrupt_bytes(&s->sim, s->nodes[node].disk, value, sizeof value - 1));
+        assert_true(story_corrupt(s, s->nodes[node].disk, value, sizeof value - 1));
     assert_int_equal(story_read(s, s->client, CLIENT_GET, "a", 5000).status, KHO_EDAMAGED);
     assert_int_equal(story_repair(s, NULL), KHO_EDAMAGED);
     assert_int_equal(loss_epoch(s, 0), 0);
-    uint64_t epoch = client_map(s->client->client)->epoch;
+    uint64_t epoch = client_map(s->admin->client)->epoch;
     assert_int_equal(repair_accepting_loss(s), 0);
     assert_true(loss_epoch(s, 0) > epoch);
     story_expect(s, "a", "old");
@@ -468,8 +448,8 @@ static void test_keep_deletes(void **state)
     options.segment_bytes = 1 << 20;
     struct story *s = story_begin(&options, 11);
     assert_int_equal(
-        wait_status(s, &a,
-                    submit_collection_set(&a, s->client, &settings, KHO_SET_KEEP_DELETES, 0)),
+        story_finish(s, &a,
+                     submit_collection_set(&a, s->admin, &settings, KHO_SET_KEEP_DELETES, 0)),
         0);
     story_put(s, "a", "old");
     assert_int_equal(story_write(s, s->client, CLIENT_DEL, "a", NULL, NULL, 0).status, 0);
@@ -482,20 +462,6 @@ static void test_keep_deletes(void **state)
     story_end(s);
 }
 
-static unsigned allocations_left; /* the allocation that brings this to 0 fails */
-
-static void *failing_allocate(size_t size, void *arg)
-{
-    (void)arg;
-    return allocations_left > 0 && --allocations_left == 0 ? NULL : malloc(size);
-}
-
-static void failing_release(void *memory, void *arg)
-{
-    (void)arg;
-    free(memory);
-}
-
 /* Each allocation of a repair that rewrites and fences fails in turn. The repair then ends, and a
  * later one completes the work. */
 static void test_out_of_memory(void **state)
@@ -504,19 +470,17 @@ static void test_out_of_memory(void **state)
     struct cluster_options options = cas_options(3);
     options.partitions = 1;
     struct story *s = story_begin(&options, 12);
-    struct kho_heap *heap = &s->client->client->heap;
-    heap->allocate = failing_allocate;
-    heap->release = failing_release;
+    struct story_heap *heap = &s->heaps[s->admin->index];
     unsigned n = 0;
     for (bool failed = true; failed;) {
         struct call_result a = {0};
         uint64_t counter = write_to_one(s, "a", "new");
         wipe(s, 2);
-        allocations_left = ++n;
-        int status = submit_repair(&a, s->client, NULL);
-        status = status != 0 ? status : wait_status(s, &a, 0);
-        failed = allocations_left == 0;
-        allocations_left = 0;
+        heap->fail_in = ++n;
+        int status = submit_repair(&a, s->admin, NULL);
+        status = status != 0 ? status : story_finish(s, &a, 0);
+        failed = heap->fail_in == 0;
+        heap->fail_in = 0;
         assert_true(status == 0 || status == -ENOMEM || status == KHO_EUNAVAILABLE);
         assert_int_equal(story_repair(s, NULL), 0);
         assert_true(counter_on(s, 2, "a") > counter);

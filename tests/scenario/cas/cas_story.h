@@ -1,12 +1,9 @@
-/* cas_story.h: helpers for stories about ballots. Most of these stories are about the key "k". A
- * set of nodes is a bit mask. */
+/* cas_story.h: helpers for stories about ballots. Most of these stories are about the key "k". */
 #ifndef KHO_TESTS_SCENARIO_CAS_CAS_STORY_H
 #define KHO_TESTS_SCENARIO_CAS_CAS_STORY_H
 
 #include "client/lib/kv/state/proposer.h"
 #include "tests/scenario/lib/story.h"
-
-enum { N0 = 1, N1 = 2, N2 = 4, ALL_NODES = 0xFF };
 
 static inline struct sim_client *client_of(struct story *s, unsigned client)
 {
@@ -21,8 +18,7 @@ static inline const struct client_observations *observed(struct story *s, unsign
 /* Creates a cluster whose clients are all connected. */
 static inline struct story *cas_begin(unsigned nodes, unsigned clients)
 {
-    struct cluster_options options;
-    cluster_options_init(&options);
+    struct cluster_options options = story_options();
     options.nodes = nodes;
     options.clients = clients;
     options.net.connections_max = 2 * VNET_CLIENTS_MAX;
@@ -164,7 +160,7 @@ static inline void next_epoch(struct story *s, unsigned client, uint64_t waterma
     struct sim_client *sim_client = client_of(s, client);
     const struct map *map = client_map(sim_client->client);
     size_t len = map->length;
-    uint8_t *bytes = raw_map_forge(map, map->epoch + 1, watermark);
+    uint8_t *bytes = story_forge_map(s, map, map->epoch + 1, watermark);
     for (unsigned node = 0; node < s->cluster->options.nodes; node++)
         assert_int_equal(raw_map_push(&s->nodes[node], bytes, len), 0);
     assert_true(routing_map_install(sim_client->client, bytes, len, sim_client_now(sim_client)) >=

@@ -20,8 +20,8 @@ static void run_batch(struct story *s, enum client_verb verb, const char *collec
                       const struct kho_item *items, size_t count, struct call_result *ret_call)
 {
     *ret_call = (struct call_result){0};
-    assert_int_equal(submit_records(ret_call, s->client, verb, collection, items, count, 0), 0);
-    assert_true(call_result_wait(ret_call, s->client, 60 * SIM_S));
+    story_await(s, ret_call,
+                submit_records(ret_call, s->client, verb, collection, items, count, 0));
 }
 
 static uint64_t records_read(struct story *s)
@@ -77,6 +77,7 @@ static void test_if_newer(void **state)
 {
     (void)state;
     struct story *s = cas_begin(3, 1);
+    sim_client_restart_as(s->client, s->admin->crypto); /* only an admin may write far ahead */
     struct kho_version old = {1000, 5}, newer = {2000, 5}, future = {counter_in(s, 60000), 5};
     expect_version(expect_applied(write_item(s, 0, item_if("old", KHO_IF_NEWER, old))), old);
     expect_version(expect_applied(write_item(s, 0, item_if("new", KHO_IF_NEWER, newer))), newer);

@@ -10,8 +10,7 @@
 static void test_corrupt_block(void **state)
 {
     (void)state;
-    struct cluster_options options;
-    cluster_options_init(&options);
+    struct cluster_options options = story_options();
     options.footer_entries = 1000;
     struct story *s = story_begin(&options, 1);
     uint8_t value[64];
@@ -19,7 +18,7 @@ static void test_corrupt_block(void **state)
     story_flush(s);
     story_run_ms(s, 200);
     story_fill_value("r", 17, value);
-    assert_true(damage_corrupt_bytes(&s->sim, s->nodes[1].disk, value, sizeof value));
+    assert_true(story_corrupt(s, s->nodes[1].disk, value, sizeof value));
     node_kill(&s->nodes[1]);
     story_start(s, 1);
     struct wire_probe_response probe = story_probe(s, 1, "r17");
@@ -41,8 +40,7 @@ static void test_corrupt_block(void **state)
 static void test_corrupt_block_with_footer(void **state)
 {
     (void)state;
-    struct cluster_options options;
-    cluster_options_init(&options);
+    struct cluster_options options = story_options();
     options.footer_entries = 5;
     struct story *s = story_begin(&options, 1);
     uint8_t value[64];
@@ -50,7 +48,7 @@ static void test_corrupt_block_with_footer(void **state)
     story_flush(s);
     story_run_ms(s, 200);
     story_fill_value("r", 17, value);
-    assert_true(damage_corrupt_bytes(&s->sim, s->nodes[1].disk, value, sizeof value));
+    assert_true(story_corrupt(s, s->nodes[1].disk, value, sizeof value));
     node_kill(&s->nodes[1]);
     story_start(s, 1);
     struct wire_probe_response before = story_probe(s, 1, "r17"), probe = before;
@@ -84,9 +82,8 @@ static void test_corrupt_block_with_footer(void **state)
 static void test_corruption_found_by_scrub(void **state)
 {
     (void)state;
-    struct cluster_options options;
+    struct cluster_options options = story_options();
     uint8_t value[64];
-    cluster_options_init(&options);
     options.scrub_ms = 2000;
     struct story *s = story_begin(&options, 3);
     story_fill(s, "r", 40);
@@ -94,7 +91,7 @@ static void test_corruption_found_by_scrub(void **state)
     story_run_ms(s, 5000);
     assert_int_equal(node_stat(&s->nodes[1], STAT_damage_markers), 0);
     story_fill_value("r", 17, value);
-    assert_true(damage_corrupt_bytes(&s->sim, s->nodes[1].disk, value, sizeof value));
+    assert_true(story_corrupt(s, s->nodes[1].disk, value, sizeof value));
     story_run_ms(s, 5000);
     assert_int_equal(node_stat(&s->nodes[1], STAT_damage_markers), 1);
     uint8_t probed = story_probe(s, 1, "r17").state;
@@ -122,7 +119,7 @@ static void test_corruption_found_by_read(void **state)
         story_start(s, i);
     }
     story_fill_value("r", 9, value);
-    assert_true(damage_corrupt_bytes(&s->sim, s->nodes[0].disk, value, sizeof value));
+    assert_true(story_corrupt(s, s->nodes[0].disk, value, sizeof value));
     for (unsigned round = 0; round < 6; round++)
         story_expect_filled(s, s->client, "r", 40);
     assert_int_equal(story_repair(s, NULL), 0);
@@ -218,7 +215,7 @@ static void test_site_power_cut(void **state)
             story_run_ms(s, 50);
             for (unsigned i = 0; i < 3; i++)
                 story_start(s, i);
-            assert_true(call_result_wait(&a, s->client, 60 * SIM_S));
+            story_await(s, &a, 0);
             call_result_fini(&a);
             story_run_ms(s, 8000); /* a client abandons a silent connection after 5 s */
             for (unsigned before = 0; before <= round; before++) {
@@ -237,17 +234,11 @@ static void test_wiped_node(void **state)
     struct story *s = story_begin(NULL, 40);
     story_fill(s, "r", 30);
     story_flush(s);
-    node_kill(&s->nodes[2]);
-    node_wipe(&s->nodes[2]);
-    story_start(s, 2);
+    story_wipe(s, 2);
     assert_int_equal(raw_map_push(&s->nodes[2], s->cluster->map, s->cluster->map_len),
                      KHO_EINCARNATION);
     story_expect_filled(s, s->client, "r", 30);
-    struct call_result a = {0};
-    assert_int_equal(submit_readmit(&a, s->client, "n2", 20000), 0);
-    assert_true(call_result_wait(&a, s->client, 60 * SIM_S));
-    assert_int_equal(a.status, 0);
-    call_result_fini(&a);
+    assert_int_equal(story_readmit(s, "n2"), 0);
     struct wire_probe_response probe = story_probe(s, 2, "r5");
     assert_int_equal(probe.state, WIRE_UNKNOWN);
     story_expect_filled(s, s->client, "r", 30);

@@ -32,11 +32,11 @@ static struct story *begin(uint64_t seed)
     return s;
 }
 
-/* Returns one statistic of one node, as a status call of the first client reports it. */
+/* Returns one statistic of one node, as a status call of the admin reports it. */
 static uint64_t reported(struct story *s, unsigned node, enum wire_stat stat)
 {
     struct call_result a = {0};
-    assert_int_equal(submit_status(&a, s->client, 5000), 0);
+    assert_int_equal(submit_status(&a, s->admin, 5000), 0);
     assert_true(call_result_wait(&a, s->client, 10 * SIM_S));
     assert_int_equal(a.status, 0);
     assert_int_equal(a.nodes[node].status, 0);
@@ -49,15 +49,6 @@ static uint64_t reported(struct story *s, unsigned node, enum wire_stat stat)
 static uint64_t seconds(uint64_t ms)
 {
     return (ms + 500) / 1000;
-}
-
-static void collection_create(struct story *s, const char *name)
-{
-    struct call_result a = {0};
-    assert_int_equal(submit_collection_create(&a, s->client, name, 5000), 0);
-    assert_true(call_result_wait(&a, s->client, 10 * SIM_S));
-    assert_int_equal(a.status, 0);
-    call_result_fini(&a);
 }
 
 /* A disk hangs for 9 s, and the node logs nothing. The disk then hangs for 60 s. The node reports
@@ -86,13 +77,14 @@ static void test_hung_disk(void **state)
     story_end(s);
 }
 
-/* A node starts with a wrong clock. An ordinary client, which compares the nodes' clocks, reports
+/* A node starts with a wrong clock. An admin's client, which compares the nodes' clocks, reports
  * that to the node. The node notices by itself when its clock is corrected. */
 static void test_clock_wrong_at_start(void **state)
 {
     (void)state;
     for (int ahead = 0; ahead < 2; ahead++) {
         struct story *s = begin(2);
+        s->client = s->admin; /* nodes take no reports from services */
         node_kill(&s->nodes[1]);
         s->nodes[1].skew_ms = ahead ? 2 * DAY_MS : -2 * DAY_MS;
         story_start(s, 1);
@@ -147,13 +139,13 @@ static void test_clock_of_client(void **state)
 {
     (void)state;
     struct story *s = begin(4);
-    s->client->skew_ms = 3 * DAY_MS;
+    s->client->skew_ms = s->admin->skew_ms = 3 * DAY_MS;
     story_fill(s, "a", 5);
     for (unsigned node = 0; node < 3; node++)
         assert_int_equal(reported(s, node, STAT_clock_behind_ms), 0);
     assert_string_equal(log_text, "");
 
-    s->client->skew_ms = 0;
+    s->client->skew_ms = s->admin->skew_ms = 0;
     s->nodes[0].skew_ms = s->nodes[1].skew_ms = -2 * DAY_MS;
     assert_int_equal(seconds(reported(s, 0, STAT_clock_behind_ms)), 172800);
     assert_int_equal(seconds(reported(s, 1, STAT_clock_behind_ms)), 172800);
@@ -168,9 +160,10 @@ static void test_outdated_map(void **state)
 {
     (void)state;
     struct story *s = begin(5);
+    s->client = s->admin; /* nodes do not believe a service's epoch */
     char name[] = "c0";
     for (; name[1] <= '9'; name[1]++) {
-        collection_create(s, name);
+        assert_int_equal(story_create(s, name), 0);
         story_fill(s, name, 3);
         (void)reported(s, 2, STAT_epochs_behind);
     }
@@ -178,7 +171,7 @@ static void test_outdated_map(void **state)
     assert_int_equal(logged("outdated"), 0);
 
     vdisk_faults(s->nodes[2].disk)->hung_until_ns = s->sim.now_ns + 60 * SIM_S;
-    collection_create(s, "missed");
+    assert_int_equal(story_create(s, "missed"), 0);
     story_fill(s, "a", 3);
     story_run_ms(s, 4000);
     assert_int_equal(logged("2: the cluster map is outdated (epochs behind: 1)"), 1);
@@ -238,11 +231,9 @@ static void test_damage(void **state)
     (void)state;
     struct story *s = begin(8);
     struct call_result a = {0};
-    node_kill(&s->nodes[2]);
-    node_wipe(&s->nodes[2]);
-    story_start(s, 2);
+    story_wipe(s, 2);
     story_run_ms(s, 5000);
-    assert_int_equal(submit_readmit(&a, s->client, s->nodes[2].name, 10000), 0);
+    assert_int_equal(submit_readmit(&a, s->admin, s->nodes[2].name, 10000), 0);
     assert_true(call_result_wait(&a, s->client, 20 * SIM_S));
     assert_int_equal(a.status, 0);
     call_result_fini(&a);
@@ -263,6 +254,7 @@ static void test_connections_full(void **state)
     struct story *s = begin(9);
     struct raw admitted[60], newcomer;
     unsigned count = 0;
+    s->cluster->raw_crypto = s->client->crypto;
     uint64_t start_ns = s->sim.now_ns;
     while (s->sim.now_ns < start_ns + 15 * SIM_S) {
         if (s->sim.now_ns < start_ns + 9 * SIM_S)

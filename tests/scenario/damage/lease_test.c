@@ -23,7 +23,7 @@ static struct lease_outcome request_lease(struct sim_client *sim_client, const c
 
 static struct sim_client *add_client(struct story *s)
 {
-    struct sim_client *sim_client = &s->cluster->clients[cluster_client_add(s->cluster)];
+    struct sim_client *sim_client = story_add_admin(s);
     struct outcome read = story_read(s, sim_client, CLIENT_GET, "r0", 10000);
     assert_int_equal(read.status, 0);
     return sim_client;
@@ -37,7 +37,7 @@ static void test_one_holder(void **state)
     struct story *s = story_begin(NULL, 1);
     story_fill(s, "r", 3);
     struct sim_client *second = add_client(s);
-    struct sim_client *first = &s->cluster->clients[0];
+    struct sim_client *first = s->admin;
     struct lease_outcome reply = request_lease(first, "first", 5000);
     assert_int_equal(reply.status, 0);
     assert_true(reply.lease.held);
@@ -70,7 +70,7 @@ static void test_authority_unreachable(void **state)
     struct story *s = story_begin(NULL, 2);
     story_fill(s, "r", 3);
     struct sim_client *second = add_client(s);
-    struct sim_client *first = &s->cluster->clients[0];
+    struct sim_client *first = s->admin;
     unsigned authority = client_map(first->client)->authority;
     assert_true(request_lease(first, "first", 5000).lease.held);
     node_kill(&s->nodes[authority]);
@@ -103,10 +103,10 @@ static void test_two_at_once(void **state)
         story_fill(s, "q", 40);
         story_start(s, 1);
         struct call_result a = {0}, b = {0};
-        assert_int_equal(submit_repair(&a, &s->cluster->clients[0], NULL), 0);
+        assert_int_equal(submit_repair(&a, s->admin, NULL), 0);
         assert_int_equal(submit_repair(&b, second, NULL), 0);
         story_fill(s, "w", 10);
-        assert_true(call_result_wait(&a, &s->cluster->clients[0], 600 * SIM_S));
+        assert_true(call_result_wait(&a, s->admin, 600 * SIM_S));
         assert_true(call_result_wait(&b, second, 600 * SIM_S));
         assert_int_equal(a.status, 0);
         assert_int_equal(b.status, 0);

@@ -5,34 +5,10 @@
 #include <errno.h>
 #include <internal/proto/key.h>
 
-static int wait_status(struct story *s, struct call_result *a, int rc)
-{
-    if (rc != 0)
-        return rc;
-    assert_true(call_result_wait(a, s->client, 600 * SIM_S));
-    int status = a->status;
-    call_result_fini(a);
-    return status;
-}
-
-static int readmit(struct story *s, const char *name)
-{
-    struct call_result a = {0};
-    return wait_status(s, &a, submit_readmit(&a, s->client, name, 20000));
-}
-
 static int create(struct story *s, const char *name, uint32_t deadline_ms)
 {
     struct call_result a = {0};
-    return wait_status(s, &a, submit_collection_create(&a, s->client, name, deadline_ms));
-}
-
-static void wipe(struct story *s, unsigned node)
-{
-    node_kill(&s->nodes[node]);
-    story_run_ms(s, 1000); /* let the disk's operations in flight finish */
-    node_wipe(&s->nodes[node]);
-    story_start(s, node);
+    return story_finish(s, &a, submit_collection_create(&a, s->admin, name, deadline_ms));
 }
 
 /* A node that was down gets everything that it missed: new values, large values and deletes. */
@@ -63,15 +39,13 @@ static void test_node_that_was_down(void **state)
         snprintf(key, sizeof key, "big%zu", i);
         struct kho_item item = {
             .key = key, .key_len = strlen(key), .value = value, .value_len = sizes[i]};
-        assert_int_equal(submit_records(&a, s->client, CLIENT_PUT, "records", &item, 1, 30000), 0);
-        assert_true(call_result_wait(&a, s->client, 60 * SIM_S));
+        story_await(s, &a, submit_records(&a, s->client, CLIENT_PUT, "records", &item, 1, 30000));
         assert_int_equal(a.results[0].status, 0);
         call_result_fini(&a);
     }
     free(value);
     /* Restart the client, because it would otherwise deliver the writes that it retained. */
-    sim_client_crash(s->client);
-    sim_client_start(s->client);
+    story_restart_client(s);
     story_start(s, 2);
     struct kho_repair_result repaired;
     assert_int_equal(story_repair(s, &repaired), 0);
@@ -98,13 +72,13 @@ static void test_nothing_to_do(void **state)
     story_fill(s, "r", 20);
     assert_int_equal(story_write(s, s->client, CLIENT_DEL, "r3", NULL, NULL, 0).status, 0);
     story_flush(s);
-    uint64_t epoch = client_map(s->client->client)->epoch + 2; /* for the first witnesses */
+    uint64_t epoch = client_map(s->admin->client)->epoch + 2; /* for the first witnesses */
     assert_int_equal(story_repair(s, &repaired), 0);
     assert_int_equal(repaired.partitions, 0);
     assert_int_equal(repaired.records_copied, 0);
     assert_int_equal(repaired.epoch, epoch);
     struct call_result a = {0};
-    assert_int_equal(wait_status(s, &a, submit_repair(&a, s->client, "absent")), KHO_ENOCOLLECTION);
+    assert_int_equal(story_finish(s, &a, submit_repair(&a, s->admin, "absent")), KHO_ENOCOLLECTION);
     story_end(s);
 }
 
@@ -137,7 +111,7 @@ static struct version partial_put(struct story *s, unsigned nodes, unsigned corr
     }
     story_run_ms(s, 300);
     for (unsigned i = 0; i < corrupted; i++)
-        assert_true(damage_corrupt_bytes(&s->sim, s->nodes[i].disk, value, sizeof value));
+        assert_true(story_corrupt(s, s->nodes[i].disk, value, sizeof value));
     return record.version;
 }
 
@@ -155,8 +129,7 @@ static void test_unacknowledged_value_lost(void **state)
     (void)state;
     enum { KNOWN, UNKNOWN, UNKNOWN_WITH_FOOTER, KINDS };
     for (unsigned kind = 0; kind < KINDS; kind++) {
-        struct cluster_options options;
-        cluster_options_init(&options);
+        struct cluster_options options = story_options();
         options.footer_entries = kind == UNKNOWN_WITH_FOOTER ? 5 : 1000;
         struct story *s = story_begin(&options, 3 + kind);
         struct kho_repair_result repaired;
@@ -205,8 +178,7 @@ static int accept(struct story *s, bool accepts, struct kho_repair_result *ret_r
 {
     const struct kho_repair_options options = {.accept_loss = accepts};
     struct call_result a = {0};
-    assert_int_equal(submit_repair_with(&a, s->client, &options), 0);
-    assert_true(call_result_wait(&a, s->client, 600 * SIM_S));
+    story_await(s, &a, submit_repair_with(&a, s->admin, &options));
     int status = a.status;
     *ret_result = a.repair;
     *ret_loss = a.loss;
@@ -267,11 +239,10 @@ static void test_lost_record(void **state)
 static void test_two_lost_versions(void **state)
 {
     (void)state;
-    struct cluster_options options;
+    struct cluster_options options = story_options();
     struct kho_repair_result repaired;
     struct kho_loss loss;
     uint8_t value[64];
-    cluster_options_init(&options);
     options.scrub_ms = 30000;
     options.compact_rate = 0;
     struct story *s = story_begin(&options, 6);
@@ -279,13 +250,13 @@ static void test_two_lost_versions(void **state)
     story_flush(s);
     story_run_ms(s, 300);
     story_fill_value("r", 2, value);
-    assert_true(damage_corrupt_bytes(&s->sim, s->nodes[2].disk, value, sizeof value));
+    assert_true(story_corrupt(s, s->nodes[2].disk, value, sizeof value));
     story_fill(s, "q", 1);
     story_flush(s);
     story_run_ms(s, 120000); /* the scrub finds the corruption */
     assert_int_equal(story_probe(s, 2, "r2").state, WIRE_VALUE_UNKNOWN);
     story_fill_value("q", 0, value);
-    assert_true(damage_corrupt_bytes(&s->sim, s->nodes[2].disk, value, sizeof value));
+    assert_true(story_corrupt(s, s->nodes[2].disk, value, sizeof value));
     node_kill(&s->nodes[2]);
     story_start(s, 2);
     (void)corrupted_put(s, 2);
@@ -303,11 +274,10 @@ static void test_two_lost_versions(void **state)
 static void test_source_has_damage_marker(void **state)
 {
     (void)state;
-    struct cluster_options options;
+    struct cluster_options options = story_options();
     struct kho_repair_result repaired;
     struct kho_loss loss;
     uint8_t value[64], other[64];
-    cluster_options_init(&options);
     options.footer_entries = 1000;
     struct story *s = story_begin(&options, 5);
     story_fill(s, "r", 5);
@@ -315,7 +285,7 @@ static void test_source_has_damage_marker(void **state)
     story_run_ms(s, 300);
     struct version version = partial_put(s, 2, 1);
     story_fill_value("r", 4, other);
-    assert_true(damage_corrupt_bytes(&s->sim, s->nodes[1].disk, other, sizeof other));
+    assert_true(story_corrupt(s, s->nodes[1].disk, other, sizeof other));
     for (unsigned i = 0; i < 2; i++) {
         node_kill(&s->nodes[i]);
         story_start(s, i);
@@ -345,17 +315,16 @@ static void test_overlapping_damage_markers(void **state)
     struct kho_repair_result repaired;
     story_fill(s, "r", 30);
     story_flush(s);
-    wipe(s, 1);
-    assert_int_equal(readmit(s, "n1"), 0);
-    wipe(s, 2);
-    assert_int_equal(readmit(s, "n2"), 0);
+    story_wipe(s, 1);
+    assert_int_equal(story_readmit(s, "n1"), 0);
+    story_wipe(s, 2);
+    assert_int_equal(story_readmit(s, "n2"), 0);
     assert_int_equal(story_repair(s, &repaired), KHO_EOVERLAP);
     assert_int_equal(repaired.markers_cleared, 0);
     assert_true(repaired.markers_found > 0);
     assert_int_equal(repaired.records_copied, 0);
     struct call_result a = {0};
-    assert_int_equal(submit_verify(&a, s->client, CLIENT_VERIFY, "records", 30000), 0);
-    assert_true(call_result_wait(&a, s->client, 60 * SIM_S));
+    story_await(s, &a, submit_verify(&a, s->admin, CLIENT_VERIFY, "records", 30000));
     assert_int_equal(a.status, 0);
     assert_int_equal(a.verify[0].partitions_damaged, s->cluster->options.partitions);
     call_result_fini(&a);
@@ -390,13 +359,13 @@ static void test_wiped_authority(void **state)
     struct story *s = story_begin(NULL, 5);
     story_fill(s, "r", 30);
     story_flush(s);
-    unsigned authority = client_map(s->client->client)->authority;
+    unsigned authority = client_map(s->admin->client)->authority;
     struct map_node node;
-    map_node(client_map(s->client->client), authority, &node);
-    wipe(s, authority);
+    map_node(client_map(s->admin->client), authority, &node);
+    story_wipe(s, authority);
     assert_int_not_equal(create(s, "more", 5000), 0);
-    assert_int_equal(readmit(s, node.name), 0);
-    assert_int_not_equal(client_map(s->client->client)->authority, authority);
+    assert_int_equal(story_readmit(s, node.name), 0);
+    assert_int_not_equal(client_map(s->admin->client)->authority, authority);
     assert_int_equal(create(s, "more", 5000), 0);
     assert_int_equal(story_repair(s, NULL), 0);
     story_expect_verified(s);
@@ -414,8 +383,8 @@ static void test_backfill(void **state)
     struct kho_repair_result result;
     story_fill(s, "r", 2000);
     story_flush(s);
-    wipe(s, 1);
-    assert_int_equal(readmit(s, "n1"), 0);
+    story_wipe(s, 1);
+    assert_int_equal(story_readmit(s, "n1"), 0);
     assert_int_equal(story_repair(s, &result), 0);
     assert_in_range(result.records_copied, 2000, 2100);
     assert_in_range(result.records_backfilled, 1000, result.records_copied);
@@ -430,21 +399,22 @@ static void test_backfill(void **state)
 static void test_nothing_to_prove(void **state)
 {
     (void)state;
-    struct cluster_options options;
-    cluster_options_init(&options);
+    struct cluster_options options = story_options();
     options.filler_collections = 100;
     struct story *s = story_begin(&options, 17);
     struct kho_repair_result result;
     story_fill(s, "r", 30);
     story_flush(s);
-    wipe(s, 1);
-    assert_int_equal(readmit(s, "n1"), 0);
+    story_wipe(s, 1);
+    assert_int_equal(story_readmit(s, "n1"), 0);
     node_kill(&s->nodes[2]);
+    sim_client_crash(s->client); /* its steps must not count */
+    story_run_ms(s, 3000);
     uint64_t before = s->sim.steps;
     assert_int_equal(story_repair(s, &result), KHO_EUNAVAILABLE);
     assert_int_equal(result.records_copied, 0); /* nothing is known to be chosen */
     assert_int_equal(result.markers_cleared, 0);
-    assert_true(s->sim.steps - before < (uint64_t)options.filler_collections * options.partitions);
+    assert_in_range(s->sim.steps - before, 0, options.filler_collections * options.partitions - 1);
     story_start(s, 2);
     story_run_ms(s, 3000);
     assert_int_equal(story_repair(s, &result), 0);
@@ -459,12 +429,12 @@ static void test_readmit_refusals(void **state)
     (void)state;
     struct story *s = story_begin(NULL, 6);
     story_put(s, "a", "1");
-    assert_int_equal(readmit(s, "n1"), -EALREADY);
-    assert_int_equal(readmit(s, "nobody"), -ENOENT);
-    assert_int_equal(readmit(s, ""), -EINVAL);
+    assert_int_equal(story_readmit(s, "n1"), -EALREADY);
+    assert_int_equal(story_readmit(s, "nobody"), -ENOENT);
+    assert_int_equal(submit_readmit(&(struct call_result){0}, s->admin, "", 0), -EINVAL);
     node_kill(&s->nodes[1]);
-    assert_int_not_equal(readmit(s, "n1"), 0);
-    assert_int_equal(client_map(s->client->client)->epoch, 1);
+    assert_int_not_equal(story_readmit(s, "n1"), 0);
+    assert_int_equal(client_map(s->admin->client)->epoch, 1);
     story_end(s);
 }
 
@@ -475,19 +445,20 @@ static void test_collections(void **state)
     (void)state;
     struct story *s = story_begin(NULL, 7);
     story_put(s, "a", "1");
-    const struct map *map = client_map(s->client->client);
+    const struct map *map = client_map(s->admin->client);
     uint64_t epoch = map->epoch;
     uint32_t before = map->collection_count;
     assert_int_equal(create(s, "eid", 5000), 0);
     assert_int_equal(create(s, "eid", 5000), KHO_ECOLLECTIONEXISTS);
-    assert_int_equal(create(s, "EID", 5000), KHO_ECOLLECTIONNAME);
-    map = client_map(s->client->client);
+    assert_int_equal(submit_collection_create(&(struct call_result){0}, s->admin, "EID", 0),
+                     KHO_ECOLLECTIONNAME);
+    map = client_map(s->admin->client);
     assert_int_equal(map->epoch, epoch + 1);
     assert_int_equal(map->collection_count, before + 1);
     node_kill(&s->nodes[(map->authority + 1) % 3]);
     assert_int_equal(create(s, "dossiers", 5000), 0);
     story_start(s, (map->authority + 1) % 3);
-    map = client_map(s->client->client);
+    map = client_map(s->admin->client);
     node_kill(&s->nodes[map->authority]);
     uint64_t begun = s->sim.now_ns;
     int status = create(s, "scans", 5000);
@@ -501,15 +472,14 @@ static void test_two_admins(void **state)
 {
     (void)state;
     struct story *s = story_begin(NULL, 8);
-    uint32_t other = cluster_client_add(s->cluster);
-    struct sim_client *second = &s->cluster->clients[other];
+    struct sim_client *second = story_add_admin(s);
     story_put(s, "a", "1");
     assert_int_equal(story_write(s, second, CLIENT_PUT, "b", "2", NULL, 0).status, 0);
     struct call_result a = {0}, b = {0};
-    uint32_t before = client_map(s->client->client)->collection_count;
-    assert_int_equal(submit_collection_create(&a, s->client, "one", 10000), 0);
+    uint32_t before = client_map(s->admin->client)->collection_count;
+    assert_int_equal(submit_collection_create(&a, s->admin, "one", 10000), 0);
     assert_int_equal(submit_collection_create(&b, second, "two", 10000), 0);
-    assert_true(call_result_wait(&a, s->client, 60 * SIM_S));
+    story_await(s, &a, 0);
     assert_true(call_result_wait(&b, second, 60 * SIM_S));
     assert_int_equal(a.status, 0);
     assert_int_equal(b.status, 0);
@@ -535,13 +505,11 @@ static void test_repair_under_load(void **state)
         story_fill(s, "q", 40);
         story_start(s, 1);
         struct call_result a = {0};
-        assert_int_equal(submit_repair(&a, s->client, NULL), 0);
+        assert_int_equal(submit_repair(&a, s->admin, NULL), 0);
         story_fill(s, "w", 10);
         assert_int_equal(create(s, "while", 20000), 0);
         story_fill(s, "x", 10);
-        assert_true(call_result_wait(&a, s->client, 600 * SIM_S));
-        assert_int_equal(a.status, 0);
-        call_result_fini(&a);
+        assert_int_equal(story_finish(s, &a, 0), 0);
         story_flush(s);
         assert_int_equal(story_repair(s, NULL), 0);
         story_expect_verified(s);
@@ -561,7 +529,7 @@ static uint32_t partitions_repaired(uint64_t seed, uint32_t settle_ms)
         struct call_result a = {0};
         char prefix[4];
         snprintf(prefix, sizeof prefix, "w%d", i);
-        assert_int_equal(submit_repair_with(&a, s->client, &repair), 0);
+        assert_int_equal(submit_repair_with(&a, s->admin, &repair), 0);
         while (!a.done)
             story_fill(s, prefix, 5);
         assert_int_equal(a.status, 0);
@@ -593,11 +561,9 @@ static void test_settled(void **state)
     story_flush(s);
     node_kill(&s->nodes[1]);
     story_fill(s, "q", 30);
-    sim_client_crash(s->client); /* its retained writes are lost */
-    sim_client_start(s->client);
+    story_restart_client(s); /* its retained writes are lost */
     story_start(s, 1);
-    assert_int_equal(submit_repair_with(&a, s->client, &repair), 0);
-    assert_true(call_result_wait(&a, s->client, 60 * SIM_S));
+    story_await(s, &a, submit_repair_with(&a, s->admin, &repair));
     assert_int_equal(a.status, 0);
     assert_int_equal(a.repair.records_copied, 30);
     call_result_fini(&a);
@@ -616,13 +582,13 @@ static void test_cancel(void **state)
     story_start(s, 1);
     for (uint64_t after_us = 0; after_us < 20000; after_us += 2500) {
         struct call_result a = {0};
-        assert_int_equal(submit_repair(&a, s->client, NULL), 0);
+        assert_int_equal(submit_repair(&a, s->admin, NULL), 0);
         cluster_run(s->cluster, after_us * SIM_US);
         if (!a.done) {
-            client_cancel(s->client->client, a.call, sim_client_now(s->client));
-            sim_client_step_soon(s->client);
+            client_cancel(s->admin->client, a.call, sim_client_now(s->admin));
+            sim_client_step_soon(s->admin);
         }
-        assert_true(call_result_wait(&a, s->client, SIM_S));
+        assert_true(call_result_wait(&a, s->admin, SIM_S));
         assert_true(a.status == KHO_ECANCELED || a.status == 0);
         call_result_fini(&a);
     }
@@ -631,45 +597,26 @@ static void test_cancel(void **state)
     story_end(s);
 }
 
-/* State for test_out_of_memory(): the number of allocations until one fails, or 0 for no failure.
- * Whichever allocation fails, the repair succeeds or ends with an error, and the next repair
+/* Whichever allocation fails, the repair succeeds or ends with an error, and the next repair
  * restores everything. */
-static unsigned failing_left;
-
-static void *failing_allocate(size_t size, void *arg)
-{
-    (void)arg;
-    if (failing_left > 0 && --failing_left == 0)
-        return NULL;
-    return malloc(size);
-}
-
-static void failing_release(void *memory, void *arg)
-{
-    (void)arg;
-    free(memory);
-}
-
 static void test_out_of_memory(void **state)
 {
     (void)state;
     unsigned failed = 0;
     struct story *s = story_begin(NULL, 31);
     story_fill(s, "r", 20);
-    struct kho_heap *heap = &s->client->client->heap;
-    heap->allocate = failing_allocate;
-    heap->release = failing_release;
+    struct story_heap *heap = &s->heaps[s->admin->index];
     for (unsigned n = 1; n < 120; n += 1 + n / 30) {
         if (n % 10 == 1) {
-            failing_left = 0;
-            wipe(s, 1);
-            assert_int_equal(readmit(s, "n1"), 0);
+            heap->fail_in = 0;
+            story_wipe(s, 1);
+            assert_int_equal(story_readmit(s, "n1"), 0);
         }
         struct call_result a = {0};
-        failing_left = n;
-        int rc = submit_repair(&a, s->client, NULL);
+        heap->fail_in = n;
+        int rc = submit_repair(&a, s->admin, NULL);
         if (rc == 0) {
-            assert_true(call_result_wait(&a, s->client, 120 * SIM_S));
+            story_await(s, &a, 0);
             assert_true(a.status == 0 || a.status == -ENOMEM || a.status == KHO_EUNAVAILABLE ||
                         a.status == KHO_EDAMAGEMARKER);
             failed += a.status == -ENOMEM;
@@ -678,7 +625,7 @@ static void test_out_of_memory(void **state)
             assert_int_equal(rc, -ENOMEM);
             failed++;
         }
-        failing_left = 0;
+        heap->fail_in = 0;
     }
     assert_true(failed > 5);
     story_run_ms(s, 5000);

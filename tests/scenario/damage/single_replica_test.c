@@ -6,8 +6,7 @@ enum { RECORDS = 40 };
 
 static struct story *begin(uint32_t nodes, uint64_t seed)
 {
-    struct cluster_options options;
-    cluster_options_init(&options);
+    struct cluster_options options = story_options();
     options.nodes = nodes;
     options.replicas = 1;
     options.footer_entries = 1000;
@@ -21,8 +20,7 @@ static int repair(struct story *s, bool accepts, struct kho_repair_result *ret_r
 {
     const struct kho_repair_options options = {.accept_loss = accepts};
     struct call_result a = {0};
-    assert_int_equal(submit_repair_with(&a, s->client, &options), 0);
-    assert_true(call_result_wait(&a, s->client, 600 * SIM_S));
+    story_await(s, &a, submit_repair_with(&a, s->admin, &options));
     int status = a.status;
     *ret_result = a.repair;
     *ret_loss = a.loss;
@@ -55,14 +53,8 @@ static unsigned records_left(struct story *s)
 /* Reinitialises and readmits the second node. */
 static void wipe(struct story *s)
 {
-    struct call_result a = {0};
-    node_kill(&s->nodes[1]);
-    node_wipe(&s->nodes[1]);
-    story_start(s, 1);
-    assert_int_equal(submit_readmit(&a, s->client, "n1", 20000), 0);
-    assert_true(call_result_wait(&a, s->client, 60 * SIM_S));
-    assert_int_equal(a.status, 0);
-    call_result_fini(&a);
+    story_wipe(s, 1);
+    assert_int_equal(story_readmit(s, "n1"), 0);
 }
 
 /* One of three nodes is reinitialised. Whether or not it had records, every repair reports its
@@ -110,15 +102,13 @@ static void test_drained(void **state)
     struct call_result a = {0};
     story_fill(s, "r", RECORDS);
     wipe(s);
-    assert_int_equal(submit_node_change(&a, s->client, &drain, 20000), 0);
-    assert_true(call_result_wait(&a, s->client, 60 * SIM_S));
-    assert_int_equal(a.status, 0);
-    call_result_fini(&a);
+    assert_int_equal(story_finish(s, &a, submit_node_change(&a, s->admin, &drain, 20000)), 0);
     assert_int_equal(repair(s, false, &repaired, &loss), KHO_EOVERLAP);
-    assert_true(client_map(s->client->client)->previous_count > 0);
+    assert_true(client_map(s->admin->client)->previous_count > 0);
     assert_int_equal(repair(s, true, &repaired, &loss), 0);
-    assert_int_equal(client_map(s->client->client)->previous_count, 0);
+    assert_int_equal(client_map(s->admin->client)->previous_count, 0);
     assert_int_equal(damage_markers(s), 0);
+    story_restart_client(s); /* its map is outdated */
     unsigned present = records_left(s);
     assert_true(present > 0 && present < RECORDS);
     story_end(s);
@@ -135,7 +125,7 @@ static void test_corrupt_block(void **state)
     story_fill(s, "r", RECORDS);
     story_run_ms(s, 200);
     story_fill_value("r", 17, value);
-    assert_true(damage_corrupt_bytes(&s->sim, s->nodes[0].disk, value, sizeof value));
+    assert_true(story_corrupt(s, s->nodes[0].disk, value, sizeof value));
     node_kill(&s->nodes[0]);
     story_start(s, 0);
     int status = repair(s, false, &repaired, &loss);

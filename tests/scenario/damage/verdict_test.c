@@ -50,8 +50,7 @@ static unsigned failing(struct story *s, enum client_verb verb, const char *pref
     struct call_result a = {0};
     unsigned mask = 0;
     batch_init(&batch, s, prefix);
-    assert_int_equal(submit_records(&a, s->client, verb, "records", batch.items, PARTITIONS, 0), 0);
-    assert_true(call_result_wait(&a, s->client, 60 * SIM_S));
+    story_await(s, &a, submit_records(&a, s->client, verb, "records", batch.items, PARTITIONS, 0));
     for (unsigned p = 0; p < PARTITIONS; p++)
         mask |= (unsigned)(a.results[p].status != 0) << p;
     call_result_fini(&a);
@@ -67,7 +66,7 @@ static unsigned count(unsigned mask)
 static struct call_result finish(struct story *s, struct call_result *a, int rc)
 {
     assert_int_equal(rc, 0);
-    assert_true(call_result_wait(a, s->client, 120 * SIM_S));
+    story_await(s, a, 0);
     struct call_result copy = *a;
     call_result_fini(a);
     return copy;
@@ -77,13 +76,11 @@ static struct call_result health(struct story *s, const char *stopping, uint32_t
 {
     struct call_result a = {0};
     struct kho_health_options options = {.stopping = stopping, .patience_ms = patience_ms};
-    return finish(s, &a, submit_health(&a, s->client, &options, 8000));
+    return finish(s, &a, submit_health(&a, s->admin, &options, 8000));
 }
 
-static struct story *begin(uint64_t seed, uint8_t replicas)
+static struct story *begin_with(struct cluster_options options, uint64_t seed, uint8_t replicas)
 {
-    struct cluster_options options;
-    cluster_options_init(&options);
     options.nodes = NODES;
     options.shards = SHARDS;
     options.partitions = PARTITIONS;
@@ -97,24 +94,27 @@ static struct story *begin(uint64_t seed, uint8_t replicas)
     return s;
 }
 
+static struct story *begin(uint64_t seed, uint8_t replicas)
+{
+    return begin_with(story_options(), seed, replicas);
+}
+
 static void drain(struct story *s, const char *name)
 {
     struct call_result a = {0};
     struct kho_node_change change = {
         .struct_size = sizeof change, .verb = KHO_NODE_DRAIN, .name = name};
-    assert_int_equal(finish(s, &a, submit_node_change(&a, s->client, &change, 10000)).status, 0);
+    assert_int_equal(finish(s, &a, submit_node_change(&a, s->admin, &change, 10000)).status, 0);
     story_run_ms(s, 1000);
 }
 
 static void wipe(struct story *s, unsigned node, bool readmit)
 {
     struct call_result a = {0};
-    node_kill(&s->nodes[node]);
-    node_wipe(&s->nodes[node]);
-    story_start(s, node);
+    story_wipe(s, node);
     if (readmit)
         assert_int_equal(
-            finish(s, &a, submit_readmit(&a, s->client, s->nodes[node].name, 20000)).status, 0);
+            finish(s, &a, submit_readmit(&a, s->admin, s->nodes[node].name, 20000)).status, 0);
     story_run_ms(s, 3000);
 }
 
@@ -124,7 +124,7 @@ static void lose_value(struct story *s, struct vdisk *disk)
     struct batch batch;
     batch_init(&batch, s, "lost");
     for (unsigned p = 0; p < PARTITIONS; p++)
-        damage_corrupt_bytes(&s->sim, disk, batch.values[p], VALUE_BYTES);
+        story_corrupt(s, disk, batch.values[p], VALUE_BYTES);
 }
 
 static void inject(struct story *s, unsigned node, enum fault fault, unsigned shard)
@@ -163,7 +163,7 @@ static void inject(struct story *s, unsigned node, enum fault fault, unsigned sh
 /* Returns a mask of the partitions that have a replica in the mask `nodes`. */
 static unsigned partitions_of(const struct story *s, unsigned nodes)
 {
-    const struct map *map = client_map(s->client->client);
+    const struct map *map = client_map(s->admin->client);
     unsigned mask = 0;
     for (unsigned p = 0; p < PARTITIONS; p++)
         for (unsigned i = 0; i < NODES; i++)
@@ -325,18 +325,21 @@ static void test_clock_behind(void **state)
     story_end(s);
 }
 
-/* A hung disk takes no writes. With another node down, puts fail, but gets succeed. */
+/* A hung disk takes no writes. With another node down, puts fail. So do gets in a secured cluster,
+ * because they cannot be audited. */
 static void test_hung_disk(void **state)
 {
     (void)state;
-    struct story *s = begin(3, 3);
-    vdisk_faults(s->nodes[1].disk)->hung_until_ns = s->sim.now_ns + 300 * SIM_S;
-    assert_int_equal(failing(s, CLIENT_PUT, "a"), 0);
-    story_run_ms(s, 15000);
-    expect(s, KHO_DEGRADED, "b");
-    node_kill(&s->nodes[2]);
-    assert_int_equal(expect(s, KHO_UNAVAILABLE, "c").partitions_unreadable, 0);
-    story_end(s);
+    for (int secured = 0; secured < 2; secured++) {
+        struct story *s = begin_with(secured ? story_options() : story_insecure_options(), 3, 3);
+        vdisk_faults(s->nodes[1].disk)->hung_until_ns = s->sim.now_ns + 300 * SIM_S;
+        assert_int_equal(failing(s, CLIENT_PUT, "a"), 0);
+        story_run_ms(s, 15000);
+        expect(s, KHO_DEGRADED, "b");
+        node_kill(&s->nodes[2]);
+        assert_int_equal(expect(s, KHO_UNAVAILABLE, "c").partitions_unreadable > 0, secured);
+        story_end(s);
+    }
 }
 
 /* A node that missed a map change still counts, because a put relays the map to it. */
@@ -346,11 +349,13 @@ static void test_outdated_map(void **state)
     (void)state;
     struct story *s = begin(4, 3);
     node_kill(&s->nodes[1]);
-    assert_int_equal(finish(s, &a, submit_collection_create(&a, s->client, "c", 9000)).status, 0);
+    assert_int_equal(finish(s, &a, submit_collection_create(&a, s->admin, "c", 9000)).status, 0);
     sim_client_crash(s->client);
+    sim_client_crash(s->admin);
     story_start(s, 1);
     node_kill(&s->nodes[2]);
     sim_client_start(s->client);
+    sim_client_start(s->admin);
     assert_int_equal(node_stat(&s->nodes[1], STAT_epoch), SHARDS);
     expect(s, KHO_DEGRADED, "a");
     story_end(s);
@@ -409,8 +414,8 @@ static void test_map_changes(void **state)
     drain(s, "n3");
     assert_int_equal(story_repair(s, NULL), 0);
     node_pause(&s->nodes[3], 60 * SIM_S);
-    assert_int_equal(submit_health(&waiting, s->client, NULL, 20000), 0);
-    assert_int_equal(finish(s, &a, submit_node_change(&a, s->client, &change, 10000)).status, 0);
+    assert_int_equal(submit_health(&waiting, s->admin, NULL, 20000), 0);
+    assert_int_equal(finish(s, &a, submit_node_change(&a, s->admin, &change, 10000)).status, 0);
     struct call_result result = finish(s, &waiting, 0);
     assert_int_equal(result.status, 0);
     assert_int_equal(result.health.node_count, NODES - 1);

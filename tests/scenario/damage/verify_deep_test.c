@@ -3,7 +3,6 @@
 #include "tests/scenario/lib/story.h"
 
 enum { RECORDS = 300 };
-static const uint64_t WAIT_NS = 600000000000ull;
 
 static struct story *begin_filled(uint64_t seed)
 {
@@ -19,14 +18,14 @@ static void start(struct story *s, struct call_result *result, uint64_t bytes_pe
     const struct kho_verify_deep_options options = {.collection = "records",
                                                     .bytes_per_second = bytes_per_second};
     *result = (struct call_result){0};
-    assert_int_equal(submit_verify_deep(result, s->client, &options), 0);
+    assert_int_equal(submit_verify_deep(result, s->admin, &options), 0);
 }
 
 /* Waits for the result. Every node must have been checked completely, and only `damaged_node` may
  * have damage. -1 means no node. */
 static void expect_checked(struct story *s, struct call_result *result, int damaged_node)
 {
-    assert_true(call_result_wait(result, s->client, WAIT_NS));
+    story_await(s, result, 0);
     assert_int_equal(result->status, 0);
     assert_int_equal(result->count, 3);
     for (int i = 0; i < 3; i++) {
@@ -51,7 +50,7 @@ static void test_flipped_bit_behind_the_cache(void **state)
     start(s, &result, 0);
     expect_checked(s, &result, -1);
     story_fill_value("r", 17, value);
-    assert_true(damage_corrupt_bytes(&s->sim, s->nodes[1].disk, value, sizeof value));
+    assert_true(story_corrupt(s, s->nodes[1].disk, value, sizeof value));
     story_expect_verified(s);
     start(s, &result, 0);
     expect_checked(s, &result, 1);
@@ -67,13 +66,10 @@ static void test_throttled_across_a_map_change(void **state)
 {
     (void)state;
     struct story *s = begin_filled(2);
-    struct call_result result, created = {0};
+    struct call_result result;
     start(s, &result, 1024);
     story_run_ms(s, 40000);
-    assert_int_equal(submit_collection_create(&created, s->client, "other", 10000), 0);
-    assert_true(call_result_wait(&created, s->client, WAIT_NS));
-    assert_int_equal(created.status, 0);
-    call_result_fini(&created);
+    assert_int_equal(story_create(s, "other"), 0);
     assert_false(result.done);
     expect_checked(s, &result, -1);
     story_end(s);
@@ -88,7 +84,7 @@ static void test_node_dies(void **state)
     start(s, &result, 8192);
     story_run_ms(s, 2000);
     node_kill(&s->nodes[2]);
-    assert_true(call_result_wait(&result, s->client, WAIT_NS));
+    story_await(s, &result, 0);
     assert_int_equal(result.status, 0);
     assert_int_equal(result.checks[0].records, RECORDS);
     assert_int_equal(result.checks[1].status, 0);

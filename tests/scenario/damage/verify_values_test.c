@@ -11,8 +11,7 @@ static struct call_result found;
 
 static void begin(void)
 {
-    struct cluster_options options;
-    cluster_options_init(&options);
+    struct cluster_options options = story_options();
     options.shards = 1;
     s = story_begin(&options, 1);
     story_fill(s, "r", RECORDS);
@@ -31,12 +30,12 @@ static void start(const char *collection, uint64_t bytes_per_second)
                                                     .bytes_per_second = bytes_per_second};
     call_result_fini(&found);
     found = (struct call_result){0};
-    assert_int_equal(submit_verify_deep(&found, s->client, &options), 0);
+    assert_int_equal(submit_verify_deep(&found, s->admin, &options), 0);
 }
 
 static void expect(uint64_t records, uint64_t conflicts, bool complete)
 {
-    assert_true(call_result_wait(&found, s->client, 600 * SIM_S));
+    story_await(s, &found, 0);
     assert_int_equal(found.status, 0);
     assert_int_equal(found.checks[0].records, records);
     assert_int_equal(found.deep.conflicts_found, conflicts);
@@ -145,8 +144,7 @@ static void test_many_conflicts(void **state)
     }
     start("records", 20000);
     story_run_ms(s, 2000);
-    assert_int_equal(submit_collection_create(&change, s->client, "more", 0), 0);
-    assert_true(call_result_wait(&change, s->client, 60 * SIM_S));
+    story_await(s, &change, submit_collection_create(&change, s->admin, "more", 0));
     assert_true(change.status == 0 && !found.done);
     call_result_fini(&change);
     expect(RECORDS + CONFLICTS, CONFLICTS, true);
@@ -173,8 +171,7 @@ static void test_large_values(void **state)
             kho_store64(value + at, kho_random_next(&s->sim.rng));
         struct kho_item item = {
             .key = key, .key_len = strlen(key), .value = value, .value_len = LARGE_BYTES};
-        assert_int_equal(submit_records(&put, s->client, CLIENT_PUT, "records", &item, 1, 0), 0);
-        assert_true(call_result_wait(&put, s->client, 60 * SIM_S));
+        story_await(s, &put, submit_records(&put, s->client, CLIENT_PUT, "records", &item, 1, 0));
         call_result_fini(&put);
         count++;
     }
@@ -182,7 +179,7 @@ static void test_large_values(void **state)
     start("records", 0);
     expect(RECORDS + LARGE, 0, true);
     start("unknown", 0);
-    assert_true(call_result_wait(&found, s->client, 60 * SIM_S));
+    story_await(s, &found, 0);
     assert_int_equal(found.status, KHO_ENOCOLLECTION);
     end();
 }

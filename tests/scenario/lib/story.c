@@ -2,23 +2,68 @@
  * cmocka. */
 #include "tests/scenario/lib/story.h"
 
+#include "node/store/format/block.h"
+#include "tests/sim/disk/medium_scan.h"
 #include <internal/proto/key.h>
+#include <internal/proto/map_signature.h>
 
 enum { FILL_BYTES = 64 };
-static const uint64_t wait_ns = 120 * SIM_S;
+static const uint64_t wait_ns = 600 * SIM_S;
+
+static void *heap_allocate(size_t size, void *arg)
+{
+    struct story_heap *heap = arg;
+    if (heap->fail_in > 0 ? --heap->fail_in == 0 : heap->stays_full)
+        return NULL;
+    heap->live++;
+    return malloc(size);
+}
+
+static void heap_release(void *memory, void *arg)
+{
+    struct story_heap *heap = arg;
+    heap->live -= memory != NULL;
+    free(memory);
+}
+
+static void configure_client(const struct sim_client *sim_client, struct client_options *options)
+{
+    struct story *s = KHO_CONTAINER_OF(sim_client->cluster->sim, struct story, sim);
+    options->heap = (struct kho_heap){
+        .allocate = heap_allocate, .release = heap_release, .arg = &s->heaps[sim_client->index]};
+    options->linger_ms = s->linger_ms;
+    if (s->compress_min != 0)
+        options->compress_min = s->compress_min;
+}
+
+struct cluster_options story_insecure_options(void)
+{
+    struct cluster_options options;
+    cluster_options_init(&options);
+    return options;
+}
+
+struct cluster_options story_options(void)
+{
+    struct cluster_options options = story_insecure_options();
+    options.level = KHO_SECURITY_ENFORCED;
+    options.has_service = true;
+    return options;
+}
 
 struct story *story_begin(const struct cluster_options *options, uint64_t seed)
 {
-    struct cluster_options usual;
+    struct cluster_options chosen = options != NULL ? *options : story_options();
     struct story *s = calloc(1, sizeof *s);
     assert_non_null(s);
-    cluster_options_init(&usual);
+    chosen.configure_client = configure_client;
     sim_init(&s->sim, seed, getenv("KHO_STORY") != NULL);
-    s->cluster = cluster_create(&s->sim, options != NULL ? options : &usual);
+    s->cluster = cluster_create(&s->sim, &chosen);
     if (s->sim.failed)
         fail_msg("%s", s->sim.failure);
     s->nodes = s->cluster->nodes;
     s->client = &s->cluster->clients[0];
+    s->admin = chosen.has_service ? story_add_admin(s) : s->client;
     return s;
 }
 
@@ -27,31 +72,73 @@ void story_end(struct story *s)
     if (s->sim.failed)
         fail_msg("%s", s->sim.failure);
     cluster_destroy(s->cluster);
+    for (unsigned i = 0; i < VNET_CLIENTS_MAX; i++)
+        assert_int_equal(s->heaps[i].live, 0);
     sim_fini(&s->sim);
     free(s);
 }
 
-static struct outcome wait_one(struct story *s, struct sim_client *sim_client,
-                               struct call_result *a, int rc)
+void story_await(struct story *s, struct call_result *call, int submitted)
 {
-    struct outcome o = {0};
-    assert_int_equal(rc, 0);
-    bool ended = call_result_wait(a, sim_client, wait_ns);
+    assert_int_equal(submitted, 0);
+    bool ended = call_result_wait(call, s->client, wait_ns);
     if (s->sim.failed)
         fail_msg("%s", s->sim.failure);
     assert_true(ended);
-    assert_int_equal(a->count, 1);
-    const struct kho_result *r = &a->results[0];
+}
+
+int story_finish(struct story *s, struct call_result *call, int submitted)
+{
+    story_await(s, call, submitted);
+    int status = call->status;
+    call_result_fini(call);
+    return status;
+}
+
+void story_submit(struct story *s, struct call_result *call, enum client_verb verb, const char *key,
+                  const char *value, uint32_t deadline_ms)
+{
+    const struct kho_item item = {.key = key,
+                                  .key_len = key != NULL ? strlen(key) : 0,
+                                  .value = value,
+                                  .value_len = value != NULL ? strlen(value) : 0};
+    *call = (struct call_result){0};
+    assert_int_equal(submit_records(call, s->client, verb, "records", &item, 1, deadline_ms), 0);
+}
+
+struct outcome story_outcome(struct story *s, struct call_result *call)
+{
+    struct outcome o = {0};
+    story_await(s, call, 0);
+    assert_int_equal(call->count, 1);
+    const struct kho_result *r = &call->results[0];
     o.status = r->status;
     o.outcome = r->outcome;
     o.version = r->version;
     o.token = r->token;
     o.value_len = r->value_len;
-    o.took_ms = (a->ended_ns - a->begun_ns) / SIM_MS;
+    memcpy(o.hash.bytes, r->hash, sizeof r->hash);
+    if (r->detail != NULL)
+        snprintf(o.detail, sizeof o.detail, "%s", r->detail);
+    o.took_ms = (call->ended_ns - call->begun_ns) / SIM_MS;
     if (r->value != NULL && r->value_len > 0)
         memcpy(o.value, r->value, kho_min(r->value_len, sizeof o.value));
-    call_result_fini(a);
+    call_result_fini(call);
     return o;
+}
+
+struct outcome story_call(struct story *s, enum client_verb verb, const char *key,
+                          const char *value)
+{
+    struct call_result call;
+    story_submit(s, &call, verb, key, value, 0);
+    return story_outcome(s, &call);
+}
+
+void story_cancel(struct story *s, const struct call_result *call)
+{
+    client_cancel(s->client->client, call->call, sim_client_now(s->client));
+    sim_client_step_soon(s->client);
 }
 
 struct outcome story_write(struct story *s, struct sim_client *sim_client, enum client_verb verb,
@@ -64,17 +151,14 @@ struct outcome story_write(struct story *s, struct sim_client *sim_client, enum 
                             .value = value,
                             .value_len = value != NULL ? strlen(value) : 0,
                             .token = token};
-    int rc = submit_records(&a, sim_client, verb, "records", &item, 1, deadline_ms);
-    return wait_one(s, sim_client, &a, rc);
+    assert_int_equal(submit_records(&a, sim_client, verb, "records", &item, 1, deadline_ms), 0);
+    return story_outcome(s, &a);
 }
 
 struct outcome story_read(struct story *s, struct sim_client *sim_client, enum client_verb verb,
                           const char *key, uint32_t deadline_ms)
 {
-    struct call_result a = {0};
-    struct kho_item item = {.key = key, .key_len = strlen(key)};
-    int rc = submit_records(&a, sim_client, verb, "records", &item, 1, deadline_ms);
-    return wait_one(s, sim_client, &a, rc);
+    return story_write(s, sim_client, verb, key, NULL, NULL, deadline_ms);
 }
 
 void story_put(struct story *s, const char *key, const char *value)
@@ -115,8 +199,8 @@ void story_fill(struct story *s, const char *prefix, unsigned count)
         story_fill_value(prefix, i, value);
         struct kho_item item = {
             .key = key, .key_len = strlen(key), .value = value, .value_len = sizeof value};
-        int rc = submit_records(&a, s->client, CLIENT_PUT, "records", &item, 1, 0);
-        struct outcome o = wait_one(s, s->client, &a, rc);
+        assert_int_equal(submit_records(&a, s->client, CLIENT_PUT, "records", &item, 1, 0), 0);
+        struct outcome o = story_outcome(s, &a);
         if (o.status != 0)
             fail_msg("put of %s: %d %s", key, o.status, kho_error_name(o.status));
     }
@@ -138,29 +222,16 @@ void story_expect_filled(struct story *s, struct sim_client *sim_client, const c
     }
 }
 
-static void wait_call(struct story *s, struct call_result *a, int rc)
-{
-    assert_int_equal(rc, 0);
-    bool ended = call_result_wait(a, s->client, 600 * SIM_S);
-    if (s->sim.failed)
-        fail_msg("%s", s->sim.failure);
-    assert_true(ended);
-}
-
 void story_flush(struct story *s)
 {
     struct call_result a = {0};
-    int rc = submit_flush(&a, s->client, 30000);
-    wait_call(s, &a, rc);
-    assert_int_equal(a.status, 0);
-    call_result_fini(&a);
+    assert_int_equal(story_finish(s, &a, submit_flush(&a, s->client, 30000)), 0);
 }
 
 int story_repair(struct story *s, struct kho_repair_result *ret_result)
 {
     struct call_result a = {0};
-    int rc = submit_repair(&a, s->client, NULL);
-    wait_call(s, &a, rc);
+    story_await(s, &a, submit_repair(&a, s->admin, NULL));
     int status = a.status;
     if (ret_result != NULL)
         *ret_result = a.repair;
@@ -171,8 +242,7 @@ int story_repair(struct story *s, struct kho_repair_result *ret_result)
 void story_expect_verified(struct story *s)
 {
     struct call_result a = {0};
-    int rc = submit_verify(&a, s->client, CLIENT_VERIFY, NULL, 30000);
-    wait_call(s, &a, rc);
+    story_await(s, &a, submit_verify(&a, s->admin, CLIENT_VERIFY, NULL, 30000));
     assert_int_equal(a.status, 0);
     for (size_t i = 0; i < a.count; i++) {
         assert_int_equal(a.verify[i].partitions_differing, 0);
@@ -239,5 +309,111 @@ void story_grant(struct story *s, const char *service, uint32_t collection, uint
                                                    .rights = rights,
                                                    .until_s = FAKE_FOREVER_S}};
     snprintf(change.grant.service, sizeof change.grant.service, "%s", service);
-    assert_int_equal(story_security_change(s->client, change), 0);
+    assert_int_equal(story_security_change(s->admin, change), 0);
+}
+
+void story_admit(struct story *s, const char *collection)
+{
+    struct map_collection found;
+    const struct map *map = client_map(s->admin->client);
+    map_collection(map, (uint32_t)map_collection_by_name(map, collection), &found);
+    story_grant(s, CLUSTER_SERVICE, found.id, CLUSTER_SERVICE_RIGHTS);
+}
+
+uint64_t story_counter(const struct sim_client *sim_client, const char *name)
+{
+    struct kho_counter counters[256];
+    size_t count = client_counters(sim_client->client, counters, KHO_COUNT_OF(counters),
+                                   sim_client_now(sim_client));
+    for (size_t i = 0; i < count; i++)
+        if (strcmp(counters[i].name, name) == 0)
+            return counters[i].value;
+    fail_msg("there is no counter %s", name);
+    return 0;
+}
+
+void story_restart_client(struct story *s)
+{
+    sim_client_restart_as(s->client, s->client->crypto);
+}
+
+struct sim_client *story_add_admin(struct story *s)
+{
+    struct sim_client *admin = &s->cluster->clients[cluster_client_add(s->cluster)];
+    if (s->cluster->options.has_service)
+        sim_client_restart_as(admin, &s->cluster->admin.crypto);
+    return admin;
+}
+
+int story_create(struct story *s, const char *collection)
+{
+    struct call_result call = {0};
+    return story_finish(s, &call, submit_collection_create(&call, s->admin, collection, 0));
+}
+
+int story_readmit(struct story *s, const char *node)
+{
+    struct call_result call = {0};
+    return story_finish(s, &call, submit_readmit(&call, s->admin, node, 20000));
+}
+
+int story_change(struct story *s, struct kho_node_change change)
+{
+    struct call_result call = {0};
+    change.struct_size = sizeof change;
+    return story_finish(s, &call, submit_node_change(&call, s->admin, &change, 0));
+}
+
+uint8_t *story_forge_map(struct story *s, const struct map *map, uint64_t epoch, uint64_t watermark)
+{
+    uint8_t *bytes = raw_map_forge(map, epoch, watermark);
+    if (s->cluster->options.level != KHO_SECURITY_OFF)
+        assert_int_equal(map_sign(&s->cluster->admin.crypto, bytes, map->length), 0);
+    return bytes;
+}
+
+static struct medium_owner owner_of(const struct story *s, const struct vdisk *disk)
+{
+    for (const struct node *node = s->nodes;; node++)
+        for (uint32_t shard = 0; shard < node->shard_count; shard++)
+            if (node->shards[shard].disk == disk)
+                return (struct medium_owner){.cluster = s->cluster->id,
+                                             .incarnation = node->incarnation,
+                                             .shard = shard,
+                                             .keyring = &node->keyring};
+}
+
+bool story_corrupt(struct story *s, struct vdisk *disk, const void *value, size_t len)
+{
+    const struct medium_owner owner = owner_of(s, disk);
+    const struct kho_id hash = value != NULL ? content_hash(value, len) : (struct kho_id){{0}};
+    struct medium_scan scan;
+    bool found = false;
+    assert_true(medium_scan_disk(&scan, disk, &owner));
+    for (size_t i = 0; i < scan.count && !found; i++) {
+        const struct medium_record *record = &scan.records[i];
+        const struct file_name name = {.kind = FILE_SEGMENT, .id = record->segment};
+        uint8_t byte;
+        if (!kho_id_equal(&record->hash, &hash))
+            continue;
+        assert_int_equal(vdisk_peek(disk, name, record->offset + BLOCK_HEADER, &byte, 1), 1);
+        byte ^= 1;
+        found = vdisk_poke(disk, name, record->offset + BLOCK_HEADER, &byte, 1);
+    }
+    medium_scan_fini(&scan);
+    return found;
+}
+
+void story_wipe(struct story *s, unsigned node)
+{
+    node_kill(&s->nodes[node]);
+    node_wipe(&s->nodes[node]);
+    story_start(s, node);
+}
+
+void story_certify(struct story *s, unsigned node, const char *name)
+{
+    node_kill(&s->nodes[node]);
+    fake_crypto_init(&s->nodes[node].credentials, KHO_ROLE_NODE, name, node);
+    story_wipe(s, node);
 }

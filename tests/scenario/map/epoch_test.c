@@ -18,7 +18,7 @@ static void test_raised_epoch(void **state)
     assert_int_equal(submit_records(&a, s->client, CLIENT_PUT, "records", &item, 1, 0), 0);
     for (unsigned i = 0; i < 3; i++)
         assert_int_equal(raw_map_push(&s->nodes[i], map, len), 0);
-    assert_true(call_result_wait(&a, s->client, 60 * SIM_S));
+    story_await(s, &a, 0);
     assert_int_equal(a.results[0].status, 0);
     call_result_fini(&a);
     story_expect(s, "a", "1");
@@ -59,7 +59,7 @@ static void test_same_version_after_restart(void **state)
     vdisk_faults(s->nodes[2].disk)->write_ns = 200 * SIM_US;
     for (unsigned i = 0; i < 3; i++)
         assert_int_equal(raw_map_push(&s->nodes[i], map, len), 0);
-    assert_true(call_result_wait(&a, s->client, 60 * SIM_S));
+    story_await(s, &a, 0);
     assert_int_equal(a.results[0].status, 0);
     assert_int_equal(a.results[0].version.counter, first.version.counter);
     assert_int_equal(a.results[0].version.writer, first.version.writer);
@@ -85,10 +85,9 @@ static void test_one_node_ahead(void **state)
     struct call_result put = {0};
     struct kho_item item = {
         .key = "large", .key_len = 5, .value = large, .value_len = sizeof large};
-    assert_int_equal(submit_records(&put, s->client, CLIENT_PUT, "records", &item, 1, 0), 0);
-    assert_true(call_result_wait(&put, s->client, 60 * SIM_S));
-    assert_int_equal(put.status, 0);
-    call_result_fini(&put);
+    assert_int_equal(
+        story_finish(s, &put, submit_records(&put, s->client, CLIENT_PUT, "records", &item, 1, 0)),
+        0);
     assert_int_equal(raw_map_push(&s->nodes[2], map, len), 0);
     for (unsigned round = 0; round < 10; round++) {
         story_fill(s, "b", 20);
@@ -96,8 +95,7 @@ static void test_one_node_ahead(void **state)
         story_expect_filled(s, s->client, "b", 20);
         story_run_ms(s, 1000);
         struct call_result a = {0};
-        assert_int_equal(submit_list(&a, s->client, "records", NULL, 100, 0, 0), 0);
-        assert_true(call_result_wait(&a, s->client, 60 * SIM_S));
+        story_await(s, &a, submit_list(&a, s->client, "records", NULL, 100, 0, 0));
         assert_int_equal(a.status, 0);
         assert_int_equal(a.count, 41);
         call_result_fini(&a);
@@ -122,13 +120,9 @@ static void test_node_behind(void **state)
 {
     (void)state;
     struct story *s = story_begin(NULL, 7);
-    struct call_result a = {0};
     story_fill(s, "a", 3);
     node_kill(&s->nodes[2]);
-    assert_int_equal(submit_collection_create(&a, s->client, "more", 10000), 0);
-    assert_true(call_result_wait(&a, s->client, 60 * SIM_S));
-    assert_int_equal(a.status, 0);
-    call_result_fini(&a);
+    assert_int_equal(story_create(s, "more"), 0);
     story_start(s, 2);
     for (unsigned round = 0; round < 10; round++) {
         story_fill(s, "b", 3);
@@ -147,14 +141,10 @@ static void test_verify_during_map_push(void **state)
 {
     (void)state;
     struct story *s = story_begin(NULL, 8);
-    struct call_result a = {0};
     story_fill(s, "a", 20);
     story_flush(s);
     vdisk_faults(s->nodes[2].disk)->write_ns = 120 * SIM_MS;
-    assert_int_equal(submit_collection_create(&a, s->client, "more", 10000), 0);
-    assert_true(call_result_wait(&a, s->client, 60 * SIM_S));
-    assert_int_equal(a.status, 0);
-    call_result_fini(&a);
+    assert_int_equal(story_create(s, "more"), 0);
     assert_int_equal(node_stat(&s->nodes[2], STAT_epoch), 1);
     story_expect_verified(s);
     assert_int_equal(node_stat(&s->nodes[2], STAT_epoch), 2);
@@ -298,31 +288,26 @@ static void test_malformed_input(void **state)
 static void test_readmitted_by_newer_map(void **state)
 {
     (void)state;
-    struct cluster_options options;
-    cluster_options_init(&options);
+    struct cluster_options options = story_options();
     options.nodes = 5;
     struct story *s = story_begin(&options, 9);
-    struct sim_client *other = &s->cluster->clients[cluster_client_add(s->cluster)];
+    struct sim_client *other = story_add_admin(s);
     struct call_result a = {0}, b = {0};
     story_fill(s, "a", 3);
     node_kill(&s->nodes[2]);
-    node_kill(&s->nodes[1]);
-    node_wipe(&s->nodes[1]);
-    story_start(s, 1);
+    story_wipe(s, 1);
     story_run_ms(s, 3000);
-    assert_int_equal(submit_readmit(&a, s->client, "n1", 20000), 0);
+    assert_int_equal(submit_readmit(&a, s->admin, "n1", 20000), 0);
     while (node_stat(&s->nodes[0], STAT_epoch) == 1)
         assert_true(sim_step(&s->sim));
-    vnet_block(s->cluster->net, s->client->index, 1, true, true);
+    vnet_block(s->cluster->net, s->admin->index, 1, true, true);
     assert_int_equal(submit_collection_create(&b, other, "more", 10000), 0);
     assert_true(call_result_wait(&b, other, 60 * SIM_S));
     assert_int_equal(b.status, 0);
     assert_false(a.done);
     assert_int_equal(node_stat(&s->nodes[1], STAT_epoch), 3);
-    vnet_block(s->cluster->net, s->client->index, 1, true, false);
-    assert_true(call_result_wait(&a, s->client, 60 * SIM_S));
-    assert_int_equal(a.status, 0);
-    call_result_fini(&a);
+    vnet_block(s->cluster->net, s->admin->index, 1, true, false);
+    assert_int_equal(story_finish(s, &a, 0), 0);
     call_result_fini(&b);
     story_end(s);
 }
@@ -333,15 +318,15 @@ static void test_change_with_outdated_map(void **state)
 {
     (void)state;
     struct story *s = story_begin(NULL, 10);
-    struct sim_client *other = &s->cluster->clients[cluster_client_add(s->cluster)];
-    struct sim_client *clients[] = {other, s->client};
+    struct sim_client *other = story_add_admin(s);
+    struct sim_client *clients[] = {other, s->admin};
     story_fill(s, "a", 3);
     for (unsigned i = 0; i < 2; i++) {
         struct call_result a = {0};
         struct kho_node_change change = {
             .struct_size = sizeof change, .verb = KHO_NODE_SET, .name = "n1", .weight = 2 - i};
         struct map_node node;
-        assert_int_equal(client_map(s->client->client)->epoch, 1);
+        assert_int_equal(client_map(s->admin->client)->epoch, 1);
         assert_int_equal(submit_node_change(&a, clients[i], &change, 10000), 0);
         assert_true(call_result_wait(&a, clients[i], 60 * SIM_S));
         assert_int_equal(a.status, 0);

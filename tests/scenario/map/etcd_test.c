@@ -5,10 +5,8 @@
 
 static struct story *begin(unsigned nodes, uint64_t seed)
 {
-    struct cluster_options options;
-    cluster_options_init(&options);
+    struct cluster_options options = story_options();
     options.nodes = nodes;
-    options.clients = 2;
     options.etcd = true;
     return story_begin(&options, seed);
 }
@@ -64,20 +62,20 @@ static void test_two_admins(void **state)
 {
     (void)state;
     struct story *s = begin(3, 4);
-    struct sim_client *other = &s->cluster->clients[1];
+    struct sim_client *other = story_add_admin(s);
     struct call_result a = {0}, b = {0};
-    assert_int_equal(set_authority(s->client, NULL), 0);
+    assert_int_equal(set_authority(s->admin, NULL), 0);
     vetcd_faults(s->cluster->etcd)->slow_response = 500000;
-    assert_int_equal(submit_collection_create(&a, s->client, "one", 60000), 0);
+    assert_int_equal(submit_collection_create(&a, s->admin, "one", 60000), 0);
     assert_int_equal(submit_collection_create(&b, other, "two", 60000), 0);
-    assert_int_equal(wait_status(s->client, &a, 0), 0);
+    assert_int_equal(wait_status(s->admin, &a, 0), 0);
     assert_int_equal(wait_status(other, &b, 0), 0);
     struct map map = etcd_map(s);
     assert_true(map_collection_by_name(&map, "one") >= 0);
     assert_true(map_collection_by_name(&map, "two") >= 0);
     vetcd_heal(s->cluster->etcd);
     assert_int_equal(set_authority(other, "n1"), 0);
-    assert_int_equal(create_collection(s->client, "three"), 0);
+    assert_int_equal(create_collection(s->admin, "three"), 0);
     map = etcd_map(s);
     assert_int_equal(map_collection_by_name(&map, "three"), -1);
     story_end(s);
@@ -91,13 +89,13 @@ static void test_set_authority_without_majority(void **state)
     struct story *s = begin(3, 5);
     node_kill(&s->nodes[1]);
     node_kill(&s->nodes[2]);
-    assert_int_equal(set_authority(s->client, NULL), KHO_EUNAVAILABLE);
-    assert_int_equal(set_authority(s->client, NULL), KHO_EUNAVAILABLE);
+    assert_int_equal(set_authority(s->admin, NULL), KHO_EUNAVAILABLE);
+    assert_int_equal(set_authority(s->admin, NULL), KHO_EUNAVAILABLE);
     struct map map = etcd_map(s);
     assert_true(map_in_etcd(&map));
     story_start(s, 1);
     story_run_ms(s, 3000);
-    assert_int_equal(set_authority(s->client, NULL), 0);
+    assert_int_equal(set_authority(s->admin, NULL), 0);
     assert_int_equal(node_stat(&s->nodes[1], STAT_epoch), map.epoch);
     story_end(s);
 }
@@ -108,12 +106,12 @@ static void test_former_authority_returns(void **state)
 {
     (void)state;
     struct story *s = begin(3, 1);
-    assert_int_equal(set_authority(s->client, NULL), 0);
-    assert_int_equal(create_collection(s->client, "one"), 0);
-    assert_int_equal(set_authority_of_dying_node(s, s->client, 0), 0);
+    assert_int_equal(set_authority(s->admin, NULL), 0);
+    assert_int_equal(create_collection(s->admin, "one"), 0);
+    assert_int_equal(set_authority_of_dying_node(s, s->admin, 0), 0);
     story_start(s, 0);
-    assert_int_equal(create_collection(s->client, "two"), 0);
-    assert_int_equal(node_stat(&s->nodes[0], STAT_epoch), client_map(s->client->client)->epoch);
+    assert_int_equal(create_collection(s->admin, "two"), 0);
+    assert_int_equal(node_stat(&s->nodes[0], STAT_epoch), client_map(s->admin->client)->epoch);
     story_end(s);
 }
 
@@ -125,12 +123,10 @@ static void test_authority_without_map(void **state)
 {
     (void)state;
     struct story *s = begin(3, 2);
-    struct sim_client *admin = s->client, *other = &s->cluster->clients[1];
+    struct sim_client *admin = s->admin, *other = story_add_admin(s);
     struct call_result a = {0};
     assert_int_equal(set_authority(other, NULL), 0);
-    node_kill(&s->nodes[0]);
-    node_wipe(&s->nodes[0]);
-    story_start(s, 0);
+    story_wipe(s, 0);
     uint64_t epoch = etcd_map(s).epoch;
     assert_int_equal(submit_readmit(&a, admin, "n0", 10000), 0);
     while (etcd_map(s).epoch == epoch)
@@ -155,7 +151,7 @@ static void test_remove_with_lost_response(void **state)
 {
     (void)state;
     struct story *s = begin(4, 3);
-    struct sim_client *admin = s->client, *other = &s->cluster->clients[1];
+    struct sim_client *admin = s->admin, *other = story_add_admin(s);
     struct kho_node_change change = {
         .struct_size = sizeof change, .verb = KHO_NODE_DRAIN, .name = "n3"};
     struct call_result a = {0};
@@ -186,13 +182,13 @@ static void test_authority_changed_concurrently(void **state)
     struct story *s = begin(3, 5);
     struct call_result to_etcd = {0};
     node_kill(&s->nodes[2]); /* the first call waits briefly for this node */
-    assert_int_equal(submit_set_authority(&to_etcd, s->client, NULL, 10000), 0);
-    while (client_map(s->client->client) == NULL || !map_in_etcd(client_map(s->client->client)))
+    assert_int_equal(submit_set_authority(&to_etcd, s->admin, NULL, 10000), 0);
+    while (client_map(s->admin->client) == NULL || !map_in_etcd(client_map(s->admin->client)))
         assert_true(sim_step(&s->sim));
-    assert_int_equal(set_authority(s->client, "n1"), 0);
-    assert_int_equal(wait_status(s->client, &to_etcd, 0), 0);
-    assert_false(map_in_etcd(client_map(s->client->client)));
-    assert_int_equal(create_collection(s->client, "one"), 0);
+    assert_int_equal(set_authority(s->admin, "n1"), 0);
+    assert_int_equal(wait_status(s->admin, &to_etcd, 0), 0);
+    assert_false(map_in_etcd(client_map(s->admin->client)));
+    assert_int_equal(create_collection(s->admin, "one"), 0);
     story_end(s);
 }
 
@@ -202,15 +198,15 @@ static void test_new_authority_unreachable(void **state)
 {
     (void)state;
     struct story *s = begin(3, 9);
-    assert_int_equal(set_authority(s->client, NULL), 0);
+    assert_int_equal(set_authority(s->admin, NULL), 0);
     node_kill(&s->nodes[2]);
     story_run_ms(s, 3000);
-    assert_int_equal(set_authority(s->client, "n2"), KHO_EUNAVAILABLE);
-    assert_true(map_in_etcd(client_map(s->client->client)));
-    assert_int_equal(create_collection(s->client, "one"), 0);
+    assert_int_equal(set_authority(s->admin, "n2"), KHO_EUNAVAILABLE);
+    assert_true(map_in_etcd(client_map(s->admin->client)));
+    assert_int_equal(create_collection(s->admin, "one"), 0);
     story_start(s, 2);
-    assert_int_equal(set_authority(s->client, "n2"), 0);
-    assert_int_equal(create_collection(s->client, "two"), 0);
+    assert_int_equal(set_authority(s->admin, "n2"), 0);
+    assert_int_equal(create_collection(s->admin, "two"), 0);
     story_end(s);
 }
 
@@ -221,10 +217,10 @@ static void test_interrupted_switch_from_etcd(void **state)
 {
     (void)state;
     struct story *s = begin(3, 8);
-    struct sim_client *admin = s->client;
+    struct sim_client *admin = s->admin;
     struct call_result a = {0};
     assert_int_equal(set_authority(admin, NULL), 0);
-    sim_client_crash(&s->cluster->clients[1]);
+    sim_client_crash(s->client);
     uint64_t epoch = etcd_map(s).epoch;
     assert_int_equal(submit_set_authority(&a, admin, "n1", 10000), 0);
     while (etcd_map(s).epoch == epoch)
@@ -246,15 +242,15 @@ static void test_map_pushed_after_outage(void **state)
     (void)state;
     struct story *s = begin(3, 6);
     struct call_result a = {0};
-    assert_int_equal(set_authority(s->client, NULL), 0);
-    sim_client_crash(&s->cluster->clients[1]);
+    assert_int_equal(set_authority(s->admin, NULL), 0);
+    sim_client_crash(s->client);
     uint64_t epoch = etcd_map(s).epoch;
-    assert_int_equal(submit_collection_create(&a, s->client, "one", 5000), 0);
+    assert_int_equal(submit_collection_create(&a, s->admin, "one", 5000), 0);
     while (etcd_map(s).epoch == epoch)
         assert_true(sim_step(&s->sim));
     for (unsigned i = 0; i < 3; i++)
         node_kill(&s->nodes[i]);
-    assert_int_not_equal(wait_status(s->client, &a, 0), 0);
+    assert_int_not_equal(wait_status(s->admin, &a, 0), 0);
     for (unsigned i = 0; i < 3; i++)
         story_start(s, i);
     story_run_ms(s, 10000);

@@ -2,14 +2,14 @@
  * permanently. Another node becomes the map authority, or the change is rolled back. */
 #include "tests/scenario/lib/story.h"
 
+#include "client/lib/map/signing.h"
 #include <errno.h>
 
 enum { RECORDS = 60 };
 
 static struct story *begin(unsigned standbys, uint64_t seed)
 {
-    struct cluster_options options;
-    cluster_options_init(&options);
+    struct cluster_options options = story_options();
     options.nodes = 4 + standbys;
     options.standbys = standbys;
     options.partitions = 16;
@@ -19,39 +19,28 @@ static struct story *begin(unsigned standbys, uint64_t seed)
     return s;
 }
 
-static int change(struct story *s, struct kho_node_change wanted)
-{
-    struct call_result a = {0};
-    wanted.struct_size = sizeof wanted;
-    assert_int_equal(submit_node_change(&a, s->client, &wanted, 10000), 0);
-    assert_true(call_result_wait(&a, s->client, 60 * SIM_S));
-    int status = a.status;
-    call_result_fini(&a);
-    return status;
-}
-
 static int change_node(struct story *s, enum kho_node_verb verb, const char *name,
                        const char *address, bool force)
 {
-    return change(s, (struct kho_node_change){
-                         .verb = verb, .name = name, .address = address, .force = force});
+    return story_change(s, (struct kho_node_change){
+                               .verb = verb, .name = name, .address = address, .force = force});
 }
 
 static int replace(struct story *s, const char *name, const char *by, const char *address)
 {
-    return change(
+    return story_change(
         s, (struct kho_node_change){
                .verb = KHO_NODE_REPLACE, .name = name, .replacement = by, .address = address});
 }
 
 static uint32_t partitions_rebalancing(const struct story *s)
 {
-    return client_map(s->client->client)->previous_count;
+    return client_map(s->admin->client)->previous_count;
 }
 
 static void authority_node(const struct story *s, struct map_node *ret)
 {
-    const struct map *map = client_map(s->client->client);
+    const struct map *map = client_map(s->admin->client);
     map_node(map, map->authority, ret);
 }
 
@@ -63,7 +52,7 @@ static void test_authority_lost_during_drain(void **state)
 {
     (void)state;
     struct story *s = begin(1, 71);
-    const struct map *map = client_map(s->client->client);
+    const struct map *map = client_map(s->admin->client);
     unsigned authority = map->authority, drains = (authority + 1) % 4;
     struct map_node lost, node, next;
     char address[32];
@@ -83,7 +72,7 @@ static void test_authority_lost_during_drain(void **state)
     assert_int_equal(story_repair(s, NULL), KHO_EUNAVAILABLE);
     assert_true(partitions_rebalancing(s) > 0);
     /* Use a new client, which must first discover that the lost node does not respond. */
-    s->client = &s->cluster->clients[cluster_client_add(s->cluster)];
+    s->admin = story_add_admin(s);
     assert_int_equal(replace(s, lost.name, "n4", address), 0);
     story_fill(s, "w", 30);
     assert_int_equal(replace(s, lost.name, "n4", address),
@@ -121,8 +110,7 @@ static void test_target_lost(void **state)
         assert_int_equal(story_repair(s, NULL), KHO_EUNAVAILABLE);
         assert_true(partitions_rebalancing(s) > 0);
         struct call_result a = {0};
-        assert_int_equal(submit_rebalance_status(&a, s->client, 10000), 0);
-        assert_true(call_result_wait(&a, s->client, 60 * SIM_S));
+        story_await(s, &a, submit_rebalance_status(&a, s->admin, 10000));
         assert_true(a.rebalance.partitions_blocked > 0);
         if (both == 0) {
             assert_int_equal(a.rebalance.cause, KHO_REBALANCE_TARGET_UNREACHABLE);
@@ -131,7 +119,7 @@ static void test_target_lost(void **state)
         call_result_fini(&a);
         assert_int_equal(change_node(s, KHO_NODE_REMOVE, "n4", NULL, false), 0);
         assert_int_equal(partitions_rebalancing(s), 0);
-        assert_int_equal(map_node_by_name(client_map(s->client->client), "n4"), -1);
+        assert_int_equal(map_node_by_name(client_map(s->admin->client), "n4"), -1);
         story_expect_filled(s, s->client, "r", RECORDS);
         story_put(s, "after", "it");
         if (both == 1)
@@ -163,8 +151,7 @@ static void test_replacement_unreachable(void **state)
     assert_int_equal(story_repair(s, NULL), KHO_EUNAVAILABLE);
     assert_true(partitions_rebalancing(s) > 0);
     struct call_result a = {0};
-    assert_int_equal(submit_rebalance_status(&a, s->client, 10000), 0);
-    assert_true(call_result_wait(&a, s->client, 60 * SIM_S));
+    story_await(s, &a, submit_rebalance_status(&a, s->admin, 10000));
     assert_int_equal(a.rebalance.cause, KHO_REBALANCE_TARGET_UNREACHABLE);
     assert_string_equal(a.rebalance_node, "n4");
     call_result_fini(&a);
@@ -183,8 +170,7 @@ static void test_replacement_unreachable(void **state)
 static void test_both_lost(void **state)
 {
     (void)state;
-    struct cluster_options options;
-    cluster_options_init(&options);
+    struct cluster_options options = story_options();
     options.nodes = 8;
     options.zones = 3;
     options.partitions = 16;
@@ -193,7 +179,7 @@ static void test_both_lost(void **state)
     story_fill(s, "r", RECORDS);
     story_flush(s);
     authority_node(s, &authority);
-    const struct map *map = client_map(s->client->client);
+    const struct map *map = client_map(s->admin->client);
     int lost[2], count = 0;
     for (uint32_t i = 0; i < map->node_count && count < 2; i++) {
         map_node(map, i, &first);
@@ -239,13 +225,12 @@ static void test_corruption_while_replacing(void **state)
     story_run_ms(s, 3000);
     for (unsigned i = 0; i < RECORDS; i++) {
         story_fill_value("r", i, value);
-        if (damage_corrupt_bytes(&s->sim, s->nodes[1].disk, value, sizeof value))
+        if (story_corrupt(s, s->nodes[1].disk, value, sizeof value))
             break;
     }
     for (unsigned round = 0; round < 50 && node_stat(&s->nodes[1], STAT_damage_markers) == 0;
          round++) {
-        sim_client_crash(s->client); /* a new client may prefer other replicas */
-        sim_client_start(s->client);
+        story_restart_client(s); /* a new client may prefer other replicas */
         story_expect_filled(s, s->client, "r", RECORDS);
     }
     assert_int_equal(node_stat(&s->nodes[1], STAT_damage_markers), 1);
@@ -284,8 +269,7 @@ static uint32_t undrain(struct story *s, const char *name)
     struct call_result a = {0};
     struct kho_node_change wanted = {
         .struct_size = sizeof wanted, .verb = KHO_NODE_UNDRAIN, .name = name};
-    assert_int_equal(submit_node_change(&a, s->client, &wanted, 10000), 0);
-    assert_true(call_result_wait(&a, s->client, 60 * SIM_S));
+    story_await(s, &a, submit_node_change(&a, s->admin, &wanted, 10000));
     assert_int_equal(a.status, 0);
     assert_int_equal(partitions_rebalancing(s), 0);
     uint32_t left = a.node_change.partitions_left;
@@ -302,12 +286,12 @@ static void test_two_changes_rolled_back(void **state)
     (void)state;
     struct story *s = begin(0, 73);
     struct kho_node_change zone = {.verb = KHO_NODE_SET, .name = "n1", .zone = "x"};
-    assert_int_equal(change(s, zone), 0);
+    assert_int_equal(story_change(s, zone), 0);
     assert_int_equal(story_repair(s, NULL), 0);
     assert_int_equal(change_node(s, KHO_NODE_DRAIN, "n3", NULL, false), 0);
     assert_int_equal(undrain(s, "n3"), 0);
     zone.name = "n2";
-    assert_int_equal(change(s, zone), 0);
+    assert_int_equal(story_change(s, zone), 0);
     uint32_t rows = partitions_rebalancing(s);
     assert_true(rows > 0);
     node_kill(&s->nodes[3]);
@@ -384,9 +368,7 @@ static void test_other_change_not_rolled_back(void **state)
 
 static void wipe(struct story *s, unsigned node)
 {
-    node_kill(&s->nodes[node]);
-    node_wipe(&s->nodes[node]);
-    story_start(s, node);
+    story_wipe(s, node);
     story_run_ms(s, 3000);
 }
 
@@ -400,23 +382,17 @@ static void test_authority_and_another_wiped(void **state)
     struct map_node node;
     story_fill(s, "r", RECORDS);
     story_flush(s);
-    unsigned authority = client_map(s->client->client)->authority, other = (authority + 1) % 3;
+    unsigned authority = client_map(s->admin->client)->authority, other = (authority + 1) % 3;
     wipe(s, authority);
     wipe(s, other);
     for (unsigned i = 0; i < 2; i++) {
-        struct call_result a = {0};
-        map_node(client_map(s->client->client), i == 0 ? authority : other, &node);
-        assert_int_equal(submit_readmit(&a, s->client, node.name, 20000), 0);
-        assert_true(call_result_wait(&a, s->client, 60 * SIM_S));
-        assert_int_equal(a.status, 0);
-        call_result_fini(&a);
+        map_node(client_map(s->admin->client), i == 0 ? authority : other, &node);
+        assert_int_equal(story_readmit(s, node.name), 0);
     }
     assert_int_equal(story_repair(s, NULL), KHO_EOVERLAP);
     struct call_result a = {0};
-    assert_int_equal(submit_repair_with(&a, s->client, &accept), 0);
-    assert_true(call_result_wait(&a, s->client, 600 * SIM_S));
-    assert_int_equal(a.status, 0);
-    call_result_fini(&a);
+    assert_int_equal(story_finish(s, &a, submit_repair_with(&a, s->admin, &accept)), 0);
+    story_restart_client(s); /* its map is outdated */
     story_expect_filled(s, s->client, "r", RECORDS);
     story_expect_verified(s);
     story_end(s);
@@ -432,29 +408,24 @@ static void test_readmit_interrupted(void **state)
     struct call_result a = {0};
     story_fill(s, "r", RECORDS);
     story_flush(s);
-    const struct map *map = client_map(s->client->client);
+    const struct map *map = client_map(s->admin->client);
     unsigned authority = map->authority, wiped = (authority + 1) % 3, other = (authority + 2) % 3;
     uint64_t epoch = map->epoch;
     wipe(s, wiped);
-    assert_int_equal(submit_readmit(&a, s->client, s->nodes[wiped].name, 3000), 0);
+    assert_int_equal(submit_readmit(&a, s->admin, s->nodes[wiped].name, 3000), 0);
     while (shard_map(s->nodes[authority].shards[0].shard)->epoch == epoch && !a.done)
         cluster_run(s->cluster, SIM_MS / 1000);
     node_kill(&s->nodes[wiped]);
     node_kill(&s->nodes[other]);
-    assert_true(call_result_wait(&a, s->client, 60 * SIM_S));
-    assert_int_not_equal(a.status, 0);
-    call_result_fini(&a);
-    sim_client_crash(s->client); /* a client that has written would relay the map */
-    sim_client_start(s->client);
+    assert_int_not_equal(story_finish(s, &a, 0), 0);
+    sim_client_restart_as(s->admin, s->admin->crypto);
+    story_restart_client(s); /* a client that has written would relay the map */
     story_start(s, wiped);
     story_start(s, other);
     story_run_ms(s, 3000);
     assert_null(shard_map(s->nodes[wiped].shards[0].shard));
     for (int again = 0; again < 2; again++) {
-        assert_int_equal(submit_readmit(&a, s->client, s->nodes[wiped].name, 20000), 0);
-        assert_true(call_result_wait(&a, s->client, 60 * SIM_S));
-        assert_int_equal(a.status, again ? -EALREADY : 0);
-        call_result_fini(&a);
+        assert_int_equal(story_readmit(s, s->nodes[wiped].name), again ? -EALREADY : 0);
     }
     story_expect_filled(s, s->client, "r", RECORDS);
     assert_int_equal(story_repair(s, NULL), 0);
@@ -467,11 +438,10 @@ static void test_readmit_interrupted(void **state)
 static void test_new_addresses(void **state)
 {
     (void)state;
-    struct cluster_options options;
+    struct cluster_options options = story_insecure_options(); /* no names in certificates */
     struct kho_repair_options accept = {.accept_loss = 1};
     struct map_node authority, node;
     char address[32];
-    cluster_options_init(&options);
     options.nodes = 5;
     options.standbys = 2;
     struct story *s = story_begin(&options, 75);
@@ -480,15 +450,15 @@ static void test_new_addresses(void **state)
     authority_node(s, &authority);
     unsigned standby = 3;
     /* An empty machine cannot take the name of a node that still responds. */
-    map_node(client_map(s->client->client), 0, &node);
+    map_node(client_map(s->admin->client), 0, &node);
     snprintf(address, sizeof address, "n%u:%u", standby, VNET_PORT + standby);
     assert_int_equal(change_node(s, KHO_NODE_SET_ADDRESS, node.name, address, false), -EBUSY);
     for (unsigned i = 0; i < 3; i++)
-        if (i != client_map(s->client->client)->authority)
+        if (i != client_map(s->admin->client)->authority)
             node_kill(&s->nodes[i]);
     story_run_ms(s, 3000);
     for (unsigned i = 0; i < 3; i++) {
-        map_node(client_map(s->client->client), i, &node);
+        map_node(client_map(s->admin->client), i, &node);
         if (strcmp(node.name, authority.name) == 0)
             continue;
         snprintf(address, sizeof address, "n%u:%u", standby, VNET_PORT + standby);
@@ -499,10 +469,7 @@ static void test_new_addresses(void **state)
     assert_int_equal(change_node(s, KHO_NODE_SET_ADDRESS, node.name, address, false), 0);
     assert_int_equal(change_node(s, KHO_NODE_SET_ADDRESS, authority.name, address, false), -EEXIST);
     struct call_result a = {0};
-    assert_int_equal(submit_repair_with(&a, s->client, &accept), 0);
-    assert_true(call_result_wait(&a, s->client, 600 * SIM_S));
-    assert_int_equal(a.status, 0);
-    call_result_fini(&a);
+    assert_int_equal(story_finish(s, &a, submit_repair_with(&a, s->admin, &accept)), 0);
     story_expect_filled(s, s->client, "r", RECORDS);
     story_expect_verified(s);
     story_end(s);
@@ -512,8 +479,7 @@ static unsigned map_conflicts(struct story *s)
 {
     struct call_result a = {0};
     unsigned count = 0;
-    assert_int_equal(submit_status(&a, s->client, 10000), 0);
-    assert_true(call_result_wait(&a, s->client, 60 * SIM_S));
+    story_await(s, &a, submit_status(&a, s->admin, 10000));
     for (size_t i = 0; i < a.count; i++)
         count += a.nodes[i].map_conflict != 0;
     call_result_fini(&a);
@@ -526,43 +492,39 @@ static unsigned map_conflicts(struct story *s)
 static void test_new_addresses_with_lost_authority(void **state)
 {
     (void)state;
-    struct cluster_options options;
+    struct cluster_options options = story_options();
     struct kho_repair_options accept = {.accept_loss = 1};
     struct map_node nodes[3];
     char address[32];
-    cluster_options_init(&options);
     options.nodes = 5;
     options.standbys = 2;
     struct story *s = story_begin(&options, 76);
     story_fill(s, "r", RECORDS);
     story_flush(s);
-    uint32_t authority = client_map(s->client->client)->authority, left = (authority + 2) % 3;
+    uint32_t authority = client_map(s->admin->client)->authority, left = (authority + 2) % 3;
     for (unsigned i = 0; i < 3; i++) {
-        map_node(client_map(s->client->client), i, &nodes[i]);
+        map_node(client_map(s->admin->client), i, &nodes[i]);
         if (i != left)
             node_kill(&s->nodes[i]);
     }
     story_run_ms(s, 3000);
     struct kho_node_change wanted = {
         .verb = KHO_NODE_SET_AUTHORITY, .name = nodes[left].name, .force = true};
-    assert_int_not_equal(change(s, wanted), 0);
+    assert_int_not_equal(story_change(s, wanted), 0);
     char lost[72];
     snprintf(lost, sizeof lost, "%s,%s", nodes[authority].name, nodes[(authority + 1) % 3].name);
     wanted.lost = lost;
-    assert_int_equal(change(s, wanted), 0);
-    assert_int_equal(change(s, wanted), 0); /* repeating the change succeeds */
+    assert_int_equal(story_change(s, wanted), 0);
+    assert_int_equal(story_change(s, wanted), 0); /* repeating the change succeeds */
     for (unsigned i = 0, standby = 3; i < 3; i++) {
         if (i == left)
             continue;
         snprintf(address, sizeof address, "n%u:%u", standby, VNET_PORT + standby);
-        standby++;
+        story_certify(s, standby++, nodes[i].name);
         assert_int_equal(change_node(s, KHO_NODE_SET_ADDRESS, nodes[i].name, address, false), 0);
     }
     struct call_result a = {0};
-    assert_int_equal(submit_repair_with(&a, s->client, &accept), 0);
-    assert_true(call_result_wait(&a, s->client, 600 * SIM_S));
-    assert_int_equal(a.status, 0);
-    call_result_fini(&a);
+    assert_int_equal(story_finish(s, &a, submit_repair_with(&a, s->admin, &accept)), 0);
     story_expect_filled(s, s->client, "r", RECORDS);
     story_expect_verified(s);
     story_end(s);
@@ -580,14 +542,13 @@ static void test_two_forced_authorities(void **state)
         memset(calls, 0, sizeof calls);
         story_fill(s, "r", 5);
         story_flush(s);
-        uint32_t authority = client_map(s->client->client)->authority;
-        struct sim_client *clients[2] = {s->client,
-                                         &s->cluster->clients[cluster_client_add(s->cluster)]};
+        uint32_t authority = client_map(s->admin->client)->authority;
+        struct sim_client *clients[2] = {s->admin, story_add_admin(s)};
         story_run_ms(s, 1000);
         node_kill(&s->nodes[authority]);
         story_run_ms(s, 3000);
         for (uint32_t i = 0; i < 2; i++) {
-            map_node(client_map(s->client->client), (authority + 1 + i) % 3, &nodes[i]);
+            map_node(client_map(s->admin->client), (authority + 1 + i) % 3, &nodes[i]);
             const struct kho_node_change wanted = {.struct_size = sizeof wanted,
                                                    .verb = KHO_NODE_SET_AUTHORITY,
                                                    .name = nodes[i].name,
@@ -615,17 +576,19 @@ static void test_replaced_authority_returns(void **state)
     struct story *s = story_begin(NULL, 76);
     struct map_node next;
     story_fill(s, "r", 10);
-    unsigned authority = client_map(s->client->client)->authority;
-    map_node(client_map(s->client->client), (authority + 1) % 3, &next);
+    unsigned authority = client_map(s->admin->client)->authority;
+    map_node(client_map(s->admin->client), (authority + 1) % 3, &next);
     node_kill(&s->nodes[authority]);
     story_run_ms(s, 3000);
     assert_int_equal(change_node(s, KHO_NODE_SET_AUTHORITY, next.name, NULL, true), 0);
+    story_expect_filled(s, s->client, "r", 10);
     node_kill(&s->nodes[(authority + 1) % 3]);
     node_kill(&s->nodes[(authority + 2) % 3]);
-    /* Block the first client from the old authority, because it would relay the new map to it. */
+    /* Block the clients from the old authority, because they would relay the new map to it. */
     vnet_block(s->cluster->net, s->client->index, authority, true, true);
+    vnet_block(s->cluster->net, s->admin->index, authority, true, true);
     story_start(s, authority);
-    struct sim_client *other = &s->cluster->clients[cluster_client_add(s->cluster)];
+    struct sim_client *other = story_add_admin(s);
     struct call_result a = {0};
     /* Two changes, because the forced change raised the epoch twice. */
     for (int i = 0; i < 2; i++) {
@@ -635,6 +598,7 @@ static void test_replaced_authority_returns(void **state)
         call_result_fini(&a);
     }
     vnet_block(s->cluster->net, s->client->index, authority, true, false);
+    vnet_block(s->cluster->net, s->admin->index, authority, true, false);
     story_start(s, (authority + 1) % 3);
     story_start(s, (authority + 2) % 3);
     story_run_ms(s, 6000);
@@ -653,11 +617,9 @@ static void test_replaced_authority_returns(void **state)
 static void test_old_map(void **state)
 {
     (void)state;
-    struct cluster_options options;
-    cluster_options_init(&options);
-    options.clients = 2;
+    struct cluster_options options = story_options();
     struct story *s = story_begin(&options, 78);
-    struct sim_client *late = &s->cluster->clients[1];
+    struct sim_client *late = story_add_admin(s);
     struct call_result a = {0};
     sim_client_crash(late);
     node_pause(&s->nodes[2], 600 * SIM_S);
@@ -665,13 +627,13 @@ static void test_old_map(void **state)
     wipe(s, 0);
     node_pause(&s->nodes[2], 0);
     for (int inwards = 0; inwards < 2; inwards++)
-        vnet_block(s->cluster->net, 1, 1, inwards == 1, true);
+        vnet_block(s->cluster->net, late->index, 1, inwards == 1, true);
     sim_client_start(late);
     while (client_map(late->client) == NULL)
         assert_true(sim_step(&s->sim));
     assert_int_equal(client_map(late->client)->authority, 0);
     for (int inwards = 0; inwards < 2; inwards++)
-        vnet_block(s->cluster->net, 1, 1, inwards == 1, false);
+        vnet_block(s->cluster->net, late->index, 1, inwards == 1, false);
     assert_int_equal(submit_collection_create(&a, late, "late", 10000), 0);
     assert_true(call_result_wait(&a, late, 60 * SIM_S));
     assert_int_equal(a.status, 0);
@@ -685,20 +647,18 @@ static void test_old_map(void **state)
 static void test_full_round_leaves_space(void **state)
 {
     (void)state;
-    struct cluster_options options;
-    cluster_options_init(&options);
+    struct cluster_options options = story_options();
     options.nodes = 6;
     options.standbys = 2;
     options.partitions = 8192;
     struct story *s = story_begin(&options, 79);
     struct call_result a = {0};
-    struct kho_node_change add = {.verb = KHO_NODE_ADD, .name = "new", .address = "n4:7004"};
-    assert_int_equal(change(s, add), 0);
-    assert_true(client_map(s->client->client)->length > KHO_MAP_SIZE_MAX - 4096);
-    assert_int_equal(submit_collection_create(&a, s->client, "second", 5000), 0);
-    assert_true(call_result_wait(&a, s->client, 60 * SIM_S));
-    assert_int_equal(a.status, 0);
-    call_result_fini(&a);
+    struct kho_node_change add = {.verb = KHO_NODE_ADD, .name = "n4", .address = "n4:7004"};
+    assert_int_equal(story_change(s, add), 0);
+    assert_true(client_map(s->admin->client)->length >
+                KHO_MAP_SIZE_MAX - SIGNING_RESERVE_BYTES - 4096);
+    assert_int_equal(story_finish(s, &a, submit_collection_create(&a, s->admin, "second", 5000)),
+                     0);
     story_end(s);
 }
 

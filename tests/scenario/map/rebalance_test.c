@@ -4,8 +4,7 @@
 
 static struct story *begin_with(unsigned nodes)
 {
-    struct cluster_options options;
-    cluster_options_init(&options);
+    struct cluster_options options = story_options();
     options.nodes = nodes;
     options.partitions = 16;
     struct story *s = story_begin(&options, 11);
@@ -22,8 +21,7 @@ static struct story *begin(void)
 static struct kho_rebalance_status rebalance_status(struct story *s)
 {
     struct call_result a = {0};
-    assert_int_equal(submit_rebalance_status(&a, s->client, 10000), 0);
-    assert_true(call_result_wait(&a, s->client, 60 * SIM_S));
+    story_await(s, &a, submit_rebalance_status(&a, s->admin, 10000));
     assert_int_equal(a.status, 0);
     struct kho_rebalance_status status = a.rebalance;
     if (status.node != NULL) {
@@ -40,14 +38,8 @@ static struct kho_rebalance_status rebalance_status(struct story *s)
 static int change_node(struct story *s, enum kho_node_verb verb, const char *name,
                        const char *address)
 {
-    struct call_result a = {0};
-    struct kho_node_change change = {
-        .struct_size = sizeof change, .verb = verb, .name = name, .address = address};
-    assert_int_equal(submit_node_change(&a, s->client, &change, 10000), 0);
-    assert_true(call_result_wait(&a, s->client, 60 * SIM_S));
-    int status = a.status;
-    call_result_fini(&a);
-    return status;
+    struct kho_node_change change = {.verb = verb, .name = name, .address = address};
+    return story_change(s, change);
 }
 
 /* Starts moving a node's replicas to the other nodes. */
@@ -61,10 +53,9 @@ static void drain(struct story *s, const char *name)
  * member. */
 static void test_joins(void **state)
 {
-    struct cluster_options options;
+    struct cluster_options options = story_options();
     char address[32], member[32];
     (void)state;
-    cluster_options_init(&options);
     options.nodes = 4;
     options.standbys = 1;
     options.partitions = 16;
@@ -97,9 +88,8 @@ static void test_joins(void **state)
  * Its get fetches the new map, and succeeds. */
 static void test_idle_client_with_removed_replicas(void **state)
 {
-    struct cluster_options options;
+    struct cluster_options options = story_options();
     (void)state;
-    cluster_options_init(&options);
     options.nodes = 7;
     options.clients = 2;
     options.partitions = 16;
@@ -130,10 +120,9 @@ static void test_idle_client_with_removed_replicas(void **state)
  * address. The client's next call fetches the new map, and succeeds. */
 static void call_with_reinitialised_replica(enum client_verb verb)
 {
-    struct cluster_options options;
+    struct cluster_options options = story_options();
     char key[16];
     unsigned number = 0;
-    cluster_options_init(&options);
     options.replicas = 1;
     options.clients = 2;
     options.partitions = 16;
@@ -366,9 +355,9 @@ static void test_authority_drained(void **state)
 {
     (void)state;
     struct story *s = begin();
-    s->client = &s->cluster->clients[cluster_client_add(s->cluster)];
+    s->admin = story_add_admin(s);
     drain(s, "n0");
-    assert_true(client_map(s->client->client)->authority != 0);
+    assert_true(client_map(s->admin->client)->authority != 0);
     assert_int_equal(story_repair(s, NULL), 0);
     story_expect_filled(s, s->client, "r", 60);
     story_end(s);
@@ -386,9 +375,9 @@ static void test_lost_record(void **state)
     story_run_ms(s, 300);
     do
         story_fill_value("r", ++lost, value);
-    while (!damage_corrupt_bytes(&s->sim, s->nodes[3].disk, value, sizeof value));
+    while (!story_corrupt(s, s->nodes[3].disk, value, sizeof value));
     for (unsigned i = 0; i < 3; i++)
-        damage_corrupt_bytes(&s->sim, s->nodes[i].disk, value, sizeof value);
+        story_corrupt(s, s->nodes[i].disk, value, sizeof value);
     snprintf(key, sizeof key, "r%u", lost);
     assert_int_equal(story_read(s, s->client, CLIENT_GET, key, 5000).status, KHO_EDAMAGED);
     drain(s, "n3");

@@ -6,8 +6,7 @@
 
 static struct story *begin(unsigned nodes, bool etcd)
 {
-    struct cluster_options options;
-    cluster_options_init(&options);
+    struct cluster_options options = story_options();
     options.nodes = nodes;
     options.etcd = etcd;
     struct story *s = story_begin(&options, 1);
@@ -16,31 +15,31 @@ static struct story *begin(unsigned nodes, bool etcd)
     return s;
 }
 
-static int wait_status(struct story *s, struct call_result *a, int rc)
-{
-    assert_int_equal(rc, 0);
-    assert_true(call_result_wait(a, s->client, 60 * SIM_S));
-    int status = a->status;
-    call_result_fini(a);
-    return status;
-}
-
 static uint64_t epoch_of(struct story *s, unsigned node)
 {
     return node_stat(&s->nodes[node], STAT_epoch);
 }
 
-static void client_restart(struct story *s)
+static void clients_crash(struct story *s)
 {
     sim_client_crash(s->client);
+    sim_client_crash(s->admin);
+}
+
+/* Leaves a new admin as the only client. */
+static void admin_restart(struct story *s)
+{
+    clients_crash(s);
     story_run_ms(s, 1000);
-    sim_client_start(s->client);
+    sim_client_start(s->admin);
 }
 
 /* A new client reads the old records and writes new ones. */
 static void expect_service(struct story *s)
 {
-    client_restart(s);
+    clients_crash(s);
+    story_run_ms(s, 1000);
+    sim_client_start(s->client);
     story_expect_filled(s, s->client, "a", 20);
     story_fill(s, "b", 20);
 }
@@ -48,7 +47,7 @@ static void expect_service(struct story *s)
 static void move_to_etcd(struct story *s)
 {
     struct call_result a = {0};
-    assert_int_equal(wait_status(s, &a, submit_set_authority(&a, s->client, NULL, 10000)), 0);
+    assert_int_equal(story_finish(s, &a, submit_set_authority(&a, s->admin, NULL, 10000)), 0);
 }
 
 /* Creates a collection while only `node` is up, and kills the admin as soon as `node` has the new
@@ -60,10 +59,10 @@ static void create_reaches_only(struct story *s, unsigned node)
     for (unsigned i = 0; i < s->cluster->options.nodes; i++)
         if (i != node)
             node_kill(&s->nodes[i]);
-    assert_int_equal(submit_collection_create(&a, s->client, "more", 10000), 0);
+    assert_int_equal(submit_collection_create(&a, s->admin, "more", 10000), 0);
     while (epoch_of(s, node) == epoch)
         assert_true(sim_step(&s->sim));
-    sim_client_crash(s->client);
+    clients_crash(s);
     call_result_fini(&a);
     for (unsigned i = 0; i < s->cluster->options.nodes; i++)
         if (i != node)
@@ -80,7 +79,7 @@ static void inject_map(struct story *s, unsigned node, uint64_t epoch, uint32_t 
     uint8_t *map = cluster_map_make(s->cluster, epoch, &len);
     kho_store16(map + 68, authority);
     kho_store32(map + 124, term);
-    memcpy(map + 32, map_hash(map, len).bytes, 16);
+    assert_int_equal(map_sign(&s->cluster->admin.crypto, map, len), 0);
     assert_int_equal(raw_map_push(&s->nodes[node], map, len), 0);
     free(map);
 }
@@ -94,13 +93,11 @@ static void test_missed_change(void **state)
     for (unsigned run = 0; run < 4; run++) {
         bool etcd = run >= 2;
         struct story *s = begin(3, etcd);
-        struct call_result a = {0};
         if (etcd)
             move_to_etcd(s);
         node_kill(&s->nodes[2]);
-        assert_int_equal(wait_status(s, &a, submit_collection_create(&a, s->client, "more", 10000)),
-                         0);
-        sim_client_crash(s->client);
+        assert_int_equal(story_create(s, "more"), 0);
+        clients_crash(s);
         story_start(s, 2);
         assert_int_equal(epoch_of(s, 2), etcd ? 2 : 1);
         node_kill(&s->nodes[run % 2]);
@@ -175,20 +172,18 @@ static int collect_submit(struct story *s, unsigned node, struct call_result *re
 static int collect(struct story *s, unsigned node)
 {
     struct call_result result = {0};
-    return wait_status(s, &result, collect_submit(s, node, &result));
+    return story_finish(s, &result, collect_submit(s, node, &result));
 }
 
 /* Starts a secured cluster whose client is an auditor, and gives only n2 a forced map. */
 static struct story *begin_with_node_ahead(const struct map **ret_forced)
 {
-    struct cluster_options options;
+    struct cluster_options options = story_options();
     static struct fake_crypto auditor;
     static uint8_t bytes[KHO_MAP_SIZE_MAX];
-    cluster_options_init(&options);
-    options.level = KHO_SECURITY_ENFORCED;
     struct story *s = story_begin(&options, 1);
     const struct kho_security_change add = {.action = KHO_SECURITY_ADD_AUDITOR, .auditor = "court"};
-    assert_int_equal(story_security_change(s->client, add), 0);
+    assert_int_equal(story_security_change(s->admin, add), 0);
     story_run_ms(s, 1000);
     fake_crypto_init(&auditor, KHO_ROLE_AUDITOR, "court", 0);
     sim_client_restart_as(s->client, &auditor.crypto);
@@ -234,7 +229,7 @@ static void test_auditor_waits_for_map(void **state)
     story_run_ms(s, 200);
     for (unsigned node = 0; node < 2; node++)
         assert_int_equal(raw_map_push(&s->nodes[node], forced->bytes, forced->length), 0);
-    assert_int_equal(wait_status(s, &result, submitted), 0);
+    assert_int_equal(story_finish(s, &result, submitted), 0);
     story_end(s);
 }
 
@@ -250,9 +245,9 @@ static void test_new_authority_is_last(void **state)
     inject_map(s, 3, 2, 2, 1);
     for (unsigned i = 0; i < 5; i += 2)
         node_kill(&s->nodes[i]);
-    assert_int_equal(wait_status(s, &a, submit_map_refresh(&a, s->client, 10000)), 0);
-    assert_int_equal(client_map(s->client->client)->epoch, 2);
-    assert_int_equal(wait_status(s, &b, submit_map_push(&b, s->client, 10000)), KHO_EUNAVAILABLE);
+    assert_int_equal(story_finish(s, &a, submit_map_refresh(&a, s->admin, 10000)), 0);
+    assert_int_equal(client_map(s->admin->client)->epoch, 2);
+    assert_int_equal(story_finish(s, &b, submit_map_push(&b, s->admin, 10000)), KHO_EUNAVAILABLE);
     story_run_ms(s, 5000);
     assert_int_equal(epoch_of(s, 1), 1);
     story_start(s, 4);
@@ -273,9 +268,9 @@ static void test_old_authority_returns(void **state)
         .struct_size = sizeof change, .verb = KHO_NODE_SET_AUTHORITY, .name = "n1", .force = 1};
     create_reaches_only(s, 0);
     node_kill(&s->nodes[0]);
-    client_restart(s);
-    assert_int_equal(wait_status(s, &a, submit_node_change(&a, s->client, &change, 20000)), 0);
-    sim_client_crash(s->client);
+    admin_restart(s);
+    assert_int_equal(story_finish(s, &a, submit_node_change(&a, s->admin, &change, 20000)), 0);
+    clients_crash(s);
     story_start(s, 0);
     node_kill(&s->nodes[1]);
     expect_service(s);
@@ -307,23 +302,23 @@ static void test_refresh(void **state)
     struct story *s = begin(3, true);
     struct call_result a = {0}, b = {0}, c = {0}, d = {0};
     inject_map(s, 0, 2, 1, 0);
-    assert_int_equal(wait_status(s, &a, submit_map_refresh(&a, s->client, 10000)), 0);
-    assert_int_equal(client_map(s->client->client)->epoch, 2);
+    assert_int_equal(story_finish(s, &a, submit_map_refresh(&a, s->admin, 10000)), 0);
+    assert_int_equal(client_map(s->admin->client)->epoch, 2);
     node_kill(&s->nodes[0]);
-    assert_int_equal(wait_status(s, &b, submit_map_refresh(&b, s->client, 10000)),
+    assert_int_equal(story_finish(s, &b, submit_map_refresh(&b, s->admin, 10000)),
                      KHO_EAUTHORITYUNREACHABLE);
     story_start(s, 0);
     story_run_ms(s, 3000);
     move_to_etcd(s);
 
-    assert_int_equal(submit_collection_create(&c, s->client, "more", 10000), 0);
+    assert_int_equal(submit_collection_create(&c, s->admin, "more", 10000), 0);
     while (!vetcd_swap_in_flight(s->cluster->etcd))
         assert_true(sim_step(&s->sim));
-    client_restart(s);
+    admin_restart(s);
     call_result_fini(&c);
     assert_int_equal(epoch_of(s, 0), 3);
-    assert_int_equal(wait_status(s, &d, submit_map_refresh(&d, s->client, 10000)), 0);
-    assert_int_equal(client_map(s->client->client)->epoch, 4);
+    assert_int_equal(story_finish(s, &d, submit_map_refresh(&d, s->admin, 10000)), 0);
+    assert_int_equal(client_map(s->admin->client)->epoch, 4);
     story_end(s);
 }
 
@@ -364,7 +359,7 @@ static void test_read_outlives_its_source(void **state)
         node_kill(&s->nodes[0]);
         node_wipe(&s->nodes[0]);
         node_start(&s->nodes[0]);
-        assert_true(call_result_wait(&a, s->client, 60 * SIM_S));
+        story_await(s, &a, 0);
         assert_int_equal(a.results[0].status, 0);
         restarted += a.results[0].version.counter == put.version.counter;
         call_result_fini(&a);

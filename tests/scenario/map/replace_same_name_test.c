@@ -9,8 +9,7 @@ enum { RECORDS = 60, PARTITIONS = 16, DEADLINE_MS = 10000 };
 /* The nodes after the first `members` run, but are not in the map. */
 static struct story *begin(unsigned members, unsigned standbys, uint64_t seed)
 {
-    struct cluster_options options;
-    cluster_options_init(&options);
+    struct cluster_options options = story_options();
     options.nodes = members + standbys;
     options.standbys = standbys;
     options.partitions = PARTITIONS;
@@ -22,7 +21,7 @@ static struct story *begin(unsigned members, unsigned standbys, uint64_t seed)
 
 static const struct map *map_of(const struct story *s)
 {
-    return client_map(s->client->client);
+    return client_map(s->admin->client);
 }
 
 /* Starts a change of node `node`. Its address is that of the simulated machine `machine`. */
@@ -36,30 +35,19 @@ static void change_submit(struct story *s, struct call_result *result, enum kho_
                                            .name = s->nodes[node].name,
                                            .replacement = s->nodes[node].name,
                                            .address = address};
-    assert_int_equal(submit_node_change(result, s->client, &change, DEADLINE_MS), 0);
-}
-
-static int change_wait(struct story *s, struct call_result *result)
-{
-    assert_true(call_result_wait(result, s->client, 60 * SIM_S));
-    int status = result->status;
-    call_result_fini(result);
-    return status;
+    assert_int_equal(submit_node_change(result, s->admin, &change, DEADLINE_MS), 0);
 }
 
 static int change(struct story *s, enum kho_node_verb verb, unsigned node, unsigned machine)
 {
     struct call_result result = {0};
     change_submit(s, &result, verb, node, machine);
-    return change_wait(s, &result);
+    return story_finish(s, &result, 0);
 }
 
 static void wipe(struct story *s, unsigned node)
 {
-    node_kill(&s->nodes[node]);
-    story_run_ms(s, 1000); /* let the disk's operations in flight finish */
-    node_wipe(&s->nodes[node]);
-    story_start(s, node);
+    story_wipe(s, node);
     story_run_ms(s, 3000);
 }
 
@@ -116,6 +104,7 @@ static void test_authority_at_a_new_address(void **state)
     struct call_result result = {0};
     unsigned lost = map_of(s)->authority;
     uint64_t epoch = map_of(s)->epoch;
+    story_certify(s, 3, s->nodes[lost].name);
     node_kill(&s->nodes[lost]);
     story_run_ms(s, 3000);
     assert_int_equal(change(s, KHO_NODE_REPLACE, lost, 3), KHO_EAUTHORITYUNREACHABLE);
@@ -124,8 +113,8 @@ static void test_authority_at_a_new_address(void **state)
                                           .verb = KHO_NODE_SET_AUTHORITY,
                                           .name = s->nodes[(lost + 1) % 3].name,
                                           .force = 1};
-    assert_int_equal(submit_node_change(&result, s->client, &force, DEADLINE_MS), 0);
-    assert_int_equal(change_wait(s, &result), 0);
+    assert_int_equal(
+        story_finish(s, &result, submit_node_change(&result, s->admin, &force, DEADLINE_MS)), 0);
     assert_int_equal(change(s, KHO_NODE_REPLACE, lost, 3), 0);
     end_repaired(s);
 }
@@ -139,12 +128,13 @@ static void test_old_node_stops_during_the_call(void **state)
     struct call_result result = {0};
     unsigned old = (map_of(s)->authority + 1u) % 3, hung = (old + 1) % 3;
     uint64_t epoch = map_of(s)->epoch;
+    story_certify(s, 3, s->nodes[old].name);
     node_pause(&s->nodes[hung], 30 * SIM_S);
     change_submit(s, &result, KHO_NODE_REPLACE, old, 3);
     story_run_ms(s, 100);
     assert_false(result.done);
     node_kill(&s->nodes[old]);
-    assert_int_equal(change_wait(s, &result), KHO_EOVERLAP);
+    assert_int_equal(story_finish(s, &result, 0), KHO_EOVERLAP);
     assert_int_equal(map_of(s)->epoch, epoch);
     story_end(s);
 }

@@ -9,13 +9,11 @@ enum { RECORDS = 40 };
 /* The old replicas of the first partition are the first nodes. */
 static struct story *begin(unsigned nodes, unsigned standbys, uint8_t replicas, unsigned partitions)
 {
-    struct cluster_options options;
-    cluster_options_init(&options);
+    struct cluster_options options = story_options();
     options.nodes = nodes + standbys;
     options.standbys = standbys;
     options.replicas = replicas;
     options.partitions = partitions;
-    options.level = KHO_SECURITY_ENFORCED;
     struct story *s = story_begin(&options, 21);
     story_fill(s, "r", RECORDS);
     story_flush(s);
@@ -24,28 +22,13 @@ static struct story *begin(unsigned nodes, unsigned standbys, uint8_t replicas, 
 
 static const struct map *map_of(struct story *s)
 {
-    return client_map(s->client->client);
-}
-
-static int status_of(struct story *s, struct call_result *result)
-{
-    assert_true(call_result_wait(result, s->client, 60 * SIM_S));
-    int status = result->status;
-    call_result_fini(result);
-    return status;
-}
-
-static int change(struct story *s, struct kho_node_change wanted)
-{
-    struct call_result result = {0};
-    wanted.struct_size = sizeof wanted;
-    assert_int_equal(submit_node_change(&result, s->client, &wanted, 10000), 0);
-    return status_of(s, &result);
+    return client_map(s->admin->client);
 }
 
 static int set_replicas(struct story *s, unsigned replicas)
 {
-    return change(s, (struct kho_node_change){.verb = KHO_NODE_SET_REPLICAS, .replicas = replicas});
+    return story_change(
+        s, (struct kho_node_change){.verb = KHO_NODE_SET_REPLICAS, .replicas = replicas});
 }
 
 static void create(struct story *s, const char *name, unsigned replicas)
@@ -53,8 +36,10 @@ static void create(struct story *s, const char *name, unsigned replicas)
     struct call_result result = {0};
     const struct kho_collection_info settings = {
         .name = name, .replicas = replicas, .separator = -1};
-    assert_int_equal(submit_collection_create_with(&result, s->client, &settings, 10000), 0);
-    assert_int_equal(status_of(s, &result), 0);
+    assert_int_equal(
+        story_finish(s, &result,
+                     submit_collection_create_with(&result, s->admin, &settings, 10000)),
+        0);
 }
 
 static unsigned replicas_of(struct story *s, const char *name)
@@ -169,6 +154,7 @@ static void test_absent_node_discards_its_first_copy(void **state)
     story_run_ms(s, 1000);
     assert_int_equal(story_probe(s, 2, "k").state, WIRE_ABSENT);
     assert_int_equal(story_repair(s, NULL), 0);
+    story_restart_client(s); /* its map is outdated */
     run_only(s, 6);
     story_expect(s, "k", NULL);
     story_end(s);
@@ -206,16 +192,18 @@ static void test_lost_node_is_replaced(void **state)
     story_fill(s, "s", RECORDS);
     assert_int_not_equal(story_repair(s, NULL), 0);
     assert_int_equal(map_of(s)->partitions_rebalancing, 16);
-    assert_int_equal(change(s, (struct kho_node_change){.verb = KHO_NODE_REPLACE,
-                                                        .name = "n4",
-                                                        .replacement = "n5",
-                                                        .address = address}),
+    assert_int_equal(story_change(s, (struct kho_node_change){.verb = KHO_NODE_REPLACE,
+                                                              .name = "n4",
+                                                              .replacement = "n5",
+                                                              .address = address}),
                      0);
     assert_int_equal(map_of(s)->previous_count, 9); /* the rows in which n4 is an old replica */
     story_fill(s, "t", RECORDS);
     (void)story_repair(s, NULL); /* it fills the replicas, but reports that n4 is down */
-    assert_int_equal(change(s, (struct kho_node_change){.verb = KHO_NODE_REMOVE, .name = "n4"}), 0);
+    assert_int_equal(
+        story_change(s, (struct kho_node_change){.verb = KHO_NODE_REMOVE, .name = "n4"}), 0);
     story_expect_verified(s);
+    story_restart_client(s); /* its map is outdated */
     run_only(s, 0x2C);
     story_expect_filled(s, s->client, "r", RECORDS);
     story_expect_filled(s, s->client, "s", RECORDS);
@@ -236,16 +224,15 @@ static void test_new_node_misses_its_first_map(void **state)
         const struct kho_node_change wanted = {
             .struct_size = sizeof wanted, .verb = KHO_NODE_ADD, .name = "n3", .address = address};
         uint64_t epoch = map_of(s)->epoch, end_ns = s->sim.now_ns + SIM_S;
-        assert_int_equal(submit_node_change(&add, s->client, &wanted, 10000), 0);
+        assert_int_equal(submit_node_change(&add, s->admin, &wanted, 10000), 0);
         while (shard_map(s->nodes[0].shards[0].shard)->epoch == epoch && s->sim.now_ns < end_ns)
             cluster_run(s->cluster, 1000);
         assert_null(shard_map(s->nodes[3].shards[0].shard));
         node_kill(&s->nodes[3]);
-        assert_int_equal(status_of(s, &add), 0);
+        assert_int_equal(story_finish(s, &add, 0), 0);
         create(s, "later", 0);
         run_only(s, 0xF);
-        assert_int_equal(submit_map_push(&push, s->client, 10000), 0);
-        assert_int_equal(status_of(s, &push), 0);
+        assert_int_equal(story_finish(s, &push, submit_map_push(&push, s->admin, 10000)), 0);
         assert_int_equal(shard_map(s->nodes[3].shards[0].shard)->epoch, epoch + 2);
 
         story_expect_filled(s, s->client, "r", RECORDS);

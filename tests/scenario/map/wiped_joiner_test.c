@@ -10,34 +10,21 @@ struct reads {
     unsigned found, damaged, absent;
 };
 
-static int status_of(struct story *s, struct call_result *result)
-{
-    assert_true(call_result_wait(result, s->client, 120 * SIM_S));
-    int status = result->status;
-    call_result_fini(result);
-    return status;
-}
-
 /* Fills a secured cluster of three nodes, and adds a fourth node. */
 static struct story *begin(void)
 {
-    struct cluster_options options;
-    struct call_result add = {0};
+    struct cluster_options options = story_options();
     char address[32];
-    cluster_options_init(&options);
     options.nodes = 4;
     options.standbys = 1;
     options.clients = 2;
     options.replicas = 1;
     options.partitions = 16;
-    options.level = KHO_SECURITY_ENFORCED;
     struct story *s = story_begin(&options, 21);
     story_fill(s, "r", RECORDS);
     snprintf(address, sizeof address, "n3:%u", VNET_PORT + 3u);
-    const struct kho_node_change wanted = {
-        .struct_size = sizeof wanted, .verb = KHO_NODE_ADD, .name = "n3", .address = address};
-    assert_int_equal(submit_node_change(&add, s->client, &wanted, 10000), 0);
-    assert_int_equal(status_of(s, &add), 0);
+    const struct kho_node_change wanted = {.verb = KHO_NODE_ADD, .name = "n3", .address = address};
+    assert_int_equal(story_change(s, wanted), 0);
     return s;
 }
 
@@ -79,12 +66,10 @@ static void wipe_joiner(struct story *s, struct sim_client *admin)
 
 static void readmit_joiner(struct story *s)
 {
-    struct call_result readmit = {0};
-    node_wipe(&s->nodes[JOINER]);
-    story_start(s, JOINER);
-    sim_client_restart_as(s->client, &s->cluster->admin.crypto);
-    assert_int_equal(submit_readmit(&readmit, s->client, "n3", 10000), 0);
-    assert_int_equal(status_of(s, &readmit), 0);
+    story_wipe(s, JOINER);
+    story_restart_client(s);
+    sim_client_restart_as(s->admin, s->admin->crypto);
+    assert_int_equal(story_readmit(s, "n3"), 0);
 }
 
 /* Wipes the joining node when a repair enters `phase`, or leaves it if `in_phase` is false. Reads
@@ -104,7 +89,7 @@ static struct reads wipe_at(enum repair_phase phase, bool in_phase)
     call_result_fini(&repair);
     readmit_joiner(s);
     (void)story_repair(s, NULL);
-    assert_int_equal(client_map(s->client->client)->partitions_rebalancing, 0);
+    assert_int_equal(client_map(s->admin->client)->partitions_rebalancing, 0);
     for (unsigned i = 0; i < RECORDS; i++) {
         char key[16];
         snprintf(key, sizeof key, "r%u", i);
@@ -151,7 +136,7 @@ static void test_restarted_after_the_proof(void **state)
     node_kill(&s->nodes[JOINER]);
     run_until(s, admin, &repair, REPAIR_PUSH, false);
     story_start(s, JOINER);
-    assert_int_equal(status_of(s, &repair), 0);
+    assert_int_equal(story_finish(s, &repair, 0), 0);
     assert_int_equal(client_map(admin->client)->partitions_rebalancing, 0);
     story_end(s);
 }

@@ -211,7 +211,7 @@ static void only_a_release_ends_a_hold(void **state)
     enum { NAME = 0, ID = 64, KIND = 120, STATE = 121 };
     struct call_result call = {0};
     (void)state;
-    s = story_begin(NULL, 5);
+    s = begin(KHO_SECURITY_OFF, 5);
     assert_int_equal(hold_create(HOLD, -1), 0);
     assert_int_equal(state_set(KHO_COLLECTION_TRASHED), -EPERM);
     assert_int_equal(state_set(KHO_COLLECTION_LIVE), 0);
@@ -233,7 +233,7 @@ static void the_number_of_holds_is_limited(void **state)
 {
     char name[32];
     (void)state;
-    s = story_begin(NULL, 5);
+    s = begin(KHO_SECURITY_OFF, 5);
     assert_int_equal(hold_create(HOLD, -1), 0);
     for (int i = 1; i <= KHO_HOLDS_MAX; i++) {
         snprintf(name, sizeof name, KHO_HOLD_PREFIX "17.%d", i);

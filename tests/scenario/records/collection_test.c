@@ -6,17 +6,6 @@
 
 enum { FILLED = 40 };
 
-static int create(struct story *s, struct sim_client *sim_client, const char *name)
-{
-    struct call_result a = {0};
-    assert_int_equal(submit_collection_create(&a, sim_client, name, 10000), 0);
-    assert_true(call_result_wait(&a, sim_client, 60 * SIM_S));
-    int status = a.status;
-    call_result_fini(&a);
-    assert_false(s->sim.failed);
-    return status;
-}
-
 /* Deletes a collection, bypassing the trash. */
 static int drop(struct story *s, struct sim_client *sim_client, const char *name)
 {
@@ -32,7 +21,7 @@ static int drop(struct story *s, struct sim_client *sim_client, const char *name
 static uint32_t id_of(const struct story *s, const char *name)
 {
     struct map_collection collection;
-    const struct map *map = client_map(s->client->client);
+    const struct map *map = client_map(s->admin->client);
     int index = map_collection_by_name(map, name);
     assert_true(index >= 0);
     map_collection(map, (uint32_t)index, &collection);
@@ -54,15 +43,17 @@ static void test_gone(void **state)
     story_fill(s, "a", FILLED);
     story_flush(s);
     uint32_t id = id_of(s, "records");
-    assert_int_equal(drop(s, s->client, "records"), 0);
+    assert_int_equal(drop(s, s->admin, "records"), 0);
     story_run_ms(s, 1000);
     expect_records(s, 0);
     assert_int_equal(story_read(s, s->client, CLIENT_GET, "a1", 0).status, KHO_ENOCOLLECTION);
     assert_int_equal(story_write(s, s->client, CLIENT_PUT, "a1", "v", NULL, 0).outcome,
                      KHO_NOT_APPLIED);
-    assert_int_equal(drop(s, s->client, "records"), KHO_ENOCOLLECTION);
-    assert_int_equal(create(s, s->client, "records"), 0);
+    assert_int_equal(drop(s, s->admin, "records"), KHO_ENOCOLLECTION);
+    assert_int_equal(story_create(s, "records"), 0);
+    story_admit(s, "records");
     assert_true(id_of(s, "records") > id);
+    story_run_ms(s, 1000); /* the service has only just looked for the name */
     story_expect(s, "a1", NULL);
     story_put(s, "a1", "new!");
     story_flush(s);
@@ -85,10 +76,10 @@ static void test_ids(void **state)
     story_put(s, "a", "1"); /* makes the client fetch a map */
     uint32_t highest = id_of(s, "events");
     for (unsigned i = 0; i < 5; i++) {
-        assert_int_equal(create(s, s->client, "again"), 0);
+        assert_int_equal(story_create(s, "again"), 0);
         assert_true(id_of(s, "again") > highest);
         highest = id_of(s, "again");
-        assert_int_equal(drop(s, s->client, "again"), 0);
+        assert_int_equal(drop(s, s->admin, "again"), 0);
     }
     story_end(s);
 }
@@ -102,8 +93,10 @@ static void test_node_missed_drop(void **state)
     story_fill(s, "a", FILLED);
     story_flush(s);
     node_kill(&s->nodes[2]);
-    assert_int_equal(drop(s, s->client, "records"), 0);
-    assert_int_equal(create(s, s->client, "records"), 0);
+    assert_int_equal(drop(s, s->admin, "records"), 0);
+    assert_int_equal(story_create(s, "records"), 0);
+    story_admit(s, "records");
+    story_expect(s, "a0", NULL); /* a get follows the name, unlike a put */
     story_put(s, "a0", "new!");
     story_start(s, 2);
     assert_int_equal(node_stat(&s->nodes[2], STAT_records), FILLED);
@@ -128,10 +121,9 @@ static void test_writes_in_flight(void **state)
     for (unsigned i = 0; i < 3; i++)
         vdisk_faults(s->nodes[i].disk)->write_ns = 100 * SIM_MS;
     assert_int_equal(submit_records(&a, s->client, CLIENT_PUT, "records", &item, 1, 20000), 0);
-    uint32_t other = cluster_client_add(s->cluster);
     story_run_ms(s, 5);
-    assert_int_equal(drop(s, &s->cluster->clients[other], "records"), 0);
-    assert_true(call_result_wait(&a, s->client, 60 * SIM_S));
+    assert_int_equal(drop(s, s->admin, "records"), 0);
+    story_await(s, &a, 0);
     if (a.results[0].status != 0) {
         assert_true(a.results[0].status == KHO_ENOCOLLECTION ||
                     a.results[0].status == KHO_EINDOUBT);
@@ -148,18 +140,18 @@ static void test_two_admins(void **state)
 {
     (void)state;
     struct story *s = story_begin(NULL, 5);
-    struct sim_client *second = &s->cluster->clients[cluster_client_add(s->cluster)];
+    struct sim_client *second = story_add_admin(s);
     struct call_result a = {0}, b = {0};
     story_run_ms(s, 100);
-    assert_int_equal(submit_collection_drop(&a, s->client, "events", 10000), 0);
+    assert_int_equal(submit_collection_drop(&a, s->admin, "events", 10000), 0);
     assert_int_equal(submit_collection_drop(&b, second, "events", 10000), 0);
-    assert_true(call_result_wait(&a, s->client, 60 * SIM_S));
+    story_await(s, &a, 0);
     assert_true(call_result_wait(&b, second, 60 * SIM_S));
     assert_int_equal(a.status, 0);
     assert_int_equal(b.status, 0);
     call_result_fini(&a);
     call_result_fini(&b);
-    assert_int_equal(create(s, s->client, "young"), 0);
+    assert_int_equal(story_create(s, "young"), 0);
     assert_int_equal(drop(s, second, "young"), 0);
     assert_int_equal(drop(s, second, "young"), KHO_ENOCOLLECTION);
     story_expect_verified(s);
@@ -169,11 +161,7 @@ static void test_two_admins(void **state)
 static int name_collection(struct story *s, const char *name, const char *to, bool take_over)
 {
     struct call_result a = {0};
-    assert_int_equal(submit_collection_rename(&a, s->client, name, to, take_over, 10000), 0);
-    assert_true(call_result_wait(&a, s->client, 60 * SIM_S));
-    int status = a.status;
-    call_result_fini(&a);
-    return status;
+    return story_finish(s, &a, submit_collection_rename(&a, s->admin, name, to, take_over, 10000));
 }
 
 /* A new collection is renamed to "records", and takes that name from a collection that is in use. A
@@ -189,11 +177,11 @@ static void test_name_taken_over(void **state)
     char old[32];
     story_put(s, "k", "old");
     story_fill(s, "r", 20);
-    assert_int_equal(create(s, s->client, "fresh"), 0);
+    assert_int_equal(story_create(s, "fresh"), 0);
+    story_admit(s, "fresh");
     item.value = "new";
     item.value_len = 3;
-    assert_int_equal(submit_records(&puts[0], s->client, CLIENT_PUT, "fresh", &item, 1, 0), 0);
-    assert_true(call_result_wait(&puts[0], s->client, 60 * SIM_S));
+    story_await(s, &puts[0], submit_records(&puts[0], s->client, CLIENT_PUT, "fresh", &item, 1, 0));
     call_result_fini(&puts[0]);
     assert_int_equal(name_collection(s, "fresh", "records", false), KHO_ECOLLECTIONEXISTS);
     assert_int_equal(name_collection(s, "absent", "records", true), KHO_ENOCOLLECTION);
@@ -224,9 +212,11 @@ static void test_name_taken_over(void **state)
     assert_int_equal(next.status, KHO_ECOLLECTIONGONE);
     call_result_fini(&page);
     call_result_fini(&next);
+    for (unsigned i = 0; i < 3; i++)
+        vdisk_faults(s->nodes[i].disk)->write_ns = 200 * SIM_US;
     story_expect(s, "k", "new");
     story_expect(s, "r3", NULL);
-    assert_int_equal(drop(s, s->client, old), 0);
+    assert_int_equal(drop(s, s->admin, old), 0);
     assert_int_equal(story_repair(s, NULL), 0);
     expect_records(s, 1);
     story_end(s);
@@ -244,10 +234,14 @@ static void test_token_after_take_over(void **state)
         vdisk_faults(s->nodes[i].disk)->write_ns = 300 * SIM_MS;
     struct outcome put = story_write(s, s->client, CLIENT_PUT, "k", "new", NULL, 50);
     assert_int_equal(put.status, KHO_EINDOUBT);
+    for (unsigned i = 0; i < 3; i++)
+        vdisk_faults(s->nodes[i].disk)->write_ns = 200 * SIM_US;
     story_run_ms(s, 2000);
     assert_int_equal(story_write(s, s->client, CLIENT_PUT, "k", "new", &put.token, 0).status, 0);
-    assert_int_equal(create(s, s->client, "fresh"), 0);
+    assert_int_equal(story_create(s, "fresh"), 0);
+    story_admit(s, "fresh");
     assert_int_equal(name_collection(s, "fresh", "records", true), 0);
+    story_expect(s, "k", NULL);
     assert_int_equal(story_write(s, s->client, CLIENT_PUT, "k", "new", &put.token, 0).status,
                      KHO_EUNDECIDABLE);
     story_expect(s, "k", NULL);
@@ -257,17 +251,8 @@ static void test_token_after_take_over(void **state)
 static struct map_collection entry_of(const struct story *s, uint32_t id)
 {
     struct map_collection collection;
-    assert_true(map_find_collection(client_map(s->client->client), id, &collection));
+    assert_true(map_find_collection(client_map(s->admin->client), id, &collection));
     return collection;
-}
-
-static int finish(struct story *s, struct call_result *result, int submitted)
-{
-    assert_int_equal(submitted, 0);
-    assert_true(call_result_wait(result, s->client, 60 * SIM_S));
-    int status = result->status;
-    call_result_fini(result);
-    return status;
 }
 
 /* A name's data set continues through a drop, and a collection that returns beside its successor
@@ -281,12 +266,13 @@ static void test_data_sets(void **state)
     story_put(s, "k", "old");
     assert_int_equal(story_read(s, service, CLIENT_GET, "k", 0).status, 0);
     const uint64_t dataset = entry_of(s, 1).dataset;
-    assert_int_equal(finish(s, &r, submit_collection_drop(&r, s->client, "records", 0)), 0);
+    assert_int_equal(story_finish(s, &r, submit_collection_drop(&r, s->admin, "records", 0)), 0);
     assert_string_equal(entry_of(s, 1).name, "kho.trash.1");
     assert_string_equal(entry_of(s, 1).former_name, "records");
     assert_int_equal(story_read(s, service, CLIENT_GET, "k", 0).status, KHO_ENOCOLLECTION);
 
-    assert_int_equal(create(s, s->client, "records"), 0);
+    assert_int_equal(story_create(s, "records"), 0);
+    story_admit(s, "records");
     uint32_t second = id_of(s, "records");
     assert_int_equal(entry_of(s, second).dataset, dataset);
     assert_int_equal(story_read(s, service, CLIENT_GET, "k", 0).status, KHO_ENOTFOUND);
@@ -302,16 +288,17 @@ static void test_data_sets(void **state)
 
     /* A data set never has two collections in use, and an incomplete one bypasses the trash. */
     struct kho_collection_info copy = {.name = "copy", .separator = -1, .dataset = dataset};
-    assert_int_equal(finish(s, &r, submit_collection_create_with(&r, s->client, &copy, 0)),
+    assert_int_equal(story_finish(s, &r, submit_collection_create_with(&r, s->admin, &copy, 0)),
                      KHO_ECOLLECTIONEXISTS);
     copy.state = KHO_COLLECTION_FILLING;
-    assert_int_equal(finish(s, &r, submit_collection_create_with(&r, s->client, &copy, 0)), 0);
+    assert_int_equal(story_finish(s, &r, submit_collection_create_with(&r, s->admin, &copy, 0)), 0);
     uint32_t filling = id_of(s, "copy");
     copy.state = KHO_COLLECTION_LIVE;
-    assert_int_equal(finish(s, &r, submit_collection_set(&r, s->client, &copy, KHO_SET_STATE, 0)),
-                     KHO_ECOLLECTIONEXISTS);
-    assert_int_equal(finish(s, &r, submit_collection_drop(&r, s->client, "copy", 0)), 0);
-    assert_int_equal(map_collection_by_id(client_map(s->client->client), filling), -1);
+    assert_int_equal(
+        story_finish(s, &r, submit_collection_set(&r, s->admin, &copy, KHO_SET_STATE, 0)),
+        KHO_ECOLLECTIONEXISTS);
+    assert_int_equal(story_finish(s, &r, submit_collection_drop(&r, s->admin, "copy", 0)), 0);
+    assert_int_equal(map_collection_by_id(client_map(s->admin->client), filling), -1);
     story_end(s);
 }
 
@@ -320,7 +307,7 @@ static void set_state(struct story *s, enum kho_collection_state state)
     const struct kho_collection_info settings = {.name = "records", .state = (uint8_t)state};
     struct call_result r = {0};
     assert_int_equal(
-        finish(s, &r, submit_collection_set(&r, s->client, &settings, KHO_SET_STATE, 0)), 0);
+        story_finish(s, &r, submit_collection_set(&r, s->admin, &settings, KHO_SET_STATE, 0)), 0);
 }
 
 static int copy_record(struct sim_client *mirror, const char *key)
@@ -342,11 +329,11 @@ static void test_late_copy_is_refused(void **state)
     (void)state;
     struct story *s = story_begin(NULL, 10);
     set_state(s, KHO_COLLECTION_MIRRORED);
-    struct sim_client *mirror = &s->cluster->clients[cluster_client_add(s->cluster)];
+    struct sim_client *mirror = story_add_admin(s);
     mirror->client->copy_into_live = false;
     assert_int_equal(copy_record(mirror, "early"), 0);
     set_state(s, KHO_COLLECTION_LIVE);
-    assert_true(client_map(mirror->client)->epoch < client_map(s->client->client)->epoch);
+    assert_true(client_map(mirror->client)->epoch < client_map(s->admin->client)->epoch);
     assert_int_equal(copy_record(mirror, "late"), KHO_ECOLLECTIONGONE);
     assert_int_equal(copy_record(mirror, "later"), KHO_ECOLLECTIONGONE);
     story_run_ms(s, 1000);
@@ -359,7 +346,7 @@ static void test_undrop_wins_over_deletion(void **state)
 {
     (void)state;
     struct story *s = story_begin(NULL, 9);
-    struct sim_client *late = &s->cluster->clients[cluster_client_add(s->cluster)];
+    struct sim_client *late = story_add_admin(s);
     struct call_result r = {0};
     story_put(s, "k", "old");
     assert_int_equal(submit_collection_drop(&r, late, "records", 0), 0);

@@ -15,8 +15,7 @@ static void expect_collision(struct story *s, const char *key)
 static void test_collision_is_reported(void **state)
 {
     (void)state;
-    struct cluster_options options;
-    cluster_options_init(&options);
+    struct cluster_options options = story_options();
     options.has_separator = true;
     options.map_seed = 1;
     struct story *s = story_begin(&options, 1);

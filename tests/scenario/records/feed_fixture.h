@@ -29,8 +29,7 @@ struct consumer {
 
 static inline struct cluster_options cas_options(void)
 {
-    struct cluster_options options;
-    cluster_options_init(&options);
+    struct cluster_options options = story_options();
     options.clients = 2;
     options.tombstone_ms = 1000;
     return options;
@@ -159,8 +158,7 @@ static inline void put_many(struct story *s, unsigned first, unsigned count, con
             (struct kho_item){.key = keys[i], .key_len = key_len, .value = value, .value_len = len};
     }
     struct call_result call = {0};
-    assert_int_equal(submit_records(&call, s->client, CLIENT_PUT, "records", items, count, 0), 0);
-    assert_true(call_result_wait(&call, s->client, 60 * SIM_S));
+    story_await(s, &call, submit_records(&call, s->client, CLIENT_PUT, "records", items, count, 0));
     for (unsigned i = 0; i < count; i++)
         assert_int_equal(call.results[i].status, 0);
     call_result_fini(&call);
@@ -182,18 +180,6 @@ static inline uint64_t counter_ago(const struct story *s, uint64_t ago_ms)
     return version_counter_at(node_now(&s->nodes[0]).wall_ms - ago_ms);
 }
 
-static inline uint64_t counter_named(const struct consumer *c, const char *name)
-{
-    struct kho_counter counters[256];
-    size_t count = client_counters(c->client->client, counters, KHO_COUNT_OF(counters),
-                                   sim_client_now(c->client));
-    for (size_t i = 0; i < count; i++)
-        if (strcmp(counters[i].name, name) == 0)
-            return counters[i].value;
-    fail_msg("there is no counter %s", name);
-    return 0;
-}
-
 static inline struct consumer *consumer_with(struct story *s, struct kho_feed_options options)
 {
     struct consumer *c = consumer(s);
@@ -211,7 +197,7 @@ static inline void change_map(struct consumer *c, uint64_t watermark, bool loss)
     if (loss)
         kho_store32(edited + (map.collections - map.bytes) + 88, (uint32_t)map.epoch + 1);
     map.bytes = edited;
-    uint8_t *next = raw_map_forge(&map, map.epoch + 1, watermark);
+    uint8_t *next = story_forge_map(c->story, &map, map.epoch + 1, watermark);
     for (unsigned n = 0; n < 3; n++)
         assert_int_equal(raw_map_push(&c->story->nodes[n], next, map.length), 0);
     free(next);

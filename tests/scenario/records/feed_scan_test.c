@@ -58,9 +58,9 @@ static void test_records_come_from_the_logs(void **state)
         struct consumer *c = consumer_with(s, DISK_ORDER);
         assert_int_equal(catch_up(c), 0);
         expect_all(c, 0, KEYS, "one");
-        assert_int_equal(counter_named(c, "feed.rounds"), 1);
+        assert_int_equal(story_counter(c->client, "feed.rounds"), 1);
         follow_ms(c, 1000);
-        assert_int_equal(counter_named(c, "feed.changes"), KEYS);
+        assert_int_equal(story_counter(c->client, "feed.changes"), KEYS);
         assert_int_equal(reads(s) - before, 0);
         put_many(s, 0, 10, "two", 3);
         assert_int_equal(catch_up(c), 0);
@@ -201,7 +201,7 @@ static void test_unchosen_writes(void **state)
     story_run_ms(s, 1000);
     struct consumer *c = consumer_with(s, DISK_ORDER);
     assert_int_equal(catch_up(c), 0);
-    assert_int_equal(counter_named(c, "feed.settled"), 3);
+    assert_int_equal(story_counter(c->client, "feed.settled"), 3);
     assert_int_equal(c->changes, KEYS);
     for (unsigned k = 0; k < 3; k++) {
         unsigned decided = 0;
@@ -244,7 +244,7 @@ static void test_rebalance_begins(void **state)
     snprintf(address, sizeof address, "n3:%u", VNET_PORT + 3u);
     struct kho_node_change change = {
         .struct_size = sizeof change, .verb = KHO_NODE_ADD, .name = "n3", .address = address};
-    assert_int_equal(submit_node_change(&call, s->client, &change, 0), 0);
+    assert_int_equal(submit_node_change(&call, s->admin, &change, 0), 0);
     assert_int_equal(finish(s->client, &call), 0);
     assert_int_equal(catch_up(c), 0);
     expect_all(c, 0, KEYS, "one");
@@ -281,7 +281,7 @@ static void test_damaged_value(void **state)
         node_stop(&s->nodes[n]);
         story_run_ms(s, 1000);
         story_start(s, n);
-        assert_true(damage_corrupt_bytes(&s->sim, s->nodes[n].disk, value, strlen(value)));
+        assert_true(story_corrupt(s, s->nodes[n].disk, value, strlen(value)));
     }
     story_run_ms(s, 3000);
     struct consumer *c = consumer_with(s, DISK_ORDER);

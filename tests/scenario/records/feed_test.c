@@ -24,11 +24,11 @@ static void test_each_change_once(void **state)
     expect_all(c, 100, 50, "two");
     expect_all(c, 7, 1, "");
     assert_int_equal(c->keys[7].version.counter, deleted.version.counter);
-    uint64_t rounds = counter_named(c, "feed.rounds");
+    uint64_t rounds = story_counter(c->client, "feed.rounds");
     follow_ms(c, 1000);
     assert_int_equal(c->changes, 351);
-    assert_int_equal(counter_named(c, "feed.changes"), 351);
-    assert_in_range(counter_named(c, "feed.rounds") - rounds, 19, 21);
+    assert_int_equal(story_counter(c->client, "feed.changes"), 351);
+    assert_in_range(story_counter(c->client, "feed.rounds") - rounds, 19, 21);
     resume(c, "records");
     follow_ms(c, 100);
     assert_int_equal(c->changes, 351);
@@ -198,7 +198,10 @@ static void test_fence(void **state)
 static void test_write_in_flight(void **state)
 {
     (void)state;
-    struct story *s = begin(8);
+    /* With an audit log, the feed would wait for the slow disks in any case. */
+    struct cluster_options options = story_insecure_options();
+    options.clients = 2;
+    struct story *s = story_begin(&options, 8);
     struct consumer *c = consumer(s);
     struct raw raws[2];
     uint8_t body[RAW_WRITE_MAX];
@@ -234,7 +237,7 @@ static void test_unchosen_writes(void **state)
     story_run_ms(s, 1000);
     struct consumer *c = consumer(s);
     assert_int_equal(catch_up(c), 0);
-    assert_int_equal(counter_named(c, "feed.settled"), 3);
+    assert_int_equal(story_counter(c->client, "feed.settled"), 3);
     for (unsigned k = 0; k < 3; k++) {
         unsigned decided = 0;
         for (unsigned n = 0; n < 3; n++)
@@ -295,7 +298,7 @@ static void test_headers_only(void **state)
     story_run_ms(s, 1000);
     struct consumer *c = consumer_with(s, (struct kho_feed_options){.headers_only = 1});
     assert_int_equal(catch_up(c), 0);
-    assert_int_equal(counter_named(c, "feed.settled"), 1);
+    assert_int_equal(story_counter(c->client, "feed.settled"), 1);
     expect_header(c, 0, "lone");
     expect_header(c, 1, "old");
     assert_int_equal(c->keys[3].len, 3 << 20);
@@ -350,9 +353,9 @@ static void test_nodes_down(void **state)
     follow_ms(c, 100);
     node_power_cut(&s->nodes[0]);
     put_many(s, 0, 40, "one", 3);
-    uint64_t rounds = counter_named(c, "feed.rounds");
+    uint64_t rounds = story_counter(c->client, "feed.rounds");
     follow_ms(c, 1000);
-    assert_in_range(counter_named(c, "feed.rounds") - rounds, 19, 21);
+    assert_in_range(story_counter(c->client, "feed.rounds") - rounds, 19, 21);
     expect_all(c, 0, 40, "one");
     put_many(s, 0, 40, "two", 3);
     node_kill(&s->nodes[1]);
@@ -411,7 +414,7 @@ static void test_both_placements(void **state)
     snprintf(address, sizeof address, "n3:%u", VNET_PORT + 3u);
     struct kho_node_change change = {
         .struct_size = sizeof change, .verb = KHO_NODE_ADD, .name = "n3", .address = address};
-    assert_int_equal(submit_node_change(&call, s->client, &change, 0), 0);
+    assert_int_equal(submit_node_change(&call, s->admin, &change, 0), 0);
     assert_int_equal(finish(s->client, &call), 0);
     struct consumer *c = consumer(s);
     assert_int_equal(catch_up(c), 0);
@@ -434,10 +437,8 @@ static void test_wiped_replica(void **state)
     uint64_t counter = counter_ago(s, 0);
     for (unsigned n = 1; n < 3; n++)
         assert_int_equal(raw_write(&s->nodes[n], "k1", "one", counter, false), 0);
-    node_kill(&s->nodes[2]);
-    node_wipe(&s->nodes[2]);
-    story_start(s, 2);
-    assert_int_equal(submit_readmit(&call, s->client, "n2", 0), 0);
+    story_wipe(s, 2);
+    assert_int_equal(submit_readmit(&call, s->admin, "n2", 0), 0);
     assert_int_equal(finish(s->client, &call), 0);
     node_kill(&s->nodes[1]);
     struct consumer *c = consumer(s);
@@ -466,7 +467,7 @@ static void test_damaged_value(void **state)
             node_stop(&s->nodes[n]);
             story_run_ms(s, 1000);
             story_start(s, n);
-            assert_true(damage_corrupt_bytes(&s->sim, s->nodes[n].disk, value, strlen(value)));
+            assert_true(story_corrupt(s, s->nodes[n].disk, value, strlen(value)));
         }
         story_run_ms(s, 3000);
         struct consumer *c = consumer(s);
@@ -643,12 +644,13 @@ static void test_foreign_cursor(void **state)
     resume(c, "events");
     assert_int_equal(page(c), KHO_ECURSOR);
     resume(c, "records");
-    assert_int_equal(submit_collection_drop(&call, s->client, "records", 0), 0);
+    assert_int_equal(submit_collection_drop(&call, s->admin, "records", 0), 0);
     assert_int_equal(finish(s->client, &call), 0);
     assert_int_equal(page(c), KHO_ENOCOLLECTION);
     struct kho_collection_info again = {.name = "records", .separator = -1};
-    assert_int_equal(submit_collection_create_with(&call, s->client, &again, 0), 0);
+    assert_int_equal(submit_collection_create_with(&call, s->admin, &again, 0), 0);
     assert_int_equal(finish(s->client, &call), 0);
+    story_admit(s, "records");
     story_run_ms(s, 2000);
     assert_int_equal(page(c), KHO_ECURSOR);
     for (size_t bit = 0; bit < 8 * sizeof c->cursor.bytes; bit++) {

@@ -9,17 +9,15 @@ enum { GROUPS = 60, SMALL = 5, LARGE = 700, VALUE_LEN = 64 };
 /* Creates a cluster with a single partition, so that all groups share one table. */
 static struct story *begin(int separator)
 {
-    struct cluster_options options;
+    struct cluster_options options = story_options();
     struct call_result r = {0};
     const struct kho_collection_info settings = {.name = "records", .separator = separator};
-    cluster_options_init(&options);
     options.partitions = 1;
     struct story *s = story_begin(&options, 1);
-    assert_int_equal(submit_collection_drop(&r, s->client, "records", 0), 0);
-    assert_true(call_result_wait(&r, s->client, 60 * SIM_S));
-    assert_int_equal(submit_collection_create_with(&r, s->client, &settings, 0), 0);
-    assert_true(call_result_wait(&r, s->client, 60 * SIM_S));
+    story_await(s, &r, submit_collection_drop(&r, s->admin, "records", 0));
+    story_await(s, &r, submit_collection_create_with(&r, s->admin, &settings, 0));
     assert_int_equal(r.status, 0);
+    story_admit(s, "records");
     return s;
 }
 
@@ -44,10 +42,9 @@ static unsigned list_group(struct story *s, const char *key, const char *prefix,
     unsigned count = 0;
     for (bool done = false; !done;) {
         struct call_result r = {0};
-        assert_int_equal(submit_list_group(&r, s->client, "records", key, NULL, &cursor, limit,
-                                           KHO_LIST_WITH_VALUES, 0),
-                         0);
-        assert_true(call_result_wait(&r, s->client, 60 * SIM_S));
+        story_await(s, &r,
+                    submit_list_group(&r, s->client, "records", key, NULL, &cursor, limit,
+                                      KHO_LIST_WITH_VALUES, 0));
         assert_int_equal(r.status, 0);
         assert_true(r.count <= limit);
         for (size_t i = 0; i < r.count; i++, count++) {
@@ -78,10 +75,9 @@ static int expect_page(struct story *s, const char *key, struct kho_range range,
     range.start_len = range.start != NULL ? strlen(range.start) : 0;
     range.end_len = range.end != NULL ? strlen(range.end) : 0;
     range.after_len = range.after != NULL ? strlen(range.after) : 0;
-    assert_int_equal(submit_list_group(&r, s->client, "records", key, &range, NULL, limit,
-                                       KHO_LIST_WITH_VALUES, 0),
-                     0);
-    assert_true(call_result_wait(&r, s->client, 60 * SIM_S));
+    story_await(s, &r,
+                submit_list_group(&r, s->client, "records", key, &range, NULL, limit,
+                                  KHO_LIST_WITH_VALUES, 0));
     for (size_t i = 0; i < r.count; i++)
         snprintf(keys + strlen(keys), sizeof keys - strlen(keys), "%.*s ",
                  (int)r.results[i].key_len, (const char *)r.results[i].key);
@@ -119,8 +115,7 @@ static void test_complete(void **state)
     node_kill(&s->nodes[0]);
     story_fill(s, "late/", 30);
     assert_int_equal(story_write(s, s->client, CLIENT_DEL, "7/2", NULL, NULL, 0).status, 0);
-    sim_client_crash(s->client); /* It would send the writes to the node when that is back. */
-    sim_client_start(s->client);
+    story_restart_client(s); /* It would send the writes to the node when that is back. */
     story_start(s, 0);
     node_stop(&s->nodes[1]);
     story_run_ms(s, 5000);
@@ -162,7 +157,7 @@ static void corrupt(struct story *s, unsigned node, const char *prefix)
 {
     uint8_t value[VALUE_LEN];
     story_fill_value(prefix, 0, value);
-    assert_true(damage_corrupt_bytes(&s->sim, s->nodes[node].disk, value, sizeof value));
+    assert_true(story_corrupt(s, s->nodes[node].disk, value, sizeof value));
 }
 
 /* Creates the group "4" with three records, of which each node cannot read another one. */
@@ -211,11 +206,10 @@ static void test_order_with_concurrent_delete(void **state)
         assert_int_equal(submit_records(&deleted, s->client, CLIENT_DEL, "records", &first, 1, 0),
                          0);
         sim_run(&s->sim, s->sim.now_ns + delay_ns, NULL);
-        assert_int_equal(submit_list_group(&page, s->client, "records", "4", &(struct kho_range){0},
-                                           NULL, 1, 0, 0),
-                         0);
-        assert_true(call_result_wait(&page, s->client, 60 * SIM_S));
-        assert_true(call_result_wait(&deleted, s->client, 60 * SIM_S));
+        story_await(s, &page,
+                    submit_list_group(&page, s->client, "records", "4", &(struct kho_range){0},
+                                      NULL, 1, 0, 0));
+        story_await(s, &deleted, 0);
         assert_int_equal(page.status, 0);
         assert_int_equal(page.count, 1);
         assert_int_equal(page.list_done, memcmp(page.results[0].key, "4/b", 3) == 0);

@@ -20,7 +20,7 @@ static const struct map *map_of(struct story *s, unsigned node)
  * status. */
 static int push_forged_map(struct story *s, unsigned node, uint64_t epoch, uint64_t watermark)
 {
-    uint8_t *bytes = raw_map_forge(map_of(s, node), epoch, watermark);
+    uint8_t *bytes = story_forge_map(s, map_of(s, node), epoch, watermark);
     int status = raw_map_push(&s->nodes[node], bytes, map_of(s, node)->length);
     free(bytes);
     return status;
@@ -32,15 +32,6 @@ static void put_and_delete(struct story *s, const char *key)
     story_expect(s, key, "good");
     assert_int_equal(story_write(s, s->client, CLIENT_DEL, key, NULL, NULL, 0).status, 0);
     story_expect(s, key, NULL);
-}
-
-static void create_collection(struct story *s, const char *name)
-{
-    struct call_result a = {0};
-    assert_int_equal(submit_collection_create(&a, s->client, name, 10000), 0);
-    assert_true(call_result_wait(&a, s->client, 60 * SIM_S));
-    assert_int_equal(a.status, 0);
-    call_result_fini(&a);
 }
 
 static void test_highest_counter_is_refused(void **state)
@@ -138,7 +129,7 @@ static void test_epochs_are_not_exhausted(void **state)
         assert_int_equal(map_of(s, n)->epoch, 1 + 818 * (1u << 20));
     }
     put_and_delete(s, "k");
-    create_collection(s, "later");
+    assert_int_equal(story_create(s, "later"), 0);
     story_end(s);
 }
 
@@ -148,10 +139,10 @@ static void test_lagging_node_catches_up(void **state)
 {
     (void)state;
     struct story *s = story_begin(NULL, 8);
-    create_collection(s, "first");
+    assert_int_equal(story_create(s, "first"), 0);
     for (unsigned i = 0; i < 4; i++)
         assert_int_equal(push_forged_map(s, i % 2, map_of(s, i % 2)->epoch + (1u << 20), 0), 0);
-    create_collection(s, "later");
+    assert_int_equal(story_create(s, "later"), 0);
     assert_int_equal(map_of(s, 2)->epoch, 3 + 2 * (1u << 20));
     node_kill(&s->nodes[1]);
     put_and_delete(s, "k");
@@ -195,8 +186,7 @@ static void test_long_lease_is_shortened(void **state)
     for (int expired = 0; expired < 2; expired++) {
         struct call_result a = {0};
         story_run_ms(s, expired ? 1000 : 59000);
-        assert_int_equal(submit_lease(&a, s->client, "daemon", 15000, 10000), 0);
-        assert_true(call_result_wait(&a, s->client, 60 * SIM_S));
+        story_await(s, &a, submit_lease(&a, s->admin, "daemon", 15000, 10000));
         assert_int_equal(a.status, 0);
         assert_int_equal(a.lease.held, expired);
         call_result_fini(&a);

@@ -7,8 +7,7 @@ enum { CLIENTS = 12 };
 
 static struct story *begin(uint32_t clients_max, uint64_t seed)
 {
-    struct cluster_options options;
-    cluster_options_init(&options);
+    struct cluster_options options = story_options();
     options.clients = CLIENTS;
     options.clients_max = clients_max;
     return story_begin(&options, seed);
@@ -132,8 +131,8 @@ static void test_connections_taken(void **state)
     assert_int_equal(put.outcome, KHO_NOT_APPLIED);
     assert_int_equal(put.took_ms, 8000);
 
-    assert_int_equal(submit_status(&status, &s->cluster->clients[1], 1000), 0);
-    assert_true(call_result_wait(&status, &s->cluster->clients[1], 100 * SIM_MS));
+    assert_int_equal(submit_status(&status, s->admin, 1000), 0);
+    assert_true(call_result_wait(&status, s->admin, 100 * SIM_MS));
     assert_int_equal(status.count, 3);
     for (int i = 0; i < 3; i++)
         assert_int_equal(status.nodes[i].status, 0);

@@ -3,8 +3,7 @@
 
 static struct story *begin(void)
 {
-    struct cluster_options options;
-    cluster_options_init(&options);
+    struct cluster_options options = story_options();
     return story_begin(&options, 1);
 }
 

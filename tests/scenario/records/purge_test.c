@@ -4,8 +4,7 @@
 
 static struct story *begin(uint32_t nodes, uint64_t seed)
 {
-    struct cluster_options options;
-    cluster_options_init(&options);
+    struct cluster_options options = story_options();
     options.nodes = nodes;
     options.tombstone_ms = 1000;
     options.scrub_ms = 2000;
@@ -51,8 +50,7 @@ static void test_replica_down(void **state)
     struct kho_repair_result repaired;
     node_kill(&s->nodes[2]);
     delete (s, "a");
-    sim_client_crash(s->client); /* so that it does not deliver the delete later */
-    sim_client_start(s->client);
+    story_restart_client(s); /* so that it does not deliver the delete later */
     story_run_ms(s, 20000);
     assert_int_equal(story_repair(s, &repaired), KHO_EUNAVAILABLE);
     assert_int_equal(repaired.tombstones_purged, 0);
@@ -123,12 +121,8 @@ static void test_late_messages(void **state)
 
 static void change(struct story *s, enum kho_node_verb verb, const char *name)
 {
-    struct call_result a = {0};
-    struct kho_node_change change = {.struct_size = sizeof change, .verb = verb, .name = name};
-    assert_int_equal(submit_node_change(&a, s->client, &change, 10000), 0);
-    assert_true(call_result_wait(&a, s->client, 60 * SIM_S));
-    assert_int_equal(a.status, 0);
-    call_result_fini(&a);
+    struct kho_node_change change = {.verb = verb, .name = name};
+    assert_int_equal(story_change(s, change), 0);
     assert_int_equal(story_repair(s, NULL), 0);
 }
 
@@ -166,15 +160,11 @@ static void test_corrupt_tombstone(void **state)
     for (int after = 0; after < 2; after++) {
         struct story *s = begin(3, 24);
         delete (s, "a");
-        struct version version = story_probe(s, 0, "a").version;
-        uint8_t bytes[12];
-        kho_store64(bytes, version.counter);
-        kho_store32(bytes + 8, version.writer);
         story_flush(s);
         story_run_ms(s, 300);
         if (after)
             assert_int_equal(purge_tombstones(s), 1);
-        assert_true(damage_corrupt_bytes(&s->sim, s->nodes[0].disk, bytes, sizeof bytes) || after);
+        assert_true(story_corrupt(s, s->nodes[0].disk, NULL, 0) || after);
         node_kill(&s->nodes[0]);
         story_start(s, 0);
         assert_int_equal(story_repair(s, NULL), 0);

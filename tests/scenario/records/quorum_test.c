@@ -86,7 +86,7 @@ static void test_sent_write_is_in_doubt(void **state)
     assert_false(a.done);
     node_kill(&s->nodes[0]);
     node_kill(&s->nodes[1]);
-    assert_true(call_result_wait(&a, s->client, 60 * SIM_S));
+    story_await(s, &a, 0);
     assert_int_equal(a.results[0].status, KHO_EINDOUBT);
     assert_int_equal(a.results[0].outcome, KHO_IN_DOUBT);
     assert_true(a.ended_ns - a.begun_ns <= 6020 * SIM_MS);
@@ -155,8 +155,7 @@ static void test_stopped_node(void **state)
 static void test_slow_disk(void **state)
 {
     (void)state;
-    struct cluster_options options;
-    cluster_options_init(&options);
+    struct cluster_options options = story_options();
     options.hedge_ms = 1500;
     options.footer_entries = 5; /* so that recovery does not read and cache the blocks */
     struct story *s = story_begin(&options, 11);

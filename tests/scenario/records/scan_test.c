@@ -32,10 +32,9 @@ static void write_keys(struct story *s, const char *collection, uint32_t from, u
             items[i] = (struct kho_item){
                 .key = &keys[i], .key_len = sizeof keys[i], .value = value, .value_len = len};
         }
-        assert_int_equal(submit_records(&a, s->client, letter != 0 ? CLIENT_PUT : CLIENT_DEL,
-                                        collection, items, count, 30000),
-                         0);
-        assert_true(call_result_wait(&a, s->client, 60 * SIM_S));
+        story_await(s, &a,
+                    submit_records(&a, s->client, letter != 0 ? CLIENT_PUT : CLIENT_DEL, collection,
+                                   items, count, 30000));
         for (uint32_t i = 0; i < count; i++)
             assert_int_equal(a.results[i].status, 0);
         call_result_fini(&a);
@@ -108,8 +107,7 @@ static void test_passes(void **state)
 {
     (void)state;
     for (uint32_t shards = 1; shards <= 3; shards += 2) {
-        struct cluster_options options;
-        cluster_options_init(&options);
+        struct cluster_options options = story_options();
         options.nodes = 2 + shards;
         options.shards = shards;
         options.partitions = 32;
@@ -185,10 +183,9 @@ static void test_at_once(void **state)
 {
     (void)state;
     enum { SCANS = 4 };
-    struct cluster_options options;
+    struct cluster_options options = story_options();
     struct kho_scan *scans[SCANS];
     size_t records = 0;
-    cluster_options_init(&options);
     options.clients = SCANS;
     struct story *s = story_begin(&options, 5);
     struct sim_client *clients = s->cluster->clients;
@@ -244,11 +241,9 @@ static void test_collection_dropped(void **state)
     write_keys(s, "records", 0, 100, 'a', SMALL);
     struct scanning scanning = scan_open(s, 0);
     scan_fill_pending(&scanning);
-    assert_int_equal(submit_collection_drop(&a, s->client, "records", 0), 0);
-    assert_true(call_result_wait(&a, s->client, 60 * SIM_S));
+    story_await(s, &a, submit_collection_drop(&a, s->admin, "records", 0));
     call_result_fini(&a);
-    assert_int_equal(submit_collection_create(&a, s->client, "records", 0), 0);
-    assert_true(call_result_wait(&a, s->client, 60 * SIM_S));
+    story_await(s, &a, submit_collection_create(&a, s->admin, "records", 0));
     call_result_fini(&a);
     while (status == 0 && !scanning.done)
         status = page(&scanning);

@@ -9,33 +9,22 @@ static const struct kho_collection_info permits = {.name = "permits",
                                                    .keep_deletes_s = 7 * DAY_S,
                                                    .expiry = 1};
 
-/* Returns the error of a submission, or else waits for the call and returns its status. */
-static int finish(struct story *s, struct call_result *result, int submitted)
-{
-    if (submitted != 0)
-        return submitted;
-    assert_true(call_result_wait(result, s->client, 60 * SIM_S));
-    int status = result->status;
-    call_result_fini(result);
-    return status;
-}
-
 static int create(struct story *s, struct kho_collection_info settings)
 {
     struct call_result r = {0};
-    return finish(s, &r, submit_collection_create_with(&r, s->client, &settings, 5000));
+    return story_finish(s, &r, submit_collection_create_with(&r, s->admin, &settings, 5000));
 }
 
 static int set(struct story *s, struct kho_collection_info settings, unsigned which)
 {
     struct call_result r = {0};
-    return finish(s, &r, submit_collection_set(&r, s->client, &settings, which, 5000));
+    return story_finish(s, &r, submit_collection_set(&r, s->admin, &settings, which, 5000));
 }
 
 static void expect_settings(struct story *s, const char *name, uint32_t retention_s, bool expiry)
 {
     struct map_collection collection;
-    const struct map *map = client_map(s->client->client);
+    const struct map *map = client_map(s->admin->client);
     int index = map_collection_by_name(map, name);
     assert_true(index >= 0);
     map_collection(map, (uint32_t)index, &collection);
@@ -54,15 +43,15 @@ static void test_settings_are_kept(void **state)
     expect_settings(s, "permits", permits.retention_s, true);
     const struct kho_collection_info change = {.name = "permits", .retention_s = DAY_S};
     assert_int_equal(set(s, change, KHO_SET_RETENTION), 0);
-    uint64_t epoch = client_map(s->client->client)->epoch;
+    uint64_t epoch = client_map(s->admin->client)->epoch;
     assert_int_equal(set(s, change, KHO_SET_RETENTION), 0);
-    assert_int_equal(client_map(s->client->client)->epoch, epoch);
-    assert_int_equal(finish(s, &r, submit_collection_drop(&r, s->client, "events", 0)), 0);
-    const struct kho_node_change hand_over = {
-        .struct_size = sizeof hand_over, .verb = KHO_NODE_SET_AUTHORITY, .name = s->nodes[1].name};
-    assert_int_equal(finish(s, &r, submit_node_change(&r, s->client, &hand_over, 0)), 0);
+    assert_int_equal(client_map(s->admin->client)->epoch, epoch);
+    assert_int_equal(story_finish(s, &r, submit_collection_drop(&r, s->admin, "events", 0)), 0);
+    const struct kho_node_change hand_over = {.verb = KHO_NODE_SET_AUTHORITY,
+                                              .name = s->nodes[1].name};
+    assert_int_equal(story_change(s, hand_over), 0);
     assert_int_equal(
-        finish(s, &r, submit_collection_rename(&r, s->client, "permits", "p", false, 0)), 0);
+        story_finish(s, &r, submit_collection_rename(&r, s->admin, "permits", "p", false, 0)), 0);
     expect_settings(s, "p", DAY_S, true);
     assert_int_equal(set(s, (struct kho_collection_info){.name = "p"}, KHO_SET_EXPIRY), 0);
     expect_settings(s, "p", DAY_S, false);
@@ -75,9 +64,8 @@ static uint64_t days_ahead(struct story *s)
 {
     struct call_result r = {0};
     uint64_t time_ms;
-    assert_int_equal(finish(s, &r, submit_status(&r, s->client, 0)), 0);
-    assert_int_equal(client_cluster_time(s->client->client, sim_client_now(s->client), &time_ms),
-                     0);
+    assert_int_equal(story_finish(s, &r, submit_status(&r, s->admin, 0)), 0);
+    assert_int_equal(client_cluster_time(s->admin->client, sim_client_now(s->admin), &time_ms), 0);
     return (time_ms + DAY_MS / 2 - s->cluster->wall_ms) / DAY_MS;
 }
 
@@ -87,7 +75,7 @@ static void test_cluster_time(void **state)
     (void)state;
     struct story *s = story_begin(NULL, 4);
     uint64_t time_ms;
-    s->client->skew_ms = 9 * DAY_MS;
+    s->admin->skew_ms = 9 * DAY_MS;
     s->nodes[0].skew_ms = 5 * DAY_MS;
     assert_int_equal(days_ahead(s), 0);
     s->nodes[1].skew_ms = 3 * DAY_MS;
@@ -96,7 +84,7 @@ static void test_cluster_time(void **state)
     assert_int_equal(days_ahead(s), 0);
     node_kill(&s->nodes[2]);
     story_run_ms(s, 1000);
-    assert_int_equal(client_cluster_time(s->client->client, sim_client_now(s->client), &time_ms),
+    assert_int_equal(client_cluster_time(s->admin->client, sim_client_now(s->admin), &time_ms),
                      KHO_EUNAVAILABLE);
     story_end(s);
 }

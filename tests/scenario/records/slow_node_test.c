@@ -25,8 +25,7 @@ static void starve(struct node *node, uint64_t ns)
 
 static struct story *begin(void)
 {
-    struct cluster_options options;
-    cluster_options_init(&options);
+    struct cluster_options options = story_options();
     options.footer_entries = 1000;
     options.shards = 1;
     struct story *s = story_begin(&options, 1);
@@ -125,21 +124,20 @@ static void test_slow_replica_dies(void **state)
 static void test_put_with_dead_replica(void **state)
 {
     (void)state;
-    struct cluster_options options;
-    cluster_options_init(&options);
+    struct cluster_options options = story_options();
     options.nodes = options.replicas = 5;
     options.partitions = 1;
     struct story *s = story_begin(&options, 1);
     struct call_result call = {0};
     struct kho_collection_info settings = {.name = "three", .replicas = 3};
     struct kho_item item = {.key = "k", .key_len = 1, .value = "v", .value_len = 1};
-    int rc = submit_collection_create_with(&call, s->client, &settings, 0);
+    int rc = submit_collection_create_with(&call, s->admin, &settings, 0);
     assert_int_equal(finish(s, &call, rc, NULL), 0);
+    story_admit(s, "three");
     node_kill(&s->nodes[cluster_map_replica(&options, 0, 0)]);
     starve(&s->nodes[cluster_map_replica(&options, 0, 1)], 8 * SIM_S);
-    assert_int_equal(submit_records(&call, s->client, CLIENT_PUT, "three", &item, 1, DEADLINE_MS),
-                     0);
-    assert_true(call_result_wait(&call, s->client, 120 * SIM_S));
+    story_await(s, &call,
+                submit_records(&call, s->client, CLIENT_PUT, "three", &item, 1, DEADLINE_MS));
     assert_int_equal(call.results[0].status, 0);
     call_result_fini(&call);
     story_end(s);
@@ -148,11 +146,10 @@ static void test_put_with_dead_replica(void **state)
 /* Begins a story in which the nodes' caches are empty, and a read from disk takes about 6 s. */
 static struct story *begin_slow_reads(void)
 {
-    struct cluster_options options;
-    cluster_options_init(&options);
+    struct cluster_options options = story_options();
     options.footer_entries = 1; /* so that recovery does not read and cache the blocks */
     options.shards = 1;
-    struct story *s = story_begin(&options, 1);
+    struct story *s = story_begin(&options, 2);
     story_fill(s, "r", 4);
     story_flush(s);
     for (unsigned i = 0; i < 3; i++) {
@@ -193,14 +190,13 @@ static void test_scan_with_slow_disks(void **state)
     assert_int_equal(client_scan_open(s->client->client, "records", 0, &scan), 0);
     for (bool done = false; !done;) {
         struct call_result call = {0};
-        assert_int_equal(submit_scan(&call, s->client, scan, DEADLINE_MS), 0);
-        assert_true(call_result_wait(&call, s->client, 120 * SIM_S));
+        story_await(s, &call, submit_scan(&call, s->client, scan, DEADLINE_MS));
         assert_int_equal(call.status, 0);
         records += call.count;
         done = call.list_done;
         call_result_fini(&call);
     }
-    assert_true(s->sim.now_ns - began_ns < 12 * SIM_S);
+    assert_in_range(s->sim.now_ns - began_ns, 0, 12 * SIM_S);
     assert_int_equal(records, 4);
     story_end(s);
 }
@@ -208,7 +204,7 @@ static void test_scan_with_slow_disks(void **state)
 static int create_collection(struct story *s)
 {
     struct call_result call = {0};
-    return finish(s, &call, submit_collection_create(&call, s->client, "more", DEADLINE_MS), NULL);
+    return finish(s, &call, submit_collection_create(&call, s->admin, "more", DEADLINE_MS), NULL);
 }
 
 /* A map update succeeds although the authority's disk takes 12 s to store the map. */

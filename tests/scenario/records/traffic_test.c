@@ -23,7 +23,7 @@ static struct figures reported(struct story *s, unsigned index)
 {
     struct call_result a = {0};
     struct figures figures;
-    assert_int_equal(submit_status(&a, s->client, 5000), 0);
+    assert_int_equal(submit_status(&a, s->admin, 5000), 0);
     assert_true(call_result_wait(&a, s->client, 10 * SIM_S));
     const struct kho_node_status *node = &a.nodes[index];
     assert_int_equal(node->status, 0);

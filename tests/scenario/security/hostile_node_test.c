@@ -8,11 +8,11 @@
 
 enum { RECORDS = 600, RECORDS_ID = 1, TARGET = 4 };
 
-/* Runs the simulation until the first client waits for a page of a node's log. */
+/* Runs the simulation until the admin waits for a page of a node's log. */
 static struct session *await_stream(struct story *s, uint64_t *ret_request)
 {
-    while (sim_step(&s->sim) && !queue_empty(&s->client->calls)) {
-        QUEUE_FOREACH (link, &s->client->client->sessions) {
+    while (sim_step(&s->sim) && !queue_empty(&s->admin->calls)) {
+        QUEUE_FOREACH (link, &s->admin->client->sessions) {
             struct session *session = KHO_CONTAINER_OF(link, struct session, link);
             for (uint32_t i = 0; i < SESSION_INFLIGHT_MAX && session->partial_input == NULL; i++) {
                 if (!session->inflights[i].used || session->inflights[i].type != WIRE_STREAM)
@@ -47,8 +47,8 @@ static void forge_block(struct story *s, struct session *session, uint64_t reque
     static const uint8_t value[200];
     uint8_t raw[512], frame[1024] = {0};
     uint8_t *block = frame + KHO_FRAME_HEADER + WIRE_STREAM_HEADER;
-    const struct map *map = client_map(s->client->client);
-    struct kho_now now = sim_client_now(s->client);
+    const struct map *map = client_map(s->admin->client);
+    struct kho_now now = sim_client_now(s->admin);
     const struct record record = {.collection = RECORDS_ID,
                                   .key = (const uint8_t *)key,
                                   .key_len = (uint16_t)strlen(key),
@@ -71,13 +71,13 @@ static void forge_block(struct story *s, struct session *session, uint64_t reque
                                        .map_hash = map->hash,
                                        .wall_ms = now.wall_ms};
     wire_frame_seal(frame, &header, true);
-    client_received(s->client->client, session->conn, frame, header.length, now);
-    sim_client_step_soon(s->client);
+    client_received(s->admin->client, session->conn, frame, header.length, now);
+    sim_client_step_soon(s->admin);
 }
 
 static void expect_success(struct story *s, struct call_result *result)
 {
-    assert_true(call_result_wait(result, s->client, 120 * SIM_S));
+    story_await(s, result, 0);
     assert_int_equal(result->status, 0);
     call_result_fini(result);
 }
@@ -85,11 +85,9 @@ static void expect_success(struct story *s, struct call_result *result)
 static void test_backfill_of_foreign_partition(void **state)
 {
     (void)state;
-    struct cluster_options options;
-    cluster_options_init(&options);
+    struct cluster_options options = story_options();
     options.nodes = TARGET + 1;
     options.shards = 1;
-    options.level = KHO_SECURITY_ENFORCED;
     struct story *s = story_begin(&options, 1);
     struct call_result readmit = {0}, repair = {0};
     story_fill(s, "r", RECORDS);
@@ -98,17 +96,17 @@ static void test_backfill_of_foreign_partition(void **state)
     node_wipe(&s->nodes[TARGET]);
     node_start(&s->nodes[TARGET]);
     story_run_ms(s, 3000);
-    assert_int_equal(submit_readmit(&readmit, s->client, s->nodes[TARGET].name, 10000), 0);
+    assert_int_equal(submit_readmit(&readmit, s->admin, s->nodes[TARGET].name, 10000), 0);
     expect_success(s, &readmit);
 
     uint64_t request;
     char key[16];
-    assert_int_equal(submit_repair(&repair, s->client, NULL), 0);
+    assert_int_equal(submit_repair(&repair, s->admin, NULL), 0);
     struct session *source = await_stream(s, &request);
     find_foreign_key(client_map(s->client->client), source->endpoint->node, key);
     uint64_t forged_after = version_counter_at(sim_client_now(s->client).wall_ms);
     forge_block(s, source, request, key);
-    assert_true(call_result_wait(&repair, s->client, 120 * SIM_S));
+    story_await(s, &repair, 0);
     assert_true(repair.repair.records_backfilled > 0); /* the honest sources are still used */
     expect_success(s, &repair);
     /* A later rewrite could hide the forged version, but not that its counter was stored. */

@@ -119,7 +119,7 @@ static void test_call_completions(void **state)
         if (how == 1)
             done.verb = CLIENT_GET;
         if (how >= 2)
-            assert_true(call_result_wait(&a, s->client, 60 * SIM_S));
+            story_await(s, &a, 0);
         done.last = how != 3; /* a progress report for a completed call */
         assert_false(s->sim.failed);
         call_result_deliver(s->client, &done);
@@ -156,8 +156,7 @@ static void put_large(struct story *s, size_t len)
         kho_store64(value + i, kho_splitmix(&state));
     struct kho_item item = {.key = "large", .key_len = 5, .value = value, .value_len = len};
     struct call_result a = {0};
-    assert_int_equal(submit_records(&a, s->client, CLIENT_PUT, "records", &item, 1, 10000), 0);
-    assert_true(call_result_wait(&a, s->client, 60 * SIM_S));
+    story_await(s, &a, submit_records(&a, s->client, CLIENT_PUT, "records", &item, 1, 10000));
     assert_int_equal(a.results[0].status, 0);
     call_result_fini(&a);
     free(value);
@@ -169,8 +168,7 @@ static void test_large_response_at_a_crash(void **state)
 {
     enum { LARGE = 3 << 20 };
     (void)state;
-    struct cluster_options options;
-    cluster_options_init(&options);
+    struct cluster_options options = story_options();
     options.net.window_bytes = 1000;
     struct story *s = story_begin(&options, 1);
     uint64_t before[3], grown = 0;
@@ -197,7 +195,7 @@ static void test_large_response_at_a_crash(void **state)
     vnet_heal(s->cluster->net);
     for (unsigned i = 0; i < 3; i++)
         story_start(s, i);
-    assert_true(call_result_wait(&a, s->client, 60 * SIM_S));
+    story_await(s, &a, 0);
     assert_int_equal(a.results[0].status, 0);
     assert_int_equal(a.results[0].value_len, LARGE);
     call_result_fini(&a);

@@ -37,6 +37,7 @@ void call_result_fini(struct call_result *result)
         if (result->results != NULL) {
             free((void *)(uintptr_t)result->results[i].key);
             free((void *)(uintptr_t)result->results[i].value);
+            free((void *)(uintptr_t)result->results[i].detail);
         }
         if (result->verify != NULL)
             free((void *)(uintptr_t)result->verify[i].collection);
@@ -84,6 +85,7 @@ static void copy_records(struct call_result *result, const struct client_done *d
         const struct kho_result *r = &done->records.results[i];
         result->results[i].key = r->key != NULL ? copy_bytes(r->key, r->key_len) : NULL;
         result->results[i].value = r->value != NULL ? copy_bytes(r->value, r->value_len) : NULL;
+        result->results[i].detail = copy_string(r->detail);
     }
 }
 

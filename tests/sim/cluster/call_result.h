@@ -19,7 +19,7 @@ struct call_result {
     uint64_t lowest_epoch;
     int status;
     size_t count;
-    struct kho_result *results; /* keys and values are copies */
+    struct kho_result *results; /* keys, values and details are copies */
     struct kho_cursor next_cursor;
     struct kho_feed_cursor feed_cursor;
     int list_done;                    /* for a feed: it has caught up */

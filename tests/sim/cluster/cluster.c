@@ -721,6 +721,7 @@ struct cluster *cluster_create(struct sim *sim, const struct cluster_options *op
     if (options->etcd)
         cluster->etcd = vetcd_create(sim, sim_client_etcd_reported, cluster);
     fake_crypto_init(&cluster->admin, KHO_ROLE_ADMIN, "admin", 0);
+    fake_crypto_init(&cluster->service, KHO_ROLE_SERVICE, CLUSTER_SERVICE, 0);
     cluster->raw_crypto = options->level != KHO_SECURITY_OFF ? &cluster->admin.crypto : NULL;
     for (uint32_t i = 0; i < options->nodes; i++) {
         struct node *node = &cluster->nodes[i];

@@ -27,10 +27,13 @@ enum {
     NODE_SHARDS_MAX = 3
 };
 
-#define CLUSTER_SEPARATOR '/'
+#define CLUSTER_SEPARATOR      '/'
+#define CLUSTER_SERVICE        "app"
+#define CLUSTER_SERVICE_RIGHTS (KHO_RIGHT_READ | KHO_RIGHT_LIST | KHO_RIGHT_WRITE)
 
 struct node;
 struct node_shard;
+struct sim_client;
 
 /* Callbacks that see all that passes between the nodes and their surroundings. They change nothing.
  * Each gets cluster_options.observer_arg, and may be NULL. */
@@ -87,6 +90,11 @@ struct cluster_options {
     /* In a secured cluster, each node has a certificate and a master key of its own. Clients and
      * raw connections start with the admin's certificate. */
     enum kho_security level;
+    /* Clients start as the service CLUSTER_SERVICE instead, to which the first map grants
+     * CLUSTER_SERVICE_RIGHTS on "records" and "events". The cluster must be secured. */
+    bool has_service;
+    /* Changes the options with which a client starts. NULL is allowed. */
+    void (*configure_client)(const struct sim_client *sim_client, struct client_options *options);
     /* As in shard_options; 0 keeps the default. */
     uint64_t audit_bytes_max, erasure_period_ms;
     const struct cluster_observer *observer; /* NULL is allowed */
@@ -215,12 +223,15 @@ struct cluster {
     struct sim_client clients[VNET_CLIENTS_MAX];
     uint32_t client_count;
     struct fake_crypto admin;        /* signs the first map */
+    struct fake_crypto service;      /* CLUSTER_SERVICE */
     const struct crypto *raw_crypto; /* that of new raw connections; NULL for plaintext */
     /* Returns true if a planned crash of the node may happen now; the node then goes down. If the
      * callback is NULL, planned crashes never happen. */
     bool (*may_crash)(void *owner, struct node *node);
     /* Receives every log line of every node; NULL is allowed. */
     void (*on_event)(const struct node *node, const struct event *event);
+    /* Receives every event of every client; NULL is allowed. */
+    void (*on_client_event)(const struct sim_client *sim_client, const struct kho_event *event);
     /* Receives each map that a shard of `node` adopts, or a client if `node` is NULL. NULL is
      * allowed. */
     void (*on_map)(void *owner, const struct map *map, const struct node *node);

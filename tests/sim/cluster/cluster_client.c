@@ -108,8 +108,11 @@ static void run_client_step(void *owner, uint64_t generation)
     }
     while ((etcd_op = client_next_etcd_op(sim_client->client)) != NULL)
         vetcd_submit(sim_client->cluster->etcd, sim_client->index, etcd_op);
-    while (client_next_event(sim_client->client, &event))
+    while (client_next_event(sim_client->client, &event)) {
         sim_trace(sim, "client %u: %s: %s", sim_client->index, event.code, event.message);
+        if (sim_client->cluster->on_client_event != NULL)
+            sim_client->cluster->on_client_event(sim_client, &event);
+    }
     bool delivered = false;
     while (sim_client->generation == generation && client_next_done(sim_client->client, &done)) {
         count_delivered(sim_client, &done);
@@ -200,6 +203,8 @@ void sim_client_start(struct sim_client *sim_client)
     if (cluster->etcd != NULL &&
         (cluster->options.clients_without_etcd >> sim_client->index & 1) == 0)
         options.etcd = "http://etcd:2379";
+    if (cluster->options.configure_client != NULL)
+        cluster->options.configure_client(sim_client, &options);
     sim_client->generation++;
     sim_client->step_scheduled = false;
     sim_client->tick_at = 0;
@@ -247,6 +252,8 @@ uint32_t cluster_client_add(struct cluster *cluster)
     struct sim_client *sim_client = &cluster->clients[index];
     *sim_client = (struct sim_client){.cluster = cluster, .index = index};
     sim_client->crypto = cluster->options.level != KHO_SECURITY_OFF ? &cluster->admin.crypto : NULL;
+    if (cluster->options.has_service)
+        sim_client->crypto = &cluster->service.crypto;
     sim_rng(cluster->sim, "client", index, &sim_client->rng);
     queue_init(&sim_client->completed_ops);
     queue_init(&sim_client->calls);

@@ -56,6 +56,19 @@ uint64_t cluster_first_epoch(const struct cluster_options *options)
     return count > CLUSTER_COLLECTIONS ? count : 1;
 }
 
+/* Gives the service its grants. `security` borrows `bytes` for them. */
+static void grant_service(struct map_security *security,
+                          uint8_t bytes[CLUSTER_COLLECTIONS * MAP_GRANT])
+{
+    struct kho_grant grant = {.service = CLUSTER_SERVICE,
+                              .purpose = "test",
+                              .rights = CLUSTER_SERVICE_RIGHTS,
+                              .until_s = FAKE_FOREVER_S};
+    security->grants = bytes;
+    for (grant.collection = 1; grant.collection <= CLUSTER_COLLECTIONS; grant.collection++)
+        map_grant_encode(&grant, bytes + (size_t)security->grant_count++ * MAP_GRANT);
+}
+
 uint8_t *cluster_map_make(struct cluster *cluster, uint64_t epoch, size_t *ret_len)
 {
     const struct cluster_options *o = &cluster->options;
@@ -121,6 +134,9 @@ uint8_t *cluster_map_make(struct cluster *cluster, uint64_t epoch, size_t *ret_l
                               .table = table,
                               .since = since};
     parts.security.level = (uint8_t)o->level;
+    uint8_t grants[CLUSTER_COLLECTIONS * MAP_GRANT];
+    if (o->has_service)
+        grant_service(&parts.security, grants);
     map_parts_set_signer(&parts, &cluster->admin.crypto);
     size_t len = map_size(&parts);
     uint8_t *bytes = malloc(len);

@@ -141,7 +141,8 @@ static void send_start(struct vconn *c, int side, void *op, const uint8_t *bytes
         (struct send){.op = op, .end = flow->sent, .bytes = bytes, .len = len, .hash = hash};
     if (side == CLIENT && c->dead && c->net->callbacks.node_listening(c->net->owner, c->node) >= 0)
         vconn_reset_soon(c, vnet_delay(c->net));
-    vconn_schedule_delivery(c, side, vconn_delay(c));
+    uint64_t node_delay_ns = side == CLIENT ? c->net->options.node_delay_ns[c->node] : 0;
+    vconn_schedule_delivery(c, side, vconn_delay(c) + node_delay_ns);
     sim_after(c->net->sim, 1 + rng_below(&c->timing_rng, 20 * SIM_US), complete_sends_event, c,
               (uint64_t)side);
 }

@@ -56,6 +56,8 @@ struct vnet_options {
     uint32_t short_delivery_ppm; /* chance that a delivery is cut to a few bytes */
     uint32_t connections_max;    /* per node, at most VNET_CONNS_MAX */
     uint64_t window_bytes;       /* a send completes once at most this many bytes are unread */
+    /* A constant that is added to the delay of all that is sent to a node. */
+    uint64_t node_delay_ns[VNET_NODES_MAX];
 };
 
 struct vnet *vnet_create(struct sim *sim, const struct vnet_options *options,
@@ -85,6 +87,8 @@ void vnet_client_crashed(struct vnet *net, uint32_t client, bool silent);
 bool vnet_break_connection(struct vnet *net, struct kho_random *rng, bool half_open);
 bool vnet_slow_reader(struct vnet *net, struct kho_random *rng, uint64_t ns);
 bool vnet_lag(struct vnet *net, struct kho_random *rng, uint64_t lag_ns, uint64_t ns);
+/* Breaks the connections of all clients to a node. Both ends notice that at once. */
+void vnet_break_node(struct vnet *net, uint32_t node);
 /* Opens `count` connections to a shard, which send only their HELLO and stay open for `ns`. */
 void vnet_open_idle_connections(struct vnet *net, uint32_t node, uint32_t shard, uint32_t count,
                                 uint64_t ns);

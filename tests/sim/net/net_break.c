@@ -134,6 +134,15 @@ bool vnet_break_connection(struct vnet *net, struct kho_random *rng, bool half_o
     return true;
 }
 
+void vnet_break_node(struct vnet *net, uint32_t node)
+{
+    for (size_t i = net->first_live; i < net->conn_count; i++) {
+        struct vconn *c = net->conns[i];
+        if (c->node == node && c->established && !c->dead && !c->raw)
+            conn_break(c, 0, 0);
+    }
+}
+
 bool vnet_slow_reader(struct vnet *net, struct kho_random *rng, uint64_t ns)
 {
     struct vconn *c = pick_connection(net, rng);
