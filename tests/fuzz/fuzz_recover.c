@@ -72,7 +72,7 @@ static uint32_t file_pick(const struct image *image, uint64_t number)
 
 static uint64_t offset_pick(const struct image *image, uint32_t file, uint64_t number)
 {
-    uint64_t used = kho_max(image->files[file].was_used, 1);
+    uint64_t used = kho_max(image->files[file].was.used, 1);
     return number % kho_min(used + 8192, IMAGE_FILE_MAX - 8);
 }
 
@@ -90,7 +90,7 @@ static void edit_header(struct image *image, uint64_t position, uint64_t value, 
 static void edit_files(struct image *image, enum edit edit, uint32_t file, uint32_t other,
                        uint64_t offset, uint64_t value)
 {
-    struct image_file *f = &image->files[file], *o = &image->files[other];
+    struct memory_file *f = &image->disk.files[file], *o = &image->disk.files[other];
     uint64_t len = 1 + value / 256 % 16384;
     uint64_t to = offset_pick(image, other, value);
     switch (edit) {
@@ -102,7 +102,7 @@ static void edit_files(struct image *image, enum edit edit, uint32_t file, uint3
         f->size = kho_min(f->size, offset);
         break;
     case EDIT_REMOVE:
-        f->there = false;
+        f->named = false;
         break;
     case EDIT_SWAP: {
         struct file_name name = f->name;
@@ -157,8 +157,8 @@ static void edit(struct image *image, struct fuzz_input *in)
 static void names_settle(struct image *image)
 {
     for (uint32_t i = 0; i < image->file_count; i++)
-        if (image->files[i].there && image_find(image, &image->files[i].name) != (int)i)
-            image->files[i].there = false;
+        if (memory_disk_find(&image->disk, &image->disk.files[i].name) != (int)i)
+            image->disk.files[i].named = false;
 }
 
 /* --- Fixing checksums ------------------------------------------------------------------------- */
@@ -180,9 +180,9 @@ static void hash_put(uint8_t *to, struct kho_id hash)
 
 static void small_file_fix(struct image *image, const struct image_header *header)
 {
-    struct image_file *f = &image->files[header->file];
+    struct memory_file *f = &image->disk.files[header->file];
     uint8_t *bytes = f->data;
-    if (f->was_name.kind == FILE_MANIFEST) {
+    if (image->files[header->file].was.name.kind == FILE_MANIFEST) {
         uint64_t length = kho_load64(bytes + 8);
         if (length < 192 || length > f->size)
             return;
@@ -205,7 +205,8 @@ static void headers_hash_fix(struct image *image, uint32_t commit)
     struct kho_id hash = {{0}};
     for (uint32_t i = commit + 1; i < image->header_count && image->headers[i].kind == HEADER_BLOCK;
          i++)
-        commit_hash_block_header(&hash, image->files[header->file].data + image->headers[i].offset);
+        commit_hash_block_header(&hash,
+                                 image->disk.files[header->file].data + image->headers[i].offset);
     hash_put(image_change(image, header->file, header->offset + 112, 16), hash);
 }
 
@@ -230,7 +231,7 @@ static void fix_checksums(struct image *image, bool bodies)
     struct kho_id was = {{0}}, is = {{0}};
     for (uint32_t i = image->header_count; i-- > 0;) {
         const struct image_header *header = &image->headers[i];
-        uint8_t *at = image->files[header->file].data + header->offset;
+        uint8_t *at = image->disk.files[header->file].data + header->offset;
         if (header->kind == HEADER_SMALL_FILE && image->files[header->file].dirty[0])
             small_file_fix(image, header);
         else if (header->kind == HEADER_SEGMENT && image->files[header->file].dirty[0])
@@ -243,13 +244,13 @@ static void fix_checksums(struct image *image, bool bodies)
         const struct image_header *header = &image->headers[i];
         if (header->kind != HEADER_COMMIT)
             continue;
-        uint8_t *at = image->files[header->file].data + header->offset;
+        uint8_t *at = image->disk.files[header->file].data + header->offset;
         bool follows = memcmp(at + 96, was.bytes, 16) == 0 && !kho_id_is_zero(&was);
         if (follows)
             hash_put(image_change(image, header->file, header->offset + 96, 16), is);
         if (!follows && !dirty(image, header, 192))
             continue;
-        memcpy(was.bytes, image->files[header->file].was + header->offset + 176, 16);
+        memcpy(was.bytes, image->files[header->file].was.data + header->offset + 176, 16);
         unit_fix(image, i, bodies);
         memcpy(is.bytes, at + 176, 16);
     }
@@ -295,10 +296,10 @@ static void run(struct image *image, struct store *store, bool reversed)
 
 static struct store *start(struct image *image, bool reversed)
 {
-    struct file_found files[IMAGE_FILES];
+    struct file_found files[MEMORY_FILES];
     struct store *store = NULL;
-    size_t count = image_list(image, files, IMAGE_FILES);
-    memset(image->handles, 0, sizeof image->handles);
+    size_t count = memory_disk_list(&image->disk, files, MEMORY_FILES);
+    memset(image->disk.handles, 0, sizeof image->disk.handles);
     uint64_t held = g_env.memory_bytes;
     KHO_ASSERT(held == 0);
     g_env.memory_max = image->options.memory_max;
@@ -321,11 +322,11 @@ static struct store *start(struct image *image, bool reversed)
 static void check_key_id(const struct image *image)
 {
     struct kho_id id;
-    int at = image_find(image, &(struct file_name){.kind = FILE_MANIFEST});
+    int at = memory_disk_find(&image->disk, &(struct file_name){.kind = FILE_MANIFEST});
     if (at < 0)
         return;
-    size_t len = kho_min(image->files[at].size, IMAGE_PAGE);
-    uint8_t *copy = fuzz_copy(image->files[at].data, len);
+    size_t len = kho_min(image->disk.files[at].size, IMAGE_PAGE);
+    uint8_t *copy = fuzz_copy(image->disk.files[at].data, len);
     int result = store_manifest_key_id(copy, len, &id);
     KHO_ASSERT(result <= 1);
     free(copy);
@@ -339,17 +340,18 @@ static uint64_t proven_durable(const struct image *image)
     uint64_t durable = 0;
     for (uint32_t i = 0; i < image->header_count; i++) {
         const struct image_header *header = &image->headers[i];
-        const struct image_file *f = &image->files[header->file];
-        bool kept = f->there && f->size == f->was_size && f->name.id == f->was_name.id &&
-                    f->name.kind == f->was_name.kind && !f->name.temporary &&
+        const struct memory_file *f = &image->disk.files[header->file];
+        const struct memory_file *was = &image->files[header->file].was;
+        bool kept = f->named && f->size == was->size && f->name.id == was->name.id &&
+                    f->name.kind == was->name.kind && !f->name.temporary &&
                     image->bad_file != header->file;
         if (!kept)
             continue;
         if (header->kind == HEADER_COMMIT &&
-            memcmp(f->data + header->offset, f->was + header->offset, COMMIT_HEADER) == 0)
+            memcmp(f->data + header->offset, was->data + header->offset, COMMIT_HEADER) == 0)
             durable = kho_max(durable, header->durable);
         if (header->kind == HEADER_SMALL_FILE && f->name.kind == FILE_MANIFEST &&
-            memcmp(f->data, f->was, f->was_used) == 0)
+            memcmp(f->data, was->data, was->used) == 0)
             durable = kho_max(durable, image->durable);
     }
     return durable;
@@ -398,7 +400,7 @@ static void check_value(const struct image *image, const struct rig_key *key, ui
 static bool map_edited(const struct image *image)
 {
     for (uint32_t i = 0; i < image->file_count; i++)
-        if (image->files[i].was_name.kind == FILE_MAP)
+        if (image->files[i].was.name.kind == FILE_MAP)
             return image->files[i].dirty[0];
     return false;
 }

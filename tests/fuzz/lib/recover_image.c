@@ -48,19 +48,24 @@ static void story(struct image *image, struct rig *rig, uint32_t steps, uint32_t
 static void file_take(struct image *image, const struct memory_file *from)
 {
     KHO_ASSERT(image->file_count < IMAGE_FILES && from->size <= IMAGE_FILE_MAX);
-    struct image_file *to = &image->files[image->file_count++];
-    *to = (struct image_file){.there = true,
-                              .was_there = true,
-                              .name = from->name,
-                              .was_name = from->name,
-                              .size = from->size,
-                              .was_size = from->size,
-                              .was_used = from->used,
-                              .data = calloc(1, IMAGE_FILE_MAX),
-                              .was = calloc(1, IMAGE_FILE_MAX)};
-    KHO_ASSERT(to->data != NULL && to->was != NULL);
-    memcpy(to->data, from->data, from->used);
-    memcpy(to->was, from->data, from->used);
+    struct memory_file *was = &image->files[image->file_count].was;
+    struct memory_file *now = &image->disk.files[image->file_count++];
+    /* A stable name keeps the disk from reusing the file's place. */
+    *now = (struct memory_file){.named = true,
+                                .stable_named = true,
+                                .name = from->name,
+                                .size = from->size,
+                                .used = IMAGE_FILE_MAX,
+                                .capacity = IMAGE_FILE_MAX,
+                                .data = calloc(1, IMAGE_FILE_MAX),
+                                .stable = calloc(1, IMAGE_FILE_MAX)};
+    *was = (struct memory_file){.name = from->name,
+                                .size = from->size,
+                                .used = from->used,
+                                .data = calloc(1, IMAGE_FILE_MAX)};
+    KHO_ASSERT(now->data != NULL && now->stable != NULL && was->data != NULL);
+    memcpy(now->data, from->data, from->used);
+    memcpy(was->data, from->data, from->used);
 }
 
 static void header_add(struct image *image, uint32_t file, enum image_header_kind kind,
@@ -73,10 +78,10 @@ static void header_add(struct image *image, uint32_t file, enum image_header_kin
 
 static void segment_headers(struct image *image, uint32_t file, const struct identity *identity)
 {
-    const uint8_t *bytes = image->files[file].was;
+    const uint8_t *bytes = image->files[file].was.data;
     uint64_t at = segment_start(image->options.alignment);
     header_add(image, file, HEADER_SEGMENT, 0, 0);
-    while (at < image->files[file].was_used) {
+    while (at < image->files[file].was.used) {
         struct commit_header commit;
         struct footer_header footer;
         struct block_header block;
@@ -108,23 +113,22 @@ static struct identity identity_of(const struct manifest *manifest, uint64_t id)
 /* Finds the headers of all files, and the sequence that the manifest proves durable. */
 static void files_parse(struct image *image)
 {
-    const struct image_file *file =
-        &image->files[image_find(image, &(struct file_name){.kind = FILE_MANIFEST})];
+    const struct memory_file *file = memory_disk_file(&image->disk, FILE_MANIFEST, 0);
     struct shard_env env;
     struct manifest manifest;
     env_init(&env, 64u << 20, 1);
     manifest_init(&manifest, &env);
     manifest.cipher = image->options.cipher;
     manifest.keyring = image->options.keyring.count > 0 ? &image->options.keyring : NULL;
-    int error = manifest_decode(&manifest, file->was, file->was_size);
+    int error = manifest_decode(&manifest, file->data, file->size);
     KHO_ASSERT(error == 0);
     image->durable = kho_max(manifest.durable, manifest.base);
     for (uint32_t i = 0; i < manifest.segments.count; i++)
         if (manifest_segment(&manifest, i)->sealed)
             image->durable = kho_max(image->durable, manifest_segment(&manifest, i)->last_sequence);
     for (uint32_t i = 0; i < image->file_count; i++) {
-        struct identity identity = identity_of(&manifest, image->files[i].name.id);
-        if (image->files[i].name.kind == FILE_SEGMENT)
+        struct identity identity = identity_of(&manifest, image->files[i].was.name.id);
+        if (image->files[i].was.name.kind == FILE_SEGMENT)
             segment_headers(image, i, &identity);
         else
             header_add(image, i, HEADER_SMALL_FILE, 0, 0);
@@ -196,173 +200,47 @@ struct image *image_make(bool orderly, bool encrypted)
 
 void image_reset(struct image *image)
 {
-    memset(image->handles, 0, sizeof image->handles);
+    image->disk.free_bytes = 1ull << 40;
     image->bad_file = -1;
     fake_cipher_init(&image->cipher, 101);
-    for (int i = 0; i < IMAGE_FILES; i++) {
+    for (uint32_t i = image->file_count; i < MEMORY_FILES; i++)
+        memory_disk_remove(&image->disk.files[i]);
+    for (uint32_t i = 0; i < image->file_count; i++) {
         struct image_file *f = &image->files[i];
-        f->there = f->was_there;
-        f->name = f->was_name;
-        f->size = f->was_size;
-        for (uint32_t p = 0; f->data != NULL && p < IMAGE_FILE_MAX / IMAGE_PAGE; p++) {
-            if (!f->dirty[p])
-                continue;
-            size_t at = (size_t)p * IMAGE_PAGE;
-            f->dirty[p] = false;
-            if (f->was != NULL)
-                memcpy(f->data + at, f->was + at, IMAGE_PAGE);
-            else
-                memset(f->data + at, 0, IMAGE_PAGE);
-        }
+        struct memory_file *now = &image->disk.files[i];
+        now->named = true;
+        now->name = f->was.name;
+        now->size = f->was.size;
+        for (size_t at = 0; at < IMAGE_FILE_MAX; at += IMAGE_PAGE)
+            if (f->dirty[at / IMAGE_PAGE])
+                memcpy(now->data + at, f->was.data + at, IMAGE_PAGE);
+        memset(f->dirty, 0, sizeof f->dirty);
     }
 }
 
 uint8_t *image_change(struct image *image, uint32_t file, uint64_t offset, uint64_t len)
 {
-    struct image_file *f = &image->files[file];
-    KHO_ASSERT(offset + len <= IMAGE_FILE_MAX && f->data != NULL);
+    KHO_ASSERT(offset + len <= IMAGE_FILE_MAX && file < image->file_count);
     for (uint64_t p = offset / IMAGE_PAGE; p * IMAGE_PAGE < offset + len; p++)
-        f->dirty[p] = true;
-    return f->data + offset;
-}
-
-static bool same_name(const struct file_name *a, const struct file_name *b)
-{
-    return a->kind == b->kind && a->temporary == b->temporary && a->id == b->id;
-}
-
-int image_find(const struct image *image, const struct file_name *name)
-{
-    for (int i = 0; i < IMAGE_FILES; i++)
-        if (image->files[i].there && same_name(&image->files[i].name, name))
-            return i;
-    return -1;
-}
-
-static int file_open(struct image *image, const struct op *op)
-{
-    int at = image_find(image, &op->name);
-    KHO_ASSERT(op->file >= 0 && op->file < MEMORY_HANDLES && image->handles[op->file] == 0);
-    if ((op->flags & OP_OPEN_CREATE) != 0) {
-        if (at >= 0)
-            image->files[at].there = false;
-        for (at = 0; at < IMAGE_FILES && (image->files[at].there || image->files[at].was_there);)
-            at++;
-        if (at == IMAGE_FILES)
-            return -ENOSPC;
-        struct image_file *f = &image->files[at];
-        if (f->data == NULL)
-            f->data = calloc(1, IMAGE_FILE_MAX);
-        KHO_ASSERT(f->data != NULL);
-        for (uint32_t p = 0; p < IMAGE_FILE_MAX / IMAGE_PAGE; p++)
-            if (f->dirty[p])
-                memset(f->data + (size_t)p * IMAGE_PAGE, 0, IMAGE_PAGE);
-        memset(f->dirty, 0, sizeof f->dirty);
-        f->there = true;
-        f->name = op->name;
-        f->size = 0;
-    }
-    if (at < 0)
-        return -ENOENT;
-    image->handles[op->file] = at + 1;
-    return 0;
-}
-
-static int file_read(const struct image *image, const struct op *op, int file)
-{
-    const struct image_file *f = &image->files[file];
-    if (file == image->bad_file && op->offset < image->bad_to &&
-        op->offset + op->len > image->bad_from)
-        return -EIO;
-    uint64_t there = op->offset < f->size ? f->size - op->offset : 0;
-    uint32_t len = (uint32_t)kho_min(op->len, there);
-    if (len > 0)
-        memcpy(op->data, f->data + op->offset, len);
-    return (int)len;
-}
-
-static int file_write(struct image *image, const struct op *op, int file)
-{
-    struct image_file *f = &image->files[file];
-    if (op->offset + op->len > IMAGE_FILE_MAX)
-        return -ENOSPC;
-    /* To save time, a large write of zeros skips the 4 KiB pages of the file that are known to be
-     * zero. */
-    if (op->len < 65536 || op->data[0] != 0 || memcmp(op->data, op->data + 1, op->len - 1) != 0)
-        memcpy(image_change(image, (uint32_t)file, op->offset, op->len), op->data, op->len);
-    else
-        for (uint64_t at = op->offset; at < op->offset + op->len; at += IMAGE_PAGE)
-            if (f->dirty[at / IMAGE_PAGE] || f->was != NULL)
-                memset(image_change(image, (uint32_t)file, at, IMAGE_PAGE), 0, IMAGE_PAGE);
-    f->size = kho_max(f->size, op->offset + op->len);
-    return (int)op->len;
-}
-
-static int file_rename(struct image *image, const struct op *op)
-{
-    int at = image_find(image, &op->name), old = image_find(image, &op->target);
-    if (at < 0)
-        return -ENOENT;
-    if (old >= 0)
-        image->files[old].there = false;
-    image->files[at].name = op->target;
-    return 0;
-}
-
-static int carry_out(struct image *image, struct op *op)
-{
-    int at = op->file >= 0 && op->file < MEMORY_HANDLES ? image->handles[op->file] - 1 : -1;
-    switch (op->kind) {
-    case OP_OPEN:
-        return file_open(image, op);
-    case OP_ALLOCATE:
-        KHO_ASSERT(at >= 0);
-        if ((op->flags & OP_ALLOCATE_ZEROS) != 0)
-            return -EOPNOTSUPP;
-        if (op->len > IMAGE_FILE_MAX)
-            return -ENOSPC;
-        image->files[at].size = kho_max(image->files[at].size, op->len);
-        return 0;
-    case OP_READ:
-        KHO_ASSERT(at >= 0);
-        return file_read(image, op, at);
-    case OP_WRITE:
-        KHO_ASSERT(at >= 0);
-        return file_write(image, op, at);
-    case OP_SYNC:
-    case OP_SYNC_DIR:
-        return 0;
-    case OP_RENAME:
-        return file_rename(image, op);
-    case OP_UNLINK:
-        at = image_find(image, &op->name);
-        if (at < 0)
-            return -ENOENT;
-        image->files[at].there = false;
-        return 0;
-    case OP_CLOSE_FILE:
-        KHO_ASSERT(at >= 0);
-        image->handles[op->file] = 0;
-        return 0;
-    case OP_SPACE:
-        op->offset = 1ull << 40;
-        return 0;
-    default:
-        return -EINVAL;
-    }
+        image->files[file].dirty[p] = true;
+    return image->disk.files[file].data + offset;
 }
 
 void image_execute(struct image *image, struct op *op)
 {
-    op->result = carry_out(image, op);
-}
-
-size_t image_list(const struct image *image, struct file_found *ret, size_t max)
-{
-    size_t count = 0;
-    for (int i = 0; i < IMAGE_FILES && count < max; i++)
-        if (image->files[i].there)
-            ret[count++] =
-                (struct file_found){.name = image->files[i].name, .size = image->files[i].size};
-    return count;
+    bool grows = op->kind == OP_WRITE || op->kind == OP_ALLOCATE;
+    int file = grows || op->kind == OP_READ ? image->disk.handles[op->file] - 1 : -1;
+    if (op->kind == OP_SYNC || op->kind == OP_SYNC_DIR)
+        op->result = 0; /* the power never fails */
+    else if (op->kind == OP_ALLOCATE && (op->flags & OP_ALLOCATE_ZEROS) != 0)
+        op->result = -EOPNOTSUPP;
+    else if (grows && (op->kind == OP_WRITE ? op->offset : 0) + op->len > IMAGE_FILE_MAX)
+        op->result = -ENOSPC;
+    else if (op->kind == OP_READ && file == image->bad_file && op->offset < image->bad_to &&
+             op->offset + op->len > image->bad_from)
+        op->result = -EIO;
+    else
+        memory_disk_execute(&image->disk, op);
+    if (op->kind == OP_WRITE && op->result > 0 && (uint32_t)file < image->file_count)
+        image_change(image, (uint32_t)file, op->offset, op->len);
 }

@@ -16,13 +16,9 @@ enum {
     IMAGE_KEYS = 24
 };
 
+/* A file of the original image. It has the same index as its current state on the disk. */
 struct image_file {
-    bool there, was_there;
-    struct file_name name, was_name;
-    uint64_t size, was_size;
-    uint64_t was_used; /* the original file has only zeros after this offset */
-    uint8_t *data;     /* IMAGE_FILE_MAX bytes */
-    uint8_t *was;      /* the original contents; NULL if the store created the file later */
+    struct memory_file was; /* its `data` are the original contents, IMAGE_FILE_MAX bytes */
     bool dirty[IMAGE_FILE_MAX / IMAGE_PAGE];
 };
 
@@ -54,7 +50,7 @@ struct image {
     struct fake_cipher cipher; /* used if the options have a master key */
     struct image_file files[IMAGE_FILES];
     uint32_t file_count; /* files in the original image */
-    int handles[MEMORY_HANDLES];
+    struct memory_disk disk;
     struct image_record records[IMAGE_RECORDS];
     uint32_t record_count;
     struct image_header headers[IMAGE_HEADERS];
@@ -70,10 +66,9 @@ struct image {
 struct image *image_make(bool orderly, bool encrypted);
 /* Restores the original contents. */
 void image_reset(struct image *image);
-size_t image_list(const struct image *image, struct file_found *ret, size_t max);
-int image_find(const struct image *image, const struct file_name *name);
 /* Marks a range of a file as changed, and returns a pointer to it. */
 uint8_t *image_change(struct image *image, uint32_t file, uint64_t offset, uint64_t len);
+/* Executes an operation on the disk, which has no room for a file above IMAGE_FILE_MAX. */
 void image_execute(struct image *image, struct op *op);
 /* Returns the key of a record. */
 struct rig_key image_key(const struct image_record *record);

@@ -33,7 +33,7 @@ static bool same_name(const struct file_name *a, const struct file_name *b)
     return a->kind == b->kind && a->temporary == b->temporary && a->id == b->id;
 }
 
-static int file_find(const struct memory_disk *disk, const struct file_name *name)
+int memory_disk_find(const struct memory_disk *disk, const struct file_name *name)
 {
     for (int i = 0; i < MEMORY_FILES; i++)
         if (disk->files[i].named && same_name(&disk->files[i].name, name))
@@ -68,7 +68,7 @@ static struct memory_file *file_of(struct memory_disk *disk, int32_t handle)
 static int file_open(struct memory_disk *disk, const struct op *op)
 {
     KHO_ASSERT(op->file >= 0 && op->file < MEMORY_HANDLES && disk->handles[op->file] == 0);
-    int at = file_find(disk, &op->name);
+    int at = memory_disk_find(disk, &op->name);
     if ((op->flags & OP_OPEN_CREATE) != 0) {
         if (at >= 0)
             disk->files[at].named = false;
@@ -153,7 +153,7 @@ static void file_sync(struct memory_file *f)
 
 static int file_rename(struct memory_disk *disk, const struct op *op)
 {
-    int at = file_find(disk, &op->name), old = file_find(disk, &op->target);
+    int at = memory_disk_find(disk, &op->name), old = memory_disk_find(disk, &op->target);
     if (at < 0)
         return -ENOENT;
     if (old >= 0)
@@ -180,7 +180,7 @@ static int allocate(struct memory_disk *disk, const struct op *op)
 static bool manifest_stable(const struct memory_disk *disk)
 {
     static const struct file_name name = {.kind = FILE_MANIFEST};
-    int at = file_find(disk, &name);
+    int at = memory_disk_find(disk, &name);
     return at < 0 || disk->files[at].stable_named;
 }
 
@@ -208,7 +208,7 @@ static int execute(struct memory_disk *disk, struct op *op)
         }
         return 0;
     case OP_UNLINK:
-        at = file_find(disk, &op->name);
+        at = memory_disk_find(disk, &op->name);
         if (at < 0)
             return -ENOENT;
         disk->unlinked_early += op->name.kind == FILE_SEGMENT && !manifest_stable(disk);
@@ -294,7 +294,7 @@ size_t memory_disk_list(const struct memory_disk *disk, struct file_found *ret, 
 struct memory_file *memory_disk_file(struct memory_disk *disk, enum file_kind kind, uint64_t id)
 {
     struct file_name name = {.kind = (uint8_t)kind, .id = id};
-    int at = file_find(disk, &name);
+    int at = memory_disk_find(disk, &name);
     return at >= 0 ? &disk->files[at] : NULL;
 }
 

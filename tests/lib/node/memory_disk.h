@@ -46,6 +46,8 @@ void memory_disk_crash(struct memory_disk *disk);
 /* Simulates a torn write: sector i of `op` becomes durable if bit i % 64 of `mask` is set. */
 void memory_disk_tear(struct memory_disk *disk, const struct op *op, uint64_t mask);
 size_t memory_disk_list(const struct memory_disk *disk, struct file_found *ret, size_t max);
+/* Returns the index in `files` of the first file with this name, or -1. */
+int memory_disk_find(const struct memory_disk *disk, const struct file_name *name);
 /* Returns the file with this kind and id, or NULL. To simulate corruption, modify both `data` and
  * `stable`, as the next two functions do. */
 struct memory_file *memory_disk_file(struct memory_disk *disk, enum file_kind kind, uint64_t id);
