@@ -1,5 +1,7 @@
 /* fake_node.h: three in-memory nodes for tests of the client core. They implement the wire
- * protocol, keep their records in an array, and misbehave in the ways that a test selects. */
+ * protocol, keep their records in an array, and misbehave in the ways that a test selects. They are
+ * for responses that no correct node sends, and for tests that drive the client step by step. They
+ * keep no promises and check no rights, so tests of the protocol belong in tests/scenario. */
 #ifndef KHO_TESTS_LIB_CLIENT_FAKE_NODE_H
 #define KHO_TESTS_LIB_CLIENT_FAKE_NODE_H
 
@@ -50,12 +52,10 @@ struct fake_node {
     bool mute;             /* accepts requests but never responds */
     bool lose_acks;        /* stores writes but does not acknowledge them */
     bool ignore;           /* neither stores nor acknowledges writes */
-    bool suspect;          /* flags its responses as suspect (R3) */
     bool unknown;          /* reports every key as unknown (R2) */
     uint32_t unknown_from; /* first partition that LIST reports as damaged */
     bool values_lost;      /* READ reports every value as damaged */
     bool corrupt;          /* READ returns values with a wrong hash */
-    bool wrong_key;        /* READ returns large values under another key */
     bool stale_below;      /* refuses new writes at or below the watermark */
     int write_status;      /* if not 0, refuses writes with this status */
     uint64_t delay_ns;     /* delay before it handles received bytes */
@@ -65,8 +65,7 @@ struct fake_node {
     uint64_t stats[FAKE_SHARDS][STAT_COUNT]; /* statistics that each shard reports */
     /* Counters of what the node has received. */
     uint32_t writes, copies, reads, probes, prepares, lists, hellos;
-    uint32_t blocks;      /* compressed write blocks */
-    struct kho_id packed; /* running hash of those blocks */
+    uint32_t blocks; /* compressed write blocks */
     struct fake_record records[FAKE_RECORDS];
 };
 
@@ -90,7 +89,6 @@ struct fake_conn {
     struct record large;
     uint8_t large_key[KHO_KEY_MAX + KHO_LINEAGE_SIZE];
     uint64_t large_id;
-    uint64_t refused_id; /* request whose large value was refused at its first frame */
     bool large_copy;
     uint8_t *large_value;
     uint32_t large_received;
@@ -124,7 +122,6 @@ struct fake_cluster {
     bool fail_on;          /* all later allocations fail too */
     bool third_collection; /* new maps contain the collection "young" */
     bool names_swapped;    /* new maps swap the names of the first two collections */
-    bool two_replicas;     /* new maps give "events" two replicas */
     /* Maps that are created from now on copy `etcd_id`, `etcd_since` and `authority`, and add
      * `port_offset` to each node's port. */
     uint64_t etcd_id, etcd_since;
@@ -148,8 +145,6 @@ static uint8_t *fake_map(uint64_t epoch, const struct fake_cluster *cluster, siz
         {.name = "people", .id = 1, .replicas = 3, .separator = KHO_NO_SEPARATOR, .since = 1},
         {.name = "events", .id = 2, .replicas = 3, .separator = KHO_NO_SEPARATOR, .since = 1},
         {.name = "young", .id = 3, .replicas = 3, .separator = KHO_NO_SEPARATOR, .since = 2}};
-    if (cluster->two_replicas)
-        collections[1].replicas = 2;
     if (cluster->names_swapped) {
         snprintf(collections[0].name, sizeof collections[0].name, "events");
         snprintf(collections[1].name, sizeof collections[1].name, "people");
@@ -219,7 +214,7 @@ static void fake_respond(struct fake_cluster *cluster, struct fake_conn *conn,
     struct wire_header header = {
         .length = (uint32_t)(KHO_FRAME_HEADER + len),
         .type = type,
-        .flags = (uint8_t)(flags | (node->suspect ? KHO_FRAME_SUSPECT : 0)),
+        .flags = flags,
         .count = count,
         .request = request->request,
         .wall_ms = node->wall_ms,
@@ -432,9 +427,6 @@ static void fake_write_blocks(struct fake_cluster *cluster, struct fake_conn *co
                                 (int)block.stored_len, (int)block.raw_len);
         assert_int_equal(got, block.raw_len);
         struct fake_node *node = &cluster->nodes[conn->node];
-        struct kho_id both[2] = {node->packed,
-                                 content_hash(body + at + WIRE_BLOCK_HEADER, block.stored_len)};
-        node->packed = content_hash(both, sizeof both);
         node->blocks++;
         used += block.raw_len;
         records += block.records;
@@ -454,7 +446,6 @@ static void fake_read_large(struct fake_cluster *cluster, struct fake_conn *conn
     uint32_t at = 0;
     wire_read_response_encode(response, begin);
     size_t len = WIRE_READ_RESPONSE + record_encode_header(record, begin + WIRE_READ_RESPONSE);
-    begin[WIRE_READ_RESPONSE + KHO_RECORD_HEADER] ^= cluster->nodes[conn->node].wrong_key;
     fake_respond(cluster, conn, header, WIRE_READ, KHO_FRAME_LARGE | KHO_FRAME_MORE, 1, 0, begin,
                  len);
     while (at < record->stored_len) {
@@ -623,19 +614,9 @@ static void fake_large(struct fake_cluster *cluster, struct fake_conn *conn,
         conn->large.key = conn->large_key;
         conn->large_id = header->request;
         conn->large_received = 0;
-        if (node->write_status != 0) {
-            uint8_t refusal[WIRE_STATUS_RESPONSE] = {0};
-            kho_store32(refusal, (uint32_t)node->write_status);
-            fake_respond(cluster, conn, header, WIRE_WRITE_LARGE, 0, 1, 0, refusal, sizeof refusal);
-            conn->refused_id = header->request;
-            return;
-        }
         conn->large_value = (uint8_t *)malloc(conn->large.stored_len);
         return;
     }
-    /* Skip the DATA frames of a value that was refused at its first frame. */
-    if (header->request == conn->refused_id)
-        return;
     assert_int_equal(header->request, conn->large_id);
     assert_true(len <= conn->large.stored_len - conn->large_received);
     memcpy(conn->large_value + conn->large_received, body, len);

@@ -109,7 +109,13 @@ static void test_refusals(void **state)
     assert_int_equal(submit_list(&a, s->client, "records", NULL, 65537, 0, 0), -EINVAL);
     assert_int_equal(submit_list(&a, s->client, "records", NULL, 10, 2, 0), -EINVAL);
     assert_int_equal(submit_list(&a, s->client, "Records", NULL, 10, 0, 0), KHO_ECOLLECTIONNAME);
-    cursor.bytes[15] = 1;
+    assert_int_equal(submit_list(&a, s->client, NULL, NULL, 10, 0, 0), KHO_ECOLLECTIONNAME);
+    cursor.bytes[13] = 1; /* another format */
+    assert_int_equal(submit_list(&a, s->client, "records", &cursor, 10, 0, 0), -EINVAL);
+    cursor.bytes[13] = 3;
+    kho_store32(cursor.bytes, KHO_PARTITIONS_MAX + 1);
+    assert_int_equal(submit_list(&a, s->client, "records", &cursor, 10, 0, 0), -EINVAL);
+    cursor = (struct kho_cursor){.bytes[15] = 1};
     assert_int_equal(submit_list(&a, s->client, "records", &cursor, 10, 0, 0), -EINVAL);
     assert_int_equal(submit_list(&a, s->client, "absent", NULL, 10, 0, 0), 0);
     assert_true(call_result_wait(&a, s->client, 30 * SIM_S));

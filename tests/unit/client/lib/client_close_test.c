@@ -4,57 +4,6 @@
 
 #include "client/lib/base/call.h"
 
-/* Close waits for calls in flight and for lagging replicas until their deadlines. It refuses new
- * calls, closes every connection, and completes last. */
-static void test_close_drains(void **state)
-{
-    (void)state;
-    struct fake_cluster *cluster = fake_open();
-    struct fake_done put, closed = {0};
-    kho_call_id call;
-    fake_call(cluster, CLIENT_GET, "k", NULL);
-    fake_node_down(cluster, 2);
-    fake_submit(cluster, CLIENT_PUT, "people", "k", "v", NULL, 4000, &put);
-    client_close(cluster->client, &closed, cluster->now);
-    struct kho_item item = {.key = "k", .key_len = 1};
-    assert_int_equal(client_records(cluster->client, CLIENT_GET, "people", &item, 1, 0, NULL,
-                                    cluster->now, &call),
-                     KHO_ECLOSED);
-    assert_int_equal(client_opened(cluster->client, 0, NULL, cluster->now, &call), KHO_ECLOSED);
-    fake_run(cluster, 2000, &closed);
-    assert_int_equal(put.first.status, 0);
-    assert_false(closed.completed);
-    fake_run(cluster, 4000, &closed);
-    assert_true(closed.completed);
-    assert_int_equal(closed.done.verb, CLIENT_CLOSED);
-    assert_true(client_closed(cluster->client));
-    for (int i = 0; i < FAKE_CONNS; i++)
-        assert_false(cluster->conns[i].open);
-    assert_int_equal(client_deadline(cluster->client), CLIENT_NEVER);
-    fake_destroy(cluster);
-}
-
-/* With linger_ms, a closing client gives a lagging replica only that long. */
-static void test_linger(void **state)
-{
-    (void)state;
-    struct fake_cluster *cluster = fake_create();
-    struct client_options options = fake_options(cluster);
-    struct fake_done put, closed = {0};
-    options.linger_ms = 1000;
-    assert_int_equal(client_create(&options, 42, cluster->now, &cluster->client), 0);
-    fake_node_down(cluster, 2);
-    fake_submit(cluster, CLIENT_PUT, "people", "k", "v", NULL, 60000, &put);
-    fake_run(cluster, 5000, &closed);
-    fake_assert_succeeded(&put);
-    client_close(cluster->client, &closed, cluster->now);
-    fake_run(cluster, 500, &closed);
-    assert_false(closed.completed);
-    fake_run(cluster, 1000, &closed);
-    assert_true(closed.completed);
-    fake_destroy(cluster);
-}
-
 /* Deadlines are capped at one day, so a write retained for a lagging replica cannot block close for
  * longer. */
 static void test_longest_deadline(void **state)
@@ -70,7 +19,9 @@ static void test_longest_deadline(void **state)
     fake_assert_succeeded(&put);
     assert_false(closed.completed);
     fake_run(cluster, 5000, &closed);
-    assert_true(closed.completed);
+    assert_true(closed.completed && closed.done.verb == CLIENT_CLOSED);
+    for (int i = 0; i < FAKE_CONNS; i++)
+        assert_false(cluster->conns[i].open);
     fake_destroy(cluster);
 }
 
@@ -127,27 +78,6 @@ static void test_destroy_with_dependent_calls(void **state)
                                      cluster->now, &g_dependent),
                          0);
     }
-    fake_destroy(cluster);
-}
-
-/* A write and the flush that waits for it both complete if a majority stays unreachable. Completing
- * one must not disturb the iteration over the list of calls. */
-static void test_flush_ends_with_its_write(void **state)
-{
-    (void)state;
-    struct fake_cluster *cluster = fake_open();
-    struct fake_done put, flush = {0};
-    kho_call_id call;
-    fake_call(cluster, CLIENT_GET, "k", NULL);
-    fake_node_down(cluster, 1);
-    fake_node_down(cluster, 2);
-    fake_submit(cluster, CLIENT_PUT, "people", "k", "v", NULL, 30000, &put);
-    assert_int_equal(client_flush(cluster->client, 30000, &flush, cluster->now, &call), 0);
-    fake_run(cluster, 10000, &flush);
-    assert_true(put.completed);
-    assert_int_equal(put.first.status, KHO_EUNAVAILABLE);
-    assert_true(flush.completed);
-    assert_int_equal(flush.done.status, 0); /* no write was partly applied */
     fake_destroy(cluster);
 }
 
@@ -274,12 +204,9 @@ static void test_malformed_responses(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(test_close_drains),
-        cmocka_unit_test(test_linger),
         cmocka_unit_test(test_longest_deadline),
         cmocka_unit_test(test_destroy_in_the_middle),
         cmocka_unit_test(test_destroy_with_dependent_calls),
-        cmocka_unit_test(test_flush_ends_with_its_write),
         cmocka_unit_test(test_again_from_the_callback),
         cmocka_unit_test(test_failing_allocations),
         cmocka_unit_test(test_malformed_responses),

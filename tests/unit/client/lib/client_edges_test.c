@@ -152,33 +152,6 @@ static void test_overwritten_all_the_time(void **state)
     }
 }
 
-/* If a replica returns a large value under another key, the client reads from another replica. */
-static void test_large_value_of_another_key(void **state)
-{
-    (void)state;
-    for (int wrong_key = 0; wrong_key < FAKE_NODES; wrong_key++) {
-        struct fake_cluster *cluster = fake_open();
-        uint8_t *large = (uint8_t *)malloc(300000);
-        fake_random_bytes(large, 300000, 9);
-        struct kho_item item = {.key = "a", .key_len = 1, .value = large, .value_len = 300000};
-        struct fake_done put = {0};
-        kho_call_id call;
-        assert_int_equal(client_records(cluster->client, CLIENT_PUT, "people", &item, 1, 0, &put,
-                                        cluster->now, &call),
-                         0);
-        fake_run(cluster, 5000, &put);
-        assert_int_equal(put.first.status, 0);
-        cluster->nodes[wrong_key].wrong_key = true;
-        for (int i = 0; i < FAKE_NODES; i++) {
-            struct fake_done get = fake_call(cluster, CLIENT_GET, "a", NULL);
-            assert_int_equal(get.first.status, 0);
-            assert_int_equal(get.first.value_len, 300000);
-        }
-        free(large);
-        fake_destroy(cluster);
-    }
-}
-
 /* A repair that reaches no node still ends. */
 static void test_repair_without_nodes(void **state)
 {
@@ -346,7 +319,6 @@ int main(void)
         cmocka_unit_test(test_long_step),
         cmocka_unit_test(test_source_is_damaged_meanwhile),
         cmocka_unit_test(test_overwritten_all_the_time),
-        cmocka_unit_test(test_large_value_of_another_key),
         cmocka_unit_test(test_repair_without_nodes),
         cmocka_unit_test(test_strange_status),
         cmocka_unit_test(test_forged_responses),

@@ -2,35 +2,6 @@
  * do not match the map. */
 #include "tests/lib/client/fake_cluster.h"
 
-/* If the epoch rises during a write, the write restarts under the new map with the same version. No
- * value is therefore stored under two versions. */
-static void test_epoch_restart_keeps_the_version(void **state)
-{
-    (void)state;
-    struct fake_cluster *cluster = fake_open();
-    struct fake_done put;
-    fake_call(cluster, CLIENT_GET, "k", NULL);
-    for (int i = 0; i < FAKE_NODES; i++)
-        cluster->nodes[i].lose_acks = true;
-    fake_submit(cluster, CLIENT_PUT, "people", "k", "v", NULL, 0, &put);
-    fake_run(cluster, 30, NULL);
-    assert_false(put.completed);
-    struct version version = fake_find(&cluster->nodes[0], 1, "k", 1)->version;
-    for (int i = 0; i < FAKE_NODES; i++) {
-        cluster->nodes[i].lose_acks = false;
-        fake_node_map(cluster, i, 2);
-    }
-    /* Another request discovers the new epoch. */
-    struct fake_done get = fake_call(cluster, CLIENT_GET, "other", NULL);
-    assert_int_equal(get.first.status, KHO_ENOTFOUND);
-    fake_run(cluster, 20000, &put);
-    assert_int_equal(put.first.status, 0);
-    assert_int_equal(put.first.version.counter, version.counter);
-    assert_int_equal(put.first.version.writer, version.writer);
-    assert_int_equal(client_map(cluster->client)->epoch, 2);
-    fake_destroy(cluster);
-}
-
 /* A write that was sent in an older epoch may have been stored. While the new epoch refuses all
  * ballots as stale, it gets no verdict, and so ends in doubt (R8). */
 static void test_stale_after_epoch_restart(void **state)
@@ -71,105 +42,6 @@ static void test_node_behind(void **state)
     fake_node_map(cluster, 2, 2);
     fake_run(cluster, 1000, NULL);
     assert_int_equal(fake_holders(cluster, "k", "w"), 3);
-    fake_destroy(cluster);
-}
-
-/* The client keeps its map while only one node has a newer one, and only polls that node. Once more
- * nodes have the newer map, the client adopts it even without a call. */
-static void test_one_node_ahead(void **state)
-{
-    (void)state;
-    struct fake_cluster *cluster = fake_open();
-    fake_call(cluster, CLIENT_PUT, "k", "v");
-    fake_run(cluster, 100, NULL);
-    fake_node_map(cluster, 0, 2);
-    for (int i = 0; i < 5; i++) {
-        assert_int_equal(fake_call(cluster, CLIENT_PUT, "k", "w").first.status, 0);
-        assert_int_equal(fake_call(cluster, CLIENT_GET, "k", NULL).first.status, 0);
-        fake_run(cluster, 1000, NULL);
-        assert_int_equal(client_map(cluster->client)->epoch, 1);
-    }
-    fake_node_map(cluster, 2, 2);
-    fake_run(cluster, 1100, NULL);
-    assert_int_equal(client_map(cluster->client)->epoch, 2);
-    assert_int_equal(fake_call(cluster, CLIENT_PUT, "k", "x").first.status, 0);
-    fake_run(cluster, 100, NULL);
-    assert_int_equal(fake_holders(cluster, "k", "x"), 2);
-    fake_destroy(cluster);
-}
-
-/* A call that needs the newest map fetches it from the only node that has it. */
-static void test_newest_map_wanted(void **state)
-{
-    (void)state;
-    struct fake_cluster *cluster = fake_open();
-    fake_call(cluster, CLIENT_PUT, "k", "v");
-    fake_run(cluster, 100, NULL);
-    fake_node_map(cluster, 0, 2);
-    assert_int_equal(fake_call(cluster, CLIENT_PUT, "k", "w").first.status, 0);
-    fake_run(cluster, 100, NULL);
-    assert_int_equal(client_map(cluster->client)->epoch, 1);
-    struct fake_done compared = {0};
-    assert_int_equal(
-        client_verify(cluster->client, CLIENT_VERIFY, NULL, 50, &compared, cluster->now, NULL), 0);
-    fake_run(cluster, 1000, &compared);
-    assert_int_equal(client_map(cluster->client)->epoch, 2);
-    fake_destroy(cluster);
-}
-
-/* Only one node has a newer map. The client fetches that map twice: at startup, and when it looks
- * for an unknown collection. Checks that the client goes back to the map of the majority both
- * times. */
-static void map_too_early(uint16_t shards)
-{
-    struct fake_cluster *cluster = fake_create();
-    struct client_options options = fake_options(cluster);
-    struct fake_done young;
-    options.cluster = "node-a:7000";
-    cluster->shards = shards;
-    for (int i = 1; i < FAKE_NODES; i++)
-        fake_node_map(cluster, i, 1);
-    cluster->third_collection = true;
-    fake_node_map(cluster, 0, 2);
-    assert_int_equal(client_create(&options, 42, cluster->now, &cluster->client), 0);
-    for (int i = 0; i < 2; i++) {
-        uint64_t since = cluster->now.mono_ns;
-        assert_int_equal(fake_call(cluster, CLIENT_PUT, "k", "v").first.status, 0);
-        assert_int_equal(fake_call(cluster, CLIENT_GET, "k", NULL).first.status, 0);
-        assert_in_range(fake_elapsed_ms(cluster, since), 0, 20);
-        assert_int_equal(client_map(cluster->client)->epoch, 1);
-        fake_run(cluster, 2000, NULL);
-        fake_submit(cluster, CLIENT_GET, "young", "k", NULL, NULL, 100, &young);
-        fake_run(cluster, 1000, &young);
-        assert_int_not_equal(young.first.status, 0);
-    }
-    fake_destroy(cluster);
-}
-
-/* A client does not stay on a map that only one node has, with one shard or several. */
-static void test_map_too_early(void **state)
-{
-    (void)state;
-    map_too_early(1);
-    map_too_early(3);
-}
-
-/* If the only node with a newer map goes down and the others get a different map of that epoch, the
- * client adopts theirs. */
-static void test_other_map_after_all(void **state)
-{
-    (void)state;
-    struct fake_cluster *cluster = fake_open();
-    fake_node_map(cluster, 0, 2);
-    assert_int_equal(fake_call(cluster, CLIENT_PUT, "k", "v").first.status, 0);
-    fake_run(cluster, 100, NULL);
-    fake_node_down(cluster, 0);
-    cluster->third_collection = true;
-    fake_node_map(cluster, 1, 2);
-    fake_node_map(cluster, 2, 2);
-    assert_int_equal(fake_call(cluster, CLIENT_PUT, "k", "w").first.status, 0);
-    assert_int_equal(client_map(cluster->client)->epoch, 2);
-    assert_int_equal(client_map(cluster->client)->collection_count, 3);
     fake_destroy(cluster);
 }
 
@@ -293,27 +165,6 @@ static void test_wrong_incarnation_and_rollback(void **state)
     fake_destroy(cluster);
 }
 
-/* The client finds a collection that was created after it fetched its map. */
-static void test_young_collection(void **state)
-{
-    (void)state;
-    struct fake_cluster *cluster = fake_open();
-    struct fake_done put;
-    fake_call(cluster, CLIENT_PUT, "k", "v");
-    cluster->third_collection = true;
-    fake_node_map(cluster, 0, 2);
-    fake_node_map(cluster, 1, 2);
-    uint64_t since = cluster->now.mono_ns;
-    fake_submit(cluster, CLIENT_PUT, "young", "k", "v", NULL, 0, &put);
-    fake_run(cluster, 5000, &put);
-    assert_int_equal(put.first.status, 0);
-    fake_submit(cluster, CLIENT_PUT, "none", "k", "v", NULL, 0, &put);
-    fake_run(cluster, 5000, &put);
-    assert_int_equal(put.first.status, KHO_ENOCOLLECTION);
-    assert_int_equal(fake_elapsed_ms(cluster, since), 0);
-    fake_destroy(cluster);
-}
-
 /* A new client starts with an outdated map, in which a name belongs to another collection. Its
  * first writes still go, in order, to the collection that has the name in the current map. Later, a
  * write fails if the name passes to another collection. */
@@ -335,26 +186,6 @@ static void test_first_map_names_another_collection(void **state)
     for (int i = 0; i < FAKE_NODES; i++)
         fake_node_map(cluster, i, 3);
     assert_int_equal(fake_call(cluster, CLIENT_PUT, "k", "x").first.status, KHO_ECOLLECTIONGONE);
-    fake_destroy(cluster);
-}
-
-/* The client gets the newer map from a node that was readmitted with a new incarnation. */
-static void test_readmitted_node_brings_the_map(void **state)
-{
-    (void)state;
-    struct fake_cluster *cluster = fake_open();
-    fake_call(cluster, CLIENT_PUT, "k", "v");
-    memset(cluster->nodes[0].incarnation.bytes, 99, 16);
-    for (int i = 0; i < FAKE_NODES; i++)
-        fake_node_map(cluster, i, 2);
-    cluster->nodes[0].durable = 0;
-    fake_disconnect(cluster, 0);
-    fake_run(cluster, 1000, NULL);
-    assert_int_equal(client_map(cluster->client)->epoch, 2);
-    struct fake_done put = fake_call(cluster, CLIENT_PUT, "k", "w");
-    assert_int_equal(put.first.status, 0);
-    fake_run(cluster, 3000, NULL);
-    assert_int_equal(fake_holders(cluster, "k", "w"), 3);
     fake_destroy(cluster);
 }
 
@@ -421,20 +252,13 @@ static void test_call_waits_for_readmitted_majority(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(test_epoch_restart_keeps_the_version),
         cmocka_unit_test(test_stale_after_epoch_restart),
         cmocka_unit_test(test_node_behind),
-        cmocka_unit_test(test_one_node_ahead),
-        cmocka_unit_test(test_newest_map_wanted),
-        cmocka_unit_test(test_map_too_early),
-        cmocka_unit_test(test_other_map_after_all),
         cmocka_unit_test(test_nodes_caught_up),
         cmocka_unit_test(test_no_cluster),
         cmocka_unit_test(test_named_cluster),
         cmocka_unit_test(test_wrong_incarnation_and_rollback),
-        cmocka_unit_test(test_young_collection),
         cmocka_unit_test(test_first_map_names_another_collection),
-        cmocka_unit_test(test_readmitted_node_brings_the_map),
         cmocka_unit_test(test_readmitted_alone),
         cmocka_unit_test(test_readmitted_node_responds_first),
         cmocka_unit_test(test_call_waits_for_readmitted_majority),

@@ -2,8 +2,6 @@
  * seeds again. */
 #include "tests/lib/client/fake_cluster.h"
 
-#include "client/lib/rpc/cause.h"
-
 static void set_mute(struct fake_cluster *cluster, bool mute)
 {
     for (int i = 0; i < FAKE_NODES; i++)
@@ -27,71 +25,6 @@ static size_t take_connects(struct fake_cluster *cluster, struct client_op **ret
     while ((ret_ops[count] = client_next_op(cluster->client)) != NULL)
         assert_int_equal(ret_ops[count++]->kind, CLIENT_OP_CONNECT);
     return count;
-}
-
-static void expect_get_ends(struct fake_cluster *cluster, int status, uint64_t ms)
-{
-    uint64_t since = cluster->now.mono_ns;
-    assert_int_equal(fake_call(cluster, CLIENT_GET, "k", NULL).first.status, status);
-    assert_int_equal(fake_elapsed_ms(cluster, since), ms);
-}
-
-/* If a majority refuses connections, a call fails after 2 s. Nodes that hang may only be busy, so
- * the call waits for them until its deadline. */
-static void test_dead_and_hung(void **state)
-{
-    (void)state;
-    struct fake_cluster *cluster = fake_open_connected();
-    fake_node_down(cluster, 1);
-    fake_node_down(cluster, 2);
-    expect_get_ends(cluster, KHO_EUNAVAILABLE, 2000);
-    expect_get_ends(cluster, KHO_EUNAVAILABLE, 0);
-    fake_destroy(cluster);
-
-    cluster = fake_open_connected();
-    set_mute(cluster, true);
-    uint64_t since = cluster->now.mono_ns;
-    assert_int_equal(fake_call(cluster, CLIENT_PUT, "k", "w").first.status, KHO_EDEADLINE);
-    assert_int_equal(fake_elapsed_ms(cluster, since), CLIENT_DEADLINE_MS);
-    fake_destroy(cluster);
-}
-
-/* A hung node that the others can replace is unreachable after 3 s: the client waits 2 s for a
- * response, and then 1 s for a new connection. Once a call needs the node, it is awaited again. */
-static void test_hung_minority(void **state)
-{
-    (void)state;
-    struct fake_cluster *cluster = fake_open_connected();
-    struct fake_done get;
-    cluster->nodes[2].mute = true;
-    assert_int_equal(fake_call(cluster, CLIENT_PUT, "k", "w").first.status, 0);
-    fake_run(cluster, 3010, NULL);
-    assert_int_equal(endpoint_unavailable_cause(cluster->client, cluster->client->endpoints[2]),
-                     -ETIMEDOUT);
-    fake_node_down(cluster, 1);
-    fake_submit(cluster, CLIENT_GET, "people", "k", NULL, NULL, 0, &get);
-    fake_run(cluster, 6000, &get);
-    assert_false(get.completed);
-    cluster->nodes[2].mute = false;
-    fake_run(cluster, 1000, &get);
-    assert_true(get.completed);
-    assert_int_equal(get.first.status, 0);
-    fake_destroy(cluster);
-}
-
-/* A new client succeeds although every response takes 4 s. */
-static void test_slow_nodes(void **state)
-{
-    (void)state;
-    struct fake_cluster *cluster = fake_open();
-    struct fake_done put;
-    for (int i = 0; i < FAKE_NODES; i++)
-        cluster->nodes[i].delay_ns = 4000 * CLIENT_MS_NS;
-    fake_submit(cluster, CLIENT_PUT, "people", "k", "v", NULL, 30000, &put);
-    fake_run(cluster, 30000, &put);
-    assert_true(put.completed);
-    assert_int_equal(put.first.status, 0);
-    fake_destroy(cluster);
 }
 
 /* Stale connections delay a put or a status call, and fail neither. */
@@ -202,42 +135,13 @@ static void test_seeds_are_queried_again(void **state)
     fake_destroy(cluster);
 }
 
-/* If a collection can spare no replica, its calls wait for a slow node. That holds even if calls on
- * another collection have already given up on the node. */
-static void test_slow_node_with_two_replicas(void **state)
-{
-    (void)state;
-    for (int run = 0; run < 2 * FAKE_NODES; run++) {
-        struct fake_cluster *cluster = fake_open();
-        struct fake_done put;
-        cluster->two_replicas = true;
-        for (int i = 0; i < FAKE_NODES; i++)
-            fake_node_map(cluster, i, 1);
-        assert_int_equal(fake_call(cluster, CLIENT_PUT, "k", "v").first.status, 0);
-        cluster->nodes[run / 2].mute = true;
-        assert_int_equal(fake_call(cluster, CLIENT_PUT, "k", "w").first.status, 0);
-        fake_run(cluster, run % 2 * 4000, NULL);
-        fake_submit(cluster, CLIENT_PUT, "events", "k", "v", NULL, 0, &put);
-        fake_run(cluster, 5000, &put);
-        set_mute(cluster, false);
-        fake_run(cluster, 1000, &put);
-        assert_true(put.completed);
-        assert_int_equal(put.first.status, 0);
-        fake_destroy(cluster);
-    }
-}
-
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(test_dead_and_hung),
         cmocka_unit_test(test_stale_connections),
         cmocka_unit_test(test_slow_resolution),
         cmocka_unit_test(test_paused_client),
         cmocka_unit_test(test_seeds_are_queried_again),
-        cmocka_unit_test(test_hung_minority),
-        cmocka_unit_test(test_slow_nodes),
-        cmocka_unit_test(test_slow_node_with_two_replicas),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

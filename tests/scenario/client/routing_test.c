@@ -1,0 +1,83 @@
+/* routing_test.c: which map a client uses if the nodes have different ones. */
+#include "tests/scenario/client/client_story.h"
+
+#define expect_epoch(sim_client, epoch)                                                            \
+    assert_int_equal(story_counter(sim_client, "map.epoch"), epoch)
+
+/* Gives the nodes a map of epoch 3 with the new collection "ballast-0". */
+static void push_larger_map(unsigned nodes)
+{
+    s->cluster->options.filler_collections = 1;
+    push_map(nodes, 3);
+}
+
+/* A verification needs the newest map, so it fetches that from the only node that has it. If that
+ * node goes down and the others get a different map of its epoch, a service adopts theirs. */
+static void test_one_node_ahead(void **state)
+{
+    (void)state;
+    struct call_result call = {0};
+    begin();
+    push_map(N2, 3);
+    expect(CLIENT_PUT, 0);
+    story_finish(s, &call, submit_verify(&call, s->admin, CLIENT_VERIFY, NULL, 50));
+    expect_epoch(s->admin, 3);
+    expect_epoch(s->client, 1);
+    sim_client_crash(s->admin);
+    kill_nodes(N2);
+    push_larger_map(N0 | N1);
+    expect(CLIENT_PUT, 0);
+    assert_int_equal(client_map(s->client->client)->collection_count, 3);
+    story_end(s);
+}
+
+/* Only one node has a newer map. The client fetches it twice: at its start, and when it looks for
+ * an unknown collection. Both times it returns to the majority's map, with one shard or several. */
+static void test_map_too_early(void **state)
+{
+    (void)state;
+    struct cluster_options options = story_options();
+    for (options.shards = 1; options.shards <= 3; options.shards += 2) {
+        begin_with(options);
+        push_larger_map(N2);
+        strcpy(s->cluster->seeds, "n2:7002");
+        story_restart_client(s);
+        for (int i = 0; i < 2; i++) {
+            struct call_result call = {0};
+            const struct kho_item item = {.key = "k", .key_len = 1};
+            assert_in_range(expect(CLIENT_PUT, 0).took_ms + expect(CLIENT_GET, 0).took_ms, 0, 20);
+            expect_epoch(s->client, 1);
+            story_run_ms(s, 2000);
+            story_finish(s, &call,
+                         submit_records(&call, s->client, CLIENT_GET, "ballast-0", &item, 1, 100));
+        }
+        story_end(s);
+    }
+}
+
+/* A client at once finds a collection that is newer than its map, or that there is none. */
+static void test_young_collection(void **state)
+{
+    (void)state;
+    const struct kho_item item = {.key = "k", .key_len = 1};
+    struct call_result call = {0};
+    begin();
+    assert_int_equal(story_create(s, "young"), 0);
+    story_admit(s, "young");
+    for (int known = 1; known >= 0; known--) {
+        assert_int_equal(
+            submit_records(&call, s->client, CLIENT_PUT, known ? "young" : "none", &item, 1, 5), 0);
+        assert_int_equal(story_outcome(s, &call).status, known ? 0 : KHO_ENOCOLLECTION);
+    }
+    story_end(s);
+}
+
+int main(void)
+{
+    const struct CMUnitTest tests[] = {
+        cmocka_unit_test(test_one_node_ahead),
+        cmocka_unit_test(test_map_too_early),
+        cmocka_unit_test(test_young_collection),
+    };
+    return cmocka_run_group_tests(tests, NULL, NULL);
+}
