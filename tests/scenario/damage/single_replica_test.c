@@ -108,7 +108,6 @@ static void test_drained(void **state)
     assert_int_equal(repair(s, true, &repaired, &loss), 0);
     assert_int_equal(client_map(s->admin->client)->previous_count, 0);
     assert_int_equal(damage_markers(s), 0);
-    story_restart_client(s); /* its map is outdated */
     unsigned present = records_left(s);
     assert_true(present > 0 && present < RECORDS);
     story_end(s);

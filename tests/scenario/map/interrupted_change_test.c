@@ -392,7 +392,6 @@ static void test_authority_and_another_wiped(void **state)
     assert_int_equal(story_repair(s, NULL), KHO_EOVERLAP);
     struct call_result a = {0};
     assert_int_equal(story_finish(s, &a, submit_repair_with(&a, s->admin, &accept)), 0);
-    story_restart_client(s); /* its map is outdated */
     story_expect_filled(s, s->client, "r", RECORDS);
     story_expect_verified(s);
     story_end(s);

@@ -154,7 +154,6 @@ static void test_absent_node_discards_its_first_copy(void **state)
     story_run_ms(s, 1000);
     assert_int_equal(story_probe(s, 2, "k").state, WIRE_ABSENT);
     assert_int_equal(story_repair(s, NULL), 0);
-    story_restart_client(s); /* its map is outdated */
     run_only(s, 6);
     story_expect(s, "k", NULL);
     story_end(s);
@@ -203,7 +202,6 @@ static void test_lost_node_is_replaced(void **state)
     assert_int_equal(
         story_change(s, (struct kho_node_change){.verb = KHO_NODE_REMOVE, .name = "n4"}), 0);
     story_expect_verified(s);
-    story_restart_client(s); /* its map is outdated */
     run_only(s, 0x2C);
     story_expect_filled(s, s->client, "r", RECORDS);
     story_expect_filled(s, s->client, "s", RECORDS);

@@ -97,6 +97,7 @@ static void test_more_clients_than_connections(void **state)
 {
     (void)state;
     struct story *s = begin(3, 3);
+    sim_client_crash(s->admin);
     for (int round = 0; round < 2; round++) {
         burst(s, CLIENTS, CLIENT_PUT, (const uint8_t *)"value", 5);
         story_run_ms(s, 20000);
