@@ -169,7 +169,7 @@ static void transition_to_preparing(struct client *client, struct key_op *key_op
 static void note_doubt(struct key_op *key_op)
 {
     if (key_op->state == KEY_OP_PROPOSING && ballot_of(key_op)->kind == BALLOT_WRITE &&
-        replica_ops_may_have_stored(key_op))
+        ballot_may_be_stored(key_op))
         key_op->doubt = DOUBT_SENT;
 }
 
@@ -245,7 +245,7 @@ static void transition_to_backing_off(struct client *client, struct key_op *key_
                                       struct kho_now now)
 {
     bool release = key_op->state == KEY_OP_PREPARING;
-    KHO_ASSERT(ballot_of(key_op)->kind == BALLOT_REWRITE || !replica_ops_may_have_stored(key_op));
+    KHO_ASSERT(ballot_of(key_op)->kind == BALLOT_REWRITE || !ballot_may_be_stored(key_op));
     transition(client, key_op, KEY_OP_BACKING_OFF);
     key_op->call->has_backed_off = true;
     client->writes_due = true; /* do not defer the call's other writes during this pause */
@@ -674,13 +674,16 @@ void key_op_on_ack(struct client *client, struct replica_op *replica_op, int sta
 {
     struct key_op *key_op = replica_op->key_op;
     KHO_ASSERT(key_op->state == KEY_OP_PROPOSING || key_op->state == KEY_OP_RETAINED);
-    if (ballot_note_write_response(client, replica_op, status, now))
-        key_op_advance(client, key_op, now);
+    ballot_note_write_response(client, replica_op, status, now);
+    key_op_advance(client, key_op, now);
 }
 
-void key_op_on_unanswered(struct client *client, struct replica_op *replica_op, struct kho_now now)
+void key_op_on_unanswered(struct client *client, struct replica_op *replica_op,
+                          enum request_fate fate, struct kho_now now)
 {
     struct key_op *key_op = replica_op->key_op;
+    if (replica_op->kind == REPLICA_OP_WRITE)
+        ballot_note_write_unanswered(replica_op, fate);
     if (replica_op->kind != REPLICA_OP_READ) {
         /* A proposal can be repeated too, because storing a version twice is harmless (R6). */
         replica_op_submit(client, replica_op, (enum replica_op_kind)replica_op->kind, now);

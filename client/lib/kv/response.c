@@ -37,7 +37,7 @@ static bool response_status_is_transient(int status)
 {
     return status == KHO_EUNAVAILABLE || status == KHO_EEPOCHOLD || status == KHO_EBEHIND ||
            status == KHO_ENOMAP || status == KHO_ESTOPPING || status == KHO_EBUSY ||
-           status == -ENOMEM || status == 0;
+           status == -ENOMEM || status == -EAGAIN;
 }
 
 static void response_failed(struct client *client, struct replica_op *replica_op, int status,
@@ -45,7 +45,7 @@ static void response_failed(struct client *client, struct replica_op *replica_op
 {
     static const struct version_response no_vote = {
         .entry = {.probe.state = WIRE_UNKNOWN, .refusal = WIRE_REFUSED_UNABLE}};
-    if (response_status_is_transient(status)) {
+    if (status == 0 || response_status_is_transient(status)) {
         /* If the node refused the whole frame, it did not execute the write. That is not certain if
          * the connection broke or the response ended early (status 0). Nor is it certain after
          * KHO_EEPOCHOLD, because the node may have accepted the write before its epoch changed
@@ -53,9 +53,8 @@ static void response_failed(struct client *client, struct replica_op *replica_op
         bool refused = status != KHO_EUNAVAILABLE && status != KHO_EEPOCHOLD && status != 0;
         if (refused)
             replica_op_note_error(replica_op, status);
-        if (replica_op->kind == REPLICA_OP_WRITE && refused && replica_op->sends == 1)
-            replica_op->sends = 0;
-        key_op_on_unanswered(client, replica_op, now);
+        key_op_on_unanswered(client, replica_op,
+                             refused ? REQUEST_NOT_EXECUTED : REQUEST_MAYBE_EXECUTED, now);
     } else if (replica_op->kind == REPLICA_OP_PROBE || replica_op->kind == REPLICA_OP_PREPARE) {
         replica_op_note_error(replica_op, status);
         if (replica_op->kind == REPLICA_OP_PREPARE && status == KHO_ENOSPACE)
@@ -160,6 +159,19 @@ static bool request_frame_query_response(struct client *client, struct request_f
     return true;
 }
 
+/* Handles the status of one write in a frame that the node has executed. */
+static inline void response_write_entry(struct client *client, struct replica_op *replica_op,
+                                        int status, struct kho_now now)
+{
+    if (status == 0 || !response_status_is_transient(status)) {
+        key_op_on_ack(client, replica_op, status, now);
+        return;
+    }
+    replica_op_note_error(replica_op, status);
+    session_pause_key_ops(replica_op->session, now);
+    key_op_on_unanswered(client, replica_op, REQUEST_MAYBE_EXECUTED, now);
+}
+
 static bool request_frame_write_response(struct client *client, struct request_frame *frame,
                                          const struct wire_header *header, const uint8_t *body,
                                          size_t len, struct kho_now now)
@@ -174,7 +186,7 @@ static bool request_frame_write_response(struct client *client, struct request_f
         request_frame_prefetch(client, frame);
         struct replica_op *replica_op = request_frame_take(frame, frame->responded++);
         if (replica_op != NULL)
-            key_op_on_ack(client, replica_op, status, now);
+            response_write_entry(client, replica_op, status, now);
     }
     return true;
 }
@@ -424,7 +436,7 @@ static void large_write_response(struct client *client, struct request *request,
     replica_op->stage = REPLICA_OP_IDLE;
     request_drop(client, request);
     client_release(client, large);
-    key_op_on_ack(client, replica_op, status, now);
+    response_write_entry(client, replica_op, status, now);
 }
 
 static void large_write_end(struct client *client, struct request *request, int status,
@@ -460,7 +472,7 @@ void response_move_reads(struct client *client, struct session *session, struct 
         struct replica_op *replica_op = KHO_CONTAINER_OF(link, struct replica_op, link);
         replica_op->stage = REPLICA_OP_IDLE;
         if (replica_op->kind == REPLICA_OP_READ) {
-            key_op_on_unanswered(client, replica_op, now);
+            key_op_on_unanswered(client, replica_op, REQUEST_NOT_EXECUTED, now);
             continue;
         }
         replica_op_submit(client, replica_op, REPLICA_OP_PROBE, now);

@@ -83,7 +83,7 @@ static struct ballot_view ballot_summarise(const struct client *client, const st
         view.available |= bit;
         view.able |= able ? bit : 0;
         view.trusted |= able && !r->suspect ? bit : 0;
-        view.sent |= r->stage == REPLICA_OP_SENT && r->sends == 1 ? bit : 0;
+        view.sent |= r->stage == REPLICA_OP_SENT && !r->maybe_stored ? bit : 0;
         if (r->stage != REPLICA_OP_IDLE && (patient || ballot_expects(client, r, now)))
             view.awaited |= bit;
     }
@@ -384,31 +384,19 @@ static bool ballot_refusal_is_certain(int status)
     }
 }
 
-/* Returns true if the write should be sent again: the refusal is temporary, or epochs differ. */
-static bool ballot_refusal_is_transient(int status)
-{
-    return status == KHO_EEPOCHOLD || status == KHO_EBEHIND || status == KHO_EBUSY ||
-           status == KHO_ESTOPPING || status == -ENOMEM || status == -EAGAIN;
-}
-
-bool ballot_note_write_response(struct client *client, struct replica_op *replica_op, int status,
+void ballot_note_write_response(struct client *client, struct replica_op *replica_op, int status,
                                 struct kho_now now)
 {
     struct key_op *key_op = replica_op->key_op;
     if (status == 0) {
         replica_op->proposal = PROPOSAL_ACKED;
+        replica_op->maybe_stored = true;
         key_op->acks |= replica_op_bit(replica_op);
-        return true;
-    }
-    replica_op_note_error(replica_op, status);
-    if (ballot_refusal_is_transient(status)) {
-        session_pause_key_ops(replica_op->session, now);
-        replica_op_submit(client, replica_op, REPLICA_OP_WRITE, now);
-        return false;
+        return;
     }
     replica_op->proposal = PROPOSAL_REFUSED;
-    if (ballot_refusal_is_certain(status) && replica_op->sends == 1)
-        replica_op->sends = 0;
+    replica_op->maybe_stored |= !ballot_refusal_is_certain(status);
+    replica_op_note_error(replica_op, status);
     /* Keep an earlier KHO_ECONFLICT (two values have the same version, which violates R6). Do not
      * record KHO_EPROMISED, because it leads to a new ballot and not to a failure. */
     if (key_op->error != KHO_ECONFLICT && status != KHO_EPROMISED)
@@ -420,7 +408,20 @@ bool ballot_note_write_response(struct client *client, struct replica_op *replic
         write_window_shrink(&client->write_window);
     if (status == KHO_ETOOFAR)
         clock_relay_start(client, replica_op->session->wall_ms, now);
-    return true;
+}
+
+void ballot_note_write_unanswered(struct replica_op *replica_op, enum request_fate fate)
+{
+    replica_op->maybe_stored |= fate == REQUEST_MAYBE_EXECUTED;
+}
+
+/* `maybe_stored` is never cleared, because a refusal says nothing about an earlier request. */
+bool ballot_may_be_stored(const struct key_op *key_op)
+{
+    REPLICA_FOREACH (r, key_op)
+        if (r->maybe_stored || (r->kind == REPLICA_OP_WRITE && r->stage == REPLICA_OP_SENT))
+            return true;
+    return false;
 }
 
 enum ballot_outcome ballot_check_acks(struct client *client, struct key_op *key_op,

@@ -37,8 +37,6 @@ void replica_op_mark_sent(struct replica_op *replica_op)
     if (replica_op->value_error ==
         0) /* a PROBE after a failed READ must not hide why that failed */
         replica_op->error = 0;
-    if (replica_op->kind == REPLICA_OP_WRITE && replica_op->sends < 2)
-        replica_op->sends++;
 }
 
 void replica_op_sent(struct replica_op *replica_op, struct request_frame *frame)
@@ -192,14 +190,6 @@ bool replica_ops_outstanding(const struct key_op *key_op)
 {
     REPLICA_FOREACH (r, key_op)
         if (r->stage != REPLICA_OP_IDLE)
-            return true;
-    return false;
-}
-
-bool replica_ops_may_have_stored(const struct key_op *key_op)
-{
-    REPLICA_FOREACH (r, key_op)
-        if (r->sends > 0)
             return true;
     return false;
 }

@@ -49,8 +49,6 @@ void replica_ops_submit(struct client *client, struct key_op *key_op, enum repli
                         struct kho_now now);
 /* Returns true if a request is waiting or in flight. */
 bool replica_ops_outstanding(const struct key_op *key_op);
-/* Returns true if the proposal was sent to a replica that has not definitely refused it. */
-bool replica_ops_may_have_stored(const struct key_op *key_op);
 /* Makes the replicas that are merely slow available again. Returns true if there was one. */
 bool replica_ops_require_slow(const struct key_op *key_op);
 

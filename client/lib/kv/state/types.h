@@ -45,16 +45,14 @@ struct replica_op {
     struct request_frame *frame; /* while SENT: the frame that carries the op, as entry `index` */
     struct large_write *large; /* while WAITING or SENT: the op's own request, for a large value */
     uint32_t index;
-    uint8_t kind;     /* enum replica_op_kind */
-    uint8_t stage;    /* enum replica_op_stage */
-    bool attested;    /* the request needs a frame with KHO_FRAME_ATTESTED */
-    bool suspect;     /* the report is not a vote (R3) */
-    uint8_t report;   /* enum replica_report */
-    uint8_t state;    /* enum wire_state of `version` */
-    uint8_t proposal; /* enum replica_proposal */
-    /* How often the proposal was sent and may have been stored. The count stops at 2, and then
-     * never falls, because a refusal says nothing about earlier sends. */
-    uint8_t sends;
+    uint8_t kind;        /* enum replica_op_kind */
+    uint8_t stage;       /* enum replica_op_stage */
+    bool attested;       /* the request needs a frame with KHO_FRAME_ATTESTED */
+    bool suspect;        /* the report is not a vote (R3) */
+    uint8_t report;      /* enum replica_report */
+    uint8_t state;       /* enum wire_state of `version` */
+    uint8_t proposal;    /* enum replica_proposal */
+    bool maybe_stored;   /* a finished request may have stored the proposal (ballot.c) */
     int16_t error;       /* why the replica refused the latest request that was sent to it, or 0 */
     int16_t value_error; /* why it cannot supply the value, although it may still vote, or 0 */
     struct version version; /* what it has reported to a read */
@@ -189,6 +187,9 @@ struct kv_call {
     uint32_t free_bytes;
     uint8_t *free_at;
 };
+
+/* What has become of a request that got no final response. */
+enum request_fate { REQUEST_NOT_EXECUTED, REQUEST_MAYBE_EXECUTED };
 
 /* A replica's response to a PREPARE, or to a PROBE, for which `entry` has only `probe`. */
 struct version_response {
