@@ -50,20 +50,23 @@ static void key_op_fail(struct client *client, struct key_op *key_op, struct kho
 #define TO_BALLOT (TO(AWAITING_CLOCKS) | TO(PREPARING))
 /* An applied write ends in one of these states. */
 #define TO_APPLIED (TO(RETAINED) | TO(AWAITING_CATCH_UP) | TO(ENDED))
-/* A running key op can always meet a new map, which may give it another collection, or fail. */
-#define TO_ALWAYS (TO(STARTING) | TO(QUEUED) | TO(ENDED))
+/* A running key op can always meet a new map, or fail. */
+#define TO_ALWAYS (TO(WITHDRAWN) | TO(ENDED))
 
 static const uint16_t successors[] = {
     [KEY_OP_UNRESOLVED] = TO(QUEUED) | TO(ENDED),
-    [KEY_OP_QUEUED] = TO_ALWAYS,
+    [KEY_OP_QUEUED] = TO(STARTING) | TO(QUEUED) | TO(ENDED),
     [KEY_OP_STARTING] = TO_BALLOT | TO(READING),
     [KEY_OP_AWAITING_CLOCKS] = TO_ALWAYS | TO(PREPARING),
     [KEY_OP_PREPARING] = TO_ALWAYS | TO(PROPOSING) | TO(READING_PARENT) | TO(BACKING_OFF),
     [KEY_OP_READING_PARENT] = TO_ALWAYS | TO(PROPOSING),
-    [KEY_OP_PROPOSING] = TO_ALWAYS | TO_APPLIED | TO(BACKING_OFF) | TO(READING) | TO_BALLOT,
-    [KEY_OP_BACKING_OFF] = TO_ALWAYS,
-    [KEY_OP_READING] = TO_ALWAYS | TO(READING_TO_REWRITE) | TO_BALLOT | TO(AWAITING_CATCH_UP),
-    [KEY_OP_READING_TO_REWRITE] = TO_ALWAYS | TO_BALLOT | TO(AWAITING_CATCH_UP),
+    [KEY_OP_PROPOSING] =
+        TO_ALWAYS | TO_APPLIED | TO(BACKING_OFF) | TO(READING) | TO_BALLOT | TO(STARTING),
+    [KEY_OP_BACKING_OFF] = TO_ALWAYS | TO(STARTING),
+    [KEY_OP_READING] =
+        TO_ALWAYS | TO(READING_TO_REWRITE) | TO_BALLOT | TO(QUEUED) | TO(AWAITING_CATCH_UP),
+    [KEY_OP_READING_TO_REWRITE] = TO_ALWAYS | TO_BALLOT | TO(QUEUED) | TO(AWAITING_CATCH_UP),
+    [KEY_OP_WITHDRAWN] = TO(STARTING) | TO(QUEUED) | TO(ENDED),
     [KEY_OP_RETAINED] = TO(AWAITING_CATCH_UP) | TO(ENDED),
     [KEY_OP_AWAITING_CATCH_UP] = TO(AWAITING_CATCH_UP) | TO(ENDED),
     [KEY_OP_ENDED] = 0,
@@ -114,7 +117,7 @@ static void transition_to_starting(struct client *client, struct key_op *key_op,
 {
     KHO_ASSERT(key_op->replica_count > 0);
     transition(client, key_op, KEY_OP_STARTING);
-    if (!writer_needs_verdict(key_op))
+    if (!writer_needs_verdict(key_op)) /* a ledger's entry in doubt is simply put again (R8) */
         key_op->doubt = DOUBT_NONE;
     if (!kv_call_is_write(key_op->call) || key_op_in_doubt(key_op) ||
         writer_of(key_op)->must_read) {
@@ -181,7 +184,7 @@ static void on_ballot_lost(struct client *client, struct key_op *key_op, struct 
     } else if (writer_needs_verdict(key_op)) {
         /* Read at once, because the verdict is lost once the key has been written twice more. */
         transition_to_reading(client, key_op, now);
-    } else {
+    } else { /* a ledger's entry */
         replica_ops_reset(client, key_op);
         transition_to_starting(client, key_op, now);
     }
@@ -490,15 +493,15 @@ static void end_applied(struct client *client, struct key_op *key_op, struct kho
     }
 }
 
-/* The write's condition is false, because the key has the version `current`. */
+/* The write's condition is false, because the key has the version `current`. The key op keeps the
+ * record that it has read. */
 static void end_changed(struct client *client, struct key_op *key_op, struct version current)
 {
-    struct version stored = key_op->record.version;
     KHO_ASSERT(!key_op_in_doubt(key_op));
     client->observed.cas_conflicts++;
-    key_op_abort(client, key_op, KHO_ECHANGED);
+    result_set_failed_write(client, key_op, KHO_ECHANGED);
     result_set_version(key_op, current);
-    key_op->record.version = stored; /* an erasure needs the version that the replicas have */
+    transition_to_ended(client, key_op);
 }
 
 static void end_read(struct client *client, struct key_op *key_op, int status)
@@ -517,7 +520,7 @@ void key_op_abort(struct client *client, struct key_op *key_op, int status)
         end_read(client, key_op, status);
         return;
     }
-    if (key_op->replica_count > 0) { /* it has started, and has not been withdrawn */
+    if (key_op_is_running(key_op) && key_op->state != KEY_OP_WITHDRAWN) {
         note_doubt(key_op);
         writer_restore_record(key_op);
     }
@@ -575,6 +578,9 @@ void key_op_withdraw(struct client *client, struct key_op *key_op)
     if (key_op_is_running(key_op)) {
         note_doubt(key_op);
         writer_restore_record(key_op);
+        if (!(KHO_MUTATION(same_epoch) && key_op->state == KEY_OP_PROPOSING) &&
+            !(KHO_MUTATION(promises_of_one_epoch) && key_op->state == KEY_OP_PREPARING))
+            transition(client, key_op, KEY_OP_WITHDRAWN);
     }
     replica_ops_fini(client, key_op);
 }
@@ -615,8 +621,9 @@ void key_op_advance(struct client *client, struct key_op *key_op, struct kho_now
     case KEY_OP_RETAINED:
         advance_retained(client, key_op, now);
         break;
-    default: /* these states need no quorum, and their timer ends them */
-        KHO_ASSERT(key_op->state == KEY_OP_READING_PARENT || key_op->state == KEY_OP_BACKING_OFF);
+    default: /* these states need no quorum, and end with their timer or the new map */
+        KHO_ASSERT(key_op->state == KEY_OP_READING_PARENT || key_op->state == KEY_OP_BACKING_OFF ||
+                   key_op->state == KEY_OP_WITHDRAWN);
     }
 }
 

@@ -27,7 +27,7 @@ void key_op_withdraw(struct client *client, struct key_op *key_op);
  * gets a catch-up. */
 void key_op_restart(struct client *client, struct key_op *key_op, struct kho_now now);
 
-/* Examines the responses of a running key op again, as when a replica has become unavailable. */
+/* Examines the responses of a running or RETAINED key op again, as after a replica has failed. */
 void key_op_advance(struct client *client, struct key_op *key_op, struct kho_now now);
 /* Continues a running key op whose `wake_ns` (proposer.h) has come. */
 void key_op_on_timer(struct client *client, struct key_op *key_op, struct kho_now now);

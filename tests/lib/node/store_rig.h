@@ -83,7 +83,7 @@ void rig_key_locate(struct rig_key *key);
 /* Returns a value of `len` bytes generated from `seed`. The caller frees it. */
 uint8_t *rig_value(uint64_t seed, uint32_t len);
 /* Writes rig_value(seed, len), or a tombstone if `len` is RIG_TOMBSTONE, with the version counter
- * `counter`. `copy` marks it as a write-back or repair copy rather than a new write. Returns the
+ * `counter`. `copy` marks it as a repair copy rather than a new write. Returns the
  * store's status. `ret_sequence` may be NULL, or receives the sequence number of the record's
  * commit. */
 int rig_put(struct rig *rig, const struct rig_key *key, uint64_t counter, uint64_t seed,

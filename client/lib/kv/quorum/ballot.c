@@ -16,8 +16,8 @@
  * In an attested rewrite, the replicas sign their promises, and the proposal carries them
  * (proof.h). Such a promise does not block other writers, so it is never released.
  *
- * A ballot fails if no other could succeed, because too many replicas are
- * unavailable, damaged or full. */
+ * A ballot fails if no other could succeed, because too many replicas are unavailable, damaged or
+ * full. */
 #include "client/lib/kv/quorum/ballot.h"
 
 #include "client/lib/kv/quorum/draw.h"

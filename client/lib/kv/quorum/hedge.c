@@ -121,9 +121,9 @@ static uint64_t hedge_after(const struct client *client, enum replica_op_kind ki
 
 /* --- Late reads ------------------------------------------------------------------------------- */
 
-/* Returns true if reads wait to be sent on the session, and none has been moved since
- * the node last responded. Reads are moved to other replicas only once per period of silence,
- * because a read that is queued here again had no other replica to go to. */
+/* Returns true if reads wait to be sent on the session, and none has been moved since the node last
+ * responded. Reads are moved to other replicas only once per period of silence, because a read that
+ * is queued here again had no other replica to go to. */
 static bool hedge_waiting_stuck(const struct session *session)
 {
     return session->waiting_count[REPLICA_OP_READ] + session->waiting_count[REPLICA_OP_PROBE] > 0 &&

@@ -7,8 +7,7 @@
 enum reader_outcome {
     READER_SUCCEEDED,
     READER_WAITING,     /* check again after the next response */
-    READER_INTERRUPTED, /* the responses depend on a replica that is gone, so the read must restart
-                         */
+    READER_INTERRUPTED, /* a replica that has voted is gone, so the read must restart */
     READER_FAILED       /* these replicas cannot complete the read; see the key op's `error` */
 };
 
@@ -18,8 +17,7 @@ struct reader_view {
     /* `responded` has the replicas that responded, and `votes` has those that are not suspect. */
     replica_mask_t votes, responded;
     replica_mask_t pending; /* replicas that may still respond */
-    /* Replicas that reported the highest version. */
-    replica_mask_t holders;
+    replica_mask_t holders; /* replicas that reported the highest version */
 };
 
 static inline enum reader_outcome reader_fail(struct key_op *key_op, int status)

@@ -174,9 +174,8 @@ static bool writer_trace_may_be_gone(const struct client *client, const struct k
             !KHO_MUTATION(verdict_watermark));
 }
 
-/* A record's parent
- * is the value that it replaced. If another record has a parent below the write's origin, it has
- * replaced an older value, so the write has been overruled. */
+/* A record's parent is the value that it replaced. If another record has a parent below the write's
+ * origin, it has replaced an older value, so the write has been overruled. */
 enum kho_outcome writer_verdict(const struct client *client, const struct key_op *key_op)
 {
     const struct record *own = &writer_of(key_op)->own;

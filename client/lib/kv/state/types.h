@@ -71,6 +71,7 @@ enum key_op_state {
     KEY_OP_PROPOSING,          /* it has sent a record, and collects acknowledgements */
     KEY_OP_READING,            /* it looks for a chosen version */
     KEY_OP_READING_TO_REWRITE, /* it has found none for too long, and fetches the highest record */
+    KEY_OP_WITHDRAWN,          /* it has no replica ops while the map is being replaced */
     /* The key op has its result. */
     KEY_OP_RETAINED,          /* an applied write is still on its way to some replicas */
     KEY_OP_AWAITING_CATCH_UP, /* it will not reach them without a rewrite (catch_up.h) */
