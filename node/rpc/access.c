@@ -31,12 +31,12 @@ static const struct report {
                {"archive/", ROLE(AUDITOR)},
                {"backup/", ROLE(SERVICE)},
                {"mirror/", ROLE(SERVICE)},
-               {"coroutine/ledgers", ROLE(SERVICE)},
-               {"coroutine/holds", ROLE(SERVICE)},
-               {"coroutine/check", ROLE(SERVICE)},
+               {"job/ledgers", ROLE(SERVICE)},
+               {"job/holds", ROLE(SERVICE)},
+               {"job/check", ROLE(SERVICE)},
                {"directory/", ROLE(SERVICE)},
                {"volumes/", ROLE(AUDITOR)},
-               {"coroutine/receipts", ROLE(SERVICE)}};
+               {"job/receipts", ROLE(SERVICE)}};
 
 /* A right that no grant can name. It lets a service that may erase in a data set find out which
  * keys its legal holds have. */
