@@ -26,13 +26,14 @@ static json_t *answer_json(const struct stop_check *check)
     json_t *nodes = json_array();
     for (size_t i = 0; i < check->count; i++)
         json_array_append_new(nodes, json_string(check->names[i]));
-    return json_pack(
-        "{s:b, s:o, s:b, s:i, s:i, s:i, s:i, s:b, s:s?}", "ok_to_stop", check->ok, "nodes", nodes,
-        "includes_authority", stop_check_names(check, check->snapshot->authority), "partitions",
-        (int)report->partitions, "partitions_lost", (int)report->partitions_lost_if_stopped,
-        "partitions_unavailable", (int)report->partitions_unavailable, "partitions_single_copy",
-        (int)report->partitions_single_if_stopped, "probed", check->probed, "not_committing",
-        check->unproven);
+    return json_pack("{s:b, s:o, s:b, s:i, s:i, s:i, s:i, s:b, s:s?, s:s?}", "ok_to_stop",
+                     check->ok, "nodes", nodes, "includes_authority",
+                     stop_check_names(check, check->snapshot->authority), "partitions",
+                     (int)report->partitions, "partitions_lost",
+                     (int)report->partitions_lost_if_stopped, "partitions_unavailable",
+                     (int)report->partitions_unavailable, "partitions_single_copy",
+                     (int)report->partitions_single_if_stopped, "probed", check->probed,
+                     "not_committing", check->unproven, "files_lost", check->files_lost);
 }
 
 static int report_answer(const struct args *args, const struct stop_check *check)
@@ -47,6 +48,12 @@ static int report_answer(const struct args *args, const struct stop_check *check
             KHO_EUNAVAILABLE,
             "do not stop %s: %s of %s partitions are already unavailable; see 'kho status'", names,
             human_count(report->partitions_unavailable, &count), total.text);
+    else if (check->files_lost != NULL)
+        report_error(KHO_EUNAVAILABLE,
+                     "do not stop %s: node %s has lost files, and has not saved their records yet; "
+                     "wait, or move the files back; to give up its copy, run 'kho repair' and add "
+                     "--accept-lost-files",
+                     names, check->files_lost);
     else if (check->unproven != NULL)
         report_error(KHO_EUNAVAILABLE,
                      "do not stop %s: a test write was not committed by %s; check the disk and the "
@@ -97,8 +104,11 @@ static int ok_to_stop_run(const struct args *args)
         connection_refresh(connection); /* an outdated map could lack some nodes of a machine */
     struct node_names names =
         topology_select(connection->client, args->words, args->word_count, machines);
+    const struct stop_check_options options = {.probe = !args_flag(args, "no-probe"),
+                                               .accept_lost_files =
+                                                   args_flag(args, "accept-lost-files")};
     int rc = stop_check_run(&check, connection, (const char *const *)names.items, names.count,
-                            !args_flag(args, "no-probe"), &error);
+                            options, &error);
     code = rc == 0 ? report_answer(args, &check) : report_failure(&error);
     connection_close(connection);
     stop_check_fini(&check);
@@ -109,6 +119,7 @@ static int ok_to_stop_run(const struct args *args)
 static const struct option_spec ok_to_stop_options[] = {
     MACHINE_OPTION,
     {"no-probe", NULL, "Do not write test records; rely on what the nodes report."},
+    {"accept-lost-files", NULL, "Allow a node that has lost files, and may not start again."},
     {NULL, NULL, NULL},
 };
 

@@ -101,6 +101,8 @@ static unsigned shard_abilities(const struct status_query *shard, const struct m
     if (stats[STAT_readonly] != 0 || stats[STAT_disk_full] != 0 || stats[STAT_memory_full] != 0 ||
         stats[STAT_writes_stalled_ms] != 0 || stats[STAT_disk_low] != 0)
         lacks |= ABILITY_WRITE;
+    if (stats[STAT_files_lost] != 0)
+        lacks |= ABILITY_RESTART;
     if (clock_behind_ms > KHO_COUNTER_AHEAD_MS)
         lacks |= ABILITY_PROMISE | ABILITY_WRITE;
     /* To promise a ballot, a shard must write a small record (the promise mark) to its disk. A disk

@@ -17,7 +17,7 @@ struct replica_set {
     struct placements placements;
     uint32_t replicas;
     /* One mask per bit of enum ability: the replicas that have that ability. */
-    replica_mask_t respond, vote, supply, write, promise, intact;
+    replica_mask_t respond, vote, supply, write, promise, intact, restart;
     replica_mask_t working; /* the replicas that have all abilities */
     replica_mask_t stopping;
 };
@@ -62,6 +62,7 @@ static void replica_set_init(struct replica_set *set, const struct map *map,
         set->write |= bit_if(has_all(abilities, ABILITY_WRITE), k);
         set->promise |= bit_if(has_all(abilities, ABILITY_PROMISE), k);
         set->intact |= bit_if(has_all(abilities, ABILITY_INTACT), k);
+        set->restart |= bit_if(has_all(abilities, ABILITY_RESTART), k);
         set->working |= bit_if(abilities == ABILITY_ALL, k);
         set->stopping |= bit_if(nodes[set->nodes[k]].stopping, k);
     }
@@ -124,6 +125,14 @@ static bool available_without(const struct replica_set *set, replica_mask_t stop
 {
     replica_mask_t up = (replica_mask_t)~stopped;
     return can_read(set, up) && can_write(set, up);
+}
+
+/* Returns true if the set is available without `stopped`, and would not depend on replicas that
+ * have lost files. Those still serve their records, but only from the files that they have open. */
+static bool can_spare(const struct replica_set *set, replica_mask_t stopped)
+{
+    replica_mask_t sources = intact_sources(set, (replica_mask_t)~stopped);
+    return available_without(set, stopped) && (sources == 0 || (sources & set->restart) != 0);
 }
 
 bool availability_complete(const struct map *map, const struct availability_node *nodes)
@@ -226,11 +235,11 @@ static void examine(const struct replica_set *set, const struct availability_nod
     findings->unreadable |= !readable;
     findings->unwritable |= !writable;
     findings->lost_if_stopped |=
-        set->stopping != 0 && !(available && available_without(set, set->stopping));
+        set->stopping != 0 && !(available && can_spare(set, set->stopping));
     findings->no_read_quorum |= !has_read_quorum(set, all);
     findings->single_if_stopped |=
         intact_sources(set, set->stopping) != 0 &&
-        replica_mask_count(intact_sources(set, (replica_mask_t)~set->stopping)) == 1;
+        replica_mask_count(intact_sources(set, (replica_mask_t)~set->stopping) & set->restart) == 1;
     if (set->working != all)
         note_copies(set, findings);
     report->node_failures_tolerated =
@@ -241,8 +250,7 @@ static void examine(const struct replica_set *set, const struct availability_nod
         failures_tolerated(set, nodes, UNIT_ZONE, report->zone_failures_tolerated);
     for (uint32_t k = 0; k < set->count; k++) {
         struct kho_node_health *health = &node_health[set->nodes[k]];
-        health->safe_to_stop =
-            health->safe_to_stop && available && available_without(set, replica_bit(k));
+        health->safe_to_stop = health->safe_to_stop && available && can_spare(set, replica_bit(k));
         health->can_read &= (set->respond & replica_bit(k)) != 0;
     }
 }
@@ -269,12 +277,16 @@ static void count_sharing(const struct replica_set *set, const struct availabili
 static struct kho_node_health node_health_from_shards(const struct availability_node *node)
 {
     unsigned abilities = ABILITY_ALL;
-    for (uint32_t shard = 0; shard < node->shard_count; shard++)
-        abilities &= node->shards[shard].abilities;
+    bool files_lost = false;
+    for (uint32_t shard = 0; shard < node->shard_count; shard++) {
+        unsigned own = node->shards[shard].abilities;
+        abilities &= own;
+        files_lost |= own != 0 && !has_all(own, ABILITY_RESTART);
+    }
     return (struct kho_node_health){
         .can_read = has_all(abilities, ABILITY_RESPOND | ABILITY_VOTE | ABILITY_SUPPLY),
         .can_write = has_all(abilities, ABILITY_WRITE | ABILITY_PROMISE),
-        .safe_to_stop = 1,
+        .safe_to_stop = !files_lost,
     };
 }
 

@@ -14,7 +14,8 @@ enum ability {
     ABILITY_WRITE = 1 << 3,   /* it stores new keys from applications */
     ABILITY_PROMISE = 1 << 4, /* it can promise ballots (R8), if it also has ABILITY_RESPOND */
     ABILITY_INTACT = 1 << 5,  /* it has no damage marker */
-    ABILITY_ALL = (1 << 6) - 1
+    ABILITY_RESTART = 1 << 6, /* it has all its files, so its records would survive a restart */
+    ABILITY_ALL = (1 << 7) - 1
 };
 
 struct availability_shard {

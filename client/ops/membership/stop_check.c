@@ -108,7 +108,8 @@ static bool can_probe(const struct stop_check *check)
 }
 
 int stop_check_run(struct stop_check *check, struct connection *connection,
-                   const char *const *names, size_t count, bool probe, struct ops_error *error)
+                   const char *const *names, size_t count, struct stop_check_options options,
+                   struct ops_error *error)
 {
     *check = (struct stop_check){.connection = connection, .names = names, .count = count};
     int rc = query(check, &check->snapshot);
@@ -116,12 +117,18 @@ int stop_check_run(struct stop_check *check, struct connection *connection,
     for (size_t i = 0; i < count; i++)
         if (!topology_has_node(connection->client, names[i]))
             return ops_no_node(error, names[i]);
-    check->probed = rc == 0 && probe && keeps_quorums(check->snapshot) && can_probe(check);
+    check->probed = rc == 0 && options.probe && keeps_quorums(check->snapshot) && can_probe(check);
     if (check->probed)
         rc = prove_writes(check);
     if (rc != 0)
         return ops_fail(error, rc, "%s", kho_strerror(rc));
-    check->ok = keeps_quorums(check->snapshot) && check->unproven == NULL && !check->probe_failed;
+    for (size_t i = 0; i < count && !options.accept_lost_files; i++) {
+        const struct snapshot_node *node = snapshot_node(check->snapshot, names[i]);
+        if (node != NULL && node->stats[STAT_files_lost] != 0 && node->health.partitions > 0)
+            check->files_lost = names[i];
+    }
+    check->ok = keeps_quorums(check->snapshot) && check->unproven == NULL && !check->probe_failed &&
+                check->files_lost == NULL;
     return 0;
 }
 

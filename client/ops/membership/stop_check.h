@@ -12,7 +12,8 @@ struct stop_check {
     struct snapshot
         *snapshot; /* the latest survey; its availability assumes that the named nodes stop */
     bool probed, probe_failed;
-    char *unproven; /* the needed nodes that did not commit the probe, as "a,b", or NULL */
+    char *unproven;         /* the needed nodes that did not commit the probe, as "a,b", or NULL */
+    const char *files_lost; /* a named node that must first save its records, or NULL */
     const char *const *names; /* borrowed from the caller of stop_check_run() */
     size_t count;
     /* The rest is private. */
@@ -20,11 +21,16 @@ struct stop_check {
     struct waited_status flush;
 };
 
-/* Checks the `count` named nodes. If `probe` is set, the other nodes must also commit a test write.
- * Returns 0 if there is an answer, OPS_ENONODE, or an error of kho_health(). In every case, call
- * stop_check_fini(). */
+struct stop_check_options {
+    bool probe;             /* the other nodes must also commit a test write */
+    bool accept_lost_files; /* the named nodes may lose the records of files that were removed */
+};
+
+/* Checks the `count` named nodes. Returns 0 if there is an answer, OPS_ENONODE, or an error of
+ * kho_health(). In every case, call stop_check_fini(). */
 int stop_check_run(struct stop_check *check, struct connection *connection,
-                   const char *const *names, size_t count, bool probe, struct ops_error *error);
+                   const char *const *names, size_t count, struct stop_check_options options,
+                   struct ops_error *error);
 /* Returns true if the node, which may be NULL, is one of those passed to stop_check_run(). */
 bool stop_check_names(const struct stop_check *check, const struct snapshot_node *node);
 void stop_check_fini(struct stop_check *check);

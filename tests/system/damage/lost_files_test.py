@@ -80,6 +80,25 @@ def test_a_loss_is_reported_until_the_file_is_back(clusters):
     members.kho("verify", "--deep")
 
 
+def test_a_node_that_has_lost_files_is_neither_stopped_nor_relied_on(clusters):
+    members = clusters.loopback()
+    a, b, _ = members
+
+    def ask(*args, expect):
+        return members.kho("node", "ok-to-stop", *args, expect=expect)
+
+    os.unlink(os.path.join(a.data, "node"))
+    wait_for("the report", lambda: findings(members, "files_lost"))
+    assert "node a has lost files" in ask("a", expect=3).text
+    assert [node["safe_to_stop"] for node in members.kho(*STATUS, "--json", expect=8).json()["nodes"]] == [
+        False, True, True]
+    ask("a", "--accept-lost-files", expect=0)
+    assert "only one intact copy" in ask("c", expect=0).text
+    os.unlink(os.path.join(b.data, "node"))
+    wait_for("the second report", lambda: members.status()["b"]["stats"]["files_lost"])
+    ask("c", "--accept-lost-files", expect=3)
+
+
 @pytest.mark.guard
 def test_the_warnings_of_a_start_reach_the_status(clusters):
     in_memory = tempfile.mkdtemp(dir="/dev/shm")
