@@ -63,7 +63,8 @@ struct pass {
     struct set earlier; /* the reminders from before this pass */
     struct found **records;
     size_t record_count;
-    int status; /* 0, or the error that has ended the pass */
+    unsigned retries; /* since the last request that succeeded */
+    int status;       /* 0, or the error that has ended the pass */
 };
 
 static void failure_note(struct pass *pass, int status, struct object_name name)
@@ -87,6 +88,25 @@ static bool pass_continues(struct pass *pass)
     const struct sweep_options *options = pass->collector.options;
     if (pass->status == 0 && !options->proceed(pass->collector.result, options->arg))
         pass->status = KHO_ECANCELED;
+    return pass->status == 0;
+}
+
+static void pass_pause(struct pass *pass, uint64_t until_ns)
+{
+    for (uint64_t now_ns; pass_continues(pass) && (now_ns = clock_ns()) < until_ns;)
+        usleep((useconds_t)kho_min((until_ns - now_ns) / 1000 + 1, PAUSE_SLICE_US));
+}
+
+/* Returns true, after a pause, if a request that has ended with `status` must be repeated. A
+ * listing can take weeks, and one that fails starts again from the beginning. */
+static bool pass_retries(struct pass *pass, int status)
+{
+    if (!kho_error_is_retryable(status) || status == KHO_ECOLLECTIONGONE ||
+        pass->retries == pass->collector.options->retries) {
+        pass->retries = 0;
+        return false;
+    }
+    pass_pause(pass, clock_ns() + pass->retries++ * UINT64_C(1000000000));
     return pass->status == 0;
 }
 
@@ -239,8 +259,7 @@ static void pass_throttle(struct pass *pass, uint64_t begun_ns, uint64_t bytes)
     uint64_t until_ns =
         begun_ns +
         (uint64_t)(1e9 * (double)bytes / (double)(rate != 0 ? rate : DEFAULT_BYTES_PER_SECOND));
-    for (uint64_t now_ns; pass_continues(pass) && (now_ns = clock_ns()) < until_ns;)
-        usleep((useconds_t)kho_min((until_ns - now_ns) / 1000 + 1, PAUSE_SLICE_US));
+    pass_pause(pass, until_ns);
 }
 
 /* Lists and sweeps a group, or the whole collection if `group` is NULL. It starts at `cursor`, and
@@ -257,6 +276,10 @@ static int listing_sweep(struct pass *pass, const struct kho_item *group, struct
         uint64_t begun_ns = clock_ns(), bytes_before = pass->collector.result->bytes;
         struct kho_completion page;
         (void)object_call(&pass->collector.store, request, &page);
+        if (pass_retries(pass, page.status)) {
+            kho_completions_release(&page, 1);
+            continue;
+        }
         status = page.status < 0 ? page.status : 0;
         for (size_t i = 0; status == 0 && i < page.count; i++)
             status = record_add(pass, &page.records[i]);
@@ -310,7 +333,10 @@ static int full_pass(struct pass *pass)
         *position = (struct sweep_position){.collection = state->id};
     state->full_due_ms = pass->begun_ms + FULL_INTERVAL_MS;
     kho_feed_cursor_init(KHO_FEED_FROM_NOW, 0, 1, &state->cursor);
-    int status = object_feed_round(&pass->collector.store, &state->cursor, change_ignore, NULL);
+    int status;
+    do
+        status = object_feed_round(&pass->collector.store, &state->cursor, change_ignore, NULL);
+    while (pass_retries(pass, status));
     if (status == 0)
         status = listing_sweep(pass, NULL, &position->cursor);
     if (status != 0 || pass->status != 0 || resumed)

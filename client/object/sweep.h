@@ -37,6 +37,7 @@ struct sweep_options {
     uint64_t upload_grace_ms;   /* the age at which an unfinished upload is aborted */
     uint64_t bytes_per_second;  /* of listed values, as in struct kho_repair_options */
     bool dry_run;               /* only count what would be deleted and aborted */
+    unsigned retries;           /* of a page that fails transiently; retry N waits N - 1 seconds */
     struct sweep_position from; /* the position of an interrupted pass to continue, or zero */
     /* Is called often during a pass. If it returns false, the pass ends with KHO_ECANCELED. */
     bool (*proceed)(const struct sweep_result *so_far, void *arg);

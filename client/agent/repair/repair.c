@@ -53,7 +53,8 @@ enum {
     RELEASE_TIMEOUT_MS = 1000,
     DEFAULT_INTERVAL_MS = 5000,
     EXPIRY_INTERVAL_MS = 3600000,
-    SETTLE_MS = 100, /* the time between comparisons of replicas that differ */
+    PAGE_RETRIES = 60, /* of the expiry and the sweep; the pauses add up to half an hour */
+    SETTLE_MS = 100,   /* the time between comparisons of replicas that differ */
     REPLACE_RETRY_MS = 60000,
     REPLACE_MIN_INTERVALS = 6, /* minimum --auto-replace delay, in multiples of --interval */
     REPLACE_MIN_MS = 6000,
@@ -638,6 +639,7 @@ static void start_watching(struct repaird *repaird)
     struct kho_cluster_info info;
     struct small_text time;
     repaird->expiry.only = repaird->sweeper.wanted.only = repaird->options.collection;
+    repaird->expiry.retries = repaird->sweeper.wanted.retries = PAGE_RETRIES;
     repaird->expiry.report = on_expiry;
     repaird->expiry.owner = repaird;
     expiry_init(&repaird->expiry, repaird->connection);

@@ -74,7 +74,8 @@ void record_sweep_ended(struct record *record, const struct sweep_result *result
         return;
     /* A sweep that has nothing to report waits for the record's next regular write. */
     record->written &= result->status == 0 && result->deleted == 0 && counts->sweep_failures == 0;
-    counts->sweep = (struct pass_progress){0};
+    if (result->status == 0 || result->collections > 0)
+        counts->sweep = (struct pass_progress){0};
     counts->objects_broken = result->broken;
     counts->sweep_failures = result->status != 0 ? counts->sweep_failures + 1 : 0;
     if (result->status == 0)

@@ -42,7 +42,7 @@ void record_ended(struct record *record, int status, uint64_t now_at_ms);
 /* Records the end of an expiry pass. A cancelled pass is neither a success nor a failure, and
  * remains unfinished. */
 void record_expiry_ended(struct record *record, int status, uint64_t deleted, uint64_t now_at_ms);
-/* The same for a sweep. */
+/* The same for a sweep. One that fails before its first collection also remains unfinished. */
 void record_sweep_ended(struct record *record, const struct sweep_result *result,
                         uint64_t now_at_ms);
 /* Returns true if the record should be written now. If `writes_accepted` is false, some node

@@ -13,7 +13,7 @@
  * reads that collection in parts, each through a feed, and remembers which parts are done.
  *
  * Failure: a record that cannot be read or deleted is counted, and is left for the next pass. If a
- * page fails, the pass continues with the next part or collection. */
+ * page fails despite its retries, the pass continues with the next part or collection. */
 #include "client/ops/repair/expiry.h"
 
 #include <errno.h>
@@ -111,6 +111,18 @@ static void page_end(struct expiry *expiry, int status)
     expiry->report(expiry);
 }
 
+/* Returns true if a page that has ended with `status` will be fetched again. */
+static bool page_retry(struct expiry *expiry, int status)
+{
+    if (status == 0)
+        expiry->retried = 0;
+    if (!kho_error_is_retryable(status) || expiry->cancelled || expiry->retried == expiry->retries)
+        return false;
+    expiry->call = 0;
+    uv_timer_start(&expiry->timer, on_timer, expiry->retried++ * UINT64_C(1000), 0);
+    return true;
+}
+
 static void count_failure(struct expiry *expiry, int status)
 {
     expiry->result.failed++;
@@ -179,6 +191,8 @@ static void on_page(struct kho *client, int status, const struct kho_result *res
     /* The collection may have been dropped or renamed, or its expiry may have been turned off. */
     bool wanted = settings != NULL && settings->id == expiry->position.collection &&
                   strcmp(settings->name, expiry->name) == 0;
+    if (wanted && page_retry(expiry, status))
+        return;
     expiry->scan_ended = done != 0 || !wanted;
     if (wanted && status == 0 && !expiry->cancelled)
         delete_expired(expiry, settings, results, count);
@@ -296,6 +310,7 @@ int expiry_start(struct expiry *expiry)
     expiry->result = (struct expiry_result){.status = 0};
     expiry->idle = expiry->cancelled = false;
     expiry->begun_ms = now_ms(expiry);
+    expiry->retried = 0;
     expiry->parts = RESUMED_PARTS;
     expiry->position.part %= RESUMED_PARTS;
     expiry->scan_ended = true;

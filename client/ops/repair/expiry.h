@@ -32,6 +32,7 @@ struct expiry {
     /* The owner sets these members. It may change `bytes_per_second` at any time. */
     const char *only;          /* the one collection to examine, or NULL for all; borrowed */
     uint64_t bytes_per_second; /* as in struct kho_repair_options */
+    unsigned retries;          /* of a page that fails transiently; retry N waits N - 1 seconds */
     bool dry_run;              /* count the expired records, but delete none */
     /* NULL, or for a dry run of `only`, the settings to assume instead of its own; borrowed. */
     const struct kho_collection_info *assumed;
@@ -50,7 +51,8 @@ struct expiry {
     uv_timer_t timer; /* starts the next page */
     uint64_t time_ms; /* the cluster time when the pass began */
     uint64_t begun_ms, page_begun_ms, page_bytes;
-    unsigned parts; /* into how many parts the current collection is divided */
+    unsigned parts;   /* into how many parts the current collection is divided */
+    unsigned retried; /* the retries since the last page that succeeded */
     char name[65];
     struct kho_scan *scan; /* one of these two reads the current collection */
     struct kho_feed *feed;

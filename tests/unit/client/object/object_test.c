@@ -27,7 +27,14 @@ struct stored {
     uint64_t counter;
 };
 
-enum fault { FAULT_NONE, FAULT_REFUSED, FAULT_DOUBT_APPLIED, FAULT_DOUBT_LOST, FAULT_UNDECIDABLE };
+enum fault {
+    FAULT_NONE,
+    FAULT_REFUSED,
+    FAULT_DOUBT_APPLIED,
+    FAULT_DOUBT_LOST,
+    FAULT_UNDECIDABLE,
+    FAULT_TIMEOUT
+};
 
 static struct cluster {
     struct stored *records[RECORDS_MAX];
@@ -133,8 +140,8 @@ static void listing_perform(const struct kho_request *request, struct kho_result
 static struct kho_completion request_perform(const struct kho_request *request, enum fault fault)
 {
     struct kho_completion done = {.tag = request->tag};
-    if (fault == FAULT_REFUSED) {
-        done.status = KHO_ENOSPACE;
+    if (fault == FAULT_REFUSED || fault == FAULT_TIMEOUT) {
+        done.status = fault == FAULT_REFUSED ? KHO_ENOSPACE : KHO_EDEADLINE;
     } else if (request->operation == KHO_OP_COLLECTIONS ||
                request->operation == KHO_OP_COLLECTIONS_GRANTED) {
         done.collections = &cluster.collection;
@@ -298,6 +305,7 @@ static struct sweep_result pass(struct sweep *sweep, uint64_t grace_ms, uint64_t
     const struct sweep_options options = {.grace_ms = grace_ms,
                                           .upload_grace_ms = upload_grace_ms,
                                           .bytes_per_second = KHO_RATE_UNLIMITED,
+                                          .retries = 1,
                                           .proceed = always};
     struct sweep fresh = {NULL};
     struct sweep_result result;
@@ -516,6 +524,20 @@ static void test_a_busy_name(void **state)
     sweep_fini(&sweep);
 }
 
+/* A full pass continues after a timeout of its feed (request 2) or of its listing (request 3). */
+static void test_a_page_of_a_sweep_times_out(void **state)
+{
+    for (unsigned request = 2; request <= 3; request++) {
+        reset(state);
+        assert_int_equal(put(20000), 0);
+        assert_int_equal(put(1), 0);
+        cluster.at = cluster.requests + request;
+        cluster.fault = FAULT_TIMEOUT;
+        sweep_all();
+        assert_int_equal(live_count(), 1);
+    }
+}
+
 static void test_copies_are_not_swept(void **state)
 {
     (void)state;
@@ -581,6 +603,7 @@ int main(void)
                                        TEST(test_a_change_precedes_each_request_of_a_sweep),
                                        TEST(test_grace_periods),
                                        TEST(test_a_busy_name),
+                                       TEST(test_a_page_of_a_sweep_times_out),
                                        TEST(test_copies_are_not_swept),
                                        TEST(test_broken_objects),
                                        TEST(test_the_protocol_agrees_on_the_keys)};

@@ -85,10 +85,23 @@ static void test_expiry_failures(void **state)
     assert_int_equal(record_get(&record, "host:1", 77).expiry_failures, 0);
 }
 
+/* A sweep that cannot start keeps the position of the interrupted one. */
+static void test_sweep_fails_to_start(void **state)
+{
+    struct record record = {0};
+    (void)state;
+    record_pass_reached(&record.counts.sweep, 7, &(struct kho_cursor){{1}}, 10);
+    record_sweep_ended(&record, &(struct sweep_result){.status = KHO_EDEADLINE}, 20);
+    assert_int_equal(record.counts.sweep.begun_at_ms, 10);
+    assert_int_equal(record.counts.sweep_failures, 1);
+    record_sweep_ended(&record, &(struct sweep_result){.collections = 1}, 30);
+    assert_int_equal(record.counts.sweep.begun_at_ms, 0);
+}
+
 int main(void)
 {
-    const struct CMUnitTest tests[] = {cmocka_unit_test(test_states),
-                                       cmocka_unit_test(test_refused),
-                                       cmocka_unit_test(test_expiry_failures)};
+    const struct CMUnitTest tests[] = {
+        cmocka_unit_test(test_states), cmocka_unit_test(test_refused),
+        cmocka_unit_test(test_expiry_failures), cmocka_unit_test(test_sweep_fails_to_start)};
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

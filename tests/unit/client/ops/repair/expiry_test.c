@@ -25,6 +25,8 @@ static const struct kho_result page[] = {
 static struct library {
     struct kho_collection_info collections[2];
     int page_status; /* of the first collection's pages */
+    bool flaky;      /* every other request for a page times out */
+    unsigned requests;
     int del_status;
     void (*after_del)(void);
     unsigned pages;
@@ -115,7 +117,9 @@ void connection_wait(struct connection *connection, const bool *done)
                                              {.status = library.del_status}};
         library.scan_cb = NULL;
         library.del_cb = NULL;
-        if (calls.scan_cb != NULL) {
+        if (calls.scan_cb != NULL && library.flaky && library.requests++ % 2 == 0) {
+            calls.scan_cb(NULL, KHO_EDEADLINE, NULL, 0, 0, &expiry);
+        } else if (calls.scan_cb != NULL) {
             int status = library.first_collection ? library.page_status : 0;
             calls.scan_cb(NULL, status, page, status == 0 ? KHO_COUNT_OF(page) : 0,
                           ++library.pages == PAGES, &expiry);
@@ -147,7 +151,8 @@ static int reset(void **state)
     library =
         (struct library){.collections = {{.name = "first", .id = 3, .retention_s = RETENTION_S},
                                          {.name = "second", .id = 8, .expiry = 1}}};
-    expiry = (struct expiry){.bytes_per_second = KHO_RATE_UNLIMITED, .report = ignore_report};
+    expiry = (struct expiry){
+        .bytes_per_second = KHO_RATE_UNLIMITED, .retries = 1, .report = ignore_report};
     return 0;
 }
 
@@ -196,6 +201,16 @@ static void test_failed_page(void **state)
     assert_string_equal(expiry.result.collection, "first");
 }
 
+/* A page that fails transiently is fetched again, so the pass skips nothing. */
+static void test_retried_pages(void **state)
+{
+    (void)state;
+    library.flaky = true;
+    run_pass();
+    assert_string_equal(library.deleted, "aabb");
+    assert_int_equal(expiry.result.status, 0);
+}
+
 static void end_retention(void)
 {
     library.collections[0].retention_s = 0;
@@ -231,6 +246,7 @@ int main(void)
         cmocka_unit_test_setup(test_policies, reset),
         cmocka_unit_test_setup(test_changed, reset),
         cmocka_unit_test_setup(test_failed_page, reset),
+        cmocka_unit_test_setup(test_retried_pages, reset),
         cmocka_unit_test_setup(test_policy_ends, reset),
         cmocka_unit_test_setup(test_cancel, reset),
     };
