@@ -8,6 +8,7 @@
  * - a third ("other") placement. It replaces the new one in the joint map because the joining node
  *   has died, or it starts a new change after a cancelled one;
  * - the same replicas joining a second time;
+ * - puts, rewrites and gets (clients.h);
  * - nodes and clients that adopt maps at their own time, and clients that return to an older map;
  * - commits that are in flight when a node stores a newer map, and late messages of an older map;
  * - one or two admins, who list old replicas, copy, commit the end of the change, and may die;
@@ -37,15 +38,131 @@
  * map;
  * - client/lib/admin/membership/membership_edit.c: cancels a change, and keeps the old placement
  * beside a third one. */
-#include "tests/model/mapchange.h"
+#include "tests/model/clients.h"
+
+enum { NODES = 6, MAJORITY = 2, ADMINS = 2 };
+
+/* The maps. Of two maps with the same epoch, at most one is committed. */
+enum {
+    OLD_ALONE,
+    JOINT,
+    JOINT_RAISED,
+    NEW_ALONE,
+    CANCELLED,
+    JOINT_OTHER,
+    OTHER_ALONE,
+    OTHER_CANCELLED,
+    MAPS
+};
+/* The placements, as bits. OTHER is a third placement, which replaces NEW before the change to NEW
+ * is complete. */
+enum { OLD = 1, NEW = 2, OTHER = 4 };
+
+enum mapchange_clause {
+    JOINT_PROMISES,
+    JOINT_WRITE,
+    JOINT_READ,
+    JOINT_REWRITE,
+    FENCE,
+    FENCE_BOTH,
+    LIST_FENCED,
+    COPY_FROM_TWO,
+    FINISH_MAJORITY,
+    COUNT_IN_EPOCH,
+    LOWER_REFUSED,
+    HIGHER_REFUSED,
+    LATE_NOT_ACKED,
+    DOMINATE_OLD,
+    ONE_AUTHORITY,
+    OLD_STAYS,
+    SAME_PLACEMENT,
+    SAME_JOIN
+};
+
+struct mapchange_bounds {
+    uint8_t puts, rewrites, admins, admin_deaths, damages;
+    bool disjoint;  /* all three replicas are replaced, instead of one */
+    bool preloaded; /* two old replicas acknowledged a record before the start */
+    /* A node accepts a write in one step and makes it durable in a later one. At most one commit in
+     * the cluster is between these steps. */
+    bool commit_in_flight;
+    bool cancel;          /* the change may be cancelled */
+    bool damage_any;      /* any replica may be damaged, not only a new one */
+    bool starts_joint;    /* all nodes start with the joint map */
+    bool starts_copied;   /* as `starts_joint`, and all copying is already done */
+    bool third_placement; /* OTHER may replace the new placement, also after a cancellation */
+    /* The change was cancelled after all copying, and may restart with the same replicas. */
+    bool rejoin;
+};
+
+struct node {
+    struct replica replica;
+    uint8_t member_of; /* bits of the placements that it is in; 0 if the scenario does not use it */
+    uint8_t map;
+    uint8_t damaged;        /* it responds "unknown" */
+    uint8_t listed_by;      /* bit per admin that has listed it */
+    uint8_t known_complete; /* bit per admin that knows that it has at least the listed version */
+};
+
+struct state {
+    struct clients clients;
+    struct node nodes[NODES];
+    uint8_t highest_listed[ADMINS]; /* the highest version that the admin listed */
+    uint8_t listed_promise[ADMINS]; /* the highest promise of those replicas */
+    uint8_t committed;              /* bit per committed map */
+    uint8_t admin_deaths, damages;
+    uint8_t old_replaced; /* the joint map pairs OTHER with NEW instead of OLD */
+    uint8_t node_names[NODES];
+    uint8_t admins[ADMINS];
+};
+
+static const char *const map_names[MAPS] = {
+    "old", "joint", "raised joint", "new", "cancelled", "other joint", "other", "other cancelled"};
+static const uint8_t epochs[MAPS] = {0, 1, 2, 3, 3, 4, 5, 5};
+static const struct {
+    uint8_t previous, current;
+} placements[MAPS] = {
+    [OLD_ALONE] = {OLD, OLD},       [JOINT] = {OLD, NEW},          [JOINT_RAISED] = {OLD, NEW},
+    [NEW_ALONE] = {NEW, NEW},       [CANCELLED] = {OLD, OLD},      [JOINT_OTHER] = {OLD, OTHER},
+    [OTHER_ALONE] = {OTHER, OTHER}, [OTHER_CANCELLED] = {OLD, OLD}};
+
+static bool is_joint(uint32_t map)
+{
+    return placements[map].previous != placements[map].current;
+}
+
+static uint8_t placement_before(const struct state *s, uint32_t map)
+{
+    return map == JOINT_OTHER && s->old_replaced ? NEW : placements[map].previous;
+}
+
+static bool is_member(const struct state *s, const struct node *node, uint32_t map)
+{
+    return (node->member_of & (placement_before(s, map) | placements[map].current)) != 0;
+}
+
+static bool is_committed(const struct state *s, uint32_t map)
+{
+    return (s->committed >> map & 1) != 0;
+}
+
+/* Returns true if the node serves a request under this map (node/server/dispatch.c). */
+static bool serves(struct search *search, const struct node *node, uint32_t map)
+{
+    if (node->map == map)
+        return true;
+    if (epochs[node->map] > epochs[map])
+        return !search_enabled(search, LOWER_REFUSED);
+    return epochs[node->map] < epochs[map] && !search_enabled(search, HIGHER_REFUSED);
+}
 
 static const struct clause mapchange_clauses[] = {
-    [JOINT_QUERY] = {"joint-query", "a version query needs a majority in both placements",
-                     "versions", NULL},
+    [JOINT_PROMISES] = {"joint-promises", "a ballot needs promises in both placements", "versions",
+                        NULL},
     [JOINT_WRITE] = {"joint-write", "a write needs a majority in both placements", "replace", NULL},
     [JOINT_READ] = {"joint-read", "a read needs a majority in both placements", "replace", NULL},
-    [JOINT_WRITE_BACK] = {"joint-write-back", "a write-back needs a majority in both placements",
-                          "reads", NULL},
+    [JOINT_REWRITE] = {"joint-rewrite", "a rewrite needs a majority in both placements", "rewrite",
+                       NULL},
     [FENCE] = {"fence", "old replicas are listed while they hold the joint map", "replace", NULL},
     [FENCE_BOTH] = {"fence-both", "every listed replica holds the joint map, not just one of them",
                     "replace", NULL},
@@ -82,49 +199,92 @@ static const struct clause mapchange_clauses[] = {
                    "again", NULL},
 };
 
+#define BOUNDS(...) (&(struct mapchange_bounds){__VA_ARGS__})
+
 static const struct scenario mapchange_scenarios[] = {
-    {"replace", "one replica is replaced: 1 put, 1 get, an admin dies",
-     &(struct mapchange_bounds){.puts = 1, .gets = 1, .admins = 1, .admin_deaths = 1}},
-    {"flight", "one replica is replaced: 1 put, 1 get, a commit in flight",
-     &(struct mapchange_bounds){.puts = 1, .gets = 1, .admins = 1, .commit_in_flight = true}},
-    {"reads", "one replica is replaced: 1 put, 2 gets",
-     &(struct mapchange_bounds){.puts = 1, .gets = 2, .admins = 1}},
-    {"versions", "all are replaced: an acknowledged record, 1 put with a version query",
-     &(struct mapchange_bounds){.puts = 1, .admins = 1, .disjoint = true, .preloaded = true}},
-    {"admins", "two admins: 1 put, 1 get",
-     &(struct mapchange_bounds){.puts = 1, .gets = 1, .admins = 2}},
-    {"cancel",
-     "two admins, of whom one may die, the change may be cancelled: 1 put with a version query",
-     &(struct mapchange_bounds){
-         .puts = 1, .admins = 2, .admin_deaths = 1, .preloaded = true, .cancel = true}},
-    {"disjoint", "all are replaced: an acknowledged record, 1 get, 2 admins",
-     &(struct mapchange_bounds){.gets = 1, .admins = 2, .disjoint = true, .preloaded = true}},
-    {"damage", "all are replaced, and a new replica loses the record: 1 get",
-     &(struct mapchange_bounds){
-         .gets = 1, .admins = 1, .damages = 1, .disjoint = true, .preloaded = true}},
-    {"any-damage",
-     "one replica is replaced, any may lose the record: an acknowledged record, 2 gets",
-     &(struct mapchange_bounds){
-         .gets = 2, .admins = 1, .damages = 1, .preloaded = true, .damage_any = true}},
-    {"rivals", "all is copied; one admin finishes, another cancels: 1 put, 1 get",
-     &(struct mapchange_bounds){
-         .puts = 1, .gets = 1, .admins = 1, .cancel = true, .starts_copied = true}},
-    {"other", "all is copied, and the joining node is replaced: 1 put, 1 get",
-     &(struct mapchange_bounds){
-         .puts = 1, .gets = 1, .admins = 1, .starts_copied = true, .third_placement = true}},
-    {"stays",
-     "the joining node is replaced, or the change is cancelled and restarted: a record, 1 get",
-     &(struct mapchange_bounds){.gets = 1,
-                                .admins = 1,
-                                .preloaded = true,
-                                .starts_joint = true,
-                                .cancel = true,
-                                .third_placement = true}},
-    {"again", "all is copied, and the change is cancelled and repeated: 1 put, 1 get",
-     &(struct mapchange_bounds){.puts = 1, .gets = 1, .admins = 1, .rejoin = true}},
-    {"back", "one replica is replaced, clients go back to an older map, too: 1 put, 1 get",
-     &(struct mapchange_bounds){.puts = 1, .gets = 1, .admins = 1, .older_maps = true}},
+    {"replace", "one replica is replaced: a put, an admin dies",
+     BOUNDS(.puts = 1, .admins = 1, .admin_deaths = 1)},
+    {"flight", "one replica is replaced: a put, a commit in flight",
+     BOUNDS(.puts = 1, .admins = 1, .commit_in_flight = true)},
+    {"rewrite", "one replica is replaced: a put, a rewrite",
+     BOUNDS(.puts = 1, .rewrites = 1, .admins = 1)},
+    {"versions", "all are replaced: an acknowledged record, a rewrite",
+     BOUNDS(.rewrites = 1, .admins = 1, .disjoint = true, .preloaded = true)},
+    {"admins", "two admins: a put", BOUNDS(.puts = 1, .admins = 2)},
+    {"cancel", "two admins, of whom one may die, the change may be cancelled: a record, a rewrite",
+     BOUNDS(.rewrites = 1, .admins = 2, .admin_deaths = 1, .preloaded = true, .cancel = true)},
+    {"disjoint", "all are replaced: an acknowledged record, two admins",
+     BOUNDS(.admins = 2, .disjoint = true, .preloaded = true)},
+    {"damage", "all are replaced, and a new replica loses the record",
+     BOUNDS(.admins = 1, .damages = 1, .disjoint = true, .preloaded = true)},
+    {"any-damage", "one replica is replaced, any may lose the record: a record, a rewrite",
+     BOUNDS(.rewrites = 1, .admins = 1, .damages = 1, .preloaded = true, .damage_any = true)},
+    {"rivals", "all is copied; one admin finishes, another cancels: a put",
+     BOUNDS(.puts = 1, .admins = 1, .cancel = true, .starts_copied = true)},
+    {"other", "all is copied, and the joining node is replaced: a put",
+     BOUNDS(.puts = 1, .admins = 1, .starts_copied = true, .third_placement = true)},
+    {"stays", "the joining node is replaced, or the change is cancelled and restarted: a record",
+     BOUNDS(.admins = 1, .preloaded = true, .starts_joint = true, .cancel = true,
+            .third_placement = true)},
+    {"again", "all is copied, and the change is cancelled and repeated: a put",
+     BOUNDS(.puts = 1, .admins = 1, .rejoin = true)},
 };
+
+/* --- Clients ---------------------------------------------------------------------------------- */
+
+/* A quorum has a majority in both placements of the map. Without its clause, either one will do. */
+static bool is_quorum(const struct view *view, enum quorum quorum, uint32_t map, uint32_t votes,
+                      uint32_t responded)
+{
+    static const uint8_t clauses[] = {[FOR_PROMISES] = JOINT_PROMISES,
+                                      [FOR_READ] = JOINT_READ,
+                                      [FOR_PUT] = JOINT_WRITE,
+                                      [FOR_REWRITE] = JOINT_REWRITE};
+    const struct state *s = (const struct state *)view->state;
+    uint32_t previous = 0, current = 0;
+    KHO_ASSERT(votes == responded); /* no replica is suspect */
+    for (uint32_t i = 0; i < NODES; i++) {
+        if ((votes >> i & 1) == 0)
+            continue;
+        previous += (s->nodes[i].member_of & placement_before(s, map)) != 0;
+        current += (s->nodes[i].member_of & placements[map].current) != 0;
+    }
+    if (quorum == FOR_COPIES)
+        return previous >= MAJORITY;
+    return search_enabled(view->search, clauses[quorum])
+               ? previous >= MAJORITY && current >= MAJORITY
+               : previous >= MAJORITY || current >= MAJORITY;
+}
+
+static void client_steps(struct search *search, const struct state *s)
+{
+    const struct mapchange_bounds *bounds = search_bounds(search);
+    struct view view = {.search = search,
+                        .state = &s->clients,
+                        .state_size = sizeof *s,
+                        .node_size = sizeof s->nodes[0],
+                        .node_count = NODES,
+                        .node_names = s->node_names,
+                        .map_names = map_names,
+                        .puts = bounds->puts,
+                        .rewrites = bounds->rewrites,
+                        .commits = bounds->commit_in_flight,
+                        .mixes_maps = !search_enabled(search, COUNT_IN_EPOCH),
+                        .maps = s->committed,
+                        .is_quorum = is_quorum};
+    for (uint32_t i = 0; i < NODES; i++) {
+        const struct node *node = &s->nodes[i];
+        view.silent |= (uint32_t)node->damaged << i;
+        for (uint32_t map = 0; map < MAPS; map++) {
+            if (!is_committed(s, map) || !is_member(s, node, map))
+                continue;
+            view.serving[map] |= (uint32_t)serves(search, node, map) << i;
+            if (epochs[node->map] <= epochs[map] || !search_enabled(search, LATE_NOT_ACKED))
+                view.acking[map] |= 1u << i;
+        }
+    }
+    clients_steps(&view);
+}
 
 /* --- Nodes ------------------------------------------------------------------------------------ */
 
@@ -141,19 +301,18 @@ static void repair_steps(struct search *search, const struct state *s, uint32_t 
     for (uint32_t set = holders; set != 0; set = (set - 1) & holders) {
         struct state next = *s;
         uint32_t others = 0;
-        uint8_t highest = s->nodes[i].version;
+        uint8_t highest = s->nodes[i].replica.version;
         for (uint32_t k = 0; k < NODES; k++) {
             if ((set >> k & 1) == 0)
                 continue;
             others += (s->nodes[k].member_of & placement) != 0;
-            highest = (uint8_t)kho_max(highest, s->nodes[k].version);
+            highest = (uint8_t)kho_max(highest, s->nodes[k].replica.version);
         }
-        if (others != MAJORITY)
+        if (others != MAJORITY || !clients_copy(&s->clients, highest, &next.nodes[i].replica))
             continue;
-        next.nodes[i].version = highest;
         next.nodes[i].damaged = 0;
         search_step(search, &next, "n%d is repaired, has version %d, and responds again",
-                    s->node_names[i], highest);
+                    s->node_names[i], next.nodes[i].replica.version);
     }
 }
 
@@ -171,17 +330,17 @@ static void node_steps(struct search *search, const struct state *s, uint32_t i)
         /* A replica that joins again discards its earlier data. */
         if (is_committed(s, CANCELLED) && (node->member_of & OLD) == 0 &&
             epochs[node->map] < epochs[JOINT_OTHER] && epochs[map] >= epochs[JOINT_OTHER])
-            next.nodes[i].version = 0;
+            next.nodes[i].replica.version = 0;
         search_step(search, &next, "n%d stores the %s map", s->node_names[i], map_names[map]);
     }
-    if ((node->member_of == NEW || bounds->damage_any) && node->version != 0 &&
+    if ((node->member_of == NEW || bounds->damage_any) && node->replica.version != 0 &&
         node->map == JOINT && s->damages < bounds->damages) {
         struct state next = *s;
         next.damages++;
-        next.nodes[i].version = 0;
+        next.nodes[i].replica.version = 0;
         next.nodes[i].damaged = true;
         search_step(search, &next, "n%d loses version %d, and is marked as damaged",
-                    s->node_names[i], node->version);
+                    s->node_names[i], node->replica.version);
     }
     if (node->damaged && (node->map == JOINT_RAISED || node->map == NEW_ALONE))
         repair_steps(search, s, i);
@@ -250,12 +409,14 @@ static void admin_copy_steps(struct search *search, const struct state *s, uint3
         if ((node->member_of & placement) == 0)
             continue;
         complete += (node->known_complete & bit) != 0;
-        if ((node->known_complete & bit) != 0 || !serves_joint(search, s, i))
+        if ((node->known_complete & bit) != 0 || !serves_joint(search, s, i) ||
+            !clients_copy(&s->clients, version, &node->replica))
             continue;
         node->known_complete |= bit;
-        node_store(node, version);
-        search_step(search, &next, "admin %d copies version %d to n%d", s->admins[admin], version,
-                    s->node_names[i]);
+        /* R8.9; ballots.c shows why the promises must be passed on. */
+        node->replica.promise = (uint8_t)kho_max(node->replica.promise, s->listed_promise[admin]);
+        search_step(search, &next, "admin %d copies version %d to n%d", s->admins[admin],
+                    node->replica.version, s->node_names[i]);
     }
     if (complete >= (search_enabled(search, FINISH_MAJORITY) ? MAJORITY : 1) &&
         may_commit(search, s, final_map)) {
@@ -269,7 +430,7 @@ static void admin_copy_steps(struct search *search, const struct state *s, uint3
 static void admin_restart(struct state *s, uint32_t admin)
 {
     uint8_t others = (uint8_t) ~(1u << admin);
-    s->highest_listed[admin] = 0;
+    s->highest_listed[admin] = s->listed_promise[admin] = 0;
     for (uint32_t i = 0; i < NODES; i++) {
         s->nodes[i].listed_by &= others;
         s->nodes[i].known_complete &= others;
@@ -291,9 +452,11 @@ static void admin_steps(struct search *search, const struct state *s, uint32_t a
             continue;
         next.nodes[i].listed_by |= bit;
         next.highest_listed[admin] =
-            (uint8_t)kho_max(s->highest_listed[admin], s->nodes[i].version);
+            (uint8_t)kho_max(s->highest_listed[admin], s->nodes[i].replica.version);
+        next.listed_promise[admin] =
+            (uint8_t)kho_max(s->listed_promise[admin], s->nodes[i].replica.promise);
         search_step(search, &next, "admin %d lists n%d: version %d", s->admins[admin],
-                    s->node_names[i], s->nodes[i].version);
+                    s->node_names[i], s->nodes[i].replica.version);
     }
     if (listed_by >= wanted)
         admin_copy_steps(search, s, admin);
@@ -376,41 +539,20 @@ static void mapchange_begin(void *state, const void *arg)
         node->listed_by = all_copied && (node->member_of & OLD) != 0;
         node->known_complete = all_copied && (node->member_of & NEW) != 0;
     }
-    if (bounds->preloaded)
-        s->newest_version = s->nodes[0].version =
-            s->nodes[bounds->third_placement ? 2 : 1].version = PUTS;
+    if (!bounds->preloaded)
+        return;
+    s->clients = (struct clients){.newest = PRELOADED, .chosen = 1u << PRELOADED};
+    s->nodes[0].replica.version = s->nodes[bounds->third_placement ? 2 : 1].replica.version =
+        PRELOADED;
 }
 
 static void mapchange_expand(struct search *search, const void *state)
 {
     const struct state *s = state;
-    for (uint32_t op = 0; op < OPS; op++)
-        mapchange_op_steps(search, s, op);
+    client_steps(search, s);
     for (uint32_t i = 0; i < NODES; i++)
         node_steps(search, s, i);
     change_steps(search, s);
-}
-
-/* Resets a completed operation once no node can still accept one of its messages, so that
- * equivalent states merge. */
-static void op_normalize(struct state *s, uint32_t op)
-{
-    struct op *current = &s->ops[op];
-    bool pending = false;
-    for (uint32_t i = 0; i < NODES; i++) {
-        struct node *node = &s->nodes[i];
-        uint8_t delayed_write = is_put(op) ? node->delayed_write[op] : 0;
-        if (delayed_write != 0 && delayed_write != ABANDONED_COMMIT &&
-            epochs[delayed_write - 1] < epochs[node->map])
-            delayed_write = node->delayed_write[op] = 0;
-        if (current->phase == DONE &&
-            (node->write_state[op] == ACKED ||
-             (node->write_state[op] == IN_TRANSIT && epochs[node->map] > epochs[current->map])))
-            node->write_state[op] = NOT_SENT;
-        pending |= delayed_write != 0 || node->write_state[op] != NOT_SENT;
-    }
-    if (current->phase == DONE && !pending)
-        *current = (struct op){.phase = DONE};
 }
 
 /* Resets the admins' progress once the change is complete, so that equivalent states merge. */
@@ -419,6 +561,7 @@ static void admins_normalize(struct state *s)
     if (!is_committed(s, NEW_ALONE) && !is_committed(s, OTHER_ALONE))
         return;
     memset(s->highest_listed, 0, sizeof s->highest_listed);
+    memset(s->listed_promise, 0, sizeof s->listed_promise);
     for (uint32_t i = 0; i < NODES; i++)
         s->nodes[i].listed_by = s->nodes[i].known_complete = 0;
 }
@@ -438,17 +581,22 @@ static uint8_t bits_swapped(uint8_t bits)
     return (uint8_t)((bits >> 1 & 1) | (bits & 1) << 1);
 }
 
+static void pair_swap(uint8_t pair[ADMINS])
+{
+    uint8_t first = pair[0];
+    pair[0] = pair[1];
+    pair[1] = first;
+}
+
 /* Puts the admin with more progress first, because the two are interchangeable. Returns true if
  * they were swapped. */
 static bool admins_sort(struct state *s)
 {
-    uint8_t first = s->admins[0], highest_listed = s->highest_listed[0];
     if (admin_progress(s, 0) >= admin_progress(s, 1))
         return false;
-    s->admins[0] = s->admins[1];
-    s->admins[1] = first;
-    s->highest_listed[0] = s->highest_listed[1];
-    s->highest_listed[1] = highest_listed;
+    pair_swap(s->admins);
+    pair_swap(s->highest_listed);
+    pair_swap(s->listed_promise);
     for (uint32_t i = 0; i < NODES; i++) {
         s->nodes[i].listed_by = bits_swapped(s->nodes[i].listed_by);
         s->nodes[i].known_complete = bits_swapped(s->nodes[i].known_complete);
@@ -459,22 +607,11 @@ static bool admins_sort(struct state *s)
 static void mapchange_sort(void *state)
 {
     struct state *s = state;
-    for (uint32_t op = 0; op < OPS; op++)
-        op_normalize(s, op);
     admins_normalize(s);
     /* A node's state includes `member_of`, so nodes of different placements are never confused. */
     nodes_sort(s->nodes, sizeof s->nodes[0], s->node_names, NODES);
     if (admins_sort(s))
         nodes_sort(s->nodes, sizeof s->nodes[0], s->node_names, NODES);
-}
-
-static const char *mapchange_violation(const void *state)
-{
-    static const char *const descriptions[] = {
-        [STALE_READ] = "a read missed a version that was acknowledged or read before it",
-        [VERSION_TOO_LOW] =
-            "a write chose a version that is not above an earlier acknowledged one"};
-    return descriptions[((const struct state *)state)->violation];
 }
 
 const struct model model_mapchange = {
@@ -489,5 +626,5 @@ const struct model model_mapchange = {
     .init_state = mapchange_begin,
     .expand = mapchange_expand,
     .canonicalize = mapchange_sort,
-    .violation = mapchange_violation,
+    .violation = clients_violation,
 };
