@@ -118,6 +118,7 @@ static void table_purge(struct store *store, uint32_t collection, uint32_t parti
                 log_lookup(&store->log, collection, partition, e->fingerprint, &record, &lookup);
             if (lookup.found || lookup.same_version)
                 continue; /* a newer version is in flight and will replace the tombstone */
+            KHO_ASSERT(e->tombstone && e->version.counter <= counter);
             index_remove(shared->index, collection, partition, e->fingerprint);
             if (update_usage)
                 usage_remove(&shared->manifest, collection, e->location, e->value_bytes);

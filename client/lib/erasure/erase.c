@@ -119,6 +119,8 @@ int erasure_rebuild(struct client *client, struct erasure_call *call,
 static void claim_choose_time(const struct client *client, struct erasure_call *call,
                               struct kho_now now)
 {
+    /* A later time would extend an erasure to the records that were written after it. */
+    KHO_ASSERT(!call->started);
     uint64_t wall_ms = skew_median_time(client, now);
     uint64_t limit_ms =
         logical_clock_read(&client->clocks.latest[LOGICAL_LIMIT], call->base.call.started_ns);
@@ -291,6 +293,8 @@ static bool shard_request(const struct client *client, struct erasure_call *call
     if (call->step == ERASE_HOLDS)
         return erasure_holds_request(client, call, shard);
     bool boundary = call->step == ERASE_BOUNDARIES;
+    /* The keys are deleted, and are in the ledger, before any shard signs (R14.1, R14.11). */
+    KHO_ASSERT(!boundary || call->started);
     uint8_t *body = boundary ? receipt->boundary_request : receipt->progress_request;
     body[1] = call->started && (call->flags & KHO_ERASE_NOW) != 0; /* this byte is not signed */
     shard->request = (struct request){.type = WIRE_ERASE,
@@ -329,6 +333,7 @@ static void shard_ended(struct client *client, struct request *request, int stat
     struct erasure_call *call = request->owner;
     if (client->map.hash != call->map_hash)
         return; /* erasure_map_changed() will start a new attempt */
+    KHO_ASSERT(call->waiting > 0);
     if (shard->status == 0)
         shard->status = status == 0 && !shard->answered ? KHO_EMALFORMED : status;
     if (shard->status == 0 && call->step == ERASE_LIST)
@@ -377,6 +382,8 @@ static int survey_ended(const struct client *client, struct erasure_call *call)
 
 static int recording_ended(struct client *client, struct erasure_call *call)
 {
+    KHO_ASSERT(call->keys.count == 0 ||
+               (call->pass == ERASE_OTHER_KEYS && call->deleted == call->keys.count));
     /* A collection that has just taken over the name may have missed the entries. Start again. */
     if (call->outdated && !call->started && !erasure_covers_dataset(&client->map, call))
         return ERASE_DONE;
@@ -409,6 +416,7 @@ static int step_next(struct client *client, struct erasure_call *call, struct kh
     int status = call->error;
     if (status != 0)
         return status;
+    KHO_ASSERT(call->waiting == 0 && call->records == NULL);
     switch (call->step) {
     case ERASE_CONNECT:
         status = receipt_prepare(client, call, now);

@@ -41,6 +41,7 @@ struct listing {
 static struct listing listing_at(const struct receipt *receipt, uint32_t number)
 {
     const struct receipt_claim *claim = &receipt->claim;
+    KHO_ASSERT(number < listing_count(claim));
     const struct kho_receipt_key *group = &claim->groups[number % claim->group_count];
     struct key_scheme scheme = receipt_scheme(claim, number / claim->group_count);
     struct map_collection collection = {0};
@@ -105,6 +106,9 @@ static void prefix_add(struct client *client, struct erasure_call *call,
 {
     const struct receipt_claim *claim = &call->receipt->claim;
     const struct kho_receipt_key key = {.key = record->key, .key_len = len, .copy = listing->copy};
+    KHO_ASSERT(call->step == ERASE_LIST);
+    /* A shorter prefix would be a key of another group. */
+    KHO_ASSERT(len >= listing->group.key_len && len <= record->key_len);
     if (call->error == 0 && key_list_find(claim->keys, claim->key_count, key) == NULL)
         call->error = key_list_add(client, &call->keys, key, (struct version){0});
 }
@@ -246,6 +250,7 @@ int erasure_list_end(struct client *client, struct erasure_call *call)
 {
     const struct receipt_claim *claim = &call->receipt->claim;
     struct key_list *keys = &call->keys;
+    KHO_ASSERT(call->step == ERASE_LIST && call->deleted == 0);
     for (uint32_t number = 0; number < listing_count(claim); number++)
         if (!group_has_quorum(client, call, number, 0))
             return KHO_EUNAVAILABLE;

@@ -19,6 +19,8 @@ static void records_ended(struct client *client, struct kv_call *records, struct
 static int records_start(struct client *client, struct erasure_call *call, struct kv_call *records,
                          uint32_t collection, struct kho_now now)
 {
+    KHO_ASSERT(call->records == NULL);
+    KHO_ASSERT(call->authentic); /* R14.9 */
     records->label = call->label;
     int status = kv_call_start_internal(client, records, collection, call->base.call.deadline_ns,
                                         records_ended, now);
@@ -83,6 +85,9 @@ static int authorise_start(struct client *client, struct erasure_call *call, str
 
 static int record_start(struct client *client, struct erasure_call *call, struct kho_now now)
 {
+    /* An entry has the version of its tombstone, so it follows all deletes (R14.11). */
+    KHO_ASSERT(call->keys.count == 0 ||
+               (call->pass == ERASE_OTHER_KEYS && call->deleted == call->keys.count));
     uint32_t keys = 0;
     while (keys < call->keys.count && call->keys.entries[keys].copy == 0)
         keys++;
@@ -148,6 +153,7 @@ static enum erasure_pass pass_of(const struct map_collection *collection,
  */
 static int delete_start(struct client *client, struct erasure_call *call, struct kho_now now)
 {
+    KHO_ASSERT(call->deleted <= call->keys.count);
     if (call->deleted == call->keys.count)
         return 0;
     const struct kho_receipt_key *keys = call->keys.entries + call->deleted;
@@ -176,6 +182,10 @@ static int delete_start(struct client *client, struct erasure_call *call, struct
         if (pass_of(&collection, &keys[i]) != call->pass)
             continue;
         struct version below = key_notes_of(&keys[i])->condition;
+        /* A key that is found late keeps whatever was written after the erasure (R14.10). */
+        KHO_ASSERT(!call->started ||
+                   below.counter == version_counter_at(call->receipt->claim.time_ms) ||
+                   KHO_MUTATION(receipt_deletes_newer));
         struct kho_item item = {.key = keys[i].key,
                                 .key_len = keys[i].key_len,
                                 .condition = version_is_zero(below) ? KHO_ALWAYS : KHO_IF_NEWER,
@@ -195,6 +205,7 @@ static int delete_ended(const struct client *client, struct erasure_call *call,
     if (!map_find_collection(&client->map, deletes->collection, &collection))
         return 0; /* delete_start() will forget the keys */
     for (uint32_t i = 0; i < deletes->count && status == 0; call->deleted++) {
+        KHO_ASSERT(call->deleted < call->keys.count);
         struct kho_receipt_key *key = &call->keys.entries[call->deleted];
         if (pass_of(&collection, key) != call->pass)
             continue;
@@ -208,6 +219,7 @@ static int delete_ended(const struct client *client, struct erasure_call *call,
 
 int erasure_records_start(struct client *client, struct erasure_call *call, struct kho_now now)
 {
+    KHO_ASSERT(call->step >= ERASE_AUTHORISE && call->step <= ERASE_RECORD);
     if (call->step == ERASE_AUTHORISE)
         return authorise_start(client, call, now);
     return (call->step == ERASE_DELETE ? delete_start : record_start)(client, call, now);
@@ -238,6 +250,7 @@ int erasure_add_keys(struct client *client, struct erasure_call *call)
 {
     struct receipt_claim claim = call->receipt->claim;
     int status = 0;
+    KHO_ASSERT(call->step == ERASE_RECORD && call->error == 0);
     for (uint32_t i = 0; i < claim.key_count && status == 0; i++)
         status = key_list_add(client, &call->keys, claim.keys[i], (struct version){0});
     claim.keys = call->keys.entries;

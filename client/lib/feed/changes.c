@@ -143,6 +143,7 @@ static void source_ended(struct client *client, struct request *request, int sta
 {
     struct changes *changes = request->owner;
     struct changes_source *source = source_of(request);
+    KHO_ASSERT(source->state == SOURCE_REQUESTED || source->state == SOURCE_OUTDATED);
     status = status != 0 ? status : source->status;
     if (source->state == SOURCE_OUTDATED)
         source->state = SOURCE_IDLE;
@@ -159,6 +160,8 @@ static void source_ended(struct client *client, struct request *request, int sta
 static void source_request(struct client *client, struct changes *changes,
                            struct changes_source *source, struct kho_now now)
 {
+    KHO_ASSERT(source->state != SOURCE_REQUESTED && source->state != SOURCE_OUTDATED);
+    KHO_ASSERT(!changes_finished(changes));
     struct wire_changes_request request = {
         .range = {.collection = changes->query.collection,
                   .partition_from = changes->position.partition,
@@ -199,6 +202,10 @@ static void source_request(struct client *client, struct changes *changes,
 static const struct wire_list_entry *source_peek(struct changes_source *source,
                                                  struct position position)
 {
+    /* The response must cover the position, or a missing entry would not mean "unchanged". */
+    KHO_ASSERT(source->state == SOURCE_LISTED);
+    KHO_ASSERT(position_compare(source->from, position) <= 0 &&
+               position_compare(position, source->end) < 0);
     for (; source->next < source->count; source->next++) {
         const struct wire_list_entry *entry = &source->entries[source->next];
         if (entry->partition > position.partition)
@@ -358,6 +365,7 @@ static void merge_key(const struct client *client, const struct replicas *replic
         have |= same ? replica_bit(k) : 0;
         change.holders |= same && heads[k]->state != WIRE_VALUE_UNKNOWN ? replica_bit(k) : 0;
     }
+    KHO_ASSERT(have != 0 && (have & ~replicas->listed) == 0);
     change.chosen =
         placements_have_quorum(replicas->placements, have) || KHO_MUTATION(feed_settles);
     /* Skip a tombstone that is old enough to be purged; only a feed's first round lists those.
@@ -368,6 +376,10 @@ static void merge_key(const struct client *client, const struct replicas *replic
     if (change.deleted && highest->version.counter <= client->map.watermark && !older &&
         (change.chosen || all_listed))
         return;
+    KHO_ASSERT(batch->count < batch->count_max);
+    /* A cursor within a page relies on this order. */
+    KHO_ASSERT(batch->count == 0 ||
+               position_compare(batch->changes[batch->count - 1].position, change.position) < 0);
     batch->changes[batch->count++] = change;
     batch->bytes += change.size;
 }
@@ -383,6 +395,7 @@ static bool entry_precedes(const struct wire_list_entry *entry, const struct wir
 static void merge_run(const struct client *client, struct changes *changes,
                       const struct replicas *replicas, struct changes_batch *batch)
 {
+    KHO_ASSERT(replicas_voted(replicas, replicas->listed)); /* R9.3 */
     struct position end = {.partition = changes->position.partition + 1};
     for (uint32_t k = 0; k < replicas->count; k++)
         if ((replicas->listed & replica_bit(k)) != 0 &&

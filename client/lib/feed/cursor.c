@@ -136,6 +136,8 @@ uint64_t cursor_omits_to(const struct cursor *cursor, uint64_t fence)
 bool cursor_advance(struct cursor *cursor, const struct map *map, uint32_t collection,
                     struct position position, uint64_t fence)
 {
+    /* cursor_check() has refused the cursor of any other collection. */
+    KHO_ASSERT(cursor->collection == 0 || cursor->collection == collection);
     cursor->collection = collection;
     cursor->cluster_tag = cluster_tag(map);
     cursor->epoch = (uint32_t)map->epoch;

@@ -139,6 +139,7 @@ static int feed_start(struct client *client, struct kho_feed *feed, struct kho_n
         if (phase == FEED_DELETES)
             query.after = query.fence - kho_min(query.fence, version_counter_at(FEED_MARGIN_MS));
     }
+    KHO_ASSERT(phase != FEED_LISTING || query.fence >= client->map.watermark); /* R9.5 */
     if (feed_relay_clocks(client, feed, time_ms, now) != 0 ||
         changes_start(client, &feed->changes, &query) != 0)
         return -ENOMEM;
@@ -182,6 +183,7 @@ static int feed_list(struct client *client, struct kho_feed *feed, struct kho_no
     }
     if (batch.count > 0) {
         /* `error` can be ignored here, because the next changes_pull() returns it again. */
+        KHO_ASSERT(feed->phase == FEED_LISTING);
         feed->phase = FEED_READING;
         feed->call->page.omit_to = cursor_omits_to(&feed->cursor, feed->changes.fence);
         feed->call->page.surveys = cursor_in_survey(&feed->cursor);
@@ -283,6 +285,10 @@ static void feed_deliver(struct client *client, struct kho_feed *feed, struct kh
     struct client_done *done = &call->call.done;
     const struct changes *changes = &feed->changes;
     int error = 0;
+    /* The cursor advances only by a listing that began at it, under the current map (R9.4). */
+    KHO_ASSERT(feed->phase == FEED_LISTING || feed->phase == FEED_READING);
+    KHO_ASSERT(changes_current(client, changes) && changes->fence <= changes->query.fence);
+    KHO_ASSERT(feed->cursor.from_now || changes->query.after == feed->cursor.after);
     page_stop(client, &call->page);
     uint32_t complete = page_complete(&call->page, &error);
     /* Like the first page, one that lowers a first round's fence is empty (R9.6). */
@@ -294,6 +300,7 @@ static void feed_deliver(struct client *client, struct kho_feed *feed, struct kh
     bool surveyed = cursor_in_survey(&feed->cursor) && position.partition >= client->map.partitions;
     bool round_ended = cursor_advance(&feed->cursor, &client->map, changes->query.collection,
                                       surveyed ? (struct position){0} : position, changes->fence);
+    KHO_ASSERT(!round_ended || complete == call->page.count);
     uint64_t next_after = kho_max(feed->cursor.after, feed->cursor.fence);
     for (uint32_t i = 0; i < complete; i++)
         if (feed->listed[i].version.counter > next_after)

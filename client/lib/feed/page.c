@@ -85,6 +85,7 @@ static void page_store_record(struct client *client, struct page *page, uint32_t
     /* The listing has skipped long values, but this one may have been written since. */
     bool too_long =
         page->options.value_len_max != 0 && record->raw_len > page->options.value_len_max;
+    KHO_ASSERT(entry->state == ENTRY_UNSETTLED || page->changes[index].chosen); /* R9.3 */
     page->changes[index].version = record->version;
     /* A zero origin marks a tombstone that was written for an absent key, not by a delete (R8). */
     if (version_is_zero(origin) || (deleted && record->version.counter <= page->omit_to) ||
@@ -127,9 +128,11 @@ uint32_t page_complete(const struct page *page, int *ret_error)
 const struct kho_result *page_results(struct page *page, uint32_t complete, size_t *ret_count)
 {
     size_t count = 0;
-    for (uint32_t i = 0; i < complete; i++)
+    for (uint32_t i = 0; i < complete; i++) {
+        KHO_ASSERT(page->entries[i].state == ENTRY_READ || page->entries[i].state == ENTRY_SKIPPED);
         if (page->entries[i].state == ENTRY_READ)
             page->results[count++] = page->results[i];
+    }
     *ret_count = count;
     return page->results;
 }
@@ -211,6 +214,7 @@ static void page_fetched(struct client *client, struct fetch *fetch, uint32_t in
 {
     struct page *page = fetch->owner;
     (void)state, (void)now;
+    KHO_ASSERT(index < page->count && page->entries[index].state == ENTRY_FETCHING);
     if (record == NULL)
         entry_missed(&page->entries[index], status == KHO_EDAMAGED || status == -EIO);
     else if (entry_may_be_result(page, index) &&
@@ -285,10 +289,12 @@ static bool page_fetch_all(struct client *client, struct page *page, struct kho_
 static void page_settled(struct client *client, struct settle *settle, struct kho_now now)
 {
     struct page *page = settle->owner;
+    KHO_ASSERT(page->settling);
     for (uint32_t i = page->settle_first, k = 0; k < settle->count; i++) {
         if (page->entries[i].state != ENTRY_UNSETTLED)
             continue;
         const struct settle_key *key = &settle->keys[k++];
+        KHO_ASSERT(i < page->count && key->key == page->results[i].key);
         if (key->status != 0)
             entry_fail(&page->entries[i], key->status);
         else
@@ -349,6 +355,8 @@ int page_start(struct client *client, struct page *page, const struct changes_qu
                struct change *changes, uint32_t count, const struct delivered *delivered)
 {
     KHO_ASSERT(count > 0 && page->entries == NULL);
+    /* Only the deletes at or below the fence may be left out (R9.6). */
+    KHO_ASSERT(page->omit_to <= query->fence);
     uint32_t fetch_count = (uint32_t)kho_min(count, PAGE_FETCHES_MAX);
     page->entries = client_allocate(client, count * sizeof *page->entries);
     page->results = client_allocate(client, count * sizeof *page->results);

@@ -126,6 +126,7 @@ static void replica_ended(struct client *client, struct request *request, int st
 {
     struct purge_replica *replica = request->owner;
     struct purge_unit *unit = replica->unit;
+    KHO_ASSERT(replica->requested && unit->waiting > 0);
     replica->requested = false;
     unit->waiting--;
     if (repair_handle_interruption(client, unit->repair, status, now))
@@ -141,6 +142,7 @@ static void replica_send(struct client *client, struct purge_unit *unit, uint32_
 {
     struct purge_replica *replica = &unit->per_replica[k];
     uint32_t node = map_replica(&client->map, unit->partition, k);
+    KHO_ASSERT(unit->active && !replica->requested);
     replica->unit = unit;
     replica->count = 0;
     replica->request = (struct request){
@@ -162,6 +164,9 @@ static void replica_send(struct client *client, struct purge_unit *unit, uint32_
 static void unit_send_purge(struct client *client, struct purge_unit *unit, uint32_t k,
                             uint64_t counter, struct kho_now now)
 {
+    /* Before the watermark has risen, a replica only repeats what another one has purged. */
+    KHO_ASSERT(unit->repair->phase == REPAIR_PURGE ? unit->step == PURGE_SEND
+                                                   : unit->step == PURGE_CATCH_UP);
     struct wire_purge_request query = {.partition = unit->partition, .counter = counter};
     wire_purge_request_encode(&query, unit->per_replica[k].body);
     replica_send(client, unit, k, WIRE_PURGE, 1, now);
@@ -205,6 +210,7 @@ static void unit_request_counts(struct client *client, struct purge_unit *unit, 
 static void unit_choose_counter(struct client *client, struct purge_unit *unit, struct kho_now now)
 {
     KHO_ASSERT(unit->waiting == 0);
+    KHO_ASSERT(unit->repair->phase == REPAIR_SURVEY && !unit->failed);
     uint64_t watermark = 0, purgeable = UINT64_MAX;
     for (uint32_t k = 0; k < client->map.width; k++) {
         watermark = kho_max(watermark, unit->per_replica[k].reported[0].watermark);
@@ -222,6 +228,7 @@ static void unit_choose_counter(struct client *client, struct purge_unit *unit, 
 static bool unit_add_counts(struct purge_unit *unit)
 {
     struct purge_summary *summary = &unit->summary;
+    KHO_ASSERT(!unit->failed && summary->counter > 0);
     for (uint32_t i = 0; i < unit->batch_count; i++) {
         const struct wire_tombstones_response *first = &unit->per_replica[0].reported[i];
         for (uint32_t k = 0; k < unit->collections[i].replicas; k++) {
@@ -250,6 +257,9 @@ static void unit_counted(struct client *client, struct purge_unit *unit, struct 
 {
     struct repair_purge *purge = unit->repair->purge;
     struct purge_summary *recorded = &purge->summaries[unit->partition];
+    KHO_ASSERT(unit->step == PURGE_COUNT && unit->waiting == 0);
+    /* A purge removes the tombstones of all collections, so all must have been compared. */
+    KHO_ASSERT(unit->collection >= client->map.collection_count);
     if (unit->repair->phase == REPAIR_SURVEY) {
         if (unit->summary.count > 0) {
             *recorded = unit->summary;
@@ -259,6 +269,8 @@ static void unit_counted(struct client *client, struct purge_unit *unit, struct 
     }
     if (!summaries_equal(recorded, &unit->summary))
         return;
+    KHO_ASSERT(!unit->failed && recorded->count > 0);
+    KHO_ASSERT(recorded->counter <= purge->watermark); /* R7 */
     unit->step = PURGE_SEND;
     for (uint32_t k = 0; k < client->map.width; k++)
         unit_send_purge(client, unit, k, recorded->counter, now);
@@ -291,6 +303,7 @@ static void unit_advance(struct client *client, struct purge_unit *unit, struct 
 static void unit_start(struct client *client, struct purge_unit *unit, struct kho_now now)
 {
     const struct repair_purge *purge = unit->repair->purge;
+    KHO_ASSERT(!unit->active && unit->waiting == 0);
     unit->active = true;
     unit->failed = false;
     unit->collection = 0;
@@ -315,6 +328,7 @@ static int watermark_edit(struct client *client, struct map_update *change,
                           struct map_update_parts *parts)
 {
     const struct repair *repair = change->owner;
+    KHO_ASSERT(repair->phase == REPAIR_WATERMARK && repair->purge->watermark > 0);
     if (client->map.epoch != repair->purge_epoch)
         return KHO_EEPOCHOLD; /* another admin may have raised keep_deletes_s */
     parts->parts.watermark = kho_max(parts->parts.watermark, repair->purge->watermark);
@@ -376,6 +390,7 @@ void repair_purge_schedule(struct client *client, struct repair *repair, struct 
 {
     struct repair_purge *purge = repair->purge;
     bool busy = false;
+    KHO_ASSERT(repair->phase == REPAIR_SURVEY || repair->phase == REPAIR_PURGE);
     for (uint32_t i = 0; i < PURGE_UNITS; i++) {
         struct purge_unit *unit = &purge->units[i];
         while (!unit->active && purge->next_partition < repair->partitions) {
@@ -397,6 +412,9 @@ void repair_purge_schedule(struct client *client, struct repair *repair, struct 
 void repair_purge(struct client *client, struct repair *repair, struct kho_now now)
 {
     KHO_ASSERT(repair->partitions > 0);
+    /* A replica that is away, damaged or joining could bring a deleted record back (R7). */
+    KHO_ASSERT(repair->all_collections && repair->result.nodes_unreached == 0);
+    KHO_ASSERT(repair->damaged_partitions == 0 && client->map.partitions_rebalancing == 0);
     repair_set_phase(repair, REPAIR_SURVEY);
     repair->purge = client_allocate_zeroed(client, sizeof *repair->purge);
     if (repair->purge != NULL)

@@ -481,6 +481,7 @@ void repair_diff_done(struct client *client, struct repair *repair, struct kho_n
 
 void repair_work_done(struct client *client, struct repair *repair, struct kho_now now)
 {
+    KHO_ASSERT(repair->phase == REPAIR_WORK && !repair->scheduling);
     repair_work_stop(client, repair);
     if (repair->backfill == NULL) {
         repair_clear(client, repair, now);
@@ -501,6 +502,8 @@ static int repair_finish_edit(struct client *client, struct map_update *change,
     if (repair_placement_hash(client) != repair->placement_hash)
         /* Another admin has changed the placement, so the new replicas may lack records. */
         return KHO_EEPOCHOLD;
+    /* The proofs of a repair of one collection say nothing about the others. */
+    KHO_ASSERT(repair->phase == REPAIR_FINISH && repair->all_collections);
     parts->parts.previous = NULL;
     parts->parts.previous_count = parts->parts.previous_width = 0;
     /* The new replicas now stand alone, so their witnesses must cover what was copied to them. */
@@ -542,6 +545,7 @@ static bool repair_finish_if_due(struct client *client, struct repair *repair, s
 
 void repair_clear_done(struct client *client, struct repair *repair, struct kho_now now)
 {
+    KHO_ASSERT(repair->phase == REPAIR_CLEAR && repair->waiting == 0);
     repair->finish_due = repair->all_collections;
     repair_start_pass(client, repair, now);
 }

@@ -71,6 +71,7 @@ static void clear_ended(struct client *client, struct request *request, int stat
     struct repair_node *node = request->owner;
     struct repair *repair = node->repair;
     uint32_t index = (uint32_t)(node - repair->nodes);
+    KHO_ASSERT(repair->phase == REPAIR_CLEAR && repair->waiting > 0);
     repair->waiting--;
     client_release(client, node->body);
     node->body = NULL;
@@ -99,6 +100,7 @@ static uint32_t clear_encode(const struct client *client, const struct repair *r
             if (!repair_bit(node->proved, partition) ||
                 routing_shard(client, index, partition) != marker->shard)
                 continue;
+            KHO_ASSERT(repair->accept_loss || !repair_bit(node->loss_accepted, partition));
             uint8_t *to = node->body + (size_t)count++ * WIRE_MARKER_CLEAR_REQUEST;
             kho_store64(to, marker->reported.id);
             kho_store32(to + 8, partition);
@@ -115,6 +117,8 @@ static void clear_send(struct client *client, struct repair *repair, uint32_t in
 {
     struct repair_node *node = &repair->nodes[index];
     KHO_ASSERT(index < repair->node_count);
+    /* The promises have been passed on, and the node has not failed since its proof (R8.9). */
+    KHO_ASSERT(repair->phase == REPAIR_CLEAR && repair->skip_reasons[index] == 0);
     uint32_t shard = 0;
     node->repair = repair;
     node->body = client_allocate(client, (size_t)CLEAR_PARTITIONS_MAX * WIRE_MARKER_CLEAR_REQUEST);
@@ -173,6 +177,7 @@ static void partition_fenced(const struct client *client, struct repair *repair,
     uint32_t count =
         placements_nodes(&client->map, partition, client->map.width, nodes, &placements);
     bool failed = false, moved = repair_bit(repair->unfenced, partition);
+    KHO_ASSERT(repair->phase == REPAIR_FENCE);
     for (uint32_t k = 0; k < count; k++)
         failed |= node_failed_in_pass(repair, nodes[k]);
     for (uint32_t k = 0; k < count && failed; k++) {

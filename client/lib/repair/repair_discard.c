@@ -47,6 +47,8 @@ static bool version_never_acknowledged(const struct repair_unit *unit,
     const struct merge *merge = &unit->merge;
     replica_mask_t lack = placements_all(merge->placements) & (replica_mask_t)~entry->have;
     uint32_t lacking_count = replica_mask_count(lack & merge->placements.previous);
+    /* A replica that has not responded may have the version. */
+    KHO_ASSERT(merge->responded == placements_all(merge->placements));
     return (lack & (merge->damaged | merge->suspects)) == 0 &&
            lacking_count >= placement_overlap(merge->placements.previous);
 }
@@ -88,6 +90,7 @@ static void discard_ended(struct client *client, struct request *request, int st
     struct repair_discard *discard = request->owner;
     struct repair_unit *unit = discard->unit;
     struct repair *repair = unit->repair;
+    KHO_ASSERT(unit->discards_waiting > 0);
     client_release(client, discard->body);
     discard->body = NULL;
     if (repair_handle_interruption(client, repair, status, now))
@@ -126,6 +129,10 @@ static int discard_send(struct client *client, struct repair_unit *unit, uint32_
                      .high = entry->position.fingerprint.high},
             .version = entry->version,
             .accepted = !version_never_acknowledged(unit, entry)};
+        /* Only an admin gives up an acknowledged version, and the map records that first (R9.5). */
+        KHO_ASSERT(!query.accepted || (unit->repair->accept_loss && unit->loss_recorded));
+        KHO_ASSERT(query.accepted ||
+                   !placement_has_quorum(merge->placements.previous, entry->have));
         wire_discard_request_encode(&query, to);
         to += WIRE_DISCARD_REQUEST;
     }
@@ -148,6 +155,7 @@ static int discard_send(struct client *client, struct repair_unit *unit, uint32_
 bool repair_discard(struct client *client, struct repair_unit *unit, struct kho_now now)
 {
     KHO_ASSERT(unit->discards_waiting == 0);
+    KHO_ASSERT(unit->repair->phase == REPAIR_WORK && unit->entries == NULL);
     /* Add to `incomplete` each replica that keeps a version without its value after the discards.
      * That version may be lower than the discarded one, and may now become the newest. The next
      * pass handles it, and needs the damage marker to remain set. */

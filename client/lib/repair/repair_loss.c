@@ -38,6 +38,7 @@ static struct kho_loss *loss_add(struct client *client, struct repair *repair)
 bool repair_note_loss(struct client *client, struct repair_unit *unit, bool too_many_damaged)
 {
     struct repair *repair = unit->repair;
+    KHO_ASSERT(unit->lost >= unit->lost_before);
     uint32_t lost = unit->lost - unit->lost_before;
     if (!too_many_damaged && lost == 0)
         return true;
@@ -46,6 +47,7 @@ bool repair_note_loss(struct client *client, struct repair_unit *unit, bool too_
         repair_end(client, repair, -ENOMEM);
         return false;
     }
+    KHO_ASSERT(version_compare(unit->lost_first, unit->lost_last) <= 0);
     struct map_collection collection;
     map_collection(&client->map, unit->collection, &collection);
     *loss = (struct kho_loss){.partition = unit->partition,

@@ -96,6 +96,7 @@ void repair_work_stop(struct client *client, struct repair *repair)
 static bool unit_enough_listed(const struct repair_unit *unit, replica_mask_t placement,
                                replica_mask_t excluded, uint32_t needed)
 {
+    KHO_ASSERT(needed > 0 && needed <= replica_mask_count(placement));
     replica_mask_t eligible = placement & (replica_mask_t)~excluded;
     replica_mask_t others = eligible & unit->listed & (replica_mask_t)~unit->damaged;
     return replica_mask_count(others & (replica_mask_t)~unit->suspects) >= needed ||
@@ -111,6 +112,12 @@ static bool unit_prove_complete(struct client *client, struct repair_unit *unit)
     struct placements placements = unit->merge.placements;
     replica_mask_t all = placements_all(placements);
     uint32_t needed = placement_overlap(placements.previous);
+    /* A replica counts as listed only at the end of its listing, and after all copies. */
+    KHO_ASSERT(unit->listed == 0 || unit->merge.from.partition >= unit->merge.partition_to);
+    KHO_ASSERT(unit->entries == NULL && unit->discards_waiting == 0);
+    /* The replicas that vouch for a damaged one overlap with every quorum (R2). */
+    KHO_ASSERT(needed + placement_quorum(placements.previous) >
+               replica_mask_count(placements.previous));
     for (uint32_t k = 0; k < unit->merge.replicas; k++) {
         replica_mask_t bit = replica_bit(k);
         if ((unit->marked & unit_replica_bit(unit, k)) == 0)
@@ -202,6 +209,8 @@ static void unit_reconciled(struct client *client, struct reconcile *reconcile, 
     repair->small_records = reconcile->keys_per_read >= FETCH_MAX / 4;
     if (repair_handle_interruption(client, repair, status, now))
         return;
+    KHO_ASSERT(reconcile->entries == unit->entries &&
+               reconcile->collection == unit->merge.collection);
     for (uint32_t k = 0; k < reconcile->replicas; k++) {
         if ((reconcile->failed & replica_bit(k)) != 0)
             repair_exclude_node(repair, reconcile->nodes[k], reconcile->per_replica[k].status);
@@ -235,6 +244,10 @@ static bool unit_reconcile(struct client *client, struct repair_unit *unit, stru
     const struct merge *merge = &unit->merge;
     struct reconcile *reconcile = &unit->reconcile;
     uint32_t count = 0;
+    KHO_ASSERT(unit->entries == NULL && unit->discards_waiting == 0);
+    /* Records from a listing need the purge generations from before that listing (R7). */
+    KHO_ASSERT(!unit->bulk || (unit->watermarks.collection == merge->collection &&
+                               unit->watermarks.partition == unit->partition));
     for (uint32_t i = 0; i < merge->count; i++)
         count += merge->entries[i].have_value != merge->responded;
     if (count == 0)
@@ -283,6 +296,7 @@ static void unit_merged(struct client *client, struct merge *merge, int status, 
     struct repair *repair = unit->repair;
     if (repair_handle_interruption(client, repair, status, now))
         return;
+    KHO_ASSERT(repair->phase == REPAIR_WORK && unit->active);
     for (uint32_t k = 0; k < merge->replicas; k++) {
         const struct merge_replica *replica = &merge->per_replica[k];
         if (!replica->requested || replica->status == 0)
@@ -313,6 +327,8 @@ void repair_page_continue(struct client *client, struct repair_unit *unit, struc
 
 static void unit_list(struct client *client, struct repair_unit *unit, struct kho_now now)
 {
+    KHO_ASSERT(unit->merge.partition_to == unit->partition + 1);
+    KHO_ASSERT((unit->listed & unit->merge.skip) == 0);
     unit->merge.deadline_ns = now.mono_ns + REPAIR_TIMEOUT_NS;
     if (merge_start(client, &unit->merge, now) != 0)
         repair_end(client, unit->repair, -ENOMEM);
@@ -472,6 +488,10 @@ static void unit_collection_begin(struct client *client, struct repair_unit *uni
 static void unit_done(struct client *client, struct repair_unit *unit)
 {
     struct repair *repair = unit->repair;
+    /* A marker covers all collections, so its proof must do so too. */
+    KHO_ASSERT(unit->active && unit->collection >= client->map.collection_count);
+    KHO_ASSERT(((unit->proved | unit->loss_accepted) & ~unit->marked) == 0);
+    KHO_ASSERT(unit->loss_accepted == 0 || repair->accept_loss);
     for (uint32_t k = 0; k < unit->replica_count; k++) {
         struct repair_node *node = &repair->nodes[unit->nodes[k]];
         if ((unit->proved & replica_bit(k)) != 0)

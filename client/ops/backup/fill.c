@@ -47,6 +47,8 @@ static int slot_finish(struct filling *filling, struct slot *slot)
 
 static void slot_start(struct filling *filling, struct slot *slot)
 {
+    /* The previous block of this slot is stored. Otherwise its failure would be forgotten. */
+    KHO_ASSERT(slot->copy.status == 0 && slot->copy.tags[0] == 0 && slot->copy.tags[1] == 0);
     slot->copy = (struct copy){.remote = &filling->plan->remote,
                                .collection = filling->item->filled,
                                .records = slot->block.records,
@@ -88,6 +90,8 @@ static void leave_out_suppressed(struct filling *filling, struct point_block *bl
 static int checkpoint(struct filling *filling, struct restore_position position)
 {
     int rc = 0;
+    KHO_ASSERT(position.point >= filling->item->chain.first &&
+               position.point <= filling->item->chain.last);
     for (size_t i = 0; rc == 0 && i < BLOCKS_IN_FLIGHT; i++)
         rc = slot_finish(filling, &filling->slots[i]);
     if (rc == 0)
@@ -100,6 +104,8 @@ static int copy_point(struct filling *filling, const struct catalog_entry *entry
 {
     const struct restore_position copied = filling->item->copied;
     struct catalog_file file;
+    /* The points are copied from the oldest to the newest (see fill_run()). */
+    KHO_ASSERT(copied.point == NULL || copied.point <= entry);
     int rc = catalog_file_open(&file, entry, filling->error);
     /* The file may have been replaced since the chain was checked. */
     if (rc == 0)
@@ -130,6 +136,8 @@ int fill_run(struct restore_plan *plan, struct restore_item *item, struct ops_er
     const struct point_chain *chain = &item->chain;
     struct filling *filling = abort_if_null(calloc(1, sizeof *filling));
     int rc = 0;
+    KHO_ASSERT(item->action == RESTORE_COPY && item->settings.id != 0);
+    KHO_ASSERT(chain->first->full && chain->first <= chain->last);
     filling->plan = plan;
     filling->item = item;
     filling->error = error;

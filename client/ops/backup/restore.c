@@ -57,6 +57,7 @@ static int take_leftover(struct restore_plan *plan, struct restore_item *item,
 {
     struct kho_collection_info now;
     const char *name = leftover->name;
+    KHO_ASSERT(leftover->state == KHO_COLLECTION_FILLING && is_leftover(item, name));
     /* While the admin read the plan, another restore may have finished this collection. */
     int rc = remote_find(&plan->remote, name, &now);
     if (rc != 0 || now.id != leftover->id || now.state != KHO_COLLECTION_FILLING)
@@ -182,6 +183,7 @@ static int make_live(struct restore_plan *plan, struct ops_error *error)
     for (size_t i = 0; rc == 0 && i < plan->item_count; i++) {
         const struct restore_item *item = &plan->items[i];
         struct kho_collection_info *filled = policy_collection(&policy, item->filled);
+        KHO_ASSERT(!restore_creates(item) || item->settings.id != 0);
         if (restore_creates(item) && (filled == NULL || filled->id != item->settings.id))
             rc = fail(item, KHO_ECHANGED, error);
         else if (restore_creates(item) && strcmp(item->filled, item->name) == 0)
@@ -201,6 +203,7 @@ static int make_live(struct restore_plan *plan, struct ops_error *error)
 static int take_name(struct restore_plan *plan, struct restore_item *item, struct ops_error *error)
 {
     struct kho_collection_info named;
+    KHO_ASSERT(!is_whole(plan) && !plan->options->keys_only && item == plan->items);
     int rc = remote_find(&plan->remote, item->name, &named);
     if (rc == 0 && named.id != 0 && !plan->options->take_over)
         rc = KHO_ECOLLECTIONEXISTS;

@@ -242,6 +242,7 @@ static bool upload_cb(void *arg, const struct point_block *block)
         if (at == keys->count || kho_id_is_zero(&key->upload) || key->upload_status != 0 ||
             !object_head_names(&key->head, &chunk))
             continue;
+        KHO_ASSERT(key->action <= KEY_OVERWRITE && !key->committed);
         struct object_key renamed;
         object_key_chunk(chunk.name, keys->store.separator, &key->upload,
                          &(struct object_run){.part = chunk.part, .id = chunk.run}, chunk.index,
@@ -302,6 +303,7 @@ static int is_restored(const struct object *current, void *arg)
 static int write_object(struct restore_keys *keys, struct restored_key *key,
                         struct ops_error *error)
 {
+    KHO_ASSERT(key->action <= KEY_OVERWRITE && !is_erased(keys, key));
     const struct object_write_options options = {.condition = {is_as_planned, key},
                                                  .expires_s = key->saved.expires_s};
     struct object_head *head = &key->head;
@@ -327,6 +329,7 @@ static int write_object(struct restore_keys *keys, struct restored_key *key,
 static int write_key(const struct restore_keys *keys, struct restored_key *key,
                      struct ops_error *error)
 {
+    KHO_ASSERT(key->action <= KEY_OVERWRITE && !is_erased(keys, key));
     const struct kho_item item = {.value = key->saved.value,
                                   .value_len = key->saved.value_len,
                                   .expires_s = key->saved.expires_s,
@@ -346,6 +349,7 @@ static int write_key(const struct restore_keys *keys, struct restored_key *key,
 /* Deletes the record or the object that was restored, unless it has changed. */
 static int take_back(struct restore_keys *keys, struct restored_key *key, struct ops_error *error)
 {
+    KHO_ASSERT(key->action == KEY_ERASED && (key->committed || key->written.counter != 0));
     const struct kho_item own = {.condition = KHO_IF_VERSION, .version = key->written};
     struct kho_completion deleted = {0};
     int rc = key->committed ? object_delete(&keys->store, name_of(key),

@@ -44,6 +44,7 @@ static bool slot_is_used(const struct ledger_slot *slot)
 /* Returns the slot of the entry's key or group, or the free slot for it. The table must exist. */
 static struct ledger_slot *slot_find(const struct ledger *ledger, const struct ledger_entry *entry)
 {
+    KHO_ASSERT(ledger->count < ledger->capacity);
     for (uint64_t at = XXH3_64bits(entry->subject, sizeof entry->subject);; at++) {
         struct ledger_slot *slot = &ledger->slots[at & (ledger->capacity - 1)];
         if (!slot_is_used(slot) ||
@@ -79,6 +80,8 @@ static bool add_entry(struct ledger *ledger, struct ledger_entry entry)
     if (2 * ledger->count >= ledger->capacity)
         table_grow(ledger);
     struct ledger_slot *slot = slot_find(ledger, &entry);
+    /* An erasure is never forgotten or narrowed. */
+    KHO_ASSERT(version_compare(entry.version, slot->entry.version) > 0);
     ledger->count += !slot_is_used(slot);
     *slot = (struct ledger_slot){.entry = entry};
     ledger->newest = kho_max(ledger->newest, entry.version.counter);
@@ -409,6 +412,8 @@ struct applying {
 static void applying_add(struct applying *applying, const void *key, size_t key_len)
 {
     struct version below = erased_below(applying->ledger, key, key_len);
+    /* Only a key that has an entry is erased, and only below that entry. */
+    KHO_ASSERT(below.counter != 0);
     struct kho_item *item = items_add(&applying->keys, key, key_len);
     item->condition = KHO_IF_NEWER;
     item->version = (struct kho_version){below.counter, below.writer};
