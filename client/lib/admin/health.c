@@ -81,7 +81,7 @@ static bool needs_damage_query(const struct status_query *shard)
  * map normally does not matter, because clients send the shard the current one. It does matter if
  * nodes refuse that map, or if the shard has long been behind and its disk cannot store it. */
 static unsigned shard_abilities(const struct status_query *shard, const struct map *map,
-                                bool map_refused, uint64_t clock_behind_ms)
+                                bool map_refused)
 {
     const uint64_t *stats = shard->stats;
     unsigned lacks = 0;
@@ -103,8 +103,6 @@ static unsigned shard_abilities(const struct status_query *shard, const struct m
         lacks |= ABILITY_WRITE;
     if (stats[STAT_files_lost] != 0)
         lacks |= ABILITY_RESTART;
-    if (clock_behind_ms > KHO_COUNTER_AHEAD_MS)
-        lacks |= ABILITY_PROMISE | ABILITY_WRITE;
     /* To promise a ballot, a shard must write a small record (the promise mark) to its disk. A disk
      * that is too full for data can still store it, unless it has no free space at all. */
     if (stats[STAT_disk_stalled_ms] != 0 || stats[STAT_readonly] != 0 ||
@@ -119,9 +117,11 @@ static void health_update_shards(const struct client *client, struct health *hea
     for (uint32_t i = 0; i < status->shard_query_count; i++) {
         const struct status_query *query = &status->shard_queries[i];
         const struct damage_query *damage = health->damage[i];
-        unsigned abilities =
-            shard_abilities(query, &client->map, health->map_refused,
-                            status->results[query->node].stats[STAT_clock_behind_ms]);
+        /* A node with a slow clock still takes writes, but may refuse a signed map (R10.2). */
+        uint64_t behind_s = status->results[query->node].stats[STAT_clock_behind_ms] / 1000;
+        bool map_refused =
+            health->map_refused || (map_is_signed(&client->map) && behind_s > MAP_TIME_AHEAD_S);
+        unsigned abilities = shard_abilities(query, &client->map, map_refused);
         bool known = damage != NULL && damage->phase == DAMAGE_KNOWN;
         if (needs_damage_query(query) && !known)
             abilities &= ~(unsigned)(ABILITY_RESPOND | ABILITY_INTACT);

@@ -309,8 +309,8 @@ static void test_last_intact_copy(void **state)
     story_end(s);
 }
 
-/* A node whose clock is two days behind refuses the ballots that follow the other clocks, so no
- * other node may stop. */
+/* A node whose clock is two days behind still accepts the ballots that follow the other clocks
+ * (R15.7). */
 static void test_clock_behind(void **state)
 {
     (void)state;
@@ -318,10 +318,9 @@ static void test_clock_behind(void **state)
     s->nodes[1].skew_ms = -2 * DAY_MS;
     story_run_ms(s, 3000);
     expect(s, KHO_DEGRADED, "a");
-    assert_false(health(s, NULL, 0).node_health[1].can_write);
-    assert_false(health(s, NULL, 0).node_health[2].safe_to_stop);
+    assert_true(health(s, NULL, 0).node_health[1].can_write);
     node_kill(&s->nodes[2]);
-    expect(s, KHO_UNAVAILABLE, "b");
+    expect(s, KHO_DEGRADED, "b");
     story_end(s);
 }
 
