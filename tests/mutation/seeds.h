@@ -52,6 +52,7 @@ static const struct known_seed {
     {MUTATION_write_quorum_one, 5, "off"},
     {MUTATION_read_quorum_one, 3, "off"},
     {MUTATION_older_record_returned, 4, "off"},
+    {MUTATION_version_from_slow_clock, 9, "on"},
     {MUTATION_version_from_client_clock, 5, "on"},
     {MUTATION_promise_quorum_one, 4, "off"},
     {MUTATION_unknown_votes, 6, "on"},

@@ -42,7 +42,7 @@
     /* clocks */                                                                                   \
     X(version_ahead, 400,                                                                          \
       "a version is far ahead, because most of a write's clocks were, or a buggy client used one") \
-    X(version_behind, 300,                                                                         \
+    X(version_behind, 100,                                                                         \
       "a version is far behind, because two clocks were, or one of fewer than three replicas")     \
     X(purged_early, 20,                                                                            \
       "tombstones are purged early, because the clocks of all nodes and of the admin were ahead")

@@ -37,7 +37,6 @@ static const uint8_t interval_factor[SIM_FAULT_COUNT] = {
     [SIM_FAULT_clock_hour] = 20,
     [SIM_FAULT_clock_decade] = 20,
     [SIM_FAULT_clock_back] = 20,
-    [SIM_FAULT_clock_slow] = 20,
     [SIM_FAULT_clock_all] = 40,
     [SIM_FAULT_wipe] = 1,
     [SIM_FAULT_swap] = 1,
@@ -253,9 +252,7 @@ static void inject_clock_fault(struct injector *injector)
         skew = -(int64_t)rng_between(&injector->rng, 1, (uint64_t)(10 * year));
         break;
     case SIM_FAULT_clock_slow:
-        /* A client restarts too, because a new one may never hear the clock of every replica. */
         skew = -(int64_t)rng_between(&injector->rng, 1, 40 * 24) * hour;
-        inject_client_crash(w, &injector->rng);
         break;
     default:
         node = &w->cluster->nodes[rng_below(&injector->rng, w->cluster->options.nodes)];
@@ -278,6 +275,18 @@ static void inject_clock_fault(struct injector *injector)
     node->skew_ms = skew;
     node->clock_changes++;
     w->skew_max_ms = kho_max(w->skew_max_ms, skew > 0 ? (uint64_t)skew : 0);
+}
+
+/* Starts a round with one slow clock, and with clients that have heard no clock yet. Later in the
+ * round, promises and fences would hold the versions up, and so hide a wrong date. */
+static void inject_slow_clock(struct injector *injector)
+{
+    struct cluster *cluster = injector->workload->cluster;
+    inject_clock_fault(injector);
+    for (uint32_t i = 0; i < cluster->options.clients; i++) {
+        sim_client_crash(&cluster->clients[i]);
+        client_start_later(&cluster->clients[i], 0);
+    }
 }
 
 static void set_all_clocks(struct workload *w, int64_t nodes_ms, int64_t clients_ms)
@@ -393,7 +402,6 @@ static void injector_run(struct injector *injector)
     case SIM_FAULT_clock_hour:
     case SIM_FAULT_clock_decade:
     case SIM_FAULT_clock_back:
-    case SIM_FAULT_clock_slow:
         inject_clock_fault(injector);
         break;
     case SIM_FAULT_clock_all:
@@ -483,6 +491,8 @@ void faults_begin(struct workload *w)
     }
     if (w->injectors[SIM_FAULT_rollback].enabled) /* a snapshot from before the first repair */
         injector_run(&w->injectors[SIM_FAULT_rollback]);
+    if (w->injectors[SIM_FAULT_clock_slow].enabled)
+        inject_slow_clock(&w->injectors[SIM_FAULT_clock_slow]);
     const struct injector *cut = &w->injectors[SIM_FAULT_cut];
     const struct injector *short_io = &w->injectors[SIM_FAULT_short_write];
     vnet_options(w->cluster->net)->short_delivery_ppm = cut->enabled ? cut->rate_ppm : 0;

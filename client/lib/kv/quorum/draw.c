@@ -77,7 +77,8 @@ bool draw_awaits_clock(const struct key_op *key_op, struct kho_now now)
             expected |= !session->unavailable && !session->failing;
         }
     }
-    if (!expected || latest - kho_min(earliest, latest) <= KHO_CLOCK_SKEW_MAX_MS)
+    if (!expected || latest - kho_min(earliest, latest) <= KHO_CLOCK_SKEW_MAX_MS ||
+        KHO_MUTATION(version_from_slow_clock))
         return false;
     uint64_t wait_ns =
         kho_min(DRAW_CLOCK_WAIT_NS, (key_op->call->call.deadline_ns - ballot->drawn_ns) / 4);
