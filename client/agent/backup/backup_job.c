@@ -137,18 +137,6 @@ static bool proceed_cb(void *job)
 
 /* --- Checking the directory ------------------------------------------------------------------- */
 
-/* Returns a time that the nodes confirm, or 0. A fast clock here must not remove recent points. */
-static uint64_t confirmed_time_ms(const struct target *target)
-{
-    struct connection *connection;
-    struct ops_error ignored;
-    if (connection_create(target, &connection, &ignored) != 0)
-        return 0;
-    uint64_t time_ms = connection_time_ms(connection);
-    connection_close(connection);
-    return time_ms;
-}
-
 static void removed_cb(void *job, const char *path)
 {
     (void)job;
@@ -194,7 +182,7 @@ static void check_if_due(struct job *job)
     if (stat(path, &status) != 0 ||
         job_age_s((uint64_t)status.st_mtime * 1000, wall_clock_ms()) * 1000 >
             schedule->check_every_ms)
-        options.now_ms = confirmed_time_ms(&schedule->target);
+        (void)upkeep_confirm_time(&options, &schedule->target, &error); /* else it only verifies */
     /* The check waits for the cluster. If the nodes restart whenever this job does, it could
      * otherwise never remove a chain. */
     if (options.now_ms != 0) {

@@ -60,6 +60,24 @@ static int back_up(const struct args *args, const struct backup_options *options
     return rc;
 }
 
+static int check(const struct args *args, struct upkeep_options *options, struct ops_error *error)
+{
+    struct target target;
+    if (options->keep_s == 0 || args_flag(args, "own-clock"))
+        return upkeep_run(options, error);
+    int rc = target_from_args(args, &target, error);
+    if (rc == 0) {
+        rc = upkeep_confirm_time(options, &target, error);
+        target_fini(&target);
+    }
+    if (rc == 0)
+        return upkeep_run(options, error);
+    ops_detail(
+        error,
+        "--prune asks the cluster for the time; if this machine's clock is right, add --own-clock");
+    return rc;
+}
+
 static int backup_command(const struct args *args)
 {
     struct output output = {.exit_code = EXIT_OK};
@@ -84,7 +102,7 @@ static int backup_command(const struct args *args)
     output.policies = abort_if_null(json_array());
     output.removed = abort_if_null(json_array());
     output.table = TABLE("COLLECTION", ">POINT", "KIND", "STARTED", ">RECORDS", ">SIZE", "KEY");
-    int rc = args_flag(args, "check") || upkeep.keep_s != 0 ? upkeep_run(&upkeep, &error)
+    int rc = args_flag(args, "check") || upkeep.keep_s != 0 ? check(args, &upkeep, &error)
                                                             : back_up(args, &options, &error);
     if (rc != 0)
         failed_cb(&output, &error);
@@ -107,6 +125,7 @@ static const struct option_spec backup_options[] = {
     {"full-every", "TIME", "Take a full backup if the last full one is older than this."},
     {"prune", "TIME",
      "Like --check, and remove the chains that no restore to a time since TIME ago needs."},
+    {"own-clock", NULL, "Prune by this machine's clock, without asking the cluster for the time."},
     {"accept-new", NULL,
      "Back up a cluster or a collection that does not continue the backups in DIR."},
     BACKUP_OPTIONS,

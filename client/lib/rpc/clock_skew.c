@@ -101,7 +101,7 @@ uint64_t skew_majority_time(const struct client *client, struct kho_now now)
 
 uint64_t skew_median_time(const struct client *client, struct kho_now now)
 {
-    return majority_time(client, now.wall_ms, now);
+    return majority_time(client, skew_stand_in_time(client, now), now);
 }
 
 uint64_t skew_cautious_time(const struct client *client, uint32_t nodes_min, struct kho_now now)

@@ -26,6 +26,14 @@ static inline uint64_t skew_node_time(const struct session *session, struct kho_
     return session->wall_ms == 0 ? 0 : session->wall_ms + age_ns / CLIENT_MS_NS;
 }
 
+/* Returns the time that stands in for a node that has not been heard: that of the client's clock,
+ * but at least the map's. That limits the error if the client shares a node's slow clock (R15.7).
+ */
+static inline uint64_t skew_stand_in_time(const struct client *client, struct kho_now now)
+{
+    return kho_max(now.wall_ms, client->map.changed_ms);
+}
+
 /* Determines the cluster's time from the nodes that responded recently. */
 struct skew_reference skew_reference(const struct client *client, struct kho_now now);
 /* Returns how far the session's node is ahead of the cluster's time (negative: behind), or

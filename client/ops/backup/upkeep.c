@@ -247,6 +247,20 @@ static void check_collection(struct upkeep *upkeep, const struct catalog_entry *
         upkeep->options->broken(backup->arg, first->collection);
 }
 
+int upkeep_confirm_time(struct upkeep_options *options, const struct target *target,
+                        struct ops_error *error)
+{
+    struct connection *connection;
+    int rc = connection_create(target, &connection, error);
+    if (rc != 0)
+        return rc;
+    options->now_ms = connection_time_ms(connection);
+    connection_close(connection);
+    return options->now_ms != 0
+               ? 0
+               : ops_fail(error, KHO_EUNAVAILABLE, "too few nodes report their time");
+}
+
 int upkeep_run(const struct upkeep_options *options, struct ops_error *error)
 {
     const struct backup_options *backup = options->backup;

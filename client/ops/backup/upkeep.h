@@ -25,6 +25,11 @@ struct upkeep_options {
     void (*broken)(void *arg, const char *collection); /* its latest point cannot be restored */
 };
 
+/* Sets options->now_ms to a time that this machine and the nodes have both reached, so that one
+ * fast clock removes no recent point. Returns 0, KHO_EUNAVAILABLE or an error of connecting. */
+int upkeep_confirm_time(struct upkeep_options *options, const struct target *target,
+                        struct ops_error *error);
+
 /* Reads and verifies every point of the collections, and removes the old ones. Returns 0 if it has
  * tried them all, KHO_ENOCOLLECTION if a collection has none, KHO_ECANCELED or -errno. */
 int upkeep_run(const struct upkeep_options *options, struct ops_error *error);

@@ -537,6 +537,23 @@ static void test_client_on_the_wrong_machine(void **state)
     }
 }
 
+/* If the last replica is away too, the map's time limits the error. */
+static void test_slow_machine_with_a_node_away(void **state)
+{
+    (void)state;
+    const int64_t slow_ms = 40 * 24 * HOUR_MS;
+    begin();
+    s->cluster->wall_ms += 50 * 24 * HOUR_MS;
+    story_run_ms(s, 120000);
+    assert_int_equal(story_repair(s, NULL), 0); /* it advances the witnesses in a new map */
+    story_run_ms(s, 600000);
+    node_kill(&s->nodes[1]);
+    writer->skew_ms = s->nodes[2].skew_ms = -slow_ms;
+    sim_client_restart_as(writer, &writer_crypto.crypto);
+    assert_in_range(put("new", "1"), slow_ms - 610000, slow_ms);
+    story_end(s);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -551,6 +568,7 @@ int main(void)
         cmocka_unit_test(test_only_replica_has_wrong_clock),
         cmocka_unit_test(test_one_wrong_clock),
         cmocka_unit_test(test_client_on_the_wrong_machine),
+        cmocka_unit_test(test_slow_machine_with_a_node_away),
         cmocka_unit_test(test_overlapping_relays),
         cmocka_unit_test(test_boundaries_starve_no_writer),
         cmocka_unit_test(test_purge),

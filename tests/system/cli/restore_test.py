@@ -771,8 +771,10 @@ def test_one_wrong_clock_prunes_no_recent_point(old):
     old.back_up()
     old.back_up("--full", environment=shifted(-1800))
     before = points()
-    run(KHO, "backup", DIR, *KEY, "--prune", "1d", environment=shifted(86400 - 900))
+    run(KHO, "backup", DIR, *KEY, "--own-clock", "--prune", "1d", environment=shifted(86400 - 900))
     assert points() == before, "a slow clock has dated the second chain"
+    old.back_up("--prune", "1d", environment=shifted(3 * 86400))
+    assert points() == before, "the command's clock is fast"
 
     job = Program(AGENT, *old.words("backup", DIR, *KEY, "--keep", "1d", who="service/backup"),
                   environment=dict(os.environ, **shifted(3 * 86400)))
@@ -784,7 +786,7 @@ def test_one_wrong_clock_prunes_no_recent_point(old):
 def test_pruning_keeps_what_exists_nowhere_else(old, new):
     def prune(**options):
         before = points()
-        run(KHO, "backup", DIR, *KEY, "--prune", "30d", **options)
+        run(KHO, "backup", DIR, *KEY, "--own-clock", "--prune", "30d", **options)
         return {name.split(".")[0] + name[name.index(".0000", -20):] for name in before - points()}
 
     erase(old, "k/1")
@@ -815,7 +817,7 @@ def test_pruning_keeps_what_exists_nowhere_else(old, new):
 
 def test_pruning_removes_what_has_long_been_dropped_or_released(old, new):
     def prune(days):
-        run(KHO, "backup", DIR, *KEY, "--prune", "30d", environment=shifted(days * 86400))
+        run(KHO, "backup", DIR, *KEY, "--own-clock", "--prune", "30d", environment=shifted(days * 86400))
         return {name.split(".")[1 if name.startswith("kho.") else 0] for name in points()}
 
     for name in "drafts", "notes", "unrestored":

@@ -47,7 +47,7 @@ static uint64_t draw_node_time(const struct client *client, const struct key_op 
         if (draw_has_report(key_op, k, now))
             recent |= replica_bit(k);
         else if (!KHO_MUTATION(version_from_slow_clock))
-            times[k] = kho_max(times[k], now.wall_ms);
+            times[k] = kho_max(times[k], skew_stand_in_time(client, now));
     }
     if (!placements_have_quorum(key_op->placements, recent))
         return 0;
