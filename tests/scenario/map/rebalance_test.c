@@ -144,12 +144,18 @@ static void call_with_reinitialised_replica(enum client_verb verb)
     story_run_ms(s, 1000);
     const struct kho_item item = {.key = key, .key_len = strlen(key)};
     struct call_result call = {0};
-    if (verb == CLIENT_LIST)
+    struct kho_feed *feed;
+    assert_int_equal(
+        client_feed_open(idle->client, "records", NULL, (struct kho_feed_options){0}, &feed), 0);
+    if (verb == CLIENT_FEED)
+        submit_feed(&call, idle, feed, 0);
+    else if (verb == CLIENT_LIST)
         submit_list_group(&call, idle, "records", key, NULL, NULL, 10, 0, 0);
     else
         submit_records(&call, idle, verb, "records", &item, 1, 0);
     assert_true(call_result_wait(&call, idle, 60 * SIM_S));
-    assert_true(call.status == 0 && call.count == 1 && call.results[0].status == 0);
+    assert_int_equal(call.status, 0);
+    assert_true(verb == CLIENT_FEED || (call.count == 1 && call.results[0].status == 0));
     call_result_fini(&call);
     story_end(s);
 }
@@ -160,6 +166,7 @@ static void test_idle_client_with_reinitialised_replica(void **state)
     call_with_reinitialised_replica(CLIENT_GET);
     call_with_reinitialised_replica(CLIENT_PUT);
     call_with_reinitialised_replica(CLIENT_LIST);
+    call_with_reinitialised_replica(CLIENT_FEED);
 }
 
 /* A node is removed while it is down, and then runs again with its old map. A new client gets that
