@@ -145,7 +145,7 @@ enum reader_outcome chosen_fetch_target(struct client *client, struct key_op *ke
 
 void chosen_plan_rewrite(struct key_op *key_op, struct version version)
 {
-    KHO_ASSERT(key_op_is_reading(key_op) && reader_reserves(key_op, version));
+    KHO_ASSERT(key_op_is_reading(key_op) && reader_has_record(key_op, version));
     key_op->highest_version = version_max(key_op->highest_version, version);
     ballot_of(key_op)->bound = version;
     ballot_of(key_op)->kind = BALLOT_REWRITE;

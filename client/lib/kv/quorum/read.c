@@ -340,7 +340,7 @@ enum reader_outcome reader_fetch(struct client *client, struct key_op *key_op,
         key_op->raw = NULL;
         key_op->have_record = true;
     }
-    if (reader_reserves(key_op, view->highest))
+    if (reader_has_record(key_op, view->highest))
         return READER_SUCCEEDED;
     key_op->have_record = false;
     if (reader_read_outstanding(client, key_op, true, now))

@@ -32,7 +32,7 @@ static inline bool reader_replica_has(const struct replica_op *replica_op, struc
            version_compare(replica_op->version, version) == 0;
 }
 
-static inline bool reader_reserves(const struct key_op *key_op, struct version version)
+static inline bool reader_has_record(const struct key_op *key_op, struct version version)
 {
     return key_op->have_record && (version_compare(key_op->record.version, version) == 0 ||
                                    KHO_MUTATION(older_record_returned));
