@@ -5,8 +5,8 @@
 
 #include "client/object/head.h"
 
-/* The attempts that one write may take. Each can last until its deadline. */
-enum { WRITE_ATTEMPTS_MAX = 2 };
+/* The requests that one write may take. Each can last until its deadline. */
+enum { WRITE_REQUESTS_MAX = 4 };
 
 static const struct {
     const char *name, *sentence;
@@ -78,8 +78,14 @@ int object_call_start(struct object_store *store, struct kho_request request, ui
 
 int object_call_finish(struct object_store *store, uint64_t tag, struct kho_completion *ret)
 {
-    int status = kho_queue_finish(store->queue, tag, ret);
-    return note(store, status, ret != NULL ? ret->detail : NULL);
+    struct kho_completion done;
+    int status = kho_queue_finish(store->queue, tag, &done);
+    note(store, status, done.detail);
+    if (ret != NULL)
+        *ret = done;
+    else
+        kho_completions_release(&done, 1);
+    return status;
 }
 
 int object_call(struct object_store *store, struct kho_request request, struct kho_completion *ret)
@@ -111,12 +117,12 @@ int object_record_write(struct object_store *store, enum kho_operation operation
                         const struct kho_item *item, struct kho_result *ret_result)
 {
     struct kho_item attempt = *item;
-    /* An expiry time may pass during a long upload, or belong to a head that is written back. */
-    const struct kho_request request = {.operation = operation,
-                                        .flags = KHO_REQUEST_KEPT_EXPIRY | KHO_REQUEST_RESOLVE,
-                                        .items = &attempt,
-                                        .count = 1};
-    for (unsigned i = 0; i < WRITE_ATTEMPTS_MAX; i++) {
+    struct kho_token token;
+    struct kho_request request = {.operation = operation, .items = &attempt, .count = 1};
+    for (unsigned i = 0; i < WRITE_REQUESTS_MAX; i++) {
+        /* An expiry time may pass during a long upload, or belong to a head that is written back.
+         */
+        request.flags = KHO_REQUEST_KEPT_EXPIRY | (attempt.token != NULL ? KHO_REQUEST_RESOLVE : 0);
         struct kho_completion done;
         int status = object_call(store, request, &done);
         bool in_doubt =
@@ -125,12 +131,16 @@ int object_record_write(struct object_store *store, enum kho_operation operation
             *ret_result = (struct kho_result){.version = done.records->version};
             memcpy(ret_result->hash, done.records->hash, sizeof ret_result->hash);
         }
+        /* The deadline may have caused the doubt, so its resolution is a request of its own. */
+        bool resolves = in_doubt && status == KHO_EINDOUBT && attempt.token == NULL;
+        if (resolves)
+            token = done.records->token;
         kho_completions_release(&done, 1);
-        if (status != KHO_ENOTAPPLIED)
+        if (!resolves && status != KHO_ENOTAPPLIED)
             return in_doubt ? KHO_EINDOUBT : status;
-        attempt.token = NULL;
+        attempt.token = resolves ? &token : NULL;
     }
-    return KHO_EUNAVAILABLE;
+    return attempt.token != NULL ? KHO_EINDOUBT : KHO_EUNAVAILABLE;
 }
 
 int object_feed_round(struct object_store *store, struct kho_feed_cursor *cursor,

@@ -74,7 +74,7 @@ static inline unsigned object_window(const struct object_store *store)
 }
 
 /* These work like kho_queue_start(), kho_queue_finish() and kho_queue_call(), with the store's
- * collection and actor. They keep the detail of a failure, unless `ret` is NULL. */
+ * collection and actor. They keep the detail of a failure. */
 int object_call_start(struct object_store *store, struct kho_request request, uint64_t *ret_tag);
 int object_call_finish(struct object_store *store, uint64_t tag, struct kho_completion *ret);
 int object_call(struct object_store *store, struct kho_request request, struct kho_completion *ret);

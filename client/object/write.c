@@ -72,10 +72,8 @@ static int chunks_confirm(struct object_writer *writer, uint32_t in_flight)
 {
     for (; writer->sent - writer->confirmed > in_flight; writer->confirmed++) {
         struct buffer *buffer = buffer_of(writer, writer->confirmed);
-        struct kho_completion done = {0};
-        int status = buffer->tag != 0 ? object_call_finish(writer->store, buffer->tag, &done)
+        int status = buffer->tag != 0 ? object_call_finish(writer->store, buffer->tag, NULL)
                                       : KHO_EUNAVAILABLE;
-        kho_completions_release(&done, 1);
         buffer->tag = 0;
         /* A chunk always has the same value, so it does not matter if it is written twice. */
         if (kho_error_is_retryable(status) || status == KHO_EUNDECIDABLE) {

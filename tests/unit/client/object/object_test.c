@@ -95,6 +95,13 @@ static struct kho_result write_perform(const struct kho_request *request,
                                        const struct kho_item *item, enum fault fault)
 {
     struct stored *record = stored_find(item->key, item->key_len);
+    const struct kho_result verdicts[] = {
+        [FAULT_DOUBT_APPLIED] = {.version = {record->counter, 0}},
+        [FAULT_DOUBT_LOST] = {.status = KHO_ENOTAPPLIED, .outcome = KHO_NOT_APPLIED},
+        [FAULT_UNDECIDABLE] = {.status = KHO_EUNDECIDABLE, .outcome = KHO_IN_DOUBT}};
+    assert_int_equal(item->token != NULL, (request->flags & KHO_REQUEST_RESOLVE) != 0);
+    if (item->token != NULL) /* its first byte is the fault of the first attempt */
+        return verdicts[item->token->bytes[0]];
     if ((item->condition == KHO_IF_ABSENT && record->value != NULL) ||
         ((item->condition == KHO_IF_VERSION || item->condition == KHO_IF_VERSION_KEEP_AGE) &&
          (record->value == NULL || record->counter != item->version.counter)))
@@ -109,12 +116,9 @@ static struct kho_result write_perform(const struct kho_request *request,
                              : wall_clock_ms() - cluster.age_ms;
         record->counter = at_ms << 20 | ++cluster.counter;
     }
-    if (fault != FAULT_NONE && (request->flags & KHO_REQUEST_RESOLVE) == 0)
-        return (struct kho_result){.status = KHO_EINDOUBT, .outcome = KHO_IN_DOUBT};
-    if (fault == FAULT_UNDECIDABLE)
-        return (struct kho_result){.status = KHO_EUNDECIDABLE, .outcome = KHO_IN_DOUBT};
-    if (fault == FAULT_DOUBT_LOST)
-        return (struct kho_result){.status = KHO_ENOTAPPLIED, .outcome = KHO_NOT_APPLIED};
+    if (fault != FAULT_NONE)
+        return (struct kho_result){
+            .status = KHO_EINDOUBT, .outcome = KHO_IN_DOUBT, .token = {{(uint8_t)fault}}};
     return (struct kho_result){.version = {record->counter, 0}};
 }
 
