@@ -83,6 +83,7 @@ static int fetch_large_begin(struct client *client, struct fetch *fetch, uint32_
     memcpy(fetch->large, bytes, len);
     fetch->large_len = len;
     fetch->large_index = index;
+    fetch->responded[index] = true; /* a second entry for the key is malformed from now on */
     fetch->large_state = state;
     return 0;
 }

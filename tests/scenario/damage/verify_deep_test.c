@@ -94,12 +94,32 @@ static void test_node_dies(void **state)
     story_end(s);
 }
 
+/* Partitions that are checked in parallel share some shards. Each copy is still counted once. */
+static void test_many_shards(void **state)
+{
+    (void)state;
+    struct cluster_options options = story_options();
+    struct call_result result;
+    options.nodes = 7;
+    options.shards = 3;
+    options.partitions = 128;
+    struct story *s = story_begin(&options, 4);
+    story_fill(s, "r", RECORDS);
+    story_flush(s);
+    start(s, &result, 100000); /* this rate selects the smallest pages */
+    story_await(s, &result, 0);
+    assert_int_equal(result.deep.records, 3 * RECORDS);
+    call_result_fini(&result);
+    story_end(s);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(test_flipped_bit_behind_the_cache),
         cmocka_unit_test(test_throttled_across_a_map_change),
         cmocka_unit_test(test_node_dies),
+        cmocka_unit_test(test_many_shards),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -2,8 +2,9 @@
  * them and compares them.
  *
  * Each shard has a reader, which lists the collection page by page with the records included, and
- * fetches those that a listing omits with READ. A reader's next entry is its head. The call visits
- * one partition after the other, and merges the readers of its replicas like sorted files.
+ * fetches those that a listing omits with READ. A reader's next entry is its head. To check a
+ * partition, the call merges the readers of its replicas like sorted files. Each reader passes its
+ * partitions in order, and partitions that share no reader are checked in parallel.
  *
  * The node verifies each block that it reads, and reports a record in a corrupt block as unknown.
  * The client verifies the key and the content hash of every record. An honest writer uses a version
@@ -28,7 +29,9 @@
 enum {
     DEEP_PAGE_MIN = 16, /* minimum entries per page; a higher rate limit gives larger pages */
     DEEP_PAGE_MAX = 1024,
-    DEEP_KEPT_BYTES_MAX = 64 << 20, /* limit on the pages that are kept for later partitions */
+    DEEP_KEPT_BYTES_MAX =
+        64 << 20,     /* if the pages exceed this, new ones end with their partition */
+    DEEP_WINDOW = 32, /* the unfinished partitions that one step visits */
     DEEP_SHARDS_MAX = 256,
     DEEP_ATTEMPTS_BUSY = 25,    /* limit on consecutive failures if the node is busy or behind */
     DEEP_ATTEMPTS_OTHERWISE = 2 /* limit on consecutive failures of any other kind */
@@ -48,10 +51,13 @@ struct reader {
     struct checker *checker;
     uint32_t node, shard; /* `node` is an index in the map under which the reader was last used */
     bool busy;            /* a listing or a fetch is in flight */
+    uint32_t failures;
+    uint64_t needed_in_step; /* the latest step in which an unfinished partition has needed it */
 
     uint8_t *page; /* the entries and records of a listing, as on the wire */
     size_t page_len, page_at;
     uint32_t entry_count;
+    uint32_t partition_to;     /* the end of the range that was requested */
     struct position last;      /* the page's last entry, if it has one */
     struct position announced; /* where the listing in flight says that it ends */
     struct position next;      /* where the next page begins */
@@ -68,8 +74,7 @@ struct reader {
 
 /* The state of one node. */
 struct checker {
-    struct kho_replica_check *checks; /* its results, one per collection */
-    uint32_t failures;
+    struct kho_replica_check *checks;        /* its results, one per collection */
     int error;                               /* why the call has given up on the node, or 0 */
     struct reader *readers[DEEP_SHARDS_MAX]; /* NULL until the collection needs the shard */
 };
@@ -83,6 +88,8 @@ struct deep {
     uint32_t collection_count;
     uint32_t collection, partition; /* what is being checked; `collection` is an index */
     size_t kept_bytes;              /* in the pages of all readers */
+    uint64_t step;
+    bool checked[KHO_PARTITIONS_MAX]; /* the finished partitions of the collection */
     bool out_of_memory;
     struct checker *checkers; /* NULL until the call has started */
     uint32_t checker_count;
@@ -103,11 +110,8 @@ static uint32_t deep_collection_id(const struct deep *deep)
 
 /* --- A reader's page -------------------------------------------------------------------------- */
 
-/* Frees the page. The entries from the head on will be listed again. */
 static void reader_discard_page(struct client *client, struct reader *reader)
 {
-    if (reader->state != HEAD_NONE)
-        reader->next = reader->head;
     reader->deep->kept_bytes -= reader->page_len;
     client_release(client, reader->page);
     client_release(client, reader->fetched);
@@ -122,7 +126,6 @@ static void reader_advance(struct client *client, struct reader *reader)
     client_release(client, reader->fetched);
     reader->fetched = NULL;
     if (reader->page_at == reader->page_len) {
-        reader->state = HEAD_NONE;
         reader_discard_page(client, reader);
         return;
     }
@@ -157,7 +160,7 @@ static int reader_append(struct client *client, struct reader *reader, uint32_t 
         wire_list_entry_decode(bytes + at, &entry);
         at += WIRE_LIST_ENTRY;
         struct position position = {entry.partition, entry.fingerprint};
-        if (entry.record_len > len - at || entry.partition >= client->map.partitions ||
+        if (entry.record_len > len - at || entry.partition >= reader->partition_to ||
             position_compare(position, reader->next) < 0 ||
             (reader->entry_count > 0 && position_compare(position, reader->last) <= 0))
             return KHO_EMALFORMED;
@@ -186,11 +189,11 @@ static void reader_idle(struct client *client, struct reader *reader, int status
     struct checker *checker = reader->checker;
     reader->busy = false;
     if (status == 0) {
-        checker->failures = 0;
+        reader->failures = 0;
     } else if (status != KHO_EEPOCHOLD) {
         bool busy = status == KHO_EBEHIND || status == KHO_EBUSY || status == KHO_ENODEBUSY;
         deep->paused_until_ns = kho_max(deep->paused_until_ns, now.mono_ns + DEEP_PAUSE_NS);
-        if (++checker->failures >= (busy ? DEEP_ATTEMPTS_BUSY : DEEP_ATTEMPTS_OTHERWISE))
+        if (++reader->failures >= (busy ? DEEP_ATTEMPTS_BUSY : DEEP_ATTEMPTS_OTHERWISE))
             checker->error = status;
     }
     admin_call_retry(client, &deep->base, now.mono_ns);
@@ -201,7 +204,7 @@ static void reader_list_ended(struct client *client, struct request *request, in
 {
     struct reader *reader = request->owner;
     if (status == 0 && (position_compare(reader->announced, reader->next) <= 0 ||
-                        reader->announced.partition > client->map.partitions))
+                        reader->announced.partition > reader->partition_to))
         status = KHO_EMALFORMED;
     if (status == 0) {
         reader->next = reader->announced;
@@ -228,7 +231,7 @@ static void reader_list_frame(struct client *client, struct request *request,
         return;
     }
     wire_list_header_decode(body, &list);
-    reader->announced = list.done ? (struct position){.partition = client->map.partitions}
+    reader->announced = list.done ? (struct position){.partition = reader->partition_to}
                                   : (struct position){list.next_partition, list.next_fingerprint};
 }
 
@@ -236,6 +239,8 @@ static int reader_list(struct client *client, struct reader *reader, struct kho_
 {
     const struct deep *deep = reader->deep;
     reader->announced = reader->next;
+    reader->partition_to =
+        deep->kept_bytes > DEEP_KEPT_BYTES_MAX ? deep->partition + 1 : client->map.partitions;
     reader->request = (struct request){.type = WIRE_LIST,
                                        .count = 1,
                                        .body = reader->body,
@@ -249,7 +254,7 @@ static int reader_list(struct client *client, struct reader *reader, struct kho_
     uint64_t limit = kho_max(deep->bytes_per_second >> 14, DEEP_PAGE_MIN);
     const struct wire_list_request query = {.collection = deep_collection_id(deep),
                                             .partition_from = reader->next.partition,
-                                            .partition_to = client->map.partitions,
+                                            .partition_to = reader->partition_to,
                                             .fingerprint = reader->next.fingerprint,
                                             .mode = KHO_LIST_FROM_DISK,
                                             .limit = (uint32_t)kho_min(limit, DEEP_PAGE_MAX)};
@@ -456,16 +461,34 @@ static bool deep_check_partition(struct client *client, struct deep *deep, uint3
     for (uint32_t k = 0; k < node_count; k++)
         if ((readers[count] = deep_reader(client, deep, nodes[k])) != NULL)
             count++;
-    do {
-        bool ready = !deep->out_of_memory;
+    bool in_turn = true; /* no earlier partition needs any of the readers */
+    for (uint32_t k = 0; k < count; k++)
+        in_turn &= readers[k]->needed_in_step != deep->step;
+    for (bool ready = in_turn; ready && !deep->out_of_memory;) {
         for (uint32_t k = 0; k < count; k++)
             ready &= reader_ready(client, readers[k], now);
-        if (!ready)
-            return false;
-    } while (deep_check_key(client, deep, readers, count, now));
-    for (uint32_t k = 0; k < count && deep->kept_bytes > DEEP_KEPT_BYTES_MAX; k++)
-        reader_discard_page(client, readers[k]);
-    return true;
+        if (ready && !deep_check_key(client, deep, readers, count, now))
+            return true;
+    }
+    for (uint32_t k = 0; k < count; k++)
+        readers[k]->needed_in_step = deep->step;
+    return false;
+}
+
+/* Checks the first unfinished partitions of the collection. Returns true if none is left. */
+static bool deep_check_collection(struct client *client, struct deep *deep, uint32_t replicas,
+                                  struct kho_now now)
+{
+    uint32_t unfinished = 0;
+    deep->step++;
+    for (uint32_t p = 0; p < client->map.partitions && unfinished < DEEP_WINDOW; p++) {
+        if (deep->checked[p])
+            continue;
+        deep->partition = p;
+        deep->checked[p] = deep_check_partition(client, deep, replicas, now);
+        unfinished += !deep->checked[p];
+    }
+    return unfinished == 0;
 }
 
 /* Frees all readers, and cancels their requests. */
@@ -492,12 +515,11 @@ static bool deep_check(struct client *client, struct deep *deep, struct kho_now 
 {
     for (; deep->collection < deep->collection_count; deep->collection++) {
         struct map_collection collection;
-        if (map_find_collection(&client->map, deep_collection_id(deep), &collection))
-            for (; deep->partition < client->map.partitions; deep->partition++)
-                if (!deep_check_partition(client, deep, collection.replicas, now))
-                    return false;
+        if (map_find_collection(&client->map, deep_collection_id(deep), &collection) &&
+            !deep_check_collection(client, deep, collection.replicas, now))
+            return false;
         deep_stop(client, &deep->base);
-        deep->partition = 0;
+        memset(deep->checked, 0, sizeof deep->checked);
         for (uint32_t i = 0; i < deep->checker_count; i++)
             deep->checkers[i].checks[deep->collection].status = deep->checkers[i].error;
     }
