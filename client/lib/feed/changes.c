@@ -12,8 +12,6 @@
  * in flight and no missing replica can be expected to return. */
 #include "client/lib/feed/changes.h"
 
-#include "client/lib/rpc/epoch.h"
-
 #define CHANGES_SLOW_NS  (30000 * CLIENT_MS_NS) /* timeout when retrying a timed-out request */
 #define CHANGES_GRACE_NS (20 * CLIENT_MS_NS)    /* extra wait for replicas beyond a quorum */
 #define CHANGES_RETRY_NS (50 * CLIENT_MS_NS)
@@ -322,12 +320,7 @@ static int replicas_retry(struct client *client, struct changes *changes,
             source_request(client, changes, source, now);
         changes->due_ns = kho_min(changes->due_ns, source->due_ns);
     }
-    if (replicas_voted(replicas, possible))
-        return 0;
-    if (cause != KHO_EUNAVAILABLE || !epoch_check(client, now))
-        return cause;
-    changes->due_ns = kho_min(changes->due_ns, now.mono_ns + ROUTING_POLL_NS);
-    return 0;
+    return replicas_voted(replicas, possible) ? 0 : cause;
 }
 
 /* --- Merging ---------------------------------------------------------------------------------- */

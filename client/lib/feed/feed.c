@@ -21,6 +21,7 @@
 #include "client/lib/feed/page.h"
 #include "client/lib/rpc/clock_relay.h"
 #include "client/lib/rpc/clock_skew.h"
+#include "client/lib/rpc/epoch.h"
 #include "client/lib/scan/scan.h"
 
 #define FEED_ROUND_NS  (50 * CLIENT_MS_NS)    /* interval between the starts of two rounds */
@@ -177,6 +178,11 @@ static int feed_list(struct client *client, struct kho_feed *feed, struct kho_no
         .changes = feed->listed, .count_max = PAGE_CHANGES_MAX, .bytes_max = PAGE_BYTES_MAX};
     int error = changes_pull(client, &feed->changes, &batch, now);
     *ret_due_ns = feed->changes.due_ns;
+    if (error == KHO_EUNAVAILABLE && batch.count == 0 &&
+        epoch_check(client, feed->call->call.deadline_ns, now)) {
+        *ret_due_ns = now.mono_ns + ROUTING_POLL_NS;
+        return STEP_WAIT;
+    }
     if (feed->phase == FEED_DELETES) {
         feed_seek_deletes(feed, &batch, now);
         return batch.count > 0 || feed->phase == FEED_IDLE ? STEP_CONTINUE : error;

@@ -539,7 +539,8 @@ static void key_op_fail(struct client *client, struct key_op *key_op, struct kho
         !key_op->call->is_catch_up && result_precise_status(client, key_op, status) != KHO_EDENIED;
     if (waits && replica_ops_require_slow(key_op))
         key_op_advance(client, key_op, now);
-    else if (!waits || status != KHO_EUNAVAILABLE || !epoch_check(client, now))
+    else if (!waits || status != KHO_EUNAVAILABLE ||
+             !epoch_check(client, key_op->call->call.deadline_ns, now))
         key_op_abort(client, key_op, status);
 }
 

@@ -271,7 +271,7 @@ static bool epoch_response_expected(const struct client *client)
     return false;
 }
 
-bool epoch_check(struct client *client, struct kho_now now)
+bool epoch_check(struct client *client, uint64_t deadline_ns, struct kho_now now)
 {
     if (client->check_until_ns == 0 && now.mono_ns >= client->next_check_ns) {
         client->check_until_ns = now.mono_ns + ROUTING_REFRESH_NS;
@@ -279,6 +279,7 @@ bool epoch_check(struct client *client, struct kho_now now)
         if (!epoch_response_expected(client)) /* no node is connected */
             (void)routing_refresh(client, now);
     }
+    client->check_until_ns = kho_min(client->check_until_ns, now.mono_ns / 2 + deadline_ns / 2);
     return client->check_until_ns != 0;
 }
 

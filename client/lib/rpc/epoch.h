@@ -46,8 +46,9 @@ void epoch_on_node_behind(struct client *client, struct kho_now now);
 /* A call whose replicas are known to be down sends no request, so no node can tell the client that
  * they have been removed. Before such a call fails, it calls this function, which asks other nodes
  * for a newer map. Returns true while they are being asked, and the call must then wait. A check
- * lasts at most ROUTING_REFRESH_NS, and the next one begins no sooner than that after its end. */
-bool epoch_check(struct client *client, struct kho_now now);
+ * lasts at most ROUTING_REFRESH_NS, and the next one begins no sooner than that after its end. It
+ * takes at most half of the time until the call's deadline, so that the call keeps its error. */
+bool epoch_check(struct client *client, uint64_t deadline_ns, struct kho_now now);
 /* Ends the running check if its nodes have responded or its time is up. Returns true if it did. */
 bool epoch_check_end(struct client *client, struct kho_now now);
 /* Adopts the saved newer map, if there is one, once enough nodes have it. Until then, it probes the

@@ -317,7 +317,7 @@ static void list_retry(struct client *client, struct list *list, int status, str
         list_end(client, list, status);
     } else if (status == KHO_EDENIED ||
                (!fresh_map && !list_quorum_reachable(client, list, now, &returning) &&
-                !epoch_check(client, now))) {
+                !epoch_check(client, list->call.deadline_ns, now))) {
         list_give_up(client, list, status == KHO_EDENIED ? status : KHO_EUNAVAILABLE);
     } else if (status == KHO_EUNKNOWN && list->range_partitions == 1 && !late && !returning) {
         list_give_up(client, list, status);
@@ -325,7 +325,8 @@ static void list_retry(struct client *client, struct list *list, int status, str
         bool narrower = status == KHO_EUNKNOWN && list->range_partitions > 1;
         list->range_partitions = narrower ? 1 : list->range_partitions;
         list_set_phase(list, LIST_WAIT);
-        uint64_t pause = fresh_map || narrower ? 0 : LIST_PAUSE_NS;
+        uint64_t pause = client->check_until_ns != 0 ? ROUTING_POLL_NS : LIST_PAUSE_NS;
+        pause = fresh_map || narrower ? 0 : pause;
         call_timer_set(client, &list->call, kho_min(now.mono_ns + pause, list->call.deadline_ns));
     }
 }

@@ -60,6 +60,10 @@ static void test_two_nodes_dead(void **state)
     assert_int_equal(o.status, KHO_EUNAVAILABLE);
     assert_int_equal(o.outcome, KHO_NOT_APPLIED);
     assert_true(o.took_ms < 8000);
+    /* A short call keeps that error, even if the last node is too slow to confirm the map. */
+    story_run_ms(s, 2000);
+    node_pause(&s->nodes[2], SIM_S);
+    assert_int_equal(story_read(s, s->client, CLIENT_GET, "a", 100).status, KHO_EUNAVAILABLE);
     story_start(s, 0);
     story_run_ms(s, 5000);
     story_expect(s, "a", "1");
