@@ -5,7 +5,8 @@ until the due work has finished and the cluster is healthy. Every week, all proc
 in turn cleanly and by SIGKILL. The only thing that an admin does is to renew the certificates and
 grants once. Nothing may be lost, the last backup must restore, and the use of resources must level off.
 
-Settings: days=400. The levels are compared only from 200 days on.
+Settings: days=400. In a shorter run, the first certificates and grants end earlier in proportion. The
+levels are compared only from 200 days on.
 """
 
 import glob
@@ -61,9 +62,9 @@ def anonymous_kib(process):
 class Site:
     """The cluster, the target of its mirror, and their jobs."""
 
-    def __init__(self, clusters):
+    def __init__(self, clusters, lifetime):
         self.clusters, self.clock, self.ca = clusters, Clock(), CA()
-        self.issue_certificates()
+        self.issue_certificates(lifetime)
         os.environ["KHO_CERTS"] = certs("admin", "lan")[1]
         self.main, self.spare = self.form("abc"), self.form("m")
         self.nodes = [*self.main, *self.spare]
@@ -71,7 +72,7 @@ class Site:
         self.main.kho("collection", "create", "sessions", "--retention", "%dd" % RETENTION_DAYS)
         self.main.kho("collection", "create", "scans", "--objects")
         self.main.kho("auditor", "add", "main")
-        self.grant()
+        self.grant(lifetime)
         run(KHO, "key", "add", path("backup.keys"))
         os.mkdir(path("receipts"))
         self.backup = (path("backup"), "--key-file", path("backup.keys"))
@@ -94,19 +95,19 @@ class Site:
         cluster.kho("status", "--deadline", "60s", expect=None)  # This creates kho.health.
         return cluster
 
-    def issue_certificates(self):
+    def issue_certificates(self, lifetime):
         for role, names in PRINCIPALS.items():
             for name in names:
-                self.ca.issue(role, name)
+                self.ca.issue(role, name, lifetime)
 
-    def grant(self):
+    def grant(self, lifetime):
         for service, collections, rights in GRANTS:
             for collection in collections:
-                self.main.kho("grant", "add", service, collection, rights, "--purpose", service, "--until", "1y")
+                self.main.kho("grant", "add", service, collection, rights, "--purpose", service, "--until", lifetime)
 
     def renew(self):
-        self.issue_certificates()
-        self.grant()
+        self.issue_certificates("1y")
+        self.grant("1y")
         self.expected_warnings = set()
 
     def stop(self, number):
@@ -244,7 +245,7 @@ def check_levels(weeks):
 
 def test_a_year(clusters, settings):
     days = settings(days=400).days
-    site = Site(clusters)
+    site = Site(clusters, "%dd" % (days * 365 // 400))
     services = Services(site.main)
     hold = site.main.kho("hold", "add", "case", "people", "first-0", "first-1", "--json").json()["copy"]
     held = records(site.main, hold)
