@@ -16,8 +16,6 @@
 #include "node/store/state/usage.h"
 #include "node/store/store_internal.h"
 
-#include <internal/proto/purge_limit.h>
-
 /* --- Summarising tombstones ------------------------------------------------------------------- */
 
 struct tombstone_summary {
@@ -57,7 +55,7 @@ static uint64_t purgeable_up_to(const struct store_state *shared, uint32_t parti
         shared->read_only || shared->metadata_failed)
         return 0;
     return kho_min(manifest->watermarks[partition].purgeable,
-                   purge_limit(now.wall_ms, shared->options.tombstone_ms));
+                   version_purge_limit(now.wall_ms, shared->options.tombstone_ms));
 }
 
 static bool has_tombstones(const struct index *index, uint32_t partition)

@@ -27,8 +27,6 @@
  * partition is left for a later repair. That is not an error. */
 #include "client/lib/repair/purge.h"
 
-#include <internal/proto/purge_limit.h>
-
 #include "client/lib/repair/purge_find.h"
 #include "client/lib/repair/repair_diff.h"
 #include "client/lib/repair/witness.h"
@@ -89,10 +87,10 @@ void repair_purge_stop(struct client *client, struct repair *repair)
 
 uint64_t purge_counter_limit(const struct map *map, uint64_t wall_ms)
 {
-    uint64_t keep_ms = purge_keep_deletes_ms(map);
+    uint64_t keep_ms = map_keep_deletes_ms(map);
     if (keep_ms == 0 || KHO_MUTATION(purge_ignores_keep_deletes))
         return KHO_COUNTER_MAX;
-    return purge_limit(wall_ms, keep_ms);
+    return version_purge_limit(wall_ms, keep_ms);
 }
 
 /* --- Requests --------------------------------------------------------------------------------- */

@@ -515,6 +515,18 @@ static inline int map_collection_by_name(const struct map *m, const char *name)
     }
     return -1;
 }
+
+/* Returns the longest keep_deletes_s of any collection, in milliseconds. */
+static inline uint64_t map_keep_deletes_ms(const struct map *map)
+{
+    uint64_t keep_ms = 0;
+    for (uint32_t i = 0; i < map->collection_count; i++) {
+        struct map_collection collection;
+        map_collection(map, i, &collection);
+        keep_ms = kho_max(keep_ms, collection.keep_deletes_s * UINT64_C(1000));
+    }
+    return keep_ms;
+}
 /* Reads the collection with this id. Returns false, and leaves `ret` untouched, if there is none.
  */
 static inline bool map_find_collection(const struct map *m, uint32_t id, struct map_collection *ret)

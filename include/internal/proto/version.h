@@ -60,6 +60,16 @@ static inline uint64_t version_counter_at(uint64_t wall_ms)
     return (wall_ms > limit ? limit : wall_ms) << KHO_COUNTER_TIME_BITS;
 }
 
+/* Returns a version counter that is at least `age_ms` old at `wall_ms`. For an age of a day or
+ * more, it advances once per hour. Each purge takes a new map, so under steady deletes, a limit
+ * that advanced continuously would make every repair commit one. */
+static inline uint64_t version_purge_limit(uint64_t wall_ms, uint64_t age_ms)
+{
+    const uint64_t hour_ms = UINT64_C(3600) * 1000;
+    uint64_t limit_ms = wall_ms - kho_min(wall_ms, age_ms);
+    return version_counter_at(age_ms < 24 * hour_ms ? limit_ms : limit_ms - limit_ms % hour_ms);
+}
+
 /* Returns the highest counter that a node accepts for a key (R6). `known` is the counter that the
  * node has for the key, or 0.
  *

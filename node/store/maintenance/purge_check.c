@@ -3,8 +3,6 @@
 
 #include "node/store/state/usage.h"
 
-#include <internal/proto/purge_limit.h>
-
 /* A quick or disabled scrub does not shorten the time after which a tombstone is overdue. */
 static const uint64_t OVERDUE_MIN_MS = 42ull * 24 * 3600 * 1000;
 static const uint64_t WATCH_NS = 1000000000ull, WATCH_AGAIN_NS = 100000000ull;
@@ -106,7 +104,7 @@ void purge_check_watch(struct purge_check *purge_check, struct store_state *shar
     if (shared->index == NULL || now.mono_ns < purge_check->watch_ns)
         return;
     uint64_t age_ms =
-        purge_keep_deletes_ms(&shared->map) + kho_max(3 * shared->options.scrub_ms, OVERDUE_MIN_MS);
+        map_keep_deletes_ms(&shared->map) + kho_max(3 * shared->options.scrub_ms, OVERDUE_MIN_MS);
     uint64_t limit = version_counter_at(now.wall_ms - kho_min(now.wall_ms, age_ms));
     purge_check->watch_ns = now.mono_ns + WATCH_NS;
     purge_check->overdue = false;

@@ -28,6 +28,7 @@ from passing_time import DAY, HOUR, MINUTE, Clock, Job
 pytestmark = [pytest.mark.year, pytest.mark.unsanitized, pytest.mark.timeout(2 * HOUR)]
 
 NODE_OPTIONS = ("--memory", "256M", "--reserve", "64M", "--busy-poll-us", "0")
+SEGMENT_BYTES = 32 << 20  # At any time, a node may or may not have a spare segment.
 COLLECTIONS = ("people", "sessions", "scans")
 GRANTS = [("registry", COLLECTIONS, "list,write"), ("privacy", ("people",), "erase"),
           ("backup", COLLECTIONS, "list"), ("mirror", COLLECTIONS, "list"),
@@ -238,7 +239,7 @@ def check_levels(weeks):
     for name in weeks[0]:
         means = [sum(week[name] for week in part) // quarter for part in (weeks[quarter:2 * quarter], weeks[-quarter:])]
         say("%-24s %12d %12d" % (name, *means))
-        if means[1] > 1.35 * means[0]:
+        if means[1] > 1.35 * means[0] + (SEGMENT_BYTES if name.startswith("disk") else 0):
             grown.append(name)
     assert grown == []
 
