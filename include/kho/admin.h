@@ -85,6 +85,7 @@ struct kho_map_collection {
      * under its name, so that it does not continue the backups of a predecessor. */
     uint8_t inherited;
     uint8_t objects; /* as in struct kho_collection_info */
+    uint8_t lossy;   /* 1 if an admin has ever accepted a loss of its data */
 };
 
 /* The nodes that hold one partition, as indexes for kho_map_node. A collection with R replicas uses

@@ -162,7 +162,8 @@ static uint16_t server_check_rollback(struct server *server, const struct wire_h
     bool reported = (hello->flags & KHO_CLIENT_ROLLBACK) != 0 &&
                     hello->known_boot == kho_load32(server->options->boot.bytes);
     if (trusted && reported && !store_damaged_since(server->store, hello->known_epoch))
-        store_report_rollback(server->store, server->shared.now);
+        store_report_rollback(server->store, (uint32_t)kho_max(hello->epoch, hello->known_epoch),
+                              server->shared.now);
     return store_damaged_since(server->store, hello->known_epoch) ? KHO_HELLO_DAMAGED : 0;
 }
 

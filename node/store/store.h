@@ -357,10 +357,12 @@ bool store_rolled_back(const struct store *store);
  * store_next_done() then reports the result, with `owner`. Fails with KHO_ESTOPPING, KHO_EREADONLY
  * or -ENOMEM. */
 int store_stamp(struct store *store, uint64_t stamp, void *owner);
-/* Returns true if a damage marker is open, or if `epoch` is not 0 and one was cleared later. */
+/* Returns true if a damage marker was opened in `epoch` or later and is still open, or if `epoch`
+ * is not 0 and one was cleared later. */
 bool store_damaged_since(const struct store *store, uint64_t epoch);
-/* Opens a damage marker in all partitions, because an admin has seen a longer log of this shard. */
-void store_report_rollback(struct store *store, struct kho_now now);
+/* Opens a damage marker in all partitions, because an admin has seen a longer log of this shard.
+ * `epoch` is that of the admin's map, because the shard's own may have been rolled back too. */
+void store_report_rollback(struct store *store, uint32_t epoch, struct kho_now now);
 
 /* --- The map (R5) ----------------------------------------------------------------------------- */
 

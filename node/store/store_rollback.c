@@ -30,16 +30,20 @@ int store_stamp(struct store *store, uint64_t stamp, void *owner)
 bool store_damaged_since(const struct store *store, uint64_t epoch)
 {
     const struct manifest *manifest = &store->shared.manifest;
-    return manifest->markers.count > 0 || (epoch != 0 && manifest->cleared_epoch > epoch);
+    for (uint32_t i = 0; i < manifest->markers.count; i++)
+        if (manifest_marker(manifest, i)->epoch >= epoch)
+            return true;
+    return epoch != 0 && manifest->cleared_epoch > epoch;
 }
 
-void store_report_rollback(struct store *store, struct kho_now now)
+void store_report_rollback(struct store *store, uint32_t epoch, struct kho_now now)
 {
     struct store_state *shared = &store->shared;
     if (store->phase != STORE_READY || shared->options.shard >= shared->map.partitions)
         return;
-    struct damage_marker *marker = manifest_open_marker(&shared->manifest, WIRE_MARKER_CORRUPTION,
-                                                        shared->epoch, now.wall_ms, false);
+    struct damage_marker *marker =
+        manifest_open_marker(&shared->manifest, WIRE_MARKER_CORRUPTION,
+                             kho_max(shared->epoch, epoch), now.wall_ms, false);
     if (marker == NULL)
         return; /* the client keeps refusing the shard, and reports it again */
     /* The shard's map may have been rolled back too, so it cannot tell which partitions it had. */
@@ -47,8 +51,8 @@ void store_report_rollback(struct store *store, struct kho_now now)
          p += shared->options.shard_count)
         manifest_marker_set(&shared->manifest, marker, p);
     shared->manifest_dirty = true;
-    env_log(shared->env, EVENT_ERROR,
-            "an admin's client has seen a longer log of this shard, so the data directory is a "
-            "snapshot or an outdated copy, or its disk has lost writes; the shard does not vote "
-            "until 'kho repair' has restored them");
+    env_log(shared->env, EVENT_LASTING,
+            "the log has become shorter, so the data directory is a snapshot or its disk has lost "
+            "writes; 'kho repair' restores them, but the files may hold erased values; see the "
+            "runbook");
 }

@@ -15,7 +15,10 @@
 #include "client/cli/output/table.h"
 #include "client/cli/repair/repair_report.h"
 #include "client/ops/cluster/node_conditions.h"
+#include "client/ops/cluster/topology.h"
 #include "client/ops/erasure/ledger.h"
+
+#define RERUN_ADVICE "erased records may be readable until this command succeeds, so run it again"
 
 /* --- Showing the loss ------------------------------------------------------------------------- */
 
@@ -166,29 +169,31 @@ static void report_accepted(const struct repair_run *run)
         human_count(r->markers_accepted, &markers), human_count(r->records_accepted, &records));
 }
 
-/* Erases again what the ledgers suppress in the collections with losses, because a lost tombstone
- * lets an older value return. Returns 0, or a negative status with `error` filled in. */
-static int repeat_erasures(struct connection *connection, const struct kho_repair_result *r,
-                           struct ops_error *error)
+/* Erases again what the ledgers suppress in the collections with an accepted loss, because a lost
+ * tombstone lets an older value return. The map names them, so a second run completes an
+ * interrupted one. Returns an exit code. */
+static int repeat_erasures(struct connection *connection)
 {
-    struct kho_cluster_info info;
-    int rc = 0;
-    for (size_t i = 0;
-         rc == 0 && kho_cluster(connection->client, &info) == 0 && i < info.collection_count; i++) {
-        const struct kho_collection_info *collection = &info.collections[i];
-        size_t k = 0;
-        while (k < r->loss_count && strcmp(r->losses[k].collection, collection->name) != 0)
-            k++;
-        if (k == r->loss_count || collection->kind != KHO_COLLECTION_ORDINARY)
-            continue;
+    struct kho_map map;
+    struct ops_error error;
+    /* The map may change during each erasure, so it is decoded again. */
+    for (uint32_t i = 0; topology_map(connection->client, &map) && i < map.collection_count; i++) {
+        struct kho_map_collection collection;
         struct ledger ledger = {0};
-        rc = ledger_load(&ledger, connection, collection->dataset, error);
+        kho_map_collection(&map, i, &collection);
+        if (!collection.lossy || collection.kind != KHO_COLLECTION_ORDINARY)
+            continue;
+        int rc = ledger_load(&ledger, connection, collection.dataset, &error);
         if (rc == 0)
-            rc = ledger_apply(&ledger, connection, r->losses[k].collection, &terminal_observer,
-                              NULL, error);
+            rc = ledger_apply(&ledger, connection, collection.name, &terminal_observer, NULL,
+                              &error);
         ledger_fini(&ledger);
+        if (rc != 0) {
+            report_message(RERUN_ADVICE);
+            return report_failure(&error);
+        }
     }
-    return rc;
+    return EXIT_OK;
 }
 
 /* Shows the losses that the first repair found, and accepts them if the admin confirms. Returns an
@@ -227,9 +232,8 @@ static int accept_losses(const struct args *args, struct connection *connection,
     json_decref(nodes);
     if (!accepted)
         print_set_error(status, "the loss was not accepted");
-    struct ops_error error = {0};
-    if (accepted && status == 0 && repeat_erasures(connection, &first->result, &error) != 0)
-        return report_failure(&error);
+    else if (status != 0)
+        report_message(RERUN_ADVICE);
     return exit_code_for_status(status);
 }
 
@@ -259,6 +263,8 @@ int accept_loss_run(const struct args *args, const struct kho_repair_options *op
     } else {
         repair_run_show(args, &run);
     }
+    if (code == EXIT_OK)
+        code = repeat_erasures(connection);
     repair_run_fini(&run);
     connection_close(connection);
     return code;

@@ -81,6 +81,7 @@ void kho_map_collection(const struct kho_map *map, uint32_t index,
         .dataset = collection.dataset,
         .inherited = collection.inherited,
         .objects = collection.objects,
+        .lossy = collection.loss_epoch != 0,
         .trashed_s = collection.trashed_s};
     memcpy(ret_collection->name, collection.name, sizeof ret_collection->name);
     snprintf(ret_collection->former_name, sizeof ret_collection->former_name, "%s",

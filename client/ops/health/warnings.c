@@ -487,7 +487,7 @@ static void warn_witness_overdue(struct snapshot *snapshot)
                    human_seconds((double)(snapshot->taken_at_ms - since_ms) / 1000, &age)));
     finding_advise(finding, "advance_witness",
                    "Unless a long repair is running, check that the repair daemon can reach the "
-                   "map authority.");
+                   "map authority, and that all nodes can write.");
 }
 
 void warnings_add(struct snapshot *snapshot)

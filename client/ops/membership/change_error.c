@@ -105,9 +105,10 @@ static int describe_status(struct rebalance *rebalance, const struct kho_node_ch
         if (!sets_address)
             return ops_fail(error, rc, "%s", kho_strerror(rc));
         return ops_fail(error, rc,
-                        "node %s still responds at its old address, so the node at %s is a clone "
-                        "that lacks its latest writes; discard the clone, stop the node, and only "
-                        "then copy its data directory",
+                        "node %s responds both at its old address and at %s, so one is a clone "
+                        "that lacks writes; "
+                        "unless 'kho status' reports the node as outdated, discard the new copy, "
+                        "and stop the node before you copy it again",
                         name, wanted->address);
     case KHO_EINCARNATION:
         return ops_fail(

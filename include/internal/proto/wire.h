@@ -417,7 +417,7 @@
 /* HELLO flags of a node. */
 #define KHO_HELLO_SUSPECT  1u /* a damage marker covers the whole shard (R3) */
 #define KHO_HELLO_READONLY 2u /* a disk write failed (R4) */
-/* The shard has a damage marker, or has cleared one after `known_epoch`. That explains lost
+/* The shard has opened or cleared a damage marker since `known_epoch`. That explains lost
  * commits, so the client accepts a durable sequence below the one that it saw earlier (R2). */
 #define KHO_HELLO_DAMAGED 4u
 

@@ -650,9 +650,9 @@ bool store_damaged_since(const struct store *store, uint64_t epoch)
     (void)epoch;
     return store->marker != 0 || store_suspect(store);
 }
-void store_report_rollback(struct store *store, struct kho_now now)
+void store_report_rollback(struct store *store, uint32_t epoch, struct kho_now now)
 {
-    (void)now;
+    (void)epoch, (void)now;
     store->marker++;
 }
 int store_discard(struct store *store, uint32_t collection, uint32_t partition,

@@ -194,6 +194,8 @@ static void test_admin_reports(void **state)
     (void)state;
     struct story *s = begin();
     take_snapshot(s, 2);
+    assert_int_equal(create_collection(s, "later", 0), 0);
+    uint64_t epoch = epoch_of(s, 2);
     node_kill(&s->nodes[AUTHORITY]);
     for (unsigned i = 0; i < 5; i++)
         story_put(s, "a", "new");
@@ -205,6 +207,7 @@ static void test_admin_reports(void **state)
     assert_int_equal(story_probe(s, 2, "a").state, WIRE_UNKNOWN);
     start(s, AUTHORITY);
     assert_int_equal(story_repair(s, NULL), 0);
+    assert_int_equal(epoch_of(s, 2), epoch + 1); /* a later one than that of the lost writes (R2) */
     node_kill(&s->nodes[1]);
     story_expect(s, "a", "new");
     story_end(s);

@@ -28,7 +28,7 @@ const ADVICE = {
   repair_rollback: "Nếu thư mục dữ liệu hiện hành của nút {node} vẫn còn, hãy chạy nút trên thư mục " +
     "đó. Nếu không, lệnh sửa chữa sẽ cho biết nên khởi tạo lại nút hay cứu dữ liệu của nút.",
   advance_witness: "Nếu không có lần sửa chữa dài nào đang chạy, hãy kiểm tra xem tiến trình sửa " +
-    "chữa có liên lạc được với nơi giữ quyền đổi bản đồ cụm không.",
+    "chữa có liên lạc được với nơi giữ quyền đổi bản đồ cụm không, và mọi nút có ghi được không.",
   force_authority: "Nút {node} từng giữ quyền đổi bản đồ cụm. Chỉ khi các thư mục dữ liệu cũ đã " +
     "mất hẳn, hãy giao quyền cho nút khác rồi chạy lại 'kho status'.",
   accept_loss: "Quá nhiều bản sao bị hỏng nên một số lần ghi có thể đã mất. Để chép các bản ghi " +
