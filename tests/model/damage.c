@@ -20,7 +20,7 @@
  * - the loss of promises with a whole disk, and the fence that replaces them (ballots.c);
  * - a lost value whose version is known. That replica votes normally, a reader that needs the value
  *   waits, and a version that was never acknowledged may be discarded
- *   (client/lib/repair/repair_discard.c);
+ *   (client/lib/repair/repair_loss.c);
  * - a loss that the replica does not notice. The checkpoint in the manifest confines that to the
  *   window that node/doc/durability.md states, and the simulator checks it
  *   (tests/sim/disk/ledger.h).

@@ -64,7 +64,7 @@ struct repair_node {
     uint64_t best_latency_ns; /* the node's latency without load (throttle.h) */
 };
 
-/* The request that tells one replica to discard versions whose value is lost (repair_discard.c). It
+/* The request that tells one replica to discard versions whose value is lost (repair_loss.c). It
  * covers one page, which is one batch of listed keys. */
 struct repair_discard {
     struct repair_unit *unit;

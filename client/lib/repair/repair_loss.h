@@ -1,4 +1,4 @@
-/* repair_loss.h: records the data that a repair finds to be lost, or possibly lost. */
+/* repair_loss.h: records and discards the data that a repair finds to be lost, or possibly lost. */
 #ifndef KHO_CLIENT_LIB_REPAIR_REPAIR_LOSS_H
 #define KHO_CLIENT_LIB_REPAIR_REPAIR_LOSS_H
 
@@ -16,6 +16,12 @@ bool repair_accepts_loss(const struct repair_unit *unit);
 /* A map edit that sets loss_epoch to the new epoch in each of repair->lossy_collections. */
 int repair_record_losses(struct client *client, struct map_update *update,
                          struct map_update_parts *parts);
+/* Discards versions whose value no replica has, if they were never acknowledged or an admin accepts
+ * their loss. It covers the batch of keys that `unit` has just listed. Returns false if there is
+ * nothing to discard. Otherwise it returns true, and calls repair_page_continue() when its requests
+ * have ended, or ends the repair if memory runs out. */
+bool repair_discard(struct client *client, struct repair_unit *unit, struct kho_now now);
+void repair_discard_stop(struct client *client, struct repair_unit *unit);
 /* Adds a loss for each collection and partition that has too few intact replicas without the
  * rolled-back nodes. Returns their number, or -ENOMEM. */
 int repair_note_rollback_losses(struct client *client, struct repair *repair);

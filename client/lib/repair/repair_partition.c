@@ -39,13 +39,12 @@
  * what was lost.
  *
  * If no reachable replica has the newest value of a record, the version is discarded if it was
- * never acknowledged (repair_discard.c). Otherwise the record counts as lost if all replicas
+ * never acknowledged (repair_loss.c). Otherwise the record counts as lost if all replicas
  * responded, and is left for a later repair if some did not. In both cases its replicas remain
  * incomplete, so their markers stay set. */
 #include "client/lib/repair/repair_partition.h"
 
 #include "client/lib/repair/repair_diff.h"
-#include "client/lib/repair/repair_discard.h"
 #include "client/lib/repair/repair_loss.h"
 
 /* Each listed page counts as this many bytes per replica towards the rate limit. If many partitions
