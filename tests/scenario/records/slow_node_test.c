@@ -149,7 +149,7 @@ static struct story *begin_slow_reads(void)
     struct cluster_options options = story_options();
     options.footer_entries = 1; /* so that recovery does not read and cache the blocks */
     options.shards = 1;
-    struct story *s = story_begin(&options, 1);
+    struct story *s = story_begin(&options, 17);
     story_fill(s, "r", 4);
     story_flush(s);
     for (unsigned i = 0; i < 3; i++) {
