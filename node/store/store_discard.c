@@ -13,7 +13,7 @@
  * only a later pass of the repair can clear its marker (R2). The current pass is not enough:
  * after the client's listing, this replica may have acknowledged an older version. A reader may
  * also have counted this replica together with one on which the discarded version was still in
- * flight (tests/model/ballots.c).
+ * flight (tests/model/ballots/ballots.c).
  *
  * The version stays in the log until its segment is compacted. A restart before that finds it again
  * and opens a new marker (damage_ensure_markers()). */

@@ -219,6 +219,7 @@ static void new_key(struct hunt *hunt, struct runner *runner, struct kho_random 
 {
     struct keyring rotated = {0};
     if (runner->options.keyring.count == 0) {
+        runner_run(runner);
         fake_keyring_add(&runner->options.keyring, 1);
         runner_restart(runner);
     }

@@ -4,7 +4,7 @@
  * version counts as chosen as soon as a majority of each placement has held or acknowledged it in
  * one epoch, each replica at its own time. Suspect and damaged replicas count towards that
  * majority, because a replica can lose a version but cannot invent one. */
-#include "tests/model/ballots.h"
+#include "tests/model/ballots/ballots.h"
 
 bool value_descends(const struct state *s, uint32_t value, uint32_t ancestor)
 {

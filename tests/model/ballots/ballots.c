@@ -46,7 +46,7 @@
  * - client/lib/reconcile/ and client/lib/repair/: copies, discards, and fences for repaired
  * replicas;
  * - client/lib/feed/: rounds and cursors. */
-#include "tests/model/ballots.h"
+#include "tests/model/ballots/ballots.h"
 
 static const struct clause ballots_clauses[] = {
     [PROMISE_REFUSES] = {"promise-refuses", "a first-hand write below the promise is refused",

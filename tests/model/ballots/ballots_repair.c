@@ -4,7 +4,7 @@
  * can happen at any time. Its other requests come at the worst possible time. It lists versions and
  * promises at the very start of its epoch, when they are lowest. It fences a target at the very
  * end, so that the fence prevents as little as possible. */
-#include "tests/model/ballots.h"
+#include "tests/model/ballots/ballots.h"
 
 static bool has_marker(const struct state *s)
 {

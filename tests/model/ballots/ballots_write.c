@@ -1,6 +1,6 @@
 /* ballots_write.c: the steps by which a version reaches a replica in the model of R8. These are
  * promises, first-hand writes, copies and the backfill. */
-#include "tests/model/ballots.h"
+#include "tests/model/ballots/ballots.h"
 
 static const char *const health_texts[] = {"", ", though damaged", ", as a suspect", ""};
 

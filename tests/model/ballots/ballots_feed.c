@@ -2,7 +2,7 @@
  *
  * A round uses one fence for all replicas. A replica whose own fence is higher only refuses more.
  * For the same reason, the consumer abandons a round only if the epoch changes. */
-#include "tests/model/ballots.h"
+#include "tests/model/ballots/ballots.h"
 
 void round_reset(struct state *s)
 {
