@@ -334,11 +334,34 @@ static void discards_some_partitions(void **state)
     assert_int_equal(rig_stat(rig, STAT_records), left);
 }
 
+/* A quiet shard gets a year's hourly maps, which are more than a segment can have footers. */
+static void a_year_of_epochs(void **state)
+{
+    enum { EPOCHS = 9000, KEYS = 100 };
+    struct rig *rig = *state;
+    rig->options.segment_bytes = 32u << 20;
+    rig_ready(rig);
+    for (uint32_t i = 0; i < EPOCHS; i++) {
+        struct rig_key key = rig_key(1, i % KEYS);
+        rig_map_build(rig, 2 + i, 0, 1);
+        assert_int_equal(rig_map_set(rig), 0);
+        assert_int_equal(rig_put(rig, &key, T0 + 1 + i, i, 100, false, NULL), 0);
+        rig_run(rig);
+        if (i % 3000 != 2999)
+            continue;
+        rig_crash(rig);
+        assert_int_equal(rig_check(rig, &key, T0 + 1 + i, i, 100), 0);
+        assert_int_equal(rig_stat(rig, STAT_records), KEYS);
+        assert_int_equal(rig_stat(rig, STAT_damaged_blocks), 0);
+    }
+}
+
 int main(void)
 {
 #define STORE_TEST(name) cmocka_unit_test_setup_teardown(name, setup, teardown)
     const struct CMUnitTest tests[] = {
         STORE_TEST(map_rules),
+        STORE_TEST(a_year_of_epochs),
         STORE_TEST(first_map_fails),
         STORE_TEST(discard_refused),
         STORE_TEST(discards_version),
