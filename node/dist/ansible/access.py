@@ -6,8 +6,13 @@ machine:
 SETTINGS is the JSON of `access_settings` in group_vars/all.yml. A *holder* is "HOST ROLE NAME", because several
 machines can have certificates with one name. review and retire read the inventory's holders from stdin.
 
-access.json, beside the inventory, lists each holder's certificates, and the grants after the last run. The CA's
-directory revoked/ has a copy of each revoked certificate. It outlasts the map's entries, and both sites share it.
+The CA's directory revoked/ has a copy of each revoked certificate. It outlasts the map's entries, and both sites
+share it. access.json, beside the inventory, has these members:
+
+    holders   each holder's certificates since the admin last consented to a reissue
+    replaced  the certificates from before such a consent
+    targets   for each mirror's target, the revoked certificates that it is known to refuse
+    policy    the cluster's id, its collections' ids, and the grants and auditors after the last run
 """
 
 import contextlib
@@ -16,7 +21,6 @@ import hashlib
 import json
 import os
 import pathlib
-import shlex
 import shutil
 import subprocess
 import sys
@@ -29,6 +33,8 @@ from cryptography.hazmat.primitives.serialization import Encoding, PublicFormat
 settings = json.loads(sys.argv[1])
 pki, state_file = pathlib.Path(settings["pki"]), pathlib.Path(settings["cluster_dir"], "access.json")
 issued, revoked = pki / "issued", pki / "revoked"
+local_admin = "localhost admin " + settings["admin"]
+EXIT_TARGET_MISSED = 3
 
 
 class Refusal(Exception):
@@ -77,14 +83,56 @@ def read_map(cluster=settings["seeds"]):
     return cluster_map, keys
 
 
+def unrecorded(holder):
+    """Returns the certificates in a holder's name that were issued by hand or by the other site, oldest first."""
+    taken = {file for files in (*state["holders"].values(), state["replaced"]) for file in files}
+    paths = sorted(issued.glob("{1}.{2}.*.pem".format(*holder.split())), key=os.path.getmtime)
+    return [path.name for path in paths if path.name not in taken]
+
+
 def revoked_key(holder):
-    """Returns the start of the key of a holder's latest certificate if that is revoked, and otherwise None."""
-    files = state["holders"].get(holder)
-    if not files:  # The admin may have issued it by hand.
-        taken = {file for files in state["holders"].values() for file in files}
-        paths = sorted(issued.glob("{1}.{2}.*.pem".format(*holder.split())), key=os.path.getmtime)
-        files = [path.name for path in paths if path.name not in taken]
-    return files[-1].split(".")[3] if files and (revoked / files[-1]).exists() else None
+    """Returns the start of a holder's latest key if any of its certificates is revoked, and otherwise None."""
+    files = state["holders"].get(holder) or unrecorded(holder)[-1:]
+    return files[-1].split(".")[3] if any((revoked / file).exists() for file in files) else None
+
+
+def adopt(holder, installed):
+    """Records a certificate that was installed by hand. Returns whether the PEM text `installed` is the holder's.
+    The machine may lie, so it can claim only a certificate in its own name that no other holder has."""
+    try:
+        key = fingerprint(x509.load_pem_x509_certificate(installed.encode()))
+    except ValueError:
+        return False
+    own = state["holders"].setdefault(holder, [])
+    if own or not revoked_key(holder):  # Otherwise an older certificate would hide the revoked one.
+        own += [file for file in unrecorded(holder) if key_of(issued / file) == key]
+    return any(key_of(issued / file) == key for file in own)
+
+
+def note_withdrawn(holders):
+    """Notes all certificates of these holders as revoked. Nodes are left to the admin, because quorums need them."""
+    for holder in holders:
+        if holder.split()[1] != "node":
+            for file in state["holders"].get(holder, []):
+                note_revoked(issued / file)
+
+
+def read_available_maps(*clusters):
+    for cluster in clusters:
+        with contextlib.suppress(Refusal):
+            read_map(cluster)
+
+
+def unexpired_revocations():
+    now = time.strftime("%Y%m%dT%H%M%SZ", time.gmtime())
+    return sorted(path.name for path in revoked.glob("*.pem") if path.name.split(".")[2] > now)
+
+
+def revoke_in(cluster, files):
+    """Revokes those of the certificates that the cluster still accepts, and returns the command's output."""
+    known = read_map(cluster)[1] if files else ()
+    paths = [revoked / file for file in files if key_of(revoked / file) not in known]
+    return kho("cert", "revoke", *paths, cluster=cluster) if paths else ""
 
 
 def check_holders(holders):
@@ -98,7 +146,8 @@ def check_holders(holders):
 
 
 def review(cluster="absent"):
-    """Prints the result of check_holders(). `cluster` is "absent", "required" or "optional"."""
+    """Prints the holders that need a new certificate. stdin maps each holder to the certificate on its machine.
+    `cluster` is "absent", "required" or "optional"."""
     try:
         if cluster != "absent":
             read_map()
@@ -108,16 +157,23 @@ def review(cluster="absent"):
         if cluster == "required":
             raise Refusal(f"{cause}The revocations cannot be read. If the certificates have expired, make sure that "
                           "the inventory has no revoked machine, and add -e expired=true.") from cause
-    for target in settings["targets"]:
-        with contextlib.suppress(Refusal):  # The loss of the other site must not let this one's certificates expire.
-            read_map(target)
-    print("\n".join(check_holders(json.load(sys.stdin) + ["localhost admin " + settings["admin"]])))
+    read_available_maps(*state["targets"])  # The loss of the other site must not let this one's certificates expire.
+    installed = json.load(sys.stdin)
+    lacking = [holder for holder, certificate in installed.items() if not adopt(holder, certificate)]
+    save()
+    if distrusted := list(filter(revoked_key, installed)):
+        note_withdrawn(distrusted)
+        for site in settings["seeds"], *state["targets"]:
+            with contextlib.suppress(Refusal):  # retire() repeats this, and reports a failure.
+                revoke_in(site, unexpired_revocations())
+    print("\n".join(sorted({*lacking, *check_holders([*installed, local_admin])})))
 
 
 def issue(host, role, name):
     """Certifies the key of the request on stdin, and prints the certificate."""
     holder, request = f"{host} {role} {name}", x509.load_pem_x509_csr(sys.stdin.buffer.read())
-    check_holders([holder])
+    if check_holders([holder]):
+        state["replaced"] += state["holders"].pop(holder, [])
     own, key = state["holders"].setdefault(holder, []), fingerprint(request)
     # A later certificate would outlast the revocation of its key, or share another machine's fate.
     for path in issued.glob(f"*.{key[:8]}.pem"):
@@ -129,33 +185,37 @@ def issue(host, role, name):
         kho("cert", "issue", role, name, "--ca", pki, "--csr", file.name,
             *(["--renew"] if certificate.exists() else []), cluster=None)
     own.append(max(issued.glob(f"{role}.{name}.*.{key[:8]}.pem")).name)
-    state["targets"] = sorted({*state["targets"], *settings["targets"]})
     save()
     print(certificate.read_text(encoding="ascii"))
 
 
 def retire():
-    """Revokes the certificates of the jobs and gateways that the inventory lacks, and those that the other site has
-    revoked. The mirrors' targets trust the same CA, so they get the revocations too."""
-    listed, now = json.load(sys.stdin), time.strftime("%Y%m%dT%H%M%SZ", time.gmtime())
-    for holder, files in state["holders"].items():
-        if holder not in listed and holder.split()[1] != "node":
-            for file in files:
-                note_revoked(issued / file)
-    paths = [path for path in revoked.glob("*.pem") if path.name.split(".")[2] > now]
-    known = read_map()[1] if paths else ()
-    paths, failures = [str(path) for path in paths if key_of(path) not in known], []
-    if not paths:
-        return
-    for cluster in settings["seeds"], *{*state["targets"], *settings["targets"]}:
+    """Revokes all certificates of the jobs and gateways that the inventory lacks or that have a revoked one. The
+    mirrors' targets trust the same CA, so all sites get all revocations. A target is remembered until it has them."""
+    listed, failures, missed = json.load(sys.stdin), [], []
+    read_available_maps(settings["seeds"], *state["targets"])
+    note_withdrawn(holder for holder in state["holders"] if holder not in listed or revoked_key(holder))
+    files = unexpired_revocations()
+    try:
+        print(revoke_in(settings["seeds"], files), end="")
+    except Refusal as cause:
+        failures.append(str(cause))
+    for target, delivered in list(state["targets"].items()):
         try:
-            print(kho("cert", "revoke", *paths, cluster=cluster), end="")
+            print(revoke_in(target, files), end="")
+            state["targets"][target] = files
         except Refusal as cause:
-            failures.append(f"{cause}To repeat this, run: kho cert revoke {shlex.join(paths)} --cluster {cluster}")
-    state["targets"] = settings["targets"]
+            if not set(files) <= set(delivered):
+                missed.append(f"{cause}The mirror's target {target} may still accept revoked certificates. Run "
+                              "policy.yml when it is back. If it no longer exists, remove it from the inventory, and "
+                              f"add -e forget_target={target}")
+                continue
+        if target not in settings["targets"]:
+            del state["targets"][target]
     save()
-    if failures:
-        raise Refusal("\n".join(failures))
+    if failures or missed:
+        print("\n".join(failures + missed), file=sys.stderr)
+        sys.exit(1 if failures else EXIT_TARGET_MISSED)
 
 
 # --- Grants and auditors ---
@@ -178,30 +238,59 @@ def exceeds(access, other):
     return other is None or not set(access[0]) <= set(other[0]) or access[1] > other[1]
 
 
+def policy_of(cluster_map):
+    return {"cluster": cluster_map["cluster"], "access": access_of(cluster_map),
+            "collections": {one["name"]: one["id"] for one in cluster_map["collections"]}}
+
+
+def former_names(collection, current, previous):
+    """Returns the other names that a collection may have had at the last run."""
+    now, then = current["collections"], previous["collections"]
+    if current["cluster"] == previous["cluster"]:
+        return [name for name in then if then[name] == now.get(collection)]
+    # A restore assigns new ids, so a new name may stand for any name that has gone.
+    return then.keys() - now.keys() if collection in now.keys() - then.keys() else []
+
+
+def step_name(step):
+    return " ".join(step[part] for part in ("collection", "entry", "key") if part in step)
+
+
+def was_reduced(step, current, previous):
+    """Returns whether the grant or auditor of a plan's step has less access than after the last run."""
+    renamed = [{**step, "collection": name} for name in former_names(step.get("collection"), current, previous)]
+    return any(exceeds(previous["access"][name], current["access"].get(step_name(step)))
+               for name in map(step_name, [step, *renamed]) if name in previous["access"])
+
+
 def apply(policy):
     """Applies a policy file, unless that would give back what an admin has withdrawn since the last run."""
-    cluster_map = read_map()[0]
-    current, previous = access_of(cluster_map), state["access"].get(cluster_map["cluster"], {})
+    current = policy_of(read_map()[0])
+    previous = state["policy"] or current
+    is_new = current["cluster"] != previous["cluster"]
     undone = []
     for step in json.loads(kho("policy", "apply", policy, "--plan", "--json"))["steps"]:
-        name = " ".join(step[part] for part in ("collection", "entry", "key") if part in step)
-        if name not in previous or not exceeds(previous[name], current.get(name)):
+        if (is_new and settings["start_over"]) or not was_reduced(step, current, previous):
             continue
         if step["action"] == "add" or (step["action"] == "change" and
                                        exceeds(parse_grant(step["value"]), parse_grant(step["before"]))):
-            undone.append(name)
+            undone.append(step_name(step))
     if undone:
         raise Refusal(f"This access was withdrawn since the last run: {'; '.join(undone)}. Withdraw it in policy.conf "
-                      "or the inventory too, or give it back with 'kho grant add' or 'kho auditor add'.")
+                      "or the inventory too, or give it back with 'kho grant add' or 'kho auditor add'."
+                      + (" If this new cluster will not be restored, add -e start_over=true." if is_new else ""))
     try:
         print(kho("policy", "apply", policy), end="")
     finally:  # The command also fails if a node has only missed the change.
-        state["access"] = {cluster_map["cluster"]: access_of(read_map()[0])}
+        state["policy"] = policy_of(read_map()[0])
         save()
 
 
 fcntl.flock(os.open(state_file.parent, os.O_RDONLY), fcntl.LOCK_EX)
-state = json.loads(state_file.read_bytes()) if state_file.exists() else {"holders": {}, "targets": [], "access": {}}
+state = (json.loads(state_file.read_bytes()) if state_file.exists()
+         else {"holders": {}, "replaced": [], "targets": {}, "policy": None})
+state["targets"].pop(settings["forget_target"], None)
+state["targets"] = {target: [] for target in settings["targets"]} | state["targets"]
 try:
     {"review": review, "issue": issue, "retire": retire, "apply": apply}[sys.argv[2]](*sys.argv[3:])
 except Refusal as refusal:

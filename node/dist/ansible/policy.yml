@@ -12,3 +12,4 @@
         - import_tasks: tasks/policy.yml
       always:
         - import_tasks: tasks/retire.yml
+        - import_tasks: tasks/missed-target.yml

@@ -42,5 +42,8 @@
       tags: jobs
     - import_tasks: tasks/gateways.yml
       when: inventory_hostname in gateway_names
+      tags: jobs
+    - import_tasks: tasks/missed-target.yml
+      tags: jobs
     - import_tasks: tasks/healthy.yml
       tags: jobs

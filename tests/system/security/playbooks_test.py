@@ -101,6 +101,13 @@ def test_a_machine_gets_only_its_own_certificate_and_only_until_that_is_revoked(
     assert "tax on gate was revoked" in site.play("renew.yml", "-e", consent, "-e", "expired=true", expect=2)
 
 
+def test_only_nodes_get_certificates_while_the_jobs_are_skipped(site):
+    os.remove("kho.map")
+    before = set(os.listdir("pki/issued"))
+    site.play("site.yml", "--skip-tags", "jobs", expect=None)
+    assert {file.split(".")[0] for file in set(os.listdir("pki/issued")) - before} == {"node"}
+
+
 def test_a_renewal_needs_the_revocations_and_an_admin_who_is_not_revoked(site):
     site.kho("cert", "revoke", "pki/admin/lan", "--certs", site.ca.issue("admin", "minh"))
     issued = os.listdir("pki/issued")
@@ -138,7 +145,8 @@ def test_no_run_gives_back_a_grant_an_auditor_or_an_access_key(site):
     withdrawn = site.kho("grant", "ls").out
     assert ("since the last run: auditor ops; people grant dpo purpose=erasure-requests; "
             "people grant registry purpose=registration.") in site.play("policy.yml", expect=2)
-    Path("policy.conf").write_text(re.sub("grant = dpo.*|,write", "", Path("policy.conf").read_text()))
+    policy = Path(path("policy.conf"))
+    policy.write_text(re.sub("grant = dpo.*|,write", "", policy.read_text()))
     site.kho("auditor", "add", "ops")
     site.play("policy.yml")
     assert site.kho("grant", "ls").out == withdrawn

@@ -65,6 +65,7 @@ print(json.dumps({
     "roots": {os.path.dirname(path): read(path) for path in glob.glob("/etc/kho/certs/*/ca.pem")},
     "valid_certs": [party["certs"] for party in parties
                     if run("kho", "cert", "show", party["certs"]).returncode == 0],
+    "certificates": [read(party["certs"] + "/cert.pem") for party in parties],
     "jobs": enabled_instances("kho-agent"),
     "gateways": enabled_instances("kho-s3"),
     "deleted_access_keys": [key for party in parties for key in deleted_access_keys(party)],

@@ -16,6 +16,8 @@ access_settings:
   seeds: "{{ seeds | string }}"
   targets: "{{ agent_names | map('extract', hostvars, 'mirror_targets') | flatten }}"
   reissue: "{{ reissue | default('') | string }}"
+  forget_target: "{{ forget_target | default('') | string }}"
+  start_over: "{{ start_over | default(false) | bool }}"
 
 # --- The cluster ---
 
@@ -69,6 +71,9 @@ holders: >-
     {%- set _ = result.append([inventory_hostname, party.role, party.name] | join(' ')) -%}
   {%- endfor -%}
   {{ result }}
+installed_certificates: "{{ dict(holders | zip_longest(found.certificates | default([]), fillvalue='')) }}"
+# A recovery skips the jobs until the restore has brought back the revocations. Only nodes get certificates before that.
+certified_parties: "{{ nodes if 'jobs' in ansible_skip_tags else parties }}"
 job_parties:
   - {job: repair, role: admin, name: "repair-{{ inventory_hostname }}",
      certs: /etc/kho/certs/repair, group: kho-repair-certs}

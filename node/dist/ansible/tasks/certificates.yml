@@ -1,12 +1,12 @@
-# Issues the certificates that are missing or invalid, or all of them if `renewing` is set. Each private
-# key is created on the machine that uses it, and only a request travels to the CA.
+# Issues the certificates that are missing, invalid or another holder's, or all of them if `renewing` is set.
+# Each private key is created on the machine that uses it, and only a request travels to the CA.
 - delegate_to: localhost
   become: false
   run_once: true
   block:
     - name: Refuse to replace a revoked certificate
       command: "{{ access }} review {{ 'optional' if expired | default(false) | bool else 'required' if created else 'absent' }}"
-      args: {stdin: "{{ all_holders | to_json }}"}
+      args: {stdin: "{{ groups.all | map('extract', hostvars, 'installed_certificates') | list | combine | to_json }}"}
       register: reissued
       changed_when: false
       vars:
@@ -27,7 +27,8 @@
     needed: >-
       {%- set result = [] -%}
       {%- for party, holder in parties | zip(holders)
-            if renewing is defined or party.certs not in found.valid_certs or holder in reissued.stdout_lines -%}
+            if party in certified_parties and
+               (renewing is defined or party.certs not in found.valid_certs or holder in reissued.stdout_lines) -%}
         {%- set _ = result.append(party) -%}
       {%- endfor -%}
       {{ result }}
@@ -56,7 +57,7 @@
 - name: Install the CA's certificate
   copy: {src: "{{ pki }}/ca.pem", dest: "{{ item.certs }}/ca.pem", mode: "644"}
   when: found.roots[item.certs] | default('') != lookup('file', pki ~ '/ca.pem')
-  loop: "{{ parties }}"
+  loop: "{{ certified_parties }}"
   loop_control: {label: "{{ item.role }} {{ item.name }}"}
 
 # A running program keeps its old certificate until both new files are there.

@@ -1,0 +1,136 @@
+"""The playbooks' access.py keeps revocations and withdrawals through renewals, renames, restores and outages.
+These tests run it without Ansible, which playbooks_test.py adds."""
+
+import json
+import os
+import re
+import shutil
+import sys
+import tempfile
+from pathlib import Path
+
+import pytest
+
+from certs import CA
+from harness import BIN, path, run
+
+ACCESS = Path(__file__).resolve().parents[3] / "node/dist/ansible/access.py"
+GATE = "gate service tax"
+pytestmark = pytest.mark.unsanitized
+
+
+class Site:
+    def __init__(self, clusters):
+        self.ca, self.clusters, self.targets = CA(), clusters, []
+        os.environ["KHO_CERTS"] = self.ca.issue("admin", "lan")
+        self.main = self.new_cluster("main")
+
+    def new_cluster(self, name):
+        return self.clusters.of([self.clusters.member(name, certs=self.ca.issue("node", name))], partitions=16)
+
+    def access(self, *args, stdin="", expect=0, **extra):
+        settings = {"cluster_dir": path(), "pki": self.ca.dir, "admin": "lan", "seeds": self.main.cluster,
+                    "targets": self.targets, "reissue": "", "forget_target": "", "start_over": False, **extra}
+        return run(sys.executable, str(ACCESS), json.dumps(settings), *args, stdin=stdin.encode(), expect=expect,
+                   within=120, environment={"PATH": BIN + os.pathsep + os.environ["PATH"]}).text
+
+    def issue(self, holder, **options):
+        """Returns a new certificate directory."""
+        certs = tempfile.mkdtemp(dir=path())
+        request = run("openssl", "req", "-new", "-newkey", "ed25519", "-noenc", "-subj", "/CN=any",
+                      "-keyout", certs + "/key.pem").out.decode()
+        Path(certs, "cert.pem").write_text(self.access("issue", *holder.split(), stdin=request, **options))
+        shutil.copy(self.ca.roots, certs)
+        return certs
+
+    def review(self, holder, certs, **options):
+        installed = {holder: Path(certs, "cert.pem").read_text()}
+        return self.access("review", "required", stdin=json.dumps(installed), **options).strip()
+
+    def retire(self, *listed, **options):
+        return self.access("retire", stdin=json.dumps(listed), **options)
+
+    def apply(self, collection, **options):
+        grants = "".join("grant = %s purpose=work rights=read until=2040-12-31\n" % name for name in ("dpo", "tax"))
+        Path(path("policy.conf")).write_text(
+            "[cluster]\nauditor = kept\nauditor = ops\n[collection %s]\n%s[collection kho.health]\n"
+            "grant = kho-backup purpose=backup rights=write until=2040-12-31\n[end]\n" % (collection, grants))
+        return self.access("apply", path("policy.conf"), **options)
+
+
+@pytest.fixture
+def site(clusters):
+    pytest.importorskip("cryptography", reason="Ansible is not installed; run tests/lib/install-deps --full")
+    return Site(clusters)
+
+
+def is_revoked(cluster, certs):
+    result = cluster.kho("collection", "ls", "--certs", certs, "--json", expect=None)
+    assert result.code == 0 or "ECERTREVOKED" in result.text, result
+    return result.code != 0
+
+
+def test_revoking_an_earlier_certificate_revokes_the_holder(site):
+    earlier, later = site.issue(GATE), site.issue(GATE)
+    site.main.kho("cert", "revoke", earlier)
+    consent = re.search(r"reissue=(\w+)", site.review(GATE, later, expect=1))[1]
+    assert is_revoked(site.main, later)
+    site.issue(GATE, expect=1)
+    assert site.review(GATE, later, reissue=consent) == GATE
+    trusted, renewed = site.issue(GATE, reissue=consent), site.issue(GATE)
+    site.retire(GATE)
+    assert site.review(GATE, renewed) == "" and not is_revoked(site.main, renewed)
+    site.main.kho("cert", "revoke", trusted)
+    site.retire(GATE)
+    assert is_revoked(site.main, renewed)
+    site.review(GATE, renewed, reissue=consent, expect=1)
+
+
+def test_a_renamed_host_gets_a_new_certificate(site):
+    old, renamed = site.issue(GATE), "portal service tax"
+    site.retire(renamed)
+    assert site.review(renamed, old) == renamed
+    assert site.review(renamed, site.issue(renamed)) == ""
+
+
+def test_a_certificate_that_was_installed_by_hand_is_revoked_with_its_holder(site):
+    installed, elsewhere = site.ca.issue("service", "tax", out="one"), site.ca.issue("service", "tax", out="two")
+    foreign = site.ca.issue("service", "police")
+    assert (site.review(GATE, foreign), site.review(GATE, installed)) == (GATE, "")
+    site.retire()
+    assert [is_revoked(site.main, certs) for certs in (installed, elsewhere, foreign)] == [True, False, False]
+
+
+def test_a_target_gets_every_revocation(site):
+    spare, backup = site.new_cluster("spare"), "ops service kho-backup"
+    site.targets = [spare.cluster]
+    by_hand, removed = site.issue(GATE), site.issue(backup)
+    site.main.kho("cert", "revoke", by_hand)
+    site.retire(backup)
+    assert is_revoked(spare, by_hand)
+    spare.members[0].stop()
+    site.retire(backup)
+    site.targets = []
+    assert "may still accept" in site.retire(expect=3)
+    assert is_revoked(site.main, removed)
+    spare.members[0].start()
+    site.retire()
+    assert is_revoked(spare, removed)
+
+    site.retire(targets=["127.0.0.1:1"], expect=3)
+    site.retire(forget_target="127.0.0.1:1")
+
+
+def test_a_withdrawal_outlasts_a_rename_and_a_restore(site):
+    site.apply("people")
+    site.main.kho("grant", "rm", "dpo", "people")
+    site.main.kho("auditor", "rm", "ops")
+    site.main.kho("collection", "rename", "people", "citizens")
+    refusal = "since the last run: auditor ops; citizens grant dpo purpose=work."
+    assert refusal in site.apply("citizens", start_over=True, expect=1)
+    site.main.kho("backup", path("backup"), "--unencrypted")
+    site.main = site.new_cluster("restored")
+    site.main.kho("collection", "drop", "records", "--permanent", "--yes")
+    site.main.kho("restore", path("backup"), "--yes")
+    assert refusal in site.apply("citizens", expect=1)
+    site.apply("citizens", start_over=True)
