@@ -1,7 +1,7 @@
 /* key_op.c: the state machine that reads or writes one key (R8). ARCHITECTURE.md has a drawing.
  *
  * Only this file changes the state of a key op. A transition_to_*() function enters a state and
- * sends its requests. An event (key_op_on_*()) records a response. Both then call the state's
+ * sends its requests. An event (key_op_on_*()) records a response. Most then call the state's
  * advance_*() function, which asks quorum/ what the responses amount to, and waits or moves on.
  *
  * A write collects promises for a ballot, proposes its record, and ends after two round trips. If
@@ -12,7 +12,8 @@
  * rewrites the highest record, and passes through the same states as a write to do so.
  *
  * A key op fails if too few replicas are left, or if its call aborts it. A write then ends in doubt
- * if a replica may have stored its record, and as not applied otherwise. */
+ * if a replica may have stored its record, and as not applied otherwise. A ledger's entry may be
+ * stored twice, so only its last attempt counts for that. */
 #include "client/lib/kv/key_op.h"
 
 #include "client/lib/kv/lifetime.h"

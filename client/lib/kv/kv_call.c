@@ -5,11 +5,11 @@
  * by itself (key_op.c), and this file only passes on what concerns them all: the timer, a new map,
  * an unavailable node or a cancellation.
  *
- * Invalid arguments and lack of memory are reported at submission, and nothing else happens. A call
- * submitted before the first map waits for it until all seeds are unreachable. The deadline ends
- * all remaining key ops. The memory retained for lagging replicas is limited. Beyond the limit, the
- * oldest call's writes are abandoned and counted. A flush reports them, and repair completes
- * them. */
+ * If the arguments are invalid or the call cannot be allocated, the submission fails without
+ * effect. A call submitted before the first map waits for it until all seeds are unreachable. The
+ * deadline ends all remaining key ops. The memory retained for lagging replicas is limited. Beyond
+ * the limit, the oldest call's writes are abandoned and counted. A flush reports them, and repair
+ * completes them. */
 #include "client/lib/kv/kv_call.h"
 
 #include "client/lib/kv/admission.h"

@@ -5,11 +5,11 @@
  * acknowledgements make the record chosen. A ballot lives in one epoch, and is used for at most one
  * proposal. The promise of a suspect replica counts only if all replicas have promised (R3).
  *
- * A ballot is lost if other writers, a fence or a restart make too many replicas refuse it. The key
- * op then releases its promises, so that the next writer need not wait until they time out. It
- * tries again after a random pause, with a ballot above all that the replicas reported. Once a
- * replica has refused, the key op limits its wait for a slow replica, because the other replicas
- * may accept a new ballot.
+ * A ballot is lost if other writers, a fence or a restart make too many replicas refuse it. A key
+ * op that has not proposed yet releases its promises, so that the next writer need not wait until
+ * they time out. Unless it is in doubt, it tries again after a random pause, with a ballot above
+ * all that the replicas reported. Once a replica has refused, the key op limits its wait for a slow
+ * replica, because the other replicas may accept a new ballot.
  *
  * The first ballot for a generated key is unprepared: its record is proposed at once (R8.10).
  *
@@ -26,8 +26,8 @@
 #include "client/lib/kv/replica/write_block.h"
 #include "client/lib/rpc/clock_relay.h"
 
-#define BALLOT_BACKOFF_MIN_NS UINT64_C(300000) /* the mean pause after the first lost ballot */
-/* The mean pause after a lost ballot is at most this many round trips. It halves after a tenth of
+#define BALLOT_BACKOFF_MIN_NS UINT64_C(300000) /* the least mean pause; doubles with each loss */
+/* Above that minimum, the mean pause is at most this many round trips. It halves after a tenth of
  * the time from the first loss to the deadline, or after BALLOT_BACKOFF_HALVING_NS if shorter. */
 #define BALLOT_BACKOFF_ROUND_TRIPS 16u
 #define BALLOT_BACKOFF_HALVING_NS  (1000 * CLIENT_MS_NS)
@@ -415,7 +415,8 @@ void ballot_note_write_unanswered(struct replica_op *replica_op, enum request_fa
     replica_op->maybe_stored |= fate == REQUEST_MAYBE_EXECUTED;
 }
 
-/* `maybe_stored` is never cleared, because a refusal says nothing about an earlier request. */
+/* `maybe_stored` lasts as long as the proposal, because a refusal says nothing about an earlier
+ * request. */
 bool ballot_may_be_stored(const struct key_op *key_op)
 {
     REPLICA_FOREACH (r, key_op)
