@@ -44,6 +44,8 @@ static int check_file(struct check *check, const struct receipt_file *file)
     if (check->online && check->connection == NULL) {
         check->connection = connection_open(check->args, &code);
         check->online = check->connection != NULL;
+        if (check->online)
+            code = EXIT_OK;
     }
     if (open && check->online)
         return advance(check, file);

@@ -120,7 +120,7 @@ def test_every_help_fits_in_80_columns_and_has_an_example():
     assert ("Exit codes" in overview and "1  no such record or grant" in overview and
             "7  no such collection or node" in overview), "help lists the exit codes"
     commands = re.findall(r"^  ([a-z-]+(?: [a-z-]+)?)(?:  |$)", overview.split("\nOther:")[0], re.M)
-    assert len(commands) == 76, "help lists all commands: %s" % commands
+    assert len(commands) == 77, "help lists all commands: %s" % commands
     for topic in ["commands", "options", "collection", "trash", "cluster", "node", "cert", "local"] + commands:
         text = run(KHO, "help", *topic.split()).out.decode()
         assert max(map(len, text.splitlines())) <= 80, "the help fits in 80 columns: %s" % text

@@ -4,7 +4,7 @@ import shutil
 
 import pytest
 
-from harness import STATUS, path, say
+from harness import STATUS, path, say, wait_for
 
 
 def copy_directory(node):
@@ -29,6 +29,9 @@ def test_a_rolled_back_node_is_refused_and_its_salvage_revives_no_erased_record(
     cluster.kho("import", "single", "lines", "--format", "lines")
     copy_directory(cluster.members[2])
     cluster.kho("erase", "single", *["lines:%d" % number for number in range(31, 61)], "--receipt", "receipts", "--now")
+    wait_for("a complete receipt",
+             lambda: cluster.kho("receipt", "check", "receipts", "--online", expect=None).code == 0)
+    cluster.kho("receipt", "check", "receipts", "--online")
     cluster.kho("repair")
     run_on_the_copy(cluster.members[2])
 
