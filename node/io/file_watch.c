@@ -132,9 +132,10 @@ static void file_check(struct file_watch *watch, struct watched_file *file, stru
             name[0] = '/';
             datadir_file_name(&file->name, name + 1);
         }
-        warnings_log(WARNING_FILE_LOST,
-                     "another program has %s %s/%s%s; keep it away from the data directory", change,
-                     dir->parent_path, file->in_parent != NULL ? file->in_parent : dir->name, name);
+        warnings_log(
+            WARNING_FILE_LOST,
+            "another program has %s %s/%s%s; keep that program away from the data directory",
+            change, dir->parent_path, file->in_parent != NULL ? file->in_parent : dir->name, name);
     }
     watch->lost = watch->lost - file->lost + lost;
     file->lost = lost;

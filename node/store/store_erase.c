@@ -110,6 +110,25 @@ int store_boundary_advance(struct store *store, struct store_boundary *boundary,
     return store->mark.error != 0 ? store->mark.error : -EAGAIN;
 }
 
+/* A rollback may have brought back erased values, whose receipts are already complete. Once repair
+ * has restored all tombstones, the shard therefore sets a boundary for all collections itself. */
+static void repeat_erasures(struct store *store, struct kho_now now)
+{
+    struct manifest *manifest = &store->shared.manifest;
+    struct store_boundary *boundary = &store->erasure.after_rollback;
+    if (manifest->markers.count > 0) {
+        boundary->generation = 0;
+        return;
+    }
+    if (boundary->generation == 0 && store_boundary_begin(store, KHO_ALL, boundary) != 0)
+        return;
+    if (store->log.durable < boundary->sequence)
+        return;
+    boundary_set(store, boundary, now);
+    boundary->generation = 0;
+    manifest->erasure.undone = false;
+}
+
 /* --- The schedule ----------------------------------------------------------------------------- */
 
 /* Returns the earliest start time of the next recompaction, or now if the clock was set far back.
@@ -209,6 +228,8 @@ void store_erasure_step(struct store *store, struct kho_now now)
     struct store_state *shared = &store->shared;
     const struct manifest_erasure *erasure = &shared->manifest.erasure;
     shared->manifest_dirty |= erasure->raised_in > shared->manifest.generation;
+    if (erasure->undone && shared->epoch != 0)
+        repeat_erasures(store, now);
     if (!erasure_pending(erasure) || now.mono_ns < store->erasure.check_ns)
         return;
     store->erasure.check_ns = now.mono_ns + CHECK_NS;

@@ -63,7 +63,8 @@ struct store {
     struct {
         uint64_t check_ns; /* when store_erasure_step() next checks the schedule */
         bool overdue, strays_logged;
-    } erasure; /* the state of store_erase.c */
+        struct store_boundary after_rollback; /* its generation is 0 unless it is being set */
+    } erasure;                                /* the state of store_erase.c */
     struct op *close_ops;
     uint32_t close_count;
 };

@@ -50,9 +50,10 @@ void store_report_rollback(struct store *store, uint32_t epoch, struct kho_now n
     for (uint32_t p = shared->options.shard; p < shared->map.partitions;
          p += shared->options.shard_count)
         manifest_marker_set(&shared->manifest, marker, p);
+    shared->manifest.erasure.undone = true;
     shared->manifest_dirty = true;
     env_log(shared->env, EVENT_LASTING,
             "the log has become shorter, so the data directory is a snapshot or its disk has lost "
-            "writes; 'kho repair' restores them, but the files may hold erased values; see the "
-            "runbook");
+            "writes; the next repair restores them, and the node then recompacts its files "
+            "to remove erased values; find the cause");
 }

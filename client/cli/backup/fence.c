@@ -74,7 +74,8 @@ static int fence_run(const struct args *args)
 }
 
 static const struct option_spec fence_options[] = {
-    {"undo", NULL, "Put the collections back into service, if no other site has taken over."},
+    {"undo", NULL,
+     "Put the collections back into service. First make sure that no other site has taken over."},
     YES_OPTION,
     {NULL, NULL, NULL},
 };

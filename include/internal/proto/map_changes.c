@@ -321,7 +321,7 @@ static void maps_compare(struct changes *changes)
         add(changes, "the purge watermark rose");
     if (changes->len == 0 &&
         map_latest_witness(changes->after) > map_latest_witness(changes->before))
-        add(changes, "the rollback witnesses rose");
+        add(changes, "the nodes have new witnesses, which reveal a later rollback");
     /* Before a repair clears damage markers, it commits a map that only raises the epoch (R2). */
     if (changes->len == 0)
         add(changes, "nodes and collections are unchanged");

@@ -17,6 +17,7 @@ enum {
     AT_CHECKSUMMED = 32,
     AT_BASE_CHECKSUM = 144,
     AT_PROMISE_MARK = 160,
+    AT_ERASURE_UNDONE = 176,
     AT_RECOMPACT_BELOW = 192,
     AT_ERASURE = 200,
     AT_ENCRYPTED = 248
@@ -574,6 +575,7 @@ static uint8_t *encode_lists(const struct manifest *manifest, uint8_t *p)
 
 static void encode_erasure(const struct manifest *m, uint8_t *to)
 {
+    to[AT_ERASURE_UNDONE] = m->erasure.undone;
     kho_store64(to + AT_RECOMPACT_BELOW, m->recompact_below);
     kho_store64(to + AT_ERASURE, m->erasure.generation);
     kho_store64(to + AT_ERASURE + 8, m->erasure.boundary);
@@ -593,7 +595,8 @@ static bool decode_erasure(struct manifest *m, const uint8_t *from)
                                    .gained_epoch = kho_load64(from + AT_ERASURE + 16),
                                    .started_ms = kho_load64(from + AT_ERASURE + 24),
                                    .running_ms = kho_load64(from + AT_ERASURE + 32),
-                                   .waiting_ms = kho_load64(from + AT_ERASURE + 40)};
+                                   .waiting_ms = kho_load64(from + AT_ERASURE + 40),
+                                   .undone = from[AT_ERASURE_UNDONE] == 1};
     uint64_t latest_ms = kho_max(e->started_ms, kho_max(e->running_ms, e->waiting_ms));
     return kho_max(m->recompact_below, e->boundary) <= m->next_segment &&
            kho_max(e->generation, latest_ms) <= MONOTONIC_MAX &&

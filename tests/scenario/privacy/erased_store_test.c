@@ -671,6 +671,27 @@ static void a_corrected_clock_delays_nothing(void **state)
     assert_true(is_erased(rig, boundary));
 }
 
+/* A shard that has returned to a state before an erasure removes the value without a request. */
+static void a_rollback_repeats_it(void **state)
+{
+    struct rig *rig = *state;
+    rig_ready(rig);
+    assert_int_equal(put_secret(rig, SECRET_BYTES, false), 0);
+    rig_run(rig);
+    store_report_rollback(rig->store, 0, rig->now);
+    rig_run(rig);
+    rig_crash(rig);
+    rig_pass(rig, 2000);
+    write_newer(rig, T0 + 1, RIG_TOMBSTONE);
+    settle(rig);
+    assert_true(disk_has_secret(rig, 0));
+    enter_epoch(rig, rig->store->shared.epoch + 1);
+    assert_int_equal(rig_clear_markers(rig), 0);
+    rig_pass(rig, 2000);
+    settle(rig);
+    assert_false(disk_has_secret(rig, 0));
+}
+
 int main(void)
 {
 #define ERASED_TEST(name) cmocka_unit_test_setup_teardown(name, setup, teardown)
@@ -687,6 +708,7 @@ int main(void)
         ERASED_TEST(a_replay_is_never_stored),
         ERASED_TEST(damage_raises_it_first),
         ERASED_TEST(a_new_partition_raises_it),
+        ERASED_TEST(a_rollback_repeats_it),
         ERASED_TEST(one_recompaction_per_period),
         ERASED_TEST(a_corrected_clock_delays_nothing),
         ERASED_TEST(the_deadline_sets_the_pace),
