@@ -23,7 +23,8 @@ enum rollback_clause {
     OWN_EPOCH,
     MAJORITY,
     ALL_NODES,
-    NO_FORK
+    NO_FORK,
+    BACKED
 };
 
 static const struct clause rollback_clauses[] = {
@@ -39,10 +40,12 @@ static const struct clause rollback_clauses[] = {
     [ALL_NODES] = {"all-nodes", "a purge needs a new witness of every replica", "replica", NULL},
     [NO_FORK] = {"no-fork", "a node refuses a map that lowers the authority's witness", "authority",
                  NULL},
+    [BACKED] = {"backed", "a commit needs a majority without a newer map", "changes", NULL},
 };
 
 struct bounds {
     uint8_t victim, maps;
+    bool keeps_changes; /* only then does BACKED apply, because purges must not rely on it */
 };
 
 static const struct scenario rollback_scenarios[] = {
@@ -50,6 +53,8 @@ static const struct scenario rollback_scenarios[] = {
      &(const struct bounds){.victim = 1, .maps = 5}},
     {"authority", "the authority returns to a snapshot, and commits further maps",
      &(const struct bounds){.victim = AUTHORITY, .maps = MAPS_MAX}},
+    {"changes", "the authority returns to a state before a map that all nodes had",
+     &(const struct bounds){.victim = AUTHORITY, .maps = 4, .keeps_changes = true}},
 };
 
 enum record { VALUE, TOMBSTONE, PURGED };
@@ -58,6 +63,7 @@ enum fault { NO_SNAPSHOT, HAS_SNAPSHOT, ROLLED_BACK };
 
 struct map {
     uint8_t epoch, witness[NODES];
+    uint8_t changes; /* one bit for this map and for each of its ancestors */
 };
 
 struct node {
@@ -73,6 +79,7 @@ struct state {
         bool purges;
     } admin;
     uint8_t map_count, fault;
+    uint8_t settled; /* the changes that all nodes had before the rollback */
     bool revived;
 };
 
@@ -109,6 +116,14 @@ static bool commit(const struct search *search, struct state *s, uint8_t base, u
     if (s->nodes[AUTHORITY].map != base || s->map_count == bounds->maps)
         return false;
     struct map next = s->maps[base];
+    if (bounds->keeps_changes) {
+        uint32_t backers = 0;
+        for (uint32_t i = 0; i < NODES; i++)
+            backers += s->maps[s->nodes[i].map].epoch <= next.epoch;
+        if (2 * backers <= NODES && search_enabled(search, BACKED))
+            return false;
+        next.changes |= (uint8_t)(1u << s->map_count);
+    }
     for (uint32_t i = 0; i < NODES; i++)
         if ((stamped >> i & 1) != 0)
             next.witness[i] = next.epoch;
@@ -156,6 +171,9 @@ static void fault_steps(struct search *search, const struct state *s)
         next.fault = HAS_SNAPSHOT;
         search_step(search, &next, "n%u gets a snapshot", victim);
     } else if (s->fault == HAS_SNAPSHOT) {
+        next.settled = UINT8_MAX;
+        for (uint32_t i = 0; i < NODES; i++)
+            next.settled &= s->maps[s->nodes[i].map].changes;
         next.nodes[victim] = s->snapshot;
         next.snapshot = (struct node){0};
         next.fault = ROLLED_BACK;
@@ -280,6 +298,9 @@ static const char *rollback_violation(const void *state)
         behind += is_behind(s, i);
     if (behind > (s->fault == ROLLED_BACK))
         return "a node that was not rolled back is behind its witness";
+    for (uint32_t i = 0; i < NODES; i++)
+        if (i != AUTHORITY && (s->settled & ~s->maps[s->nodes[i].map].changes) != 0)
+            return "a change that all nodes had was undone";
     return s->revived ? "a purged deletion was revived" : NULL;
 }
 

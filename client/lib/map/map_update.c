@@ -495,6 +495,61 @@ static int map_update_prepare(struct client *client, const struct map_update *up
     return signing_prepare(client, lost + (lost > 0), update->unconfirmed, update->started_ns, now);
 }
 
+/* Returns true if a majority of the proposal's nodes is known to have no newer map than ours
+ * (R16.7). A node that the proposal adds or moves has just responded to its edit. *ret_pending is
+ * set if a connection or a newer map is on its way. */
+static bool map_update_is_backed(struct client *client, const struct map_update *update,
+                                 bool *ret_pending, struct kho_now now)
+{
+    struct map proposal = map_update_proposal(update);
+    uint32_t voters = proposal.node_count, missing = 0;
+    for (uint32_t i = 0; i < proposal.node_count; i++) {
+        struct map_node node, old;
+        map_node(&proposal, i, &node);
+        int index = map_node_by_incarnation(&client->map, &node.incarnation);
+        if (index < 0)
+            continue;
+        map_node(&client->map, (uint32_t)index, &old);
+        if (old.port != node.port || strcmp(old.address, node.address) != 0)
+            continue;
+        (void)routing_session(client, (uint32_t)index, 0, now); /* starts to connect */
+        struct epoch_view view = epoch_view(client, (uint32_t)index, now);
+        if (view.session != NULL && view.epoch <= client->map.epoch)
+            continue;
+        *ret_pending |= view.session != NULL || view.connecting;
+        if (node.state == MAP_NODE_OUT ||
+            (view.session == NULL &&
+             map_update_node_lost(client, update, (uint32_t)index, KHO_EUNAVAILABLE, now)))
+            voters--;
+        else
+            missing++;
+    }
+    return missing == 0 || 2 * missing < voters;
+}
+
+/* Commits a regular proposal, or waits until a majority backs it. A rolled-back authority would
+ * accept a successor of its outdated map, which could later replace the map of the other nodes. */
+static int map_update_commit_if_backed(struct client *client, struct map_update *update,
+                                       struct kho_now now)
+{
+    bool pending = false;
+    if (map_in_etcd(&client->map) || map_update_is_backed(client, update, &pending, now))
+        return map_update_commit(client, update, now);
+    if (update->phase != MAP_UPDATE_PAUSE)
+        map_update_set_phase(update, MAP_UPDATE_PAUSE);
+    update->cause = KHO_EUNAVAILABLE;
+    update->authority_unreachable =
+        map_update_check_connected(client, client->map.authority, now) != 0;
+    if (!pending && ++update->tries > MAP_UPDATE_TRIES)
+        map_update_end(client, update,
+                       update->authority_unreachable ? KHO_EAUTHORITYUNREACHABLE : KHO_EUNAVAILABLE,
+                       now);
+    else
+        map_update_wake_at(client, update,
+                           now.mono_ns + (pending ? MAP_UPDATE_CONNECT_NS : MAP_UPDATE_PAUSE_NS));
+    return 0;
+}
+
 /* Starts an attempt, with a new or a repeated proposal. After an error, nothing has started. */
 static int map_update_try(struct client *client, struct map_update *update, struct kho_now now)
 {
@@ -537,7 +592,7 @@ static int map_update_try(struct client *client, struct map_update *update, stru
         return rc;
     map_update_wake_at(client, update, update->deadline_ns);
     return map_force_needed(client, update) ? map_force_gather(client, update, now)
-                                            : map_update_commit(client, update, now);
+                                            : map_update_commit_if_backed(client, update, now);
 }
 
 int map_update_start(struct client *client, struct map_update *update, struct kho_now now)

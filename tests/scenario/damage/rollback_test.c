@@ -147,26 +147,47 @@ static void test_salvage(void **state)
     story_end(s);
 }
 
-/* A rolled-back authority commits maps alone until its epoch is the highest. The others refuse. */
-static void test_authority_forks(void **state)
+/* A rolled-back authority commits no map alone, because that could replace the others' map. */
+static void test_authority_alone(void **state)
 {
     (void)state;
     struct story *s = begin();
     take_snapshot(s, AUTHORITY);
-    delete_and_purge(s);
-    uint64_t epoch = epoch_of(s, 1);
+    uint64_t epoch = epoch_of(s, AUTHORITY);
+    assert_int_equal(create_collection(s, "later", 0), 0);
     node_kill(&s->nodes[1]);
     node_kill(&s->nodes[2]);
     restart_clients(s);
     roll_back(s, AUTHORITY);
     for (char name[] = "a"; name[0] <= 'c'; name[0]++)
         assert_int_equal(create_collection(s, name, 0), KHO_EUNAVAILABLE);
-    assert_true(epoch_of(s, AUTHORITY) > epoch);
+    assert_int_equal(epoch_of(s, AUTHORITY), epoch);
     start(s, 1);
     start(s, 2);
+    assert_int_equal(story_repair(s, NULL), 0);
+    assert_int_equal(create_collection(s, "later", 1), KHO_ECOLLECTIONEXISTS);
+    story_end(s);
+}
+
+/* With a node that was away, it commits maps until its epoch is the highest. The third refuses. */
+static void test_authority_forks(void **state)
+{
+    (void)state;
+    struct story *s = begin();
+    take_snapshot(s, AUTHORITY);
+    node_kill(&s->nodes[2]);
+    assert_int_equal(story_repair(s, NULL), KHO_EUNAVAILABLE);
+    uint64_t epoch = epoch_of(s, 1);
+    node_kill(&s->nodes[1]);
+    restart_clients(s);
+    roll_back(s, AUTHORITY);
+    start(s, 2);
+    for (char name[] = "a"; name[0] <= 'c'; name[0]++)
+        assert_int_equal(create_collection(s, name, 0), 0);
+    assert_true(epoch_of(s, AUTHORITY) > epoch);
+    start(s, 1);
     assert_int_not_equal(story_repair(s, NULL), 0);
     assert_int_equal(epoch_of(s, 1), epoch);
-    story_expect(s, "a", NULL);
     story_end(s);
 }
 
@@ -289,6 +310,7 @@ int main(void)
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(test_purged_deletion_stays),
         cmocka_unit_test(test_salvage),
+        cmocka_unit_test(test_authority_alone),
         cmocka_unit_test(test_authority_forks),
         cmocka_unit_test(test_outage_is_witnessed),
         cmocka_unit_test(test_admin_reports),
