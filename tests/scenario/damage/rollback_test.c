@@ -169,7 +169,8 @@ static void test_authority_alone(void **state)
     story_end(s);
 }
 
-/* With a node that was away, it commits maps until its epoch is the highest. The third refuses. */
+/* With a node that was away, it commits maps until its epoch is the highest. The third node refuses
+ * them while they lack the witness that it knows. */
 static void test_authority_forks(void **state)
 {
     (void)state;
@@ -186,7 +187,7 @@ static void test_authority_forks(void **state)
         assert_int_equal(create_collection(s, name, 0), 0);
     assert_true(epoch_of(s, AUTHORITY) > epoch);
     start(s, 1);
-    assert_int_not_equal(story_repair(s, NULL), 0);
+    assert_int_equal(create_collection(s, "d", 0), 0);
     assert_int_equal(epoch_of(s, 1), epoch);
     story_end(s);
 }

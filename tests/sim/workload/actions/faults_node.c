@@ -183,6 +183,18 @@ static bool snapshot_is_witnessed(const struct workload *w, const struct node *n
     return true;
 }
 
+/* A new client has not seen a node's longer log, so only the witness protects it. */
+static void restart_clients(struct workload *w)
+{
+    for (uint32_t i = 0; i < w->cluster->options.clients; i++) {
+        struct sim_client *sim_client = &w->cluster->clients[i];
+        if (sim_client->client == NULL)
+            continue;
+        sim_client_crash(sim_client);
+        sim_client_start(sim_client);
+    }
+}
+
 /* Takes a snapshot of the running weak node. A later call runs the node on that snapshot for a
  * while, with a repair, until an admin gives it its current directory back. */
 static void inject_rollback(struct injector *injector)
@@ -204,6 +216,8 @@ static void inject_rollback(struct injector *injector)
         node_kill(node);
         node_dir_replace(node, &w->snapshot);
         node_start(node);
+        if (rng_below(&injector->rng, 4) != 0)
+            restart_clients(w);
         w->faulty_node = w->cloned_node = w->weak_node;
         admin_repair(w);
         sim_after(w->sim, rng_between(&injector->rng, SIM_MS, 3 * SIM_S), datadir_fault_end, w,
