@@ -81,15 +81,19 @@ static void test_two_admins(void **state)
     story_end(s);
 }
 
-/* The authority node hands its role to etcd while both other nodes are down. The call fails,
+/* The authority node hands its role to etcd just before both other nodes die. The call fails,
  * however often it is repeated, until a majority of the nodes have the map. */
 static void test_set_authority_without_majority(void **state)
 {
     (void)state;
     struct story *s = begin(3, 5);
+    struct call_result first = {0};
+    int submitted = submit_set_authority(&first, s->admin, NULL, 10000);
+    while (!map_in_etcd(shard_map(s->nodes[0].shards[0].shard)))
+        assert_true(sim_step(&s->sim));
     node_kill(&s->nodes[1]);
     node_kill(&s->nodes[2]);
-    assert_int_equal(set_authority(s->admin, NULL), KHO_EUNAVAILABLE);
+    assert_int_equal(story_finish(s, &first, submitted), KHO_EUNAVAILABLE);
     assert_int_equal(set_authority(s->admin, NULL), KHO_EUNAVAILABLE);
     struct map map = etcd_map(s);
     assert_true(map_in_etcd(&map));

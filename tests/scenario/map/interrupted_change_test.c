@@ -1,6 +1,6 @@
 /* interrupted_change_test.c: a node that dies during a membership change does not block it
  * permanently. Another node becomes the map authority, or the change is rolled back. */
-#include "tests/scenario/lib/story.h"
+#include "tests/scenario/map/forged_map.h"
 
 #include "client/lib/map/signing.h"
 #include <errno.h>
@@ -589,13 +589,16 @@ static void test_replaced_authority_returns(void **state)
     story_start(s, authority);
     struct sim_client *other = story_add_admin(s);
     struct call_result a = {0};
-    /* Two changes, because the forced change raised the epoch twice. */
-    for (int i = 0; i < 2; i++) {
-        assert_int_equal(submit_collection_create(&a, other, i == 0 ? "second" : "third", 5000), 0);
-        assert_true(call_result_wait(&a, other, 60 * SIM_S));
-        assert_int_not_equal(a.status, 0); /* no majority, but the old authority has the map */
-        call_result_fini(&a);
-    }
+    assert_int_equal(submit_collection_create(&a, other, "second", 5000), 0);
+    assert_true(call_result_wait(&a, other, 60 * SIM_S));
+    assert_int_equal(a.status, KHO_EUNAVAILABLE);
+    call_result_fini(&a);
+    assert_int_equal(node_stat(&s->nodes[authority], STAT_epoch), 1); /* R16.7 */
+    /* An admin that had heard a majority before the forced change could still commit there. */
+    size_t len;
+    uint8_t *map = cluster_map_make(s->cluster, client_map(s->admin->client)->epoch, &len);
+    assert_int_equal(raw_map_push(&s->nodes[authority], map, len), 0);
+    free(map);
     vnet_block(s->cluster->net, s->client->index, authority, true, false);
     vnet_block(s->cluster->net, s->admin->index, authority, true, false);
     story_start(s, (authority + 1) % 3);

@@ -50,20 +50,25 @@ static void move_to_etcd(struct story *s)
     assert_int_equal(story_finish(s, &a, submit_set_authority(&a, s->admin, NULL, 10000)), 0);
 }
 
-/* Creates a collection while only `node` is up, and kills the admin as soon as `node` has the new
- * map. Then restarts the other nodes. */
+/* Creates a collection, and kills the admin as soon as `node` has the new map. The other nodes
+ * hang until then, and are restarted. */
 static void create_reaches_only(struct story *s, unsigned node)
 {
     struct call_result a = {0};
     uint64_t epoch = epoch_of(s, node);
+    assert_int_equal(story_finish(s, &a, submit_map_push(&a, s->admin, 10000)), 0); /* connects */
     for (unsigned i = 0; i < s->cluster->options.nodes; i++)
         if (i != node)
-            node_kill(&s->nodes[i]);
+            node_pause(&s->nodes[i], 60 * SIM_S);
+    a = (struct call_result){0};
     assert_int_equal(submit_collection_create(&a, s->admin, "more", 10000), 0);
     while (epoch_of(s, node) == epoch)
         assert_true(sim_step(&s->sim));
     clients_crash(s);
     call_result_fini(&a);
+    for (unsigned i = 0; i < s->cluster->options.nodes; i++)
+        if (i != node)
+            node_kill(&s->nodes[i]);
     for (unsigned i = 0; i < s->cluster->options.nodes; i++)
         if (i != node)
             story_start(s, i);
