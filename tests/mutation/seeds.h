@@ -38,6 +38,7 @@ static const struct known_seed {
     {MUTATION_damaged_partition_votes, 8, "on"},
     {MUTATION_delete_absent, 1, "on"},
     {MUTATION_emptied_shard_starts, 6, "off"},
+    {MUTATION_rolled_back_serves, 5, "on"},
     {MUTATION_readmitted_without_marker, 35, "off"},
     {MUTATION_older_map_accepted, 2, "on"},
     {MUTATION_lower_replaces, 4, "off"},

@@ -183,6 +183,27 @@ static bool snapshot_is_witnessed(const struct workload *w, const struct node *n
     return true;
 }
 
+/* Checks that the node on its snapshot gives no promise once its map has the later witness (R16.2).
+ * Other replicas usually outvote it, so the history alone would rarely show that. `allowed` is the
+ * number that it had given by then, or UINT64_MAX. */
+static void watch_snapshot(void *owner, uint64_t allowed)
+{
+    struct workload *w = owner;
+    struct node *node = &w->cluster->nodes[w->weak_node];
+    if (w->sim->failed || !node->cloned || !node->up)
+        return;
+    struct shard *shard = node->shards[0].shard;
+    const struct map *map = node_serving(node) ? shard_map(shard) : NULL;
+    int index = map != NULL ? map_node_by_incarnation(map, &node->incarnation) : -1;
+    uint64_t promises = UINT64_MAX;
+    if (index >= 0 && map_node_witness(map, (uint32_t)index) > w->snapshot_epoch) {
+        promises = shard_stat(shard, STAT_promises_given);
+        if (promises > allowed)
+            sim_fail(w->sim, "%s votes although it runs on a snapshot", node->name);
+    }
+    sim_after(w->sim, 2 * SIM_MS, watch_snapshot, w, promises);
+}
+
 /* A new client has not seen a node's longer log, so only the witness protects it. */
 static void restart_clients(struct workload *w)
 {
@@ -219,6 +240,7 @@ static void inject_rollback(struct injector *injector)
         if (rng_below(&injector->rng, 4) != 0)
             restart_clients(w);
         w->faulty_node = w->cloned_node = w->weak_node;
+        watch_snapshot(w, UINT64_MAX);
         admin_repair(w);
         sim_after(w->sim, rng_between(&injector->rng, SIM_MS, 3 * SIM_S), datadir_fault_end, w,
                   w->round);
