@@ -42,8 +42,8 @@ xxhash.XXH3_128bits_withSeed.argtypes = [ctypes.c_char_p, ctypes.c_size_t, ctype
 def signed_bytes(value):
     """Returns the bytes whose hash an admin signs (include/internal/proto/map_signature.h)."""
     partitions, width, nodes, collections = struct.unpack_from("<I3xBHH", value, 56)
-    hosts = struct.unpack_from("<I", value, nodes * 128 + 104)[0]
-    at = 128 + nodes * 128 + collections * 128 + partitions * width * 6 + hosts  # the security section
+    hosts = struct.unpack_from("<I", value, 144 + (nodes - 1) * 128 + 104)[0]
+    at = 144 + nodes * 128 + collections * 128 + partitions * width * 6 + hosts  # the security section
     grants, limits = struct.unpack_from("<HH", value, at + 2)
     end = at + 16 + grants * 96 + limits * 48
     summary = value[at + 2:at + 6] + hashlib.sha256(value[at + 16:end]).digest()

@@ -166,8 +166,8 @@ def cluster_map():
 def status_metrics():
     """The numbers count up from 1."""
     WIRE.says("{ version 32, operations 4, reserved 4, commit latency 168 }, and "
-              "{ ok 8, refused 8, failed 8, entries 8, latency 168 } x operations "
-              "latency { sum_us 8, { count 8 } x 20 }")
+              "{ ok 8, refused 8, failed 8, entries 8, latency 168 } x operations")
+    WIRE.says("latency { sum_us 8, { count 8 } x 20 }")
     counts = numbers(*((8, n + 1) for n in range(21 + 6 * (4 + 21))))
     return b"1.2.3".ljust(32, b"\0") + (6).to_bytes(4, "little") + bytes(4) + counts
 

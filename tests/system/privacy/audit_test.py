@@ -38,7 +38,7 @@ class Replica:
             self.map = file.read()
         os.remove(path("current.map"))
         seed, partitions, nodes = struct.unpack_from("<QI4xH", self.map, 48)
-        self.collection = collection or struct.unpack_from("<I", self.map, 128 + 128 * nodes + 64)[0]
+        self.collection = collection or struct.unpack_from("<I", self.map, 144 + 128 * nodes + 64)[0]
         whole, group = (hashlib.sha256(struct.pack("<QI", seed, self.collection) + part).digest()
                         for part in (key, key.split(b"/")[0]))
         self.partition = int.from_bytes(group[:8], "little") % partitions

@@ -50,8 +50,8 @@ def forge_map(cluster, keep_signature):
         current = file.read()
     os.remove(path("current.map"))
     partitions, width, nodes, collections = struct.unpack_from("<I3xBHH", current, 56)
-    start = 128 + 128 * nodes
-    hosts = struct.unpack_from("<I", current, 128 * nodes + 104)[0]
+    start = 144 + 128 * nodes
+    hosts = struct.unpack_from("<I", current, start - 128 + 104)[0]
     table = start + 128 * collections
     end = len(current) if keep_signature else table + partitions * width * 6 + hosts
     forged = bytearray(current[:start] + current[table:end])
