@@ -15,7 +15,7 @@ def kho_findings(output, parties):
     found = json.loads(output)
     result = {name: [text(value) for value in found.get(name, [])]
               for name in ("packages", "keys", "valid_certs", "jobs", "gateways", "deleted_access_keys")}
-    result["certificates"] = [text(value) for value in found["certificates"][:len(parties)]]
+    result["certificates"] = [text(value) for value in found.get("certificates", [])[:len(parties)]]
     result["boot_id"] = text(found["boot_id"])
     result["roots"] = {text(path): text(roots) for path, roots in found["roots"].items() if path.startswith("/")}
     result["nodes"] = {}
