@@ -517,9 +517,9 @@ static bool map_update_is_backed(struct client *client, const struct map_update 
         if (view.session != NULL && view.epoch <= client->map.epoch)
             continue;
         *ret_pending |= view.session != NULL || view.connecting;
-        if (node.state == MAP_NODE_OUT ||
-            (view.session == NULL &&
-             map_update_node_lost(client, update, (uint32_t)index, KHO_EUNAVAILABLE, now)))
+        bool lost = (client->draining_lost && node.state == MAP_NODE_DRAINING) ||
+                    map_update_node_lost(client, update, (uint32_t)index, KHO_EUNAVAILABLE, now);
+        if (node.state == MAP_NODE_OUT || (lost && view.session == NULL))
             voters--;
         else
             missing++;
