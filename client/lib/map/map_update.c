@@ -1,12 +1,13 @@
 /* map_update.c: owns one update of the cluster map, from the edit to its distribution. That
  * includes the retries of a failed commit, whether the map authority is a node or etcd.
  *
- * The edit derives the next map, with the next epoch, from the current one. In the COMMIT phase,
- * that proposal goes to the map authority, which accepts it only if it still holds the map from
- * which the proposal was derived (compare-and-swap). If etcd is the authority (map.h), each attempt
- * to commit is one exchange with etcd (etcd_cas.h). In the DISTRIBUTE phase, the map is current in
- * this client and is pushed to all nodes. The update is complete when a majority has this map or a
- * successor of it, and the other nodes have had a grace period.
+ * The edit derives the next map, with the next epoch, from the current one. Once a majority backs
+ * it (R16.7), the COMMIT phase sends that proposal to the map authority, which accepts it only if
+ * it still holds the map from which the proposal was derived (compare-and-swap). If etcd is the
+ * authority (map.h), each attempt to commit is one exchange with etcd (etcd_cas.h). In the
+ * DISTRIBUTE phase, the map is current in this client and is pushed to all nodes. The update is
+ * complete when a majority has this map or a successor of it, and the other nodes have had a grace
+ * period.
  *
  * map_update_retry() handles a failed attempt for both kinds of authority. If two admins race, the
  * loser receives the winner's map with KHO_EEPOCHOLD and edits again. If the authority is
@@ -29,7 +30,7 @@
 #define MAP_UPDATE_PAUSE_NS          (200 * CLIENT_MS_NS)
 /* The pause after KHO_EBUSY. A node stores one map at a time, which takes a few disk writes. */
 #define MAP_UPDATE_BUSY_NS (20 * CLIENT_MS_NS)
-/* How often to check whether enough nodes have connected for the map to be signed. */
+/* How often to check whether enough nodes have connected for the update. */
 #define MAP_UPDATE_CONNECT_NS (5 * CLIENT_MS_NS)
 /* How long to wait for the remaining nodes once a majority has the map. */
 #define MAP_UPDATE_GRACE_NS (500 * CLIENT_MS_NS)
@@ -495,36 +496,61 @@ static int map_update_prepare(struct client *client, const struct map_update *up
     return signing_prepare(client, lost + (lost > 0), update->unconfirmed, update->started_ns, now);
 }
 
-/* Returns true if a majority of the proposal's nodes is known to have no newer map than ours
- * (R16.7). A node that the proposal adds or moves has just responded to its edit. *ret_pending is
- * set if a connection or a newer map is on its way. */
+/* What a node of the proposal says about our map (R16.7). */
+enum backing {
+    BACKS,   /* it responds, and has no newer map */
+    PENDING, /* its connection or its newer map is on the way */
+    MISSING,
+    LOST,
+    ADDED,
+    REBUILT, /* the proposal gives it a new data directory */
+    BACKINGS
+};
+
+static enum backing map_update_backing(struct client *client, const struct map_update *update,
+                                       const struct map_node *node, struct kho_now now)
+{
+    struct map_node old;
+    int index = map_node_by_incarnation(&client->map, &node->incarnation);
+    if (index < 0)
+        return map_node_by_name(&client->map, node->name) < 0 ? ADDED : REBUILT;
+    if (node->state == MAP_NODE_OUT)
+        return LOST;
+    map_node(&client->map, (uint32_t)index, &old);
+    /* A node that the proposal moves has just responded at its new address. */
+    if (old.port != node->port || strcmp(old.address, node->address) != 0)
+        return update->adhoc != NULL && update->adhoc->sessions[0]->hello.epoch > client->map.epoch
+                   ? MISSING
+                   : BACKS;
+    (void)routing_session(client, (uint32_t)index, 0, now); /* starts to connect */
+    struct epoch_view view = epoch_view(client, (uint32_t)index, now);
+    if (view.session != NULL)
+        return view.epoch <= client->map.epoch ? BACKS : PENDING;
+    if ((client->draining_lost && node->state == MAP_NODE_DRAINING) ||
+        map_update_node_lost(client, update, (uint32_t)index, KHO_EUNAVAILABLE, now))
+        return LOST;
+    return view.connecting ? PENDING : MISSING;
+}
+
+/* Returns true if a majority of the nodes is known to have no newer map than ours. *ret_pending is
+ * set if more will be known soon. */
 static bool map_update_is_backed(struct client *client, const struct map_update *update,
                                  bool *ret_pending, struct kho_now now)
 {
     struct map proposal = map_update_proposal(update);
-    uint32_t voters = proposal.node_count, missing = 0;
+    uint32_t counts[BACKINGS] = {0};
     for (uint32_t i = 0; i < proposal.node_count; i++) {
-        struct map_node node, old;
+        struct map_node node;
         map_node(&proposal, i, &node);
-        int index = map_node_by_incarnation(&client->map, &node.incarnation);
-        if (index < 0)
-            continue;
-        map_node(&client->map, (uint32_t)index, &old);
-        if (old.port != node.port || strcmp(old.address, node.address) != 0)
-            continue;
-        (void)routing_session(client, (uint32_t)index, 0, now); /* starts to connect */
-        struct epoch_view view = epoch_view(client, (uint32_t)index, now);
-        if (view.session != NULL && view.epoch <= client->map.epoch)
-            continue;
-        *ret_pending |= view.session != NULL || view.connecting;
-        bool lost = (client->draining_lost && node.state == MAP_NODE_DRAINING) ||
-                    map_update_node_lost(client, update, (uint32_t)index, KHO_EUNAVAILABLE, now);
-        if (node.state == MAP_NODE_OUT || (lost && view.session == NULL))
-            voters--;
-        else
-            missing++;
+        counts[map_update_backing(client, update, &node, now)]++;
     }
-    return missing == 0 || 2 * missing < voters;
+    *ret_pending = counts[PENDING] > 0;
+    /* A lost majority is rebuilt one node at a time, so those changes cannot wait for it. */
+    if (counts[PENDING] == 0 && (counts[REBUILT] > 0 || counts[MISSING] == 0))
+        return true;
+    /* Empty nodes know no map, so they only break a tie. */
+    return counts[BACKS] + (counts[ADDED] + counts[REBUILT] > 0) >
+           counts[PENDING] + counts[MISSING];
 }
 
 /* Commits a regular proposal, or waits until a majority backs it. A rolled-back authority would
