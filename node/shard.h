@@ -26,7 +26,7 @@
 struct shard;
 
 /* A shard with a certificate needs this much more memory than one without, for its audit log. */
-enum { SHARD_AUDIT_MEMORY = 4 << 20 };
+enum { SHARD_AUDIT_MEMORY = 5 << 20 };
 
 enum shard_phase {
     SHARD_STARTING, /* recovery is running; connections are refused */

@@ -10,6 +10,6 @@
 /* The most records in one call. A larger batch causes -EINVAL. */
 #define KHO_BATCH_MAX 65536u
 /* The most bytes in an actor (kho_set_actor). A longer one causes -EINVAL. */
-#define KHO_ACTOR_MAX 128u
+#define KHO_ACTOR_MAX 255u
 
 #endif

@@ -17,7 +17,7 @@
  * purpose (at most 48 printable ASCII characters, without spaces)
  *     Why this client accesses records. Only the grants with this purpose then apply. By default,
  *     all grants of the service apply.
- * actor (at most 128 bytes of UTF-8, without control characters)
+ * actor (at most 255 bytes of UTF-8, without control characters)
  *     The official and the case that the audit log records for calls which name no actor of their
  *     own (kho_set_actor). By default, there is none.
  * deadline_ms (1 to 86,400,000; default 10,000)

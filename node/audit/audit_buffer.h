@@ -10,7 +10,7 @@
 #include <kho/limits.h>
 
 enum {
-    AUDIT_BUFFER_BYTES = 1280 << 10,
+    AUDIT_BUFFER_BYTES = 1744 << 10,
     AUDIT_BLOCK_OVERHEADS = 16 << 10, /* the limit on the bytes that a batch needs per block */
     /* The most bytes that logging one key or range adds. A request also needs one CLIENT entry
      * per block, which counts among the overheads. */

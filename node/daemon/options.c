@@ -133,7 +133,7 @@ static const struct spec run_specs[] = {
      KIND_NUMBER, FILE_AT_START, FIELD(shards), 1, DATADIR_SHARDS_MAX},
     {{"memory", "SIZE",
       "Memory limit for index, cache and buffers, divided among the shards; at least 80M per "
-      "shard, or 108M with --certs. At the limit, new keys are refused. Default: 1G."},
+      "shard, or 109M with --certs. At the limit, new keys are refused. Default: 1G."},
      KIND_SIZE, FILE_AT_START, FIELD(memory_bytes), 64 * MIB, 16384 * GIB},
     {{"connections", "N",
       "Clients served at once, 1 to 16384, plus 64 more for admins. At the limit, idle clients "

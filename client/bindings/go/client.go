@@ -44,7 +44,7 @@ func WithLog(log func(Event)) Option {
 type actorKey struct{}
 
 // WithActor returns a context whose calls name the official and the case for which the service
-// acts. The audit log records the actor, which has at most 128 bytes and no control characters. A
+// acts. The audit log records the actor, which has at most 255 bytes and no control characters. A
 // scan or a feed keeps the actor of its first page.
 func WithActor(ctx context.Context, actor string) context.Context {
 	return context.WithValue(ctx, actorKey{}, actor)

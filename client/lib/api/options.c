@@ -69,7 +69,7 @@ static const char *parse_purpose(struct setting *s)
 static const char *parse_actor(struct setting *s)
 {
     if (!label_actor_valid(s->text))
-        return "an actor has at most 128 bytes of UTF-8, and no control characters";
+        return "an actor has at most 255 bytes of UTF-8, and no control characters";
     return parse_text(s);
 }
 

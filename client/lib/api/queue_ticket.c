@@ -292,7 +292,7 @@ const char *ticket_problem(const struct ticket *ticket, uint64_t wall_ms)
 {
     const struct kho_request *request = &ticket->request;
     if (ticket->actor_invalid)
-        return "the actor is invalid; use at most 128 bytes of UTF-8 without control characters";
+        return "the actor is invalid; use at most 255 bytes of UTF-8 without control characters";
     if (request->operation == KHO_OP_PUT || request->operation == KHO_OP_APPEND)
         return expiry_problem(request, wall_ms);
     if (request->operation == KHO_OP_COLLECTION_CREATE)

@@ -219,11 +219,12 @@ static inline const uint8_t *wire_label_actor(const struct wire_labels *labels,
 static inline int wire_labels_decode(const uint8_t *frame, const struct wire_header *header,
                                      struct wire_labels *ret)
 {
+    _Static_assert(KHO_ACTOR_MAX == UINT8_MAX, "every actor_len is within the limit");
     uint32_t len = wire_labels_len(header);
     const struct wire_labels labels = {frame + header->length - len, header->labels, len};
     for (uint32_t i = 0; i < labels.count; i++) {
         struct wire_label label = wire_label_of(&labels, i);
-        if (label.actor_len > KHO_ACTOR_MAX || labels.bytes[(size_t)i * WIRE_LABEL + 7] != 0 ||
+        if (labels.bytes[(size_t)i * WIRE_LABEL + 7] != 0 ||
             label.actor_offset + label.actor_len > header->actors_len)
             return KHO_EMALFORMED;
     }

@@ -386,7 +386,7 @@ static void batched_calls_keep_their_actors(void **state)
     enum { CALLS = 600 }; /* their actors exceed what one frame can hold */
     static char keys[CALLS][16], actors[CALLS][KHO_ACTOR_MAX + 1];
     static struct call_result results[CALLS];
-    static const uint8_t value[300];
+    static const uint8_t value[1]; /* so the actors, and not the records, fill a block */
     struct scene *t = scene_begin();
     struct sim_client *client = t->s->client;
     (void)state;

@@ -90,10 +90,10 @@ def least_memory(clusters, *options):
 
 
 def test_secured_node_does_not_start_without_memory_for_records(clusters):
-    assert least_memory(clusters) == "108M"
+    assert least_memory(clusters) == "109M"
 
 
-@pytest.mark.parametrize("secure, memory", [(True, "108M"), (False, "80M")])  # Each has its own minimum.
+@pytest.mark.parametrize("secure, memory", [(True, "109M"), (False, "80M")])  # Each has its own minimum.
 def test_default_connection_limit_leaves_memory_for_records_on_a_small_node(clusters, secure, memory):
     members = clusters.loopback("a", options=("--memory", memory), secure=secure)
     assert crowd(members, 3, 300)["records"] == 3

@@ -14,7 +14,8 @@ from harness import BIN, KHO, path, run
 
 LIST = 7
 CITIZEN = KEY.split("/")[0]
-LAN = "Trần Thị Lan, hồ sơ 2026/417"
+LAN = ("Nguyễn Thị Phương Lan, Phòng Cảnh sát quản lý hành chính về trật tự xã hội, "
+       "Công an Thành phố Hồ Chí Minh, hồ sơ đăng ký thường trú số 2026/417")
 SECTIONS = "accesses", "bulk", "maintenance"
 MARKUP = "<script>alert(1)</script> & \"x\""
 
@@ -148,10 +149,10 @@ def test_blocking_calls_keep_their_actors_and_their_order(site):
     assert [(row["actor"], row["action"]) for row in who()["accesses"]] == expected
 
 
-@pytest.mark.parametrize("actor", ["x" * 129, "two\nlines", "\u202egnirts"], ids=["long", "control", "bidi"])
+@pytest.mark.parametrize("actor", ["x" * 256, "two\nlines", "\u202egnirts"], ids=["long", "control", "bidi"])
 def test_invalid_actor_is_refused(actor):
     text = run(KHO, "--cluster", "127.0.0.1:1", "get", "people", KEY, "--actor", actor, expect=2).text
-    assert "at most 128 bytes of UTF-8" in " ".join(text.split())
+    assert "at most 255 bytes of UTF-8" in " ".join(text.split())
 
 
 def test_page_for_the_citizen(site, settings):

@@ -42,7 +42,7 @@ def import_both(cluster):
 
 def small(clusters):
     """Returns a cluster of one node with the least memory."""
-    cluster = clusters.of([clusters.member("a", options=("--memory", "108M"))], "people", partitions=64)
+    cluster = clusters.of([clusters.member("a", options=("--memory", "109M"))], "people", partitions=64)
     cluster.kho("collection", "set", "people", "--audit", "off")
     cluster.grant("application", "people", "list,write,erase")
     return cluster

@@ -16,10 +16,8 @@ enum {
     WRITE_BLOCK_VALUE_MAX = CLIENT_COMPRESS_MIN - 1, /* a larger value would be alone in a block */
     WRITE_BLOCK_RAW_MIN = KHO_BLOCK_RAW_MAX / 2,
     WRITE_BLOCK_WALK_MAX = 4096, /* most replica ops examined to find those of one replica set */
-    WRITE_BLOCK_RECORDS_MAX = KHO_BLOCK_RAW_MAX / (KHO_RECORD_HEADER + 1)
+    WRITE_BLOCK_RECORDS_MAX = UINT16_MAX / WIRE_LABEL_MAX /* so that their labels fit a frame */
 };
-
-_Static_assert(WRITE_BLOCK_RECORDS_MAX *WIRE_LABEL_MAX <= UINT16_MAX, "a block's labels fit");
 
 static struct replica_op *replica_op_first(const struct session *session)
 {
@@ -113,7 +111,8 @@ bool write_block_make(struct client *client, struct session *session)
         if (!key_op_can_join_block(key_op) || key_op->replica_set != first->replica_set)
             continue;
         uint32_t size = (uint32_t)record_size(&key_op->record);
-        if (used + size > KHO_BLOCK_RAW_MAX || (used >= target && left >= WRITE_BLOCK_RAW_MIN)) {
+        if (used + size > KHO_BLOCK_RAW_MAX || count == WRITE_BLOCK_RECORDS_MAX ||
+            (used >= target && left >= WRITE_BLOCK_RAW_MIN)) {
             write_block_compress(client, key_ops, count, raw, used);
             count = used = 0;
         }

@@ -88,7 +88,7 @@ _RESULT_SIZE = native.RESULT.size
 def acting_as(actor: str) -> Iterator[None]:
     """Name the official and the case of the calls in a `with` statement.
 
-    The audit log records the actor, which has at most 128 bytes and no control
+    The audit log records the actor, which has at most 255 bytes and no control
     characters. It applies to this thread or task, and to the tasks that it
     creates. An iterator keeps the actor with which it was created.
     """

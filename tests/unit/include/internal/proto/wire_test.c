@@ -131,10 +131,10 @@ static void test_frame_fields(void **state)
     }
 }
 
-/* A request has one label or one per entry, and each actor is short and lies within the frame. */
+/* A request has one label or one per entry, and each actor lies within the frame. */
 static void test_labels(void **state)
 {
-    static const struct wire_label bad[] = {{1, 0, KHO_ACTOR_MAX + 1}, {1, 198, 3}};
+    static const struct wire_label bad[] = {{1, 0, 201}, {1, 198, 3}};
     uint8_t frame[KHO_FRAME_HEADER + 2 * WIRE_LABEL + 200] = {0},
                                                       *second =
                                                           frame + KHO_FRAME_HEADER + WIRE_LABEL;

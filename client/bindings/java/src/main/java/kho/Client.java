@@ -130,7 +130,7 @@ public final class Client implements AutoCloseable {
     /**
      * Returns a view like {@link #withDeadline}, whose calls name an actor in the audit log.
      *
-     * @param actor the official and the case, in at most 128 bytes without control characters
+     * @param actor the official and the case, in at most 255 bytes without control characters
      */
     public Client withActor(String actor) {
         return new Client(queue, lifetime, turns, deadlineMs, CMemory.encode(actor, "the actor"));
