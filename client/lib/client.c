@@ -262,8 +262,7 @@ static void client_close_check(struct client *client, struct kho_now now)
 {
     if (!client->closing || client->closed)
         return;
-    if (client->linger_ms != 0)
-        kv_calls_shorten_retained(client, now.mono_ns + client->linger_ms * CLIENT_MS_NS);
+    kv_calls_shorten_retained(client, now);
     if (!client->drained && queue_empty(&client->calls) && queue_empty(&client->retained) &&
         queue_empty(&client->internal_calls) && relay_drain(client, now)) {
         client->drained = true;

@@ -251,6 +251,9 @@ enum kho_error_class {
       "the repair daemon")                                                                         \
     X(EOBJECTS, -1097, INVALID,                                                                    \
       "the collection holds objects, not records; use kho-s3, 'kho get' or 'kho put'")             \
+    X(ENOGROUPS, -1100, INVALID,                                                                   \
+      "the collection has no separator, so it has no groups; list all of it, or copy it into a "   \
+      "collection that was created with --separator")                                              \
     X(ERECEIPT, -1110, DAMAGED,                                                                    \
       "the receipt is damaged, edited or forged; use another copy, or run 'kho erase' again")      \
     X(EFORKED, -1140, INVALID,                                                                     \

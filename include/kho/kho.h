@@ -183,7 +183,8 @@ KHO_API const char *kho_denial(struct kho *client);
 
 /* Closes the client. New calls fail with KHO_ECLOSED, and calls in flight run to their end. The
  * client waits until every acknowledged write has reached all replicas or its deadline, or until
- * the option linger_ms ends that wait. It then closes its connections, runs `closed` (which may be
+ * the option linger_ms ends that wait. It does not wait for a node that is unreachable, or has
+ * accepted no connection for 500 ms. It then closes its connections, runs `closed` (which may be
  * NULL) and frees itself. Call this function only once, and do not use the client after `closed`
  * has run. A NULL client is allowed. */
 KHO_API void kho_close(struct kho *client, kho_done_cb closed, void *arg);
@@ -317,7 +318,7 @@ struct kho_range {
 /* Works like kho_list, but returns only the group of `key` (which is copied). A group is the
  * records whose keys equal `key` up to the collection's separator. With the separator '/', the key
  * "42" or "42/name" selects "42", "42/name" and "42/address", but not "421/name". Without a
- * separator, every key is a group by itself. Pass the same key for every page. Keep groups below
+ * separator, the page fails with KHO_ENOGROUPS. Pass the same key for every page. Keep groups below
  * about 10,000 records, because larger ones need more index memory.
  *
  * With a `range` (which is copied), the page has the first records of that range in key order: at

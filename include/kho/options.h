@@ -42,7 +42,7 @@
  *     kho_repair copies them later. The newest call is retained even if it alone exceeds the limit.
  * linger_ms (1 to 86,400,000)
  *     A closing client stops sending retained writes to lagging replicas after this long. By
- *     default, it sends each until its deadline, so a node that is down delays the close.
+ *     default, it sends each until its deadline, unless the replica is down (kho_close).
  * bulk_rate (a size of at least 64K, or "unlimited")
  *     For programs that copy much data, and must finish over a slow link. The client sends and
  *     receives this many bytes per second on average, to and from all replicas together. A call

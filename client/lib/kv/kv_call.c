@@ -481,21 +481,54 @@ void kv_calls_limit_retained(struct client *client)
             client, KHO_CONTAINER_OF(client->retained.next, struct kv_call, retained_link));
 }
 
-static void kv_call_shorten(struct client *client, struct kv_call *call, uint64_t deadline_ns)
+/* Returns the replicas that the client cannot connect to. A slow handshake gets its usual time. */
+static replica_mask_t key_op_replicas_down(const struct key_op *key_op)
 {
+    replica_mask_t down = 0;
+    REPLICA_FOREACH (r, key_op)
+        if (r->session->unavailable || (r->session->failing && !r->session->slow))
+            down |= replica_op_bit(r);
+    return down;
+}
+
+/* Returns true if a retained call or a catch-up waits only for replicas that are down. */
+static bool kv_call_is_stranded(const struct kv_call *call)
+{
+    bool stranded = false;
+    for (const struct key_op *key_op = call->key_ops; key_op < call->key_ops + call->count;
+         key_op++) {
+        if (key_op->replica_count == 0)
+            continue;
+        replica_mask_t down = key_op_replicas_down(key_op);
+        if (down == 0)
+            return false;
+        REPLICA_FOREACH (r, key_op)
+            if (r->stage != REPLICA_OP_IDLE && (down & replica_op_bit(r)) == 0)
+                return false;
+        stranded = true;
+    }
+    return stranded;
+}
+
+static void kv_call_shorten(struct client *client, struct kv_call *call, struct kho_now now)
+{
+    uint64_t deadline_ns =
+        client->linger_ms != 0 ? now.mono_ns + client->linger_ms * CLIENT_MS_NS : CLIENT_NEVER;
+    if (queue_empty(&client->flushes) && kv_call_is_stranded(call))
+        deadline_ns = now.mono_ns;
     call->call.deadline_ns = kho_min(call->call.deadline_ns, deadline_ns);
     kv_call_wake_by(client, call, deadline_ns);
 }
 
-void kv_calls_shorten_retained(struct client *client, uint64_t deadline_ns)
+void kv_calls_shorten_retained(struct client *client, struct kho_now now)
 {
     QUEUE_FOREACH_SAFE (link, &client->retained) {
-        kv_call_shorten(client, KHO_CONTAINER_OF(link, struct kv_call, retained_link), deadline_ns);
+        kv_call_shorten(client, KHO_CONTAINER_OF(link, struct kv_call, retained_link), now);
     }
     QUEUE_FOREACH (link, &client->internal_calls) {
         struct kv_call *call = KHO_CONTAINER_OF(link, struct kv_call, call.link);
         if (call->is_catch_up)
-            kv_call_shorten(client, call, deadline_ns);
+            kv_call_shorten(client, call, now);
     }
 }
 

@@ -40,7 +40,8 @@ void kv_calls_detach_all(struct client *client);
  * It abandons the oldest calls until the rest fit within options.retained_bytes_max, but always
  * keeps the newest call. */
 void kv_calls_limit_retained(struct client *client);
-/* Makes all background writes to lagging replicas end at `deadline_ns` at the latest. */
-void kv_calls_shorten_retained(struct client *client, uint64_t deadline_ns);
+/* For a closing client: makes the background writes to lagging replicas end within linger_ms. Those
+ * that wait only for nodes that are down end at once, unless a flush is in flight. */
+void kv_calls_shorten_retained(struct client *client, struct kho_now now);
 
 #endif

@@ -643,6 +643,10 @@ static void list_start_range(struct client *client, struct list *list, struct kh
         list_give_up(client, list, KHO_ECOLLECTIONGONE);
         return;
     }
+    if (list->group.key_len > 0 && collection.separator == KHO_NO_SEPARATOR) {
+        list_give_up(client, list, KHO_ENOGROUPS);
+        return;
+    }
     if (list->group.key_len > 0)
         list_enter_group(list, map, collection.id);
     list->collection = collection.id;

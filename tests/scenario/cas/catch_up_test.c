@@ -84,6 +84,54 @@ static void test_replica_out_of_reach(void **state)
     story_end(s);
 }
 
+/* Closes the first client, and returns true if that takes at most `ms`. */
+static bool closes_within(struct story *s, uint32_t ms)
+{
+    client_close(s->client->client, NULL, sim_client_now(s->client));
+    sim_client_step_soon(s->client);
+    story_run_ms(s, ms);
+    return client_closed(s->client->client);
+}
+
+/* However patient a client is, it closes without a dead replica. The replica dies before the write,
+ * or at any time until the catch-up has ended. */
+static void test_close_without_dead_replica(void **state)
+{
+    (void)state;
+    for (int after_ms = -1; after_ms < 60; after_ms += 3) {
+        struct story *s = services_begin();
+        s->client->client->unavailable_after_ns = 600 * SIM_S;
+        fence(s, 2, counter_in(s, 2000));
+        if (after_ms < 0)
+            node_kill(&s->nodes[2]);
+        assert_int_equal(story_write(s, s->client, CLIENT_PUT, "k", "v", NULL, 600000).status, 0);
+        if (after_ms >= 0) {
+            story_run_ms(s, (uint32_t)after_ms);
+            node_kill(&s->nodes[2]);
+        }
+        assert_true(closes_within(s, 1000));
+        story_end(s);
+    }
+}
+
+/* A closing client finishes a catch-up, and gives up on a silent replica once it is unreachable. */
+static void test_close_with_live_or_silent_replica(void **state)
+{
+    (void)state;
+    struct story *s = services_begin();
+    fence(s, 2, counter_in(s, 2000));
+    story_put(s, "k", "v");
+    assert_true(closes_within(s, 1000));
+    expect_on_all_replicas(s, "k");
+    story_end(s);
+    s = services_begin();
+    story_put(s, "k", "v");
+    node_pause(&s->nodes[2], 600 * SIM_S);
+    assert_int_equal(story_write(s, s->client, CLIENT_PUT, "k", "w", NULL, 600000).status, 0);
+    assert_true(closes_within(s, 4000));
+    story_end(s);
+}
+
 /* A catch-up goes on until its deadline, however many ballots it loses. */
 static void test_many_lost_ballots(void **state)
 {
@@ -134,9 +182,13 @@ static void test_largest_batches(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(test_higher_promise),       cmocka_unit_test(test_superseded_write),
-        cmocka_unit_test(test_replica_out_of_reach), cmocka_unit_test(test_many_lost_ballots),
+        cmocka_unit_test(test_higher_promise),
+        cmocka_unit_test(test_superseded_write),
+        cmocka_unit_test(test_replica_out_of_reach),
+        cmocka_unit_test(test_many_lost_ballots),
         cmocka_unit_test(test_largest_batches),
+        cmocka_unit_test(test_close_without_dead_replica),
+        cmocka_unit_test(test_close_with_live_or_silent_replica),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -116,7 +116,7 @@ static void test_retained_values_are_bounded(void **state)
     story_end(s);
 }
 
-/* A closing client waits for a lagging replica until the write's deadline, or for linger_ms. */
+/* A closing client waits for a slow replica until the write's deadline, or for linger_ms. */
 static void test_close_waits(void **state)
 {
     (void)state;
@@ -125,7 +125,10 @@ static void test_close_waits(void **state)
         begin();
         s->linger_ms = linger_ms;
         story_restart_client(s);
-        kill_nodes(N2);
+        story_put(s, "k", "v");
+        story_flush(s);
+        node_pause(&s->nodes[2], 60 * SIM_S);
+        s->client->client->unavailable_after_ns = 60 * SIM_S;
         story_submit(s, &put, CLIENT_PUT, "k", "w", 4000);
         close_client();
         assert_int_equal(submit_records(&late, s->client, CLIENT_GET, "records",

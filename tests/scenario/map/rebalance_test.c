@@ -126,6 +126,7 @@ static void call_with_reinitialised_replica(enum client_verb verb)
     options.replicas = 1;
     options.clients = 2;
     options.partitions = 16;
+    options.has_separator = true;
     struct story *s = story_begin(&options, 13);
     struct sim_client *idle = &s->cluster->clients[1];
     do

@@ -237,15 +237,21 @@ static void test_order_with_large_values(void **state)
     story_end(s);
 }
 
-/* Without a separator, a key is a group by itself. */
+/* Without a separator, there are no groups. An empty page would deny that the records exist. */
 static void test_no_separator(void **state)
 {
     (void)state;
     struct story *s = begin(-1);
     story_fill(s, "4/", 50);
-    assert_int_equal(list_group(s, "4/3", "4/", 100), 1);
-    assert_int_equal(list_group(s, "4", "4/", 100), 0);
-    assert_int_equal(expect_page(s, "4/3", (struct kho_range){0}, 100, "4/3 "), 1);
+    for (int ordered = 0; ordered < 2; ordered++) {
+        struct call_result r = {0};
+        const struct kho_range all = {0};
+        story_await(s, &r,
+                    submit_list_group(&r, s->client, "records", "4", ordered ? &all : NULL, NULL,
+                                      100, 0, 0));
+        assert_int_equal(r.status, KHO_ENOGROUPS);
+        call_result_fini(&r);
+    }
     story_end(s);
 }
 

@@ -381,11 +381,13 @@ static void test_out_of_memory(void **state)
     assert_true(failed > 0);
 }
 
-/* The same holds for a page in key order. Without a separator, the group is one record. */
+/* The same holds for a page in key order. */
 static void test_out_of_memory_in_key_order(void **state)
 {
     (void)state;
-    struct story *s = story_begin(NULL, 7);
+    struct cluster_options options = story_options();
+    options.has_separator = true;
+    struct story *s = story_begin(&options, 7);
     story_put(s, "late", "1");
     story_flush(s);
     for (unsigned n = 1; s->heaps[0].fail_in == 0; n++) {

@@ -4,16 +4,18 @@
 
 #include "client/lib/base/call.h"
 
-/* Deadlines are capped at one day, so a write retained for a lagging replica cannot block close for
- * longer. */
+/* Deadlines are capped at one day, so a flush that waits for a lagging replica cannot block close
+ * for longer. */
 static void test_longest_deadline(void **state)
 {
     (void)state;
     struct fake_cluster *cluster = fake_open();
-    struct fake_done put, closed = {0};
+    struct fake_done put, flush = {0}, closed = {0};
+    kho_call_id call;
     fake_call(cluster, CLIENT_GET, "k", NULL);
     fake_node_down(cluster, 2);
     fake_submit(cluster, CLIENT_PUT, "people", "k", "v", NULL, UINT32_MAX, &put);
+    assert_int_equal(client_flush(cluster->client, UINT32_MAX, &flush, cluster->now, &call), 0);
     client_close(cluster->client, &closed, cluster->now);
     fake_run(cluster, KHO_DEADLINE_MAX_MS - 1000, &closed);
     fake_assert_succeeded(&put);
