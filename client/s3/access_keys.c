@@ -41,6 +41,24 @@ static const struct access_key *find(const struct access_keys *keys, const char 
                            : NULL;
 }
 
+/* Sets a limit that is not set yet. Returns NULL, or what is wrong with it. */
+static const char *parse_limit(const char *name, const char *value,
+                               struct s3_credential *credential)
+{
+    if (value != NULL && strcmp(name, "only") == 0 && credential->only == S3_ANY_RIGHT) {
+        credential->only = strcmp(value, "read") == 0 ? S3_READ : S3_CREATE;
+        return name_list_has("read,create", value) ? NULL : "'only' must be read or create";
+    }
+    if (value == NULL || strcmp(name, "buckets") != 0 || credential->buckets[0] != '\0')
+        return "only buckets=BUCKET,... and only=read|create may follow the secret, once each";
+    size_t len = strspn(value, "abcdefghijklmnopqrstuvwxyz0123456789._-,");
+    if (len == 0 || len > S3_BUCKET_LIST_MAX || value[len] != '\0' || value[len - 1] == ',' ||
+        name_list_has(value, ""))
+        return "'buckets' must be names with commas between them, and at most 1,000 bytes";
+    memcpy(credential->buckets, value, len);
+    return NULL;
+}
+
 /* Appends the key of a line, if it has one. Returns NULL, or what is wrong with the line. */
 static const char *parse_line(char *line, struct access_keys *keys)
 {
@@ -49,7 +67,7 @@ static const char *parse_line(char *line, struct access_keys *keys)
     if (name == NULL || name[0] == '#')
         return NULL;
     const char *secret = strtok_r(NULL, SPACE, &rest);
-    if (secret == NULL || strtok_r(NULL, SPACE, &rest) != NULL)
+    if (secret == NULL)
         return "a line must have a name and a secret";
     if (!name_is_valid(name))
         return "the name must have " NAME_RULE;
@@ -58,9 +76,16 @@ static const char *parse_line(char *line, struct access_keys *keys)
     for (size_t i = 0; i < keys->count; i++)
         if (strcmp(keys->keys[i].name, name) == 0)
             return "an earlier line has the same name";
-    struct access_key *key = ARRAY_PUSH(keys->keys, keys->count);
-    memcpy(key->name, name, strlen(name));
-    memcpy(key->secret, secret, strlen(secret));
+    struct access_key key = {0};
+    for (char *value; (value = strtok_r(NULL, SPACE, &rest)) != NULL;) {
+        const char *limit = strsep(&value, "=");
+        const char *problem = parse_limit(limit, value, &key.credential);
+        if (problem != NULL)
+            return problem;
+    }
+    memcpy(key.name, name, strlen(name));
+    memcpy(key.credential.secret, secret, strlen(secret));
+    *ARRAY_PUSH(keys->keys, keys->count) = key;
     return NULL;
 }
 
@@ -144,13 +169,13 @@ void access_keys_reload(struct access_keys *keys, bool always)
                      keys->count == 1 ? " is" : "s are");
 }
 
-bool access_keys_find(const char *name, char ret_secret[S3_SECRET_MAX + 1], void *arg)
+bool access_keys_find(const char *name, struct s3_credential *ret_credential, void *arg)
 {
     struct access_keys *keys = arg;
     pthread_mutex_lock(&keys->lock);
     const struct access_key *key = find(keys, name);
     if (key != NULL)
-        memcpy(ret_secret, key->secret, sizeof key->secret);
+        *ret_credential = key->credential;
     pthread_mutex_unlock(&keys->lock);
     return key != NULL;
 }
@@ -158,27 +183,37 @@ bool access_keys_find(const char *name, char ret_secret[S3_SECRET_MAX + 1], void
 /* Appends a line in one write. A failure leaves no part of it, which could be a shorter secret. */
 static int append(int fd, const struct access_key *key)
 {
+    static const char *const only[] = {"", [S3_READ] = " only=read", [S3_CREATE] = " only=create"};
+    const struct s3_credential *credential = &key->credential;
     char last = '\n';
     off_t size = lseek(fd, 0, SEEK_END);
     if (size > 0 && pread(fd, &last, 1, size - 1) < 0)
         return -errno;
-    if (dprintf(fd, "%s%s %s\n", last == '\n' ? "" : "\n", key->name, key->secret) > 0 &&
+    if (dprintf(fd, "%s%s %s%s%s%s\n", last == '\n' ? "" : "\n", key->name, credential->secret,
+                credential->buckets[0] != '\0' ? " buckets=" : "", credential->buckets,
+                only[credential->only]) > 0 &&
         fsync(fd) == 0)
         return 0;
     int rc = -errno;
     return ftruncate(fd, size) == 0 ? rc : -errno;
 }
 
-int access_keys_add(const char *path, const char *name, struct access_key *ret_key,
-                    struct ops_error *error)
+int access_keys_add(const char *path, const char *name, const char *buckets, const char *only,
+                    struct access_key *ret_key, struct ops_error *error)
 {
     struct access_keys existing = {.keys = NULL};
     uint8_t random[RANDOM_BYTES];
     if (!name_is_valid(name))
         return ops_fail(error, OPS_EUSAGE, "invalid name '%s': use " NAME_RULE, name);
+    *ret_key = (struct access_key){0};
+    const char *problem = only != NULL ? parse_limit("only", only, &ret_key->credential) : NULL;
+    if (problem == NULL && buckets != NULL)
+        problem = parse_limit("buckets", buckets, &ret_key->credential);
+    if (problem != NULL)
+        return ops_fail(error, OPS_EUSAGE, "%s", problem);
     KHO_ASSERT(RAND_priv_bytes(random, sizeof random) == 1);
     snprintf(ret_key->name, sizeof ret_key->name, "%s", name);
-    hex_encode(random, sizeof random, ret_key->secret);
+    hex_encode(random, sizeof random, ret_key->credential.secret);
     int fd = open(path, O_RDWR | O_CREAT | O_APPEND | O_CLOEXEC, 0600);
     if (fd < 0)
         return ops_fail(error, -errno, "%s: %s", path, strerror(errno));

@@ -1,8 +1,10 @@
 /* access_keys.h: the file of access keys, which admit callers to the gateway.
  *
- * Each line has a name and a secret, separated by white space. Empty lines, and lines that start
- * with '#', are ignored. Only the file's owner may write it, and only its owner and its group may
- * read it. No message quotes the file, because a misplaced word could be a secret. */
+ *     NAME SECRET [buckets=BUCKET,...] [only=read|create]
+ *
+ * White space separates the words. Empty lines, and lines that start with '#', are ignored. Only
+ * the file's owner may write it, and only its owner and its group may read it. No message quotes
+ * the file, because a misplaced word could be a secret. */
 #ifndef KHO_CLIENT_S3_ACCESS_KEYS_H
 #define KHO_CLIENT_S3_ACCESS_KEYS_H
 
@@ -15,7 +17,8 @@
 enum { ACCESS_KEY_NAME_MAX = 64, ACCESS_KEY_SECRET_MIN = 16 };
 
 struct access_key {
-    char name[ACCESS_KEY_NAME_MAX + 1], secret[S3_SECRET_MAX + 1];
+    char name[ACCESS_KEY_NAME_MAX + 1];
+    struct s3_credential credential;
 };
 
 struct access_keys {
@@ -33,12 +36,12 @@ void access_keys_fini(struct access_keys *keys);
  * its valid lines stay in use, so that a mistake cannot defeat a revocation. Only the thread that
  * has called access_keys_init() may call this. */
 void access_keys_reload(struct access_keys *keys, bool always);
-/* An s3_secret_cb for any thread. `arg` is the struct access_keys. */
-bool access_keys_find(const char *name, char ret_secret[S3_SECRET_MAX + 1], void *arg);
+/* An s3_credential_cb for any thread. `arg` is the struct access_keys. */
+bool access_keys_find(const char *name, struct s3_credential *ret_credential, void *arg);
 
-/* Durably appends a key with a random secret to a file, which it creates if necessary. Returns 0,
- * OPS_EUSAGE or -errno. */
-int access_keys_add(const char *path, const char *name, struct access_key *ret_key,
-                    struct ops_error *error);
+/* Durably appends a key with a random secret to a file, which it creates if necessary. `buckets`
+ * and `only` are its limits, or NULL. Returns 0, OPS_EUSAGE or -errno. */
+int access_keys_add(const char *path, const char *name, const char *buckets, const char *only,
+                    struct access_key *ret_key, struct ops_error *error);
 
 #endif

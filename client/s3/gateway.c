@@ -12,6 +12,7 @@
 
 #include <internal/base/clock.h>
 
+#include "client/s3/protocol/cors.h"
 #include "client/s3/server.h"
 
 #define LISTEN_DEFAULT "127.0.0.1:7790"
@@ -32,6 +33,11 @@ enum {
 static bool configure(struct job *job, const struct args *args)
 {
     (void)job;
+    if (!cors_origins_valid(args_text(args, "cors-origins")))
+        return args_fail(args,
+                         "%s: list origins such as https://a.example,http://localhost:8000, in "
+                         "lower case and without a path or a default port",
+                         args_source(args, "cors-origins"));
     return args_flag(args, "access-keys") ||
            args_fail(args, "--access-keys FILE is required; 'kho-s3 add-key FILE NAME' creates it");
 }
@@ -136,6 +142,9 @@ static int start(struct job *job, const struct target *target, struct ops_error 
         return rc == KHO_ECANCELED ? 0 : rc;
     access_keys_reload(&server->access_keys, false); /* Connecting may have taken long. */
     server->api.target = target;
+    server->api.cors_origins = args_text(args, "cors-origins");
+    server->api.drops_metadata = args_flag(args, "drop-metadata");
+    server->api.is_encrypted = target_certs(target) != NULL;
     server->domain = args_flag(args, "domain") ? args_text(args, "domain") : "localhost";
     server->is_healthy = true;
     rc = key_tables_create(server->api.client, table_dir(args), &server->api.tables, error);
@@ -176,6 +185,10 @@ static const struct option_spec gateway_options[] = {
     {"access-keys", "FILE", "The file of access keys (required). It is reloaded if it changes."},
     LISTENER_OPTIONS(LISTEN_DEFAULT),
     {"domain", "NAME", "Accept BUCKET.NAME as the host of a bucket (default: localhost)."},
+    {"cors-origins", "ORIGIN,...",
+     "Let the pages of these origins, such as https://portal.example, call the gateway."},
+    {"drop-metadata", NULL,
+     "In buckets of records, drop user metadata and Content-Encoding instead of refusing them."},
     {"table-dir", "DIR",
      "Directory of the key tables for listings, which contain keys unencrypted (default: "
      "$RUNTIME_DIRECTORY if it is set, or else in memory)."},
@@ -190,8 +203,9 @@ const struct job_type gateway_job = {
          .summary = "Serve the collections of a cluster as S3 buckets.",
          .details =
              "The gateway runs until SIGTERM. It is one service: every caller with an "
-             "access key gets the rights of --certs. The audit log records the name of the "
-             "access key as the actor. Clients may use any region.\n\n"
+             "access key gets the rights of --certs, within the limits of that key. The audit log "
+             "records the key's name as the actor, followed by the signed header or parameter "
+             "x-amz-kho-actor. Clients may use any region.\n\n"
              "Two paths need no access key:\n\n"
              "/-/health\tThe status 200, or 503 unless the gateway reaches most nodes.\n"
              "/-/metrics\tMetrics for Prometheus.\n\n"

@@ -16,29 +16,40 @@ static int add_key(const struct args *args)
     struct ops_error error;
     if (!args_check_words(args, args->command))
         return EXIT_USAGE;
-    if (access_keys_add(args->words[0], args->words[1], &key, &error) != 0) {
+    if (access_keys_add(args->words[0], args->words[1], args_text(args, "buckets"),
+                        args_text(args, "only"), &key, &error) != 0) {
         args_fail(args, "%s", error.message);
         return exit_code_for_status(error.status);
     }
     if (args_flag(args, "json"))
         printf("{\"access_key_id\": \"%s\", \"secret_access_key\": \"%s\"}\n", key.name,
-               key.secret);
+               key.credential.secret);
     else
         printf("export AWS_ACCESS_KEY_ID=%s\nexport AWS_SECRET_ACCESS_KEY=%s\n", key.name,
-               key.secret);
+               key.credential.secret);
     return EXIT_OK;
 }
+
+static const struct option_spec add_key_options[] = {
+    {"buckets", "NAME,...", "Limit the key to these buckets (default: all of the gateway)."},
+    {"only", "read|create",
+     "Limit the key to reading and listing, or to uploading under unused names."},
+    {NULL, NULL, NULL},
+};
 
 static const struct command add_key_command = {
     .words = "add-key",
     .arguments = "FILE NAME",
     .summary = "Add an access key with a random secret to a file, and print it.",
     .details =
-        "The command creates the file if necessary. Each line of it has a name and a secret. "
+        "The command creates the file if necessary. Each line of it has a name, a secret and "
+        "any limits, such as 'buckets=scans only=read'. "
         "To revoke a key, delete its line. A running gateway applies a change within a few "
         "seconds. It refuses a file that other users can access, or that the group can "
         "write.",
-    .examples = "eval \"$(kho-s3 add-key keys scanner)\"",
+    .examples = "eval \"$(kho-s3 add-key keys scanner)\"\n"
+                "kho-s3 add-key keys public --buckets scans --only create",
+    .options = add_key_options,
     .run = add_key,
 };
 

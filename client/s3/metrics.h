@@ -13,7 +13,7 @@ enum { S3_STATUS_CLASSES = 6, S3_DURATION_BUCKETS = 9 };
 
 /* The counters start zeroed, and any thread may update them. */
 struct s3_metrics {
-    _Atomic uint64_t responses[S3_DELETE + 1][S3_STATUS_CLASSES];
+    _Atomic uint64_t responses[S3_METHOD_COUNT][S3_STATUS_CLASSES];
     _Atomic uint64_t errors[S3_ERROR_COUNT];
     _Atomic uint64_t durations[S3_DURATION_BUCKETS], duration_us;
     _Atomic uint64_t received_bytes, sent_bytes;

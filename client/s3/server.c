@@ -22,6 +22,7 @@
 #include <internal/program/logger.h>
 
 #include "client/ops/base/memory.h"
+#include "client/s3/protocol/cors.h"
 
 enum {
     REQUESTS_MAX = 1024,
@@ -221,6 +222,7 @@ static void prepare_response(struct session *session)
         (s3_header(request, "transfer-encoding") != NULL &&
          s3_header(request, "content-length") != NULL))
         MHD_add_response_header(exchange->response, "Connection", "close");
+    cors_add_headers(request, server->api.cors_origins);
     /* libmicrohttpd refuses an empty value, but clients strip the space. */
     for (const struct s3_response_header *at = request->response.headers; at != NULL; at = at->next)
         MHD_add_response_header(exchange->response, at->name, *at->value != '\0' ? at->value : " ");
@@ -241,10 +243,14 @@ static void send_last_error(struct session *session)
 {
     const struct xml xml = session->exchange.error;
     unsigned status = session->exchange.status;
+    const char *origin =
+        MHD_get_response_header(session->exchange.response, "Access-Control-Allow-Origin");
     char *text =
-        ops_format("HTTP/1.1 %u %s\r\nConnection: close\r\nContent-Type: application/xml"
+        ops_format("HTTP/1.1 %u %s\r\nConnection: close\r\nContent-Type: application/xml%s%s"
                    "\r\nContent-Length: %zu\r\n\r\n%.*s",
-                   status, MHD_get_reason_phrase_for(status), xml.len, (int)xml.len, xml.text);
+                   status, MHD_get_reason_phrase_for(status),
+                   origin != NULL ? "\r\nAccess-Control-Allow-Origin: " : "",
+                   origin != NULL ? origin : "", xml.len, (int)xml.len, xml.text);
     const union MHD_ConnectionInfo *tls =
         MHD_get_connection_info(session->http, MHD_CONNECTION_INFO_GNUTLS_SESSION);
     if (tls != NULL)
@@ -306,8 +312,11 @@ static void begin_request(struct session *session, const char *method)
     MHD_get_connection_values(session->http, MHD_HEADER_KIND, header_cb, request);
     if (request->response.error != S3_OK || !check_framing(request) ||
         !s3_request_parse(request, method, target, server->domain) ||
-        serve_page(server, request, target) ||
-        !s3_authenticate(request, &session->signer, time(NULL)))
+        serve_page(server, request, target))
+        return;
+    if (request->method == S3_OPTIONS)
+        cors_respond(request, server->api.cors_origins);
+    if (request->method == S3_OPTIONS || !s3_authenticate(request, &session->signer, time(NULL)))
         return;
     request->caller = XXH3_64bits(request->access_key, strlen(request->access_key)) % S3_CALLERS;
     if (!peers_activate(&server->peers, &session->peer, request->caller)) {
@@ -316,8 +325,12 @@ static void begin_request(struct session *session, const char *method)
     }
     session->exchange.is_admitted = true;
     request->budget = &server->budget;
-    KHO_ASSERT(kho_blocking_set_actor(request->access_key) == 0);
-    if (s3_body_begin(request, &session->signer))
+    if (kho_blocking_set_actor(request->actor) != 0)
+        s3_fail_with(
+            request, S3_INVALID_ARGUMENT,
+            "x-amz-kho-actor must have at most %zu bytes of UTF-8, and no control characters.",
+            KHO_ACTOR_MAX - strlen(request->access_key) - strlen(": "));
+    else if (s3_body_begin(request, &session->signer))
         api_begin(&server->api, request);
 }
 
@@ -452,7 +465,7 @@ static void on_connection(void *arg, struct MHD_Connection *http, void **state,
     *state = session = abort_if_null(calloc(1, sizeof *session));
     session->server = server;
     session->http = http;
-    session->signer.find_secret = access_keys_find;
+    session->signer.find_credential = access_keys_find;
     session->signer.arg = &server->access_keys;
     https_accept(server->listener.https, http);
     int fd = MHD_get_connection_info(http, MHD_CONNECTION_INFO_CONNECTION_FD)->connect_fd;

@@ -105,3 +105,14 @@ void name_list_add(char **list, const char *name)
     *list = before != NULL ? ops_format("%s,%s", before, name) : ops_format("%s", name);
     free(before);
 }
+
+bool name_list_has(const char *list, const char *name)
+{
+    while (list != NULL && *list != '\0') {
+        size_t len = strcspn(list, ",");
+        if (len == strlen(name) && memcmp(list, name, len) == 0)
+            return true;
+        list += len + (list[len] == ',');
+    }
+    return false;
+}

@@ -41,5 +41,7 @@ const char *period_words(uint64_t seconds, struct small_text *text);
 
 /* Appends a name to the list "a,b". The list starts as NULL, and its owner frees it. */
 void name_list_add(char **list, const char *name);
+/* Returns true if such a list has the name. NULL is allowed as the list. */
+bool name_list_has(const char *list, const char *name);
 
 #endif

@@ -1,13 +1,16 @@
 /* api.c: routes a request to its operation.
  *
  * A request is refused with 501 unless a route knows all of its parameters. Otherwise an unknown
- * operation, such as PUT /BUCKET/KEY?retention, would be taken for PutObject. */
+ * operation, such as PUT /BUCKET/KEY?retention, would be taken for PutObject. Likewise, a
+ * header that asks for a condition or a protection is either honoured or refused. */
 #include "client/s3/api/api.h"
 
 #include <errno.h>
+#include <fnmatch.h>
 
 #include <internal/base/clock.h>
 
+#include "client/ops/base/text.h"
 #include "client/s3/api/operations.h"
 
 /* After a body has taken this long, the bucket is looked up again. */
@@ -16,98 +19,137 @@
 enum scope { SERVICE, BUCKET, KEY };
 
 #define LIST_PARAMETERS                                                                            \
-    "versions list-type prefix delimiter max-keys encoding-type marker continuation-token "        \
-    "start-after fetch-owner key-marker version-id-marker"
-#define UPLOADS_PARAMETERS "prefix delimiter max-uploads encoding-type key-marker upload-id-marker"
+    "versions,list-type,prefix,delimiter,max-keys,encoding-type,marker,continuation-token,"        \
+    "start-after,fetch-owner,key-marker,version-id-marker"
+#define UPLOADS_PARAMETERS "prefix,delimiter,max-uploads,encoding-type,key-marker,upload-id-marker"
 #define GET_PARAMETERS                                                                             \
-    "versionId partNumber response-cache-control response-content-disposition "                    \
-    "response-content-encoding response-content-language response-content-type response-expires"
+    "versionId,partNumber,response-cache-control,response-content-disposition,"                    \
+    "response-content-encoding,response-content-language,response-content-type,response-expires"
 
 /* The first route with the request's scope, method and selector applies. */
 static const struct route {
     enum scope scope;
     enum s3_method method;
-    const char *selector;              /* a parameter that the request must have, or NULL */
+    enum s3_right right;
+    const char *selectors;             /* the request must have one of these parameters; or NULL */
     const char *parameters;            /* the others that it may have */
     bool (*begin)(struct call *call);  /* chooses where the body goes; NULL discards it */
     bool (*finish)(struct call *call); /* performs the operation, and responds */
 } ROUTES[] = {
-    {SERVICE, S3_GET, NULL, "prefix max-buckets continuation-token", NULL, bucket_list},
+    {SERVICE, S3_GET, S3_ANY_RIGHT, NULL, "prefix,max-buckets,continuation-token", NULL,
+     bucket_list},
 
-    {BUCKET, S3_GET, "location", "", NULL, bucket_describe},
-    {BUCKET, S3_GET, "versioning", "", NULL, bucket_describe},
-    {BUCKET, S3_GET, "uploads", UPLOADS_PARAMETERS, NULL, upload_list},
-    {BUCKET, S3_GET, NULL, LIST_PARAMETERS, NULL, list_keys},
-    {BUCKET, S3_HEAD, NULL, "", NULL, bucket_head},
-    {BUCKET, S3_PUT, NULL, "", call_collect_document, bucket_create},
-    {BUCKET, S3_POST, "delete", "", call_collect_document, delete_objects},
-    {BUCKET, S3_DELETE, NULL, "", NULL, bucket_delete},
+    {BUCKET, S3_GET, S3_ANY_RIGHT, BUCKET_SETTINGS, "", NULL, setting_get},
+    {BUCKET, S3_GET, S3_READ, "uploads", UPLOADS_PARAMETERS, NULL, upload_list},
+    {BUCKET, S3_GET, S3_READ, NULL, LIST_PARAMETERS, NULL, list_keys},
+    {BUCKET, S3_HEAD, S3_ANY_RIGHT, NULL, "", NULL, bucket_head},
+    {BUCKET, S3_PUT, S3_CHANGE, BUCKET_SETTINGS, "", call_collect_document, setting_put},
+    {BUCKET, S3_PUT, S3_CREATE, NULL, "", call_collect_document, bucket_create},
+    {BUCKET, S3_POST, S3_CHANGE, "delete", "", call_collect_document, delete_objects},
+    {BUCKET, S3_DELETE, S3_CHANGE, BUCKET_SETTINGS, "", NULL, setting_delete},
+    {BUCKET, S3_DELETE, S3_CHANGE, NULL, "", NULL, bucket_delete},
 
-    {KEY, S3_GET, "uploadId", "max-parts part-number-marker", NULL, multipart_list_parts},
-    {KEY, S3_GET, "attributes", "versionId", NULL, get_attributes},
-    {KEY, S3_GET, "tagging", "versionId", NULL, get_tags},
-    {KEY, S3_GET, NULL, GET_PARAMETERS, NULL, get_object},
-    {KEY, S3_HEAD, NULL, GET_PARAMETERS, NULL, get_object},
-    {KEY, S3_PUT, "uploadId", "partNumber", put_begin, put_finish},
-    {KEY, S3_PUT, NULL, "", put_begin, put_finish},
-    {KEY, S3_POST, "uploads", "", NULL, multipart_create},
-    {KEY, S3_POST, "uploadId", "", call_collect_document, multipart_complete},
-    {KEY, S3_DELETE, "uploadId", "", NULL, multipart_abort},
-    {KEY, S3_DELETE, NULL, "versionId", NULL, delete_object},
+    {KEY, S3_GET, S3_ANY_RIGHT, "uploadId", "max-parts,part-number-marker", NULL,
+     multipart_list_parts},
+    {KEY, S3_GET, S3_READ, "attributes", "versionId", NULL, get_attributes},
+    {KEY, S3_GET, S3_READ, KEY_SETTINGS, "versionId", NULL, setting_get},
+    {KEY, S3_GET, S3_READ, NULL, GET_PARAMETERS, NULL, get_object},
+    {KEY, S3_HEAD, S3_READ, NULL, GET_PARAMETERS, NULL, get_object},
+    {KEY, S3_PUT, S3_CREATE, "uploadId", "partNumber", put_begin, put_finish},
+    {KEY, S3_PUT, S3_CREATE, KEY_SETTINGS, "versionId", call_collect_document, setting_put},
+    {KEY, S3_PUT, S3_CREATE, NULL, "", put_begin, put_finish},
+    {KEY, S3_POST, S3_CREATE, "uploads", "", NULL, multipart_create},
+    {KEY, S3_POST, S3_CREATE, "uploadId", "", call_collect_document, multipart_complete},
+    {KEY, S3_DELETE, S3_CREATE, "uploadId", "", NULL, multipart_abort},
+    {KEY, S3_DELETE, S3_CHANGE, KEY_SETTINGS, "versionId", NULL, setting_delete},
+    {KEY, S3_DELETE, S3_CHANGE, NULL, "versionId", NULL, delete_object},
 };
 
-/* The headers that ask for a feature which the gateway lacks. */
+#define ENCRYPTION "x-amz-server-side-encryption"
+
+/* The headers that may ask for something which kho does not do. The first match applies. */
 static const struct feature {
-    const char *prefix;   /* of the header's name */
-    const char *accepted; /* the value that asks for nothing, or NULL */
-} UNSUPPORTED[] = {
-    {"x-amz-acl", "private"},
-    {"x-amz-grant-", NULL},
+    const char *pattern;   /* of the header's name, for fnmatch() */
+    const char *satisfied; /* the values that ask for what is true already, or NULL */
+} FEATURES[] = {
+    {"x-amz-acl", "private,bucket-owner-read,bucket-owner-full-control"},
+    {"x-amz-grant-*", "id=kho,id=\"kho\""},
     {"x-amz-object-ownership", "BucketOwnerEnforced"},
-    {"x-amz-expected-bucket-owner", "kho"},
-    {"x-amz-source-expected-bucket-owner", "kho"},
-    {"x-amz-server-side-encryption", NULL},
-    {"x-amz-copy-source-server-side-encryption", NULL},
-    {"x-amz-object-lock-", "OFF"},
-    {"x-amz-bucket-object-lock-", "false"},
-    {"x-amz-tagging", ""},
+    {"x-amz-*expected-bucket-owner", "kho"},
+    {ENCRYPTION, "AES256"},
+    {ENCRYPTION "-bucket-key-enabled", "false,False"},
+    {"x-amz-*server-side-encryption*", NULL},
+    {"x-amz-object-lock-*", "OFF"},
+    {"x-amz-bucket-object-lock-*", "false,False"},
+    {"x-amz-mfa", NULL},
+    {"x-amz-tagging", NULL},
     {"x-amz-storage-class", "STANDARD"},
     {"x-amz-website-redirect-location", NULL},
     {"x-amz-write-offset-bytes", NULL},
-    {"content-range", NULL},
     {"x-amz-if-match-initiated-time", NULL},
+    {"content-range", NULL},
+    {"content-digest", NULL},
+    {"repr-digest", NULL},
+    {"digest", NULL},
 };
 
-static bool headers_supported(struct s3_request *request)
+static bool is_read(const struct route *route)
 {
-    for (size_t i = 0; i < request->header_count; i++) {
-        const struct s3_field *header = &request->headers[i];
-        /* Without tags, a copy has the same result whether it keeps or replaces them. */
-        if (strcmp(header->name, "x-amz-tagging-directive") == 0)
-            continue;
-        for (const struct feature *f = UNSUPPORTED; f < UNSUPPORTED + KHO_COUNT_OF(UNSUPPORTED);
-             f++)
-            if (strncmp(header->name, f->prefix, strlen(f->prefix)) == 0 &&
-                (f->accepted == NULL || strcasecmp(header->value, f->accepted) != 0))
-                return s3_fail_with(request, S3_NOT_IMPLEMENTED,
-                                    "The gateway does not support what the header %s asks for.",
-                                    header->name);
-    }
+    return route->method == S3_GET || route->method == S3_HEAD;
+}
+
+/* Returns true if the operation evaluates call->condition. */
+static bool is_conditional(const struct route *route)
+{
+    return route->scope == KEY && (route->selectors == NULL || route->finish == get_attributes ||
+                                   route->finish == multipart_complete);
+}
+
+static bool header_is_honoured(const struct call *call, const struct s3_field *header)
+{
+    const struct route *route = call->route;
+    if (fnmatch("x-amz-meta-*", header->name, 0) == 0)
+        return true;
+    for (size_t i = 0; i < KHO_COUNT_OF(FEATURES); i++)
+        if (fnmatch(FEATURES[i].pattern, header->name, 0) == 0)
+            return header->value_len == 0 || name_list_has(FEATURES[i].satisfied, header->value);
+    if (fnmatch(COPY_SOURCE "*", header->name, 0) == 0)
+        return route->finish == put_finish && s3_header(call->request, COPY_SOURCE) != NULL &&
+               (route->selectors != NULL || strcmp(header->name, COPY_SOURCE "-range") != 0);
     return true;
 }
 
-static bool route_knows(const struct route *route, const char *name)
+static bool headers_check(const struct call *call)
 {
-    /* S3 ignores parameters that begin with "x-", with which clients label their requests. */
-    if (strncmp(name, "x-", 2) == 0 || (route->selector != NULL && !strcmp(name, route->selector)))
-        return true;
-    for (const char *word = route->parameters; *word != '\0'; word += strspn(word, " ")) {
-        size_t len = strcspn(word, " ");
-        if (kho_bytes_equal(word, len, name, strlen(name)))
-            return true;
-        word += len;
-    }
-    return false;
+    struct s3_request *request = call->request;
+    for (size_t i = 0; i < request->header_count; i++)
+        if (!header_is_honoured(call, &request->headers[i]))
+            return s3_fail_with(request, S3_NOT_IMPLEMENTED,
+                                "The gateway does not support what the header %s asks for.",
+                                request->headers[i].name);
+    if (s3_header(request, ENCRYPTION) != NULL && !call->api->is_encrypted)
+        return s3_fail_with(
+            request, S3_NOT_IMPLEMENTED,
+            "This cluster does not encrypt. Use a secured cluster, or omit " ENCRYPTION ".");
+    /* A full response is always a correct answer to a cache that revalidates its copy. */
+    struct condition binding = call->condition;
+    if (is_read(call->route))
+        binding.none_match = binding.modified_since = NULL;
+    if (condition_is_set(&binding) && !is_conditional(call->route))
+        return s3_fail_with(request, S3_NOT_IMPLEMENTED,
+                            "Only a request that gets, puts, completes or deletes one object can "
+                            "have a condition.");
+    return condition_is_valid(&binding) ||
+           s3_fail_with(request, S3_INVALID_ARGUMENT, CONDITION_DATE_RULE);
+}
+
+/* Returns the name of the first parameter that is one of the route's selectors, or NULL. */
+static const char *selector_find(const struct route *route, const struct s3_request *request)
+{
+    for (size_t i = 0; i < request->parameter_count; i++)
+        if (name_list_has(route->selectors, request->parameters[i].name))
+            return request->parameters[i].name;
+    return NULL;
 }
 
 /* Returns the request's route, or NULL after s3_fail(). */
@@ -115,12 +157,16 @@ static const struct route *route_find(struct s3_request *request)
 {
     enum scope scope = request->bucket == NULL ? SERVICE : request->key == NULL ? BUCKET : KEY;
     for (const struct route *route = ROUTES; route < ROUTES + KHO_COUNT_OF(ROUTES); route++) {
-        if (route->scope != scope || route->method != request->method ||
-            (route->selector != NULL && s3_parameter(request, route->selector) == NULL))
+        if (route->scope != scope || route->method != request->method)
+            continue;
+        const char *selector = selector_find(route, request);
+        if (route->selectors != NULL && selector == NULL)
             continue;
         for (size_t i = 0; i < request->parameter_count; i++) {
             const char *name = request->parameters[i].name;
-            if (!route_knows(route, name)) {
+            /* S3 ignores parameters that begin with "x-", with which clients label requests. */
+            if (strncmp(name, "x-", 2) != 0 && name != selector &&
+                !name_list_has(route->parameters, name)) {
                 s3_fail_with(request, S3_NOT_IMPLEMENTED,
                              "The gateway does not support the parameter '%s' here.", name);
                 return NULL;
@@ -132,11 +178,6 @@ static const struct route *route_find(struct s3_request *request)
     return NULL;
 }
 
-static bool is_read(const struct route *route)
-{
-    return route->method == S3_GET || route->method == S3_HEAD;
-}
-
 /* Looks up the request's bucket, and checks its key. Returns a status. */
 static int target_find(struct call *call)
 {
@@ -144,7 +185,9 @@ static int target_find(struct call *call)
     if (route->scope == SERVICE || route->finish == bucket_create)
         return 0;
     /* These operations ask no node, which would reveal an outdated map. */
-    bool fresh = route->finish == bucket_head || route->finish == bucket_describe;
+    bool fresh = route->finish == bucket_head ||
+                 (route->scope == BUCKET &&
+                  (route->finish == setting_get || route->finish == setting_delete));
     int status = bucket_find(call, call->request->bucket, fresh, &call->bucket);
     /* The nodes would let an admin change a mirror's copy, which would then differ for good. Only a
      * fresh map shows whether the copy has been promoted. */
@@ -160,7 +203,7 @@ static int target_find(struct call *call)
 void api_begin(struct api *api, struct s3_request *request)
 {
     const struct route *route = route_find(request);
-    if (route == NULL || !headers_supported(request))
+    if (route == NULL)
         return;
     struct call *call = s3_allocate(request, sizeof *call);
     *call = (struct call){
@@ -170,11 +213,18 @@ void api_begin(struct api *api, struct s3_request *request)
         .name = {request->key, request->key_len},
         .condition = {.match = s3_header(request, "if-match"),
                       .none_match = s3_header(request, "if-none-match"),
-                      .modified_since =
-                          is_read(route) ? s3_header(request, "if-modified-since") : NULL,
-                      .unmodified_since = s3_header(request, "if-unmodified-since")}};
+                      .modified_since = s3_header(request, "if-modified-since"),
+                      .unmodified_since = s3_header(request, "if-unmodified-since"),
+                      .size = s3_header(request, "x-amz-if-match-size"),
+                      .modified_at = s3_header(request, "x-amz-if-match-last-modified-time")}};
     request->state = call;
     request->release = call_release;
+    if (!call_permit(call, route->right, request->bucket) || !headers_check(call))
+        return;
+    if (request->credential->only == S3_CREATE)
+        call->condition.none_match = "*";
+    if (api->is_encrypted && route->scope == KEY)
+        s3_add_header(request, ENCRYPTION, "AES256");
     if (call_check(call, target_find(call)) && route->begin != NULL)
         route->begin(call);
     call->bucket_found_ns = clock_ns();

@@ -12,11 +12,15 @@
 #include "client/ops/cluster/target.h"
 #include "client/s3/protocol/request.h"
 
-/* What the requests of a gateway share. Its owner zeroes it, and lends the first three members. */
+/* What the requests of a gateway share. Its owner lends what the pointers refer to. */
 struct api {
     struct kho_blocking *client;
     const struct target *target; /* the same cluster, for the calls that `client` lacks */
     struct key_tables *tables;
+    const char *cors_origins; /* as in protocol/cors.h */
+    bool drops_metadata;      /* a bucket of records accepts metadata, which it cannot store */
+    bool is_encrypted;        /* the cluster is secured, so its nodes encrypt with AES-256 */
+    /* The rest is private, and starts zeroed. */
     atomic_uint wide_transfers;  /* the transfers that have the largest window */
     atomic_uint unsized_gets;    /* the gets in flight of records whose length is unknown */
     atomic_bool has_large[1024]; /* a large record was seen in a collection; indexed by its id */

@@ -39,6 +39,7 @@ bool bucket_list(struct call *call)
     for (size_t i = 0; i < granted.count; i++) {
         const char *name = granted.collections[i].name;
         if (bucket_is_visible(&granted.collections[i]) &&
+            s3_credential_allows(call->request->credential, S3_ANY_RIGHT, name) &&
             (prefix == NULL || strncmp(name, prefix, strlen(prefix)) == 0) &&
             (after == NULL || strcmp(name, after) > 0))
             names[count++] = name;
@@ -64,16 +65,6 @@ bool bucket_head(struct call *call)
 {
     return call_check(call, call->bucket.granted ? 0 : KHO_EDENIED) &&
            s3_respond(call->request, 200);
-}
-
-bool bucket_describe(struct call *call)
-{
-    struct xml xml;
-    if (!call->bucket.granted)
-        return call_check(call, KHO_EDENIED);
-    xml_begin(&xml, call_parameter(call, "location") != NULL ? "LocationConstraint"
-                                                             : "VersioningConfiguration");
-    return s3_respond_xml(call->request, &xml);
 }
 
 /* --- Creating --------------------------------------------------------------------------------- */
@@ -111,6 +102,8 @@ bool bucket_create(struct call *call)
     if (status == KHO_ENOCOLLECTION) {
         const struct kho_collection_info settings = {
             .name = request->bucket, .separator = -1, .objects = 1};
+        if (!call_permit(call, S3_CHANGE, request->bucket))
+            return false;
         if (!name_valid(request->bucket))
             return s3_fail_with(request, S3_INVALID_BUCKET_NAME,
                                 "Use 3 to 63 of a-z, 0-9, '.' and '-', and not the prefix 'kho.'.");

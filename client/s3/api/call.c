@@ -7,7 +7,6 @@
 #include "client/ops/cluster/reserved.h"
 #include "client/s3/api/document.h"
 #include "client/s3/protocol/budget.h"
-#include "client/s3/protocol/signature.h"
 
 /* A few transfers are fastest with many chunks in flight. Further ones get one chunk each, so that
  * the budget has room for more of them. */
@@ -106,6 +105,16 @@ bool call_check(struct call *call, int status)
     return s3_fail_with(call->request, error, "%s", message);
 }
 
+bool call_permit(struct call *call, enum s3_right right, const char *bucket)
+{
+    const struct s3_credential *credential = call->request->credential;
+    return s3_credential_allows(credential, right, bucket) ||
+           s3_fail_with(call->request, S3_ACCESS_DENIED, "The access key is limited to %s.",
+                        s3_credential_allows(credential, right, NULL) ? "other buckets"
+                        : credential->only == S3_READ                 ? "reading"
+                                                                      : "creating objects");
+}
+
 int call_admit(void *arg)
 {
     const struct call *call = arg;
@@ -154,7 +163,7 @@ int bucket_find(struct call *call, const char *name, bool fresh, struct bucket *
     if (ret_bucket->info.fenced)
         return -ESTALE; /* The nodes would let an admin's gateway read and delete. */
     object_store_init(&ret_bucket->store, kho_blocking_queue(client), &ret_bucket->info);
-    ret_bucket->store.actor = call->request->access_key;
+    ret_bucket->store.actor = call->request->actor;
     ret_bucket->store.admit = call_admit;
     ret_bucket->store.admit_arg = call;
     return 0;

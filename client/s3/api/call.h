@@ -8,6 +8,7 @@
 #include "client/object/upload.h"
 #include "client/s3/api/api.h"
 #include "client/s3/api/condition.h"
+#include "client/s3/protocol/signature.h"
 
 struct bucket {
     struct kho_collection_info info;
@@ -50,6 +51,8 @@ enum s3_error call_error(int status, const char **ret_message);
 /* Returns true if `status` is not negative. Otherwise it answers the request with the error. */
 bool call_check(struct call *call, int status);
 
+/* Checks that the limits of the access key allow this right on this bucket, which may be NULL. */
+bool call_permit(struct call *call, enum s3_right right, const char *bucket);
 /* Returns 0 while the request is authorized, and otherwise a status. `arg` is the call. The store
  * of each bucket checks this before every request to the nodes. */
 int call_admit(void *arg);

@@ -52,6 +52,14 @@ bool condition_is_set(const struct condition *c)
            c->unmodified_since != NULL || c->size != NULL || c->modified_at != NULL;
 }
 
+bool condition_is_valid(const struct condition *c)
+{
+    const struct object_info any = {0};
+    int64_t newer_s;
+    return (c->modified_since == NULL || seconds_after(&any, c->modified_since, &newer_s)) &&
+           (c->unmodified_since == NULL || seconds_after(&any, c->unmodified_since, &newer_s));
+}
+
 enum condition_result condition_evaluate(const struct condition *c,
                                          const struct object_info *current)
 {

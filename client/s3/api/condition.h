@@ -25,6 +25,9 @@ enum condition_result {
 
 /* Returns true if any member applies. */
 bool condition_is_set(const struct condition *condition);
+/* Returns false if a date would not apply, because it is malformed. */
+bool condition_is_valid(const struct condition *condition);
+#define CONDITION_DATE_RULE "A condition needs a date such as 'Sat, 31 Jan 2026 12:00:00 GMT'."
 /* `current` is NULL if the object does not exist. */
 enum condition_result condition_evaluate(const struct condition *condition,
                                          const struct object_info *current);

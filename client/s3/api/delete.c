@@ -35,8 +35,6 @@ static int delete_key(struct bucket *bucket, struct object_name key, struct cond
 
 bool delete_object(struct call *call)
 {
-    call->condition.size = s3_header(call->request, "x-amz-if-match-size");
-    call->condition.modified_at = s3_header(call->request, "x-amz-if-match-last-modified-time");
     return call_check(call, delete_key(&call->bucket, call->name, &call->condition)) &&
            s3_respond(call->request, 204);
 }

@@ -4,7 +4,7 @@
 #include <expat.h>
 #include <internal/base/base.h>
 
-enum { DEPTH_ROOT = 1, DEPTH_ITEM, DEPTH_FIELD };
+enum { DEPTH_ROOT = 1, DEPTH_ITEM, DEPTH_FIELD, DEPTH_NESTED = 8 };
 enum { ALLOCATED_MAX = 1 << 20, SLICE_SIZE = 16 << 10, NAME_SIZE = 64 };
 
 struct parse {
@@ -13,7 +13,7 @@ struct parse {
     document_cb cb;
     void *arg;
     bool refused; /* expat may report a few more events after it has been stopped */
-    unsigned depth;
+    unsigned depth, depth_max;
     char item[NAME_SIZE];
     char text[DOCUMENT_TEXT_MAX + 1];
     size_t text_len;
@@ -55,7 +55,7 @@ static void on_start(void *arg, const char *qualified, const char **attributes)
     const char *name = local_name(qualified);
     (void)attributes;
     parse->text_len = 0;
-    if (++parse->depth > DEPTH_FIELD || strlen(name) >= NAME_SIZE ||
+    if (++parse->depth > parse->depth_max || strlen(name) >= NAME_SIZE ||
         (parse->depth == DEPTH_ROOT && strcmp(name, parse->root) != 0))
         refuse(parse);
     else if (parse->depth == DEPTH_ITEM)
@@ -76,7 +76,7 @@ static void on_text(void *arg, const char *text, int len)
 static void on_end(void *arg, const char *qualified)
 {
     struct parse *parse = arg;
-    const char *field = parse->depth == DEPTH_FIELD ? local_name(qualified) : NULL;
+    const char *field = parse->depth >= DEPTH_FIELD ? local_name(qualified) : NULL;
     parse->text[parse->text_len] = '\0';
     parse->text_len = 0;
     if (parse->depth-- > DEPTH_ROOT && !parse->refused &&
@@ -94,12 +94,16 @@ static void on_doctype(void *arg, const char *name, const char *system_id, const
     refuse(arg);
 }
 
-bool document_parse(const char *bytes, size_t len, const char *root, document_cb cb, void *arg)
+static bool parse_within(unsigned depth_max, const char *bytes, size_t len, const char *root,
+                         document_cb cb, void *arg)
 {
     static const XML_Memory_Handling_Suite heap = {bounded_malloc, bounded_realloc, free};
     allocated = 0;
-    struct parse parse = {
-        .parser = XML_ParserCreate_MM(NULL, &heap, NULL), .root = root, .cb = cb, .arg = arg};
+    struct parse parse = {.parser = XML_ParserCreate_MM(NULL, &heap, NULL),
+                          .root = root,
+                          .cb = cb,
+                          .arg = arg,
+                          .depth_max = depth_max};
     if (parse.parser == NULL)
         return false;
     XML_SetUserData(parse.parser, &parse);
@@ -114,4 +118,15 @@ bool document_parse(const char *bytes, size_t len, const char *root, document_cb
     }
     XML_ParserFree(parse.parser);
     return valid && !parse.refused;
+}
+
+bool document_parse(const char *bytes, size_t len, const char *root, document_cb cb, void *arg)
+{
+    return parse_within(DEPTH_FIELD, bytes, len, root, cb, arg);
+}
+
+bool document_parse_nested(const char *bytes, size_t len, const char *root, document_cb cb,
+                           void *arg)
+{
+    return parse_within(DEPTH_NESTED, bytes, len, root, cb, arg);
 }

@@ -24,5 +24,8 @@ typedef bool (*document_cb)(const char *item, const char *field, const char *tex
 /* Parses a document whose root must have the name `root`. It uses at most 1 MiB of memory. Returns
  * false if the document is malformed, has another shape, or was refused by `cb`. */
 bool document_parse(const char *bytes, size_t len, const char *root, document_cb cb, void *arg);
+/* Like document_parse(), but fields may contain further fields. */
+bool document_parse_nested(const char *bytes, size_t len, const char *root, document_cb cb,
+                           void *arg);
 
 #endif

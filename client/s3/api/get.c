@@ -213,13 +213,3 @@ bool get_attributes(struct call *call)
         xml_number(&xml, "ObjectSize", head->info.size);
     return s3_respond_xml(request, &xml);
 }
-
-bool get_tags(struct call *call)
-{
-    struct xml xml;
-    if (!record_open(call, &call->bucket, call->name, false))
-        return false;
-    xml_begin(&xml, "Tagging");
-    xml_open(&xml, "TagSet");
-    return s3_respond_xml(call->request, &xml);
-}

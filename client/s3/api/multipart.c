@@ -178,16 +178,16 @@ static bool on_element(const char *item, const char *field, const char *text, vo
                list_refuse(list, S3_INVALID_PART_ORDER);
     }
     uint64_t number = 0;
-    enum s3_algorithm algorithm =
-        strncmp(field, "Checksum", 8) == 0 ? s3_algorithm_find(field + 8) : S3_NO_CHECKSUM;
     bool valid = true;
     if (strcmp(field, "PartNumber") == 0) {
         valid = s3_parse_number(text, &number) && number >= 1 && number <= OBJECT_PARTS_MAX;
         part->number = (uint16_t)number;
     } else if (strcmp(field, "ETag") == 0) {
         valid = claim->has_etag = etag_parse(text, claim->md5);
-    } else if (algorithm != S3_NO_CHECKSUM && text[0] != '\0') {
-        valid = s3_checksum_parse(algorithm, text, &claim->checksum);
+    } else if (strncmp(field, "Checksum", 8) == 0 && text[0] != '\0') {
+        /* A part has only one checksum, so a second one could not be verified. */
+        valid = claim->checksum.algorithm == S3_NO_CHECKSUM &&
+                s3_checksum_parse(s3_algorithm_find(field + 8), text, &claim->checksum);
     }
     return valid || list_refuse(list, S3_INVALID_PART);
 }
@@ -205,11 +205,9 @@ static bool list_parse(struct call *call, struct part_list *ret_list)
     return (valid && ret_list->count > 0) || s3_fail(call->request, ret_list->error);
 }
 
-/* Compares the stored parts with what the client says about them and about the object's size. */
-static bool list_check(struct call *call, const struct part_list *list)
+/* Compares the stored parts with what the client says about them, and adds up their sizes. */
+static bool list_check(struct call *call, const struct part_list *list, uint64_t *size)
 {
-    const char *declared = s3_header(call->request, "x-amz-mp-object-size");
-    uint64_t size = 0, declared_size;
     for (size_t i = 0; i < list->count; i++) {
         const struct object_part *part = &list->parts[i];
         const struct claim *claim = &list->claims[i];
@@ -222,11 +220,8 @@ static bool list_check(struct call *call, const struct part_list *list)
                                 (unsigned)part->number);
         if (i + 1 < list->count && part->info.size < PART_SIZE_MIN)
             return s3_fail(call->request, S3_ENTITY_TOO_SMALL);
-        size += part->info.size;
+        *size += part->info.size;
     }
-    if (declared != NULL && !(s3_parse_number(declared, &declared_size) && declared_size == size))
-        return s3_fail_with(call->request, S3_INVALID_REQUEST,
-                            "The parts do not add up to x-amz-mp-object-size.");
     return true;
 }
 
@@ -254,37 +249,61 @@ static struct object_checksum list_checksum(const struct part_list *list,
     return checksum_store(composite ? &of_parts : &whole, composite);
 }
 
-/* Computes the object's checksum, and compares it with the request's header if there is one. */
-static bool checksum_settle(struct call *call, const struct part_list *list,
-                            struct object_checksum *ret_checksum)
+/* Computes the object's checksum, with the upload's algorithm or else with the request's. */
+static struct object_checksum checksum_settle(const struct call *call, const struct part_list *list)
 {
     const struct object_checksum *chosen = &call->upload.marker.info.checksum;
     enum s3_algorithm algorithm = checksum_load(chosen).algorithm;
-    *ret_checksum = list_checksum(list, algorithm, chosen->composite || algorithm >= S3_SHA1);
     for (enum s3_algorithm claimed = S3_CRC32; claimed <= S3_SHA256; claimed++) {
         const char *header = s3_header(call->request, s3_algorithms[claimed].header);
-        if (header == NULL)
-            continue;
-        if (algorithm == S3_NO_CHECKSUM)
-            *ret_checksum =
-                list_checksum(list, claimed, claimed >= S3_SHA1 || strchr(header, '-') != NULL);
-        const struct object_info info = {.parts = (uint16_t)list->count, .checksum = *ret_checksum};
-        char text[CHECKSUM_TEXT_SIZE];
-        checksum_format(&info, text);
+        if (header != NULL && algorithm == S3_NO_CHECKSUM)
+            return list_checksum(list, claimed, claimed >= S3_SHA1 || strchr(header, '-') != NULL);
+    }
+    return list_checksum(list, algorithm, chosen->composite || algorithm >= S3_SHA1);
+}
+
+/* Compares the object's size and checksum with the request's headers. */
+static bool whole_check(struct s3_request *request, const struct object_info *info)
+{
+    const char *declared = s3_header(request, "x-amz-mp-object-size");
+    const char *type = s3_header(request, "x-amz-checksum-type");
+    char text[CHECKSUM_TEXT_SIZE];
+    uint64_t size;
+    if (declared != NULL && !(s3_parse_number(declared, &size) && size == info->size))
+        return s3_fail_with(request, S3_INVALID_REQUEST,
+                            "The parts do not add up to x-amz-mp-object-size.");
+    if (type != NULL && strcasecmp(type, checksum_type(&info->checksum)) != 0)
+        return s3_fail_with(request, S3_BAD_DIGEST, "The upload has another x-amz-checksum-type.");
+    checksum_format(info, text);
+    for (enum s3_algorithm claimed = S3_CRC32; claimed <= S3_SHA256; claimed++) {
+        const char *header = s3_header(request, s3_algorithms[claimed].header);
         /* Some clients omit the number of parts. */
-        if (ret_checksum->algorithm != claimed ||
-            (strcmp(header, text) != 0 &&
-             !kho_bytes_equal(header, strlen(header), text, strcspn(text, "-"))))
-            return s3_fail_with(call->request, S3_BAD_DIGEST, "The parts do not match %s.",
+        if (header != NULL &&
+            (info->checksum.algorithm != claimed ||
+             (strcmp(header, text) != 0 &&
+              !kho_bytes_equal(header, strlen(header), text, strcspn(text, "-")))))
+            return s3_fail_with(request, S3_BAD_DIGEST, "The parts do not match %s.",
                                 s3_algorithms[claimed].header);
     }
     return true;
 }
 
+/* Checks that the object is what this request describes, as another one may have completed it. */
+static bool result_check(struct s3_request *request, const struct part_list *list,
+                         const struct object_info *info)
+{
+    struct s3_hasher hasher;
+    s3_hasher_init(&hasher, S3_MD5);
+    for (size_t i = 0; i < list->count; i++)
+        s3_hasher_update(&hasher, list->claims[i].md5, OBJECT_MD5_SIZE);
+    if (memcmp(s3_hasher_fini(&hasher).bytes, info->md5, OBJECT_MD5_SIZE) != 0)
+        return s3_fail_with(request, S3_INVALID_PART, "The upload was completed with other parts.");
+    return whole_check(request, info);
+}
+
 bool multipart_complete(struct call *call)
 {
     const struct object_condition condition = record_condition(&call->condition);
-    struct object_checksum checksum;
     struct object_info info;
     struct part_list list;
     struct kho_id id;
@@ -302,14 +321,16 @@ bool multipart_complete(struct call *call)
         lacks_part |= !list.parts[i].present;
     if (status == 0 && (!lacks_part || object_upload_completed(&call->bucket.store, call->name, &id,
                                                                &info) != 0)) {
-        if (!list_check(call, &list) || !checksum_settle(call, &list, &checksum))
+        struct object_info whole = {.parts = (uint16_t)list.count,
+                                    .checksum = checksum_settle(call, &list)};
+        if (!list_check(call, &list, &whole.size) || !whole_check(call->request, &whole))
             return false;
-        status = object_upload_complete(&call->upload, list.parts, list.count, &checksum,
+        status = object_upload_complete(&call->upload, list.parts, list.count, &whole.checksum,
                                         &condition, &info);
     }
     if (status == OBJECT_ENOUPLOAD)
         status = object_upload_completed(&call->bucket.store, call->name, &id, &info);
-    if (!call_check(call, status))
+    if (!call_check(call, status) || !result_check(call->request, &list, &info))
         return false;
     struct xml xml;
     result_begin(call, &xml, "CompleteMultipartUploadResult");

@@ -17,8 +17,21 @@ bool bucket_create(struct call *call);
 bool bucket_delete(struct call *call);
 /* HeadBucket. */
 bool bucket_head(struct call *call);
-/* GetBucketLocation and GetBucketVersioning. A gateway has no region, and keeps no versions. */
-bool bucket_describe(struct call *call);
+
+/* --- setting.c -------------------------------------------------------------------------------- */
+
+/* The parameters that select a setting of a key or of a bucket. */
+#define KEY_SETTINGS "acl,tagging"
+#define BUCKET_SETTINGS                                                                            \
+    KEY_SETTINGS ",accelerate,cors,encryption,lifecycle,location,logging,notification,"            \
+                 "object-lock,ownershipControls,policy,policyStatus,publicAccessBlock,"            \
+                 "replication,requestPayment,versioning,website"
+
+/* GetObjectAcl, GetBucketPolicy and the like. */
+bool setting_get(struct call *call);
+/* These two succeed if they would change nothing, and otherwise respond with 501. */
+bool setting_put(struct call *call);
+bool setting_delete(struct call *call);
 
 /* --- list.c ----------------------------------------------------------------------------------- */
 
@@ -33,10 +46,10 @@ bool list_keys(struct call *call);
 bool get_object(struct call *call);
 /* GetObjectAttributes. */
 bool get_attributes(struct call *call);
-/* GetObjectTagging, which finds no tags. The AWS CLI calls it before it copies a large object. */
-bool get_tags(struct call *call);
 
 /* --- put.c ------------------------------------------------------------------------------------ */
+
+#define COPY_SOURCE "x-amz-copy-source"
 
 /* Chooses where the body goes. Nothing is visible before put_finish(). */
 bool put_begin(struct call *call);

@@ -59,6 +59,20 @@ bool metadata_from_headers(struct call *call, struct object_metadata *ret_metada
     return true;
 }
 
+bool metadata_drop(struct call *call, struct object_metadata metadata)
+{
+    const char *name, *value;
+    while (!call->api->drops_metadata && object_metadata_next(&metadata, &name, &value))
+        if (is_user_header(name) ||
+            (strcmp(name, "content-encoding") == 0 && strcasecmp(value, "identity") != 0))
+            return s3_fail_with(
+                call->request, S3_INVALID_REQUEST,
+                "This bucket holds records, which cannot store %s. Omit it, use a collection that "
+                "was created with --objects, or start the gateway with --drop-metadata.",
+                name);
+    return true;
+}
+
 static const char *metadata_find(struct object_metadata metadata, const char *wanted)
 {
     const char *name, *value;
@@ -104,6 +118,8 @@ void etag_add_element(struct xml *xml, const struct object_info *info)
 bool checksum_requested(struct call *call, enum s3_algorithm *algorithm)
 {
     const char *name = s3_header(call->request, "x-amz-checksum-algorithm");
+    if (name == NULL)
+        name = s3_header(call->request, "x-amz-sdk-checksum-algorithm");
     if (name != NULL && (*algorithm = s3_algorithm_find(name)) == S3_NO_CHECKSUM)
         return s3_fail_with(call->request, S3_NOT_IMPLEMENTED,
                             "The checksum must be CRC32, CRC32C, CRC64NVME, SHA1 or SHA256.");

@@ -6,14 +6,17 @@
 
 /* Gets the metadata from the request's headers. It is valid until the request ends. */
 bool metadata_from_headers(struct call *call, struct object_metadata *ret_metadata);
+/* Checks that a record may be stored without this metadata. It may lack a type or a hint for
+ * caches, but its value could be unreadable without its encoding or its user metadata. */
+bool metadata_drop(struct call *call, struct object_metadata metadata);
 /* Adds the headers of stored metadata. The request's response-* parameters override them. */
 void metadata_add_headers(struct call *call, struct object_metadata metadata);
 
 void etag_add_header(struct call *call, const struct object_info *info);
 void etag_add_element(struct xml *xml, const struct object_info *info);
 
-/* Gets the algorithm that the header x-amz-checksum-algorithm names. If there is no such header,
- * *algorithm stays as it is. */
+/* Gets the algorithm that the header x-amz-[sdk-]checksum-algorithm names. If there is no such
+ * header, *algorithm stays as it is. */
 bool checksum_requested(struct call *call, enum s3_algorithm *algorithm);
 
 /* These two convert a checksum to and from its stored form. A stored checksum whose algorithm is

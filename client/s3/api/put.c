@@ -12,8 +12,6 @@
 #include "client/s3/api/properties.h"
 #include "client/s3/api/record.h"
 
-#define COPY_SOURCE "x-amz-copy-source"
-
 static bool is_part(const struct call *call)
 {
     return call_parameter(call, "uploadId") != NULL;
@@ -39,7 +37,8 @@ static bool part_writer_create(struct call *call, bool md5_by_caller, enum s3_al
                                                       md5_by_caller, &call->writer));
 }
 
-/* Creates the writer of an object. If `metadata` is NULL, the request's headers supply it. */
+/* Creates the writer of an object; a record needs none. If `metadata` is NULL, the request's
+ * headers supply it. */
 static bool writer_create(struct call *call, const struct object_metadata *metadata,
                           bool md5_by_caller)
 {
@@ -49,6 +48,8 @@ static bool writer_create(struct call *call, const struct object_metadata *metad
         options.metadata = *metadata;
     else if (!metadata_from_headers(call, &options.metadata))
         return false;
+    if (!call->bucket.info.objects)
+        return metadata_drop(call, options.metadata);
     return call_check(
         call, object_writer_create(&call->bucket.store, call->name, &options, &call->writer));
 }
@@ -88,7 +89,8 @@ static bool source_open(struct call *call, struct bucket *ret_bucket, bool *ret_
                             COPY_SOURCE " must be BUCKET/KEY in URL encoding, without a version.");
     *slash = '\0';
     const struct object_name key = {slash + 1, (size_t)(path + len - slash - 1)};
-    if (!call_check(call, bucket_find(call, path, false, ret_bucket)) ||
+    if (!call_permit(call, S3_READ, path) ||
+        !call_check(call, bucket_find(call, path, false, ret_bucket)) ||
         !call_check(call, bucket_check_key(ret_bucket, key)) ||
         !record_open(call, ret_bucket, key, true))
         return false;
@@ -99,6 +101,8 @@ static bool source_open(struct call *call, struct bucket *ret_bucket, bool *ret_
         .none_match = s3_header(request, COPY_SOURCE "-if-none-match"),
         .modified_since = s3_header(request, COPY_SOURCE "-if-modified-since"),
         .unmodified_since = s3_header(request, COPY_SOURCE "-if-unmodified-since")};
+    if (!condition_is_valid(&condition))
+        return s3_fail_with(request, S3_INVALID_ARGUMENT, CONDITION_DATE_RULE);
     return condition_evaluate(&condition, &call->source.head.info) == CONDITION_TRUE ||
            s3_fail(request, S3_PRECONDITION_FAILED);
 }
@@ -117,7 +121,7 @@ static bool part_copy_prepare(struct call *call, struct range *range, enum s3_al
     return part_writer_create(call, false, algorithm);
 }
 
-/* Prepares CopyObject. A record needs no writer. */
+/* Prepares CopyObject. */
 static bool copy_prepare(struct call *call, bool onto_itself, enum s3_algorithm *algorithm)
 {
     const struct object_head *source = &call->source.head;
@@ -128,13 +132,14 @@ static bool copy_prepare(struct call *call, bool onto_itself, enum s3_algorithm 
                             "x-amz-metadata-directive must be COPY or REPLACE.");
     if (!checksum_requested(call, algorithm))
         return false;
-    if (onto_itself && !replace && *algorithm == S3_NO_CHECKSUM)
+    if (onto_itself && !replace && *algorithm == S3_NO_CHECKSUM &&
+        s3_header(call->request, "x-amz-server-side-encryption") == NULL)
         return s3_fail_with(call->request, S3_INVALID_REQUEST,
                             "A copy onto itself must change the metadata or the checksum.");
     if (*algorithm == S3_NO_CHECKSUM)
         *algorithm = checksum_load(&source->info.checksum).algorithm;
-    if (!call->bucket.info.objects)
-        return source->info.size <= KHO_VALUE_MAX || call_check(call, KHO_EVALUESIZE);
+    if (!call->bucket.info.objects && source->info.size > KHO_VALUE_MAX)
+        return call_check(call, KHO_EVALUESIZE);
     return writer_create(call, replace ? NULL : &source->metadata, false);
 }
 
@@ -196,11 +201,14 @@ bool put_begin(struct call *call)
     struct s3_request *request = call->request;
     struct s3_body *body = &request->body;
     if (s3_header(request, COPY_SOURCE) != NULL)
-        return true;
+        return s3_body_collect(request, 0); /* A copy would drop a body. */
+    if (body->checksum.algorithm == S3_NO_CHECKSUM &&
+        !checksum_requested(call, &body->checksum.algorithm))
+        return false;
     if (!call->bucket.info.objects && !is_part(call)) {
         if (body->declared_len > KHO_VALUE_MAX && body->declared_len != S3_LENGTH_UNKNOWN)
             return call_check(call, KHO_EVALUESIZE);
-        return s3_body_collect(request, KHO_VALUE_MAX);
+        return writer_create(call, NULL, true) && s3_body_collect(request, KHO_VALUE_MAX);
     }
     body->md5.algorithm = S3_MD5;
     return s3_body_stream(request, OBJECT_SIZE_MAX, on_bytes) &&

@@ -139,13 +139,13 @@ static bool read_checksums(struct s3_request *request, struct s3_decoder *decode
         return false;
     decoder->awaits_checksum = trailer != NULL;
     decoder->awaits_signature = trailer != NULL && decoder->encoding->is_signed;
-    if (request->method == S3_POST && s3_parameter(request, "uploadId") != NULL)
-        return true;
+    bool is_completion = request->method == S3_POST && s3_parameter(request, "uploadId") != NULL;
     for (size_t i = 0; i < request->header_count; i++) {
         const struct s3_field *header = &request->headers[i];
         const char *suffix = after(header->name, "x-amz-checksum-");
         if (suffix == NULL || strcmp(suffix, "algorithm") == 0 || strcmp(suffix, "mode") == 0 ||
-            strcmp(suffix, "type") == 0)
+            strcmp(suffix, "type") == 0 ||
+            (is_completion && s3_algorithm_find(suffix) != S3_NO_CHECKSUM))
             continue;
         if (!choose_checksum(request, header->name) || !expect_checksum(request, header->value))
             return false;

@@ -34,9 +34,17 @@
     X(METHOD_NOT_ALLOWED, "MethodNotAllowed", 405, "The resource does not support this method.") \
     X(MISSING_CONTENT_LENGTH, "MissingContentLength", 411, "The request must declare the length of its body.") \
     X(NO_SUCH_BUCKET, "NoSuchBucket", 404, "The bucket does not exist.") \
+    X(NO_SUCH_CORS, "NoSuchCORSConfiguration", 404, "The gateway's option cors-origins is not set.") \
+    X(NO_SUCH_ENCRYPTION, "ServerSideEncryptionConfigurationNotFoundError", 404, "Only a secured cluster encrypts.") \
     X(NO_SUCH_KEY, "NoSuchKey", 404, "The key does not exist.") \
+    X(NO_SUCH_LIFECYCLE, "NoSuchLifecycleConfiguration", 404, "The bucket has no retention period.") \
+    X(NO_SUCH_OBJECT_LOCK, "ObjectLockConfigurationNotFoundError", 404, "The bucket has no object lock.") \
+    X(NO_SUCH_POLICY, "NoSuchBucketPolicy", 404, "The bucket has no policy; kho's grants apply.") \
+    X(NO_SUCH_REPLICATION, "ReplicationConfigurationNotFoundError", 404, "The bucket has no replication rules.") \
+    X(NO_SUCH_TAG_SET, "NoSuchTagSet", 404, "The bucket has no tags.") \
     X(NO_SUCH_UPLOAD, "NoSuchUpload", 404, "The upload does not exist; it may have been completed or aborted.") \
     X(NO_SUCH_VERSION, "NoSuchVersion", 404, "The gateway keeps no versions; the only one is 'null'.") \
+    X(NO_SUCH_WEBSITE, "NoSuchWebsiteConfiguration", 404, "The bucket is not a website.") \
     X(NOT_IMPLEMENTED, "NotImplemented", 501, "The gateway does not support this request.") \
     X(OPERATION_ABORTED, "OperationAborted", 409, "The object was erased or its bucket was replaced during the upload.") \
     X(PRECONDITION_FAILED, "PreconditionFailed", 412, "A condition of the request is false.") \

@@ -113,8 +113,7 @@ bool s3_request_add_header(struct s3_request *request, const char *name, const c
 
 /* --- The target ------------------------------------------------------------------------------- */
 
-/* Decodes the %XX escapes of a string in place. Returns false if one is malformed. */
-static bool unescape(char *text, bool plus_is_space, size_t *ret_len)
+bool s3_unescape(char *text, bool plus_is_space, size_t *ret_len)
 {
     uint8_t *to = (uint8_t *)text;
     for (const char *from = text; *from != '\0'; from++, to++) {
@@ -143,8 +142,8 @@ static bool parse_query(struct s3_request *request, char *query)
         if (*value == '\0')
             continue;
         char *name = strsep(&value, "=");
-        if (!unescape(name, true, &name_len) || name_len != strlen(name) ||
-            (value != NULL && !unescape(value, true, &value_len)))
+        if (!s3_unescape(name, true, &name_len) || name_len != strlen(name) ||
+            (value != NULL && !s3_unescape(value, true, &value_len)))
             return s3_fail(request, S3_INVALID_URI);
         if (s3_parameter(request, name) != NULL)
             return s3_fail_with(request, S3_INVALID_ARGUMENT, "The parameter '%s' occurs twice.",
@@ -191,7 +190,7 @@ static bool split_path(struct s3_request *request, const char *domain)
     return true;
 }
 
-const char *const s3_methods[] = {"GET", "HEAD", "PUT", "POST", "DELETE"};
+const char *const s3_methods[] = {"GET", "HEAD", "PUT", "POST", "DELETE", "OPTIONS"};
 
 bool s3_request_parse(struct s3_request *request, const char *method, const char *target,
                       const char *domain)
@@ -207,7 +206,7 @@ bool s3_request_parse(struct s3_request *request, const char *method, const char
     request->raw_path = s3_copy(request, target, path_len);
     char *query = s3_copy(request, target, len), *path = strsep(&query, "?");
     request->path = path;
-    if (path[0] != '/' || !unescape(path, false, &request->path_len))
+    if (path[0] != '/' || !s3_unescape(path, false, &request->path_len))
         return s3_fail(request, S3_INVALID_URI);
     return parse_query(request, query) && split_path(request, domain);
 }

@@ -10,7 +10,7 @@
 #include "client/s3/protocol/body.h"
 #include "client/s3/protocol/response.h"
 
-enum s3_method { S3_GET, S3_HEAD, S3_PUT, S3_POST, S3_DELETE };
+enum s3_method { S3_GET, S3_HEAD, S3_PUT, S3_POST, S3_DELETE, S3_OPTIONS, S3_METHOD_COUNT };
 
 /* A header or a query parameter. A decoded value may contain zero bytes, and ends with one. */
 struct s3_field {
@@ -33,7 +33,9 @@ struct s3_request {
      * x-amz-* parameters of a presigned URL have been moved here. */
     struct s3_field headers[S3_HEADERS_MAX];
     size_t header_count;
-    const char *access_key; /* its name, which is also the actor of this thread's calls */
+    const char *access_key;                 /* its name */
+    const struct s3_credential *credential; /* as it was when the request began */
+    const char *actor; /* "ACCESS_KEY", or "ACCESS_KEY: TEXT" with x-amz-kho-actor; not validated */
     /* When its signature expires, or 0 for never. The handler clears this once it has chosen what
      * to send, so that a download may outlast its URL. */
     int64_t expires_s;
@@ -50,7 +52,6 @@ struct s3_request {
     bool is_virtual_host;
     /* What the request was authenticated with; see s3_is_authorized(). */
     const struct s3_signer *signer;
-    const char *secret;
     struct s3_allocation *allocations;
     struct s3_budget *budget; /* NULL, or where the server lets it reserve memory as `caller` */
     unsigned caller;
@@ -66,6 +67,8 @@ const char *s3_parameter_or(const struct s3_request *request, const char *name,
                             const char *otherwise);
 /* Returns false unless `text` consists of 1 to 18 decimal digits. */
 bool s3_parse_number(const char *text, uint64_t *ret_number);
+/* Decodes the %XX escapes of a string in place. Returns false if one is malformed. */
+bool s3_unescape(char *text, bool plus_is_space, size_t *ret_len);
 /* Returns `size` zeroed bytes that are freed when the request ends, after `release` has run. It
  * cannot fail. For more than a few KiB, call s3_reserve() first. */
 void *s3_allocate(struct s3_request *request, size_t size);
@@ -74,7 +77,7 @@ char *s3_copy(struct s3_request *request, const void *bytes, size_t len);
 
 /* --- For the server --------------------------------------------------------------------------- */
 
-extern const char *const s3_methods[S3_DELETE + 1];
+extern const char *const s3_methods[S3_METHOD_COUNT];
 /* Orders two fields by name, for qsort(). */
 int s3_field_compare(const void *a, const void *b);
 

@@ -19,6 +19,7 @@
 
 #include "client/ops/base/escape.h"
 #include "client/ops/base/memory.h"
+#include "client/ops/base/text.h"
 
 #define ALGORITHM  "AWS4-HMAC-SHA256"
 #define EMPTY_HASH "e3b0c44298fc1c149afbf4c8996fb92427ae41e4649b934ca495991b7852b855"
@@ -50,12 +51,28 @@ static void hmac(const EVP_MD *digest, const void *key, size_t key_len, const ch
     KHO_ASSERT(HMAC(digest, key, (int)key_len, (const uint8_t *)text, len, ret_mac, NULL) != NULL);
 }
 
-static void accept_key(struct s3_request *request, const struct s3_signer *signer, const char *name,
-                       const char *secret)
+/* An actor begins with the access key, whose name has no colon, so no caller can pose as another.
+ * Most clients send only ASCII in a header, so a text that is valid URL encoding is decoded. */
+static const char *actor_of(struct s3_request *request)
+{
+    const char *text = s3_header(request, "x-amz-kho-actor");
+    if (text == NULL || *text == '\0')
+        return request->access_key;
+    size_t len = strlen(text), size = strlen(request->access_key) + sizeof ": " + len;
+    char *decoded = s3_copy(request, text, len), *actor = s3_allocate(request, size);
+    bool is_encoded = s3_unescape(decoded, false, &len) && len == strlen(decoded);
+    snprintf(actor, size, "%s: %s", request->access_key, is_encoded ? decoded : text);
+    return actor;
+}
+
+static bool accept_key(struct s3_request *request, const struct s3_signer *signer, const char *name,
+                       const struct s3_credential *credential)
 {
     request->access_key = name;
+    request->actor = actor_of(request);
     request->signer = signer;
-    request->secret = s3_copy(request, secret, strlen(secret));
+    request->credential = (const void *)s3_copy(request, credential, sizeof *credential);
+    return true;
 }
 
 static bool check_lifetime(struct s3_request *request, int64_t start_s, int64_t end_s,
@@ -279,7 +296,7 @@ static bool scope_is_valid(const char *scope, const char *time)
 static bool verify_claim(struct s3_request *request, const struct claim *claim,
                          struct s3_signer *signer, int64_t now_s)
 {
-    char secret[S3_SECRET_MAX + 1];
+    struct s3_credential credential;
     if (claim->credential == NULL || claim->signed_headers == NULL || claim->signature == NULL)
         return fail_malformed(request, claim, "it needs Credential, SignedHeaders and Signature");
     if (claim->payload_hash == NULL)
@@ -293,14 +310,13 @@ static bool verify_claim(struct s3_request *request, const struct claim *claim,
                               "the credential must be NAME/DATE/REGION/s3/aws4_request, with the "
                               "date of the request");
     const char *name = s3_copy(request, claim->credential, (size_t)(slash - claim->credential));
-    if (!signer->find_secret(name, secret, signer->arg))
+    if (!signer->find_credential(name, &credential, signer->arg))
         return s3_fail(request, S3_INVALID_ACCESS_KEY_ID);
-    derive_key(signer, secret, slash + 1);
+    derive_key(signer, credential.secret, slash + 1);
     struct s3_checksum hash = hash_request(request, claim);
     if (!check_signature(signer, "", "", &hash, claim->signature))
         return s3_fail(request, S3_SIGNATURE_DOES_NOT_MATCH);
-    accept_key(request, signer, name, secret);
-    return move_parameters(request);
+    return move_parameters(request) && accept_key(request, signer, name, &credential);
 }
 
 /* Reads "Credential=..., SignedHeaders=..., Signature=..." and the headers that go with it. */
@@ -365,12 +381,19 @@ static bool verify_version2(struct s3_request *request, struct s3_signer *signer
     const char *name = s3_parameter_or(request, "AWSAccessKeyId", NULL);
     const char *expires = s3_parameter_or(request, "Expires", NULL),
                *given = s3_parameter_or(request, "Signature", NULL);
-    char secret[S3_SECRET_MAX + 1], expected[S3_CHECKSUM_TEXT_SIZE];
+    struct s3_credential credential;
+    char expected[S3_CHECKSUM_TEXT_SIZE];
     struct s3_checksum mac = {.algorithm = S3_SHA1};
     uint64_t end_s;
     size_t len;
     if (given == NULL || expires == NULL || !s3_parse_number(expires, &end_s))
         return s3_fail_with(request, S3_ACCESS_DENIED, "The URL needs Signature and Expires.");
+    /* Clients do not sign a listing's bounds, so the holder of the URL could remove them. */
+    if (request->key == NULL ||
+        (request->method == S3_GET && s3_parameter(request, "uploadId") != NULL))
+        return s3_fail_with(request, S3_ACCESS_DENIED,
+                            "A URL for a listing or a bucket needs a signature of Version 4. In "
+                            "boto3, set signature_version to 's3v4'.");
     /* The text does not escape parameters, so a signed one could be hidden inside another. */
     for (size_t i = 0; i < request->parameter_count; i++) {
         const struct s3_field *field = &request->parameters[i];
@@ -382,15 +405,14 @@ static bool verify_version2(struct s3_request *request, struct s3_signer *signer
     if (!check_lifetime(request, now_s + SKEW_MAX_S, (int64_t)end_s, now_s) ||
         !move_parameters(request))
         return false;
-    if (!signer->find_secret(name, secret, signer->arg))
+    if (!signer->find_credential(name, &credential, signer->arg))
         return s3_fail(request, S3_INVALID_ACCESS_KEY_ID);
     char *text = version2_text(request, expires, &len);
-    hmac(EVP_sha1(), secret, strlen(secret), text, len, mac.bytes);
+    hmac(EVP_sha1(), credential.secret, strlen(credential.secret), text, len, mac.bytes);
     free(text);
     if (!matches(s3_checksum_format(&mac, expected), given))
         return s3_fail(request, S3_SIGNATURE_DOES_NOT_MATCH);
-    accept_key(request, signer, name, secret);
-    return true;
+    return accept_key(request, signer, name, &credential);
 }
 
 bool s3_authenticate(struct s3_request *request, struct s3_signer *signer, int64_t now_s)
@@ -418,11 +440,27 @@ bool s3_authenticate(struct s3_request *request, struct s3_signer *signer, int64
     return verify_claim(request, &claim, signer, now_s);
 }
 
+/* --- Limits ----------------------------------------------------------------------------------- */
+
+bool s3_credential_allows(const struct s3_credential *credential, enum s3_right right,
+                          const char *bucket)
+{
+    return (right == S3_ANY_RIGHT || credential->only == S3_ANY_RIGHT ||
+            credential->only == right) &&
+           (bucket == NULL || credential->buckets[0] == '\0' ||
+            name_list_has(credential->buckets, bucket));
+}
+
 bool s3_is_authorized(const struct s3_request *request, int64_t now_s)
 {
-    char secret[S3_SECRET_MAX + 1];
-    if (request->expires_s != 0 && now_s >= request->expires_s)
+    struct s3_credential now, before = *request->credential;
+    if ((request->expires_s != 0 && now_s >= request->expires_s) ||
+        !request->signer->find_credential(request->access_key, &now, request->signer->arg))
         return false;
-    return request->signer->find_secret(request->access_key, secret, request->signer->arg) &&
-           matches(secret, request->secret);
+    /* The empty list yields the name "", which only another empty list allows. */
+    for (char *rest = before.buckets; rest != NULL;)
+        if (!s3_credential_allows(&now, S3_ANY_RIGHT, strsep(&rest, ",")))
+            return false;
+    return matches(now.secret, before.secret) &&
+           (now.only == S3_ANY_RIGHT || now.only == before.only);
 }

@@ -47,6 +47,11 @@ void xml_end(struct xml *xml)
         xml_close(xml);
 }
 
+void xml_markup(struct xml *xml, const char *markup)
+{
+    append(xml, markup, strlen(markup));
+}
+
 void xml_open(struct xml *xml, const char *name)
 {
     KHO_ASSERT(xml->depth < XML_DEPTH_MAX);

@@ -32,6 +32,9 @@ void xml_end(struct xml *xml);
 void xml_open(struct xml *xml, const char *name);
 void xml_close(struct xml *xml);
 
+/* Appends complete elements as they are. */
+void xml_markup(struct xml *xml, const char *markup);
+
 /* Each of the functions below appends one element with a value. */
 
 /* `text` is UTF-8. Markup and control characters are escaped. NULL appends nothing. */

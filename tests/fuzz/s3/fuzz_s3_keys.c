@@ -16,14 +16,16 @@ static void check_keys(const uint8_t *bytes, size_t len)
 {
     struct access_keys keys;
     struct ops_error error;
-    char path[64], secret[S3_SECRET_MAX + 1];
+    char path[64];
+    struct s3_credential credential;
+    const char *secret = credential.secret;
     int fd = memfd_create("keys", MFD_CLOEXEC);
     KHO_ASSERT(fd >= 0 && fchmod(fd, 0600) == 0 && write(fd, bytes, len) == (ssize_t)len);
     snprintf(path, sizeof path, "/proc/self/fd/%d", fd);
     if (access_keys_init(&keys, path, &error) == 0) {
         for (size_t i = 0; i < keys.count; i++) {
             const char *name = keys.keys[i].name;
-            KHO_ASSERT(access_keys_find(name, secret, &keys));
+            KHO_ASSERT(access_keys_find(name, &credential, &keys));
             KHO_ASSERT(strlen(secret) >= ACCESS_KEY_SECRET_MIN);
             KHO_ASSERT(memmem(bytes, len, name, strlen(name)) != NULL);
             KHO_ASSERT(memmem(bytes, len, secret, strlen(secret)) != NULL);
@@ -56,6 +58,7 @@ size_t fuzz_seed(unsigned n, uint8_t *to, size_t max)
 {
     static const char *const seeds[] = {
         "# The tax office\nclerk 0123456789abcdef\n\n\tscanner@tax  0123456789ABCDEF0\r\n",
+        "public 0123456789abcdef buckets=scans,photos only=create\n",
         "bucket/H%C3%A0%20N%E1%BB%99i",
     };
     return n < KHO_COUNT_OF(seeds) ? (size_t)snprintf((char *)to, max, "%s", seeds[n]) : 0;

@@ -15,7 +15,7 @@ static const char *const seeds[] = {EXAMPLE_GET,       EXAMPLE_PUT,     EXAMPLE_
 
 static bool authenticate(struct s3_request *request, const void *text, size_t len)
 {
-    struct s3_signer signer = {.find_secret = example_find_secret};
+    struct s3_signer signer = {.find_credential = example_find_credential};
     bool good =
         example_parse(request, text, len) &&
         s3_authenticate(request, &signer,

@@ -64,11 +64,11 @@ enum { EXAMPLE_TIME_S = 1369353600, EXAMPLE_VERSION2_EXPIRES_S = 1175139620 };
                    "106e2a8a18243abcf37539882f36619c00e2dfc72633413f02d3b74544bfeb8e")
 /* clang-format on */
 
-static inline bool example_find_secret(const char *name, char ret_secret[S3_SECRET_MAX + 1],
-                                       void *arg)
+static inline bool example_find_credential(const char *name, struct s3_credential *ret_credential,
+                                           void *arg)
 {
     (void)arg;
-    memcpy(ret_secret, EXAMPLE_SECRET, sizeof EXAMPLE_SECRET);
+    *ret_credential = (struct s3_credential){.secret = EXAMPLE_SECRET};
     return strcmp(name, EXAMPLE_NAME) == 0;
 }
 

@@ -216,22 +216,108 @@ def test_malformed_documents_delete_nothing(site, s3, records):
 
 @pytest.mark.guard
 def test_unsupported_features_are_refused(site, s3, objects):
-    for name, value in {"acl": "public-read", "grant-read": "id=a", "server-side-encryption": "AES256",
+    for name, value in {"acl": "public-read", "grant-read": "id=a", "server-side-encryption": "aws:kms",
                         "server-side-encryption-customer-algorithm": "AES256", "object-lock-mode": "COMPLIANCE",
                         "object-lock-legal-hold": "ON", "tagging": "a=b", "storage-class": "GLACIER",
-                        "write-offset-bytes": "0"}.items():
+                        "write-offset-bytes": "0", "mfa": "1 2", "sdk-checksum-algorithm": "SHA512"}.items():
         for method, query in ("PUT", ""), ("POST", "?uploads"):
             target = "/%s/k%s" % (objects, query)
             assert send(site, method, target, b"v", **{"x-amz-" + name: value}) == (501, "NotImplemented"), name
     assert send(site, "PUT", "/%s/k" % objects, b"v", content_range="bytes 1-1/2") == (501, "NotImplemented")
     for query in "acl", "tagging", "retention", "legal-hold", "partNumber=1", "unheard-of":
         assert send(site, "PUT", "/%s/k?%s" % (objects, query), b"v") == (501, "NotImplemented"), query
-    for method, query in itertools.product(("PUT", "DELETE"), ("versioning", "policy", "lifecycle", "encryption")):
+    for method, query in [("PUT", "policy"), ("PUT", "lifecycle"), ("PUT", "object-lock"), ("POST", ""),
+                          *itertools.product(("PUT", "DELETE"), ("versioning", "encryption"))]:
         assert send(site, method, "/%s?%s" % (objects, query)) == (501, "NotImplemented"), query
     assert keys(s3, objects) == [] and "Uploads" not in s3.list_multipart_uploads(Bucket=objects)
     s3.put_object(Bucket=objects, Key="k", ACL="private", StorageClass="STANDARD")
     assert error_of(s3.delete_object, Bucket=objects, Key="k", VersionId="7") == (404, "NoSuchVersion")
     assert s3.get_object_tagging(Bucket=objects, Key="k")["TagSet"] == []
+
+
+def test_settings_are_described_and_can_be_confirmed(site, s3, objects):
+    bucket, key, refused = {"Bucket": objects}, {"Bucket": objects, "Key": "k"}, (501, "NotImplemented")
+    assert error_of(s3.put_object_acl, **key, ACL="private") == (404, "NoSuchKey")
+    s3.put_object(**key, Body=b"v", ACL="bucket-owner-full-control", ServerSideEncryption="AES256")
+    assert s3.head_object(**key)["ServerSideEncryption"] == "AES256"
+    for get, put, target in (s3.get_bucket_acl, s3.put_bucket_acl, bucket), (s3.get_object_acl, s3.put_object_acl, key):
+        acl = {name: get(**target)[name] for name in ("Owner", "Grants")}
+        assert [(grant["Grantee"]["ID"], grant["Permission"]) for grant in acl["Grants"]] == [("kho", "FULL_CONTROL")]
+        put(**target, ACL="private")
+        put(**target, AccessControlPolicy=acl)
+        other = {"Grantee": {"Type": "CanonicalUser", "ID": "other"}, "Permission": "FULL_CONTROL"}
+        for grants in [], [*acl["Grants"], other], [{**acl["Grants"][0], "Permission": "READ"}]:
+            assert error_of(put, **target, AccessControlPolicy={**acl, "Grants": grants}) == refused
+        assert error_of(put, **target, ACL="public-read") == refused
+    s3.put_object_tagging(**key, Tagging={"TagSet": []})
+    s3.delete_object_tagging(**key)
+    assert error_of(s3.put_object_tagging, **key, Tagging={"TagSet": [{"Key": "a", "Value": ""}]}) == refused
+    for name in "policy", "tagging", "cors", "lifecycle", "website", "replication", "object-lock":
+        assert [send(site, method, "/%s?%s" % (objects, name))[0] for method in ("GET", "DELETE")] == [404, 204]
+    for name in ("accelerate encryption location logging notification ownershipControls policyStatus "
+                 "publicAccessBlock requestPayment versioning").split():
+        target = "/%s?%s" % (objects, name)
+        assert send(site, "PUT", target, send(site, "GET", target)[1]) == (200, b""), name
+    assert error_of(s3.put_bucket_versioning, **bucket, VersioningConfiguration={"Status": "Enabled"}) == refused
+    assert read(s3, objects, "k") == b"v"
+    expiring = create(site, "objects", "--retention", "30d")
+    assert s3.get_bucket_lifecycle_configuration(Bucket=expiring)["Rules"][0]["Expiration"] == {"Days": 30}
+    assert error_of(s3.delete_bucket_lifecycle, Bucket=expiring) == refused
+
+
+def test_insecure_cluster_promises_no_encryption(clusters):
+    s3, key = Gateway(clusters.local(directory="insecure", secure=False)).s3, {"Bucket": "records", "Key": "k"}
+    assert error_of(s3.put_object, **key, ServerSideEncryption="AES256") == (501, "NotImplemented")
+    assert "ServerSideEncryption" not in s3.put_object(**key)
+    assert error_of(s3.get_bucket_encryption, Bucket="records")[0] == 404
+    assert error_of(s3.put_bucket_encryption, Bucket="records", ServerSideEncryptionConfiguration={
+        "Rules": [{"ApplyServerSideEncryptionByDefault": {"SSEAlgorithm": "AES256"}}]})[0] == 501
+
+
+def test_records_drop_metadata_only_if_told_to(site, s3, records, objects):
+    dropping, copy = Gateway(site.cluster, "--drop-metadata").s3, {"CopySource": objects + "/k"}
+    for data in {"ContentEncoding": "gzip"}, {"Metadata": {"wrapped-key": "1"}}:
+        s3.put_object(Bucket=objects, Key="k", **data)
+        for name, options in (("put_object", data), ("copy_object", copy),
+                              ("copy_object", {**copy, **data, "MetadataDirective": "REPLACE"})):
+            with pytest.raises(s3.exceptions.ClientError, match="InvalidRequest.*--objects.*--drop-metadata"):
+                getattr(s3, name)(Bucket=records, Key="refused", **options)
+            getattr(dropping, name)(Bucket=records, Key="dropped", **options)
+    s3.copy_object(Bucket=records, Key="hints", **copy, MetadataDirective="REPLACE", CacheControl="no-cache")
+    assert keys(s3, records) == ["dropped", "hints"]
+
+
+def test_no_condition_or_checksum_is_ignored(site, s3, objects):
+    key = "/%s/k" % objects
+    upload = key + "?uploadId=" + s3.create_multipart_upload(Bucket=objects, Key="k")["UploadId"]
+    assert send(site, "PUT", key, b"old") == send(site, "PUT", upload + "&partNumber=1", b"new") == (200, b"")
+    copy = {"x_amz_copy_source": key}
+
+    def parts(data=b"new", more=""):
+        return ("<CompleteMultipartUpload><Part><PartNumber>1</PartNumber><ETag>%s</ETag>%s</Part>"
+                "</CompleteMultipartUpload>" % (hashlib.md5(data).hexdigest(), more)).encode()
+
+    for status, method, target, body, headers in (
+            (400, "DELETE", key, b"", {"if_unmodified_since": "1994-10-29"}),
+            (412, "PUT", key, b"", {"if_modified_since": "Fri, 01 Jan 2100 00:00:00 GMT"}),
+            (412, "PUT", key, b"", {"x_amz_if_match_size": "4"}),
+            (501, "PUT", key, b"", {"content_digest": "sha-256=:AAAA:"}),
+            (501, "PUT", key, b"", {"x_amz_copy_source_if_match": "other"}),
+            (400, "PUT", key + "2", b"", {**copy, "x_amz_copy_source_if_unmodified_since": "1994"}),
+            (501, "PUT", key + "2", b"", {**copy, "x_amz_copy_source_range": "bytes=0-0"}),
+            (400, "PUT", key + "2", b"body", copy),
+            (501, "POST", "/%s?delete" % objects, b"<Delete><Object><Key>k</Key></Object></Delete>", {"if_match": "a"}),
+            (501, "POST", key + "?uploads", b"", {"if_none_match": "*"}),
+            (501, "PUT", upload + "&partNumber=1", b"", {"if_none_match": "*"}),
+            (501, "DELETE", upload, b"", {"if_match": "other"}),
+            (501, "POST", upload, parts(), {"x_amz_checksum_sha512": "AAAA"}),
+            (400, "POST", upload, parts(), {"x_amz_checksum_type": "COMPOSITE"}),
+            (400, "POST", upload, parts(more="<ChecksumSHA512>AAAA</ChecksumSHA512>"), {})):
+        assert send(site, method, target, body, **headers)[0] == status, (method, target, headers)
+    assert keys(s3, objects) == ["k"] and read(s3, objects, "k") == b"old"
+    assert send(site, "POST", upload, parts())[0] == 200
+    assert send(site, "POST", upload, parts(b"other")) == (400, "InvalidPart")
+    assert send(site, "POST", upload, parts(), x_amz_checksum_crc32="AAAAAA==") == (400, "BadDigest")
 
 
 @pytest.mark.guard

@@ -39,11 +39,16 @@ def test_unsafe_settings_are_refused(cluster):
         assert "open to other users (mode %o)" % mode in refusal("--access-keys", write("keys", line, mode))
     for text, cause in ((SECRET, "line 1: a line must have a name and a secret"),
                         ("# comment\n\nclerk short", "line 3: the secret must have 16 to 128 characters"),
+                        (line[:-1] + " only=write", "line 1: 'only' must be read or create"),
+                        (line[:-1] + " buckets=", "line 1: 'buckets' must be names"),
+                        (line[:-1] + " bucket=a", "may follow the secret"),
                         (2 * line, "line 2: an earlier line has the same name"),
                         ("a/" + line, "line 1: the name must have")):
         message = refusal("--access-keys", write("keys", text))
         assert cause in message and SECRET not in message
     assert "pass --insecure" in refusal("--access-keys", write("keys", line, 0o640), "--listen", "0.0.0.0:0")
+    for origin in "*", "null", "https://a.example/", "https://a.example:443":
+        assert "list origins such as" in refusal("--cors-origins", origin)
     config = write("s3.conf", "[serve]\naccess-keys = keys\nhttps-cert = web.pem\n")
     assert "needs both --https-cert and --https-key" in refusal("--config", config)
 

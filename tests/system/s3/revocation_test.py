@@ -61,7 +61,8 @@ def begin_download(gateway, head):
 
 
 @pytest.mark.guard
-@pytest.mark.parametrize("secrets", [{}, {ACCESS_KEY: SECRET[::-1]}], ids=["deleted", "new-secret"])
+@pytest.mark.parametrize("secrets", [{}, {ACCESS_KEY: SECRET[::-1]}, {ACCESS_KEY: SECRET + " buckets=other"}],
+                         ids=["deleted", "new-secret", "limited"])
 def test_a_revocation_ends_the_requests_of_its_key(cluster, gateway, secrets):
     held = [begin(gateway, Request("GET", "/").head())]
     for bucket in "/records", "/files":

@@ -4,6 +4,7 @@ Each tool stores a small file and one that it uploads in parts. Some tools frame
 over HTTPS, so every test runs with both protocols. tests/lib/install-deps --s3-tools installs them.
 """
 
+import json
 import os
 import random
 import shutil
@@ -145,6 +146,51 @@ def test_s3cmd(site):
     site.check_files()
     s3cmd(site.reader, "del", "--recursive", "--force", "s3://scans/")
     assert site.names() == []
+
+
+def test_mc(site):
+    def mc(*args):
+        return site.run(need(TOOLS + "/mc/bin/mc"), *args).text
+
+    for alias, url in ("writer", site.writer), ("reader", site.reader):
+        mc("alias", "set", alias, url, ACCESS_KEY, SECRET)
+    mc("mb", "--ignore-existing", "writer/scans")
+    mc("mirror", "in", "writer/scans/files")
+    assert site.parts("files/large") == 2
+    mc("mirror", "--preserve", "--overwrite", "--remove", "writer/scans/files", "writer/scans/copies")
+    mc("mv", "--recursive", "writer/scans/copies/", "writer/scans/moved/")
+    mc("mirror", "reader/scans/moved", "out")
+    site.check_files()
+    mc("cp", "--preserve", "--attr", "case=17", "--enc-s3", "writer/scans", "--checksum", "CRC32C", "in/large",
+       "writer/scans/a")
+    mc("cp", "--preserve", "reader/scans/a", "a")
+    assert json.loads(mc("stat", "--json", "reader/scans/a"))["metadata"]["X-Amz-Meta-Case"] == "17"
+    assert "private" in mc("anonymous", "get", "reader/scans")
+    for command in "stat", "du", "tree", "find", "ls --versions", "ls --incomplete", "version info", "encrypt info":
+        mc(*command.split(), "reader/scans")
+    mc("diff", "reader/scans/files", "reader/scans/moved")
+    mc("tag", "remove", "writer/scans/a")
+    mc("rm", "--recursive", "--force", "reader/scans")
+    assert site.names() == []
+
+
+def test_ansible(site):
+    """By default, the module asks for encryption and a private ACL."""
+    need("ansible-community")
+    put = {"mode": "put", "object": "small", "content": "1", "metadata": {"case": "17"}}
+    steps = [{"mode": "put", "object": "large", "src": "in/large"},
+             {**put, "permission": "bucket-owner-full-control"},
+             {**put, "overwrite": "different", "tags": {}},
+             {"mode": "copy", "object": "copy", "copy_src": {"bucket": "scans", "object": "large"}},
+             {"mode": "get", "object": "copy", "dest": "out", "endpoint_url": site.reader},
+             {"mode": "geturl", "object": "copy"},
+             {"mode": "create", "object": "folder/"},
+             {"mode": "list"},
+             {"mode": "delobj", "object": "large"}]
+    tasks = [{"amazon.aws.s3_object": {"bucket": "scans", "endpoint_url": site.writer, **step}} for step in steps]
+    Path(path("play.yml")).write_text(json.dumps([{"hosts": "localhost", "gather_facts": False, "tasks": tasks}]))
+    site.run(need("ansible-playbook"), "play.yml", **site.trust())
+    assert Path(path("out")).read_bytes() == FILES["large"] and sorted(site.names()) == ["copy", "folder/", "small"]
 
 
 def test_duckdb(site):

@@ -11,7 +11,7 @@
 #include "tests/lib/client/s3_examples.h"
 
 static struct s3_request g_request;
-static struct s3_signer g_signer = {.find_secret = example_find_secret};
+static struct s3_signer g_signer = {.find_credential = example_find_credential};
 
 static enum s3_error parse(const char *text)
 {
@@ -151,7 +151,7 @@ static void test_changed_requests_are_refused(void **state)
     static const char *const of_version2[][2] = {{"GET", "PUT"},
                                                  {"puppy", "kitty"},
                                                  {"johnsmith", "other"},
-                                                 {"?", "?uploadId=1&"},
+                                                 {"?", "?attributes&"},
                                                  {"?", "?x-amz-copy-source=b/k&"},
                                                  {"Host", "x-amz-copy-source:b/k\nHost"},
                                                  {"=1175139620", "=1175139621"}};
@@ -166,10 +166,10 @@ static void test_changed_requests_are_refused(void **state)
                          S3_SIGNATURE_DOES_NOT_MATCH);
 }
 
-static bool find_other_secret(const char *name, char ret_secret[S3_SECRET_MAX + 1], void *arg)
+static bool find_other_secret(const char *name, struct s3_credential *ret_credential, void *arg)
 {
-    example_find_secret(name, ret_secret, arg);
-    ret_secret[0] ^= 1;
+    example_find_credential(name, ret_credential, arg);
+    ret_credential->secret[0] ^= 1;
     return true;
 }
 
@@ -177,9 +177,9 @@ static void test_cached_signing_key_does_not_outlive_its_secret(void **state)
 {
     (void)state;
     assert_int_equal(authenticate(EXAMPLE_GET, EXAMPLE_TIME_S), S3_OK);
-    g_signer.find_secret = find_other_secret;
+    g_signer.find_credential = find_other_secret;
     assert_int_equal(authenticate(EXAMPLE_GET, EXAMPLE_TIME_S), S3_SIGNATURE_DOES_NOT_MATCH);
-    g_signer.find_secret = example_find_secret;
+    g_signer.find_credential = example_find_credential;
     assert_int_equal(authenticate(EXAMPLE_GET, EXAMPLE_TIME_S), S3_OK);
 }
 
