@@ -11,15 +11,20 @@
  * A read ends after one round trip if a quorum agrees. If the replicas keep disagreeing, it
  * rewrites the highest record, and passes through the same states as a write to do so.
  *
- * A key op fails if too few replicas are left, or if its call aborts it. A write then ends in doubt
- * if a replica may have stored its record, and as not applied otherwise. A ledger's entry may be
- * stored twice, so only its last attempt counts for that. */
+ * A key op fails if too few replicas are left, or if its call aborts it, as at its deadline. A
+ * write then ends in doubt if a replica may have stored its record, and as not applied otherwise.
+ *
+ * Each of these cases needs two more files of quorum/:
+ * - A conditional write loses its ballot: ballot.c and write.c.
+ * - A read finds replicas that disagree: read.c and chosen.c.
+ * - An acknowledgement is lost: ballot.c and doubt.c. */
 #include "client/lib/kv/key_op.h"
 
 #include "client/lib/kv/lifetime.h"
 #include "client/lib/kv/quorum/ballot.h"
 #include "client/lib/kv/quorum/catch_up.h"
 #include "client/lib/kv/quorum/chosen.h"
+#include "client/lib/kv/quorum/doubt.h"
 #include "client/lib/kv/quorum/draw.h"
 #include "client/lib/kv/quorum/hedge.h"
 #include "client/lib/kv/quorum/write.h"
@@ -61,8 +66,7 @@ static const uint16_t successors[] = {
     [KEY_OP_AWAITING_CLOCKS] = TO_ALWAYS | TO(PREPARING),
     [KEY_OP_PREPARING] = TO_ALWAYS | TO(PROPOSING) | TO(READING_PARENT) | TO(BACKING_OFF),
     [KEY_OP_READING_PARENT] = TO_ALWAYS | TO(PROPOSING),
-    [KEY_OP_PROPOSING] =
-        TO_ALWAYS | TO_APPLIED | TO(BACKING_OFF) | TO(READING) | TO_BALLOT | TO(STARTING),
+    [KEY_OP_PROPOSING] = TO_ALWAYS | TO_APPLIED | TO(BACKING_OFF) | TO(READING) | TO_BALLOT,
     [KEY_OP_BACKING_OFF] = TO_ALWAYS | TO(STARTING),
     [KEY_OP_READING] =
         TO_ALWAYS | TO(READING_TO_REWRITE) | TO_BALLOT | TO(QUEUED) | TO(AWAITING_CATCH_UP),
@@ -118,9 +122,7 @@ static void transition_to_starting(struct client *client, struct key_op *key_op,
 {
     KHO_ASSERT(key_op->replica_count > 0);
     transition(client, key_op, KEY_OP_STARTING);
-    if (!writer_needs_verdict(key_op)) /* a ledger's entry in doubt is simply put again (R8) */
-        key_op->doubt = DOUBT_NONE;
-    if (!kv_call_is_write(key_op->call) || key_op_in_doubt(key_op) ||
+    if (!kv_call_is_write(key_op->call) || key_op_needs_verdict(key_op) ||
         writer_of(key_op)->must_read) {
         transition_to_reading(client, key_op, now);
     } else {
@@ -169,26 +171,14 @@ static void transition_to_preparing(struct client *client, struct key_op *key_op
     key_op_advance(client, key_op, now);
 }
 
-/* Puts a write in doubt if a replica may have stored its current proposal. */
-static void note_doubt(struct key_op *key_op)
-{
-    if (key_op->state == KEY_OP_PROPOSING && ballot_of(key_op)->kind == BALLOT_WRITE &&
-        ballot_may_be_stored(key_op))
-        key_op->doubt = DOUBT_SENT;
-}
-
 static void on_ballot_lost(struct client *client, struct key_op *key_op, struct kho_now now)
 {
-    note_doubt(key_op);
-    if (ballot_of(key_op)->kind == BALLOT_REWRITE || !key_op_in_doubt(key_op)) {
-        transition_to_backing_off(client, key_op, now);
-    } else if (writer_needs_verdict(key_op)) {
-        /* Read at once, because the verdict is lost once the key has been written twice more. */
+    doubt_note_ballot_end(key_op);
+    /* Read at once, because the verdict is lost once the key has been written twice more. */
+    if (ballot_of(key_op)->kind == BALLOT_WRITE && key_op_needs_verdict(key_op))
         transition_to_reading(client, key_op, now);
-    } else { /* a ledger's entry */
-        replica_ops_reset(client, key_op);
-        transition_to_starting(client, key_op, now);
-    }
+    else
+        transition_to_backing_off(client, key_op, now);
 }
 
 /* Returns true if a round of the ballot has succeeded. It acts on any other outcome itself. */
@@ -244,12 +234,12 @@ static void advance_preparing(struct client *client, struct key_op *key_op, stru
     }
 }
 
-/* Gives up a ballot that has stored no new value. key_op_on_timer() then starts again. */
+/* Gives up a ballot that needs no verdict. key_op_on_timer() then starts again. */
 static void transition_to_backing_off(struct client *client, struct key_op *key_op,
                                       struct kho_now now)
 {
     bool release = key_op->state == KEY_OP_PREPARING;
-    KHO_ASSERT(ballot_of(key_op)->kind == BALLOT_REWRITE || !ballot_may_be_stored(key_op));
+    KHO_ASSERT(ballot_of(key_op)->kind == BALLOT_REWRITE || !key_op_needs_verdict(key_op));
     transition(client, key_op, KEY_OP_BACKING_OFF);
     key_op->call->has_backed_off = true;
     client->writes_due = true; /* do not defer the call's other writes during this pause */
@@ -279,10 +269,12 @@ static void transition_to_proposing(struct client *client, struct key_op *key_op
                                     struct kho_now now)
 {
     transition(client, key_op, KEY_OP_PROPOSING);
-    if (ballot_of(key_op)->kind == BALLOT_WRITE)
-        writer_make_proposal(client, key_op);
-    else
+    if (ballot_of(key_op)->kind == BALLOT_WRITE) {
+        doubt_note_proposal(client, key_op);
+        writer_make_proposal(key_op);
+    } else {
         client->observed.cas_rewrites++;
+    }
     ballot_propose(client, key_op, now);
     advance_proposing(client, key_op, now);
 }
@@ -301,8 +293,10 @@ static void read_ask(struct client *client, struct key_op *key_op, struct kho_no
 static void transition_to_reading(struct client *client, struct key_op *key_op, struct kho_now now)
 {
     transition(client, key_op, KEY_OP_READING);
-    if (kv_call_is_write(key_op->call))
+    if (kv_call_is_write(key_op->call)) {
         writer_begin_read(key_op);
+        doubt_begin_read(key_op);
+    }
     chosen_begin(key_op, now);
     reader_forget_record(key_op);
     read_ask(client, key_op, now);
@@ -419,7 +413,7 @@ static void on_chosen(struct client *client, struct key_op *key_op, struct kho_n
         return;
     }
     enum kho_outcome verdict =
-        key_op_in_doubt(key_op) ? writer_verdict(client, key_op) : KHO_NOT_APPLIED;
+        key_op_in_doubt(key_op) ? doubt_verdict(client, key_op) : KHO_NOT_APPLIED;
     if (verdict == KHO_APPLIED) {
         if (key_op_is_reading(key_op))
             reader_finish(client, key_op);
@@ -427,15 +421,14 @@ static void on_chosen(struct client *client, struct key_op *key_op, struct kho_n
         return;
     }
     replica_ops_reset(client, key_op); /* no replica is to blame for the errors below */
-    if (verdict == KHO_IN_DOUBT) {
+    bool has_token = key_op->doubt == DOUBT_TOKEN, holds = writer_condition_holds(key_op);
+    if (verdict == KHO_NOT_APPLIED)
+        key_op->doubt = DOUBT_NONE;
+    if (verdict == KHO_IN_DOUBT && (key_op_needs_verdict(key_op) || !holds)) {
         key_op_abort(client, key_op, KHO_EUNDECIDABLE);
-        return;
-    }
-    bool has_token = key_op->doubt == DOUBT_TOKEN;
-    key_op->doubt = DOUBT_NONE;
-    if (has_token) { /* a retry with a token never writes */
+    } else if (verdict == KHO_NOT_APPLIED && has_token) { /* a token only asks for the verdict */
         key_op_abort(client, key_op, KHO_ENOTAPPLIED);
-    } else if (!writer_condition_holds(key_op)) {
+    } else if (!holds) {
         end_changed(client, key_op,
                     record_is_tombstone(&key_op->record) ? (struct version){0}
                                                          : record_origin(&key_op->record));
@@ -500,7 +493,7 @@ static void end_changed(struct client *client, struct key_op *key_op, struct ver
 {
     KHO_ASSERT(!key_op_in_doubt(key_op));
     client->observed.cas_conflicts++;
-    result_set_failed_write(client, key_op, KHO_ECHANGED);
+    result_set_not_applied(client, key_op, KHO_ECHANGED);
     result_set_version(key_op, current);
     transition_to_ended(client, key_op);
 }
@@ -522,10 +515,12 @@ void key_op_abort(struct client *client, struct key_op *key_op, int status)
         return;
     }
     if (key_op_is_running(key_op) && key_op->state != KEY_OP_WITHDRAWN) {
-        note_doubt(key_op);
+        doubt_note_ballot_end(key_op);
         writer_restore_record(key_op);
     }
-    result_set_failed_write(client, key_op, status);
+    result_set_not_applied(client, key_op, status);
+    if (key_op_in_doubt(key_op) && !KHO_MUTATION(in_doubt_as_not_applied))
+        doubt_report(client, key_op, &key_op->call->results[key_op->index]);
     transition_to_ended(client, key_op);
 }
 
@@ -578,7 +573,7 @@ static void advance_retained(struct client *client, struct key_op *key_op, struc
 void key_op_withdraw(struct client *client, struct key_op *key_op)
 {
     if (key_op_is_running(key_op)) {
-        note_doubt(key_op);
+        doubt_note_ballot_end(key_op);
         writer_restore_record(key_op);
         if (!(KHO_MUTATION(same_epoch) && key_op->state == KEY_OP_PROPOSING) &&
             !(KHO_MUTATION(promises_of_one_epoch) && key_op->state == KEY_OP_PREPARING))
@@ -683,21 +678,25 @@ void key_op_on_ack(struct client *client, struct replica_op *replica_op, int sta
 {
     struct key_op *key_op = replica_op->key_op;
     KHO_ASSERT(key_op->state == KEY_OP_PROPOSING || key_op->state == KEY_OP_RETAINED);
+    doubt_note_response(replica_op, status);
     ballot_note_write_response(client, replica_op, status, now);
     key_op_advance(client, key_op, now);
 }
 
-void key_op_on_unanswered(struct client *client, struct replica_op *replica_op,
-                          enum request_fate fate, struct kho_now now)
+/* If a connection breaks or stays silent, its requests end here with KHO_EUNAVAILABLE. Those that
+ * are submitted again wait for the next connection. */
+void key_op_on_unanswered(struct client *client, struct replica_op *replica_op, int status,
+                          struct kho_now now)
 {
     struct key_op *key_op = replica_op->key_op;
     if (replica_op->kind == REPLICA_OP_WRITE)
-        ballot_note_write_unanswered(replica_op, fate);
+        doubt_note_unanswered(replica_op, status);
     if (replica_op->kind != REPLICA_OP_READ) {
         /* A proposal can be repeated too, because storing a version twice is harmless (R6). */
         replica_op_submit(client, replica_op, (enum replica_op_kind)replica_op->kind, now);
-        if (key_op_is_reading(key_op))
-            advance_reading(client, key_op, now);
+        bool lacks_memory = replica_op->stage == REPLICA_OP_IDLE;
+        if (key_op_is_reading(key_op) || lacks_memory)
+            key_op_advance(client, key_op, now);
     } else if (key_op->state == KEY_OP_READING_PARENT) {
         if (writer_note_parent(client, key_op, NULL, now))
             transition_to_proposing(client, key_op, now);

@@ -44,8 +44,9 @@ void key_op_on_record(struct client *client, struct replica_op *replica_op,
 /* A replica has acknowledged a proposal if `status` is 0, and else has finally refused it. */
 void key_op_on_ack(struct client *client, struct replica_op *replica_op, int status,
                    struct kho_now now);
-/* The request or its response was lost, or the node cannot serve it at present. */
-void key_op_on_unanswered(struct client *client, struct replica_op *replica_op,
-                          enum request_fate fate, struct kho_now now);
+/* The request or its response was lost, or the node cannot serve it at present. `status` is the
+ * node's refusal of the whole frame, or else KHO_EUNAVAILABLE. */
+void key_op_on_unanswered(struct client *client, struct replica_op *replica_op, int status,
+                          struct kho_now now);
 
 #endif

@@ -45,16 +45,12 @@ static void response_failed(struct client *client, struct replica_op *replica_op
 {
     static const struct version_response no_vote = {
         .entry = {.probe.state = WIRE_UNKNOWN, .refusal = WIRE_REFUSED_UNABLE}};
-    if (status == 0 || response_status_is_transient(status)) {
-        /* If the node refused the whole frame, it did not execute the write. That is not certain if
-         * the connection broke or the response ended early (status 0). Nor is it certain after
-         * KHO_EEPOCHOLD, because the node may have accepted the write before its epoch changed
-         * (R5). */
-        bool refused = status != KHO_EUNAVAILABLE && status != KHO_EEPOCHOLD && status != 0;
-        if (refused)
+    if (status == 0) /* the response has ended early */
+        status = KHO_EUNAVAILABLE;
+    if (response_status_is_transient(status)) {
+        if (status != KHO_EUNAVAILABLE && status != KHO_EEPOCHOLD)
             replica_op_note_error(replica_op, status);
-        key_op_on_unanswered(client, replica_op,
-                             refused ? REQUEST_NOT_EXECUTED : REQUEST_MAYBE_EXECUTED, now);
+        key_op_on_unanswered(client, replica_op, status, now);
     } else if (replica_op->kind == REPLICA_OP_PROBE || replica_op->kind == REPLICA_OP_PREPARE) {
         replica_op_note_error(replica_op, status);
         if (replica_op->kind == REPLICA_OP_PREPARE && status == KHO_ENOSPACE)
@@ -169,7 +165,7 @@ static inline void response_write_entry(struct client *client, struct replica_op
     }
     replica_op_note_error(replica_op, status);
     session_pause_key_ops(replica_op->session, now);
-    key_op_on_unanswered(client, replica_op, REQUEST_MAYBE_EXECUTED, now);
+    key_op_on_unanswered(client, replica_op, KHO_EUNAVAILABLE, now);
 }
 
 static bool request_frame_write_response(struct client *client, struct request_frame *frame,
@@ -472,7 +468,7 @@ void response_move_reads(struct client *client, struct session *session, struct 
         struct replica_op *replica_op = KHO_CONTAINER_OF(link, struct replica_op, link);
         replica_op->stage = REPLICA_OP_IDLE;
         if (replica_op->kind == REPLICA_OP_READ) {
-            key_op_on_unanswered(client, replica_op, REQUEST_NOT_EXECUTED, now);
+            key_op_on_unanswered(client, replica_op, KHO_EUNAVAILABLE, now);
             continue;
         }
         replica_op_submit(client, replica_op, REPLICA_OP_PROBE, now);

@@ -3,7 +3,6 @@
 
 #include "client/lib/kv/error_detail.h"
 #include "client/lib/kv/state/proposer.h"
-#include "client/lib/kv/state/token.h"
 #include "client/lib/rpc/cause.h"
 
 void result_set_version(struct key_op *key_op, struct version version)
@@ -24,21 +23,12 @@ void result_set_applied(struct key_op *key_op)
     result_set_version(key_op, record_origin(own));
 }
 
-void result_set_failed_write(struct client *client, struct key_op *key_op, int status)
+void result_set_not_applied(struct client *client, struct key_op *key_op, int status)
 {
     struct kho_result *result = &key_op->call->results[key_op->index];
-    bool doubt = key_op_in_doubt(key_op) && !KHO_MUTATION(in_doubt_as_not_applied);
-    /* A write in doubt normally reports KHO_EINDOUBT, which invites a retry. These two errors are
-     * reported unchanged, because a retry cannot help. */
-    bool reportable = status == KHO_ECONFLICT || status == KHO_EUNDECIDABLE;
-    result->status = doubt && !reportable ? KHO_EINDOUBT : status;
-    result->outcome = doubt ? KHO_IN_DOUBT : KHO_NOT_APPLIED;
+    result->status = status;
+    result->outcome = KHO_NOT_APPLIED;
     result->detail = key_op_detail(client, key_op, status);
-    if (doubt) {
-        result_set_version(key_op, record_origin(&key_op->record));
-        token_make(key_op, &result->token);
-        client->writes_abandoned++;
-    }
 }
 
 void result_set_read(struct client *client, struct key_op *key_op, int status)

@@ -7,8 +7,8 @@
 void result_set_version(struct key_op *key_op, struct version version);
 /* Reports the caller's record as applied, even if the key op holds a later one. */
 void result_set_applied(struct key_op *key_op);
-/* Reports a write as not applied, or with a token if it is in doubt. */
-void result_set_failed_write(struct client *client, struct key_op *key_op, int status);
+/* Reports a write that has failed with `status`. */
+void result_set_not_applied(struct client *client, struct key_op *key_op, int status);
 /* Reports the key op's record if `status` is 0 or KHO_ENOTFOUND, and otherwise that error. */
 void result_set_read(struct client *client, struct key_op *key_op, int status);
 /* Counts an applied write that the client stops sending, although some replica lacks it. */

@@ -94,13 +94,11 @@
  * `promise` is the counter that the next ballot must exceed: the highest of the key's promise, its
  * version and the purge watermark. `bound` is the highest counter that the proposer expects the key
  * to have, or KHO_COUNTER_MAX. A promise briefly reserves the key for its ballot. With
- * `release` 1, the entry only ends that hold. With `insist` 1, the ballot may be up to 100 years
- * ahead of the clock (R6). A proposer sets `insist` only if another replica's version or promise
- * has forced its ballot that high.
- *   request   { collection 4, partition 4, hash_low 8, hash_high 8, counter 8, writer 4, release 1,
- *             insist 1, reserved 2, bound 8 } x count
- *   response  { the entry of a PROBE response 32, promise 8, refusal 1, reserved 7 } x count, in
- *             the same order
+ * `release` 1, the entry only ends that reservation. With `insist` 1, the ballot may be up to 100
+ * years ahead of the clock (R6). A proposer sets `insist` only if another replica's version or
+ * promise has forced its ballot that high. request   { collection 4, partition 4, hash_low 8,
+ * hash_high 8, counter 8, writer 4, release 1, insist 1, reserved 2, bound 8 } x count response  {
+ * the entry of a PROBE response 32, promise 8, refusal 1, reserved 7 } x count, in the same order
  *
  * A WRITE without KHO_FRAME_COPY has the status KHO_EPROMISED if its version is below the key's
  * promise, unless the node already has exactly that version. A copy is not compared with the

@@ -152,6 +152,26 @@ static void test_large_value_cut_short(void **state)
     story_end(s);
 }
 
+/* A large write that cannot be sent again for lack of memory does not wait for its deadline. */
+static void test_resend_without_memory(void **state)
+{
+    (void)state;
+    struct call_result call;
+    begin();
+    losing_acks = ALL_NODES;
+    story_submit(s, &call, CLIENT_PUT, "large", text(KHO_FRAME_MAX, false), 60000);
+    story_run_ms(s, 100);
+    s->heaps[0].fail_in = 1;
+    s->heaps[0].stays_full = true;
+    disconnect(ALL_NODES);
+    heal();
+    story_run_ms(s, 10);
+    s->heaps[0] = (struct story_heap){.live = s->heaps[0].live};
+    assert_true(call.done);
+    assert_int_equal(story_outcome(s, &call).status, KHO_EINDOUBT);
+    story_end(s);
+}
+
 /* Records that are submitted while a value of the maximum size is being sent complete before it. */
 static void test_beside_a_large_value(void **state)
 {
@@ -342,6 +362,7 @@ int main(void)
         cmocka_unit_test(test_blocks),
         cmocka_unit_test(test_more_than_a_frame),
         cmocka_unit_test(test_blocks_after_a_break),
+        cmocka_unit_test(test_resend_without_memory),
         cmocka_unit_test(test_blocks_without_memory),
         cmocka_unit_test(test_writes_wait_for_their_call),
         cmocka_unit_test(test_other_replicas),

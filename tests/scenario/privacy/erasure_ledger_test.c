@@ -236,6 +236,26 @@ static void an_entry_from_the_future_is_refused(void **state)
     end();
 }
 
+/* One replica stores an entry, a new map ends its ballot, and the next ballot gets no quorum. */
+static void an_entry_stays_in_doubt_until_it_is_put_again(void **state)
+{
+    struct call_result call = {0};
+    (void)state;
+    begin();
+    struct kho_item entry = entry_in(0);
+    assert_int_equal(submit_records(&call, service, CLIENT_PUT, ledger_name(), &entry, 1, 1500), 0);
+    run_to_state(s, &service->client->calls, KEY_OP_PROPOSING);
+    reach(s, 1, N0);
+    story_grant(s, "another", RECORDS, KHO_RIGHT_READ);
+    run_to_state(s, &service->client->calls, KEY_OP_PREPARING);
+    struct kho_result result = result_of(s, 1, &call);
+    expect_result(result, KHO_EINDOUBT, KHO_IN_DOUBT);
+    vnet_heal(s->cluster->net);
+    entry.token = &result.token;
+    assert_int_equal(call_on(service, CLIENT_PUT, ledger_name(), entry), 0);
+    end();
+}
+
 /* Each separator in a ledger makes a restore hash every record once more. */
 static void a_service_cannot_invent_a_separator(void **state)
 {
@@ -452,6 +472,7 @@ int main(void)
         cmocka_unit_test(adding_needs_erase_and_reading_needs_list),
         cmocka_unit_test(nobody_removes_or_weakens_an_entry),
         cmocka_unit_test(an_entry_from_the_future_is_refused),
+        cmocka_unit_test(an_entry_stays_in_doubt_until_it_is_put_again),
         cmocka_unit_test(a_service_cannot_invent_a_separator),
         cmocka_unit_test(an_erasure_works_when_the_disks_are_at_their_reserve),
         cmocka_unit_test(a_receipt_without_its_entry_deletes_nothing),

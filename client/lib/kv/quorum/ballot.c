@@ -352,50 +352,16 @@ void ballot_propose(struct client *client, struct key_op *key_op, struct kho_now
     replica_ops_submit(client, key_op, REPLICA_OP_WRITE, now);
 }
 
-/* Returns true if this refusal proves that the replica did not store the write. A disk failure does
- * not prove it, because the record may have reached the disk and reappear when the node restarts.
- * Neither does an error that is not listed here. */
-static bool ballot_refusal_is_certain(int status)
-{
-    switch (status) {
-    case KHO_EFULL:
-    case KHO_ENOSPACE:
-    case KHO_ECONFLICT:
-    case KHO_ETOOFAR:
-    case KHO_ESTALE:
-    case KHO_ECLOCK:
-    case KHO_ENOTREPLICA:
-    case KHO_EMALFORMED:
-    case KHO_ECHECKSUM:
-    case KHO_EDENIED:
-    case KHO_EQUOTA:
-    case KHO_EHELD:
-    case KHO_EAUDIT:
-    case KHO_ENOCOLLECTION:
-    case KHO_EKEYSIZE:
-    case KHO_EVALUESIZE:
-    case KHO_ETOOLARGE:
-    case KHO_EPURGED:
-    case KHO_ECOLLISION:
-    case KHO_EPROMISED:
-        return true;
-    default:
-        return false;
-    }
-}
-
 void ballot_note_write_response(struct client *client, struct replica_op *replica_op, int status,
                                 struct kho_now now)
 {
     struct key_op *key_op = replica_op->key_op;
     if (status == 0) {
         replica_op->proposal = PROPOSAL_ACKED;
-        replica_op->maybe_stored = true;
         key_op->acks |= replica_op_bit(replica_op);
         return;
     }
     replica_op->proposal = PROPOSAL_REFUSED;
-    replica_op->maybe_stored |= !ballot_refusal_is_certain(status);
     replica_op_note_error(replica_op, status);
     /* Keep an earlier KHO_ECONFLICT (two values have the same version, which violates R6). Do not
      * record KHO_EPROMISED, because it leads to a new ballot and not to a failure. */
@@ -408,21 +374,6 @@ void ballot_note_write_response(struct client *client, struct replica_op *replic
         write_window_shrink(&client->write_window);
     if (status == KHO_ETOOFAR)
         clock_relay_start(client, replica_op->session->wall_ms, now);
-}
-
-void ballot_note_write_unanswered(struct replica_op *replica_op, enum request_fate fate)
-{
-    replica_op->maybe_stored |= fate == REQUEST_MAYBE_EXECUTED;
-}
-
-/* `maybe_stored` lasts as long as the proposal, because a refusal says nothing about an earlier
- * request. */
-bool ballot_may_be_stored(const struct key_op *key_op)
-{
-    REPLICA_FOREACH (r, key_op)
-        if (r->maybe_stored || (r->kind == REPLICA_OP_WRITE && r->stage == REPLICA_OP_SENT))
-            return true;
-    return false;
 }
 
 enum ballot_outcome ballot_check_acks(struct client *client, struct key_op *key_op,

@@ -37,9 +37,6 @@ void ballot_propose(struct client *client, struct key_op *key_op, struct kho_now
 /* Records a replica's acknowledgement or final refusal of the proposal. */
 void ballot_note_write_response(struct client *client, struct replica_op *replica_op, int status,
                                 struct kho_now now);
-void ballot_note_write_unanswered(struct replica_op *replica_op, enum request_fate fate);
-/* Returns true unless every request that has carried the proposal was definitely refused. */
-bool ballot_may_be_stored(const struct key_op *key_op);
 /* Succeeds once the record is chosen. */
 enum ballot_outcome ballot_check_acks(struct client *client, struct key_op *key_op,
                                       struct kho_now now);

@@ -1,14 +1,9 @@
-/* write.c: the caller's record, its condition, and the verdict on a proposal in doubt (R8).
+/* write.c: the caller's record and its condition (R8.5).
  *
  * The promises tell only the highest ballot and whether it is a tombstone. If that does not prove
  * the condition, a read decides, so a write never fails against a version that is not chosen. If
  * the record that was read meets the condition, it becomes the base, and the next ballot's promises
- * must report exactly that version.
- *
- * A proposal that may be stored but is not known to be chosen must not simply get another ballot.
- * The write reads a record at or above the proposal's ballot, whose lineage gives the verdict. If
- * the replicas have only lower ones, the read rewrites one, which overrules the proposal. The write
- * stays in doubt if the read fails, or if later writes hide the answer. */
+ * must report exactly that version. */
 #include "client/lib/kv/quorum/write.h"
 
 #include "client/lib/kv/quorum/read.h"
@@ -17,17 +12,6 @@
 #define WRITER_PARENT_WAIT_MIN_NS (80 * CLIENT_MS_NS) /* enough for a read from a slow disk */
 
 static const struct version writer_unbounded = {KHO_COUNTER_MAX, UINT32_MAX};
-
-static bool versions_equal(struct version a, struct version b)
-{
-    return version_compare(a, b) == 0;
-}
-
-/* Returns a number that identifies the call's cluster and collection, even after a rename. */
-static uint32_t writer_scope(const struct client *client, const struct key_op *key_op)
-{
-    return kho_load32(client->map.cluster.bytes) + key_op->call->collection;
-}
 
 /* Sets the origin and the parent of the caller's record, for a proposal under `ballot`. */
 static void writer_set_lineage(struct key_op *key_op, struct version ballot, struct version parent)
@@ -49,7 +33,7 @@ void writer_plan_ballot(struct key_op *key_op)
 {
     struct ballot *ballot = ballot_of(key_op);
     struct key_condition condition = key_op_condition(key_op);
-    KHO_ASSERT(kv_call_is_write(key_op->call) && !key_op_in_doubt(key_op));
+    KHO_ASSERT(kv_call_is_write(key_op->call) && !key_op_needs_verdict(key_op));
     if (!writer_of(key_op)->has_base)
         ballot->bound = condition.kind == KHO_IF_VERSION || condition.kind == KHO_IF_NEWER
                             ? condition.version
@@ -124,16 +108,11 @@ bool writer_note_parent(const struct client *client, struct key_op *key_op,
     return true;
 }
 
-void writer_make_proposal(struct client *client, struct key_op *key_op)
+void writer_make_proposal(struct key_op *key_op)
 {
-    /* Proposing again could apply the write twice. A retry with a token must never write. */
-    KHO_ASSERT(!key_op_in_doubt(key_op));
     KHO_ASSERT(ballot_of(key_op)->kind == BALLOT_WRITE && !key_op->attested);
     writer_restore_record(key_op);
     writer_set_lineage(key_op, ballot_of(key_op)->version, writer_of(key_op)->parent);
-    key_op->ballot_epoch = (uint32_t)client->map.epoch;
-    key_op->ballot_scope = writer_scope(client, key_op);
-    client->has_written = true;
 }
 
 /* --- Reading ---------------------------------------------------------------------------------- */
@@ -146,8 +125,6 @@ void writer_begin_read(struct key_op *key_op)
         writer->own.lineage = memcpy(writer->own_lineage, key_op->record.lineage, KHO_LINEAGE_SIZE);
         writer->own_saved = true;
     }
-    if (key_op_in_doubt(key_op) && !KHO_MUTATION(verdict_above))
-        proposer_of(key_op)->search.at_least = writer->own.version;
     writer->has_base = false;
     key_op->want_value = false;
 }
@@ -160,36 +137,6 @@ void writer_restore_record(struct key_op *key_op)
     writer->own_saved = false;
 }
 
-/* Returns true if a proposal may have been applied without leaving a trace: a tombstone above it
- * may have been purged, an admin has accepted a loss of data since, or a copy such as a restored
- * backup has taken the place of its collection. */
-static bool writer_trace_may_be_gone(const struct client *client, const struct key_op *key_op)
-{
-    struct map_collection collection;
-    bool found = map_find_collection(&client->map, key_op->call->collection, &collection);
-    KHO_ASSERT(found);
-    return key_op->ballot_epoch < collection.loss_epoch ||
-           key_op->ballot_scope != writer_scope(client, key_op) ||
-           (writer_of(key_op)->own.version.counter <= client->map.watermark &&
-            !KHO_MUTATION(verdict_watermark));
-}
-
-/* A record's parent is the value that it replaced. If another record has a parent below the write's
- * origin, it has replaced an older value, so the write has been overruled. */
-enum kho_outcome writer_verdict(const struct client *client, const struct key_op *key_op)
-{
-    const struct record *own = &writer_of(key_op)->own;
-    KHO_ASSERT(writer_of(key_op)->own_saved && key_op_in_doubt(key_op));
-    struct version origin = record_origin(own);
-    struct lineage found = lineage_decode(key_op->record.lineage);
-    if (versions_equal(found.origin, origin) || versions_equal(found.parent, origin) ||
-        versions_equal(found.parent, own->version))
-        return KHO_APPLIED;
-    if (version_compare(found.parent, origin) > 0 && !KHO_MUTATION(verdict_parent))
-        return KHO_IN_DOUBT;
-    return writer_trace_may_be_gone(client, key_op) ? KHO_IN_DOUBT : KHO_NOT_APPLIED;
-}
-
 bool writer_condition_holds(const struct key_op *key_op)
 {
     return writer_condition_met(key_op, record_origin(&key_op->record),
@@ -200,7 +147,7 @@ bool writer_condition_holds(const struct key_op *key_op)
 void writer_end_read(struct key_op *key_op)
 {
     struct key_writer *writer = writer_of(key_op);
-    KHO_ASSERT(writer->own_saved && !key_op_in_doubt(key_op));
+    KHO_ASSERT(writer->own_saved && !key_op_needs_verdict(key_op));
     key_op->highest_version = version_max(key_op->highest_version, key_op->record.version);
     ballot_of(key_op)->bound = key_op->record.version;
     writer->has_base = key_op_condition(key_op).kind != KHO_ALWAYS;

@@ -10,14 +10,6 @@ enum writer_outcome {
     WRITER_MUST_READ /* the condition is not proven, so the next attempt will begin with a read */
 };
 
-/* Returns true if the write is in doubt, and must read to learn whether it was applied. That may
- * need a tombstone, which a ledger refuses, so a ledger's entry is simply put again. */
-static inline bool writer_needs_verdict(const struct key_op *key_op)
-{
-    return key_op->doubt == DOUBT_TOKEN ||
-           (key_op->doubt == DOUBT_SENT && !key_op->call->in_ledger);
-}
-
 /* Sets the lineage of a retry with a token to that of the proposal which the token names. */
 void writer_adopt_token(struct key_op *key_op);
 /* Sets up a ballot for the caller's record. */
@@ -34,15 +26,12 @@ uint64_t writer_read_parent(struct client *client, struct key_op *key_op, struct
 bool writer_note_parent(const struct client *client, struct key_op *key_op,
                         const struct record_response *response, struct kho_now now);
 /* Makes the key op hold the caller's record, with its lineage under the current ballot. */
-void writer_make_proposal(struct client *client, struct key_op *key_op);
+void writer_make_proposal(struct key_op *key_op);
 
-/* Saves the caller's record, which a read is about to replace. The read of a write in doubt must
- * find a version that is at least the ballot of its proposal. */
+/* Saves the caller's record, which a read is about to replace. */
 void writer_begin_read(struct key_op *key_op);
 /* Makes the key op hold the caller's record again, if a read has replaced it. */
 void writer_restore_record(struct key_op *key_op);
-/* Decides from the record that was read whether the write in doubt was applied. */
-enum kho_outcome writer_verdict(const struct client *client, const struct key_op *key_op);
 /* Returns true if the record that the key op has read meets the condition. */
 bool writer_condition_holds(const struct key_op *key_op);
 /* Makes the record that was read, which meets the condition, the base of the next ballot. */

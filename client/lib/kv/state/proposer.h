@@ -75,6 +75,11 @@ struct proposer {
     struct key_writer writer; /* must be the last member */
 };
 
+static inline bool versions_equal(struct version a, struct version b)
+{
+    return version_compare(a, b) == 0;
+}
+
 static inline struct proposer *proposer_of(const struct key_op *key_op)
 {
     return (struct proposer *)key_op->call->proposers.block + key_op->index;

@@ -52,7 +52,7 @@ struct replica_op {
     uint8_t report;      /* enum replica_report */
     uint8_t state;       /* enum wire_state of `version` */
     uint8_t proposal;    /* enum replica_proposal */
-    bool maybe_stored;   /* a finished request may have stored the proposal (ballot.c) */
+    bool maybe_stored;   /* a finished request may have stored the proposal (doubt.c) */
     int16_t error;       /* why the replica refused the latest request that was sent to it, or 0 */
     int16_t value_error; /* why it cannot supply the value, although it may still vote, or 0 */
     struct version version; /* what it has reported to a read */
@@ -78,7 +78,7 @@ enum key_op_state {
     KEY_OP_ENDED
 };
 
-/* Why a replica may have stored an earlier proposal of a write, which then needs a verdict (R8). */
+/* Why a replica may have stored an earlier proposal of a write (doubt.c). */
 enum write_doubt {
     DOUBT_NONE,
     DOUBT_SENT, /* this key op has sent the proposal */
@@ -188,9 +188,6 @@ struct kv_call {
     uint32_t free_bytes;
     uint8_t *free_at;
 };
-
-/* What has become of a request that got no final response. */
-enum request_fate { REQUEST_NOT_EXECUTED, REQUEST_MAYBE_EXECUTED };
 
 /* A replica's response to a PREPARE, or to a PROBE, for which `entry` has only `probe`. */
 struct version_response {
@@ -306,6 +303,11 @@ static inline bool key_op_is_retained(const struct key_op *key_op)
 static inline bool key_op_in_doubt(const struct key_op *key_op)
 {
     return key_op->doubt != DOUBT_NONE;
+}
+/* Returns true if the write must learn whether it was applied before it goes on (doubt.c). */
+static inline bool key_op_needs_verdict(const struct key_op *key_op)
+{
+    return key_op_in_doubt(key_op) && !key_op->call->in_ledger;
 }
 
 static inline struct key_condition key_op_condition(const struct key_op *key_op)
