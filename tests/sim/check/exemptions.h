@@ -41,7 +41,9 @@
       "a misdirected write has left an erased value in another file, but its data key is gone")    \
     /* clocks */                                                                                   \
     X(version_ahead, 400,                                                                          \
-      "a version is far ahead, because most of a write's clocks were, or a buggy client used one") \
+      "a version is far ahead, because all of a write's clocks were, or a buggy client used one")  \
+    X(two_clocks_ahead, 100,                                                                       \
+      "a version is far ahead, because the clocks of both a client and a replica were")            \
     X(version_behind, 100,                                                                         \
       "a version is far behind, because two clocks were, or one of fewer than three replicas")     \
     X(purged_early, 20,                                                                            \

@@ -238,6 +238,7 @@ struct workload {
     int32_t skewed_node;         /* the node whose clock may be far off */
     uint64_t skew_max_ms;        /* the furthest that a node's clock has been ahead */
     uint64_t client_skew_max_ms; /* the same for a client */
+    uint64_t lone_skew_max_ms;   /* the same for a client of only one replica */
     uint64_t jump_max_ms;        /* the furthest that all nodes' clocks have been ahead together */
     uint64_t jump_until_ns;      /* no other clock fault begins before this time */
     bool buggy_fence; /* a buggy client has asked a node for a fence as late as its clock */

@@ -41,11 +41,14 @@ void versions_check(struct workload *w, const struct history_op *write, struct v
     uint64_t now_ms = w->cluster->wall_ms + w->sim->now_ns / SIM_MS;
     uint64_t ms = version.counter >> KHO_COUNTER_TIME_BITS;
     /* A node can judge a fence only by its own clock, so a buggy client can make one fast clock
-     * count. It also counts if a client's clock confirms it (R15.6, R15.7). */
+     * count. The clock of an only replica also counts if the client's clock confirms it (R15.6). */
     uint64_t wrong_ms = kho_max(w->jump_max_ms, w->buggy_fence ? w->skew_max_ms : 0);
-    wrong_ms = kho_max(wrong_ms, kho_min(w->skew_max_ms, w->client_skew_max_ms));
+    wrong_ms = kho_max(wrong_ms, kho_min(w->skew_max_ms, w->lone_skew_max_ms));
+    /* A fast client cannot tell one fast replica from one slow replica without a third (R15.7). */
+    uint64_t both_ms = kho_min(w->skew_max_ms, w->client_skew_max_ms);
     if (ms > now_ms + AHEAD_MAX_MS &&
-        !workload_exempts(w, EXEMPT_version_ahead, ms <= now_ms + AHEAD_MAX_MS + wrong_ms))
+        !workload_exempts(w, EXEMPT_version_ahead, ms <= now_ms + AHEAD_MAX_MS + wrong_ms) &&
+        !workload_exempts(w, EXEMPT_two_clocks_ahead, ms <= now_ms + AHEAD_MAX_MS + both_ms))
         sim_fail(w->sim, "a write got a version %llu ms in the future",
                  (unsigned long long)(ms - now_ms));
 

@@ -268,6 +268,8 @@ static void inject_clock_fault(struct injector *injector)
         sim_client->skew_ms = skew;
         if (skew > 0)
             w->client_skew_max_ms = kho_max(w->client_skew_max_ms, (uint64_t)skew);
+        if (skew > 0 && workload_replica_count(w) == 1)
+            w->lone_skew_max_ms = kho_max(w->lone_skew_max_ms, (uint64_t)skew);
         return;
     }
     sim_trace(w->sim, "fault: the clock of %s is off by %lld ms", node->name, (long long)skew);
