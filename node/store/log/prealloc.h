@@ -20,10 +20,10 @@
  * The log throttles zero-filling (prealloc_throttle()), because it delays concurrent commits. Zeros
  * are written at full speed while the log is idle, and otherwise at the rate at which small commits
  * fill the current segment. Large commits do not count, because zero-filling would cost them more
- * time than it saves. If the log needs the segment early, the rest stays allocated but unwritten.
- * It still reads as zeros, so torn writes can still be distinguished from corruption. A synced
- * write there takes about twice as long because of file system journaling, which is better than
- * waiting. */
+ * time than it saves. If the log needs the segment early, or is idle after large commits, the rest
+ * stays allocated but unwritten. It still reads as zeros, so torn writes can still be distinguished
+ * from corruption. A synced write there takes about twice as long because of file system
+ * journaling, which is better than waiting. */
 #ifndef KHO_NODE_STORE_LOG_PREALLOC_H
 #define KHO_NODE_STORE_LOG_PREALLOC_H
 
@@ -35,7 +35,7 @@ enum { PREALLOC_CHUNK = 256 << 10 };
 struct prealloc_pace {
     uint64_t zeroed_bytes;  /* overwritten with zeros, from the start of the file */
     uint64_t cleared_bytes; /* cleared, from the end of a reused file */
-    bool at_once;           /* the segment is needed now, so no more zeros are written */
+    bool at_once;           /* the segment is finished now, without further zeros */
 };
 
 struct prealloc {

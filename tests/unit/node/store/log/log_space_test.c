@@ -377,9 +377,9 @@ static void no_space_for_empty_commit(void **state)
 
 /* --- Zeroing segments in advance -------------------------------------------------------------- */
 
-/* Fills four segments without a pause, with one value of `len` bytes per commit. Returns the
+/* Fills four segments with one value of `len` bytes per commit, and a pause after each. Returns the
  * percentage of the last two new segments that was zeroed in advance. */
-static uint64_t zeroed_percent(struct rig *rig, uint32_t *number, uint32_t len)
+static uint64_t zeroed_percent(struct rig *rig, uint32_t *number, uint32_t len, uint32_t pause_ms)
 {
     uint64_t zeroed = 0;
     for (uint32_t half = 0; half < 2; half++) {
@@ -388,6 +388,7 @@ static uint64_t zeroed_percent(struct rig *rig, uint32_t *number, uint32_t len)
         while (rig_stat(rig, STAT_segments) < until) {
             assert_int_equal(put(rig, (*number)++, len), 0);
             rig_run(rig);
+            rig_pass(rig, pause_ms);
         }
     }
     return (rig_stat(rig, STAT_zeroed_bytes) - zeroed) * 100 / (2 * rig->options.segment_bytes);
@@ -401,9 +402,10 @@ static void zeros_for_small_commits(void **state)
     uint32_t number = 0;
     rig->options.write_idle_ms = 1000;
     rig_ready(rig);
-    assert_in_range(zeroed_percent(rig, &number, 100000), 0, 10);
+    assert_in_range(zeroed_percent(rig, &number, 100000, 0), 0, 10);
+    assert_in_range(zeroed_percent(rig, &number, 100000, 1100), 0, 10);
     uint32_t large = number;
-    assert_int_equal(zeroed_percent(rig, &number, 3000), 100);
+    assert_int_equal(zeroed_percent(rig, &number, 3000, 0), 100);
     rig_crash(rig);
     assert_int_equal(store_markers(rig->store, NULL, 0), 0);
     for (uint32_t i = 0; i < number; i++)
