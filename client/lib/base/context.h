@@ -130,6 +130,7 @@ struct client {
      * 99th percentiles. `hedge_budget` is a token bucket that limits the number of hedges. */
     uint64_t hedge_after_ns[REPLICA_OP_KINDS];
     uint64_t hedge_budget;
+    uint64_t large_until_ns[32]; /* until when large values are expected, by collection id % 32 */
     uint64_t inflight_bytes_max;
     uint64_t retained_bytes_max;
     uint32_t linger_ms; /* how long closing waits for lagging replicas; 0 means no limit */

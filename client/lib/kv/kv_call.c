@@ -135,6 +135,7 @@ static bool kv_call_find(const struct client *client, const struct kv_call *call
 static void kv_call_apply_settings(struct kv_call *call, const struct map_collection *collection)
 {
     call->in_ledger = collection->kind == KHO_COLLECTION_LEDGER;
+    call->in_objects = collection->objects;
     call->replicas = collection->replicas;
 }
 

@@ -306,7 +306,8 @@ static void request_frame_large_allocate(struct client *client, struct request_f
  * stays in `frame->replica_ops` until the value is complete. Returns false if the response is
  * malformed. */
 static bool request_frame_large_begin(struct client *client, struct request_frame *frame,
-                                      bool suspect, const uint8_t *body, size_t len)
+                                      bool suspect, const uint8_t *body, size_t len,
+                                      struct kho_now now)
 {
     struct wire_read_response response;
     frame->large =
@@ -330,6 +331,7 @@ static bool request_frame_large_begin(struct client *client, struct request_fram
     frame->large_replica_op = replica_op;
     if (replica_op == NULL)
         return true;
+    hedge_note_large(client, replica_op->key_op, now);
     /* An error that makes the value unusable is reported to the key op after the last frame. */
     frame->large.status = request_frame_check_header(replica_op->key_op, record);
     if (frame->large.status == 0 && !replica_op->key_op->want_value)
@@ -386,7 +388,8 @@ static bool request_frame_read_response(struct client *client, struct request_fr
     if (frame->large_in_progress)
         return false;
     if ((header->flags & KHO_FRAME_LARGE) != 0)
-        return header->count == 1 && request_frame_large_begin(client, frame, suspect, body, len);
+        return header->count == 1 &&
+               request_frame_large_begin(client, frame, suspect, body, len, now);
     for (uint32_t i = 0; i < header->count; i++) {
         int used = request_frame_read_entry(client, frame, suspect, body, len, now);
         if (used < 0)

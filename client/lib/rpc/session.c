@@ -89,6 +89,7 @@ struct session *session_create(struct client *client, struct endpoint *endpoint,
     session->pending_deadline_ns = CLIENT_NEVER;
     memcpy(session->host, endpoint->address, sizeof session->host);
     queue_init(&session->pending);
+    queue_init(&session->unhedged_large);
     queue_init(&session->large_writes);
     for (int kind = 0; kind < REPLICA_OP_KINDS; kind++)
         queue_init(&session->waiting[kind]);

@@ -172,6 +172,27 @@ static void test_all_suspect(void **state)
     story_end(s);
 }
 
+/* A large value is read once although it is late, but a silent node is still replaced. */
+static void test_large_values(void **state)
+{
+    (void)state;
+    begin_warm(50, 0);
+    story_put(s, "large", text(KHO_FRAME_MAX, false));
+    assert_int_equal(story_call(s, CLIENT_GET, "large", NULL).status, 0);
+    delay(ALL_NODES, 20);
+    forget_traffic();
+    for (unsigned i = 0; i < 6; i++)
+        assert_int_equal(story_call(s, CLIENT_GET, "large", NULL).status, 0);
+    assert_int_equal(received(ALL_NODES, WIRE_READ), 6);
+    FOR_NODES (node, ALL_NODES) {
+        mute(N0); /* the source rotates, so n0 is that of one get */
+        assert_in_range(story_call(s, CLIENT_GET, "large", NULL).took_ms, 20, 200);
+        heal();
+        story_run_ms(s, 1000);
+    }
+    story_end(s);
+}
+
 /* One intact value is enough. */
 static void test_last_value(void **state)
 {
@@ -189,6 +210,7 @@ int main(void)
         cmocka_unit_test(test_slow_node),          cmocka_unit_test(test_hedging_disabled),
         cmocka_unit_test(test_votes_differ),       cmocka_unit_test(test_no_vote),
         cmocka_unit_test(test_all_suspect),        cmocka_unit_test(test_last_value),
+        cmocka_unit_test(test_large_values),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -15,6 +15,9 @@
  * hedged regardless of the budget. A node that is much slower than the others is chosen last for a
  * while.
  *
+ * A large value always takes longer than that threshold, and reading it twice is expensive. A read
+ * that may return one is therefore hedged only if the node is silent.
+ *
  * Nothing here can fail. If no other replica is reachable, a hedge sends nothing. */
 #include "client/lib/kv/quorum/hedge.h"
 
@@ -24,7 +27,8 @@
 #define HEDGE_COST        20u
 #define HEDGE_BURST_MAX   512u
 #define HEDGE_SLOW_FACTOR 4u
-#define HEDGE_SLOW_NS     (2000 * CLIENT_MS_NS) /* how long a slow node is avoided */
+#define HEDGE_SLOW_NS     (2000 * CLIENT_MS_NS)   /* how long a slow node is avoided */
+#define HEDGE_LARGE_NS    (600000 * CLIENT_MS_NS) /* how long more large values are expected */
 
 static const enum replica_op_kind hedge_kinds[] = {REPLICA_OP_READ, REPLICA_OP_PROBE};
 
@@ -44,6 +48,31 @@ void hedge_budget_add(struct client *client)
 {
     if (client->hedge_budget < (uint64_t)HEDGE_COST * HEDGE_BURST_MAX)
         client->hedge_budget++;
+}
+
+/* --- Large values ----------------------------------------------------------------------------- */
+
+static uint64_t *hedge_large_until_ns(struct client *client, const struct key_op *key_op)
+{
+    return &client->large_until_ns[key_op->call->collection % KHO_COUNT_OF(client->large_until_ns)];
+}
+
+void hedge_note_large(struct client *client, const struct key_op *key_op, struct kho_now now)
+{
+    *hedge_large_until_ns(client, key_op) = now.mono_ns + HEDGE_LARGE_NS;
+}
+
+/* Returns true for the READ of an object's chunk, or in a collection that has had large values. */
+static bool hedge_may_be_large(struct client *client, const struct replica_op *replica_op,
+                               struct kho_now now)
+{
+    const struct key_op *key_op = replica_op->key_op;
+    const struct record *record = &key_op->record;
+    if (replica_op->kind != REPLICA_OP_READ || !key_op->want_value)
+        return false;
+    return key_op->call->in_objects
+               ? object_key_name_len(record->key, record->key_len) < record->key_len
+               : now.mono_ns < *hedge_large_until_ns(client, key_op);
 }
 
 /* --- Latency statistics ----------------------------------------------------------------------- */
@@ -146,6 +175,11 @@ static bool hedge_frame(struct client *client, struct request_frame *frame, bool
         struct replica_op *replica_op = frame->replica_ops[frame->hedged];
         if (!hedge_helps(replica_op))
             continue;
+        if (!silent && hedge_may_be_large(client, replica_op, now)) {
+            queue_remove(&frame->unhedged);
+            queue_push(&frame->session->unhedged_large, &frame->unhedged);
+            return true;
+        }
         if (!silent && client->hedge_budget < HEDGE_COST)
             return false;
         client->hedge_budget -= kho_min(client->hedge_budget, HEDGE_COST);
@@ -179,6 +213,10 @@ void hedge_session(struct client *client, struct session *session, struct kho_no
     bool silent = now.mono_ns - session->waiting_since_ns >= client->hedge_ns;
     if (!silent && now.mono_ns < session->hedge_wait_ns)
         return;
+    while (silent && !queue_empty(&session->unhedged_large))
+        hedge_frame(client,
+                    KHO_CONTAINER_OF(session->unhedged_large.next, struct request_frame, unhedged),
+                    true, now);
     for (size_t i = 0; i < KHO_COUNT_OF(hedge_kinds); i++) {
         struct queue *unhedged = &session->unhedged[hedge_kinds[i]];
         uint64_t after = hedge_after(client, hedge_kinds[i]);
@@ -187,13 +225,6 @@ void hedge_session(struct client *client, struct session *session, struct kho_no
                 KHO_CONTAINER_OF(unhedged->next, struct request_frame, unhedged);
             if (now.mono_ns - frame->sent_ns < after)
                 break;
-            /* A large value is arriving, so the node is not late. */
-            if (frame->large_replica_op != NULL && frame->count == 1 && !silent) {
-                frame->sent_ns = now.mono_ns;
-                queue_remove(&frame->unhedged);
-                queue_push(unhedged, &frame->unhedged);
-                continue;
-            }
             if (!hedge_frame(client, frame, silent, now)) {
                 session->hedge_wait_ns = now.mono_ns + kho_max(after, HEDGE_AFTER_MIN);
                 return;
@@ -218,7 +249,7 @@ uint64_t hedge_deadline(const struct client *client, const struct session *sessi
     uint64_t silent_at = session->waiting_since_ns + client->hedge_ns;
     if (at != CLIENT_NEVER)
         at = kho_max(at, kho_min(session->hedge_wait_ns, silent_at));
-    if (hedge_waiting_stuck(session))
+    if (hedge_waiting_stuck(session) || !queue_empty(&session->unhedged_large))
         at = kho_min(at, silent_at);
     return at;
 }

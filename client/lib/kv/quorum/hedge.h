@@ -8,6 +8,8 @@
 void hedge_init(struct client *client);
 /* Adds a fraction of one hedge to the budget. Each read calls it once. */
 void hedge_budget_add(struct client *client);
+/* Notes that the key op receives a value that needs frames of its own. */
+void hedge_note_large(struct client *client, const struct key_op *key_op, struct kho_now now);
 /* Notes that a frame was packed at `now` into the session's next send buffer, which will get the
  * serial number session->send_serial + 1. A READ or PROBE frame can be hedged from then on. */
 void hedge_frame_packed(struct session *session, struct request_frame *frame, struct kho_now now);

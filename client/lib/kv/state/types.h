@@ -169,8 +169,9 @@ struct kv_call {
     uint32_t collection;
     struct key_scheme key_scheme;
     uint8_t replicas;
-    bool in_ledger; /* the collection is a ledger, where a put may be applied twice */
-    uint64_t bytes; /* total size of keys and values */
+    bool in_ledger;  /* the collection is a ledger, where a put may be applied twice */
+    bool in_objects; /* it is a collection of objects */
+    uint64_t bytes;  /* total size of keys and values */
     char collection_name[KHO_NAME_MAX + 1];
     struct label label; /* an internal call has that of the call which it serves */
     struct key_op *key_ops;
@@ -214,7 +215,7 @@ struct request_frame {
     uint8_t kind;
     bool attested;         /* the frame has KHO_FRAME_ATTESTED */
     bool had_large_value;  /* the response had a large value, so its latency is not recorded */
-    struct queue unhedged; /* in session->unhedged[kind], or in no list */
+    struct queue unhedged; /* in one of the session's lists of that name, or in none */
     uint64_t send_serial;  /* serial number of the send that carries the frame */
     uint64_t sent_ns;
     uint32_t hedged; /* READ, PROBE: entries that were hedged or need no hedge */
