@@ -59,6 +59,7 @@ int store_create(const struct shard_options *options, struct shard_env *env,
     queue_init(&store->completed_waiters);
     queue_init(&store->reads);
     promises_init(&store->promises, env, options->seed);
+    store->contenders.seed = options->seed;
     prealloc_init(&store->prealloc, shared);
     map_install_init(&store->map_install, shared);
     compaction_init(&store->compaction, shared, &store->log, &store->reader);

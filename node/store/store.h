@@ -194,6 +194,7 @@ uint32_t store_collections(const struct store *store, uint32_t partition, uint32
 void store_prefetch_promise(const struct store *store, const struct wire_probe_request *key);
 /* Describes the client that asks for a promise (R11). */
 struct store_proposer {
+    int32_t client;  /* identifies it among the contenders for a key */
     bool restricted; /* ballots have tighter limits, and the request's `insist` is ignored */
     /* For a signed promise: the verified version of the record that the client wants to write
      * again. It is used instead of the request's `bound`. NULL for any other promise. */

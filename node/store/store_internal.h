@@ -10,6 +10,7 @@
 #include "node/store/read/reader.h"
 #include "node/store/read/stream.h"
 #include "node/store/recovery/recovery.h"
+#include "node/store/state/contenders.h"
 #include "node/store/state/map_install.h"
 #include "node/store/state/promises.h"
 #include "node/store/store.h"
@@ -53,6 +54,7 @@ struct store {
     /* The normal memory limit; the environment's limit is higher during recovery. */
     uint64_t memory_max;
     struct promises promises;
+    struct contenders contenders;
     struct logical_clock clocks[LOGICAL_CLOCKS];
     bool lead_logged;           /* the warning that the version clock is ahead has been logged */
     uint64_t promises_retry_ns; /* when to retry allocating the promise table; 0 if none failed */

@@ -242,6 +242,8 @@ static int check_write(struct store *store, uint32_t partition, struct key_finge
     int order = exists ? version_compare(record->version, durable->version) : 1;
     if (order == 0 && check_same_version(store, fingerprint, record, durable) != 0)
         return KHO_ECONFLICT;
+    if (order > 0 && !copy)
+        contenders_note_write(&store->contenders, fingerprint.high, record->version);
     /* A retry of a stored write (order == 0) is exempt, so that it does not appear to fail. */
     if (order != 0 && (version_compare(record->version, promise) < 0 ||
                        (!copy && needs_promises(shared, partition, record->version, now))))

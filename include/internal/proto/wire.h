@@ -96,9 +96,12 @@
  * to have, or KHO_COUNTER_MAX. A promise briefly reserves the key for its ballot. With
  * `release` 1, the entry only ends that reservation. With `insist` 1, the ballot may be up to 100
  * years ahead of the clock (R6). A proposer sets `insist` only if another replica's version or
- * promise has forced its ballot that high. request   { collection 4, partition 4, hash_low 8,
- * hash_high 8, counter 8, writer 4, release 1, insist 1, reserved 2, bound 8 } x count response  {
- * the entry of a PROBE response 32, promise 8, refusal 1, reserved 7 } x count, in the same order
+ * promise has forced its ballot that high. `position` is the client's place among the writers that
+ * wait for the key, from 1, or 0 if it has none.
+ *   request   { collection 4, partition 4, hash_low 8, hash_high 8, counter 8, writer 4, release 1,
+ *             insist 1, reserved 2, bound 8 } x count
+ *   response  { the entry of a PROBE response 32, promise 8, refusal 1, position 1, reserved 6 }
+ *             x count, in the same order
  *
  * A WRITE without KHO_FRAME_COPY has the status KHO_EPROMISED if its version is below the key's
  * promise, unless the node already has exactly that version. A copy is not compared with the
@@ -489,7 +492,7 @@ enum wire_listed { WIRE_LISTED_NOTHING, WIRE_LISTED_INDEX, WIRE_LISTED_RECORDS }
 enum wire_refusal {
     WIRE_PROMISED = 0,        /* not a refusal */
     WIRE_REFUSED_BALLOT = 1,  /* the ballot is not above the key's promise, version or watermark */
-    WIRE_REFUSED_WAIT = 2,    /* the key is being written, or is reserved for another ballot */
+    WIRE_REFUSED_WAIT = 2,    /* the key is being written, or is reserved for another writer */
     WIRE_REFUSED_BOUND = 3,   /* the key's version is above `bound` */
     WIRE_REFUSED_TOO_FAR = 4, /* the ballot is too far ahead of the node's clock (R6) */
     WIRE_REFUSED_UNABLE = 5, /* the key's state is unknown (R2), the shard cannot write to its disk,
@@ -629,6 +632,7 @@ struct wire_prepare_response {
     struct wire_probe_response probe;
     uint64_t promise;
     uint8_t refusal; /* enum wire_refusal */
+    uint8_t position;
 };
 struct wire_block_header {
     uint32_t raw_len;

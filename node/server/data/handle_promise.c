@@ -59,7 +59,8 @@ static uint64_t prepare_group(struct conn *conn, struct access_policy *policy, c
     struct wire_prepare_request entries[STORE_LOOKUP_BATCH];
     struct wire_probe_request keys[STORE_LOOKUP_BATCH];
     struct wire_probe_response probes[STORE_LOOKUP_BATCH];
-    struct store_proposer proposer = {.restricted = access_restricted(conn)};
+    struct store_proposer proposer = {.client = conn->handle,
+                                      .restricted = access_restricted(conn)};
     uint64_t mark = 0;
     KHO_ASSERT(count > 0 && count <= STORE_LOOKUP_BATCH);
     for (uint32_t i = 0; i < count; i++) {

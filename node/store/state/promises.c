@@ -165,6 +165,12 @@ static uint32_t reservation_index(const struct promises *promises, uint32_t coll
                                       : collection % KHO_MAP_COLLECTIONS_MAX;
 }
 
+uint32_t promises_reservation_ms(const struct promises *promises, uint32_t collection)
+{
+    return PROMISE_RESERVATION_MS +
+           promises->reservations[reservation_index(promises, collection)].extra_ms;
+}
+
 static void reservation_begin(struct promise_entry *entry, uint64_t mono_ns)
 {
     KHO_ASSERT(entry->reservation_start_ms == 0); /* a reservation is never extended */

@@ -92,6 +92,7 @@ void promises_give(struct promises *promises, uint32_t collection, struct key_fi
  * PROMISE_RESERVATION_MS and at most PROMISE_RESERVATION_MAX_MS. */
 void promises_note_write(struct promises *promises, uint32_t collection, struct key_fingerprint key,
                          struct version ballot, uint64_t mono_ns);
+uint32_t promises_reservation_ms(const struct promises *promises, uint32_t collection);
 /* Ends the key's reservation if it belongs to `ballot`. The promise remains. */
 void promises_release(struct promises *promises, uint32_t collection, struct key_fingerprint key,
                       struct version ballot);

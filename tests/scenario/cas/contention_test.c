@@ -12,6 +12,7 @@ struct race;
 struct racer {
     struct race *race;
     unsigned client, left;
+    unsigned begun_at; /* the race's `applied` when this racer last succeeded */
     struct call_result call;
 };
 
@@ -19,6 +20,7 @@ struct race {
     struct story *story;
     void (*next)(struct racer *racer); /* starts the racer's next write */
     unsigned applied, in_doubt;
+    unsigned passed_max; /* the most writes that have passed a waiting racer */
     struct racer racers[CLIENTS];
 };
 
@@ -41,6 +43,10 @@ static void racer_wrote(struct call_result *call, void *arg)
     racer->race->applied += status == 0;
     racer->race->in_doubt += status == KHO_EUNDECIDABLE;
     racer->left -= status != KHO_ECHANGED;
+    racer->race->passed_max =
+        (unsigned)kho_max(racer->race->passed_max, racer->race->applied - racer->begun_at);
+    if (status != KHO_ECHANGED)
+        racer->begun_at = racer->race->applied;
     if (racer->left > 0)
         racer->race->next(racer);
 }
@@ -80,6 +86,7 @@ static unsigned long race_run(struct race *race, unsigned nodes_up)
     assert_true(call_results_wait_all(s->cluster, 60 * SIM_S));
     assert_int_equal(race->applied + race->in_doubt, WRITES);
     assert_true(race->in_doubt <= WRITES / 100);
+    assert_in_range(race->passed_max, 0, 4 * CLIENTS);
     struct outcome last = story_read(s, s->client, CLIENT_GET, "k", 0);
     story_end(s);
     return strtoul((const char *)last.value, NULL, 10);
@@ -137,6 +144,7 @@ static void distant_race(unsigned round_trip_ms)
     assert_true(call_results_wait_all(s->cluster, round_trip_ms * 4 * SIM_S));
     assert_int_equal(race.applied + race.in_doubt, WRITERS * WRITES_EACH);
     assert_in_range(race.in_doubt, 0, 9);
+    assert_in_range(race.passed_max, 0, 3 * WRITERS);
     story_end(s);
 }
 

@@ -236,21 +236,29 @@ static void an_entry_from_the_future_is_refused(void **state)
     end();
 }
 
-/* One replica stores an entry, a new map ends its ballot, and the next ballot gets no quorum. */
+/* One replica stores an entry, the others refuse it after a restart, and the next ballot gets no
+ * quorum. */
 static void an_entry_stays_in_doubt_until_it_is_put_again(void **state)
 {
     struct call_result call = {0};
     (void)state;
     begin();
     struct kho_item entry = entry_in(0);
-    assert_int_equal(submit_records(&call, service, CLIENT_PUT, ledger_name(), &entry, 1, 1500), 0);
-    run_to_state(s, &service->client->calls, KEY_OP_PROPOSING);
+    assert_int_equal(submit_records(&call, service, CLIENT_PUT, ledger_name(), &entry, 1, 9000), 0);
+    const struct key_op *key_op = run_to_state(s, &service->client->calls, KEY_OP_PROPOSING);
     reach(s, 1, N0);
-    story_grant(s, "another", RECORDS, KHO_RIGHT_READ);
-    run_to_state(s, &service->client->calls, KEY_OP_PREPARING);
+    for (unsigned node = 1; node < 3; node++) {
+        node_kill(&s->nodes[node]);
+        story_start(s, node);
+    }
+    reach(s, 1, ALL_NODES);
+    while (key_op->state != KEY_OP_PREPARING)
+        assert_true(sim_step(&s->sim) && !call.done);
+    reach(s, 1, 0);
     struct kho_result result = result_of(s, 1, &call);
     expect_result(result, KHO_EINDOUBT, KHO_IN_DOUBT);
     vnet_heal(s->cluster->net);
+    story_run_ms(s, 5000);
     entry.token = &result.token;
     assert_int_equal(call_on(service, CLIENT_PUT, ledger_name(), entry), 0);
     end();

@@ -31,6 +31,9 @@
  * the time from the first loss to the deadline, or after BALLOT_BACKOFF_HALVING_NS if shorter. */
 #define BALLOT_BACKOFF_ROUND_TRIPS 16u
 #define BALLOT_BACKOFF_HALVING_NS  (1000 * CLIENT_MS_NS)
+#define BALLOT_QUEUED_PAUSE_MAX_NS                                                                 \
+    (800 * CLIENT_MS_NS) /* the nodes forget a contender after 2 s                                 \
+                          */
 /* After a replica has refused a proposal, the extra time to wait for replicas that promised. */
 #define BALLOT_COMMIT_WAIT_NS (1000 * CLIENT_MS_NS)
 
@@ -123,6 +126,7 @@ static void ballot_reset(struct key_op *key_op, struct kho_now now)
             ballot->kind == BALLOT_REWRITE ? ballot->bound : (struct version){0};
     ballot->beyond_limit = false;
     ballot->promised = ballot->votes = 0;
+    ballot->position = 0;
     ballot->highest = (struct version){0};
     ballot->highest_state = WIRE_ABSENT;
     ballot->contention = BALLOT_UNCONTENDED;
@@ -255,6 +259,18 @@ static void ballot_note_refusal(struct replica_op *replica_op, enum wire_refusal
         refusal == WIRE_REFUSED_BOUND || ballot_key_exists(key_op, probe);
 }
 
+static void ballot_note_position(struct ballot *ballot,
+                                 const struct wire_prepare_response *response, struct kho_now now)
+{
+    if (ballot->position == 0 || response->position < ballot->position)
+        ballot->position = response->position;
+    ballot->position_max = (uint8_t)kho_max(ballot->position_max, ballot->position);
+    if (response->probe.version.counter > ballot->passed_counter || ballot->passed_ns == 0) {
+        ballot->passed_counter = response->probe.version.counter;
+        ballot->passed_ns = now.mono_ns;
+    }
+}
+
 void ballot_note_prepare_response(struct client *client, struct replica_op *replica_op,
                                   const struct version_response *response, struct kho_now now)
 {
@@ -280,6 +296,8 @@ void ballot_note_prepare_response(struct client *client, struct replica_op *repl
         key_op->error = KHO_ETOOFAR;
         refusal = WIRE_REFUSED_UNABLE;
     }
+    if (response->entry.position != 0)
+        ballot_note_position(ballot_of(key_op), &response->entry, now);
     if (refusal == WIRE_PROMISED)
         ballot_note_promise(replica_op, probe);
     else
@@ -401,7 +419,27 @@ enum ballot_outcome ballot_check_acks(struct client *client, struct key_op *key_
 
 /* --- Backing off ------------------------------------------------------------------------------ */
 
-/* Returns the mean pause before the next ballot. It grows with each lost ballot, so that competing
+/* Returns the pause of a write that has a position among the key's contenders. The first two ask
+ * again at once, and the others sleep for most of the time that they need to get there. While no
+ * write succeeds, a random part grows, so that writers that block each other spread out. */
+static uint64_t ballot_queued_pause_ns(struct client *client, const struct key_op *key_op,
+                                       struct kho_now now)
+{
+    const struct ballot *ballot = ballot_of(key_op);
+    uint32_t advanced = ballot->position_max - ballot->position;
+    uint64_t per_write_ns = ballot->fastest_ns * 2 / 3;
+    if (advanced > 2) /* the limit keeps one stall from causing the next */
+        per_write_ns = kho_min((now.mono_ns - ballot->first_loss_ns) / advanced,
+                               8 * kho_max(ballot->fastest_ns, BALLOT_BACKOFF_MIN_NS));
+    uint64_t queued_ns = (kho_max(ballot->position, 2) - 2) * per_write_ns * 3 / 4;
+    uint64_t stalled_ns =
+        kho_min((now.mono_ns - ballot->passed_ns) / 2, proposer_patience_ns(proposer_of(key_op)));
+    uint64_t left_ns = kho_max(key_op->call->call.deadline_ns, now.mono_ns) - now.mono_ns;
+    return kho_min(queued_ns, kho_min(left_ns / 8, BALLOT_QUEUED_PAUSE_MAX_NS)) +
+           kho_random_below(&client->random, stalled_ns + BALLOT_BACKOFF_MIN_NS);
+}
+
+/* Returns the mean pause without a position. It grows with each lost ballot, so that competing
  * writers spread out. It shrinks with time, so that the writer that has waited longest is likely to
  * win. It shrinks slowly, because some writers would starve if all had the shortest pause. */
 static uint64_t ballot_pause_ns(const struct key_op *key_op, struct kho_now now)
@@ -430,10 +468,14 @@ uint64_t ballot_give_up(struct client *client, struct key_op *key_op, bool relea
         else
             replica_op_detach(client, r);
     }
+    if (ballot->losses == 0 || proposer_of(key_op)->round_trip_ns < ballot->fastest_ns)
+        ballot->fastest_ns = proposer_of(key_op)->round_trip_ns;
     if (ballot->losses == 0)
         ballot->first_loss_ns = now.mono_ns;
-    uint64_t mean_ns = ballot_pause_ns(key_op, now);
+    uint64_t pause_ns = ballot->position != 0 && ballot->kind == BALLOT_WRITE
+                            ? ballot_queued_pause_ns(client, key_op, now)
+                            : kho_random_below(&client->random, 2 * ballot_pause_ns(key_op, now));
     if (ballot->losses < BALLOT_LOSSES_MAX)
         ballot->losses++;
-    return 1 + kho_random_below(&client->random, 2 * mean_ns);
+    return 1 + pause_ns;
 }

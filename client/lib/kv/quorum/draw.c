@@ -237,6 +237,9 @@ void draw_note_loss(const struct client *client, struct key_op *key_op, struct k
 {
     struct ballot *ballot = ballot_of(key_op);
     uint64_t took_ns = now.mono_ns - kho_min(ballot->drawn_ns, now.mono_ns);
+    /* One slow round is no reason to put a contended key's versions ahead of everybody's clock. */
+    if (ballot->position != 0)
+        took_ns = kho_min(took_ns, 2 * (uint64_t)ballot->fastest_ns);
     if (ballot->contention == BALLOT_OVERTAKEN && took_ns > PROPOSER_PATIENCE_NS)
         ballot->ahead_ms = (uint16_t)kho_min(2 * took_ns / CLIENT_MS_NS, DRAW_AHEAD_MAX_MS);
     if (ballot->contention == BALLOT_OVERTAKEN && ballot->losses >= 2 &&

@@ -37,10 +37,15 @@ struct ballot {
     uint8_t highest_state;          /* enum wire_state of `highest` */
     uint8_t kind;                   /* enum ballot_kind */
     uint8_t contention;             /* enum ballot_contention */
+    uint8_t position;               /* the lowest that a replica has reported (wire.h), or 0 */
 
     /* What the earlier ballots mean for the next one (draw.c). */
     uint8_t losses;              /* the number of lost ballots, which determines the backoff */
+    uint8_t position_max;        /* the highest `position` so far */
     uint64_t first_loss_ns;      /* when the first one was lost */
+    uint64_t passed_counter;     /* the key's highest version that a refusal has reported */
+    uint64_t passed_ns;          /* when that was first reported */
+    uint32_t fastest_ns;         /* the shortest round trip of the lost ballots */
     uint16_t ahead_ms;           /* how far ahead of the nodes' time the ballot is drawn */
     replica_mask_t far_replicas; /* replicas whose promise is too high for an attested ballot */
     bool beyond_limit;           /* the ballot was too far ahead for a restricted client (R11.7) */

@@ -3,6 +3,8 @@
 
 #include "node/store/state/promises.h"
 
+#include "node/store/state/contenders.h"
+
 #include <errno.h>
 
 static const uint64_t MS = 1000000;
@@ -184,17 +186,37 @@ static void large_table_uses_huge_pages(void **state)
     assert_int_equal(advised_bytes, 4u << 20);
 }
 
+/* A writer gives way only to one that starves, and only for a limited time if that one is gone. */
+static void test_giving_way(void **state)
+{
+    static struct contenders contenders;
+    struct contender_request loser = {.key = 7, .client = 1, .ballot = {1, 0}};
+    struct contender_request winner = {.key = 7, .client = 2, .ballot = {2, 0}};
+    (void)state;
+    for (unsigned writes = 0; writes < 4; writes++) {
+        assert_int_equal(contenders_note_request(&contenders, &loser, true), 1);
+        assert_false(contenders_give_way(&contenders, &winner, 40));
+        assert_int_equal(contenders_note_request(&contenders, &winner, true), 2);
+        contenders_note_write(&contenders, 7, winner.ballot);
+    }
+    contenders_note_request(&contenders, &loser, true);
+    assert_false(contenders_give_way(&contenders, &loser, 40));
+    for (; winner.now_ms <= 40; winner.now_ms++)
+        assert_int_equal(contenders_give_way(&contenders, &winner, 40), winner.now_ms < 40);
+    contenders_note_write(&contenders, 7, winner.ballot);
+    assert_false(contenders_give_way(&contenders, &winner, 40));
+    winner.now_ms = 2000;
+    assert_int_equal(contenders_note_request(&contenders, &winner, true), 1);
+}
+
 int main(void)
 {
 #define PROMISES_TEST(name) cmocka_unit_test_setup_teardown(name, setup, teardown)
     const struct CMUnitTest tests[] = {
-        PROMISES_TEST(never_falls),
-        PROMISES_TEST(keys_rarely_collide),
-        PROMISES_TEST(reservation_expires),
-        PROMISES_TEST(reservation_is_per_key),
-        PROMISES_TEST(reservation_follows_writers),
-        PROMISES_TEST(slow_writer_is_contained),
-        PROMISES_TEST(growth_fails),
+        cmocka_unit_test(test_giving_way),          PROMISES_TEST(never_falls),
+        PROMISES_TEST(keys_rarely_collide),         PROMISES_TEST(reservation_expires),
+        PROMISES_TEST(reservation_is_per_key),      PROMISES_TEST(reservation_follows_writers),
+        PROMISES_TEST(slow_writer_is_contained),    PROMISES_TEST(growth_fails),
         PROMISES_TEST(large_table_uses_huge_pages),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);

@@ -1,0 +1,119 @@
+/* contenders.c: a few queues of writers, each of which serves one key at a time (contenders.h).
+ *
+ * A client keeps its position across calls, because a conditional writer that has lost reads the
+ * key and then makes a new call. It may also never return. A contender that has missed its turn is
+ * therefore ignored until it asks again, and is removed after CONTENDER_TIMEOUT_MS.
+ *
+ * Giving way leaves the key idle for a moment, so writers do that only for a contender that
+ * starves. The replicas' queues may also differ in their order. If each preferred its first
+ * contender, none might get a quorum, so contenders of similar seniority compete freely. */
+#include "node/store/state/contenders.h"
+
+enum {
+    CONTENDER_TIMEOUT_MS = 2000, /* more than the longest pause of a client with a position */
+    CONTENDER_SLACK_WRITES = 4   /* differences of fewer writes are insignificant */
+};
+
+static struct contender_queue *queue_for(struct contenders *contenders, uint64_t key)
+{
+    uint64_t state = key ^ contenders->seed;
+    return &contenders->queues[kho_splitmix(&state) % CONTENDER_QUEUES];
+}
+
+static uint32_t ballot_hash(struct version ballot)
+{
+    return (uint32_t)ballot.counter ^ ballot.writer;
+}
+
+/* Removes the contenders that have timed out. Returns the client's index, or else the new count. */
+static uint32_t queue_find(struct contender_queue *queue, const struct contender_request *request)
+{
+    uint16_t kept = 0, at = 0;
+    for (uint32_t i = 0; i < queue->count; i++)
+        if (request->now_ms - queue->contenders[i].seen_ms < CONTENDER_TIMEOUT_MS)
+            queue->contenders[kept++] = queue->contenders[i];
+    queue->count = kept;
+    while (at < kept && queue->contenders[at].client != request->client)
+        at++;
+    return at;
+}
+
+/* Returns true unless the contender has been absent for more writes than there are contenders. */
+static bool contender_is_expected(const struct contender_queue *queue,
+                                  const struct contender *contender)
+{
+    return (uint16_t)(queue->writes - contender->seen_at) < queue->count + CONTENDER_SLACK_WRITES;
+}
+
+/* Returns true if the contender has waited for two rounds of the queue, and much longer than a
+ * writer of the seniority `other`. Writes since its last request do not count, as it may have given
+ * up. */
+static bool contender_starves(const struct contender_queue *queue,
+                              const struct contender *contender, uint16_t other)
+{
+    uint16_t seniority = (uint16_t)(contender->seen_at - contender->joined);
+    return seniority >= 2 * queue->count && seniority >= other + other / 2 + CONTENDER_SLACK_WRITES;
+}
+
+bool contenders_give_way(struct contenders *contenders, const struct contender_request *request,
+                         uint32_t limit_ms)
+{
+    struct contender_queue *queue = queue_for(contenders, request->key);
+    if (queue->key != request->key)
+        return false;
+    uint32_t at = queue_find(queue, request);
+    uint16_t own = at < queue->count ? (uint16_t)(queue->writes - queue->contenders[at].joined) : 0;
+    if (!queue->giving_way)
+        queue->giving_way_ms = request->now_ms;
+    for (struct contender *ahead = queue->contenders; ahead < queue->contenders + at; ahead++) {
+        if (!ahead->due || !contender_starves(queue, ahead, own))
+            continue;
+        queue->giving_way = true;
+        if (request->now_ms - queue->giving_way_ms < limit_ms)
+            return true;
+        ahead->due = false; /* it has missed its turn */
+    }
+    return false;
+}
+
+uint8_t contenders_note_request(struct contenders *contenders,
+                                const struct contender_request *request, bool lost)
+{
+    struct contender_queue *queue = queue_for(contenders, request->key);
+    if (queue->key != request->key && !lost)
+        return 0;
+    uint32_t at = queue_find(queue, request);
+    if (queue->count == 0)
+        queue->key = request->key;
+    if (queue->key != request->key || (at == queue->count && !lost))
+        return 0;
+    if (at == CONTENDERS_PER_KEY)
+        return CONTENDERS_PER_KEY;
+    struct contender *own = &queue->contenders[at];
+    if (at == queue->count) {
+        *own = (struct contender){.client = request->client, .joined = queue->writes};
+        queue->count++;
+    }
+    own->ballot = ballot_hash(request->ballot);
+    own->seen_ms = request->now_ms;
+    own->seen_at = queue->writes;
+    uint8_t position = 1;
+    for (const struct contender *ahead = queue->contenders; ahead < own; ahead++)
+        position += contender_is_expected(queue, ahead);
+    own->due = position <= CONTENDER_SLACK_WRITES;
+    return position;
+}
+
+void contenders_note_write(struct contenders *contenders, uint64_t key, struct version ballot)
+{
+    struct contender_queue *queue = queue_for(contenders, key);
+    uint16_t kept = 0;
+    if (queue->key != key)
+        return;
+    for (uint32_t i = 0; i < queue->count; i++)
+        if (queue->contenders[i].ballot != ballot_hash(ballot))
+            queue->contenders[kept++] = queue->contenders[i];
+    queue->count = kept;
+    queue->writes++;
+    queue->giving_way = false;
+}
