@@ -31,8 +31,9 @@
  *     99th percentile (at least 1 ms), the client hedges: it also sends the request to another
  *     replica. At most 5 % of the reads are hedged in this way. hedge_ms is the longest delay, and
  *     applies until the latency is known. If a node is silent for hedge_ms, all reads that wait for
- *     it are hedged. Reads of objects' data, or from a collection that has recently returned a
- * value above 256 KiB, are hedged only then. With "off", reads query all replicas from the start.
+ *     it are hedged. Otherwise, a read gets ten times hedge_ms if it is for an object's data, or if
+ *     its collection has recently returned a value above 256 KiB. With "off", reads query all
+ *     replicas from the start.
  * inflight_bytes_max (a size; default 64M)
  *     The limit on the bytes of keys and values in calls that are in flight. Values that are read
  *     do not count, so a batch of gets needs memory for all values that it finds. A completion

@@ -300,11 +300,11 @@ static enum wire_refusal refusal_of(const struct store *store,
  * changes *refusal. A senior writer gets two reservations to return, because it may have to read
  * first. */
 static uint8_t take_position(struct store *store, const struct contender_request *request,
-                             uint32_t collection, enum wire_refusal *refusal)
+                             enum wire_refusal *refusal)
 {
     if (*refusal == WIRE_PROMISED &&
         contenders_give_way(&store->contenders, request,
-                            2 * promises_reservation_ms(&store->promises, collection)))
+                            2 * promises_reservation_ms(&store->promises, request->key.collection)))
         *refusal = WIRE_REFUSED_WAIT;
     return contenders_note_request(&store->contenders, request,
                                    *refusal == WIRE_REFUSED_WAIT || *refusal == WIRE_REFUSED_BOUND);
@@ -326,11 +326,13 @@ void store_promise(struct store *store, const struct wire_prepare_request *reque
     struct key_fingerprint key = key_fingerprint(request->key.hash);
     struct version promise = promises_get(promises, collection, key);
     enum wire_refusal refusal = refusal_of(store, request, proposer, probe, promise, now);
-    const struct contender_request contender = {key.high, proposer->client, request->ballot,
+    const struct contender_request contender = {{key.high, collection},
+                                                proposer->client,
+                                                request->ballot,
                                                 (uint32_t)(now.mono_ns / 1000000)};
     bool competes = proposer->rewrites == NULL && refusal != WIRE_REFUSED_UNABLE &&
                     refusal != WIRE_REFUSED_TOO_FAR;
-    uint8_t position = competes ? take_position(store, &contender, collection, &refusal) : 0;
+    uint8_t position = competes ? take_position(store, &contender, &refusal) : 0;
     if (request->release) {
         promises_release(promises, collection, key, request->ballot);
     } else if (refusal == WIRE_PROMISED) {

@@ -243,7 +243,9 @@ static int check_write(struct store *store, uint32_t partition, struct key_finge
     if (order == 0 && check_same_version(store, fingerprint, record, durable) != 0)
         return KHO_ECONFLICT;
     if (order > 0 && !copy)
-        contenders_note_write(&store->contenders, fingerprint.high, record->version);
+        contenders_note_write(&store->contenders,
+                              (struct contended_key){fingerprint.high, record->collection},
+                              record->version, version_compare(record->version, promise) >= 0);
     /* A retry of a stored write (order == 0) is exempt, so that it does not appear to fail. */
     if (order != 0 && (version_compare(record->version, promise) < 0 ||
                        (!copy && needs_promises(shared, partition, record->version, now))))

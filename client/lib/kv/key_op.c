@@ -17,7 +17,7 @@
  * Each of these cases needs two more files of quorum/:
  * - A conditional write loses its ballot: ballot.c and write.c.
  * - A read finds replicas that disagree: read.c and chosen.c.
- * - An acknowledgement is lost: ballot.c and doubt.c. */
+ * - An acknowledgement is lost, or only a minority stores a proposal: ballot.c and doubt.c. */
 #include "client/lib/kv/key_op.h"
 
 #include "client/lib/kv/lifetime.h"
@@ -174,7 +174,8 @@ static void transition_to_preparing(struct client *client, struct key_op *key_op
 static void on_ballot_lost(struct client *client, struct key_op *key_op, struct kho_now now)
 {
     doubt_note_ballot_end(key_op);
-    /* Read at once, because the verdict is lost once the key has been written twice more. */
+    /* If a replica may have stored the proposal, a read must show whether it was applied. It begins
+     * at once, because the verdict is lost once the key has been written twice more. */
     if (ballot_of(key_op)->kind == BALLOT_WRITE && key_op_needs_verdict(key_op))
         transition_to_reading(client, key_op, now);
     else

@@ -156,7 +156,7 @@ struct session {
      * and PROBE frames not yet repeated, in sending order. `latency` has the response times of each
      * kind. `hedge_wait_ns` is when to try again after the hedge budget ran out. */
     struct queue unhedged[REPLICA_OP_KINDS];
-    struct queue unhedged_large; /* late frames that are hedged only if the node is silent */
+    struct queue unhedged_large; /* frames that get more time, for large values */
     struct latency latency[REPLICA_OP_KINDS];
     uint64_t hedge_wait_ns;
     /* Until this time, reads prefer other replicas, because this one is slow. */

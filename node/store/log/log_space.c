@@ -192,8 +192,9 @@ struct prealloc_pace log_prealloc_pace(const struct log *log, uint64_t size, str
     if (log->position >= 7 * eighth || ready_lacks_space(log))
         return (struct prealloc_pace){.at_once = true};
     if (now.mono_ns >= log_idle_from_ns(log))
-        return (struct prealloc_pace){.zeroed_bytes = size,
-                                      .at_once = log->commit_bytes_mean >= LARGE_COMMIT_BYTES};
+        return log->commit_bytes_mean >= LARGE_COMMIT_BYTES
+                   ? (struct prealloc_pace){.unzeroed = true}
+                   : (struct prealloc_pace){.zeroed_bytes = size};
     /* The work is spread over the time in which the log fills the current segment from 1/8 to
      * 13/16. Small commits advance the zeros, and large ones advance the clearing. */
     uint64_t used = log->position - kho_min(log->position, eighth), span = eighth * 11 / 2;

@@ -228,12 +228,13 @@ static void continue_zeroing(struct prealloc *prealloc, struct kho_now now)
 {
     const struct prealloc_pace *pace = &prealloc->pace;
     bool left_as_is = KHO_MUTATION(recycled_not_zeroed) && prealloc->recycled_id != 0;
-    bool unwritten = !pace->at_once && prealloc->zeroed < prealloc->size && !left_as_is;
+    bool finishing = pace->at_once || pace->unzeroed;
+    bool unwritten = !finishing && prealloc->zeroed < prealloc->size && !left_as_is;
     bool stale = prealloc->zeroed < prealloc->stale_end && !left_as_is;
     prealloc->waiting = false;
     if (unwritten && prealloc->zeroed < pace->zeroed_bytes)
         start_step(prealloc, STEP_ZERO, OP_WRITE);
-    else if (stale && (pace->at_once || prealloc->size - prealloc->stale_end < pace->cleared_bytes))
+    else if (stale && (finishing || prealloc->size - prealloc->stale_end < pace->cleared_bytes))
         start_step(prealloc, STEP_CLEAR, OP_ALLOCATE);
     else if (!unwritten && prealloc->shared->map.bytes != NULL)
         header_write(prealloc, now);

@@ -35,7 +35,8 @@ enum { PREALLOC_CHUNK = 256 << 10 };
 struct prealloc_pace {
     uint64_t zeroed_bytes;  /* overwritten with zeros, from the start of the file */
     uint64_t cleared_bytes; /* cleared, from the end of a reused file */
-    bool at_once;           /* the segment is finished now, without further zeros */
+    bool at_once;           /* the segment is needed now, so no more zeros are written */
+    bool unzeroed;          /* the same, but only until the next pace is set */
 };
 
 struct prealloc {

@@ -11,13 +11,19 @@
 
 enum {
     CONTENDER_TIMEOUT_MS = 2000, /* more than the longest pause of a client with a position */
-    CONTENDER_SLACK_WRITES = 4   /* differences of fewer writes are insignificant */
+    CONTENDER_IDLE_MS = 250,   /* after this time without a request, another key may take a queue */
+    CONTENDER_SLACK_WRITES = 4 /* differences of fewer writes are insignificant */
 };
 
-static struct contender_queue *queue_for(struct contenders *contenders, uint64_t key)
+static struct contender_queue *queue_for(struct contenders *contenders, struct contended_key key)
 {
-    uint64_t state = key ^ contenders->seed;
+    uint64_t state = key.hash ^ contenders->seed;
     return &contenders->queues[kho_splitmix(&state) % CONTENDER_QUEUES];
+}
+
+static bool queue_serves(const struct contender_queue *queue, struct contended_key key)
+{
+    return queue->key.hash == key.hash && queue->key.collection == key.collection;
 }
 
 static uint32_t ballot_hash(struct version ballot)
@@ -38,7 +44,7 @@ static uint32_t queue_find(struct contender_queue *queue, const struct contender
     return at;
 }
 
-/* Returns true unless the contender has been absent for more writes than there are contenders. */
+/* Returns true unless the contender has been absent for well over one round of the queue. */
 static bool contender_is_expected(const struct contender_queue *queue,
                                   const struct contender *contender)
 {
@@ -59,7 +65,7 @@ bool contenders_give_way(struct contenders *contenders, const struct contender_r
                          uint32_t limit_ms)
 {
     struct contender_queue *queue = queue_for(contenders, request->key);
-    if (queue->key != request->key)
+    if (!queue_serves(queue, request->key))
         return false;
     uint32_t at = queue_find(queue, request);
     uint16_t own = at < queue->count ? (uint16_t)(queue->writes - queue->contenders[at].joined) : 0;
@@ -71,7 +77,7 @@ bool contenders_give_way(struct contenders *contenders, const struct contender_r
         queue->giving_way = true;
         if (request->now_ms - queue->giving_way_ms < limit_ms)
             return true;
-        ahead->due = false; /* it has missed its turn */
+        ahead->joined = ahead->seen_at; /* it has missed its turn, and loses its seniority */
     }
     return false;
 }
@@ -80,12 +86,14 @@ uint8_t contenders_note_request(struct contenders *contenders,
                                 const struct contender_request *request, bool lost)
 {
     struct contender_queue *queue = queue_for(contenders, request->key);
-    if (queue->key != request->key && !lost)
+    if (!queue_serves(queue, request->key) && !lost)
         return 0;
+    if (!queue_serves(queue, request->key) && request->now_ms - queue->seen_ms > CONTENDER_IDLE_MS)
+        queue->count = 0;
     uint32_t at = queue_find(queue, request);
     if (queue->count == 0)
         queue->key = request->key;
-    if (queue->key != request->key || (at == queue->count && !lost))
+    if (!queue_serves(queue, request->key) || (at == queue->count && !lost))
         return 0;
     if (at == CONTENDERS_PER_KEY)
         return CONTENDERS_PER_KEY;
@@ -95,7 +103,7 @@ uint8_t contenders_note_request(struct contenders *contenders,
         queue->count++;
     }
     own->ballot = ballot_hash(request->ballot);
-    own->seen_ms = request->now_ms;
+    own->seen_ms = queue->seen_ms = request->now_ms;
     own->seen_at = queue->writes;
     uint8_t position = 1;
     for (const struct contender *ahead = queue->contenders; ahead < own; ahead++)
@@ -104,16 +112,17 @@ uint8_t contenders_note_request(struct contenders *contenders,
     return position;
 }
 
-void contenders_note_write(struct contenders *contenders, uint64_t key, struct version ballot)
+void contenders_note_write(struct contenders *contenders, struct contended_key key,
+                           struct version ballot, bool accepted)
 {
     struct contender_queue *queue = queue_for(contenders, key);
     uint16_t kept = 0;
-    if (queue->key != key)
+    if (!queue_serves(queue, key))
         return;
     for (uint32_t i = 0; i < queue->count; i++)
         if (queue->contenders[i].ballot != ballot_hash(ballot))
             queue->contenders[kept++] = queue->contenders[i];
     queue->count = kept;
-    queue->writes++;
-    queue->giving_way = false;
+    queue->writes += accepted;
+    queue->giving_way &= !accepted;
 }

@@ -4,13 +4,19 @@
  * is. Its seniority is the number of writes that have passed it. If the key is free, but a much
  * more senior writer is expected back, a writer must give way for a short time.
  *
- * This affects only progress. Writers for which there is no room back off at random. */
+ * This affects only progress. If a key finds no free queue, its writers back off at random. */
 #ifndef KHO_NODE_STORE_STATE_CONTENDERS_H
 #define KHO_NODE_STORE_STATE_CONTENDERS_H
 
 #include <internal/proto/version.h>
 
 enum { CONTENDER_QUEUES = 16, CONTENDERS_PER_KEY = 64 };
+
+/* A client supplies the hash, so the collection keeps it out of other services' queues (R11). */
+struct contended_key {
+    uint64_t hash;
+    uint32_t collection;
+};
 
 /* Times are in monotonic milliseconds. They and the counts of writes may wrap around. */
 struct contender {
@@ -22,7 +28,8 @@ struct contender {
 };
 
 struct contender_queue {
-    uint64_t key;
+    struct contended_key key;
+    uint32_t seen_ms; /* when a contender has last asked */
     uint16_t count, writes;
     bool giving_way; /* a writer has given way since the last write, first at `giving_way_ms` */
     uint32_t giving_way_ms;
@@ -37,7 +44,7 @@ struct contenders {
 
 /* A request for a promise. */
 struct contender_request {
-    uint64_t key;   /* a hash of the collection and the key */
+    struct contended_key key;
     int32_t client; /* a client runs only one ballot per key at a time */
     struct version ballot;
     uint32_t now_ms;
@@ -51,7 +58,9 @@ bool contenders_give_way(struct contenders *contenders, const struct contender_r
  * client's position, from 1, or 0 if it has none. */
 uint8_t contenders_note_request(struct contenders *contenders,
                                 const struct contender_request *request, bool lost);
-/* Notes the arrival of a write, whose client leaves the queue. */
-void contenders_note_write(struct contenders *contenders, uint64_t key, struct version ballot);
+/* Notes the arrival of a write, whose client leaves the queue. Only an `accepted` write passes the
+ * others. */
+void contenders_note_write(struct contenders *contenders, struct contended_key key,
+                           struct version ballot, bool accepted);
 
 #endif

@@ -193,6 +193,31 @@ static void test_large_values(void **state)
     story_end(s);
 }
 
+/* A node whose disk hangs still answers probes, but does not keep a large value waiting for long.
+ */
+static void test_large_value_on_a_hung_disk(void **state)
+{
+    struct call_result gets[NODES];
+    (void)state;
+    begin_warm(50, 0);
+    story_put(s, "large", text(KHO_FRAME_MAX, false));
+    assert_int_equal(story_call(s, CLIENT_GET, "large", NULL).status, 0);
+    story_put(s, "cold", text(2 * KHO_FRAME_MAX, false));
+    story_flush(s);
+    vdisk_faults(s->nodes[0].disk)->hung_until_ns = s->sim.now_ns + 3 * SIM_S;
+    FOR_NODES (node, ALL_NODES) {
+        story_submit(s, &gets[node], CLIENT_GET, "cold", NULL, 0);
+        story_run_ms(s, 1);
+    }
+    for (unsigned i = 0; i < 300; i++)
+        assert_int_equal(story_call(s, CLIENT_STAT, "absent", NULL).status, KHO_ENOTFOUND);
+    FOR_NODES (node, ALL_NODES) {
+        assert_true(gets[node].done);
+        assert_int_equal(story_outcome(s, &gets[node]).status, 0);
+    }
+    story_end(s);
+}
+
 /* One intact value is enough. */
 static void test_last_value(void **state)
 {
@@ -206,11 +231,16 @@ static void test_last_value(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(test_queries_a_majority), cmocka_unit_test(test_near),
-        cmocka_unit_test(test_slow_node),          cmocka_unit_test(test_hedging_disabled),
-        cmocka_unit_test(test_votes_differ),       cmocka_unit_test(test_no_vote),
-        cmocka_unit_test(test_all_suspect),        cmocka_unit_test(test_last_value),
+        cmocka_unit_test(test_queries_a_majority),
+        cmocka_unit_test(test_near),
+        cmocka_unit_test(test_slow_node),
+        cmocka_unit_test(test_hedging_disabled),
+        cmocka_unit_test(test_votes_differ),
+        cmocka_unit_test(test_no_vote),
+        cmocka_unit_test(test_all_suspect),
+        cmocka_unit_test(test_last_value),
         cmocka_unit_test(test_large_values),
+        cmocka_unit_test(test_large_value_on_a_hung_disk),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -11,6 +11,9 @@
  * all that the replicas reported. Once a replica has refused, the key op limits its wait for a slow
  * replica, because the other replicas may accept a new ballot.
  *
+ * Replicas remember the order in which they have refused the writers of a key, and tell each its
+ * position. The pause then follows from that, so that the writers take turns.
+ *
  * The first ballot for a generated key is unprepared: its record is proposed at once (R8.10).
  *
  * In an attested rewrite, the replicas sign their promises, and the proposal carries them
@@ -31,9 +34,10 @@
  * the time from the first loss to the deadline, or after BALLOT_BACKOFF_HALVING_NS if shorter. */
 #define BALLOT_BACKOFF_ROUND_TRIPS 16u
 #define BALLOT_BACKOFF_HALVING_NS  (1000 * CLIENT_MS_NS)
-#define BALLOT_QUEUED_PAUSE_MAX_NS                                                                 \
-    (800 * CLIENT_MS_NS) /* the nodes forget a contender after 2 s                                 \
-                          */
+/* The nodes forget a contender after 2 s. */
+#define BALLOT_QUEUED_PAUSE_MAX_NS (800 * CLIENT_MS_NS)
+/* A write whose condition seems false has little to wait for, so this limits its position. */
+#define BALLOT_READING_POSITION_MAX 16u
 /* After a replica has refused a proposal, the extra time to wait for replicas that promised. */
 #define BALLOT_COMMIT_WAIT_NS (1000 * CLIENT_MS_NS)
 
@@ -431,7 +435,10 @@ static uint64_t ballot_queued_pause_ns(struct client *client, const struct key_o
     if (advanced > 2) /* the limit keeps one stall from causing the next */
         per_write_ns = kho_min((now.mono_ns - ballot->first_loss_ns) / advanced,
                                8 * kho_max(ballot->fastest_ns, BALLOT_BACKOFF_MIN_NS));
-    uint64_t queued_ns = (kho_max(ballot->position, 2) - 2) * per_write_ns * 3 / 4;
+    uint64_t position = writer_of(key_op)->must_read
+                            ? kho_min(ballot->position, BALLOT_READING_POSITION_MAX)
+                            : ballot->position;
+    uint64_t queued_ns = (kho_max(position, 2) - 2) * per_write_ns * 3 / 4;
     uint64_t stalled_ns =
         kho_min((now.mono_ns - ballot->passed_ns) / 2, proposer_patience_ns(proposer_of(key_op)));
     uint64_t left_ns = kho_max(key_op->call->call.deadline_ns, now.mono_ns) - now.mono_ns;

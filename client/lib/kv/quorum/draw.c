@@ -237,7 +237,8 @@ void draw_note_loss(const struct client *client, struct key_op *key_op, struct k
 {
     struct ballot *ballot = ballot_of(key_op);
     uint64_t took_ns = now.mono_ns - kho_min(ballot->drawn_ns, now.mono_ns);
-    /* One slow round is no reason to put a contended key's versions ahead of everybody's clock. */
+    /* One slow round is no reason to put a contended key's versions ahead of everybody's clock.
+     * `fastest_ns` covers the earlier losses, and is zero at the first. */
     if (ballot->position != 0)
         took_ns = kho_min(took_ns, 2 * (uint64_t)ballot->fastest_ns);
     if (ballot->contention == BALLOT_OVERTAKEN && took_ns > PROPOSER_PATIENCE_NS)

@@ -16,19 +16,21 @@
  * while.
  *
  * A large value always takes longer than that threshold, and reading it twice is expensive. A read
- * that may return one is therefore hedged only if the node is silent.
+ * that may return one is therefore hedged only if the node is silent, or if nothing of it has
+ * arrived after HEDGE_LARGE_FACTOR times hedge_ms, as with a stalled disk.
  *
  * Nothing here can fail. If no other replica is reachable, a hedge sends nothing. */
 #include "client/lib/kv/quorum/hedge.h"
 
 #include "client/lib/kv/quorum/read.h"
 
-#define HEDGE_AFTER_MIN   CLIENT_MS_NS
-#define HEDGE_COST        20u
-#define HEDGE_BURST_MAX   512u
-#define HEDGE_SLOW_FACTOR 4u
-#define HEDGE_SLOW_NS     (2000 * CLIENT_MS_NS)   /* how long a slow node is avoided */
-#define HEDGE_LARGE_NS    (600000 * CLIENT_MS_NS) /* how long more large values are expected */
+#define HEDGE_AFTER_MIN    CLIENT_MS_NS
+#define HEDGE_COST         20u
+#define HEDGE_BURST_MAX    512u
+#define HEDGE_SLOW_FACTOR  4u
+#define HEDGE_LARGE_FACTOR 10u
+#define HEDGE_SLOW_NS      (2000 * CLIENT_MS_NS)   /* how long a slow node is avoided */
+#define HEDGE_LARGE_NS     (600000 * CLIENT_MS_NS) /* how long more large values are expected */
 
 static const enum replica_op_kind hedge_kinds[] = {REPLICA_OP_READ, REPLICA_OP_PROBE};
 
@@ -175,7 +177,8 @@ static bool hedge_frame(struct client *client, struct request_frame *frame, bool
         struct replica_op *replica_op = frame->replica_ops[frame->hedged];
         if (!hedge_helps(replica_op))
             continue;
-        if (!silent && hedge_may_be_large(client, replica_op, now)) {
+        if (!silent && now.mono_ns - frame->sent_ns < HEDGE_LARGE_FACTOR * client->hedge_ns &&
+            hedge_may_be_large(client, replica_op, now)) {
             queue_remove(&frame->unhedged);
             queue_push(&frame->session->unhedged_large, &frame->unhedged);
             return true;
@@ -206,6 +209,33 @@ bool hedge_must_move_reads(const struct client *client, const struct session *se
            now.mono_ns - session->waiting_since_ns >= client->hedge_ns;
 }
 
+/* Returns when the oldest frame of a list has waited for `after_ns`, or CLIENT_NEVER. */
+static uint64_t hedge_due_ns(const struct queue *unhedged, uint64_t after_ns)
+{
+    if (queue_empty(unhedged))
+        return CLIENT_NEVER;
+    return KHO_CONTAINER_OF(unhedged->next, struct request_frame, unhedged)->sent_ns + after_ns;
+}
+
+/* Hedges the frames of a list that have waited for `after_ns`, while the budget lasts. */
+static void hedge_list(struct client *client, struct queue *unhedged, uint64_t after_ns,
+                       bool silent, struct kho_now now)
+{
+    while (hedge_due_ns(unhedged, after_ns) <= now.mono_ns) {
+        struct request_frame *frame =
+            KHO_CONTAINER_OF(unhedged->next, struct request_frame, unhedged);
+        if (frame->large_replica_op != NULL && !silent) { /* a large value is arriving */
+            frame->sent_ns = now.mono_ns;
+            queue_remove(&frame->unhedged);
+            queue_push(&frame->session->unhedged_large, &frame->unhedged);
+        } else if (!hedge_frame(client, frame, silent, now)) {
+            frame->session->hedge_wait_ns =
+                now.mono_ns + hedge_after(client, (enum replica_op_kind)frame->kind);
+            return;
+        }
+    }
+}
+
 void hedge_session(struct client *client, struct session *session, struct kho_now now)
 {
     if (!hedge_possible(client, session))
@@ -213,39 +243,21 @@ void hedge_session(struct client *client, struct session *session, struct kho_no
     bool silent = now.mono_ns - session->waiting_since_ns >= client->hedge_ns;
     if (!silent && now.mono_ns < session->hedge_wait_ns)
         return;
-    while (silent && !queue_empty(&session->unhedged_large))
-        hedge_frame(client,
-                    KHO_CONTAINER_OF(session->unhedged_large.next, struct request_frame, unhedged),
-                    true, now);
-    for (size_t i = 0; i < KHO_COUNT_OF(hedge_kinds); i++) {
-        struct queue *unhedged = &session->unhedged[hedge_kinds[i]];
-        uint64_t after = hedge_after(client, hedge_kinds[i]);
-        while (!queue_empty(unhedged)) {
-            struct request_frame *frame =
-                KHO_CONTAINER_OF(unhedged->next, struct request_frame, unhedged);
-            if (now.mono_ns - frame->sent_ns < after)
-                break;
-            if (!hedge_frame(client, frame, silent, now)) {
-                session->hedge_wait_ns = now.mono_ns + kho_max(after, HEDGE_AFTER_MIN);
-                return;
-            }
-        }
-    }
+    for (size_t i = 0; i < KHO_COUNT_OF(hedge_kinds); i++)
+        hedge_list(client, &session->unhedged[hedge_kinds[i]], hedge_after(client, hedge_kinds[i]),
+                   silent, now);
+    hedge_list(client, &session->unhedged_large, silent ? 0 : HEDGE_LARGE_FACTOR * client->hedge_ns,
+               silent, now);
 }
 
 uint64_t hedge_deadline(const struct client *client, const struct session *session)
 {
-    uint64_t at = CLIENT_NEVER;
     if (!hedge_possible(client, session))
-        return at;
-    for (size_t i = 0; i < KHO_COUNT_OF(hedge_kinds); i++) {
-        const struct queue *unhedged = &session->unhedged[hedge_kinds[i]];
-        if (queue_empty(unhedged))
-            continue;
-        const struct request_frame *oldest =
-            KHO_CONTAINER_OF(unhedged->next, struct request_frame, unhedged);
-        at = kho_min(at, oldest->sent_ns + hedge_after(client, hedge_kinds[i]));
-    }
+        return CLIENT_NEVER;
+    uint64_t at = hedge_due_ns(&session->unhedged_large, HEDGE_LARGE_FACTOR * client->hedge_ns);
+    for (size_t i = 0; i < KHO_COUNT_OF(hedge_kinds); i++)
+        at = kho_min(at, hedge_due_ns(&session->unhedged[hedge_kinds[i]],
+                                      hedge_after(client, hedge_kinds[i])));
     uint64_t silent_at = session->waiting_since_ns + client->hedge_ns;
     if (at != CLIENT_NEVER)
         at = kho_max(at, kho_min(session->hedge_wait_ns, silent_at));

@@ -190,20 +190,23 @@ static void large_table_uses_huge_pages(void **state)
 static void test_giving_way(void **state)
 {
     static struct contenders contenders;
-    struct contender_request loser = {.key = 7, .client = 1, .ballot = {1, 0}};
-    struct contender_request winner = {.key = 7, .client = 2, .ballot = {2, 0}};
+    struct contender_request loser = {.key = {7, 1}, .client = 1, .ballot = {1, 0}};
+    struct contender_request winner = {.key = {7, 1}, .client = 2, .ballot = {2, 0}};
     (void)state;
     for (unsigned writes = 0; writes < 4; writes++) {
         assert_int_equal(contenders_note_request(&contenders, &loser, true), 1);
         assert_false(contenders_give_way(&contenders, &winner, 40));
         assert_int_equal(contenders_note_request(&contenders, &winner, true), 2);
-        contenders_note_write(&contenders, 7, winner.ballot);
+        contenders_note_write(&contenders, winner.key, winner.ballot, true);
     }
     contenders_note_request(&contenders, &loser, true);
     assert_false(contenders_give_way(&contenders, &loser, 40));
+    const struct contender_request stranger = {.key = {7, 2}, .client = 3};
+    assert_false(contenders_give_way(&contenders, &stranger, 40));
     for (; winner.now_ms <= 40; winner.now_ms++)
         assert_int_equal(contenders_give_way(&contenders, &winner, 40), winner.now_ms < 40);
-    contenders_note_write(&contenders, 7, winner.ballot);
+    contenders_note_write(&contenders, winner.key, winner.ballot, true);
+    contenders_note_request(&contenders, &loser, true);
     assert_false(contenders_give_way(&contenders, &winner, 40));
     winner.now_ms = 2000;
     assert_int_equal(contenders_note_request(&contenders, &winner, true), 1);
