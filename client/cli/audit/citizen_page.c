@@ -21,7 +21,7 @@ static const char STYLE[] =
     "h1{font-size:1.6em}h2{font-size:1.15em;margin:1.8em 0 .2em;break-after:avoid}"
     "p{margin:.4em 0}table{width:100%;border-collapse:collapse;table-layout:fixed;font-size:.92em}"
     "th,td{border:1px solid #999;padding:.3em .5em;text-align:left;vertical-align:top}"
-    "th{background:#eee}th:nth-child(-n+3){width:17%}tr{break-inside:avoid}"
+    "th{background:#eee}th:nth-child(-n+4){width:13%}tr{break-inside:avoid}"
     "@media screen{section{overflow-x:auto}table{min-width:44em}}"
     "@page{size:A4;margin:16mm}@media print{body{margin:0;padding:0;font-size:10pt}}";
 
@@ -77,6 +77,9 @@ static void row_print(const struct page *page, const struct access *access)
     char *deeds =
         access_describe(access, page->language, time_text(page, access->until_ms, &until));
     printf("<tr><td>%s", time_text(page, access->time_ms, &time));
+    const char *name = search_given_name(page->search, access->collection);
+    fputs("<td>", stdout);
+    escaped_print(name != NULL ? name : SAY(page, "all", "tất cả"));
     cell_print(page, sender.name.text, false);
     if (strcmp(sender.role, kho_role_name(KHO_ROLE_ADMIN)) == 0)
         printf(" (%s)", SAY(page, "administrator", "quản trị viên"));
@@ -115,8 +118,9 @@ static void section_print(const struct page *page, enum access_section section)
             continue;
         if (rows++ == 0)
             printf("<table><thead><tr>%s<tbody>\n",
-                   SAY(page, "<th>Time<th>Service<th>Purpose<th>Official and case<th>What it did",
-                       "<th>Thời điểm<th>Bên truy cập<th>Mục đích<th>Cán bộ, hồ sơ<th>Thao tác"));
+                   SAY(page, "<th>Time<th>Collection<th>Service<th>Purpose<th>Official and case<th>What it did",
+                       "<th>Thời điểm<th>Tập dữ liệu<th>Bên truy cập"
+"<th>Mục đích<th>Cán bộ, hồ sơ<th>Thao tác"));
         row_print(page, access);
     }
     printf("%s</section>\n", rows > 0 ? "</table>"
@@ -202,7 +206,22 @@ static void limits_print(const struct page *page, uint64_t complete_ms)
     puts("</ul></section>");
 }
 
-void citizen_page_print(const struct search *search, const char *key, enum language language)
+/* Prints what was searched, so that the reader does not take the page for all of their data. */
+static void scope_print(const struct page *page, bool group)
+{
+    printf("<p>%s: <b>", SAY(page, "Collections of data", "Các tập dữ liệu được tra cứu"));
+    for (size_t i = 0; i < page->search->name_count; i++) {
+        fputs(i > 0 ? ", " : "", stdout);
+        escaped_print(page->search->names[i]);
+    }
+    printf("</b>. %s\n", SAY(page, "This page does not cover your data in any other collection.",
+                             "Trang này không bao gồm dữ liệu của Ông/Bà trong các tập dữ liệu khác."));
+    if (!group)
+        puts(SAY(page, "It covers only the records that have exactly this identifier.",
+                 "Chỉ những bản ghi có đúng mã này được tra cứu."));
+}
+
+void citizen_page_print(const struct search *search, const char *key, bool group, enum language language)
 {
     time_t now = time(NULL);
     struct tm local;
@@ -219,7 +238,9 @@ void citizen_page_print(const struct search *search, const char *key, enum langu
            "<title>%s</title>\n<style>%s</style>\n<header><h1>%s</h1>\n<p>%s: <b>",
            SAY(&page, "en", "vi"), title, STYLE, title, SAY(&page, "Identifier", "Mã tra cứu"));
     escaped_print(key);
-    printf("</b>\n<p>%s: ", SAY(&page, "Period", "Khoảng thời gian"));
+    puts("</b>");
+    scope_print(&page, group);
+    printf("<p>%s: ", SAY(&page, "Period", "Khoảng thời gian"));
     uint64_t from_ms = kho_max(search->period.from_ms, search->head.expired_ms);
     uint64_t until_ms =
         kho_min(search->period.until_ms, complete_ms != 0 ? complete_ms : search->head.time_ms);

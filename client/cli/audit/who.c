@@ -179,7 +179,7 @@ static void event_print(const struct search *search, const struct access *event)
                   bytes_escape(event->text->data, event->text->len, &text));
 }
 
-static void unaudited_print(const struct unaudited_period *off)
+static void unaudited_print(const struct search *search, const struct unaudited_period *off)
 {
     struct small_text time;
     char from[48] = "the start", until[48] = "onwards";
@@ -187,8 +187,9 @@ static void unaudited_print(const struct unaudited_period *off)
         snprintf(from, sizeof from, "%s UTC", utc_text(off->from_ms, &time));
     if (off->until_ms != UINT64_MAX)
         snprintf(until, sizeof until, "to %s UTC", utc_text(off->until_ms, &time));
-    print_wrapped(stdout, 0, 2, "According to the archived maps, auditing was off from %s %s.",
-                  from, until);
+    print_wrapped(stdout, 0, 2,
+                  "According to the archived maps, auditing was off from %s %s in %s.", from, until,
+                  search_given_name(search, off->collection));
 }
 
 static void result_print(const struct search *search)
@@ -204,7 +205,7 @@ static void result_print(const struct search *search)
     if (search->note_count > 0 || search->unaudited_count > 0)
         puts("\nAccesses are missing for as long as the collection's auditing was off:");
     for (size_t i = 0; i < search->unaudited_count; i++)
-        unaudited_print(&search->unaudited[i]);
+        unaudited_print(search, &search->unaudited[i]);
     for (size_t i = 0; i < search->note_count; i++)
         event_print(search, &search->notes[i]);
 }
@@ -245,13 +246,19 @@ static bool time_option(const struct args *args, const char *name, bool last, ui
                      name, text);
 }
 
-/* Adds the key or the group of the command line to the search. Returns an exit code. */
-static int targets_add(struct search *search, const struct args *args)
+/* Adds the key or the group of the command line to the search, in one collection. Returns an exit
+ * code. */
+static int target_add(struct search *search, const struct args *args, const char *collection)
 {
-    const char *collection = args->words[1], *group = args_text(args, "group");
+    const char *group = args_text(args, "group");
     const char *argument = group != NULL ? group : args->words[2];
     uint8_t uuid[UUID_SIZE];
     struct input key;
+    if (args_flag(args, "html") && strncmp(collection, "kho.", strlen("kho.")) == 0)
+        return report_error(OPS_EUSAGE,
+                            "a citizen's page must not name the internal collection %s; give the "
+                            "collection that it belongs to",
+                            collection);
     int code = input_key(args, argument, &key);
     if (code != EXIT_OK)
         return code;
@@ -271,10 +278,20 @@ static int targets_add(struct search *search, const struct args *args)
                             collection);
     if (status != 0)
         return report_error(status,
-                            "no map in the archive has a collection named %s; 'kho audit "
-                            "events' shows when collections were created",
+                            "no map in the archive has a collection named '%s'; check the name, "
+                            "or run 'kho audit collect' if the collection is new",
                             collection);
     return EXIT_OK;
+}
+
+static int targets_add(struct search *search, const struct args *args)
+{
+    char *names = abort_if_null(strdup(args->words[1]));
+    int code = EXIT_OK;
+    for (char *rest = names; rest != NULL && code == EXIT_OK;)
+        code = target_add(search, args, strsep(&rest, ","));
+    free(names);
+    return code;
 }
 
 /* Returns the language that --lang names, or LANGUAGES if it is unknown. */
@@ -294,7 +311,7 @@ static int search_report(struct search *search, const struct args *args)
     else if (!search->events && args_flag(args, "html"))
         citizen_page_print(search,
                            args_flag(args, "group") ? args_text(args, "group") : args->words[2],
-                           language_of(args));
+                           args_flag(args, "group"), language_of(args));
     else
         result_print(search);
     fflush(stdout);
@@ -364,12 +381,13 @@ static const struct option_spec who_options[] = {
 
 const struct command command_audit_who = {
     .words = "audit who",
-    .arguments = "DIR COLLECTION [KEY]",
+    .arguments = "DIR COLLECTIONS [KEY]",
     .summary = "Show who has accessed a record, when and why.",
     .details =
         "Searches the archive of 'kho audit collect', and needs neither a cluster nor a "
-        "certificate. COLLECTION may be a former name. Its predecessors and its legal holds are "
-        "searched too. Each call is one line, in one of three lists:\n"
+        "certificate. COLLECTIONS has current or former names, separated by commas. Their "
+        "predecessors and legal holds are searched too. Each call is one line, in one of three "
+        "lists:\n"
         "Direct\tThe call has named the key or its group, or has listed only a small range.\n"
         "Bulk\tAn export, a feed, a backup or a mirror has covered much of the collection.\n"
         "Maintenance\tAn admin's repair, verification or expiry pass has covered the key.\n\n"
@@ -379,7 +397,7 @@ const struct command command_audit_who = {
         "lines say how recent the archive is, and which gaps it has in the period. The command "
         "checks no signatures, so run 'kho audit verify' before you rely on its answer.",
     .examples = "kho audit who /var/lib/kho-audit people 001099012345/id\n"
-                "kho audit who /var/lib/kho-audit people --group 001099012345 --html >page.html",
+                "kho audit who audit people,scans --group 001099012345 --html >page.html",
     .options = who_options,
     .run = who_run,
 };

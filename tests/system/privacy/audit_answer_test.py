@@ -111,7 +111,7 @@ def test_a_read_that_poses_as_a_feed_needs_list_and_is_on_the_page(site):
     assert [(row["service"], row["action"]) for row in answer["accesses"]] == [("civil", "wrote"), ("reader", "refused_read")]
     assert [(row["service"], row["action"]) for row in answer["bulk"]] == [("civil", "read")]
     page = run(KHO, "audit", "who", "audit", "people", KEY, "--html", "--lang", "en").out.decode()
-    assert re.search(r"may still have been aimed at it.*<tr><td>\d{4}-\d\d-\d\d \d\d:\d\d:\d\d<td>civil<td>[^\n]*<td>read",
+    assert re.search(r"may still have been aimed at it.*<tr><td>\d{4}-\d\d-\d\d \d\d:\d\d:\d\d<td>people<td>civil<td>[^\n]*<td>read",
                      page, re.DOTALL), page
 
 
@@ -153,6 +153,28 @@ def test_blocking_calls_keep_their_actors_and_their_order(site):
 def test_invalid_actor_is_refused(actor):
     text = run(KHO, "--cluster", "127.0.0.1:1", "get", "people", KEY, "--actor", actor, expect=2).text
     assert "at most 255 bytes of UTF-8" in " ".join(text.split())
+
+
+def test_page_covers_the_named_collections_and_says_so(site):
+    for name in "convictions", "permits":
+        site.kho("collection", "create", name, "--separator", "/")
+    site.kho("collection", "create", "plain")
+    for name in "people", "convictions", "permits":
+        site.kho("put", name, KEY, VALUE, "--actor", "clerk of " + name)
+    collect(site)
+
+    def page(names, *words, expect=0):
+        return run(KHO, "audit", "who", "audit", names, "--html", *words, expect=expect).text
+
+    for language, others in ("en", "not cover your data in any other collection"), ("vi", "các tập dữ liệu khác"):
+        text = page("people,convictions,people", "--group", CITIZEN, "--lang", language)
+        assert "<b>people, convictions</b>" in text and others in text and "permits" not in text
+        assert re.findall(r"<tr><td>[^<]*<td>(\w+).*clerk of (\w+)<td>[^(\n]*$", text, re.M) == [
+            ("people", "people"), ("convictions", "convictions")]
+        assert "exactly this identifier" not in text
+    assert "exactly this identifier" in page("people", KEY, "--lang", "en")
+    for names, code in ("people,plain", 2), ("people,kho.hold.1", 2), ("people,absent", 7), ("people,", 7):
+        assert "<html" not in page(names, "--group", CITIZEN, expect=code)
 
 
 def test_page_for_the_citizen(site, settings):

@@ -34,6 +34,7 @@ enum { DAMAGED_VOLUMES_MAX = 1000 };
  * to `last`. An object's chunks may have any from `from` to `to`, which are otherwise the same. */
 struct search_target {
     const struct known_collection *known;
+    const char *given_name;
     uint32_t collection, tag;
     uint16_t partition;
     struct key_fingerprint first, last, from, to;
@@ -101,6 +102,19 @@ static bool is_related(const struct maps *maps, const struct known_collection *c
     return false;
 }
 
+/* Adds a name to search->names, and returns that copy of it. A map must have the name. */
+static const char *name_add(struct search *search, const char *name)
+{
+    const struct known_collection *known = search->maps.collections;
+    for (size_t i = 0; i < search->name_count; i++)
+        if (strcmp(search->names[i], name) == 0)
+            return search->names[i];
+    while (strcmp(known->name, name) != 0)
+        known++;
+    *ARRAY_PUSH(search->names, search->name_count) = known->name;
+    return known->name;
+}
+
 int search_add(struct search *search, const char *collection, struct crypto_bytes key, bool group)
 {
     int status = KHO_ENOCOLLECTION;
@@ -125,6 +139,7 @@ int search_add(struct search *search, const char *collection, struct crypto_byte
         struct search_target *target = &search->targets[at];
         if (target->known == NULL || strcmp(target->known->name, collection) != 0)
             target->known = known;
+        target->given_name = name_add(search, collection);
         search->wanted[target->partition] = search->wanted[BUCKET_WIDE] = true;
         witnesses_choose(search, known->scheme.partitions);
         status = 0;
@@ -137,6 +152,14 @@ const struct known_collection *search_collection(const struct search *search, ui
     for (size_t i = 0; i < search->target_count; i++)
         if (search->targets[i].collection == id)
             return search->targets[i].known;
+    return NULL;
+}
+
+const char *search_given_name(const struct search *search, uint32_t id)
+{
+    for (size_t i = 0; i < search->target_count; i++)
+        if (search->targets[i].collection == id)
+            return search->targets[i].given_name;
     return NULL;
 }
 
@@ -567,6 +590,7 @@ void search_fini(struct search *search)
     free(search->notes);
     free(search->unaudited);
     free(search->gaps);
+    free(search->names);
     free(search->targets);
     free(search->candidates);
     tdestroy(search->texts, free);

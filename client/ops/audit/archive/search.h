@@ -13,6 +13,8 @@ struct search {
     bool events; /* find the events too */
 
     /* The results. */
+    const char **names; /* the collections that search_add() was given, each once */
+    size_t name_count;
     struct checkpoint head;
     struct access *accesses; /* merged, and sorted by time */
     size_t access_count;
@@ -52,6 +54,8 @@ void search_run(struct search *search);
 /* Returns what the archive knows of a searched collection, under the name that was given to
  * search_add() if it has had that. Returns NULL for KHO_ALL. */
 const struct known_collection *search_collection(const struct search *search, uint32_t id);
+/* Returns the one of `names` through which a collection is searched, or NULL for KHO_ALL. */
+const char *search_given_name(const struct search *search, uint32_t id);
 /* Returns true if a whole word or number of the text is the case id of a hold in the archive. */
 bool search_reveals_case(const struct search *search, const char *text);
 void search_fini(struct search *search);
