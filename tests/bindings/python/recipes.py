@@ -51,118 +51,140 @@ class Recipes(unittest.TestCase):
         return json.loads(self.other.get("citizens", citizen)).get(name)
 
     @contextlib.contextmanager
-    def interrupted(self, step, action):
-        """Runs `action` before that step of self.client, counted from 0."""
+    def interrupted(self, step, action, check=lambda: None):
+        """Runs `action` before that step of self.client, counted from 0, and `check` before each later one."""
         steps, run = itertools.count(), self.client._run
 
         def counted(call):
-            if next(steps) == step:
+            if (number := next(steps)) == step:
                 action()
+            elif number > step:
+                check()
             return run(call)
 
         with mock.patch.object(self.client, "_run", counted), contextlib.suppress(Crash):
             yield
         self.assertGreater(next(steps), step, "the recipe has this step")
 
-    def release_email(self, client, email):
-        guide.release(client, "email", email, "emails", email)
+    def claim(self, client, citizen, email):
+        return succeeds(guide.set_field, client, citizen, "email", email)
 
-    def test_a_crash_leaves_at_most_a_stale_claim_which_can_be_released(self):
+    def owners(self, email):
+        return guide.find(self.other, "email", email)
+
+    def history(self, citizen):
+        return list(guide.history(self.other, citizen))
+
+    def test_a_crash_leaves_at_most_a_stale_claim_which_blocks_nobody(self):
         for step in range(4):
             an, binh = self.citizen(), self.citizen()
             with self.interrupted(step, crash):
-                guide.set_email(self.client, an, an)
-            self.assertEqual(self.other.get("emails", an), an.encode() if step == 3 else None)
-            self.assertIsNone(guide.find_email(self.other, an))
-            if step == 3:
-                self.assertFalse(succeeds(guide.set_email, self.other, binh, an))
-            self.release_email(self.other, an)
-            guide.set_email(self.other, binh, an)
-            self.assertEqual(guide.find_email(self.other, an), binh.encode())
-            self.assertFalse(succeeds(self.release_email, self.other, an))
+                self.claim(self.client, an, an)
+            self.assertEqual(guide.claimants(self.other, "email", an), [an] if step >= 2 else [])
+            self.assertEqual(self.owners(an), [])
+            self.assertTrue(self.claim(self.other, binh, an))
+            self.assertEqual(guide.claimants(self.other, "email", an), [binh])
+            self.assertFalse(succeeds(guide.release, self.other, binh, "email", an))
 
-    def test_of_two_claims_the_earlier_one_wins(self):
+    def test_a_slow_writer_loses_to_one_that_has_finished(self):
         for step in range(4):
             an, binh = self.citizen(), self.citizen()
-            with self.interrupted(step, lambda: succeeds(guide.set_email, self.other, binh, an)):
-                self.assertEqual(succeeds(guide.set_email, self.client, an, an), step == 3)
-            self.assertEqual([self.field(an, "email"), self.field(binh, "email")],
-                             [an, None] if step == 3 else [None, an])
-
-    def test_a_slow_writer_cannot_use_a_released_claim(self):
-        for step in range(4):
-            an, binh = self.citizen(), self.citizen()
-
-            def take_over():
-                self.release_email(self.other, an)
-                guide.set_email(self.other, binh, an)
-
-            with self.interrupted(step, take_over):
-                self.assertFalse(succeeds(guide.set_email, self.client, an, an))
+            with self.interrupted(step, lambda: self.claim(self.other, binh, an)):
+                self.assertFalse(self.claim(self.client, an, an))
             self.assertEqual([self.field(an, "email"), self.field(binh, "email")], [None, an])
+            self.assertEqual(self.owners(an), [binh])
 
     def test_a_slow_or_crashed_release_keeps_a_claim_that_is_used_again(self):
         for step, crashes in itertools.product(range(4), (False, True)):
             an = self.citizen()
-            guide.set_email(self.other, an, an)
-            guide.set_email(self.other, an, an + "-new")
-            with self.interrupted(step, crash if crashes else lambda: guide.set_email(self.other, an, an)):
-                self.assertFalse(succeeds(self.release_email, self.client, an))
-            self.assertEqual(self.other.get("emails", an), an.encode())
-            self.assertEqual(guide.find_email(self.other, an), None if crashes else an.encode())
+            self.claim(self.other, an, an)
+            self.claim(self.other, an, an + "-new")
+            with self.interrupted(step, crash if crashes else lambda: self.claim(self.other, an, an)):
+                self.assertFalse(succeeds(guide.release, self.client, an, "email", an))
+            self.assertEqual(guide.claimants(self.other, "email", an), [an])
+            self.assertEqual(self.owners(an), [] if crashes else [an])
 
     def test_setting_each_value_again_restores_the_claims_and_finds_duplicates(self):
         an, binh = (self.citizen('{"email": "restored"}') for _ in range(2))
-        self.assertIsNone(guide.find_email(self.client, "restored"))
-        self.assertEqual([succeeds(guide.set_email, self.client, name, "restored") for name in (an, binh)],
-                         [True, False])
-        self.assertEqual(guide.find_email(self.client, "restored"), an.encode())
+        self.assertEqual(self.owners("restored"), [])
+        self.assertEqual([self.claim(self.client, name, "restored") for name in (an, binh)], [True, False])
+        self.claim(self.client, binh, "resolved")
+        self.assertEqual(self.owners("restored"), [an])
 
     def test_a_look_up_finds_exactly_the_current_holders(self):
         an, binh, chi = self.citizen(), self.citizen(), self.citizen()
         for name in an, binh, chi:
-            guide.set_phone(self.other, name, "024")
-        guide.set_phone(self.other, chi, "0241")
-        for step in range(4):
+            guide.set_field(self.other, name, "phone", "024")
+        guide.set_field(self.other, chi, "phone", "0241")
+        for step in range(3):
             with self.interrupted(step, crash):
-                guide.set_phone(self.client, self.citizen(), "024")
-        self.assertEqual(guide.find_phone(self.client, "024"), sorted([an.encode(), binh.encode()]))
-        for step in range(4):
+                guide.set_field(self.client, self.citizen(), "phone", "024")
+        self.assertEqual(guide.find(self.client, "phone", "024"), sorted([an, binh]))
+        for step in range(3):
             name = self.citizen()
-            with self.interrupted(step, lambda: guide.release(self.other, "phone", name, "phones", f"{name}/{name}")):
-                guide.set_phone(self.client, name, name)
-            self.assertEqual(guide.find_phone(self.client, name), [name.encode()])
+            with self.interrupted(step, lambda: guide.release(self.other, name, "phone", name)):
+                guide.set_field(self.client, name, "phone", name)
+            self.assertEqual(guide.find(self.client, "phone", name), [name])
 
     def test_a_crash_loses_no_version(self):
-        for step in range(3):
+        for step in range(6):
             an = self.citizen("0")
             with self.interrupted(step, crash):
                 guide.replace(self.client, an, "lost")
-            self.assertEqual(guide.history(self.other, an, 9), [b"0"] if step == 2 else [])
+            self.assertEqual(self.history(an), [b"0"] if step == 5 else [])
             for value in "123":
                 guide.replace(self.other, an, value)
-            self.assertEqual(guide.history(self.other, an, 9), [b"2", b"1", b"0"])
-            self.assertEqual(guide.history(self.other, an, 2), [b"2", b"1"])
+            self.assertEqual(self.history(an), [b"2", b"1", b"0"])
 
     def test_an_overtaken_writer_archives_the_other_version(self):
-        for step in range(3):
+        for step in range(6):
             an = self.citizen("0")
             with self.interrupted(step, lambda: guide.replace(self.other, an, "fast")):
                 guide.replace(self.client, an, "slow")
-            self.assertEqual(guide.history(self.other, an, 9), [b"fast", b"0"])
+            self.assertEqual(self.history(an), [b"fast", b"0"])
+
+    def erase(self, citizen):
+        """Erases a citizen who has claimed their own name as an address."""
+        self.other.erase("citizens", [citizen])
+        self.other.erase_groups("history", [citizen])
+        self.other.erase("emails", [f"{citizen}/{citizen}"])
+
+    def test_erasing_a_released_claim_keeps_that_of_the_new_owner(self):
+        an, binh, chi = self.citizen(), self.citizen(), self.citizen()
+        for name, email in (an, an), (an, an + "-new"), (binh, an):
+            self.assertTrue(self.claim(self.client, name, email))
+        self.erase(an)
+        self.assertFalse(self.claim(self.client, chi, an))
+        self.assertEqual(self.owners(an), [binh])
+
+    def test_a_slow_writer_leaves_no_claim_of_an_erased_citizen(self):
+        for step in range(4):
+            an = self.citizen()
+            with self.interrupted(step, lambda: self.erase(an)), self.assertRaises(KeyError):
+                self.claim(self.client, an, an)
+            self.assertEqual((self.other.get("citizens", an), guide.claimants(self.other, "email", an)), (None, []))
+
+    def test_a_slow_writer_never_archives_an_erased_value(self):
+        for step in range(6):
+            an = self.citizen("secret")
+            with self.interrupted(step, lambda: self.erase(an), lambda: self.assertEqual(self.history(an), [])):
+                self.assertRaises(KeyError, guide.replace, self.client, an, "new")
+            self.assertIsNone(self.other.get("citizens", an))
+            self.assertEqual([entry for page in self.other.list("history", group=an) for entry in page], [])
 
     def test_of_many_concurrent_claims_one_wins(self):
         names = [self.citizen() for _ in range(8)]
 
         def claim(name, client):
-            # On a busy key, the outcome of a write may stay unknown.
-            with contextlib.suppress(ValueError, kho.InDoubtError):
-                guide.set_email(client, name, "wanted")
+            # On a busy key, the outcome of a write may stay unknown. Setting a field again is harmless.
+            while True:
+                with contextlib.suppress(kho.InDoubtError):
+                    return self.claim(client, name, "wanted")
 
         with ThreadPoolExecutor(len(names)) as pool:
             list(pool.map(claim, names, itertools.cycle((self.client, self.other))))
-        self.assertEqual([name.encode() for name in names if self.field(name, "email")],
-                         [guide.find_email(self.client, "wanted")])
+        winner, = [name for name in names if self.field(name, "email")]
+        self.assertEqual(self.owners("wanted"), [winner])
 
 
 unittest.main()
