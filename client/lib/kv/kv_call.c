@@ -184,11 +184,16 @@ static void kv_call_start_key_op(struct client *client, struct kv_call *call, st
 }
 
 /* Handles a call whose collection is not in our map, or cannot do what the call asks for. That map
- * may be outdated, so the call waits while the client refreshes it. If no refresh can start, for
- * example because the last one was too recent, the call's key ops end. */
+ * may be outdated, so the call waits while the client refreshes it. If no refresh can start in
+ * time, the call's key ops end. */
 static void kv_call_await_refresh(struct client *client, struct kv_call *call, struct kho_now now)
 {
-    if (call->unresolved_error == -ENOMEM || !routing_refresh(client, now)) {
+    bool refreshing = call->unresolved_error != -ENOMEM && routing_refresh(client, now);
+    if (call->unresolved_error != -ENOMEM && routing_refresh_precedes(client, &call->call)) {
+        call_timer_set(client, &call->call, client->refresh_ns + ROUTING_PAUSE_NS);
+        return;
+    }
+    if (!refreshing) {
         kv_call_abort(client, call, call->unresolved_error);
         return;
     }
@@ -231,7 +236,8 @@ void kv_calls_refreshed(struct client *client)
     client->refresh_has_waiters = false;
     QUEUE_FOREACH_SAFE (link, &client->calls) {
         struct kv_call *call = kv_call_of(KHO_CONTAINER_OF(link, struct call, link));
-        if (call != NULL && call->state == KV_CALL_UNRESOLVED)
+        if (call != NULL && call->state == KV_CALL_UNRESOLVED &&
+            !routing_refresh_precedes(client, &call->call))
             kv_call_abort(client, call, call->unresolved_error);
     }
 }
@@ -589,7 +595,9 @@ static void kv_call_timer(struct client *client, struct call *base, struct kho_n
          * which may be dead, unless it is the only node. */
         uint32_t spared = client->endpoint_count > 1 ? 1 : 0;
         bool has_map = client_has_map(client);
-        if (has_map ? client->refreshes_pending > spared : !routing_seeds_unusable(client))
+        if (has_map && routing_refresh_precedes(client, base))
+            kv_call_await_refresh(client, call, now);
+        else if (has_map ? client->refreshes_pending > spared : !routing_seeds_unusable(client))
             call_timer_set(client, base, kho_min(base->deadline_ns, now.mono_ns + KV_CALL_POLL_NS));
         else
             kv_call_abort(client, call, has_map ? call->unresolved_error : KHO_EUNAVAILABLE);

@@ -409,15 +409,13 @@ int routing_map_adopt(struct client *client, const uint8_t *bytes, size_t len, s
 
 bool routing_refresh(struct client *client, struct kho_now now)
 {
-    if (client->refreshes_pending > 0)
-        return true;
-    if (client->refresh_ns != 0 && now.mono_ns - client->refresh_ns < ROUTING_REFRESH_NS)
-        return false;
+    if (client->refresh_ns != 0 && now.mono_ns - client->refresh_ns < ROUTING_PAUSE_NS)
+        return client->refreshes_pending > 0;
     client->refresh_ns = now.mono_ns;
     for (uint32_t i = 0; i < ROUTING_REFRESH_NODES && i < client->endpoint_count; i++) {
         uint32_t node = (client->map.authority + i) % client->endpoint_count;
         struct session *session = routing_session(client, node, 0, now);
-        if (session == NULL)
+        if (session == NULL || session->counted_in_refresh)
             continue;
         session_fetch_map(client, session, now);
         session->counted_in_refresh = true;
@@ -426,10 +424,19 @@ bool routing_refresh(struct client *client, struct kho_now now)
     return client->refreshes_pending > 0;
 }
 
+bool routing_refresh_precedes(const struct client *client, const struct call *call)
+{
+    return client->refresh_ns < call->started_ns &&
+           call->started_ns + 4 * ROUTING_PAUSE_NS < call->deadline_ns;
+}
+
 bool routing_seek_collection(struct client *client, const struct call *call, struct kho_now now)
 {
     uint64_t until_ns = kho_min(call->deadline_ns, call->started_ns + ROUTING_REFRESH_NS);
-    return now.mono_ns + ROUTING_POLL_NS < until_ns && routing_refresh(client, now);
+    if (client->refresh_ns < call->started_ns)
+        (void)routing_refresh(client, now);
+    return now.mono_ns + ROUTING_POLL_NS < until_ns &&
+           (client->refreshes_pending > 0 || routing_refresh_precedes(client, call));
 }
 
 /* --- Close ------------------------------------------------------------------------------------ */

@@ -56,11 +56,15 @@ bool routing_seeds_unusable(const struct client *client);
  * seeds once each has responded, failed or been silent for too long. */
 void routing_tick(struct client *client, struct kho_now now);
 /* routing_refresh() requests a newer map from the authority, and from two other nodes in case the
- * authority is unreachable. It starts at most one refresh per ROUTING_REFRESH_NS, and returns true
- * if one is in progress. */
+ * authority is unreachable. It starts at most one refresh per ROUTING_PAUSE_NS, and returns true
+ * if one is in progress. Calls wait for it for ROUTING_REFRESH_NS. */
+#define ROUTING_PAUSE_NS      (50 * CLIENT_MS_NS)
 #define ROUTING_REFRESH_NS    (1000 * CLIENT_MS_NS)
 #define ROUTING_REFRESH_NODES 3u
 bool routing_refresh(struct client *client, struct kho_now now);
+/* Returns true if the call should wait for the next refresh, and has the time for that. A refresh
+ * from before the call may lack a collection that has been created or changed since. */
+bool routing_refresh_precedes(const struct client *client, const struct call *call);
 /* A call whose collection is not in the client's map sends no request, so no node tells it that the
  * map is outdated. This function requests a newer map for such a call. If it returns true, the call
  * must look again after ROUTING_POLL_NS. Otherwise it ends with KHO_ENOCOLLECTION. */

@@ -72,12 +72,42 @@ static void test_young_collection(void **state)
     story_end(s);
 }
 
+static int status_in(const char *collection, enum client_verb verb)
+{
+    const struct kho_item item = {.key = "k", .key_len = 1};
+    struct call_result call = {0};
+    story_await(s, &call,
+                verb == CLIENT_LIST
+                    ? submit_list(&call, s->client, collection, NULL, 9, 0, 0)
+                    : submit_records(&call, s->client, verb, collection, &item, 1, 0));
+    int status = call.count > 0 ? call.results[0].status : call.status;
+    call_result_fini(&call);
+    return status;
+}
+
+/* Whoever follows the advice to create a collection can use it at once, even if a node is down. */
+static void test_collection_created_after_a_miss(void **state)
+{
+    (void)state;
+    for (int run = 0; run < 4; run++) {
+        enum client_verb verb = run % 2 == 0 ? CLIENT_PUT : CLIENT_LIST;
+        begin();
+        kill_nodes(run < 2 ? 0 : N2);
+        assert_int_equal(status_in("young", verb), KHO_ENOCOLLECTION);
+        assert_int_equal(story_create(s, "young"), 0);
+        story_admit(s, "young");
+        assert_int_equal(status_in("young", verb), 0);
+        story_end(s);
+    }
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(test_one_node_ahead),
         cmocka_unit_test(test_map_too_early),
         cmocka_unit_test(test_young_collection),
+        cmocka_unit_test(test_collection_created_after_a_miss),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }
