@@ -6,10 +6,13 @@
 #include "node/rpc/account_limits.h"
 
 #include <internal/base/mutation.h>
+#include <internal/proto/wire.h>
 
 #include <errno.h>
 
 #define SECOND_NS UINT64_C(1000000000)
+
+enum { PAGES_PER_SECOND = 2 }; /* a rate limit allows at least this many pages of a listing */
 
 int accounts_init(struct accounts *accounts, struct shard_env *env, uint32_t connections_max,
                   uint32_t shard_count)
@@ -76,6 +79,20 @@ void account_charge_limited(const struct accounts *accounts, struct account *acc
 {
     bucket_take(&account->operations, operations * accounts->shard_count, now_ns);
     bucket_take(&account->bytes, bytes * accounts->shard_count, now_ns);
+}
+
+uint32_t account_page_tokens(const struct accounts *accounts, const struct token_bucket *bucket, uint32_t most)
+{
+    if (bucket->rate == 0)
+        return most;
+    return (uint32_t)kho_min(1 + bucket->rate / accounts->shard_count / PAGES_PER_SECOND, most);
+}
+
+uint32_t account_page_entries(const struct accounts *accounts, const struct account *account, uint32_t wanted)
+{
+    uint32_t bytes = account_page_tokens(accounts, &account->bytes, UINT32_MAX);
+    uint32_t most = (uint32_t)kho_min(1 + bytes / WIRE_LIST_ENTRY, KHO_FRAME_ENTRIES_MAX);
+    return account_page_tokens(accounts, &account->operations, wanted != 0 && wanted < most ? wanted : most);
 }
 
 bool account_throttled(struct accounts *accounts, struct account *account, uint64_t now_ns)

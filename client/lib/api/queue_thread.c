@@ -38,7 +38,7 @@ struct open_scan {
 
 /* --- Ending a ticket -------------------------------------------------------------------------- */
 
-/* Sets the completion's detail to a text that names the unusable peers, if there are any. */
+/* Sets the completion's detail to a text that names any rate limit and unusable peers. */
 static void ticket_blame_peers(struct ticket *ticket)
 {
     static const char *const kinds[] = {
@@ -46,17 +46,22 @@ static void ticket_blame_peers(struct ticket *ticket)
     struct kho_peer_error peers[DETAIL_PEERS_MAX];
     char text[DETAIL_SIZE];
     size_t count = kho_peer_errors(ticket->queue->thread.client, peers, DETAIL_PEERS_MAX), len = 0;
+    const struct kho *client = ticket->queue->thread.client;
+    struct kho_limit limit;
+    if (ticket->completion.status == KHO_EDEADLINE && client != NULL && client->core != NULL &&
+        own_limit(client->core, &limit))
+        len = limit_format(&limit, text);
     for (size_t i = 0; i < kho_min(count, DETAIL_PEERS_MAX) && len < sizeof text; i++) {
         const struct kho_peer_error *peer = &peers[i];
         const char *cause = cause_sentence(peer->cause);
-        len +=
-            (size_t)snprintf(text + len, sizeof text - len, "%s%s %s%s%s: %.*s", i > 0 ? "; " : "",
-                             kinds[peer->kind], peer->name, peer->name[0] != '\0' ? " at " : "",
-                             peer->address, (int)strcspn(cause, ";"), cause);
+        len += (size_t)snprintf(text + len, sizeof text - len, "%s%s %s%s%s: %.*s",
+                                len > 0 ? "; " : "", kinds[peer->kind], peer->name,
+                                peer->name[0] != '\0' ? " at " : "", peer->address,
+                                (int)strcspn(cause, ";"), cause);
     }
     if (count > DETAIL_PEERS_MAX && len < sizeof text)
         snprintf(text + len, sizeof text - len, "; and %zu more", count - DETAIL_PEERS_MAX);
-    if (count > 0)
+    if (len > 0)
         ticket->completion.detail =
             completion_copy_text(&ticket->completion, &ticket->queue->heap, text);
 }

@@ -271,6 +271,8 @@ static const char *expiry_problem(const struct kho_request *request, uint64_t wa
 
 static const char *settings_problem(const struct kho_request *request)
 {
+    if (request->replicas > KHO_MAP_REPLICAS_MAX)
+        return "a collection cannot have that many replicas; leave the number to the cluster";
     if (request->retention_s != 0 && request->retention_s < PERIOD_MIN_S)
         return "the retention is below one day; check its unit, or set such a short retention "
                "with 'kho collection set'";

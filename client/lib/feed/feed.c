@@ -19,6 +19,7 @@
 
 #include "client/lib/feed/cursor.h"
 #include "client/lib/feed/page.h"
+#include "client/lib/rpc/cause.h"
 #include "client/lib/rpc/clock_relay.h"
 #include "client/lib/rpc/clock_skew.h"
 #include "client/lib/rpc/epoch.h"
@@ -48,6 +49,7 @@ struct kho_feed {
     uint64_t start_ns; /* the next listing does not start before this time */
     uint64_t relay_ns; /* the first listing after this time relays the logical clocks */
     uint64_t lag_ns;   /* until this time, a fence may be below a delete from before the feed */
+    uint64_t highest;  /* the highest version counter that the feed has read */
     struct changes changes;
     struct delivered delivered;
     struct feed_call *call; /* the client_feed_next() call in flight, or NULL */
@@ -92,16 +94,29 @@ static uint64_t feed_node_time(const struct client *client, uint32_t replicas, s
 }
 
 /* Periodically passes the shards' logical clocks on to each other. Otherwise, after a clock fault,
- * the cursor would stay behind, and each round would list the same keys. Returns 0 or -ENOMEM. */
+ * the cursor would stay behind, and each round would list the same keys. Under a low rate limit,
+ * it waits until a version shows such a fault. Returns 0 or -ENOMEM. */
 static int feed_relay_clocks(struct client *client, struct kho_feed *feed, uint64_t wall_ms,
                              struct kho_now now)
 {
-    if (now.mono_ns < feed->relay_ns)
+    uint64_t expected_ms = clock_relay_time(client, wall_ms, now) + LOGICAL_LEAD_MIN_MS;
+    if (now.mono_ns < feed->relay_ns ||
+        (own_allowance(client).is_low && feed->highest <= version_counter_at(expected_ms)))
         return 0;
     if (clock_relay_start_all(client, wall_ms != 0 ? wall_ms : now.wall_ms, now) != 0)
         return -ENOMEM;
     feed->relay_ns = now.mono_ns + FEED_RELAY_NS;
     return 0;
+}
+
+/* Continues a first round in the order of positions, with its fence. It returns to the first key,
+ * unless the scan has taken the partitions in the same order. */
+static void feed_leave_disk_order(struct kho_feed *feed)
+{
+    if (feed->cursor.stride != 1)
+        feed->cursor.position = (struct position){0};
+    feed->cursor.attempts = feed->cursor.stride = 0;
+    feed->delivered.current.count = 0;
 }
 
 static int feed_start(struct client *client, struct kho_feed *feed, struct kho_now now,
@@ -116,6 +131,8 @@ static int feed_start(struct client *client, struct kho_feed *feed, struct kho_n
     *ret_due_ns = feed->start_ns;
     if (now.mono_ns < feed->start_ns)
         return STEP_WAIT;
+    if (feed->cursor.attempts != 0 && own_allowance(client).is_low)
+        feed_leave_disk_order(feed); /* the survey would use up the limit, and deliver nothing */
     struct changes_query query = {.collection = collection.id,
                                   .replicas = collection.replicas,
                                   .label = &feed->label,
@@ -174,8 +191,12 @@ static void feed_seek_deletes(struct kho_feed *feed, const struct changes_batch 
 static int feed_list(struct client *client, struct kho_feed *feed, struct kho_now now,
                      uint64_t *ret_due_ns)
 {
-    struct changes_batch batch = {
-        .changes = feed->listed, .count_max = PAGE_CHANGES_MAX, .bytes_max = PAGE_BYTES_MAX};
+    /* One shard may have to supply the whole page, and must do so well within the deadline. */
+    struct allowance allowance = own_allowance(client);
+    struct changes_batch batch = {.changes = feed->listed,
+                                  .count_max =
+                                      (uint32_t)kho_min(allowance.operations, PAGE_CHANGES_MAX),
+                                  .bytes_max = kho_min(allowance.bytes, PAGE_BYTES_MAX)};
     int error = changes_pull(client, &feed->changes, &batch, now);
     *ret_due_ns = feed->changes.due_ns;
     if (error == KHO_EUNAVAILABLE && batch.count == 0 &&
@@ -250,16 +271,6 @@ static int feed_step(struct client *client, struct kho_feed *feed, struct kho_no
 
 /* --- Ending a page ---------------------------------------------------------------------------- */
 
-/* Continues a first round in the order of positions, with its fence. It returns to the first key,
- * unless the scan has taken the partitions in the same order. */
-static void feed_leave_disk_order(struct kho_feed *feed)
-{
-    if (feed->cursor.stride != 1)
-        feed->cursor.position = (struct position){0};
-    feed->cursor.attempts = feed->cursor.stride = 0;
-    feed->delivered.current.count = 0;
-}
-
 /* Ends a survey. A scan is worthwhile if the records are small, and outnumber the partitions. */
 static void feed_surveyed(const struct client *client, struct kho_feed *feed)
 {
@@ -308,10 +319,12 @@ static void feed_deliver(struct client *client, struct kho_feed *feed, struct kh
                                       surveyed ? (struct position){0} : position, changes->fence);
     KHO_ASSERT(!round_ended || complete == call->page.count);
     uint64_t next_after = kho_max(feed->cursor.after, feed->cursor.fence);
-    for (uint32_t i = 0; i < complete; i++)
+    for (uint32_t i = 0; i < complete; i++) {
+        feed->highest = kho_max(feed->highest, feed->listed[i].version.counter);
         if (feed->listed[i].version.counter > next_after)
             delivered_add(client, &feed->delivered, feed->listed[i].position,
                           feed->listed[i].version);
+    }
     if (surveyed)
         feed_surveyed(client, feed);
     bool abandoned = error != 0 || surveyed || feed->cursor.stride != 0;

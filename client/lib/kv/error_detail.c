@@ -96,22 +96,6 @@ static uint64_t culprits_hash(const struct client *client, const struct culprits
     return hash;
 }
 
-/* Writes a sentence that names the service's rate limit, and returns its length. */
-static size_t limit_format(const struct kho_limit *limit, char ret_text[DETAIL_SIZE_MAX])
-{
-    char operations[40] = "", bytes[40] = "";
-    if (limit->operations != 0)
-        snprintf(operations, sizeof operations, "%llu operation%s",
-                 (unsigned long long)limit->operations, limit->operations == 1 ? "" : "s");
-    if (limit->bytes != 0)
-        snprintf(bytes, sizeof bytes, "%s%llu bytes", limit->operations != 0 ? " and " : "",
-                 (unsigned long long)limit->bytes);
-    return (size_t)snprintf(
-        ret_text, DETAIL_SIZE_MAX,
-        "service '%s' has a limit of %s%s per second, so the nodes may have paused it",
-        limit->service, operations, bytes);
-}
-
 /* Writes each culprit with its cause, and returns the length of the text. The text of a cause is
  * cut at its first semicolon, because semicolons separate the peers here. */
 static size_t culprits_format(const struct culprits *culprits, char ret_text[DETAIL_SIZE_MAX])

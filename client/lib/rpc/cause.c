@@ -207,7 +207,8 @@ static void denial_add_grant(const struct client *client, const struct map_colle
         purpose = expired.purpose;
         rights = expired.rights;
     } else if (other.rights != 0) {
-        denial_add(text, ": its grant is for the purpose '%s'", other.purpose);
+        denial_add(text, ": its grant is for the purpose '%s', so state that if it applies",
+                   other.purpose);
     }
     denial_add(text, "; an admin can run 'kho grant add %s %s ", service, collection->name);
     denial_add_rights(text, rights);
@@ -316,4 +317,34 @@ bool own_limit(const struct client *client, struct kho_limit *ret_limit)
             return true;
     }
     return false;
+}
+
+size_t limit_format(const struct kho_limit *limit, char ret_text[LIMIT_TEXT_SIZE])
+{
+    char operations[40] = "", bytes[40] = "";
+    if (limit->operations != 0)
+        snprintf(operations, sizeof operations, "%llu operation%s",
+                 (unsigned long long)limit->operations, limit->operations == 1 ? "" : "s");
+    if (limit->bytes != 0)
+        snprintf(bytes, sizeof bytes, "%s%llu bytes", limit->operations != 0 ? " and " : "",
+                 (unsigned long long)limit->bytes);
+    return (size_t)snprintf(
+        ret_text, LIMIT_TEXT_SIZE,
+        "service '%s' has a limit of %s%s per second, so the nodes may have paused it",
+        limit->service, operations, bytes);
+}
+
+struct allowance own_allowance(const struct client *client)
+{
+    enum { LOW_OPERATIONS = 10000, LOW_BYTES = 1 << 20 };
+    struct kho_limit limit;
+    uint64_t shards = 1;
+    if (!own_limit(client, &limit))
+        return (struct allowance){UINT64_MAX, UINT64_MAX, false};
+    for (uint32_t node = 0; node < client->endpoint_count; node++)
+        shards = kho_max(shards, client->endpoints[node]->shards);
+    uint64_t operations =
+        limit.operations != 0 ? kho_max(limit.operations / shards, 1) : UINT64_MAX;
+    uint64_t bytes = limit.bytes != 0 ? kho_max(limit.bytes / shards, 1) : UINT64_MAX;
+    return (struct allowance){operations, bytes, operations < LOW_OPERATIONS || bytes < LOW_BYTES};
 }

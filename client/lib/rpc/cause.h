@@ -39,6 +39,19 @@ void denial_describe(const struct client *client, enum client_verb verb, uint32_
 
 /* Returns true if the map has a rate limit for this client's service. */
 bool own_limit(const struct client *client, struct kho_limit *ret_limit);
+enum { LIMIT_TEXT_SIZE = 256 };
+/* Writes a sentence that names a rate limit as the cause of a timeout, and returns its length. */
+size_t limit_format(const struct kho_limit *limit, char ret_text[LIMIT_TEXT_SIZE]);
+
+/* What the service's rate limit allows per second on one shard. */
+struct allowance {
+    uint64_t operations, bytes; /* at least 1, and UINT64_MAX without a limit */
+    /* Requests that a node cannot divide, such as a page of its log or a relay of the clocks, would
+     * pause the service for seconds. */
+    bool is_low;
+};
+
+struct allowance own_allowance(const struct client *client);
 
 struct endpoint_text {
     char text[48 + KHO_ADDRESS_SIZE];

@@ -9,6 +9,8 @@
  * In the second case, the listing also determines the error. */
 #include "client/lib/scan/scan_plan.h"
 
+#include "client/lib/rpc/cause.h"
+
 #define SCAN_WANTED_DIVISOR 32u /* the pass must need 1/N of a shard's records to read its log */
 
 /* Returns the first partition that no pass has covered, or the partition count if there is none. An
@@ -172,6 +174,14 @@ int scan_plan(struct client *client, struct kho_scan *scan, struct kho_now now)
     for (uint32_t p = 0; p < scan->partition_count; p++) {
         scan->partitions[p].records = 0;
         scan->part.modes[p] = LIST_MODE_SKIP;
+    }
+    if (own_allowance(client).is_low) { /* the nodes adapt only a listing's pages to a rate limit */
+        for (uint32_t p = 0; p < scan->partition_count; p++)
+            if (!scan->partitions[p].planned)
+                plan_add(scan, p);
+        plan_plain_listing(scan);
+        scan_set_phase(scan, SCAN_INDEX);
+        return 0;
     }
     int node = plan_choose_source(client, scan, first);
     if (node >= 0)

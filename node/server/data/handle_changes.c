@@ -57,8 +57,7 @@ enum frame_result handle_changes(struct conn *conn, const struct wire_header *he
     if (request == NULL)
         return backpressure_wait(conn, CONN_WAIT_POOL);
     request->query = query.range;
-    if (query.range.limit == 0 || query.range.limit > KHO_FRAME_ENTRIES_MAX)
-        request->query.limit = KHO_FRAME_ENTRIES_MAX;
+    request->query.limit = account_page_entries(&conn->shared->accounts, conn->account, query.range.limit);
     request->replicas = policy.replicas;
     request->after = query.after;
     request->mark = fence + 1;

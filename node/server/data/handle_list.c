@@ -58,8 +58,7 @@ enum frame_result handle_list(struct conn *conn, const struct wire_header *heade
         server->disk_listing_ns = server->shared.now.mono_ns;
     request->query = query;
     request->replicas = policy.replicas;
-    if (query.limit == 0 || query.limit > KHO_FRAME_ENTRIES_MAX)
-        request->query.limit = KHO_FRAME_ENTRIES_MAX;
+    request->query.limit = account_page_entries(&conn->shared->accounts, conn->account, query.limit);
     coroutine_begin(request);
     return FRAME_DONE;
 }
@@ -253,9 +252,10 @@ static bool list_issue(struct request *request, const struct wire_list_entry *en
 
 static bool list_page_full(const struct request *request)
 {
+    const struct conn *conn = request->conn;
     return request->query.partition_from >= request->query.partition_to ||
            request->page_entries >= request->query.limit ||
-           request->page_bytes >= SERVER_LIST_BYTES_MAX;
+           request->page_bytes >= account_page_tokens(&conn->shared->accounts, &conn->account->bytes, SERVER_LIST_BYTES_MAX);
 }
 
 /* Appends one entry, whose record was found in the cache, to the response. Returns false if the

@@ -225,6 +225,73 @@ static void a_limit_pauses_stray_data(void **state)
     story_end(s);
 }
 
+enum reader { BY_FEED, BY_FEED_IN_DISK_ORDER, BY_LISTING, BY_SCAN, READERS };
+
+/* Reads the whole collection with default deadlines, and returns the number of records. */
+static size_t read_all(struct story *s, enum reader reader)
+{
+    const struct kho_feed_options options = {.disk_order = reader == BY_FEED_IN_DISK_ORDER};
+    struct kho_cursor cursor = {0};
+    struct kho_feed *feed;
+    struct kho_scan *scan;
+    size_t count = 0;
+    sim_client_restart_as(s->client, &tax.crypto);
+    assert_int_equal(client_feed_open(s->client->client, "records", NULL, options, &feed), 0);
+    assert_int_equal(client_scan_open(s->client->client, "records", 0, &scan), 0);
+    uint64_t first_due_ns = s->sim.now_ns + 15 * SIM_S;
+    for (bool done = false; !done;) {
+        assert_true(count > 0 || s->sim.now_ns < first_due_ns);
+        struct call_result page = {0};
+        story_await(s, &page,
+                    reader == BY_LISTING ? submit_list(&page, s->client, "records", &cursor, 4096,
+                                                       KHO_LIST_WITH_VALUES, 0)
+                    : reader == BY_SCAN  ? submit_scan(&page, s->client, scan, 0)
+                                         : submit_feed(&page, s->client, feed, 0));
+        if (page.status != 0)
+            fail_msg("reader %d got %s after %zu records", reader, kho_error_name(page.status),
+                     count);
+        count += page.count;
+        cursor = page.next_cursor;
+        done = page.list_done != 0;
+        call_result_fini(&page);
+    }
+    return count;
+}
+
+/* A limit slows feeds, listings and scans down, but none of their pages fails. */
+static void a_limited_service_gets_every_page(void **state)
+{
+    static const struct {
+        uint32_t shards, operations, bytes, records, value_len;
+    } cases[] = {{1, 30, 0, 900, 10},
+                 {3, 20, 0, 500, 10},
+                 {1, 0, 2000, 900, 10},
+                 {2, 0, 20000, 200, 3000},
+                 {1, 0, 50000, 40, 100000}};
+    static char value[100001];
+    (void)state;
+    for (size_t c = 0; c < KHO_COUNT_OF(cases); c++) {
+        struct cluster_options options = secured(KHO_SECURITY_ENFORCED);
+        options.shards = cases[c].shards;
+        struct story *s = begin_tenants(options, 11);
+        uint64_t random = 1;
+        for (uint32_t i = 0; i < cases[c].value_len; i++)
+            value[i] = (char)(1 + kho_splitmix(&random) % 127);
+        value[cases[c].value_len] = '\0';
+        for (uint32_t i = 0; i < cases[c].records; i++) {
+            char key[16];
+            snprintf(key, sizeof key, "%u", i);
+            story_put(s, key, value);
+        }
+        limit_tax(s, cases[c].operations, cases[c].bytes);
+        for (enum reader reader = 0; reader < READERS; reader++) {
+            story_run_ms(s, 10000);
+            assert_int_equal(read_all(s, reader), cases[c].records + 1);
+        }
+        story_end(s);
+    }
+}
+
 /* --- Relayed maps ----------------------------------------------------------------------------- */
 
 static struct {
@@ -396,6 +463,7 @@ int main(void)
         cmocka_unit_test(paused_connections_take_turns),
         cmocka_unit_test(a_paused_service_gets_one_map),
         cmocka_unit_test(a_limit_pauses_stray_data),
+        cmocka_unit_test(a_limited_service_gets_every_page),
         cmocka_unit_test(relayed_maps_take_turns),
         cmocka_unit_test(a_quota_refuses_only_puts),
         cmocka_unit_test(shards_share_a_quota),
