@@ -51,7 +51,7 @@ def test_wheel_and_jar_work_without_libkho(clusters, settings):
     python = (path("venv/bin/python"), "-c", PYTHON)
     assert without_libraries(*python, environment=environment).text == "xin chào\n"
     unbundled = without_libraries(*python, environment=environment | {"KHO_LIBRARY": library}, expect=1)
-    assert "libkho is missing" in str(unbundled), "the ordinary libkho cannot be loaded there"
+    assert "cannot load libkho" in str(unbundled), "the ordinary libkho cannot be loaded there"
 
     Path(path("Hello.java")).write_text(JAVA, encoding="ascii")
     java = without_libraries("java", "-cp", f"{jar}:/usr/share/java/jna.jar", "Hello.java",

@@ -1,6 +1,7 @@
 """Each binding has a short example that works, and passes its own tests."""
 
 import glob
+import os
 
 import pytest
 
@@ -85,3 +86,22 @@ def test_each_call_names_its_own_actor_in_the_audit_log(script, language, cluste
     cluster.kho("audit", "collect", "audit", "--once", *auditor)
     accesses = cluster.kho("audit", "who", "audit", "notes", "k", "--json", *auditor).json()["accesses"]
     assert [(access["actor"], access["action"]) for access in accesses] == expected
+
+
+@pytest.mark.unsanitized
+def test_java_does_not_blame_libkho_if_jna_cannot_load_itself(bindings):
+    options = "-Dos.arch=unknown"  # JNA has no native library for that.
+    text = run(bindings.build("java"), "example", "127.0.0.1:1", environment={"JAVA_TOOL_OPTIONS": options},
+               expect=1).text
+    assert "cannot load JNA's own native library" in text and "noexec" in text and "libkho" not in text
+
+
+@pytest.mark.unsanitized
+def test_page_that_times_out_names_the_rate_limit(bindings, clusters):
+    cluster = clusters.local("notes")
+    cluster.kho("limit", cluster.SERVICE, "--bytes", "1")
+    program = "import kho; client = kho.connect(); [list(client.list('notes', timeout=0.2)) for _ in range(3)]"
+    bindings.build("python")
+    result = run(os.environ["KHO_BINDINGS_BUILD"] + "/python/venv/bin/python", "-c", program, expect=1,
+                 environment={"KHO_CLUSTER": cluster.seeds(), **cluster.as_service()})
+    assert "EDEADLINE" in result.text and "has a limit of 1 bytes per second" in result.text

@@ -47,15 +47,17 @@ func loadLibrary() error {
 		return nil
 	}
 	path := os.Getenv("KHO_LIBRARY")
+	remedy := "KHO_LIBRARY names this file, so correct or unset that variable"
 	if path == "" {
 		path = "libkho.so.1"
+		remedy = "install or upgrade the Debian package libkho1, or run 'cmake -S . -B build && " +
+			"cmake --build build && sudo cmake --install build && sudo ldconfig' in a clone of " +
+			"kho, or set KHO_LIBRARY to the path of libkho.so.1"
 	}
 	var cause [1024]C.char
 	if !C.shim_load(cString(path), &cause[0], C.size_t(len(cause))) {
 		return &Error{Code: ErrLibrary, Name: "ELIBACC", Message: "cannot load libkho: " +
-			C.GoString(&cause[0]) + "; install the Debian package libkho1, or run 'cmake -S . -B " +
-			"build && cmake --build build && sudo cmake --install build && sudo ldconfig' in a " +
-			"clone of kho, or set KHO_LIBRARY to the path of libkho.so.1"}
+			C.GoString(&cause[0]) + "; " + remedy}
 	}
 	library.loaded, library.descriptions = true, map[Code]Error{}
 	return nil

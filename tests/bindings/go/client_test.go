@@ -44,8 +44,8 @@ func runChild(t *testing.T, variable string, mentions ...string) {
 }
 
 func TestUnusableLibraryIsExplained(t *testing.T) {
-	runChild(t, "KHO_LIBRARY=/absent/libkho.so.1", "true", "/absent/libkho.so.1", "cmake --install")
-	runChild(t, "KHO_LIBRARY=libm.so.6", "true", "too old", "libkho1")
+	runChild(t, "KHO_LIBRARY=/absent/libkho.so.1", "true", "/absent/libkho.so.1", "correct or unset")
+	runChild(t, "KHO_LIBRARY=libm.so.6", "true", "too old", "correct or unset")
 }
 
 func TestExitWithCallsInFlight(t *testing.T) {

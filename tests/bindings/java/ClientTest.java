@@ -507,8 +507,8 @@ final class ClientTest {
     private static void missingLibrary() throws Exception {
         for (String library : List.of("/nowhere/libkho.so.1", "libm.so.6")) {
             String output = child(library, 1);
-            check(output.contains("cannot load " + library) && output.contains("cmake --install"),
-                    "the error says how to install libkho: " + output);
+            check(output.contains("cannot load " + library) && output.contains("or unset"),
+                    "the error names the variable: " + output);
         }
     }
 

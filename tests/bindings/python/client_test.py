@@ -194,12 +194,12 @@ class PackageTest(unittest.TestCase):
         with self.assertRaisesRegex(kho.Error, "/nonexistent/cert.pem"):
             connect(certs=Path("/nonexistent"))
 
-    def test_missing_or_old_library_says_how_to_install_it(self):
+    def test_missing_or_old_library_names_the_variable(self):
         program = "import kho; print('imported'); kho.connect('localhost')"
         for path in "/nonexistent/libkho.so.1", "libm.so.6":
             result = run_python(program, KHO_LIBRARY=path)
             self.assertEqual(result.stdout, "imported\n")
-            self.assertRegex(result.stderr, f"OSError: .*{path}.*libkho1")
+            self.assertRegex(result.stderr, f"OSError: .*{path}.*or unset")
 
     def test_exit_with_open_clients_and_calls_in_flight(self):
         result = run_python("""

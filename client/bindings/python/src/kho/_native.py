@@ -231,7 +231,7 @@ TOKEN_SIZE = 64
 
 @functools.cache
 def library() -> Any:
-    """Return libkho, or raise OSError if it is missing or too old."""
+    """Return libkho, or raise OSError if it cannot be loaded."""
     bundled = os.path.join(os.path.dirname(__file__), "lib", "libkho.so.1")
     default = bundled if os.path.exists(bundled) else "libkho.so.1"
     path = os.environ.get("KHO_LIBRARY") or default
@@ -242,12 +242,24 @@ def library() -> Any:
         for name in dir(lib):
             getattr(lib, name)
     except (OSError, AttributeError) as error:
-        raise OSError(
-            f"libkho is missing or too old ({error}). Install the Debian "
-            "package libkho1, or run 'cmake -S . -B build && cmake --build "
-            "build && sudo cmake --install build && sudo ldconfig' in a clone "
-            "of kho, or set KHO_LIBRARY to the path of libkho.so.1."
-        ) from None
+        cause = str(error).partition(".  Additionally")[0]
+        if isinstance(error, AttributeError):
+            cause = f"it is too old: {cause}"
+        if os.environ.get("KHO_LIBRARY"):
+            remedy = "KHO_LIBRARY names this file, so correct or unset it"
+        elif path == bundled:
+            remedy = (
+                "The package's own copy does not work here, so set KHO_LIBRARY "
+                "to a libkho.so.1 that was built for this system"
+            )
+        else:
+            remedy = (
+                "Install or upgrade the Debian package libkho1, or run 'cmake "
+                "-S . -B build && cmake --build build && sudo cmake --install "
+                "build && sudo ldconfig' in a clone of kho, or set KHO_LIBRARY "
+                "to the path of libkho.so.1"
+            )
+        raise OSError(f"cannot load libkho ({cause}). {remedy}.") from None
     return lib
 
 

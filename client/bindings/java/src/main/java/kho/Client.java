@@ -89,7 +89,7 @@ public final class Client implements AutoCloseable {
      *     {@code KHO_CLUSTER} applies. {@code KHO_CERTS} is the default of the option {@code certs}.
      * @param options the options in {@code kho/options.h}, such as {@code Map.of("zone", "north")}
      * @throws KhoException if an option is invalid ({@code EINVAL}), or if no node responds
-     * @throws UnsatisfiedLinkError if libkho is missing or too old
+     * @throws UnsatisfiedLinkError if libkho or JNA cannot be loaded
      */
     public static Client open(String cluster, Map<String, String> options) {
         Map<String, String> all = new LinkedHashMap<>(options);

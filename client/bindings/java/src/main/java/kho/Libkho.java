@@ -117,6 +117,9 @@ final class Libkho {
 
     private static NativeLibrary library;
 
+    private static final String UNPACKING_REMEDY = "JNA unpacks libraries before it loads them, so"
+            + " -Djna.tmpdir must name a writable directory that is not mounted noexec";
+
     private Libkho() {}
 
     /**
@@ -134,21 +137,34 @@ final class Libkho {
         boolean isChosen = chosen != null && !chosen.isEmpty();
         String file = isChosen ? chosen : "libkho.so.1";
         String directory = "/kho/" + Platform.RESOURCE_PREFIX + "/";
+        boolean isBundled = !isChosen && Libkho.class.getResource(directory + file) != null;
         try {
-            NativeLibrary found = isChosen || Libkho.class.getResource(directory + file) == null
-                    ? NativeLibrary.getInstance(file)
-                    : loadBundled(directory);
+            Native.getNativeSize(int.class); // JNA loads its own native library on its first use.
+        } catch (LinkageError cause) {
+            throw loadError("JNA's own native library", cause, UNPACKING_REMEDY);
+        }
+        try {
+            NativeLibrary found = isBundled ? loadBundled(directory) : NativeLibrary.getInstance(file);
             Native.register(Libkho.class, found);
             library = found;
         } catch (UnsatisfiedLinkError cause) {
-            var error = new UnsatisfiedLinkError("cannot load " + file
-                    + ": libkho is missing or too old. Install the Debian package libkho1, or run"
-                    + " 'cmake -S . -B build && cmake --build build && sudo cmake --install build"
-                    + " && sudo ldconfig' in a clone of kho, or set KHO_LIBRARY to the path of"
-                    + " libkho.so.1");
-            error.initCause(cause);
-            throw error;
+            if (isBundled) {
+                throw loadError("the jar's " + file, cause, UNPACKING_REMEDY
+                        + ", or set KHO_LIBRARY to a libkho.so.1 that was built for this system");
+            }
+            throw loadError(file, cause, isChosen
+                    ? "KHO_LIBRARY names this file, so correct or unset that variable"
+                    : "Install or upgrade the Debian package libkho1, or run 'cmake -S . -B build"
+                            + " && cmake --build build && sudo cmake --install build && sudo ldconfig'"
+                            + " in a clone of kho, or set KHO_LIBRARY to the path of libkho.so.1");
         }
+    }
+
+    private static UnsatisfiedLinkError loadError(String what, LinkageError cause, String remedy) {
+        String reason = String.valueOf(cause.getMessage()).replace('\n', ' ');
+        var error = new UnsatisfiedLinkError("cannot load " + what + " (" + reason + "). " + remedy);
+        error.initCause(cause);
+        return error;
     }
 
     /** Loads the jar's libraries, and returns libkho. JNA copies each to a temporary file. */
