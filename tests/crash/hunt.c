@@ -58,8 +58,8 @@ static void items_make(struct items *items, const struct disk *disk, uint32_t gr
             continue;
         }
         items->at[items->count++] =
-            (struct item){.first = i, .count = 1, .name = u->kind >= UNIT_LINK, .ended = u->ended};
-        items->names += u->kind >= UNIT_LINK;
+            (struct item){.first = i, .count = 1, .name = u->kind == UNIT_NAME, .ended = u->ended};
+        items->names += u->kind == UNIT_NAME;
     }
 }
 
@@ -143,7 +143,8 @@ struct survivors {
 };
 
 /* Applies a pending unit to the image. Pass the units in the order of their ops. */
-static void survivors_add(struct survivors *survivors, const struct unit *unit, struct image *image)
+static void survivors_add(struct survivors *survivors, const struct unit *unit,
+                          struct medium *image)
 {
     disk_apply(unit, image);
     if (unit->kind != UNIT_SECTOR || !unit->log)
@@ -244,18 +245,15 @@ static void run_all(void *runner)
 static void start_new_shard(struct runner *runner, const struct shard_options *options,
                             uint64_t seed)
 {
-    struct image image = {0};
-    uint8_t sector[IMAGE_SECTOR] = {0};
+    struct medium image = {0};
+    uint8_t sector[INODE_SECTOR] = {0};
     blank_manifest_encode(&options->incarnation, options->shard, sector);
-    image_file_make(&image, 0);
-    image_resize(&image, 0, sizeof sector);
-    image_sector_write(&image, 0, 0, sector);
-    image_link(&image, &(struct file_name){.kind = FILE_MANIFEST}, 0);
+    medium_put(&image, (struct file_name){.kind = FILE_MANIFEST}, sector, sizeof sector);
     runner_start(runner, options, &image, false, seed);
-    image_clear(&image);
+    medium_clear(&image);
 }
 
-static void image_check(struct hunt *hunt, const struct image *image, bool may_suspect)
+static void image_check(struct hunt *hunt, const struct medium *image, bool may_suspect)
 {
     struct runner runner;
     runner_start(&runner, &hunt->options, image, true, 1);
@@ -283,8 +281,8 @@ static bool twice_moment(struct runner *runner, void *argument)
     struct hunt *hunt = twice->hunt;
     if (kho_random_next(&twice->rng) % 4 != 0)
         return true;
-    struct image image = {0};
-    image_copy(&image, &runner->disk.stable);
+    struct medium image = {0};
+    disk_stable_image(&runner->disk, &image);
     uint64_t share = kho_random_next(&twice->rng) % 5;
     struct survivors survivors = {0};
     for (uint32_t i = 0; i < runner->disk.count; i++)
@@ -295,13 +293,14 @@ static bool twice_moment(struct runner *runner, void *argument)
     /* runner_recover() also waits for the audit log, so the store may already be writing commits.
      * A write of the recovery itself must never leave a suspect tail. */
     bool header_lost = survivors.header_lost && store_phase(runner->store) == STORE_READY;
-    if (state_new(hunt, image_hash(&image)))
+    if (state_new(hunt, disk_image_hash(&image)))
         image_check(hunt, &image, twice->may_suspect || header_lost);
-    image_clear(&image);
+    medium_clear(&image);
     return true;
 }
 
-static void cut_twice(struct hunt *hunt, const struct image *image, bool may_suspect, uint64_t seed)
+static void cut_twice(struct hunt *hunt, const struct medium *image, bool may_suspect,
+                      uint64_t seed)
 {
     struct runner runner;
     struct twice twice = {.hunt = hunt, .may_suspect = may_suspect};
@@ -317,10 +316,10 @@ static void cut_twice(struct hunt *hunt, const struct image *image, bool may_sus
 
 /* Recovers the image, writes one more record, and recovers again. That record must then be present
  * too, and no stale data that lay after it in the log may reappear. */
-static void write_after_recovery(struct hunt *hunt, const struct image *image, bool may_suspect)
+static void write_after_recovery(struct hunt *hunt, const struct medium *image, bool may_suspect)
 {
     struct runner runner;
-    struct image later = {0};
+    struct medium later = {0};
     struct oracle_key extra = hunt->oracle.keys[EXTRA_KEY];
     uint64_t acknowledged = hunt->oracle.acknowledged, counter = hunt->oracle.counter;
     struct shard_options options = hunt->options;
@@ -337,12 +336,12 @@ static void write_after_recovery(struct hunt *hunt, const struct image *image, b
             violation(hunt, "the recovered shard did not acknowledge a write", 0);
         for (uint32_t i = 0; i < 4; i++)
             runner_advance(&runner, 20);
-        image_copy(&later, &runner.disk.seen);
+        medium_copy(&later, &runner.disk.medium);
     }
     runner_fini(&runner);
-    if (later.entry_count > 0)
+    if (later.visible.count > 0)
         image_check(hunt, &later, may_suspect);
-    image_clear(&later);
+    medium_clear(&later);
     hunt->oracle.keys[EXTRA_KEY] = extra;
     hunt->oracle.acknowledged = acknowledged;
     hunt->oracle.counter = counter;
@@ -355,7 +354,7 @@ static void kill_and_cut(struct hunt *hunt, const struct disk *disk)
     struct kho_random rng;
     struct disk killed;
     struct runner runner;
-    struct image image = {0};
+    struct medium image = {0};
     uint32_t before[ORACLE_KEYS];
     for (uint32_t i = 0; i < ORACLE_KEYS; i++)
         before[i] = hunt->oracle.keys[i].acknowledged;
@@ -367,12 +366,12 @@ static void kill_and_cut(struct hunt *hunt, const struct disk *disk)
     hunt->reads_acknowledge = true;
     bool serves = store_check(hunt, &runner, false);
     hunt->reads_acknowledge = false;
-    image_copy(&image, &runner.disk.stable);
+    disk_stable_image(&runner.disk, &image);
     runner_fini(&runner);
     hunt->kills++;
     if (serves)
         image_check(hunt, &image, false);
-    image_clear(&image);
+    medium_clear(&image);
     for (uint32_t i = 0; i < ORACLE_KEYS; i++)
         hunt->oracle.keys[i].acknowledged = before[i];
 }
@@ -381,17 +380,17 @@ static void kill_and_cut(struct hunt *hunt, const struct disk *disk)
 
 static void state_try(struct hunt *hunt, struct items *items, const struct disk *disk)
 {
-    struct image image = {0};
+    struct medium image = {0};
     uint64_t seed =
         hunt->seed * 1000003 + hunt->at.round * 7919 + hunt->at.moment * 31 + hunt->at.grain;
     choose(items, hunt->at.choice, seed);
     struct survivors survivors = {0};
-    image_copy(&image, &disk->stable);
+    disk_stable_image(disk, &image);
     for (uint32_t i = 0; i < items->count; i++)
         for (uint32_t u = 0; items->chosen[i] && u < items->at[i].count; u++)
             survivors_add(&survivors, &disk->pending[items->at[i].first + u], &image);
     bool may_suspect = survivors.header_lost;
-    uint64_t hash = image_hash(&image);
+    uint64_t hash = disk_image_hash(&image);
     hunt->tries++;
     if (state_new(hunt, hash)) {
         image_check(hunt, &image, may_suspect);
@@ -400,7 +399,7 @@ static void state_try(struct hunt *hunt, struct items *items, const struct disk 
         if (hash / TWICE_EVERY % SECOND_EVERY == 0)
             write_after_recovery(hunt, &image, may_suspect);
     }
-    image_clear(&image);
+    medium_clear(&image);
 }
 
 static void mandatory_try(struct hunt *hunt, struct items *items, const struct disk *disk)

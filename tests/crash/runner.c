@@ -38,13 +38,14 @@ static void events(struct runner *runner)
 
 static void begin(struct runner *runner, const struct shard_options *options)
 {
-    struct file_found files[IMAGE_ENTRIES];
+    struct file_found files[MEMORY_FILES];
     runner->options = *options;
     runner->options.cipher = &runner->cipher.cipher;
     env_init(&runner->env, options->memory_max, options->seed);
     int error = store_create(&runner->options, &runner->env, &runner->store);
     KHO_ASSERT(error == 0);
-    size_t count = disk_list(&runner->disk, files);
+    size_t count = medium_list(&runner->disk.medium, files, MEMORY_FILES);
+    KHO_ASSERT(count <= MEMORY_FILES);
     store_start(runner->store, files, count, runner->now);
     auditor_start(&runner->auditor, &runner->options, &runner->env, files, count);
 }
@@ -62,7 +63,7 @@ void runner_start_on(struct runner *runner, const struct shard_options *options,
 }
 
 void runner_start(struct runner *runner, const struct shard_options *options,
-                  const struct image *image, bool plain, uint64_t seed)
+                  const struct medium *image, bool plain, uint64_t seed)
 {
     struct disk disk;
     disk_init(&disk, image, plain);

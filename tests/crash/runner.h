@@ -34,7 +34,7 @@ struct runner {
 void runner_options(struct shard_options *options, uint32_t alignment, uint32_t commits_max);
 /* Starts a store on a copy of the image. If `plain` is set, the disk tracks no pending units. */
 void runner_start(struct runner *runner, const struct shard_options *options,
-                  const struct image *image, bool plain, uint64_t seed);
+                  const struct medium *image, bool plain, uint64_t seed);
 /* Starts a store on `disk`, and takes ownership of the disk. */
 void runner_start_on(struct runner *runner, const struct shard_options *options, struct disk *disk,
                      uint64_t seed);

@@ -39,7 +39,7 @@ foreach(call shard_create shard_destroy shard_start shard_accepted shard_receive
   target_link_options(kho-failures PRIVATE LINKER:--wrap=${call})
 endforeach()
 target_link_libraries(kho-failures PRIVATE kho_flags kho_static_failing kho_node_driver_failing
-  kho_node_core_failing kho_client_core_failing kho_security
+  kho_node_core_failing kho_client_core_failing kho_security kho_test_medium
   kho_ops_failing PkgConfig::JANSSON PkgConfig::UV PkgConfig::URING kho_program
   PkgConfig::LZ4 PkgConfig::ZSTD PkgConfig::XXHASH Threads::Threads ${CMAKE_DL_LIBS})
 

@@ -96,16 +96,18 @@ static void collect(struct run *run, uint64_t first)
 static void change(struct run *run, uint8_t which, uint16_t where, bool forge)
 {
     struct audit_rig *rig = run->rig;
-    struct memory_file *file = &rig->disk.files[which % 8];
+    struct inode *file = medium_inode(&rig->disk.medium, which % 8);
+    const struct file_name *name = dir_name_of(&rig->disk.medium.visible, file);
     struct audit_frame frame;
     uint64_t page = (uint64_t)(where >> 10 & 7) * rig->options.alignment,
              offset = page + where % 1024;
-    if (!file->named || offset >= file->used)
+    if (name == NULL || offset >= file->used)
         return;
+    inode_map(file, 0);
     memory_disk_flip(file, offset, (uint8_t)(1u << (which >> 5)));
     run->forged |= forge;
-    run->state_damaged |= file->name.kind == FILE_AUDIT_STATE;
-    if (forge && file->name.kind == FILE_AUDIT_STATE)
+    run->state_damaged |= name->kind == FILE_AUDIT_STATE;
+    if (forge && name->kind == FILE_AUDIT_STATE)
         state_fix(file->data, file->used);
     else if (forge && page + AUDIT_FRAME_HEADER <= file->used &&
              audit_frame_decode(file->data + page, &frame) &&

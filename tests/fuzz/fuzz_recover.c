@@ -90,7 +90,7 @@ static void edit_header(struct image *image, uint64_t position, uint64_t value, 
 static void edit_files(struct image *image, enum edit edit, uint32_t file, uint32_t other,
                        uint64_t offset, uint64_t value)
 {
-    struct memory_file *f = &image->disk.files[file], *o = &image->disk.files[other];
+    struct image_file *f = &image->files[file], *o = &image->files[other];
     uint64_t len = 1 + value / 256 % 16384;
     uint64_t to = offset_pick(image, other, value);
     switch (edit) {
@@ -99,10 +99,10 @@ static void edit_files(struct image *image, enum edit edit, uint32_t file, uint3
         memset(image_change(image, file, offset, len), (int)(value & 0xFF), len);
         break;
     case EDIT_TRUNCATE:
-        f->size = kho_min(f->size, offset);
+        f->now->size = kho_min(f->now->size, offset);
         break;
     case EDIT_REMOVE:
-        f->named = false;
+        f->removed = true;
         break;
     case EDIT_SWAP: {
         struct file_name name = f->name;
@@ -114,7 +114,7 @@ static void edit_files(struct image *image, enum edit edit, uint32_t file, uint3
         offset &= ~511ull;
         to &= ~511ull;
         len = kho_min(kho_round_up(len, 512), IMAGE_FILE_MAX - kho_max(offset, to));
-        memmove(image_change(image, other, to, len), f->data + offset, len);
+        memmove(image_change(image, other, to, len), f->now->data + offset, len);
         break;
     case EDIT_RENAME:
         f->name.temporary = (value & 1) != 0;
@@ -153,14 +153,6 @@ static void edit(struct image *image, struct fuzz_input *in)
     }
 }
 
-/* Removes files until no two have the same name. */
-static void names_settle(struct image *image)
-{
-    for (uint32_t i = 0; i < image->file_count; i++)
-        if (memory_disk_find(&image->disk, &image->disk.files[i].name) != (int)i)
-            image->disk.files[i].named = false;
-}
-
 /* --- Fixing checksums ------------------------------------------------------------------------- */
 
 static bool dirty(const struct image *image, const struct image_header *header, uint64_t len)
@@ -180,7 +172,7 @@ static void hash_put(uint8_t *to, struct kho_id hash)
 
 static void small_file_fix(struct image *image, const struct image_header *header)
 {
-    struct memory_file *f = &image->disk.files[header->file];
+    struct inode *f = image->files[header->file].now;
     uint8_t *bytes = f->data;
     if (image->files[header->file].was.name.kind == FILE_MANIFEST) {
         uint64_t length = kho_load64(bytes + 8);
@@ -206,7 +198,7 @@ static void headers_hash_fix(struct image *image, uint32_t commit)
     for (uint32_t i = commit + 1; i < image->header_count && image->headers[i].kind == HEADER_BLOCK;
          i++)
         commit_hash_block_header(&hash,
-                                 image->disk.files[header->file].data + image->headers[i].offset);
+                                 image->files[header->file].now->data + image->headers[i].offset);
     hash_put(image_change(image, header->file, header->offset + 112, 16), hash);
 }
 
@@ -231,7 +223,7 @@ static void fix_checksums(struct image *image, bool bodies)
     struct kho_id was = {{0}}, is = {{0}};
     for (uint32_t i = image->header_count; i-- > 0;) {
         const struct image_header *header = &image->headers[i];
-        uint8_t *at = image->disk.files[header->file].data + header->offset;
+        uint8_t *at = image->files[header->file].now->data + header->offset;
         if (header->kind == HEADER_SMALL_FILE && image->files[header->file].dirty[0])
             small_file_fix(image, header);
         else if (header->kind == HEADER_SEGMENT && image->files[header->file].dirty[0])
@@ -244,7 +236,7 @@ static void fix_checksums(struct image *image, bool bodies)
         const struct image_header *header = &image->headers[i];
         if (header->kind != HEADER_COMMIT)
             continue;
-        uint8_t *at = image->disk.files[header->file].data + header->offset;
+        uint8_t *at = image->files[header->file].now->data + header->offset;
         bool follows = memcmp(at + 96, was.bytes, 16) == 0 && !kho_id_is_zero(&was);
         if (follows)
             hash_put(image_change(image, header->file, header->offset + 96, 16), is);
@@ -299,7 +291,7 @@ static struct store *start(struct image *image, bool reversed)
     struct file_found files[MEMORY_FILES];
     struct store *store = NULL;
     size_t count = memory_disk_list(&image->disk, files, MEMORY_FILES);
-    memset(image->disk.handles, 0, sizeof image->disk.handles);
+    medium_close_all(&image->disk.medium);
     uint64_t held = g_env.memory_bytes;
     KHO_ASSERT(held == 0);
     g_env.memory_max = image->options.memory_max;
@@ -319,14 +311,14 @@ static struct store *start(struct image *image, bool reversed)
 }
 
 /* Checks that the search for the master key's id stays within the manifest. */
-static void check_key_id(const struct image *image)
+static void check_key_id(struct image *image)
 {
     struct kho_id id;
-    int at = memory_disk_find(&image->disk, &(struct file_name){.kind = FILE_MANIFEST});
-    if (at < 0)
+    const struct inode *file = memory_disk_file(&image->disk, FILE_MANIFEST, 0);
+    if (file == NULL)
         return;
-    size_t len = kho_min(image->disk.files[at].size, IMAGE_PAGE);
-    uint8_t *copy = fuzz_copy(image->disk.files[at].data, len);
+    size_t len = kho_min(file->size, IMAGE_PAGE);
+    uint8_t *copy = fuzz_copy(file->data, len);
     int result = store_manifest_key_id(copy, len, &id);
     KHO_ASSERT(result <= 1);
     free(copy);
@@ -340,18 +332,17 @@ static uint64_t proven_durable(const struct image *image)
     uint64_t durable = 0;
     for (uint32_t i = 0; i < image->header_count; i++) {
         const struct image_header *header = &image->headers[i];
-        const struct memory_file *f = &image->disk.files[header->file];
-        const struct memory_file *was = &image->files[header->file].was;
-        bool kept = f->named && f->size == was->size && f->name.id == was->name.id &&
-                    f->name.kind == was->name.kind && !f->name.temporary &&
+        const struct image_file *f = &image->files[header->file];
+        bool kept = dir_find(&image->disk.medium.visible, f->was.name) == f->now &&
+                    f->now->size == f->was.size && !f->was.name.temporary &&
                     image->bad_file != header->file;
         if (!kept)
             continue;
         if (header->kind == HEADER_COMMIT &&
-            memcmp(f->data + header->offset, was->data + header->offset, COMMIT_HEADER) == 0)
+            memcmp(f->now->data + header->offset, f->was.data + header->offset, COMMIT_HEADER) == 0)
             durable = kho_max(durable, header->durable);
-        if (header->kind == HEADER_SMALL_FILE && f->name.kind == FILE_MANIFEST &&
-            memcmp(f->data, was->data, was->used) == 0)
+        if (header->kind == HEADER_SMALL_FILE && f->was.name.kind == FILE_MANIFEST &&
+            memcmp(f->now->data, f->was.data, f->was.used) == 0)
             durable = kho_max(durable, image->durable);
     }
     return durable;
@@ -547,7 +538,7 @@ int LLVMFuzzerTestOneInput(const uint8_t *bytes, size_t len)
     g_now = (struct kho_now){.mono_ns = 1000000000, .wall_ms = 1700000100000};
     for (int i = 0; i < EDITS_MAX && in.len > 0; i++)
         edit(image, &in);
-    names_settle(image);
+    image_link(image);
     if ((mode & (MODE_FIX_HEADERS | MODE_FIX_BODIES)) != 0)
         fix_checksums(image, (mode & MODE_FIX_BODIES) != 0);
     check_key_id(image);

@@ -1,7 +1,11 @@
+# The model of files and durability under all fake disks.
+add_library(kho_test_medium STATIC disk/inode.c disk/medium.c)
+target_link_libraries(kho_test_medium PRIVATE kho_flags PUBLIC PkgConfig::XXHASH)
+
 # The fakes and rigs that several kinds of test share.
 kho_sources(KHO_TEST_LIB node client)
 add_library(kho_test_lib STATIC ${KHO_TEST_LIB} certs.c)
-target_link_libraries(kho_test_lib PRIVATE kho_flags PUBLIC kho_node_core kho_security)
+target_link_libraries(kho_test_lib PRIVATE kho_flags PUBLIC kho_node_core kho_security kho_test_medium)
 
 # The imaginary site that fills an audit archive.
 add_library(kho_test_archive STATIC archive_site.c)

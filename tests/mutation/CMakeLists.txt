@@ -12,7 +12,7 @@ mutation_library(kho_mutation_node kho_node_core node_bugs.c)
 target_link_libraries(kho_mutation_node PUBLIC PkgConfig::ZSTD)
 mutation_library(kho_mutation_client kho_client_core client_bugs.c)
 mutation_library(kho_mutation_sim kho_sim_lib)
-target_link_libraries(kho_mutation_sim PUBLIC kho_mutation_node kho_mutation_client)
+target_link_libraries(kho_mutation_sim PUBLIC kho_mutation_node kho_mutation_client kho_test_medium)
 
 add_executable(kho-mutations main.c hunt.c)
 target_compile_options(kho-mutations PRIVATE -O2)

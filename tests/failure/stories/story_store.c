@@ -105,7 +105,7 @@ static bool start(struct fixture *d, bool power)
     if (power)
         memory_disk_crash(&rig->disk);
     else
-        memset(rig->disk.handles, 0, sizeof rig->disk.handles);
+        medium_close_all(&rig->disk.medium);
     size_t count = memory_disk_list(&rig->disk, files, MEMORY_FILES);
     env_init(&rig->env, rig->options.memory_max, rig->options.seed);
     d->start_count++;
@@ -452,7 +452,7 @@ void story_store_corruption(void)
     stop(d);
     d->corrupt = true;
     for (uint64_t id = 1; id <= 4; id++) {
-        struct memory_file *file = memory_disk_file(&d->rig.disk, FILE_SEGMENT, id);
+        struct inode *file = memory_disk_file(&d->rig.disk, FILE_SEGMENT, id);
         for (uint64_t at = 70000; file != NULL && at < file->used; at += 130000)
             memory_disk_flip(file, at, 0x10);
     }

@@ -45,27 +45,16 @@ static void story(struct image *image, struct rig *rig, uint32_t steps, uint32_t
     }
 }
 
-static void file_take(struct image *image, const struct memory_file *from)
+static void file_take(struct image *image, struct file_name name, const struct inode *from)
 {
     KHO_ASSERT(image->file_count < IMAGE_FILES && from->size <= IMAGE_FILE_MAX);
-    struct memory_file *was = &image->files[image->file_count].was;
-    struct memory_file *now = &image->disk.files[image->file_count++];
-    /* A stable name keeps the disk from reusing the file's place. */
-    *now = (struct memory_file){.named = true,
-                                .stable_named = true,
-                                .name = from->name,
-                                .size = from->size,
-                                .used = IMAGE_FILE_MAX,
-                                .capacity = IMAGE_FILE_MAX,
-                                .data = calloc(1, IMAGE_FILE_MAX),
-                                .stable = calloc(1, IMAGE_FILE_MAX)};
-    *was = (struct memory_file){.name = from->name,
-                                .size = from->size,
-                                .used = from->used,
-                                .data = calloc(1, IMAGE_FILE_MAX)};
-    KHO_ASSERT(now->data != NULL && now->stable != NULL && was->data != NULL);
-    memcpy(now->data, from->data, from->used);
-    memcpy(was->data, from->data, from->used);
+    struct image_file *f = &image->files[image->file_count++];
+    *f = (struct image_file){.was = {name, from->size, from->used, calloc(1, IMAGE_FILE_MAX)}};
+    KHO_ASSERT(f->was.data != NULL);
+    inode_read(from, 0, f->was.data, from->size);
+    /* The directory is never synced later, so this stable name keeps the file allocated. */
+    f->now = medium_put(&image->disk.medium, name, f->was.data, from->size);
+    inode_map(f->now, IMAGE_FILE_MAX);
 }
 
 static void header_add(struct image *image, uint32_t file, enum image_header_kind kind,
@@ -113,7 +102,7 @@ static struct identity identity_of(const struct manifest *manifest, uint64_t id)
 /* Finds the headers of all files, and the sequence that the manifest proves durable. */
 static void files_parse(struct image *image)
 {
-    const struct memory_file *file = memory_disk_file(&image->disk, FILE_MANIFEST, 0);
+    const struct inode *file = memory_disk_file(&image->disk, FILE_MANIFEST, 0);
     struct shard_env env;
     struct manifest manifest;
     env_init(&env, 64u << 20, 1);
@@ -162,7 +151,7 @@ static void rig_story(struct image *image, struct rig *rig, bool orderly)
         return;
     }
     struct rig_key key = image_key(&image->records[1]);
-    struct memory_file *first = memory_disk_file(&rig->disk, FILE_SEGMENT, 1);
+    struct inode *first = memory_disk_file(&rig->disk, FILE_SEGMENT, 1);
     for (uint64_t at = 4096 + 400; at < 40000; at += 4096)
         memory_disk_flip(first, at, 4);
     (void)rig_check(rig, &key, T0 + 1, 2, 60);
@@ -186,9 +175,12 @@ struct image *image_make(bool orderly, bool encrypted)
         fake_keyring_add(&rig->options.keyring, 1);
     image->options = rig->options;
     rig_story(image, rig, orderly);
-    for (int i = 0; i < MEMORY_FILES; i++)
-        if (rig->disk.files[i].named)
-            file_take(image, &rig->disk.files[i]);
+    for (uint32_t i = 0; i < MEMORY_FILES; i++) {
+        const struct inode *file = medium_inode(&rig->disk.medium, i);
+        const struct file_name *name = dir_name_of(&rig->disk.medium.visible, file);
+        if (name != NULL)
+            file_take(image, *name, file);
+    }
     rig_fini(rig);
     free(rig);
     files_parse(image);
@@ -203,19 +195,26 @@ void image_reset(struct image *image)
     image->disk.free_bytes = 1ull << 40;
     image->bad_file = -1;
     fake_cipher_init(&image->cipher, 101);
-    for (uint32_t i = image->file_count; i < MEMORY_FILES; i++)
-        memory_disk_remove(&image->disk.files[i]);
     for (uint32_t i = 0; i < image->file_count; i++) {
         struct image_file *f = &image->files[i];
-        struct memory_file *now = &image->disk.files[i];
-        now->named = true;
-        now->name = f->was.name;
-        now->size = f->was.size;
+        f->removed = false;
+        f->name = f->was.name;
+        f->now->size = f->was.size;
         for (size_t at = 0; at < IMAGE_FILE_MAX; at += IMAGE_PAGE)
             if (f->dirty[at / IMAGE_PAGE])
-                memcpy(now->data + at, f->was.data + at, IMAGE_PAGE);
+                memcpy(f->now->data + at, f->was.data + at, IMAGE_PAGE);
         memset(f->dirty, 0, sizeof f->dirty);
     }
+}
+
+void image_link(struct image *image)
+{
+    struct medium *medium = &image->disk.medium;
+    medium->visible.count = medium->change_count = 0;
+    for (const struct image_file *f = image->files; f < image->files + image->file_count; f++)
+        if (!f->removed && dir_find(&medium->visible, f->name) == NULL)
+            dir_apply(&medium->visible,
+                      (struct dir_change){.kind = DIR_CREATE, .name = f->name, .inode = f->now});
 }
 
 uint8_t *image_change(struct image *image, uint32_t file, uint64_t offset, uint64_t len)
@@ -223,13 +222,15 @@ uint8_t *image_change(struct image *image, uint32_t file, uint64_t offset, uint6
     KHO_ASSERT(offset + len <= IMAGE_FILE_MAX && file < image->file_count);
     for (uint64_t p = offset / IMAGE_PAGE; p * IMAGE_PAGE < offset + len; p++)
         image->files[file].dirty[p] = true;
-    return image->disk.files[file].data + offset;
+    return image->files[file].now->data + offset;
 }
 
 void image_execute(struct image *image, struct op *op)
 {
     bool grows = op->kind == OP_WRITE || op->kind == OP_ALLOCATE;
-    int file = grows || op->kind == OP_READ ? image->disk.handles[op->file] - 1 : -1;
+    int file = -1;
+    if (grows || op->kind == OP_READ)
+        file = (int)medium_handle(&image->disk.medium, op->file)->inode->number;
     if (op->kind == OP_SYNC || op->kind == OP_SYNC_DIR)
         op->result = 0; /* the power never fails */
     else if (op->kind == OP_ALLOCATE && (op->flags & OP_ALLOCATE_ZEROS) != 0)

@@ -16,9 +16,16 @@ enum {
     IMAGE_KEYS = 24
 };
 
-/* A file of the original image. It has the same index as its current state on the disk. */
+/* A file of the original image. Its index is the number of its inode. */
 struct image_file {
-    struct memory_file was; /* its `data` are the original contents, IMAGE_FILE_MAX bytes */
+    struct {
+        struct file_name name;
+        uint64_t size, used;
+        uint8_t *data; /* IMAGE_FILE_MAX bytes */
+    } was;
+    struct inode *now;     /* mapped, with IMAGE_FILE_MAX bytes */
+    struct file_name name; /* the name that image_link() gives it, unless it is `removed` */
+    bool removed;
     bool dirty[IMAGE_FILE_MAX / IMAGE_PAGE];
 };
 
@@ -66,6 +73,8 @@ struct image {
 struct image *image_make(bool orderly, bool encrypted);
 /* Restores the original contents. */
 void image_reset(struct image *image);
+/* Builds the directory. Of several files with the same name, it keeps the first. */
+void image_link(struct image *image);
 /* Marks a range of a file as changed, and returns a pointer to it. */
 uint8_t *image_change(struct image *image, uint32_t file, uint64_t offset, uint64_t len);
 /* Executes an operation on the disk, which has no room for a file above IMAGE_FILE_MAX. */

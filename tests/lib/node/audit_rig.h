@@ -117,7 +117,7 @@ static inline void audit_rig_kill(struct audit_rig *rig)
     audit_log_destroy(rig->log);
     rig->log = NULL;
     KHO_ASSERT(rig->env.memory_bytes == 0);
-    memset(rig->disk.handles, 0, sizeof rig->disk.handles);
+    medium_close_all(&rig->disk.medium);
 }
 
 static inline void audit_rig_power_cut(struct audit_rig *rig)
@@ -208,7 +208,7 @@ static inline uint64_t audit_rig_stat(const struct audit_rig *rig, enum wire_sta
 }
 
 /* Returns the file that the log is writing. */
-static inline struct memory_file *audit_rig_last_file(struct audit_rig *rig)
+static inline struct inode *audit_rig_last_file(struct audit_rig *rig)
 {
     const struct audit_state *state = &rig->log->state;
     return memory_disk_file(&rig->disk, FILE_AUDIT, state->files[state->file_count - 1].id);

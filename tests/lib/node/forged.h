@@ -15,15 +15,14 @@ static const struct identity OURS = {.incarnation = {{1, 2, 3, 4, 5, 6, 7, 8, 9}
                                      .cluster = {{9, 9, 9, 9}}};
 
 /* Makes the current contents of the file durable. */
-static inline void file_make_durable(struct memory_file *file)
+static inline void file_make_durable(struct inode *file)
 {
-    file->used = file->stable_used = kho_max(file->used, file->stable_used);
     memcpy(file->stable, file->data, file->used);
 }
 
 /* Finds up to `max` commits in the file and stores their offsets and headers in order. Returns how
  * many it found. */
-static inline uint32_t commits_find(const struct memory_file *file, uint64_t *ret_offsets,
+static inline uint32_t commits_find(const struct inode *file, uint64_t *ret_offsets,
                                     struct commit_header *ret_headers, uint32_t max)
 {
     uint32_t count = 0;
@@ -37,8 +36,8 @@ static inline uint32_t commits_find(const struct memory_file *file, uint64_t *re
 
 /* Finds up to `max` footers in the file and stores their headers in order. Returns how many it
  * found. */
-static inline uint32_t footers_find(const struct memory_file *file,
-                                    struct footer_header *ret_headers, uint32_t max)
+static inline uint32_t footers_find(const struct inode *file, struct footer_header *ret_headers,
+                                    uint32_t max)
 {
     uint32_t count = 0;
     for (uint64_t at = SEGMENT_HEADER; at + SECTOR <= file->used && count < max; at += SECTOR)
@@ -51,7 +50,7 @@ enum { FORGE_LENGTH = 52, FORGE_OFFSET = 56, FORGE_FROM = 64, FORGE_PREDECESSOR 
 enum { FORGE_BODY_HASH = 160, FORGE_CHECKSUM = 176 };
 
 /* Recomputes the checksums of the modified footer at offset `at`. */
-static inline void footer_reseal(struct memory_file *file, uint64_t at)
+static inline void footer_reseal(struct inode *file, uint64_t at)
 {
     uint8_t *bytes = file->data + at;
     struct kho_id hash = content_hash(bytes + FOOTER_HEADER, kho_load32(bytes + 108));
@@ -62,7 +61,7 @@ static inline void footer_reseal(struct memory_file *file, uint64_t at)
 }
 
 /* Replaces the header of the commit at offset `at`. The rest of the commit is unchanged. */
-static inline void commit_reseal(struct memory_file *file, uint64_t at,
+static inline void commit_reseal(struct inode *file, uint64_t at,
                                  const struct commit_header *header)
 {
     struct kho_id checksum;

@@ -169,7 +169,7 @@ void rig_crash(struct rig *rig)
 void rig_kill(struct rig *rig)
 {
     rig_destroy_store(rig);
-    memset(rig->disk.handles, 0, sizeof rig->disk.handles);
+    medium_close_all(&rig->disk.medium);
     rig->disk.fail_count = 0;
     rig_start(rig);
 }

@@ -48,13 +48,7 @@ static bool secret_is_deleted(struct rig *rig)
 static bool disk_has_secret(const struct rig *rig, uint64_t from_id)
 {
     uint8_t *value = rig_value(SECRET_SEED, 64);
-    bool found = false;
-    for (const struct memory_file *f = rig->disk.files; f < rig->disk.files + MEMORY_FILES; f++) {
-        if (f->named && f->name.id >= from_id && f->used > 0)
-            found |= memmem(f->data, f->used, value + 40, 16) != NULL;
-        if (f->stable_named && f->stable_name.id >= from_id && f->stable_used > 0)
-            found |= memmem(f->stable, f->stable_used, value + 40, 16) != NULL;
-    }
+    bool found = memory_disk_contains(&rig->disk, from_id, value + 40, 16);
     free(value);
     return found;
 }
@@ -327,17 +321,7 @@ static void unreachable_bytes_are_erased(void **state)
 
 static void copy_segment(struct rig *rig, uint64_t from, uint64_t to)
 {
-    const struct memory_file *source = memory_disk_file(&rig->disk, FILE_SEGMENT, from);
-    struct op ops[] = {
-        {.kind = OP_OPEN, .flags = OP_OPEN_CREATE, .name = {.kind = FILE_SEGMENT, .id = to}},
-        {.kind = OP_WRITE, .flags = OP_WRITE_DURABLE, .data = source->data, .len = 16384},
-        {.kind = OP_CLOSE_FILE},
-        {.kind = OP_SYNC_DIR}};
-    for (size_t i = 0; i < KHO_COUNT_OF(ops); i++) {
-        ops[i].file = MEMORY_HANDLES - 1;
-        memory_disk_execute(&rig->disk, &ops[i]);
-        assert_true(ops[i].result >= 0);
-    }
+    inode_truncate(memory_disk_copy_segment(&rig->disk, from, to, 16384), 16384);
 }
 
 /* A file that the manifest does not list keeps the erasure open, and makes it overdue. */
@@ -359,7 +343,7 @@ static void a_stray_file_keeps_it_open(void **state)
     rig_pass(rig, HOUR_MS);
     assert_int_equal(rig_stat(rig, STAT_erasure_overdue), 1);
     rig_stop(rig);
-    memory_disk_remove(memory_disk_file(&rig->disk, FILE_SEGMENT, 99));
+    memory_disk_remove(&rig->disk, memory_disk_file(&rig->disk, FILE_SEGMENT, 99));
     rig_kill(rig);
     await_erased(rig, boundary);
     rig_pass(rig, 1000);

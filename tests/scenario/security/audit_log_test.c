@@ -53,14 +53,6 @@ static void acknowledge(struct audit_rig *rig, const char *name, uint64_t sequen
     audit_rig_step(rig);
 }
 
-static bool disk_contains(const struct audit_rig *rig, const char *text)
-{
-    for (const struct memory_file *f = rig->disk.files; f < rig->disk.files + MEMORY_FILES; f++)
-        if (f->named && f->used > 0 && memmem(f->data, f->used, text, strlen(text)) != NULL)
-            return true;
-    return false;
-}
-
 static const char *last_message(const struct audit_rig *rig)
 {
     assert_true(rig->env.event_count > 0);
@@ -139,7 +131,7 @@ static bool crash_after(uint64_t ops, bool power_cut)
     assert_int_equal(audit_log_next(rig->log), durable + 1);
     if (served)
         assert_int_equal(header_of(rig, durable).flags, AUDIT_BLOCK_GAP);
-    assert_false(disk_contains(rig, "xxxxxxxx"));
+    assert_false(memory_disk_contains(&rig->disk, 0, "xxxxxxxx", 8));
     audit_rig_destroy(rig);
     return crashed;
 }
@@ -220,14 +212,14 @@ static void the_state_file_is_required(void **state)
     struct audit_rig *rig = begin("a");
     (void)state;
     audit_rig_stop(rig);
-    struct memory_file *file = memory_disk_file(&rig->disk, FILE_AUDIT_STATE, 0);
+    struct inode *file = memory_disk_file(&rig->disk, FILE_AUDIT_STATE, 0);
     memory_disk_flip(file, AUDIT_STATE_HEADER, 1);
     assert_false(audit_rig_start(rig));
     memory_disk_flip(file, AUDIT_STATE_HEADER, 1);
     rig->options.shard = 1;
     assert_false(audit_rig_start(rig));
     rig->options.shard = 0;
-    memory_disk_remove(file);
+    memory_disk_remove(&rig->disk, file);
     assert_false(audit_rig_start(rig));
     assert_non_null(strstr(last_message(rig), "'audit-state' is missing"));
     audit_rig_destroy(rig);

@@ -78,12 +78,7 @@ static void pass_seconds(struct rig *rig, uint32_t seconds)
 
 static bool on_disk(const struct rig *rig, const void *bytes, size_t len)
 {
-    for (int i = 0; i < MEMORY_FILES; i++) {
-        const struct memory_file *file = &rig->disk.files[i];
-        if (file->named && file->used > 0 && memmem(file->data, file->used, bytes, len) != NULL)
-            return true;
-    }
-    return false;
+    return memory_disk_contains(&rig->disk, 0, bytes, len);
 }
 
 enum { TRACE_KEY = 1, TRACE_FINGERPRINT = 2, TRACE_VALUE = 4, TRACE_HASH = 8, TRACE_ALL = 15 };
@@ -204,14 +199,11 @@ static void a_wrong_key_changes_no_file(void **state)
 {
     struct rig *rig = *state;
     struct keyring right = rig->options.keyring;
-    struct op leftover = {.kind = OP_OPEN,
-                          .flags = OP_OPEN_CREATE,
-                          .file = MEMORY_HANDLES - 1,
-                          .name = {.kind = FILE_MAP, .temporary = true}};
+    const struct file_name leftover = {.kind = FILE_MAP, .temporary = true};
     char message[64];
     rig_ready(rig);
     put_all(rig, 1);
-    memory_disk_execute(&rig->disk, &leftover);
+    medium_put(&rig->disk.medium, leftover, NULL, 0);
     snprintf(message, sizeof message, "master key %08x, which was not supplied",
              key_id_short(&right.keys[0].id));
     expect_refusal(rig, keyring_of(NEW_KEY, 0), message);
@@ -228,7 +220,7 @@ static bool syncs_the_directory(const struct op *op)
 
 static void expect_manifest_key(struct rig *rig, uint64_t number)
 {
-    const struct memory_file *file = memory_disk_file(&rig->disk, FILE_MANIFEST, 0);
+    const struct inode *file = memory_disk_file(&rig->disk, FILE_MANIFEST, 0);
     struct keyring keyring = keyring_of(number, 0);
     struct kho_id id;
     assert_int_equal(store_manifest_key_id(file->data, file->size, &id), 1);
@@ -279,7 +271,7 @@ enum { BLOCK_COLLECTION = 52, BLOCK_STORED = 76, BLOCK_HASH = 96, COMMIT_EPOCH =
 
 /* The last commit of a store that holds two records of 20 bytes, each in its own commit. */
 struct target {
-    struct memory_file *file;
+    struct inode *file;
     struct identity identity;
     struct commit_header header;
     uint8_t *commit, *block;
@@ -420,7 +412,7 @@ static void a_changed_manifest_is_refused(void **state)
     XXH128_canonical_t checksum;
     rig_ready(rig);
     rig_stop(rig);
-    struct memory_file *file = memory_disk_file(&rig->disk, FILE_MANIFEST, 0);
+    struct inode *file = memory_disk_file(&rig->disk, FILE_MANIFEST, 0);
     file->data[READMITTED] = 9;
     XXH128_canonicalFromHash(&checksum,
                              XXH3_128bits_withSeed(file->data + 32, kho_load64(file->data + 8) - 32,
@@ -433,7 +425,7 @@ static void a_changed_manifest_is_refused(void **state)
 
 #define NOT_STORED "the file 'map' is not the one that this node stored last"
 
-static struct memory_file *map_file(struct rig *rig)
+static struct inode *map_file(struct rig *rig)
 {
     return memory_disk_file(&rig->disk, FILE_MAP, 0);
 }

@@ -323,7 +323,7 @@ static void test_orphaned_write(void **state)
     const struct io io = {.op = &op, .submitted_op = op, .bytes = commit};
     vdisk_faults(disk)->misdirected_write = 1000000;
     for (int i = 0; i < 20; i++) /* those that hit the empty file count as lost */
-        (void)vdisk_write(disk, &io, dir_find(&disk->visible, &second)->inode);
+        (void)vdisk_write(disk, &io, dir_find(&disk->medium.visible, second));
     assert_false(vdisk_holds_orphaned_write(disk, first, commit + 4, 8));
     vdisk_unlink(disk, second);
     assert_true(vdisk_holds_orphaned_write(disk, first, commit + 4, 8));

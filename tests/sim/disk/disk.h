@@ -1,11 +1,8 @@
 /* disk.h: a simulated disk, which outlives its node's process.
  *
- * The disk keeps two states of every sector and of the directory: what a read sees, and what is
- * stable. A write is stable once it has completed with RWF_DSYNC, or once an OP_SYNC that was
- * submitted after its completion has completed. Creations, renames and unlinks become stable
- * through OP_SYNC_DIR. At a power cut, the seed decides which unstable sectors survive. A killed
- * process loses no completed write, and each write in flight is either applied or lost as a
- * whole. */
+ * It adds latencies and random faults to the disk model (tests/lib/disk/medium.h). At a power cut,
+ * the seed decides which unstable sectors survive. A killed process loses no completed write, and
+ * each write in flight is either applied or lost as a whole. */
 #ifndef KHO_TESTS_SIM_DISK_DISK_H
 #define KHO_TESTS_SIM_DISK_DISK_H
 

@@ -10,7 +10,7 @@ enum tear { TEAR_NOTHING, TEAR_ALL, TEAR_PREFIX, TEAR_RANDOM, TEAR_GARBAGE };
 static void count_interrupted_write(struct sim *sim, uint64_t kept, uint64_t lost, uint64_t unit)
 {
     if (kept > 0 && lost > 0)
-        sim_fault(sim, unit == MEDIUM_SECTOR ? SIM_FAULT_torn_512 : SIM_FAULT_torn_4096);
+        sim_fault(sim, unit == INODE_SECTOR ? SIM_FAULT_torn_512 : SIM_FAULT_torn_4096);
     else
         sim_fault(sim, kept > 0 ? SIM_FAULT_unsynced_kept : SIM_FAULT_unsynced_lost);
 }
@@ -34,7 +34,7 @@ static enum tear interrupt_write(struct vdisk *disk, struct io *io, struct inode
     /* A unit survives or is lost as a whole. A write of at most 4,096 bytes can therefore be torn
      * only if its unit is a sector. Larger writes are rarer, and mostly use units of 4,096
      * bytes. */
-    uint64_t unit = !large || rng_below(&rng, 16) == 0 ? MEDIUM_SECTOR : 4096;
+    uint64_t unit = !large || rng_below(&rng, 16) == 0 ? INODE_SECTOR : 4096;
     uint64_t units = io->submitted_op.len / unit;
     uint64_t prefix =
         unit * (units > 1 ? rng_between(&rng, 1, units - 1) : rng_below(&rng, units + 1));
@@ -57,7 +57,7 @@ static enum tear interrupt_write(struct vdisk *disk, struct io *io, struct inode
         }
         if (survives)
             inode_write(inode, io->submitted_op.offset + at, io->bytes + at, len, true,
-                        disk->op_clock);
+                        disk->medium.clock);
         kept += survives;
         lost += !survives;
     }
@@ -85,8 +85,8 @@ static void interrupt_writes(struct vdisk *disk)
     for (struct io *io = io_next(disk, 0); io != NULL; io = io_next(disk, io->id)) {
         if (io->submitted_op.kind != OP_WRITE)
             continue;
-        enum tear tear =
-            interrupt_write(disk, io, vdisk_handle(disk, &io->submitted_op)->inode, tear_max);
+        enum tear tear = interrupt_write(
+            disk, io, medium_handle(&disk->medium, io->submitted_op.file)->inode, tear_max);
         if (prefix_only && tear != TEAR_ALL)
             tear_max = TEAR_NOTHING;
     }
@@ -98,18 +98,52 @@ static void directory_crash(struct vdisk *disk)
     /* A journaling file system keeps a prefix of the unstable directory changes. Without a journal,
      * any subset of them may survive. */
     bool journal = rng_below(&disk->crash_rng, 2) == 0;
-    size_t kept = disk->change_count > 0 ? rng_below(&disk->crash_rng, disk->change_count + 1) : 0;
+    size_t kept = disk->medium.change_count > 0
+                      ? rng_below(&disk->crash_rng, disk->medium.change_count + 1)
+                      : 0;
     bool lost = false;
-    for (size_t i = 0; i < disk->change_count; i++) {
+    for (size_t i = 0; i < disk->medium.change_count; i++) {
         bool keep = journal ? i < kept : rng_below(&disk->crash_rng, 2) == 0;
         if (keep)
-            dir_change(&disk->stable, &disk->changes[i]);
+            dir_apply(&disk->medium.stable, disk->medium.changes[i]);
         lost |= !keep;
     }
     if (lost)
         sim_fault(sim, SIM_FAULT_dir_entry_lost);
-    disk->change_count = 0;
-    dir_assign(&disk->visible, &disk->stable);
+}
+
+/* Chooses the unstable sectors of a file that survive a power cut, singly or in groups of eight,
+ * and makes them stable. With the setting `prefix_only`, either all of them survive or none. */
+static void file_crash(struct vdisk *disk, struct inode *inode)
+{
+    struct kho_random *rng = &disk->crash_rng;
+    bool all = rng_below(rng, 3) == 0;
+    bool nothing = !all && (disk->faults.prefix_only || rng_below(rng, 2) == 0);
+    size_t unit = rng_below(rng, 2) == 0 ? 1 : 8;
+    uint64_t kept = 0, lost = 0;
+    if (inode->resized_at != 0 && (all || (!nothing && rng_below(rng, 2) == 0)))
+        inode->stable_size = inode->size;
+    for (size_t i = 0; i < inode->chunk_count; i++) {
+        bool survives = false;
+        for (size_t s = 0; inode->chunks[i] != NULL && s < INODE_CHUNK_SECTORS; s++) {
+            if (s % unit == 0)
+                survives = all || (!nothing && rng_below(rng, 2) == 0);
+            if (inode->chunks[i]->written_at[s] == 0)
+                continue;
+            kept += survives;
+            lost += !survives;
+            if (survives)
+                inode_sync_sector(inode, i, s);
+        }
+    }
+    if (kept > 0)
+        sim_fault(disk->sim, SIM_FAULT_unsynced_kept);
+    if (lost > 0)
+        sim_fault(disk->sim, SIM_FAULT_unsynced_lost);
+    if (kept > 0 && lost > 0)
+        sim_fault(disk->sim, unit == 1 ? SIM_FAULT_torn_512 : SIM_FAULT_torn_4096);
+    if (lost > 0 && inode->zeroed)
+        sim_fault(disk->sim, SIM_FAULT_stale);
 }
 
 /* When a process is killed, each operation in flight either runs or does not. */
@@ -117,56 +151,27 @@ static void io_kill(struct vdisk *disk, struct io *io)
 {
     if (rng_below(&disk->crash_rng, 2) == 0)
         return;
-    disk->op_clock++;
+    disk->medium.clock++;
     switch (io->submitted_op.kind) {
     case OP_WRITE: {
         /* The data becomes visible but not stable, because even a durable write has not been
          * flushed yet. */
-        struct inode *inode = vdisk_handle(disk, &io->submitted_op)->inode;
+        struct inode *inode = medium_handle(&disk->medium, io->submitted_op.file)->inode;
         inode_write(inode, io->submitted_op.offset, io->bytes, io->submitted_op.len, false,
-                    disk->op_clock);
+                    disk->medium.clock);
         break;
     }
-    case OP_ALLOCATE:
-        vdisk_run_allocate(disk, &io->submitted_op);
-        break;
-    case OP_RENAME:
-        vdisk_run_rename(disk, &io->submitted_op);
-        break;
     case OP_OPEN:
-        if (vdisk_handle(disk, &io->submitted_op)->inode == NULL)
-            vdisk_run_open(disk, &io->submitted_op);
+        if (medium_handle(&disk->medium, io->submitted_op.file)->inode == NULL)
+            vdisk_perform(disk, io);
         break;
+    case OP_ALLOCATE:
+    case OP_RENAME:
     case OP_UNLINK:
-        if (dir_find(&disk->visible, &io->submitted_op.name) != NULL)
-            vdisk_change_directory(
-                disk, (struct change){.kind = CHANGE_UNLINK, .name = io->submitted_op.name});
+        vdisk_perform(disk, io);
         break;
     default:
         break; /* the operation has no lasting effect */
-    }
-}
-
-static bool changes_refer_to(const struct vdisk *disk, const struct inode *inode)
-{
-    for (size_t i = 0; i < disk->change_count; i++)
-        if (disk->changes[i].inode == inode)
-            return true;
-    return false;
-}
-
-/* Frees the files that no directory entry refers to. No handle may be open. */
-static void free_unreferenced_inodes(struct vdisk *disk)
-{
-    for (struct inode **link = &disk->inodes; *link != NULL;) {
-        struct inode *inode = *link;
-        if (dir_refers_to(&disk->visible, inode) || dir_refers_to(&disk->stable, inode) ||
-            changes_refer_to(disk, inode)) {
-            link = &inode->next;
-            continue;
-        }
-        *link = inode->next;
-        inode_free(inode);
     }
 }
 
@@ -181,10 +186,10 @@ void vdisk_crash(struct vdisk *disk, enum vdisk_crash crash_kind)
     }
     if (crash_kind == VDISK_POWER) {
         directory_crash(disk);
-        for (struct inode *inode = disk->inodes; inode != NULL; inode = inode->next)
-            inode_power_cut(inode, disk->sim, &disk->crash_rng, disk->faults.prefix_only);
+        for (struct inode *inode = disk->medium.inodes; inode != NULL; inode = inode->next)
+            file_crash(disk, inode);
+        medium_power_cut(&disk->medium);
     }
-    if (disk->handle_count > 0)
-        memset(disk->handles, 0, disk->handle_count * sizeof *disk->handles);
-    free_unreferenced_inodes(disk);
+    medium_close_all(&disk->medium);
+    medium_collect(&disk->medium);
 }

@@ -7,18 +7,9 @@
 
 #include "node/store/format/segment.h"
 
-/* Returns the name of a file, or NULL if it has been unlinked. */
-static const struct file_name *name_of(const struct vdisk *disk, const struct inode *inode)
-{
-    for (size_t i = 0; i < disk->visible.count; i++)
-        if (disk->visible.entries[i].inode == inode)
-            return &disk->visible.entries[i].name;
-    return NULL;
-}
-
 static bool is_segment(const struct vdisk *disk, const struct inode *inode)
 {
-    const struct file_name *name = name_of(disk, inode);
+    const struct file_name *name = dir_name_of(&disk->medium.visible, inode);
     return name != NULL && name->kind == FILE_SEGMENT && !name->temporary;
 }
 
@@ -33,10 +24,10 @@ static struct inode *pick_segment(const struct vdisk *disk, struct kho_random *r
 {
     size_t count = 0;
     struct inode *chosen = NULL;
-    for (size_t i = 0; i < disk->visible.count; i++) {
-        const struct file_name *name = &disk->visible.entries[i].name;
+    for (size_t i = 0; i < disk->medium.visible.count; i++) {
+        const struct file_name *name = &disk->medium.visible.entries[i].name;
         if (name->kind == FILE_SEGMENT && !name->temporary && rng_below(rng, ++count) == 0)
-            chosen = disk->visible.entries[i].inode;
+            chosen = disk->medium.visible.entries[i].inode;
     }
     return chosen;
 }
@@ -53,14 +44,15 @@ static bool misdirect(struct vdisk *disk, const struct io *io, const struct inod
         return false;
     uint64_t at = rng_below(rng, used / disk->alignment) * disk->alignment;
     size_t len = (size_t)kho_min(io->submitted_op.len, inode->size - at);
-    inode_write(inode, at, io->bytes, len, true, disk->op_clock);
+    inode_write(inode, at, io->bytes, len, true, disk->medium.clock);
     sim_fault(disk->sim, SIM_FAULT_misdirected_write);
     struct misdirected_write *write = malloc(sizeof *write + len);
     KHO_ASSERT(write != NULL);
-    *write = (struct misdirected_write){.next = disk->misdirected_writes,
-                                        .meant_for = name_of(disk, meant_for)->id,
-                                        .written_to = name_of(disk, inode)->id,
-                                        .len = len};
+    *write =
+        (struct misdirected_write){.next = disk->misdirected_writes,
+                                   .meant_for = dir_name_of(&disk->medium.visible, meant_for)->id,
+                                   .written_to = dir_name_of(&disk->medium.visible, inode)->id,
+                                   .len = len};
     memcpy(write->bytes, io->bytes, len);
     disk->misdirected_writes = write;
     return true;
@@ -80,8 +72,8 @@ bool vdisk_holds_orphaned_write(const struct vdisk *disk, struct file_name name,
     for (const struct misdirected_write *write = disk->misdirected_writes; write != NULL;
          write = write->next)
         if (name.kind == FILE_SEGMENT && name.id == write->written_to &&
-            !has_segment(&disk->visible, write->meant_for) &&
-            !has_segment(&disk->stable, write->meant_for) &&
+            !has_segment(&disk->medium.visible, write->meant_for) &&
+            !has_segment(&disk->medium.stable, write->meant_for) &&
             memmem(write->bytes, write->len, bytes, len) != NULL)
             return true;
     return false;
@@ -91,9 +83,9 @@ bool vdisk_holds_orphaned_write(const struct vdisk *disk, struct file_name name,
 static int32_t inject_write_error(struct vdisk *disk, const struct io *io, struct inode *inode)
 {
     uint64_t left =
-        rng_below(&disk->rng[SIM_FAULT_write_error], io->submitted_op.len / MEDIUM_SECTOR + 1) *
-        MEDIUM_SECTOR;
-    inode_write(inode, io->submitted_op.offset, io->bytes, (size_t)left, false, disk->op_clock);
+        rng_below(&disk->rng[SIM_FAULT_write_error], io->submitted_op.len / INODE_SECTOR + 1) *
+        INODE_SECTOR;
+    inode_write(inode, io->submitted_op.offset, io->bytes, (size_t)left, false, disk->medium.clock);
     sim_fault(disk->sim, SIM_FAULT_write_error);
     return -EIO;
 }
@@ -121,9 +113,7 @@ int32_t vdisk_write(struct vdisk *disk, const struct io *io, struct inode *inode
             sim_fault(disk->sim, SIM_FAULT_lost_write);
         return (int32_t)op->len;
     }
-    inode_write(inode, op->offset, io->bytes, op->len, (op->flags & OP_WRITE_DURABLE) != 0,
-                disk->op_clock);
-    return (int32_t)op->len;
+    return medium_execute(&disk->medium, op, io->submitted_at);
 }
 
 /* --- Reads ------------------------------------------------------------------------------------ */
@@ -163,7 +153,7 @@ int32_t vdisk_read(struct vdisk *disk, struct io *io, struct inode *inode)
         sim_fault(disk->sim, SIM_FAULT_misdirected_read);
         return right;
     }
-    return (int32_t)inode_read(inode, op->offset, op->data, op->len);
+    return medium_execute(&disk->medium, op, io->submitted_at);
 }
 
 /* --- Short results ---------------------------------------------------------------------------- */
@@ -184,7 +174,7 @@ bool vdisk_try_short_io(struct vdisk *disk, struct io *io, struct inode *inode)
      * writes all bytes, after the free space has been checked. */
     if (op->offset + op->len <= inode->size)
         inode_write(inode, op->offset, io->bytes, io->bytes_done,
-                    (op->flags & OP_WRITE_DURABLE) != 0, disk->op_clock);
+                    (op->flags & OP_WRITE_DURABLE) != 0, disk->medium.clock);
     sim_fault(disk->sim, SIM_FAULT_short_write);
     return true;
 }

@@ -2,15 +2,8 @@
 #ifndef KHO_TESTS_SIM_DISK_DISK_INTERNAL_H
 #define KHO_TESTS_SIM_DISK_DISK_INTERNAL_H
 
+#include "tests/lib/disk/medium.h"
 #include "tests/sim/disk/disk.h"
-#include "tests/sim/disk/medium.h"
-
-struct handle {
-    struct inode *inode; /* NULL if closed */
-    bool direct;
-    uint32_t in_flight;
-    struct op *close; /* a close that waits for the operations in flight */
-};
 
 struct io {
     struct io *next;
@@ -18,7 +11,7 @@ struct io {
     struct op *op;
     struct op submitted_op; /* the operation as it was submitted */
     uint8_t *bytes;         /* copy of the data of a write */
-    uint64_t submitted_at;  /* value of the disk's `op_clock` at submission */
+    uint64_t submitted_at;  /* value of the medium's clock at submission */
     uint32_t bytes_done; /* bytes transferred by a short result; the driver continues from there */
     uint64_t guard_pattern; /* the pattern in the buffer of a read in flight */
 };
@@ -41,26 +34,18 @@ struct vdisk {
     struct kho_random rng[SIM_FAULT_COUNT]; /* per fault, so that disabling one affects no other */
     struct vdisk_faults faults;
     bool ever_damaged, recently_damaged;
-    struct inode *inodes;
-    struct dir visible, stable;
-    struct change *changes;
-    size_t change_count, change_capacity;
-    struct handle *handles;
-    size_t handle_count;
+    struct medium medium;
     struct io *ios;
     struct misdirected_write *misdirected_writes;
     struct ledger ledger;
-    uint64_t last_io_id, op_clock;
+    uint64_t last_io_id;
 };
 
 /* --- disk.c ----------------------------------------------------------------------------------- */
 
-struct handle *vdisk_handle(struct vdisk *disk, const struct op *op);
-void vdisk_change_directory(struct vdisk *disk, struct change change);
 void vdisk_io_free(struct vdisk *disk, struct io *io);
-int32_t vdisk_run_open(struct vdisk *disk, const struct op *op);
-int32_t vdisk_run_rename(struct vdisk *disk, const struct op *op);
-int32_t vdisk_run_allocate(struct vdisk *disk, const struct op *op);
+/* Performs an operation, subject to the free space and the faults, and returns its result. */
+int32_t vdisk_perform(struct vdisk *disk, struct io *io);
 
 /* --- disk_fault.c ----------------------------------------------------------------------------- */
 

@@ -12,8 +12,8 @@ static void corruption_everywhere(void **state)
     struct memory_disk *disk = &rig->disk;
     uint32_t markers = 0, harmless = 0;
     for (uint32_t at = 0; at < 1024; at += 3) {
-        struct memory_file *segment = memory_disk_file(disk, FILE_SEGMENT, 1);
-        struct memory_file manifest = *memory_disk_file(disk, FILE_MANIFEST, 0);
+        struct inode *segment = memory_disk_file(disk, FILE_SEGMENT, 1);
+        struct inode manifest = *memory_disk_file(disk, FILE_MANIFEST, 0);
         uint8_t *saved = malloc(manifest.size);
         memcpy(saved, manifest.data, manifest.size);
         memory_disk_flip(segment, page(5) + at, 0x10);
@@ -33,7 +33,7 @@ static void corruption_everywhere(void **state)
         }
         /* Restore the bit and the manifest. */
         memory_disk_flip(segment, page(5) + at, 0x10);
-        struct memory_file *now = memory_disk_file(disk, FILE_MANIFEST, 0);
+        struct inode *now = memory_disk_file(disk, FILE_MANIFEST, 0);
         now->size = manifest.size;
         memory_disk_fill(now, 0, now->size, 0);
         memcpy(now->data, saved, manifest.size);
@@ -234,7 +234,7 @@ static void neighbour_of_known_damage(void **state)
     /* Each block holds 20,000 bytes plus headers, and the first starts at offset 192 of the first
      * commit. */
     uint64_t block = 4096 + 192, span = kho_round_up(192 + 48 + 16 + 20000, 64);
-    struct memory_file *segment = memory_disk_file(&rig->disk, FILE_SEGMENT, 1);
+    struct inode *segment = memory_disk_file(&rig->disk, FILE_SEGMENT, 1);
     assert_int_equal(kho_load32(segment->data + block), 0x426F686B);
     assert_int_equal(kho_load32(segment->data + block + span), 0x426F686B);
     memory_disk_flip(segment, block + 30, 1);

@@ -141,7 +141,7 @@ static void segment_gone(void **state)
             rig_run(rig);
     }
     rig_run(rig);
-    memory_disk_remove(memory_disk_file(&rig->disk, FILE_SEGMENT, 1));
+    memory_disk_remove(&rig->disk, memory_disk_file(&rig->disk, FILE_SEGMENT, 1));
     for (int pass = 0; pass < 2; pass++) {
         rig_crash(rig);
         assert_int_equal(store_phase(rig->store), STORE_READY);
@@ -163,7 +163,7 @@ static void current_segment_gone(void **state)
     struct rig *rig = *state;
     put_twenty(rig);
     uint64_t durable = store_durable(rig->store);
-    memory_disk_remove(memory_disk_file(&rig->disk, FILE_SEGMENT, 1));
+    memory_disk_remove(&rig->disk, memory_disk_file(&rig->disk, FILE_SEGMENT, 1));
     rig_crash(rig);
     assert_int_equal(store_phase(rig->store), STORE_READY);
     assert_int_equal(store_markers(rig->store, NULL, 0), 1);
@@ -179,9 +179,8 @@ static void truncated_segment(void **state)
 {
     struct rig *rig = *state;
     put_twenty(rig);
-    struct memory_file *segment = memory_disk_file(&rig->disk, FILE_SEGMENT, 1);
-    segment->size = page(10);
-    segment->used = segment->stable_used = page(10);
+    struct inode *segment = memory_disk_file(&rig->disk, FILE_SEGMENT, 1);
+    inode_truncate(segment, page(10));
     rig_crash(rig);
     assert_int_equal(store_phase(rig->store), STORE_READY);
     assert_true(store_suspect(rig->store) || store_unknown_marker(rig->store, 0) != 0);
@@ -199,7 +198,7 @@ static void manifest_damaged(void **state)
 {
     struct rig *rig = *state;
     put_twenty(rig);
-    struct memory_file *manifest = memory_disk_file(&rig->disk, FILE_MANIFEST, 0);
+    struct inode *manifest = memory_disk_file(&rig->disk, FILE_MANIFEST, 0);
     memory_disk_flip(manifest, 100, 1);
     rig_crash(rig);
     assert_int_equal(store_phase(rig->store), STORE_FAILED);
@@ -211,7 +210,7 @@ static void manifest_damaged(void **state)
     rig->options.incarnation.bytes[0] ^= 1;
     rig_crash(rig);
     assert_int_equal(store_phase(rig->store), STORE_READY);
-    memory_disk_remove(memory_disk_file(&rig->disk, FILE_MANIFEST, 0));
+    memory_disk_remove(&rig->disk, memory_disk_file(&rig->disk, FILE_MANIFEST, 0));
     rig_crash(rig);
     assert_int_equal(store_phase(rig->store), STORE_FAILED);
 }
@@ -221,7 +220,7 @@ static void map_damaged(void **state)
 {
     struct rig *rig = *state;
     put_twenty(rig);
-    struct memory_file *map = memory_disk_file(&rig->disk, FILE_MAP, 0);
+    struct inode *map = memory_disk_file(&rig->disk, FILE_MAP, 0);
     memory_disk_flip(map, 30, 1);
     rig_crash(rig);
     assert_int_equal(store_phase(rig->store), STORE_FAILED);

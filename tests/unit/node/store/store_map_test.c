@@ -187,7 +187,7 @@ static void emptied(void **state)
         for (size_t n = memory_disk_list(&rig->disk, found, 16); n-- > 0;)
             if ((lost >> found[n].name.kind & 1) != 0)
                 memory_disk_remove(
-                    memory_disk_file(&rig->disk, found[n].name.kind, found[n].name.id));
+                    &rig->disk, memory_disk_file(&rig->disk, found[n].name.kind, found[n].name.id));
         rig_kill(rig);
         if ((lost & (1u << FILE_MANIFEST | 1u << FILE_MAP)) != 0)
             assert_int_equal(store_phase(rig->store), STORE_FAILED);

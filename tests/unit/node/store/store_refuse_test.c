@@ -9,7 +9,7 @@
  * partition. */
 static void watermarks_set(struct rig *rig, uint64_t watermark, uint64_t purge_generation)
 {
-    struct memory_file *file = memory_disk_file(&rig->disk, FILE_MANIFEST, 0);
+    struct inode *file = memory_disk_file(&rig->disk, FILE_MANIFEST, 0);
     struct shard_env env;
     struct manifest manifest;
     env_init(&env, 1u << 20, 1);

@@ -164,7 +164,7 @@ static uint32_t block_iter(struct rig *rig, uint64_t id, uint64_t *sequence,
                            struct kho_id *predecessor, uint32_t *ret_footers, uint32_t *ret_open)
 {
     static struct footer_entry listed[FOOTER_ENTRIES_MAX];
-    const struct memory_file *f = memory_disk_file(&rig->disk, FILE_SEGMENT, id);
+    const struct inode *f = memory_disk_file(&rig->disk, FILE_SEGMENT, id);
     struct identity identity = {.incarnation = rig->options.incarnation, .cluster = {{9, 9, 9, 9}}};
     struct commit_header header;
     struct kho_id checksum;

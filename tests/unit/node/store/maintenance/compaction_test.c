@@ -326,7 +326,7 @@ static void source_temporarily_unreadable(void **state)
     rig_stop(rig);
     rig_kill(rig);
     uint64_t at = block_of(rig, 1, 9) + 200;
-    struct memory_file *file = memory_disk_file(&rig->disk, FILE_SEGMENT, 1);
+    struct inode *file = memory_disk_file(&rig->disk, FILE_SEGMENT, 1);
     memory_disk_flip(file, at, 4);
     enable_compaction(rig);
     settle(rig);
@@ -357,7 +357,7 @@ static void found_again(void **state)
             at[i] = at[j] == at[i] ? 0 : at[i];
     }
     rig_kill(rig);
-    struct memory_file *file = memory_disk_file(&rig->disk, FILE_SEGMENT, 1);
+    struct inode *file = memory_disk_file(&rig->disk, FILE_SEGMENT, 1);
     for (uint32_t i = 0; i < 2 * KEYS; i++)
         if (at[i] != 0)
             memory_disk_flip(file, at[i] + 200, 4);
@@ -805,17 +805,17 @@ static void unread_at_a_start(void **state)
     rig->options.compact_rate = 1ull << 30;
     for (int times = 0; times < 4; times++) {
         const struct manifest *manifest = &rig->store->shared.manifest;
-        struct memory_file *file = memory_disk_file(
-            &rig->disk, FILE_SEGMENT, manifest_segment(manifest, manifest->oldest)->id);
+        uint64_t id = manifest_segment(manifest, manifest->oldest)->id;
+        struct inode *file = memory_disk_file(&rig->disk, FILE_SEGMENT, id);
         assert_non_null(file);
-        file->name.id = file->stable_name.id += 1000;
+        memory_disk_rename(&rig->disk, file, (struct file_name){FILE_SEGMENT, false, id + 1000});
         rig_crash(rig);
         assert_int_equal(store_phase(rig->store), STORE_READY);
         assert_true(store_markers(rig->store, NULL, 0) > 0);
         settle(rig);
         assert_true(times > 0 || rig_stat(rig, STAT_compacted_segments) > 0);
         assert_int_equal(unread_segments(rig), 1);
-        file->name.id = file->stable_name.id -= 1000;
+        memory_disk_rename(&rig->disk, file, (struct file_name){FILE_SEGMENT, false, id});
         rig_crash(rig);
         assert_int_equal(unread_segments(rig), 0);
         assert_int_equal(rig_stat(rig, STAT_records), records);

@@ -19,12 +19,11 @@ static uint64_t recompaction_all(struct rig *rig)
 static uint64_t oldest_on_disk(const struct rig *rig)
 {
     uint64_t oldest = UINT64_MAX;
-    for (const struct memory_file *f = rig->disk.files; f < rig->disk.files + MEMORY_FILES; f++) {
-        if (f->named && f->name.kind == FILE_SEGMENT)
-            oldest = kho_min(oldest, f->name.id);
-        if (f->stable_named && f->stable_name.kind == FILE_SEGMENT)
-            oldest = kho_min(oldest, f->stable_name.id);
-    }
+    const struct dir *dirs[] = {&rig->disk.medium.visible, &rig->disk.medium.stable};
+    for (size_t d = 0; d < KHO_COUNT_OF(dirs); d++)
+        for (size_t i = 0; i < dirs[d]->count; i++)
+            if (dirs[d]->entries[i].name.kind == FILE_SEGMENT)
+                oldest = kho_min(oldest, dirs[d]->entries[i].name.id);
     return oldest;
 }
 

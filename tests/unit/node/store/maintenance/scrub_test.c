@@ -64,7 +64,7 @@ static uint64_t offset_of(struct rig *rig, uint32_t number, uint32_t *ret_slot)
     return location_offset(entry.location);
 }
 
-static struct memory_file *file_in(struct rig *rig, uint32_t slot)
+static struct inode *file_in(struct rig *rig, uint32_t slot)
 {
     uint64_t id = manifest_segment(&rig->store->shared.manifest, slot)->id;
     return memory_disk_file(&rig->disk, FILE_SEGMENT, id);
@@ -126,7 +126,7 @@ static void corrupt_commit_header(void **state)
 {
     struct rig *rig = *state;
     rig->store->shared.options.compact_rate = 1u << 30;
-    struct memory_file *file = memory_disk_file(&rig->disk, FILE_SEGMENT, 1);
+    struct inode *file = memory_disk_file(&rig->disk, FILE_SEGMENT, 1);
     memory_disk_flip(file, 4096 + 40, 1);
     pass(rig);
     assert_int_equal(rig_stat(rig, STAT_compacted_segments), 1);

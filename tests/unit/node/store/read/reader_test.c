@@ -40,7 +40,7 @@ struct fixture {
 /* Finds the offsets of the blocks in segment 1. */
 static void blocks_find(struct fixture *s)
 {
-    const struct memory_file *file = memory_disk_file(&s->rig.disk, FILE_SEGMENT, 1);
+    const struct inode *file = memory_disk_file(&s->rig.disk, FILE_SEGMENT, 1);
     s->block_count = 0;
     for (uint64_t at = 0; at + BLOCK_HEADER <= file->used; at += BLOCK_ALIGN)
         if (kho_load32(file->data + at) == BLOCK_MAGIC) {
@@ -161,7 +161,7 @@ static void neighbours(void **state)
 static void damaged_among_neighbours(void **state)
 {
     struct fixture *s = *state;
-    struct memory_file *file = memory_disk_file(&s->rig.disk, FILE_SEGMENT, 1);
+    struct inode *file = memory_disk_file(&s->rig.disk, FILE_SEGMENT, 1);
     memory_disk_flip(file, s->blocks[2] + BLOCK_HEADER + 100, 1);
     uint32_t lost = kho_load32(file->data + s->blocks[2] + 80);
     read_all(s);
@@ -175,7 +175,7 @@ static void damaged_among_neighbours(void **state)
 static void damaged_together(void **state)
 {
     struct fixture *s = *state;
-    struct memory_file *file = memory_disk_file(&s->rig.disk, FILE_SEGMENT, 1);
+    struct inode *file = memory_disk_file(&s->rig.disk, FILE_SEGMENT, 1);
     uint32_t lost = 0;
     for (uint32_t i = 1; i < s->block_count; i++) {
         memory_disk_flip(file, s->blocks[i] + BLOCK_HEADER + 100, 1);
@@ -193,7 +193,7 @@ static void damaged_together(void **state)
 /* Returns the number of records in the blocks that overlap the sector. */
 static uint32_t records_in(struct fixture *s, uint64_t sector)
 {
-    const struct memory_file *file = memory_disk_file(&s->rig.disk, FILE_SEGMENT, 1);
+    const struct inode *file = memory_disk_file(&s->rig.disk, FILE_SEGMENT, 1);
     uint64_t alignment = s->rig.options.alignment;
     uint32_t records = 0;
     for (uint32_t i = 0; i < s->block_count; i++) {

@@ -7,7 +7,7 @@
 
 enum { CHECKPOINT_AT = 4096, MARKED = 21 /* The last sequence number that put_twenty() writes. */ };
 
-static struct memory_file *manifest_file(struct rig *rig)
+static struct inode *manifest_file(struct rig *rig)
 {
     return memory_disk_file(&rig->disk, FILE_MANIFEST, 0);
 }
@@ -19,7 +19,7 @@ static uint64_t checkpoint_on_disk(struct rig *rig)
 
 static void zero_from(struct rig *rig, uint64_t segment, uint64_t offset)
 {
-    struct memory_file *file = memory_disk_file(&rig->disk, FILE_SEGMENT, segment);
+    struct inode *file = memory_disk_file(&rig->disk, FILE_SEGMENT, segment);
     memory_disk_fill(file, offset, file->size - offset, 0);
 }
 
@@ -182,7 +182,7 @@ static void manifest_removed(void **state)
 {
     struct rig *rig = *state;
     put_twenty(rig);
-    memory_disk_remove(manifest_file(rig));
+    memory_disk_remove(&rig->disk, manifest_file(rig));
     rig_pass(rig, 500);
     rig_pass(rig, 0);
     assert_int_equal(checkpoint_on_disk(rig), MARKED);

@@ -47,7 +47,7 @@ static int check(struct rig *rig, uint32_t number, uint32_t len)
 /* --- Footers on disk -------------------------------------------------------------------------- */
 
 struct found {
-    struct memory_file *file;
+    struct inode *file;
     struct footer_header header;
 };
 
@@ -56,7 +56,7 @@ static uint32_t footers_find(struct rig *rig, struct found *ret, uint32_t max)
 {
     uint32_t count = 0;
     for (uint64_t id = 1; id < 20; id++) {
-        struct memory_file *f = memory_disk_file(&rig->disk, FILE_SEGMENT, id);
+        struct inode *f = memory_disk_file(&rig->disk, FILE_SEGMENT, id);
         for (uint64_t at = 4096; f != NULL && at < f->used; at += 4096) {
             struct footer_header header;
             if (footer_header_decode(f->stable + at, &OURS, &header) != 0)
@@ -224,7 +224,7 @@ static void many_footers(void **state)
         assert_int_equal(store_markers(rig->store, NULL, 0), 0);
     }
     uint32_t found = 0;
-    const struct memory_file *f = memory_disk_file(&rig->disk, FILE_SEGMENT, 1);
+    const struct inode *f = memory_disk_file(&rig->disk, FILE_SEGMENT, 1);
     for (uint64_t at = 4096; at < f->used; at += SECTOR)
         if (footer_header_decode(f->stable + at, &OURS, &headers[found]) == 0) {
             assert_int_equal(headers[found].footers, found);

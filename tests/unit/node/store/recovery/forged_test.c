@@ -56,7 +56,7 @@ static void no_commit(void **state)
         for (uint32_t i = 0; i < 5; i++)
             put(rig, i, LEN);
         power_off(rig);
-        struct memory_file *file = memory_disk_file(&rig->disk, FILE_SEGMENT, 1);
+        struct inode *file = memory_disk_file(&rig->disk, FILE_SEGMENT, 1);
         assert_int_equal(commits_find(file, offsets, headers, 16), 5);
         struct commit_header *last = &headers[4];
         if (which == 0)
@@ -116,8 +116,7 @@ static void cut_while_reading(void **state)
 /* --- Footers ---------------------------------------------------------------------------------- */
 
 /* Changes the footer field that `which` selects, and recomputes the checksums. */
-static void footer_forge(struct memory_file *file, const struct footer_header *header,
-                         uint32_t which)
+static void footer_forge(struct inode *file, const struct footer_header *header, uint32_t which)
 {
     uint8_t *bytes = file->data + header->offset;
     size_t last_run =
@@ -186,7 +185,7 @@ static void no_footer(void **state)
             for (uint32_t at = 0; at < 3; at++) {
                 reset_rig(rig);
                 uint32_t records = write_with_footers(rig, which % 2 == 0);
-                struct memory_file *file = memory_disk_file(&rig->disk, FILE_SEGMENT, id);
+                struct inode *file = memory_disk_file(&rig->disk, FILE_SEGMENT, id);
                 uint32_t count = footers_find(file, headers, KHO_COUNT_OF(headers));
                 assert_true(count >= 2);
                 uint32_t victim = at == 0 ? 0 : at == 1 ? count / 2 : count - 1;
@@ -238,7 +237,7 @@ static void footers_never_came(void **state)
         while (which > 0 && memory_disk_file(&rig->disk, FILE_SEGMENT, 3) == NULL)
             put(rig, records++, LEN);
         power_off(rig);
-        struct memory_file *file = memory_disk_file(&rig->disk, FILE_SEGMENT, 1);
+        struct inode *file = memory_disk_file(&rig->disk, FILE_SEGMENT, 1);
         uint32_t count = footers_find(file, headers, KHO_COUNT_OF(headers));
         assert_int_equal(which == 0 ? count : 2, 2);
         /* Zero all footers, only the last one of a sealed segment, or all but the last. */
@@ -285,12 +284,12 @@ static void no_proof_of_continuation(void **state)
         memory_disk_tear(&rig->disk, rig->held[0], 0xFFFFFFFFFFFFFFFE);
         power_off(rig);
         rig->held_count = 0;
-        struct memory_file *next = memory_disk_file(&rig->disk, FILE_SEGMENT, 2);
+        struct inode *next = memory_disk_file(&rig->disk, FILE_SEGMENT, 2);
         uint64_t offsets[4];
         struct commit_header headers[4];
         assert_int_equal(commits_find(next, offsets, headers, 4), 1);
         if (which == 0) {
-            memory_disk_remove(next);
+            memory_disk_remove(&rig->disk, next);
         } else if (which == 1) {
             headers[0].predecessor.bytes[0] ^= 1;
             headers[0].durable = 0;
@@ -328,7 +327,7 @@ static void much_damage(void **state)
         put(rig, i, LEN);
     rig_pass(rig, 60);
     power_off(rig);
-    struct memory_file *file = memory_disk_file(&rig->disk, FILE_SEGMENT, 1);
+    struct inode *file = memory_disk_file(&rig->disk, FILE_SEGMENT, 1);
     for (uint32_t i = 1; i < MANY; i += 2)
         memory_disk_flip(file, 4096 + i * 4096 + COMMIT_HEADER + BLOCK_HEADER + 20, 1);
     for (uint32_t pass = 0; pass < 2; pass++) {

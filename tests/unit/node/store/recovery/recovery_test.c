@@ -193,7 +193,7 @@ static void manifest_reclaims(void **state)
  * records. */
 static void reclaim(struct rig *rig, const uint64_t *ids, size_t count)
 {
-    struct memory_file *file = memory_disk_file(&rig->disk, FILE_MANIFEST, 0);
+    struct inode *file = memory_disk_file(&rig->disk, FILE_MANIFEST, 0);
     struct shard_env env;
     struct manifest m;
     uint8_t bytes[4096] = {0};
@@ -208,9 +208,11 @@ static void reclaim(struct rig *rig, const uint64_t *ids, size_t count)
     assert_true(manifest_length(&m) <= file->size);
     manifest_encode(&m, bytes);
     memory_disk_fill(file, 0, sizeof bytes, 0); /* Keep the checkpoint. */
-    memcpy(file->data, bytes, manifest_length(&m));
-    memcpy(file->stable, bytes, manifest_length(&m));
-    file->stable_named = false; /* The process ended before it synced the directory. */
+    inode_poke(file, 0, bytes, manifest_length(&m));
+    /* The process ended before it synced the directory. */
+    struct dir_change create = {.kind = DIR_CREATE, .name.kind = FILE_MANIFEST, .inode = file};
+    memory_disk_remove(&rig->disk, file);
+    medium_change(&rig->disk.medium, create, false);
     manifest_fini(&m);
 }
 
@@ -361,7 +363,7 @@ static void unknown_number_of_commits(void **state)
     rig_ready(rig);
     put_commits(rig, 0, 8);
     uint64_t durable = store_durable(rig->store);
-    struct memory_file *file = memory_disk_file(&rig->disk, FILE_SEGMENT, 1);
+    struct inode *file = memory_disk_file(&rig->disk, FILE_SEGMENT, 1);
     memory_disk_fill(file, 4096 + 2 * 4096, 6 * 4096, 0xA5);
     rig_crash(rig);
     assert_true(store_suspect(rig->store));
@@ -447,37 +449,12 @@ static void strays(void **state)
     struct rig *rig = *state;
     rig_ready(rig);
     put_commits(rig, 0, 3);
-    struct memory_file *unused_file = NULL;
-    for (int i = 0; i < MEMORY_FILES && unused_file == NULL; i++)
-        if (rig->disk.files[i].named == false)
-            unused_file = &rig->disk.files[i];
-    assert_non_null(unused_file);
-    struct memory_file *segment = memory_disk_file(&rig->disk, FILE_SEGMENT, 1);
-    free(unused_file->data);
-    free(unused_file->stable);
-    *unused_file = *segment;
-    unused_file->data = calloc(1, segment->capacity);
-    unused_file->stable = calloc(1, segment->capacity);
-    unused_file->name.id = unused_file->stable_name.id = 70;
-    memcpy(unused_file->data, segment->data, 4096);
-    memcpy(unused_file->stable, segment->data, 4096);
+    memory_disk_copy_segment(&rig->disk, 1, 70, 4096);
     rig_crash(rig);
     assert_null(memory_disk_file(&rig->disk, FILE_SEGMENT, 70));
     assert_int_equal(check(rig, 1, 100), 0);
 
-    for (int i = 0; i < MEMORY_FILES; i++)
-        if (!rig->disk.files[i].named && !rig->disk.files[i].stable_named)
-            unused_file = &rig->disk.files[i];
-    segment = memory_disk_file(&rig->disk, FILE_SEGMENT, 1);
-    free(unused_file->data);
-    free(unused_file->stable);
-    *unused_file = *segment;
-    unused_file->data = calloc(1, segment->capacity);
-    unused_file->stable = calloc(1, segment->capacity);
-    unused_file->name.id = unused_file->stable_name.id = 71;
-    memcpy(unused_file->data, segment->data, 8192);
-    memcpy(unused_file->stable, segment->data, 8192);
-    unused_file->used = unused_file->stable_used = 8192;
+    memory_disk_copy_segment(&rig->disk, 1, 71, 8192);
     rig_crash(rig);
     assert_non_null(memory_disk_file(&rig->disk, FILE_SEGMENT, 71));
     assert_int_equal(check(rig, 1, 100), KHO_EUNKNOWN);
@@ -521,7 +498,7 @@ static void map_missing(void **state)
     struct rig *rig = *state;
     rig_ready(rig);
     put_commits(rig, 0, 1);
-    memory_disk_remove(memory_disk_file(&rig->disk, FILE_MAP, 0));
+    memory_disk_remove(&rig->disk, memory_disk_file(&rig->disk, FILE_MAP, 0));
     rig_crash(rig);
     assert_int_equal(store_phase(rig->store), STORE_FAILED);
     assert_non_null(strstr(rig->last_event, "map"));

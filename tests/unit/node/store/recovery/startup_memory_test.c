@@ -40,20 +40,9 @@ enum contents { FOOTERS, BLOCKS, GARBAGE };
 enum { MANY = 400 };
 
 /* Creates a non-empty segment file that the manifest does not list. */
-static void stray_create(struct rig *rig, const struct memory_file *like)
+static void stray_create(struct rig *rig)
 {
-    struct memory_file *stray = NULL;
-    for (int i = 0; i < MEMORY_FILES && stray == NULL; i++)
-        if (!rig->disk.files[i].named && !rig->disk.files[i].stable_named)
-            stray = &rig->disk.files[i];
-    assert_non_null(stray);
-    memory_disk_remove(stray);
-    *stray = *like;
-    stray->name.id = stray->stable_name.id = 70;
-    stray->data = calloc(1, like->capacity);
-    stray->stable = calloc(1, like->capacity);
-    assert_true(stray->data != NULL && stray->stable != NULL);
-    memory_disk_fill(stray, 8192, 10, 7);
+    memory_disk_fill(memory_disk_copy_segment(&rig->disk, 1, 70, 0), 8192, 10, 7);
 }
 
 static void blocks_make(struct rig *rig, enum contents contents)
@@ -81,13 +70,13 @@ static void blocks_make(struct rig *rig, enum contents contents)
     store_destroy(rig->store);
     rig->store = NULL;
     memory_disk_crash(&rig->disk);
-    struct memory_file *segment = memory_disk_file(&rig->disk, FILE_SEGMENT, 1);
+    struct inode *segment = memory_disk_file(&rig->disk, FILE_SEGMENT, 1);
     memory_disk_flip(segment, at[0] + 20, 1);
     memory_disk_flip(segment, at[1] + COMMIT_HEADER + BLOCK_HEADER + 20, 1);
     memory_disk_flip(segment, at[2] + COMMIT_HEADER + 20, 1);
     if (contents == GARBAGE)
         memory_disk_flip(segment, 3u << 20, 1);
-    stray_create(rig, segment);
+    stray_create(rig);
 }
 
 static void footers_make(struct rig *rig)
@@ -103,7 +92,7 @@ static void footers_make(struct rig *rig)
     }
     rig_pass(rig, 60);
     /* Let a read find a corrupt block, so that recovery has a list of known damage to load. */
-    struct memory_file *segment = memory_disk_file(&rig->disk, FILE_SEGMENT, 1);
+    struct inode *segment = memory_disk_file(&rig->disk, FILE_SEGMENT, 1);
     memory_disk_flip(segment, 4096 + 100000, 1);
     rig_crash(rig);
     assert_int_equal(check(rig, 0, 150000), KHO_EDAMAGED);

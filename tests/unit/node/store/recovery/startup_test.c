@@ -35,25 +35,7 @@ static void expect_present(struct rig *rig)
         assert_int_equal(check(rig, i, LEN), 0);
 }
 
-/* Creates a segment file that the manifest does not list, with a copy of the first `bytes` bytes of
- * segment 1. */
-static void stray_create(struct rig *rig, uint64_t id, uint64_t bytes)
-{
-    struct memory_file *from = memory_disk_file(&rig->disk, FILE_SEGMENT, 1), *to = NULL;
-    for (int i = 0; i < MEMORY_FILES && to == NULL; i++)
-        if (!rig->disk.files[i].named && !rig->disk.files[i].stable_named)
-            to = &rig->disk.files[i];
-    assert_non_null(to);
-    memory_disk_remove(to);
-    *to = *from;
-    to->name.id = to->stable_name.id = id;
-    to->data = calloc(1, from->capacity);
-    to->stable = calloc(1, from->capacity);
-    assert_true(to->data != NULL && to->stable != NULL);
-    memcpy(to->data, from->data, bytes);
-    memcpy(to->stable, from->data, bytes);
-    to->used = to->stable_used = bytes;
-}
+static const struct file_name TEMPORARY = {.kind = FILE_SEGMENT, .temporary = true, .id = 72};
 
 /* Creates a directory with three segments, the last of them partly used. If `with_strays` is set,
  * it adds an empty stray file, a non-empty one, and one that still has a temporary name. */
@@ -70,7 +52,7 @@ static void directory_create(struct rig *rig, bool with_strays)
     }
     rig_pass(rig, 60);
     if (with_strays) { /* The first startup with this file sets a marker, so clear it now. */
-        stray_create(rig, 71, 8192);
+        memory_disk_copy_segment(&rig->disk, 1, 71, 8192);
         rig_crash(rig);
         clear_markers(rig);
     }
@@ -79,10 +61,8 @@ static void directory_create(struct rig *rig, bool with_strays)
     memory_disk_crash(&rig->disk);
     if (!with_strays)
         return;
-    stray_create(rig, 70, 0);
-    stray_create(rig, 72, 0);
-    struct memory_file *temporary = memory_disk_file(&rig->disk, FILE_SEGMENT, 72);
-    temporary->name.temporary = temporary->stable_name.temporary = true;
+    memory_disk_copy_segment(&rig->disk, 1, 70, 0);
+    memory_disk_rename(&rig->disk, memory_disk_copy_segment(&rig->disk, 1, 72, 0), TEMPORARY);
 }
 
 /* Startup loses no record if any one of its operations fails with any plausible error. */
@@ -147,7 +127,7 @@ static void strays(void **state)
     struct rig *rig = *state;
     directory_create(rig, true);
     memory_disk_file(&rig->disk, FILE_SEGMENT, 70)->size = 100;
-    stray_create(rig, 73, 0);
+    memory_disk_copy_segment(&rig->disk, 1, 73, 0);
     rig->disk.bad_segment = 73;
     rig->disk.bad_to = UINT64_MAX;
     rig_start(rig);
@@ -176,7 +156,7 @@ static void fails_with(struct rig *rig, const char *what)
         fail_msg("message '%s' does not contain '%s'", rig->last_event, what);
     store_destroy(rig->store);
     rig->store = NULL;
-    memset(rig->disk.handles, 0, sizeof rig->disk.handles);
+    medium_close_all(&rig->disk.medium);
 }
 
 /* Startup fails if a file belongs to another shard, incarnation or cluster, or has an impossible
@@ -195,7 +175,7 @@ static void foreign_files(void **state)
     fails_with(rig, "belongs to another data directory");
     rig->options.incarnation.bytes[1] ^= 1;
 
-    struct memory_file *manifest = memory_disk_file(&rig->disk, FILE_MANIFEST, 0);
+    struct inode *manifest = memory_disk_file(&rig->disk, FILE_MANIFEST, 0);
     uint64_t size = manifest->size;
     manifest->size = MANIFEST_LENGTH_MAX + (1u << 20);
     fails_with(rig, "'manifest' is damaged");
@@ -203,7 +183,7 @@ static void foreign_files(void **state)
     fails_with(rig, "'manifest' is damaged");
     manifest->size = size;
 
-    struct memory_file *map = memory_disk_file(&rig->disk, FILE_MAP, 0);
+    struct inode *map = memory_disk_file(&rig->disk, FILE_MAP, 0);
     size = map->size;
     map->size = 40;
     fails_with(rig, "'map' is damaged");
@@ -264,11 +244,11 @@ static void another_maps_partitions(void **state)
     struct rig *rig = *state;
     uint8_t bytes[4096] = {0}, before[4096];
     directory_create(rig, false);
-    struct memory_file *map = memory_disk_file(&rig->disk, FILE_MAP, 0);
+    struct inode *map = memory_disk_file(&rig->disk, FILE_MAP, 0);
     assert_true(map->size <= sizeof before && map->used <= sizeof before);
-    larger_map(rig, bytes, map->capacity);
+    larger_map(rig, bytes, map->size);
     memcpy(before, map->data, map->used);
-    memcpy(map->data, bytes, kho_min(map->capacity, sizeof bytes));
+    memcpy(map->data, bytes, kho_min(map->size, sizeof bytes));
     fails_with(rig, "'map' belongs to another cluster");
     memcpy(map->data, before, map->used);
     rig_start(rig);
@@ -284,7 +264,7 @@ static void an_older_map(void **state)
     uint8_t older[4096];
     for (int footers = 0; footers < 2; footers++) {
         directory_create(rig, false);
-        struct memory_file *map = memory_disk_file(&rig->disk, FILE_MAP, 0);
+        struct inode *map = memory_disk_file(&rig->disk, FILE_MAP, 0);
         size_t older_used = map->used;
         assert_true(older_used <= sizeof older);
         memcpy(older, map->data, older_used);
@@ -304,7 +284,7 @@ static void an_older_map(void **state)
         uint8_t newest[4096];
         map = memory_disk_file(&rig->disk, FILE_MAP, 0);
         size_t newest_used = map->used;
-        assert_true(newest_used <= sizeof newest && older_used <= map->capacity);
+        assert_true(newest_used <= sizeof newest && older_used <= map->size);
         memcpy(newest, map->data, newest_used);
         memcpy(map->data, older, older_used);
         fails_with(rig, "'map' is older than records in this data directory");
@@ -322,14 +302,13 @@ static void nothing_renamed(void **state)
     struct rig *rig = *state;
     struct file_found found[MEMORY_FILES];
     directory_create(rig, true);
-    struct memory_file *temporary = NULL;
-    for (int i = 0; i < MEMORY_FILES; i++)
-        if (rig->disk.files[i].named && rig->disk.files[i].name.temporary)
-            temporary = &rig->disk.files[i];
-        else
-            memory_disk_remove(&rig->disk.files[i]);
-    assert_non_null(temporary);
-    temporary->name.id = 99;
+    const struct dir *dir = &rig->disk.medium.visible;
+    struct inode *temporary = dir_find(dir, TEMPORARY);
+    for (size_t i = dir->count; i-- > 0;)
+        if (dir->entries[i].inode != temporary)
+            memory_disk_remove(&rig->disk, dir->entries[i].inode);
+    memory_disk_rename(&rig->disk, temporary,
+                       (struct file_name){.kind = FILE_SEGMENT, .temporary = true, .id = 99});
     memory_disk_format(&rig->disk, &rig->options.incarnation, 0);
     rig_start(rig);
     assert_int_equal(store_phase(rig->store), STORE_READY);
@@ -352,7 +331,7 @@ static void not_named(void **state)
 {
     struct rig *rig = *state;
     directory_create(rig, false);
-    struct memory_file *map = memory_disk_file(&rig->disk, FILE_MAP, 0);
+    struct inode *map = memory_disk_file(&rig->disk, FILE_MAP, 0);
     map->data[KHO_MAP_HEADER + 32 + 5] ^= 1;
     struct kho_id hash = map_hash(map->data, kho_load32(map->data + 76));
     memcpy(map->data + 32, hash.bytes, 16);
@@ -371,7 +350,7 @@ static void foreign_segments(void **state)
     struct rig *rig = *state;
     for (int which = 0; which < 4; which++) {
         directory_create(rig, false);
-        struct memory_file *file = memory_disk_file(&rig->disk, FILE_SEGMENT, 1);
+        struct inode *file = memory_disk_file(&rig->disk, FILE_SEGMENT, 1);
         struct identity identity = {.cluster = {{9, 9, 9, 9}},
                                     .incarnation = rig->options.incarnation};
         struct segment_header header = {.segment = 1, .size = 1u << 20, .alignment = 4096};
@@ -459,12 +438,12 @@ static void misplaced(void **state)
     struct rig *rig = *state;
     for (int which = 0; which < 2; which++) {
         directory_create(rig, false);
-        struct memory_file *first = memory_disk_file(&rig->disk, FILE_SEGMENT, 1);
-        struct memory_file *last = memory_disk_file(&rig->disk, FILE_SEGMENT, 2);
+        struct inode *first = memory_disk_file(&rig->disk, FILE_SEGMENT, 1);
+        struct inode *last = memory_disk_file(&rig->disk, FILE_SEGMENT, 2);
         uint64_t to = last->size - 75ull * 4096, from = which == 0 ? 4096 : to;
         assert_true(all_zero(last->data + to, last->size - to));
         /* Copy from the start of the same segment, or from the same offset of the first segment. */
-        const struct memory_file *source = which == 0 ? last : first;
+        const struct inode *source = which == 0 ? last : first;
         assert_false(all_zero(source->data + from, 200000));
         memcpy(last->data + to, source->data + from, 200000);
         last->used = kho_max(last->used, to + 200000);
@@ -480,7 +459,7 @@ static void misplaced(void **state)
 
 /* Sets the record count of the single block in the commit at offset `at`, optionally garbles its
  * body, and recomputes all checksums. */
-static void reseal(struct memory_file *file, uint64_t at, const struct identity *identity,
+static void reseal(struct inode *file, uint64_t at, const struct identity *identity,
                    uint32_t records, bool garble)
 {
     struct commit_header header;
@@ -519,7 +498,7 @@ static void invalid_block_contents(void **state)
         memory_disk_crash(&rig->disk);
         struct identity identity = {.cluster = {{9, 9, 9, 9}},
                                     .incarnation = rig->options.incarnation};
-        struct memory_file *file = memory_disk_file(&rig->disk, FILE_SEGMENT, 1);
+        struct inode *file = memory_disk_file(&rig->disk, FILE_SEGMENT, 1);
         struct block_header block;
         struct commit_header commit;
         struct kho_id checksum;

@@ -121,7 +121,7 @@ static void torn_tail_without_next_segment(void **state)
     rig_run(rig);
     memory_disk_tear(&rig->disk, rig->held[0], 0x3F);
     rig->hold_commits = false;
-    memory_disk_remove(memory_disk_file(&rig->disk, FILE_SEGMENT, 2));
+    memory_disk_remove(&rig->disk, memory_disk_file(&rig->disk, FILE_SEGMENT, 2));
     rig_crash(rig);
     assert_int_equal(store_phase(rig->store), STORE_READY);
     assert_int_equal(store_markers(rig->store, NULL, 0), 1);
@@ -181,7 +181,7 @@ static void last_block_behind_known_damage(void **state)
     rig_run(rig);
     rig_pass(rig, 60);
     uint64_t block = 4096 + 192, span = kho_round_up(192 + 48 + 16 + 20000, 64);
-    struct memory_file *segment = memory_disk_file(&rig->disk, FILE_SEGMENT, 1);
+    struct inode *segment = memory_disk_file(&rig->disk, FILE_SEGMENT, 1);
     memory_disk_flip(segment, block + span + 30, 1);
     assert_int_equal(check(rig, 101, 20000), KHO_EDAMAGED);
     assert_int_equal(rig_put(rig, &key, T0 + 1, 102, 20000, true, NULL), 0);
