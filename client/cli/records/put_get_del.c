@@ -41,7 +41,7 @@ struct request {
     bool text_key;             /* an argument in UUID form turned out to name a text key */
     bool generates_key;        /* an append without --key */
     uint64_t failed;           /* the number of failed writes */
-    bool done;
+    struct waited_status waited;
     int exit;
 };
 
@@ -139,7 +139,7 @@ static void records_cb(struct kho *client, const struct kho_result *results, siz
         report_message(
             "%s more writes failed or are in doubt; --json reports each one with its token",
             human_count(request->failed - REPORTED_MAX, &more));
-    request->done = true;
+    request->waited.done = true;
 }
 
 static void print_value(struct request *request, const struct kho_result *result)
@@ -180,9 +180,8 @@ static void print_stat(struct request *request, const struct kho_result *result)
 
 /* The lookup of the two keys that an argument in UUID form can name: its text and its 16 bytes. */
 struct key_lookup {
-    bool done;
+    struct waited_status waited; /* 0, or why it is unknown whether the text key exists */
     bool text_exists;
-    int error;        /* 0, or why it is unknown whether the text key exists */
     int bytes_status; /* the result for the 16-byte key */
 };
 
@@ -198,9 +197,9 @@ static void key_lookup_cb(struct kho *client, const struct kho_result *results, 
         else if (status == 0)
             lookup->text_exists = true;
         else if (status != KHO_ENOTFOUND)
-            lookup->error = status;
+            lookup->waited.status = status;
     }
-    lookup->done = true;
+    lookup->waited.done = true;
 }
 
 /* If `argument` has the form of a UUID and a record has that text as its key, makes the text the
@@ -217,10 +216,7 @@ static int resolve_key(struct connection *connection, struct request *request, c
     struct key_lookup lookup = {0};
     int rc = kho_stat(connection->client, request->collection, both, 2, connection->deadline_ms,
                       key_lookup_cb, &lookup, NULL);
-    if (rc == 0) {
-        connection_wait(connection, &lookup.done);
-        rc = lookup.error;
-    }
+    rc = connection_await(connection, rc, &lookup.waited);
     if (rc == 0 && lookup.text_exists && lookup.bytes_status != KHO_ENOTFOUND)
         rc = lookup.bytes_status;
     if (rc != 0) {
@@ -337,9 +333,8 @@ static int send_request(struct request *request, records_call call, struct kho_i
         call = kho_get; /* An object's size is in the value of its head. */
     int rc = call(connection->client, request->collection, items, count, connection->deadline_ms,
                   records_cb, request, NULL);
-    if (rc == 0)
-        connection_wait(connection, &request->done);
-    else
+    rc = connection_await(connection, rc, &request->waited);
+    if (rc != 0)
         request->exit = report_error(rc, "%s: %s", request->collection, ops_strerror(rc));
     connection_close(connection);
     return request->exit;

@@ -25,7 +25,7 @@
 struct damaged {
     struct table table;
     json_t *json;
-    bool done;
+    struct waited_status waited;
 };
 
 static void on_status(struct kho *client, int status, const struct kho_node_status *nodes,
@@ -33,8 +33,7 @@ static void on_status(struct kho *client, int status, const struct kho_node_stat
 {
     struct damaged *damaged = arg;
     struct small_text text;
-    (void)client;
-    damaged->done = true;
+    waited_status_cb(client, status, &damaged->waited);
     for (size_t i = 0; status == 0 && i < count; i++) {
         uint64_t markers = node_stat(&nodes[i], STAT_damage_markers);
         uint64_t partitions = node_stat(&nodes[i], STAT_damaged_partitions);
@@ -61,8 +60,8 @@ static json_t *show_damaged_nodes(struct connection *connection, bool in_json)
 {
     struct damaged damaged = {.json = abort_if_null(json_array())};
     damaged.table = TABLE("DAMAGED NODE", ">DAMAGE MARKERS", ">PARTITIONS");
-    if (kho_status(connection->client, connection->deadline_ms, on_status, &damaged) == 0)
-        connection_wait(connection, &damaged.done);
+    int rc = kho_status(connection->client, connection->deadline_ms, on_status, &damaged);
+    (void)connection_await(connection, rc, &damaged.waited);
     if (!in_json)
         table_print(&damaged.table);
     table_fini(&damaged.table);

@@ -152,7 +152,7 @@ static int conflicts_report(const struct verify_run *run)
 struct verifying {
     const struct args *args;
     const struct verify_run *deep; /* the results of --deep, or NULL without it */
-    bool done;
+    struct waited_status waited;
     int exit;
 };
 
@@ -285,7 +285,7 @@ static void verify_cb(struct kho *client, int status, const struct kho_verify_re
             shown[shown_count++] = results[i];
     report_results(client, verifying, status, shown, shown_count);
     free(shown);
-    verifying->done = true;
+    verifying->waited.done = true;
 }
 
 static int verify_run(const struct args *args)
@@ -319,11 +319,10 @@ static int verify_run(const struct args *args)
     if (rc == 0)
         rc = kho_verify(connection->client, collection, connection->deadline_ms, verify_cb,
                         &verifying);
-    if (rc == 0)
-        connection_wait(connection, &verifying.done);
-    else if (rc == KHO_ENOCOLLECTION)
+    rc = connection_await(connection, rc, &verifying.waited);
+    if (rc == KHO_ENOCOLLECTION)
         verifying.exit = report_no_collection(collection);
-    else
+    else if (rc != 0)
         verifying.exit = report_error(rc, "%s", kho_strerror(rc));
     connection_close(connection);
     verify_run_fini(&reads);

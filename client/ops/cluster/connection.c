@@ -339,26 +339,25 @@ struct stat_query {
     const char *node;
     enum wire_stat stat;
     uint64_t value;
-    bool done;
+    struct waited_status waited;
 };
 
 static void stat_cb(struct kho *client, int status, const struct kho_node_status *nodes,
                     size_t count, void *arg)
 {
     struct stat_query *query = arg;
-    (void)client;
     for (size_t i = 0; status == 0 && i < count; i++)
         if (strcmp(nodes[i].name, query->node) == 0)
             query->value = node_stat(&nodes[i], query->stat);
-    query->done = true;
+    waited_status_cb(client, status, &query->waited);
 }
 
 uint64_t connection_node_stat(struct connection *connection, const char *node, enum wire_stat stat,
                               uint32_t deadline_ms)
 {
     struct stat_query query = {.node = node, .stat = stat};
-    if (kho_status(connection->client, deadline_ms, stat_cb, &query) == 0)
-        connection_wait(connection, &query.done);
+    int rc = kho_status(connection->client, deadline_ms, stat_cb, &query);
+    (void)connection_await(connection, rc, &query.waited);
     return query.value;
 }
 

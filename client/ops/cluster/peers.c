@@ -122,9 +122,9 @@ void peers_locate(struct connection *connection, const char *address)
     /* The address that the user named comes first, because the first match wins. */
     char *list = ops_format("%s %s", address != NULL ? address : "", connection->cluster);
     /* If this fails, the caller continues with the addresses in the map and gets their errors. */
-    if (kho_locate(connection->client, list, kho_min(connection->deadline_ms, LOCATE_MS),
-                   waited_status_cb, &waited) == 0)
-        connection_wait(connection, &waited.done);
+    int rc = kho_locate(connection->client, list, kho_min(connection->deadline_ms, LOCATE_MS),
+                        waited_status_cb, &waited);
+    (void)connection_await(connection, rc, &waited);
     connection->located = true;
     free(list);
 }

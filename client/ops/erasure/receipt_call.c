@@ -26,7 +26,6 @@ void receipt_call_fini(struct receipt_call *call)
 static void receipt_cb(struct kho *client, int status, const struct kho_receipt *receipt, void *arg)
 {
     struct receipt_call *call = arg;
-    (void)client;
     if (receipt != NULL) {
         char error[KHO_RECEIPT_ERROR_SIZE];
         size_t size = receipt->node_count * sizeof *receipt->nodes;
@@ -41,17 +40,13 @@ static void receipt_cb(struct kho *client, int status, const struct kho_receipt 
         call->receipt->state = receipt->state;
         call->updated = true;
     }
-    call->status = status;
-    call->done = true;
+    waited_status_cb(client, status, &call->waited);
 }
 
 static int call_wait(struct connection *connection, struct receipt_call *call, int status)
 {
-    call->done = call->updated = false;
-    if (status != 0)
-        return status;
-    connection_wait(connection, &call->done);
-    return call->status;
+    call->updated = false;
+    return connection_await(connection, status, &call->waited);
 }
 
 int receipt_call_erase(struct connection *connection, const struct kho_erasure *erasure,

@@ -12,8 +12,7 @@ struct receipt_call {
     struct kho_receipt *receipt;
     struct kho_receipt_node *nodes;
     bool updated; /* the latest call has replaced the receipt */
-    bool done;
-    int status;
+    struct waited_status waited;
 };
 
 /* Each of these returns the status of its call. */

@@ -87,9 +87,8 @@ static void query_cb(struct kho *client, int status, const struct kho_rebalance_
 
 static void query_run(struct connection *connection, uint32_t deadline_ms, struct query *query)
 {
-    query->waited.done = false;
-    if (kho_rebalance_status(connection->client, deadline_ms, query_cb, query) == 0)
-        connection_wait(connection, &query->waited.done);
+    int rc = kho_rebalance_status(connection->client, deadline_ms, query_cb, query);
+    (void)connection_await(connection, rc, &query->waited);
 }
 
 void rebalance_progress_add(struct connection *connection, struct snapshot *snapshot,

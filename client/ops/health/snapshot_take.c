@@ -48,7 +48,7 @@ struct collector {
     const struct snapshot *previous;
     struct snapshot *snapshot;
     bool node_silent; /* a node did not respond to step 1 within options->patience_ms */
-    bool digests_done, records_done;
+    struct waited_status digests, records;
 };
 
 /* Returns the deadline of a query to the nodes. It is short if a node has not responded. */
@@ -164,7 +164,7 @@ static void digests_cb(struct kho *client, int status, const struct kho_verify_r
     struct collector *collector = arg;
     struct snapshot *snapshot = collector->snapshot;
     (void)client;
-    collector->digests_done = true;
+    collector->digests.done = true;
     snapshot->contents_s = seconds_now();
     snapshot->has_contents = status == 0 && snapshot->availability.copies_min > 0;
     for (size_t i = 0; snapshot->has_contents && i < count; i++)
@@ -219,7 +219,7 @@ static void records_cb(struct kho *client, const struct kho_result *results, siz
     const struct kho_item down = record_of(&results[count - 1]);
     (void)client;
     KHO_ASSERT(count == 2 * snapshot->protections.count + 1);
-    collector->records_done = true;
+    collector->records.done = true;
     downtime_observe(snapshot, collector->previous, down.value, down.value_len);
     for (size_t i = 0; i < count - 1; i++)
         snapshot->has_reports &= results[i].status == 0 || results[i].status == KHO_ENOTFOUND;
@@ -244,11 +244,11 @@ static void exchange_records(struct collector *collector)
     snapshot->has_reports = true;
     uint32_t deadline_ms =
         (uint32_t)kho_min(deadline_of_records(collector), deadline_of_optional(collector));
-    if (connection_has_collection(connection, HEALTH_COLLECTION) &&
-        kho_get(connection->client, HEALTH_COLLECTION, items, count, deadline_ms, records_cb,
-                collector, NULL) == 0)
-        connection_wait(connection, &collector->records_done);
-    else {
+    int rc = KHO_ENOCOLLECTION;
+    if (connection_has_collection(connection, HEALTH_COLLECTION))
+        rc = kho_get(connection->client, HEALTH_COLLECTION, items, count, deadline_ms, records_cb,
+                     collector, NULL);
+    if (connection_await(connection, rc, &collector->records) != 0) {
         snapshot->has_reports = !connection_has_collection(connection, HEALTH_COLLECTION);
         downtime_observe(snapshot, collector->previous, "", 0);
     }
@@ -268,12 +268,12 @@ static void measure(struct collector *collector)
     struct snapshot *snapshot = collector->snapshot;
     uint32_t deadline_ms = deadline_of_query(collector);
     find_moved_nodes(collector);
-    if (reuse_contents(snapshot, collector->previous, options->contents_interval_ms) ||
-        kho_verify(connection->client, NULL, deadline_ms, digests_cb, collector) != 0)
-        collector->digests_done = true;
+    bool reused = reuse_contents(snapshot, collector->previous, options->contents_interval_ms);
+    int rc = reused ? 0 : kho_verify(connection->client, NULL, deadline_ms, digests_cb, collector);
     rebalance_progress_add(connection, snapshot, collector->previous, deadline_ms,
                            collector->node_silent ? 0 : options->sample_ms);
-    connection_wait(connection, &collector->digests_done);
+    if (!reused)
+        (void)connection_await(connection, rc, &collector->digests);
     survey_principals(connection, snapshot, deadline_ms);
     snapshot->probe.status = options->probe ? ensure_collection(collector) : 0;
     exchange_records(collector);

@@ -199,7 +199,8 @@ void survey_principals(struct connection *connection, struct snapshot *snapshot,
                        uint32_t deadline_ms)
 {
     struct survey survey = {.snapshot = snapshot};
-    if (snapshot->security.enforced &&
-        kho_principals(connection->client, deadline_ms, principals_cb, &survey) == 0)
-        connection_wait(connection, &survey.waited.done);
+    if (snapshot->security.enforced) {
+        int rc = kho_principals(connection->client, deadline_ms, principals_cb, &survey);
+        (void)connection_await(connection, rc, &survey.waited);
+    }
 }

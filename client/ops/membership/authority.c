@@ -141,12 +141,11 @@ static void authority_status_cb(struct kho *client, int status, const struct kho
 static bool authority_is_healthy(struct connection *connection)
 {
     struct waited_status waited = {.done = false};
-    if (connection->refresh_error != 0 ||
-        kho_status(connection->client, kho_min(connection->deadline_ms, AUTHORITY_STATUS_MS),
-                   authority_status_cb, &waited) != 0)
+    if (connection->refresh_error != 0)
         return false;
-    connection_wait(connection, &waited.done);
-    return waited.status == 0;
+    int rc = kho_status(connection->client, kho_min(connection->deadline_ms, AUTHORITY_STATUS_MS),
+                        authority_status_cb, &waited);
+    return connection_await(connection, rc, &waited) == 0;
 }
 
 int authority_check_force(struct connection *connection, struct kho_node_change *wanted,

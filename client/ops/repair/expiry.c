@@ -335,7 +335,7 @@ int expiry_run(struct expiry *expiry)
     int rc = kho_status(connection->client, connection->deadline_ms, on_status, &waited);
     if (rc != 0)
         return rc;
-    connection_wait(connection, &waited.done);
+    (void)connection_await(connection, rc, &waited);
     rc = expiry_start(expiry);
     connection_wait(connection, &expiry->idle);
     return rc;

@@ -19,14 +19,13 @@ static void on_repair(struct kho *client, int status, const struct kho_repair_re
                       int done, void *arg)
 {
     struct repair_run *run = arg;
-    (void)client;
     if (!done) {
         repair_run_progress(run->observer, "repair", result);
         return;
     }
     ops_progress(run->observer, NULL);
     run->done = true;
-    run->status = status;
+    waited_status_cb(client, status, &run->waited);
     run->result = *result;
     run->result.losses = ops_copy(result->losses, result->loss_count * sizeof *result->losses);
 }
@@ -36,10 +35,7 @@ void repair_run_wait(struct connection *connection, const struct kho_repair_opti
 {
     *ret_run = (struct repair_run){.observer = observer};
     int rc = kho_repair(connection->client, options, on_repair, ret_run, NULL);
-    if (rc == 0)
-        connection_wait(connection, &ret_run->done);
-    else
-        ret_run->status = rc;
+    ret_run->status = connection_await(connection, rc, &ret_run->waited);
     peers_remedy(connection->client, NULL, &ret_run->remedy);
 }
 

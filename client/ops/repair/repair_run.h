@@ -11,6 +11,7 @@ struct repair_run {
     struct kho_repair_result result; /* `losses` is a copy, freed by repair_run_fini() */
     struct remedy_text remedy;       /* advice about a node that was refused; may be empty */
     const struct ops_observer *observer;
+    struct waited_status waited;
 };
 
 /* Runs a repair and reports its progress. If it cannot start, `status` is the error of

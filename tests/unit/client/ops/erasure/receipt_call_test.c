@@ -61,14 +61,18 @@ void kho_receipt_free(struct kho_receipt *receipt)
     free(receipt);
 }
 
-void connection_wait(struct connection *connection, const bool *done)
+int connection_await(struct connection *connection, int started, struct waited_status *waited)
 {
+    if (started != 0)
+        return started;
     const struct step *step = next_step++;
     const struct kho_receipt_node node = {0};
     const struct kho_receipt receipt = {
         .bytes = &step->name, .len = 1, .signer = "", .nodes = &node, .node_count = 1};
     pending_cb(connection->client, step->status, step->name != 0 ? &receipt : NULL, pending_arg);
-    assert_true(*done);
+    assert_true(waited->done);
+    waited->done = false;
+    return waited->status;
 }
 
 /* --- Tests ------------------------------------------------------------------------------------ */
