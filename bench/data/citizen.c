@@ -29,7 +29,6 @@ enum {
     SERIALS = 1000000,
     SERIAL_BITS = 20,
     NUMBERS_PER_WEIGHT = 8, /* citizen numbers per unit of weight; keeps cohorts below SERIALS */
-    YEAR_WEIGHT_MAX = 16,
     GUIDE_SHIFT = 12,
     NUMBER_BITS = 27,
     MOVES_ONE_IN = 100

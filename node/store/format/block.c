@@ -33,6 +33,40 @@ static_assert(AT_CHECKSUM + 16 == BLOCK_HEADER, "the checksum ends the header");
 static_assert(BLOCK_HEADER % BLOCK_ALIGN == 0, "a block's body is aligned like its header");
 static_assert(AT_AUTHENTICATOR + AUTHENTICATOR + 8 == AT_CHECKSUM, "8 bytes stay reserved");
 
+void unit_header_begin(uint8_t *to, uint32_t magic, uint64_t sequence_or_segment,
+                       const struct identity *identity)
+{
+    kho_store32(to, magic);
+    kho_store16(to + 4, SEGMENT_FORMAT);
+    kho_store16(to + 6, identity_encrypts(identity));
+    kho_store64(to + AT_SEQUENCE, sequence_or_segment);
+    memcpy(to + AT_CLUSTER, identity->cluster.bytes, 16);
+    memcpy(to + AT_INCARNATION, identity->incarnation.bytes, 16);
+    kho_store32(to + AT_SHARD, identity->shard);
+}
+
+int unit_header_check(const uint8_t *from, uint32_t magic, size_t checksum_at,
+                      const struct identity *identity)
+{
+    if (kho_load32(from) != magic)
+        return KHO_EMALFORMED;
+    struct kho_id checksum = content_hash(from, checksum_at);
+    if (memcmp(checksum.bytes, from + checksum_at, 16) != 0)
+        return KHO_ECHECKSUM;
+    if (kho_load16(from + 4) != SEGMENT_FORMAT)
+        return KHO_EVERSION;
+    if (memcmp(from + AT_CLUSTER, identity->cluster.bytes, 16) != 0)
+        return KHO_ECLUSTER;
+    if (memcmp(from + AT_INCARNATION, identity->incarnation.bytes, 16) != 0)
+        return KHO_EINCARNATION;
+    if (kho_load32(from + AT_SHARD) != identity->shard)
+        return KHO_ESHARD;
+    if (kho_load16(from + 6) != identity_encrypts(identity) &&
+        !(magic == BLOCK_MAGIC && KHO_MUTATION(plaintext_block_accepted)))
+        return KHO_EMALFORMED;
+    return 0;
+}
+
 /* Writes the fields that precede the body's hash, and zeros after them. */
 static void header_begin(const struct block_header *header, const struct identity *identity,
                          uint8_t *to)
@@ -40,13 +74,7 @@ static void header_begin(const struct block_header *header, const struct identit
     KHO_ASSERT(header->records > 0);
     KHO_ASSERT(header->stored_len <= header->raw_len);
     memset(to, 0, BLOCK_HEADER);
-    kho_store32(to, BLOCK_MAGIC);
-    kho_store16(to + 4, SEGMENT_FORMAT);
-    kho_store16(to + 6, identity_encrypts(identity));
-    kho_store64(to + AT_SEQUENCE, header->sequence);
-    memcpy(to + AT_CLUSTER, identity->cluster.bytes, 16);
-    memcpy(to + AT_INCARNATION, identity->incarnation.bytes, 16);
-    kho_store32(to + AT_SHARD, identity->shard);
+    unit_header_begin(to, BLOCK_MAGIC, header->sequence, identity);
     kho_store32(to + AT_COLLECTION, header->collection);
     kho_store64(to + AT_SEGMENT, header->segment);
     kho_store64(to + AT_OFFSET, header->offset);
@@ -116,19 +144,9 @@ static int check_fields(const uint8_t *from, const struct block_header *h)
 int block_header_decode(const uint8_t *from, const struct identity *identity,
                         struct block_header *ret_header)
 {
-    if (kho_load32(from) != BLOCK_MAGIC)
-        return KHO_EMALFORMED;
-    struct kho_id checksum = content_hash(from, AT_CHECKSUM);
-    if (memcmp(checksum.bytes, from + AT_CHECKSUM, 16) != 0)
-        return KHO_ECHECKSUM;
-    if (kho_load16(from + 4) != SEGMENT_FORMAT)
-        return KHO_EVERSION;
-    if (memcmp(from + AT_CLUSTER, identity->cluster.bytes, 16) != 0)
-        return KHO_ECLUSTER;
-    if (memcmp(from + AT_INCARNATION, identity->incarnation.bytes, 16) != 0)
-        return KHO_EINCARNATION;
-    if (kho_load32(from + AT_SHARD) != identity->shard)
-        return KHO_ESHARD;
+    int error = unit_header_check(from, BLOCK_MAGIC, AT_CHECKSUM, identity);
+    if (error != 0)
+        return error;
     struct block_header h = {
         .sequence = kho_load64(from + AT_SEQUENCE),
         .segment = kho_load64(from + AT_SEGMENT),
@@ -140,10 +158,8 @@ int block_header_decode(const uint8_t *from, const struct identity *identity,
         .codec = from[AT_CODEC],
         .encrypted = kho_load16(from + 6) == 1,
     };
-    if (h.encrypted != identity_encrypts(identity) && !KHO_MUTATION(plaintext_block_accepted))
-        return KHO_EMALFORMED;
     memcpy(h.body_hash.bytes, from + AT_HASH, 16);
-    int error = check_fields(from, &h);
+    error = check_fields(from, &h);
     if (error != 0)
         return error;
     *ret_header = h;

@@ -96,6 +96,16 @@ void block_encrypt(const struct block_header *header, const struct identity *ide
 int block_header_decode(const uint8_t *from, const struct identity *identity,
                         struct block_header *ret_header);
 
+/* Writes the fields that block, commit, segment and footer headers have in common: magic, format,
+ * identity, and the 8 bytes at offset 8, which hold the sequence in the first two, or else the
+ * segment id. */
+void unit_header_begin(uint8_t *to, uint32_t magic, uint64_t sequence_or_segment,
+                       const struct identity *identity);
+/* Verifies the fields that unit_header_begin() writes, and the checksum at offset `checksum_at`.
+ * Returns the same codes as block_header_decode(). */
+int unit_header_check(const uint8_t *from, uint32_t magic, size_t checksum_at,
+                      const struct identity *identity);
+
 /* Packs `raw_len` bytes of records into `to`, which has space for `raw_len` bytes, and returns the
  * stored length. The records are compressed if that saves at least an eighth, unless they exceed
  * BLOCK_RAW_MAX or consist mostly of values that their writer has already compressed. The codec is

@@ -11,9 +11,6 @@
 
 enum {
     AT_SEGMENT = 56, /* offset of the segment id in a commit header */
-    AT_CLUSTER = 16,
-    AT_INCARNATION = 32,
-    AT_SHARD = 48,
     AT_COMMIT_CHECKSUM = 176,
     AT_COMMIT_AUTHENTICATOR = 140,
     AT_SEGMENT_CHECKSUM = SEGMENT_HEADER - 16,
@@ -23,37 +20,6 @@ static_assert(AT_COMMIT_CHECKSUM + 16 == COMMIT_HEADER, "the checksum ends the h
 static_assert(COMMIT_HEADER % BLOCK_ALIGN == 0, "the first block follows its commit's header");
 static_assert(BLOCK_BODY_MAX + BLOCK_HEADER + COMMIT_HEADER + (2 << 20) < COMMIT_BYTES_MAX,
               "a commit holds its target and one more record");
-
-void unit_header_begin(uint8_t *to, uint32_t magic, uint64_t sequence_or_segment,
-                       const struct identity *identity)
-{
-    kho_store32(to, magic);
-    kho_store16(to + 4, SEGMENT_FORMAT);
-    kho_store16(to + 6, identity_encrypts(identity));
-    kho_store64(to + 8, sequence_or_segment);
-    memcpy(to + AT_CLUSTER, identity->cluster.bytes, 16);
-    memcpy(to + AT_INCARNATION, identity->incarnation.bytes, 16);
-    kho_store32(to + AT_SHARD, identity->shard);
-}
-
-int unit_header_check(const uint8_t *from, uint32_t magic, size_t checksum_at,
-                      const struct identity *identity)
-{
-    if (kho_load32(from) != magic)
-        return KHO_EMALFORMED;
-    struct kho_id checksum = content_hash(from, checksum_at);
-    if (memcmp(checksum.bytes, from + checksum_at, 16) != 0)
-        return KHO_ECHECKSUM;
-    if (kho_load16(from + 4) != SEGMENT_FORMAT)
-        return KHO_EVERSION;
-    if (memcmp(from + AT_CLUSTER, identity->cluster.bytes, 16) != 0)
-        return KHO_ECLUSTER;
-    if (memcmp(from + AT_INCARNATION, identity->incarnation.bytes, 16) != 0)
-        return KHO_EINCARNATION;
-    if (kho_load32(from + AT_SHARD) != identity->shard)
-        return KHO_ESHARD;
-    return kho_load16(from + 6) == identity_encrypts(identity) ? 0 : KHO_EMALFORMED;
-}
 
 static bool alignment_valid(uint32_t alignment)
 {

@@ -124,15 +124,6 @@ static inline uint32_t segment_extra_padding(uint32_t alignment)
     return alignment < SEGMENT_PAGE ? SEGMENT_PAGE - alignment : 0;
 }
 
-/* Writes the fields that segment, commit and footer headers have in common: magic, format,
- * identity, and the 8 bytes at offset 8, which hold a commit's sequence or else the segment id. */
-void unit_header_begin(uint8_t *to, uint32_t magic, uint64_t sequence_or_segment,
-                       const struct identity *identity);
-/* Verifies the fields that unit_header_begin() writes, and the checksum at offset `checksum_at`.
- * Returns the same codes as block_header_decode(). */
-int unit_header_check(const uint8_t *from, uint32_t magic, size_t checksum_at,
-                      const struct identity *identity);
-
 /* Writes SEGMENT_HEADER bytes to `to`. */
 void segment_header_encode(const struct segment_header *header, const struct identity *identity,
                            uint8_t *to);
