@@ -1,11 +1,12 @@
 """Compares kho-s3 with MinIO, SeaweedFS and Garage. `bench/compare --s3` runs `s3.py BIN [OPTION...]`.
 
-Each system has three nodes without TLS, syncs an object before it acknowledges it, and survives the
+Each system has three nodes, serves plain HTTP, syncs an object before it acknowledges it, and survives the
 loss of a node. One node serves all requests. Each round starts every system anew.
 """
 
 import argparse
 import contextlib
+import functools
 import hmac
 import json
 import os
@@ -51,7 +52,7 @@ class Peer:
             port = peer.launch()
             retry("s3cmd", "--config=/dev/null", "--no-ssl", "--region=us-east-1", "--host-bucket=",
                   f"--host=127.0.0.1:{port}", "mb", "s3://bench")
-            yield port
+            yield port, [process.pid for process in peer.processes]
 
 
 class MinIO(Peer):
@@ -124,21 +125,32 @@ class Garage(Peer):
 
 
 @contextlib.contextmanager
-def serve_kho(programs):
-    with local_nodes(programs, "--s3", "--memory", "1G") as nodes:
+def serve_kho(programs, secure=False):
+    with local_nodes(programs, "--s3", "--memory", "1G", *["--secure"] * secure) as nodes:
         nodes.kho("collection", "create", "bench", "--objects")
+        if secure:
+            nodes.kho("grant", "add", "s3", "bench", "write", "--purpose", "bench", "--until", "1y")
         variables = nodes.kho("local", "status", "--json")["s3"]
         os.environ.update(variables)
-        yield variables["AWS_ENDPOINT_URL"].rsplit(":", 1)[1]
+        pids = [file.read_text().split()[0] for file in Path(nodes.scratch).rglob("*pid")]
+        yield variables["AWS_ENDPOINT_URL"].rsplit(":", 1)[1], pids
 
 
-# The label of each system, its program, and a context that starts it and yields its port.
-SYSTEMS = {"kho": ("kho-s3", "kho-s3", serve_kho), "minio": ("MinIO", "minio", MinIO.serve),
-           "seaweedfs": ("SeaweedFS", "weed", SeaweedFS.serve), "garage": ("Garage", "garage", Garage.serve)}
+# The label of each system, its program, and a context that starts it and yields its port and its processes.
+SYSTEMS = {"kho-secured": ("kho-s3, secured, 3 copies", "kho-s3", functools.partial(serve_kho, secure=True)),
+           "kho": ("kho-s3, 3 copies", "kho-s3", serve_kho),
+           "minio": ("MinIO, 2 data + 1 parity", "minio", MinIO.serve),
+           "seaweedfs": ("SeaweedFS, 2 copies", "weed", SeaweedFS.serve),
+           "garage": ("Garage, 3 copies", "garage", Garage.serve)}
 
 
-def measure(options, port):
-    """Yields each case with its objects per second, and the cores that the generator has used."""
+def cpu_seconds(pids):
+    fields = [Path(f"/proc/{pid}/stat").read_text().rpartition(")")[2].split() for pid in pids]
+    return sum(int(field[11]) + int(field[12]) for field in fields) / os.sysconf("SC_CLK_TCK")
+
+
+def measure(options, port, pids):
+    """Yields each case with its objects per second, the servers' CPU ms per MiB, and the generator's cores."""
     now, key = time.strftime("%Y%m%dT%H%M%SZ", time.gmtime()), b"AWS4" + os.environb[b"AWS_SECRET_ACCESS_KEY"]
     for part in now[:8], "us-east-1", "s3", "aws4_request":
         key = hmac.digest(key, part.encode(), "sha256")
@@ -150,17 +162,22 @@ def measure(options, port):
         for operation in "put", "get":
             os.sync()  # The dirty pages of earlier runs must not be written during this one.
             before = sum(os.times()[2:4])  # the CPU time of the children that have exited
+            servers_before = cpu_seconds(pids)
             *counts, seconds = run(*load, operation, size, options.seconds, *counts).decode().split()
             cpu = sum(os.times()[2:4]) - before
-            yield f"{operation} {label}", sum(map(int, counts)) / float(seconds), cpu / float(seconds)
+            count = sum(map(int, counts))
+            cost = 1000 * (cpu_seconds(pids) - servers_before) / (count * size / 2**20)
+            yield f"{operation} {label}", count / float(seconds), cost, cpu / float(seconds)
 
 
 def to_markdown(report):
     ratios, medians = report["result"], report["medians"]
     cases = list(next(iter(medians.values())))
-    lines = [["System", *map(capitalise, cases)], ["---", *["---:"] * len(cases)]]
-    lines += [[SYSTEMS[name][0], *map(number, rates.values())] for name, rates in medians.items()]
-    lines += [["kho-s3 over the best peer", *map(factor, ratios.values())]] if ratios else []
+    lines = [["System", *map(capitalise, cases), "CPU ms/MiB, large put; get"], ["---", *["---:"] * (len(cases) + 1)]]
+    lines += [[SYSTEMS[name][0], *map(number, rates.values()),
+               "; ".join(number(report["cpu_ms_per_mib"][name][case]) for case in cases[-2:])]
+              for name, rates in medians.items()]
+    lines += [["kho-s3 over the best peer", *map(factor, ratios.values()), ""]] if ratios else []
     return ("".join(f"| {' | '.join(line)} |\n" for line in lines) +
             f"\nRates are in objects per second, and are the medians of {report['rounds']} rounds. The load generator\n"
             f"used at most {report['generator_cores']:.2f} cores. The machine had {report['machine']}.")
@@ -173,28 +190,34 @@ def main():
     parser.add_argument("--seconds", type=float, default=3)
     parser.add_argument("--only", type=selection(SYSTEMS), default=list(SYSTEMS))
     parser.add_argument("--json", action="store_true")
+    parser.add_argument("--against", type=os.path.abspath)
     options = parser.parse_args()
+    if options.against:
+        SYSTEMS["kho-other"] = ("the other build, secured", "kho-s3", lambda _: serve_kho(options.against + "/bin", True))
+        options.only = [*options.only, "kho-other"]
     if options.rounds < 1 or options.seconds <= 0:
         parser.error("--rounds and --seconds must be above 0")
     for name in options.only:
         if not shutil.which(SYSTEMS[name][1]):
             raise RuntimeError(f"{SYSTEMS[name][1]} is not on PATH; install it or micromamba, or use --only")
     ignore_configuration()
-    rates, cores_max = {name: {} for name in options.only}, 0
+    rates, costs, cores_max = {name: {} for name in options.only}, {name: {} for name in options.only}, 0
     for round_number in range(1, options.rounds + 1):
         for name in options.only:
-            with SYSTEMS[name][2](options.bin) as port:
-                for case, rate, cores in measure(options, port):
+            with SYSTEMS[name][2](options.bin) as (port, pids):
+                for case, rate, cost, cores in measure(options, port, pids):
                     rates[name].setdefault(case, []).append(rate)
+                    costs[name].setdefault(case, []).append(cost)
                     cores_max = max(cores_max, cores)
-                    progress(f"round {round_number} of {options.rounds}  {case:10}  {name:9} "
-                             f"{number(rate):>7} objects/s, generator {cores:.2f} cores")
+                    progress(f"round {round_number} of {options.rounds}  {case:10}  {name:11} "
+                             f"{number(rate):>7} objects/s, {number(cost)} ms/MiB, generator {cores:.2f} cores")
     medians = {name: {case: statistics.median(rates[name][case]) for case in rates[name]} for name in rates}
-    peers = [medians[name] for name in medians if name != "kho"]
+    costs = {name: {case: statistics.median(costs[name][case]) for case in costs[name]} for name in costs}
+    peers = [medians[name] for name in medians if not name.startswith("kho")]
     ratios = {case: rate / max(peer[case] for peer in peers) for case, rate in medians.get("kho", {}).items() if peers}
     with scratch_directory() as directory:
         report = {"machine": describe_machine(directory), "rounds": options.rounds, "rates": rates,
-                  "medians": medians, "generator_cores": cores_max, "result": ratios}
+                  "medians": medians, "cpu_ms_per_mib": costs, "generator_cores": cores_max, "result": ratios}
     print(json.dumps(report, indent=1) if options.json else to_markdown(report))
 
 

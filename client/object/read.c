@@ -136,7 +136,8 @@ int object_reader_next(struct object_reader *reader, const void **ret_bytes)
             return reader->status;
         bytes = reader->current.records->value;
         len = kho_min(len, reader->lens[slot]);
-        window_fill(reader);
+        if (object_window(reader->store) > 1)
+            window_fill(reader);
     }
     *ret_bytes = bytes + reader->skip;
     len -= reader->skip;

@@ -41,8 +41,8 @@ struct object_store {
 
     /* The caller may set the next four after object_store_init(). */
     const char *actor; /* as in struct kho_request; kho_blocking_set_actor() does not apply */
-    /* How many chunks a transfer has in flight; 0 selects OBJECT_WINDOW_MAX, which is the limit. A
-     * transfer needs memory for one chunk more than that. */
+    /* How many chunks a transfer has in flight; 0 selects OBJECT_WINDOW_MAX, which is the limit.
+     * With 1, nothing is in flight between its calls. */
     unsigned window;
     /* If this is set, it runs before each request. Unless it returns 0, the request is not sent,
      * and fails with that error. */
@@ -71,6 +71,12 @@ static inline unsigned object_window(const struct object_store *store)
 {
     return store->window >= 1 && store->window < OBJECT_WINDOW_MAX ? store->window
                                                                    : OBJECT_WINDOW_MAX;
+}
+
+/* Returns the number of chunks for which a transfer needs memory. */
+static inline unsigned object_chunks_held(const struct object_store *store)
+{
+    return object_window(store) > 1 ? object_window(store) + 1 : 1;
 }
 
 /* These work like kho_queue_start(), kho_queue_finish() and kho_queue_call(), with the store's

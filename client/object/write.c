@@ -47,7 +47,7 @@ struct object_writer {
 
 static struct buffer *buffer_of(struct object_writer *writer, uint32_t index)
 {
-    return &writer->ring[index % (object_window(writer->store) + 1)];
+    return &writer->ring[index % object_chunks_held(writer->store)];
 }
 
 static void chunk_key(const void *arg, size_t index, struct object_key *ret_key)
@@ -183,6 +183,8 @@ int object_writer_write(struct object_writer *writer, const void *bytes, size_t 
         writer->status = buffer_append(buffer, at, taken);
         if (writer->status == 0 && buffer->len == OBJECT_CHUNK_SIZE)
             writer->status = chunk_send(writer);
+        if (writer->status == 0) /* The next buffer must be free. */
+            writer->status = chunks_confirm(writer, object_chunks_held(writer->store) - 1);
         if (writer->md5 != NULL)
             EVP_DigestUpdate(writer->md5, at, taken);
         writer->run.size += taken;

@@ -16,8 +16,6 @@
 #include "client/s3/server.h"
 
 #define LISTEN_DEFAULT "127.0.0.1:7790"
-/* The client's limits on writes in flight and on those that it retains for a lagging replica. */
-#define CLIENT_BYTES_MAX "32M"
 
 enum {
     DEFAULT_PORT = 7790,
@@ -32,7 +30,10 @@ enum {
 
 static bool configure(struct job *job, const struct args *args)
 {
-    (void)job;
+    struct s3_server *server = job->state;
+    server->memory_bytes = S3_MEMORY_DEFAULT;
+    if (!args_size_within(args, "memory", S3_MEMORY_MIN, UINT64_C(1) << 40, &server->memory_bytes))
+        return false;
     if (!cors_origins_valid(args_text(args, "cors-origins")))
         return args_fail(args,
                          "%s: list origins such as https://a.example,http://localhost:8000, in "
@@ -67,8 +68,8 @@ static int connect_client(struct job *job, const struct target *target,
     uint64_t outdated_ms = clock_ms() + KEY_TABLES_OUTDATED_MS;
     int rc;
     while ((rc = target_options(target, &options, error)) == 0) {
-        kho_options_set(options, "inflight_bytes_max", CLIENT_BYTES_MAX);
-        kho_options_set(options, "retained_bytes_max", CLIENT_BYTES_MAX);
+        kho_options_set(options, "inflight_bytes_max", S3_CLIENT_BYTES_MAX);
+        kho_options_set(options, "retained_bytes_max", S3_CLIENT_BYTES_MAX);
         rc = kho_blocking_open(options, ret_client);
         kho_options_destroy(options);
         if (rc == 0)
@@ -123,9 +124,10 @@ static void serve(struct job *job, struct s3_server *server)
         access_keys_reload(&server->access_keys, job->reloads != reloads);
         https_reload(server->listener.https);
         s3_server_tick(server);
-        log_client_events(server->api.client);
+        for (unsigned i = 0; i < server->api.client_count; i++)
+            log_client_events(server->api.clients[i]);
         if (clock_ms() - probed_ms >= PROBE_INTERVAL_MS) {
-            server->is_healthy = probe(server->api.client);
+            server->is_healthy = probe(server->api.clients[0]);
             probed_ms = clock_ms();
         }
     }
@@ -137,17 +139,21 @@ static int start(struct job *job, const struct target *target, struct ops_error 
 {
     struct s3_server *server = job->state;
     const struct args *args = &job->started;
-    int rc = connect_client(job, target, &server->api.client, error);
+    int rc = 0;
+    server->capacity = s3_capacity_plan(server->memory_bytes);
+    while (rc == 0 && server->api.client_count < server->capacity.clients)
+        rc = connect_client(job, target, &server->api.clients[server->api.client_count++], error);
     if (rc != 0)
         return rc == KHO_ECANCELED ? 0 : rc;
     access_keys_reload(&server->access_keys, false); /* Connecting may have taken long. */
+    api_init(&server->api);
     server->api.target = target;
     server->api.cors_origins = args_text(args, "cors-origins");
     server->api.drops_metadata = args_flag(args, "drop-metadata");
     server->api.is_encrypted = target_certs(target) != NULL;
     server->domain = args_flag(args, "domain") ? args_text(args, "domain") : "localhost";
     server->is_healthy = true;
-    rc = key_tables_create(server->api.client, table_dir(args), &server->api.tables, error);
+    rc = key_tables_create(server->api.clients[0], table_dir(args), &server->api.tables, error);
     if (rc == 0)
         rc = s3_server_start(server, error);
     if (rc == 0)
@@ -173,7 +179,8 @@ static int run(struct job *job, struct ops_error *error)
         listener_close(&server->listener);
     }
     key_tables_destroy(server->api.tables);
-    kho_blocking_close(server->api.client);
+    for (unsigned i = 0; i < server->api.client_count; i++)
+        kho_blocking_close(server->api.clients[i]);
     access_keys_fini(&server->access_keys);
     target_fini(&target);
     if (rc == 0)
@@ -184,6 +191,7 @@ static int run(struct job *job, struct ops_error *error)
 static const struct option_spec gateway_options[] = {
     {"access-keys", "FILE", "The file of access keys (required). It is reloaded if it changes."},
     LISTENER_OPTIONS(LISTEN_DEFAULT),
+    {"memory", "SIZE", "The most memory to use, without key tables (default: 3G; at least 256M)."},
     {"domain", "NAME", "Accept BUCKET.NAME as the host of a bucket (default: localhost)."},
     {"cors-origins", "ORIGIN,...",
      "Let the pages of these origins, such as https://portal.example, call the gateway."},
@@ -209,7 +217,10 @@ const struct job_type gateway_job = {
              "Two paths need no access key:\n\n"
              "/-/health\tThe status 200, or 503 unless the gateway reaches most nodes.\n"
              "/-/metrics\tMetrics for Prometheus.\n\n"
-             "The gateway serves 1,024 requests at once, or 820 of one access key, and responds "
+             "With the default memory, the gateway serves 2,400 requests at once, and uses up to "
+             "six "
+             "cores for libkho. One access key can have 1,600 transfers of objects. The gateway "
+             "responds "
              "with 503 SlowDown if it is overloaded. It closes a connection that sends no signed "
              "request within 10 seconds, is idle for a minute, or transfers less than 1 KB per "
              "second. During an overload, it also ends transfers below 64 KB per second.",

@@ -77,7 +77,7 @@ void s3_metrics_write(FILE *out, const struct s3_metrics *metrics, const struct 
     write_single(out, "active_requests", peers->active_count,
                  "Authenticated requests in progress.");
     write_single(out, "buffer_bytes", budget->all.used, "The large buffers of requests.");
-    write_single(out, "buffer_limit_bytes", S3_BUDGET_BYTES,
+    write_single(out, "buffer_limit_bytes", budget->bytes_max,
                  "The memory beyond which large requests wait.");
     describe(out, "evictions_total", "counter", "Connections that the gateway has closed.");
     for (size_t cause = EVICTION_NONE + 1; cause < EVICTION_COUNT; cause++)

@@ -9,10 +9,10 @@
 #include "client/s3/server.h"
 
 #include <inttypes.h>
+#include <malloc.h>
 #include <netdb.h>
 #include <netinet/tcp.h>
 #include <strings.h>
-#include <sys/resource.h>
 #include <unistd.h>
 
 #include <gnutls/gnutls.h>
@@ -25,9 +25,6 @@
 #include "client/s3/protocol/cors.h"
 
 enum {
-    REQUESTS_MAX = 1024,
-    CLOSING_MAX = 128,           /* the evicted connections whose threads have not ended yet */
-    OTHER_FILES_MAX = 512,       /* the descriptors for the nodes and the key tables */
     CONNECTION_BYTES = 32 << 10, /* libmicrohttpd's buffer, which bounds a request's headers */
     SEND_BLOCK_BYTES = 64 << 10,
     UNSENT_BYTES_MAX = 4 * SEND_BLOCK_BYTES, /* what the kernel buffers for a connection */
@@ -475,29 +472,13 @@ static void on_connection(void *arg, struct MHD_Connection *http, void **state,
 
 /* --- The server ------------------------------------------------------------------------------- */
 
-/* Raises the limit on open files, and returns how many connections fit. */
-static unsigned fit_connections(void)
-{
-    const rlim_t others = CLOSING_MAX + OTHER_FILES_MAX, wanted = REQUESTS_MAX + PEERS_SPARE;
-    struct rlimit files;
-    KHO_ASSERT(getrlimit(RLIMIT_NOFILE, &files) == 0);
-    files.rlim_cur = files.rlim_max;
-    (void)setrlimit(RLIMIT_NOFILE, &files);
-    unsigned count = (unsigned)kho_min(wanted, kho_max(files.rlim_cur, others) - others);
-    if (count < wanted && count > PEERS_SPARE)
-        logger_event(LEVEL_WARNING, "few_files", 0, NULL,
-                     "the limit on open files allows only %u connections; raise it to %u", count,
-                     (unsigned)(wanted + others));
-    return count;
-}
-
 int s3_server_start(struct s3_server *server, struct ops_error *error)
 {
-    unsigned connections = fit_connections();
+    unsigned connections = server->capacity.connections;
     if (connections <= PEERS_SPARE)
         return ops_fail(error, OPS_EFAILED, "the limit on open files is too low; raise it to 4096");
     peers_init(&server->peers, connections);
-    server->budget = (struct s3_budget)S3_BUDGET_INIT;
+    server->budget = (struct s3_budget)S3_BUDGET_INIT(server->capacity.buffer_bytes);
     server->next_request_id = clock_read_ns(CLOCK_REALTIME);
     /* Connections inherit these. Without a limit on unsent bytes, a client that does not read would
      * hold megabytes of the kernel's memory. */
@@ -508,7 +489,7 @@ int s3_server_start(struct s3_server *server, struct ops_error *error)
         {MHD_OPTION_NOTIFY_CONNECTION, (intptr_t)on_connection, server},
         {MHD_OPTION_URI_LOG_CALLBACK, (intptr_t)on_target, NULL},
         {MHD_OPTION_NOTIFY_COMPLETED, (intptr_t)on_completed, NULL},
-        {MHD_OPTION_CONNECTION_LIMIT, connections + CLOSING_MAX, NULL},
+        {MHD_OPTION_CONNECTION_LIMIT, connections + S3_CLOSING_MAX, NULL},
         {MHD_OPTION_CONNECTION_MEMORY_LIMIT, CONNECTION_BYTES, NULL},
         {MHD_OPTION_THREAD_STACK_SIZE, STACK_BYTES, NULL},
         {MHD_OPTION_END, 0, NULL},
@@ -524,6 +505,8 @@ int s3_server_start(struct s3_server *server, struct ops_error *error)
 void s3_server_tick(struct s3_server *server)
 {
     peers_tick(&server->peers, &server->budget);
+    if (server->budget.all.used == 0)
+        malloc_trim(0); /* By itself, glibc returns only the end of a heap. */
 }
 
 void s3_server_drain(struct s3_server *server)

@@ -6,6 +6,7 @@
 #include "client/http/listener.h"
 #include "client/s3/access_keys.h"
 #include "client/s3/api/api.h"
+#include "client/s3/capacity.h"
 #include "client/s3/metrics.h"
 
 struct s3_server {
@@ -13,8 +14,10 @@ struct s3_server {
     struct listener listener;
     struct access_keys access_keys;
     struct api api;
-    const char *domain;      /* of virtual hosts */
-    _Atomic bool is_healthy; /* what the health check reports; it may change at any time */
+    uint64_t memory_bytes;
+    struct s3_capacity capacity; /* for that memory */
+    const char *domain;          /* of virtual hosts */
+    _Atomic bool is_healthy;     /* what the health check reports; it may change at any time */
     /* The rest is private, and starts zeroed. */
     struct peers peers;
     struct s3_budget budget;
@@ -24,9 +27,9 @@ struct s3_server {
     _Atomic bool is_stopping;
 };
 
-/* Starts to serve. It raises the process's limit on open files. Returns 0 or OPS_EFAILED. */
+/* Starts to serve. Returns 0 or OPS_EFAILED. */
 int s3_server_start(struct s3_server *server, struct ops_error *error);
-/* Evicts idle and slow clients. Call it once per second. */
+/* Evicts idle and slow clients, and returns freed memory. Call it once per second. */
 void s3_server_tick(struct s3_server *server);
 /* Refuses new connections, and gives the requests in progress a few seconds. The caller then closes
  * the listener, which ends the rest. */

@@ -12,15 +12,17 @@
 
 #include "client/ops/base/text.h"
 #include "client/s3/api/operations.h"
+#include "client/s3/api/transfer.h"
 
 /* After a body has taken this long, the bucket is looked up again. */
 #define BUCKET_RECHECK_NS 100000000u
 
 enum scope { SERVICE, BUCKET, KEY };
 
+/* With "metadata", mc asks for an extension of MinIO, which S3 ignores too. */
 #define LIST_PARAMETERS                                                                            \
     "versions,list-type,prefix,delimiter,max-keys,encoding-type,marker,continuation-token,"        \
-    "start-after,fetch-owner,key-marker,version-id-marker"
+    "start-after,fetch-owner,key-marker,version-id-marker,metadata"
 #define UPLOADS_PARAMETERS "prefix,delimiter,max-uploads,encoding-type,key-marker,upload-id-marker"
 #define GET_PARAMETERS                                                                             \
     "versionId,partNumber,response-cache-control,response-content-disposition,"                    \
@@ -74,7 +76,7 @@ static const struct feature {
 } FEATURES[] = {
     {"x-amz-acl", "private,bucket-owner-read,bucket-owner-full-control"},
     {"x-amz-grant-*", "id=kho,id=\"kho\""},
-    {"x-amz-object-ownership", "BucketOwnerEnforced"},
+    {"x-amz-object-ownership", "BucketOwnerEnforced,BucketOwnerPreferred,ObjectWriter"},
     {"x-amz-*expected-bucket-owner", "kho"},
     {ENCRYPTION, "AES256"},
     {ENCRYPTION "-bucket-key-enabled", "false,False"},
@@ -198,6 +200,12 @@ static int target_find(struct call *call)
     if (status == 0 && route->scope == KEY)
         status = bucket_check_key(&call->bucket, call->name);
     return status != 0 ? status : call_check_version(call_parameter(call, "versionId"));
+}
+
+void api_init(struct api *api)
+{
+    api->client = api->clients[0];
+    sem_init(&api->turns, 0, TRANSFER_TURNS_PER_CLIENT * api->client_count);
 }
 
 void api_begin(struct api *api, struct s3_request *request)

@@ -8,10 +8,6 @@
 #include "client/s3/api/document.h"
 #include "client/s3/protocol/budget.h"
 
-/* A few transfers are fastest with many chunks in flight. Further ones get one chunk each, so that
- * the budget has room for more of them. */
-enum { WIDE_TRANSFERS_MAX = 6 };
-
 void call_release(struct s3_request *request)
 {
     struct call *call = request->state;
@@ -216,17 +212,6 @@ int call_check_version(const char *version)
 void *call_allocate(struct call *call, size_t size)
 {
     return s3_reserve(call->request, size) ? s3_allocate(call->request, size) : NULL;
-}
-
-bool call_reserve_transfer(struct call *call, struct bucket *bucket, uint64_t len)
-{
-    if (len > 2ull * OBJECT_CHUNK_SIZE && !call->wide) {
-        call->wide = ++call->api->wide_transfers <= WIDE_TRANSFERS_MAX;
-        call->api->wide_transfers -= !call->wide;
-    }
-    bucket->store.window = call->wide ? OBJECT_WINDOW_MAX : 1;
-    return s3_reserve(call->request,
-                      kho_min(len, (bucket->store.window + UINT64_C(1)) * OBJECT_CHUNK_SIZE));
 }
 
 bool call_collect_document(struct call *call)

@@ -32,10 +32,12 @@ struct call {
     size_t fetched_len;
     struct object_upload upload;
     struct object_writer *writer;
+    size_t unsent_len;       /* of the writer's incomplete chunk */
     struct s3_hasher hasher; /* of the bytes that a copy has read */
     uint8_t *copied;         /* those bytes, if the copy has no writer */
     size_t copied_len;
-    bool wide; /* the call counts in `wide_transfers` */
+    bool wide;     /* the call counts in `wide_transfers` */
+    bool has_turn; /* see transfer.h */
 };
 
 /* The `release` of a request whose state is a call. */
@@ -89,9 +91,6 @@ int call_check_version(const char *version);
 enum { CALL_FEED_BYTES = 8 << 20 };
 /* Reserves and allocates zeroed memory until the request ends. Returns NULL after an error. */
 void *call_allocate(struct call *call, size_t size);
-/* Reserves the memory for reading or writing `len` bytes of an object, and sets the window of the
- * bucket's store accordingly. */
-bool call_reserve_transfer(struct call *call, struct bucket *bucket, uint64_t len);
 /* The first step of an operation whose body is an XML document. */
 bool call_collect_document(struct call *call);
 

@@ -10,6 +10,7 @@
 
 #include "client/s3/api/properties.h"
 #include "client/s3/api/record.h"
+#include "client/s3/api/transfer.h"
 
 /* Returns the number of parts, which is 0 unless the object is from a multipart upload. */
 static unsigned parts_count(const struct object_head *head)
@@ -109,8 +110,7 @@ static bool select_range(struct call *call, struct range *ret_range, bool *ret_p
 static bool on_next(struct s3_request *request, const void **ret_bytes, size_t *ret_len)
 {
     struct call *call = request->state;
-    int len = call->fetched_len > 0 ? (int)call->fetched_len
-                                    : object_reader_next(&call->reader, &call->fetched);
+    int len = call->fetched_len > 0 ? (int)call->fetched_len : transfer_read(call, &call->fetched);
     if (len < 0)
         logger_write(LEVEL_WARNING, "a download from bucket %s was cut short: %s",
                      call->bucket.name, object_strerror(len));
@@ -126,10 +126,10 @@ static bool respond_chunks(struct call *call, unsigned status, struct range rang
     uint64_t read_len =
         kho_min(call->source.head.info.size,
                 kho_round_up(range.offset % OBJECT_CHUNK_SIZE + range.len, OBJECT_CHUNK_SIZE));
-    if (!call_reserve_transfer(call, &call->bucket, read_len))
+    if (!transfer_reserve(call, &call->bucket, read_len))
         return false;
     object_reader_init(&call->reader, &call->bucket.store, &call->source, range.offset, range.len);
-    int len = object_reader_next(&call->reader, &call->fetched);
+    int len = transfer_read(call, &call->fetched);
     if (!call_check(call, len))
         return false;
     call->fetched_len = (size_t)len;

@@ -11,6 +11,7 @@
 #include "client/ops/base/escape.h"
 #include "client/s3/api/properties.h"
 #include "client/s3/api/record.h"
+#include "client/s3/api/transfer.h"
 
 static bool is_part(const struct call *call)
 {
@@ -61,9 +62,13 @@ static bool commit(struct call *call, const void *bytes, size_t len, const uint8
     const struct object_checksum stored = checksum_store(checksum, false);
     const struct kho_item item = {
         .key = call->name.bytes, .key_len = call->name.len, .value = bytes, .value_len = len};
+    if (call->writer == NULL)
+        transfer_choose_client(call, &call->bucket, len);
+    transfer_begin_turn(call, call->writer != NULL ? call->unsent_len : len);
     int status = call->writer != NULL
                      ? object_writer_commit(call->writer, md5, &stored, ret_info)
                      : record_write(&call->bucket, KHO_OP_PUT, item, &call->condition, ret_info);
+    transfer_end_turn(call);
     if (status == OBJECT_ENOUPLOAD && !is_part(call))
         status = CALL_STATUS(S3_OPERATION_ABORTED);
     ret_info->checksum = stored;
@@ -151,14 +156,14 @@ static bool copy_begin(struct call *call)
     if (!source_open(call, from, &onto_itself))
         return false;
     struct range range = {0, call->source.head.info.size};
-    if (call->source.head.run_count > 0 && !call_reserve_transfer(call, from, range.len))
+    if (call->source.head.run_count > 0 && !transfer_reserve(call, from, range.len))
         return false;
     if (!(is_part(call) ? part_copy_prepare(call, &range, &algorithm)
                         : copy_prepare(call, onto_itself, &algorithm)))
         return false;
     s3_hasher_init(&call->hasher, algorithm);
     object_reader_init(&call->reader, &from->store, &call->source, range.offset, range.len);
-    return call->writer != NULL ? call_reserve_transfer(call, &call->bucket, range.len)
+    return call->writer != NULL ? transfer_reserve(call, &call->bucket, range.len)
                                 : (call->copied = call_allocate(call, range.len)) != NULL;
 }
 
@@ -167,11 +172,11 @@ static bool copy_step(struct call *call)
 {
     const void *bytes;
     struct object_info info;
-    int len = object_reader_next(&call->reader, &bytes);
+    int len = transfer_read(call, &bytes);
     if (len > 0) {
         s3_hasher_update(&call->hasher, bytes, (size_t)len);
         if (call->writer != NULL)
-            return call_check(call, object_writer_write(call->writer, bytes, (size_t)len));
+            return call_check(call, transfer_write(call, bytes, (size_t)len));
         memcpy(call->copied + call->copied_len, bytes, (size_t)len);
         call->copied_len += (size_t)len;
         return true;
@@ -193,7 +198,7 @@ static bool copy_step(struct call *call)
 static bool on_bytes(struct s3_request *request, const void *bytes, size_t len)
 {
     struct call *call = request->state;
-    return call_check(call, object_writer_write(call->writer, bytes, len));
+    return call_check(call, transfer_write(call, bytes, len));
 }
 
 bool put_begin(struct call *call)
@@ -212,7 +217,7 @@ bool put_begin(struct call *call)
     }
     body->md5.algorithm = S3_MD5;
     return s3_body_stream(request, OBJECT_SIZE_MAX, on_bytes) &&
-           call_reserve_transfer(call, &call->bucket, body->declared_len) &&
+           transfer_reserve(call, &call->bucket, body->declared_len) &&
            (is_part(call) ? part_writer_create(call, true, &body->checksum.algorithm)
                           : writer_create(call, NULL, true));
 }

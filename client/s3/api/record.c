@@ -5,6 +5,7 @@
  * seen in their collection. Every get is limited to the length that it has room for. */
 #include "client/s3/api/record.h"
 
+#include "client/s3/api/transfer.h"
 #include "client/s3/protocol/budget.h"
 
 enum { UNSIZED_GETS_MAX = 16, LARGE_RECORD_SIZE = 256 << 10, WRITE_ATTEMPTS_MAX = 32 };
@@ -52,7 +53,10 @@ static bool record_get(struct call *call, struct bucket *bucket, struct object_n
     api->unsized_gets -= has_value;
     if (!reserved || has_value || (status != 0 && status != KHO_EVALUESIZE))
         return reserved && call_check(call, status);
+    transfer_choose_client(call, bucket, size);
+    transfer_begin_turn(call, size);
     status = record_read(bucket, key, kho_max(size, S3_UNCHARGED_BYTES), source);
+    transfer_end_turn(call);
     if (status != KHO_EVALUESIZE)
         return call_check(call, status);
     /* The record has changed meanwhile. */

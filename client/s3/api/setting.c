@@ -34,7 +34,7 @@ static const struct setting {
     {"notification", S3_OK, "NotificationConfiguration", "", NULL},
     {"object-lock", S3_NO_SUCH_OBJECT_LOCK, NULL, NULL, NULL},
     {"ownershipControls", S3_OK, "OwnershipControls",
-     "<Rule><ObjectOwnership>BucketOwnerEnforced</ObjectOwnership></Rule>", NULL},
+     "<Rule><ObjectOwnership>BucketOwnerPreferred</ObjectOwnership></Rule>", NULL},
     {"policy", S3_NO_SUCH_POLICY, NULL, NULL, NULL},
     {"policyStatus", S3_OK, "PolicyStatus", "<IsPublic>false</IsPublic>", NULL},
     {"publicAccessBlock", S3_OK, "PublicAccessBlockConfiguration",
@@ -126,7 +126,9 @@ static bool on_element(const char *item, const char *field, const char *text, vo
              name);
     if (name_list_has(setting->essential, name))
         setting->essential = NULL;
-    return strstr(setting->content, markup) != NULL || strcmp(name, "DisplayName") == 0;
+    /* There is only one owner, so every rule of ownership has the same effect. */
+    return strstr(setting->content, markup) != NULL ||
+           name_list_has("DisplayName,ObjectOwnership", name);
 }
 
 static bool respond_unchanged(struct call *call, bool is_satisfied, unsigned status)

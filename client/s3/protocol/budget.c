@@ -15,7 +15,7 @@ static size_t charge(size_t reserved)
 
 static bool fits(const struct s3_budget *budget, const struct s3_account *own, size_t bytes)
 {
-    return budget->all.used + bytes + own->used / S3_SHARE_DIVISOR <= S3_BUDGET_BYTES;
+    return budget->all.used + bytes + own->used / S3_SHARE_DIVISOR <= budget->bytes_max;
 }
 
 static bool take(struct s3_budget *budget, struct s3_account *own, size_t bytes, unsigned wait_ms)

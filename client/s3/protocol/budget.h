@@ -12,7 +12,6 @@
 #include "client/s3/protocol/request.h"
 
 enum {
-    S3_BUDGET_BYTES = 96 << 20,
     S3_UNCHARGED_BYTES = 32 << 10,
     S3_SHARE_DIVISOR = 4,
     S3_CALLERS = 4096 /* access keys whose names have the same hash count as one caller */
@@ -29,6 +28,7 @@ void s3_unreserve(struct s3_request *request, size_t bytes);
 /* --- For the server --------------------------------------------------------------------------- */
 
 struct s3_budget {
+    size_t bytes_max;
     pthread_mutex_t lock;
     pthread_cond_t released;
     struct s3_account {
@@ -37,9 +37,10 @@ struct s3_budget {
         _Atomic uint64_t refused_ms; /* when a reservation has last failed */
     } all, callers[S3_CALLERS];
 };
-#define S3_BUDGET_INIT                                                                             \
+#define S3_BUDGET_INIT(bytes)                                                                      \
     {                                                                                              \
-        .lock = PTHREAD_MUTEX_INITIALIZER, .released = PTHREAD_COND_INITIALIZER                    \
+        .bytes_max = (bytes), .lock = PTHREAD_MUTEX_INITIALIZER,                                   \
+        .released = PTHREAD_COND_INITIALIZER                                                       \
     }
 
 /* Returns true if requests lack memory, and the slow transfers of this caller should give way. */

@@ -3,6 +3,8 @@ stopped. Under ThreadSanitizer this test detects data races."""
 
 import concurrent.futures
 import itertools
+import os
+import re
 import signal
 import threading
 
@@ -10,7 +12,7 @@ import botocore.exceptions
 import pytest
 
 from gateway import ACCESS_KEY, SECRET, Gateway
-from harness import wait_for
+from harness import run, wait_for
 
 pytestmark = pytest.mark.threads
 SIZES = 100, 300 << 10, 3 << 20
@@ -50,3 +52,19 @@ def test_requests_overlap_reloads_and_the_shutdown(clusters):
             gateway.stop()
     for user in users:
         user.result()
+
+
+@pytest.mark.skipif(len(os.sched_getaffinity(0)) < 2, reason="the machine has one core")
+def test_large_transfers_use_several_clients_even_in_a_new_bucket(clusters):
+    cluster, data = clusters.local(), os.urandom(1 << 20)
+    gateway = Gateway(cluster, "--memory", "1G", certs=cluster.admin)
+    for _ in range(2):
+        gateway.s3.create_bucket(Bucket="files")
+        for key in "abcdefgh":
+            gateway.s3.put_object(Bucket="files", Key=key, Body=data)
+            assert gateway.s3.get_object(Bucket="files", Key=key)["Body"].read() == data
+            gateway.s3.delete_object(Bucket="files", Key=key)
+        gateway.s3.delete_bucket(Bucket="files")
+    sockets = run("ss", "-tipnO", "dst", cluster.seeds().split(",")[0]).text
+    sent = re.findall(r"pid=%d,.*bytes_acked:(\d+)" % gateway.process.pid, sockets)
+    assert sum(int(count) > len(data) for count in sent) == 2, "each client has its own connection to a node"

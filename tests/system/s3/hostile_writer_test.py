@@ -1,5 +1,5 @@
 """Neither a caller with an access key nor a program that writes to the same collection can make the
-gateway use more than 256 MiB, or take a body for a request."""
+gateway use more than its memory, or take a body for a request."""
 
 import concurrent.futures
 import re
@@ -8,6 +8,7 @@ import time
 import pytest
 
 import raw_objects
+from gateway import Gateway
 from harness import raise_file_limit, say
 from raw_client import Request, connect, put, response_on, send
 
@@ -22,6 +23,11 @@ def cluster(clusters):
     cluster.kho("collection", "create", "files", "--objects")
     cluster.admit("files")
     return cluster
+
+
+@pytest.fixture
+def gateway(cluster):
+    return Gateway(cluster, "--memory", "256M")
 
 
 def check_memory(gateway):

@@ -1,5 +1,5 @@
 """Slow, idle and numerous clients cannot lock others out of the gateway, or make it use more than
-256 MiB. Setting: mib=256, the size of the large transfer; a long run has 5120."""
+its memory. Setting: mib=256, the size of the large transfer; a long run has 5120."""
 
 import concurrent.futures
 import contextlib
@@ -8,6 +8,7 @@ import http.client
 import os
 import re
 import signal
+import socket
 import threading
 import time
 
@@ -18,6 +19,7 @@ from harness import raise_file_limit, say, wait_for
 from raw_client import Request, connect, https_gateway, is_closed, put, response_on, send
 
 MIB = 1 << 20
+SMALLEST = "--memory", "256M"
 
 
 @pytest.fixture(scope="module")
@@ -34,11 +36,20 @@ def many_files():
         pytest.skip("the limit on open files is below 4096")
 
 
-def check_memory(gateway):
+@pytest.fixture
+def gateway(cluster):
+    return Gateway(cluster, *SMALLEST)
+
+
+def memory_mib(gateway, field):
     with open("/proc/%d/status" % gateway.process.pid, encoding="ascii") as status:
-        peak_mib = int(re.search(r"VmHWM:\s*(\d+)", status.read())[1]) >> 10
+        return int(re.search(field + r":\s*(\d+)", status.read())[1]) >> 10
+
+
+def check_memory(gateway, limit_mib=256):
+    peak_mib = memory_mib(gateway, "VmHWM")
     say("the gateway's peak memory is %d MiB" % peak_mib)
-    assert peak_mib < 256
+    assert peak_mib < limit_mib
 
 
 def add_callers(gateway, count, context=None):
@@ -66,7 +77,7 @@ def await_active(gateway, count):
 @pytest.mark.parametrize("https", [False, True])
 @pytest.mark.parametrize("kind", ["headers", "idle", "uploads", "downloads"])
 def test_thousand_stalled_connections_need_little_memory(cluster, kind, https):
-    gateway, context = https_gateway(cluster) if https else (Gateway(cluster), None)
+    gateway, context = https_gateway(cluster, *SMALLEST) if https else (Gateway(cluster, *SMALLEST), None)
     assert send(gateway, put("large", 8 * MIB, "files") + os.urandom(8 * MIB), context) == (200, b"")
     callers = add_callers(gateway, 25, context)  # One caller would get only a part of the gateway.
 
@@ -113,6 +124,48 @@ def test_large_transfer_needs_little_memory(clusters, settings):
             received.update(data)
     assert received.digest() == sent.digest()
     check_memory(gateway)
+
+
+@pytest.mark.unsanitized
+def test_default_memory_carries_a_thousand_downloads_and_200_uploads(cluster):
+    """All have one access key, begin at once, and crawl until every one of them is under way."""
+    gateway, scan, piece = Gateway(cluster), os.urandom(2 * MIB + 1000), 4096
+    assert send(gateway, put("scan", len(scan), "files") + scan) == (200, b"")
+    start, hurry, begun = threading.Barrier(1200), threading.Event(), []
+
+    def transfer(number):
+        start.wait()
+        with connect(gateway) as connection, http.client.HTTPResponse(connection) as response:
+            connection.setsockopt(socket.SOL_SOCKET, socket.SO_RCVBUF, 65536)
+            uploads, at = number % 6 == 0, 0
+            try:
+                connection.sendall(put(number, len(scan), "files") if uploads else Request("GET", "/files/scan").head())
+                if not uploads:
+                    response.begin()
+                    assert response.status == 200
+            finally:
+                begun.append(number)
+            while part := scan[at:at + piece * (64 if hurry.wait(1) else 1)]:
+                at += len(part)
+                if uploads:
+                    connection.sendall(part)
+                else:
+                    assert response.read(len(part)) == part
+            assert not uploads or response_on(connection) == (200, b"")
+
+    with concurrent.futures.ThreadPoolExecutor(1200) as pool:
+        results = pool.map(transfer, range(1200))
+        try:
+            wait_for("all transfers have begun", lambda: len(begun) == 1200, 120)
+            await_active(gateway, 1200)
+            assert send(gateway, put("small", 1) + b"1") == (200, b"")
+        finally:
+            hurry.set()
+        list(results)
+    assert send(gateway, Request("GET", "/files/1194").head()) == (200, scan)
+    check_memory(gateway, 3072)
+    wait_for("the idle gateway is small again", lambda: memory_mib(gateway, "VmRSS") < 96)
+    say("the idle gateway has %d MiB" % memory_mib(gateway, "VmRSS"))
 
 
 def test_flood_of_connections_evicts_itself(gateway):
@@ -184,7 +237,7 @@ def test_one_caller_cannot_take_all_memory(gateway):
     slow = connect(gateway)
     slow.sendall(put("slow", MIB, access_key=other))
     await_active(gateway, 1)
-    greedy = [connect(gateway) for _ in range(60)]
+    greedy = [connect(gateway) for _ in range(90)]
     with concurrent.futures.ThreadPoolExecutor() as pool:
         done = threading.Event()
 

@@ -46,10 +46,10 @@ class Request:
         return "\r\n".join([self.line, *("%s: %s" % pair for pair in self.headers.items()), "", ""]).encode()
 
 
-def https_gateway(cluster):
+def https_gateway(cluster, *options):
     """Returns a gateway that serves HTTPS, and a context that trusts it."""
     context = web_certificate("first")
-    return Gateway(cluster, "--https-cert", path("web.pem"), "--https-key", path("web.key")), context
+    return Gateway(cluster, "--https-cert", path("web.pem"), "--https-key", path("web.key"), *options), context
 
 
 def connect(gateway, context=None, source="127.0.0.1"):

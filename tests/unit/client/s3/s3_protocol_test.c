@@ -316,17 +316,17 @@ static void test_appended_crcs_equal_the_crc_of_the_whole(void **state)
 static void test_exhausted_budget_refuses_only_large_requests(void **state)
 {
     static struct s3_request large, small;
-    static struct s3_budget budget = S3_BUDGET_INIT;
+    static struct s3_budget budget = S3_BUDGET_INIT(96 << 20);
     (void)state;
     large.budget = small.budget = &budget;
-    assert_true(s3_reserve(&large, S3_BUDGET_BYTES + S3_UNCHARGED_BYTES));
-    assert_int_equal(budget.all.used, S3_BUDGET_BYTES);
+    assert_true(s3_reserve(&large, budget.bytes_max + S3_UNCHARGED_BYTES));
+    assert_int_equal(budget.all.used, budget.bytes_max);
     assert_true(s3_reserve_within(&small, S3_UNCHARGED_BYTES, 0));
     assert_false(s3_reserve_within(&small, 1, 1));
     assert_int_equal(small.response.error, S3_SLOW_DOWN);
     s3_request_fini(&small);
     s3_unreserve(&large, 1000);
-    assert_int_equal(budget.all.used, S3_BUDGET_BYTES - 1000);
+    assert_int_equal(budget.all.used, budget.bytes_max - 1000);
     s3_request_fini(&large);
     assert_int_equal(budget.all.used, 0);
 }
@@ -334,7 +334,7 @@ static void test_exhausted_budget_refuses_only_large_requests(void **state)
 /* A caller leaves a quarter of what it has. Only the shortage of a modest caller concerns all. */
 static void test_caller_leaves_memory_for_others(void **state)
 {
-    static struct s3_budget budget = S3_BUDGET_INIT;
+    static struct s3_budget budget = S3_BUDGET_INIT(96 << 20);
     static struct s3_request greedy = {.budget = &budget, .caller = 1};
     static struct s3_request other = {.budget = &budget, .caller = 2};
     (void)state;
