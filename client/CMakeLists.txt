@@ -15,7 +15,15 @@ target_link_libraries(kho_driver PRIVATE kho_flags PkgConfig::UV PkgConfig::JANS
   PkgConfig::OPENSSL Threads::Threads)
 target_include_directories(kho_driver SYSTEM PRIVATE ${CURL_INCLUDE_DIRS})
 
-set(KHO_OBJECTS $<TARGET_OBJECTS:kho_driver> $<TARGET_OBJECTS:kho_client_core>
+# libkho and the programs share the code for objects. The programs also need its internal functions,
+# which libkho hides, so they link it directly. Only they have the sweep.
+kho_sources(KHO_STREAMS object)
+list(FILTER KHO_STREAMS EXCLUDE REGEX "/(garbage|sweep|upload)\\.c$")
+add_library(kho_streams OBJECT ${KHO_STREAMS})
+set_target_properties(kho_streams PROPERTIES C_VISIBILITY_PRESET hidden)
+target_link_libraries(kho_streams PRIVATE kho_flags PkgConfig::OPENSSL)
+
+set(KHO_OBJECTS $<TARGET_OBJECTS:kho_streams> $<TARGET_OBJECTS:kho_driver> $<TARGET_OBJECTS:kho_client_core>
   $<TARGET_OBJECTS:kho_security>)
 set(KHO_LIBRARIES PkgConfig::UV PkgConfig::JANSSON PkgConfig::LZ4 PkgConfig::XXHASH Threads::Threads
   PkgConfig::OPENSSL ${CMAKE_DL_LIBS})
@@ -41,7 +49,7 @@ set(KHO_OBJECT ${CMAKE_CURRENT_BINARY_DIR}/libkho$<CONFIG>.o)
 add_custom_command(OUTPUT ${KHO_OBJECT}
   COMMAND ${CMAKE_LINKER} -r -o ${KHO_OBJECT} ${KHO_OBJECTS}
   COMMAND ${CMAKE_OBJCOPY} --localize-hidden ${KHO_OBJECT}
-  DEPENDS kho_driver kho_client_core kho_security ${KHO_OBJECTS} COMMAND_EXPAND_LISTS VERBATIM)
+  DEPENDS kho_streams kho_driver kho_client_core kho_security ${KHO_OBJECTS} COMMAND_EXPAND_LISTS VERBATIM)
 add_library(kho_static STATIC ${KHO_OBJECT})
 set_target_properties(kho_static PROPERTIES OUTPUT_NAME kho LINKER_LANGUAGE C)
 target_link_libraries(kho_static PRIVATE $<BUILD_INTERFACE:kho_flags> ${KHO_LIBRARIES})
@@ -53,12 +61,15 @@ set(below kho_program kho_static kho_security PkgConfig::UV PkgConfig::JANSSON P
 foreach(layer object ops http agent)
   kho_sources(sources ${layer})
   list(FILTER sources EXCLUDE REGEX "/main\\.c$")
+  list(REMOVE_ITEM sources ${KHO_STREAMS})
   if(sources)
     add_library(kho_${layer} STATIC ${sources})
     target_link_libraries(kho_${layer} PRIVATE kho_flags PUBLIC ${below})
     set(below kho_${layer})
   endif()
 endforeach()
+target_sources(kho_object PRIVATE "$<FILTER:$<TARGET_OBJECTS:kho_streams>,EXCLUDE,/handle[.]c>")
+add_dependencies(kho_object kho_streams)
 target_sources(kho_ops PRIVATE ${PROJECT_SOURCE_DIR}/include/internal/proto/map_changes.c)
 
 # The files of the monitor's status page are compiled into the programs.

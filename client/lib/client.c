@@ -58,6 +58,7 @@ static void client_apply_options(struct client *client, const struct client_opti
     client->linger_ms = options->linger_ms;
     client->copy_into_live = options->copy_into_live != UINT32_MAX;
     client->refuse_objects = options->refuse_objects != UINT32_MAX;
+    client->label.refuses_objects = client->refuse_objects;
     client->bulk.rate = options->bulk_rate;
     client->bulk.stall_ns = client->default_deadline_ms * CLIENT_MS_NS;
     if (options->zone != NULL)
@@ -344,6 +345,11 @@ int client_set_actor(struct client *client, const char *actor)
     return valid ? 0 : -EINVAL;
 }
 
+void client_allow_objects(struct client *client, bool allowed)
+{
+    client->label.refuses_objects = client->refuse_objects && !allowed;
+}
+
 void client_cancel(struct client *client, kho_call_id call, struct kho_now now)
 {
     call_cancel(client, call, now);
@@ -432,6 +438,15 @@ bool client_next_done(struct client *client, struct client_done *ret_done)
     *ret_done = client->last_delivered->done;
     ret_done->status = client_precise_status(client, ret_done->status);
     return true;
+}
+
+void *client_take_value(struct client *client)
+{
+    struct kv_call *call = kv_call_of(client->last_delivered);
+    /* Until the call is settled, a rewrite may still be sending the value. */
+    if (call == NULL || call->count != 1 || call->state != KV_CALL_SETTLED)
+        return NULL;
+    return arena_take(&call->arena, call->results->value, call->results->value_len);
 }
 
 /* --- Waiting for the first map ---------------------------------------------------------------- */

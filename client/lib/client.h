@@ -90,6 +90,8 @@ int client_opened(struct client *client, uint32_t deadline_ms, void *context, st
                   kho_call_id *ret_call);
 /* Implements kho_set_actor(). */
 int client_set_actor(struct client *client, const char *actor);
+/* Sets whether the following calls ignore the option refuse_objects (object_access.h). */
+void client_allow_objects(struct client *client, bool allowed);
 void client_cancel(struct client *client, kho_call_id call, struct kho_now now);
 /* Requests a single CLIENT_CAPACITY result. It is delivered once at most half of
  * `inflight_bytes_max` is in flight, and the smallest call that was refused for lack of capacity
@@ -117,5 +119,8 @@ int client_cluster_time(const struct client *client, struct kho_now now, uint64_
 /* Takes the next result, and returns false if there is none. The memory that the result points to
  * is freed by the next client_next_done() or by client_destroy(). */
 bool client_next_done(struct client *client, struct client_done *ret_done);
+/* Hands over the allocation with the value of the latest result, if that is a get of one large
+ * value. The caller frees it with the client's heap. Returns NULL if the value must be copied. */
+void *client_take_value(struct client *client);
 
 #endif

@@ -215,6 +215,8 @@ static void send_entry(const struct replica_op *replica_op, uint8_t *to)
         };
         if (replica_op->attested)
             query.mode = KHO_READ_ATTESTED;
+        else if (!key_op->want_value && key_op_is_look_up(key_op))
+            query.mode = KHO_READ_SUMMARY;
         wire_read_request_encode(&query, to);
     } else {
         record_encode(&key_op->record, to + replica_op_preamble_encode(replica_op, to));

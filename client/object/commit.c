@@ -1,6 +1,6 @@
 /* commit.c: see commit.h.
  *
- * Markers and heads are examined with a stat where possible, so that the audit log does not say
+ * Markers and heads are examined without their data, so that the audit log does not say
  * that a writer has read the object. */
 #include "client/object/commit.h"
 
@@ -57,7 +57,7 @@ int marker_check(struct object_store *store, struct object_name name, const stru
     struct object_key key;
     object_key_marker(name, store->separator, upload, &key);
     int status = object_record_read(store, KHO_OP_STAT, key.bytes, key.len, NULL);
-    return status == KHO_ENOTFOUND ? OBJECT_ENOUPLOAD : status;
+    return status == KHO_ENOTFOUND ? KHO_ENOUPLOAD : status;
 }
 
 int marker_delete(struct object_store *store, struct object_name name, const struct kho_id *upload)
@@ -77,7 +77,7 @@ static int head_examine(struct object_store *store, const struct object_conditio
     struct object current = {0};
     int status;
     if (condition->check != NULL) {
-        status = object_get(store, (struct object_name){item->key, item->key_len}, &current);
+        status = object_look_up(store, (struct object_name){item->key, item->key_len}, &current);
     } else {
         status =
             object_record_read(store, KHO_OP_STAT, item->key, item->key_len, &current.completion);
@@ -107,9 +107,9 @@ static int upload_confirm(struct object_store *store, const struct kho_id *uploa
         (void)marker_delete(store, name, upload); /* otherwise the sweep deletes it */
         return 0;
     }
-    bool withdrawn = status == OBJECT_ENOUPLOAD && item->condition == KHO_IF_ABSENT &&
+    bool withdrawn = status == KHO_ENOUPLOAD && item->condition == KHO_IF_ABSENT &&
                      object_record_write(store, KHO_OP_DEL, &own, NULL) == 0;
-    return withdrawn ? OBJECT_ENOUPLOAD : KHO_EINDOUBT;
+    return withdrawn ? KHO_ENOUPLOAD : KHO_EINDOUBT;
 }
 
 int head_commit(struct object_store *store, struct object_name name, const struct object_head *head,

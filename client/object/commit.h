@@ -22,7 +22,7 @@ uint64_t run_id_draw(void);
 /* Performs step 1 with a new id, which it stores in *ret_upload even if it fails. */
 int marker_create(struct object_store *store, struct object_name name, bool multipart,
                   const struct object_head *marker, struct kho_id *ret_upload);
-/* Returns 0 if the marker exists, OBJECT_ENOUPLOAD if it does not, or another error. */
+/* Returns 0 if the marker exists, KHO_ENOUPLOAD if it does not, or another error. */
 int marker_check(struct object_store *store, struct object_name name, const struct kho_id *upload);
 int marker_delete(struct object_store *store, struct object_name name, const struct kho_id *upload);
 

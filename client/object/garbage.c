@@ -34,7 +34,7 @@ static bool has_passed(const struct collector *collector, uint64_t since_ms, uin
 }
 
 /* Step 1 for the upload of `record`, which is aborted if it is too old. Returns 0 if it continues,
- * OBJECT_ENOUPLOAD with the time of its end, or another error. */
+ * KHO_ENOUPLOAD with the time of its end, or another error. */
 static int upload_examine(struct collector *collector, const struct found *record,
                           uint64_t *ret_ended_ms)
 {
@@ -47,7 +47,7 @@ static int upload_examine(struct collector *collector, const struct found *recor
     *ret_ended_ms = marker.count == 1 ? object_version_ms(marker.records->version) : 0;
     kho_completions_release(&marker, 1);
     if (status != 0)
-        return status == KHO_ENOTFOUND ? OBJECT_ENOUPLOAD : status;
+        return status == KHO_ENOTFOUND ? KHO_ENOUPLOAD : status;
     if (!has_passed(collector, *ret_ended_ms, options->upload_grace_ms)) {
         collector->postpone(collector, record, *ret_ended_ms + options->upload_grace_ms, false);
         return 0;
@@ -55,7 +55,7 @@ static int upload_examine(struct collector *collector, const struct found *recor
     status = options->dry_run ? 0 : marker_delete(&collector->store, fields->name, &fields->upload);
     collector->result->uploads_aborted += status == 0;
     *ret_ended_ms = wall_clock_ms();
-    return status == 0 ? OBJECT_ENOUPLOAD : status;
+    return status == 0 ? KHO_ENOUPLOAD : status;
 }
 
 static int uploads_examine(struct collector *collector, struct found *const *records, size_t count)
@@ -66,7 +66,7 @@ static int uploads_examine(struct collector *collector, struct found *const *rec
         struct found *record = records[i];
         if (i == 0 || !kho_id_equal(&record->fields.upload, &records[i - 1]->fields.upload))
             status = upload_examine(collector, record, &ended_ms);
-        if (status != 0 && status != OBJECT_ENOUPLOAD)
+        if (status != 0 && status != KHO_ENOUPLOAD)
             return status;
         record->unused = status != 0 && record->fields.kind != OBJECT_KEY_MARKER;
         record->unused_ms = ended_ms;
@@ -86,15 +86,17 @@ static int current_read(struct collector *collector, struct object_name name, st
 {
     kho_completions_release(&ret->completion, 1);
     *ret = (struct current){.exists = false};
-    int status =
-        object_record_read(&collector->store, KHO_OP_GET, name.bytes, name.len, &ret->completion);
+    const struct kho_item item = {
+        .key = name.bytes, .key_len = name.len, .value_len = KHO_VALUE_MAX};
+    const struct kho_request look_up = {.operation = KHO_OP_STAT, .items = &item, .count = 1};
+    int status = object_call(&collector->store, look_up, &ret->completion);
     const struct kho_result *record = ret->completion.records;
     if (status != 0 && status != KHO_ENOTFOUND)
         return status;
     ret->version = record->version;
     ret->exists = status == 0;
     /* A head that is not understood may name any chunk. */
-    return ret->exists ? object_head_decode(record->value, record->value_len, &ret->head) : 0;
+    return ret->exists ? object_summary_decode(record->value, record->value_len, &ret->head) : 0;
 }
 
 /* Step 3. The head keeps its age, because this cluster may have missed an erasure that must still
@@ -103,18 +105,26 @@ static int current_touch(struct collector *collector, const struct current *curr
 {
     const struct kho_result *record = current->completion.records;
     struct kho_item item = {.key = record->key, .key_len = record->key_len};
+    struct kho_completion whole = {0};
+    int status = object_store_check(&collector->store);
+    if (status != 0 || collector->options->dry_run)
+        return status;
+    if (current->exists && current->head.body == NULL) { /* the look-up has omitted the data */
+        status = object_record_read(&collector->store, KHO_OP_GET, item.key, item.key_len, &whole);
+        record = whole.records;
+    }
     item.condition = current->exists ? KHO_IF_VERSION_KEEP_AGE : KHO_IF_ABSENT;
-    if (current->exists) {
-        item.version = record->version;
+    if (status == 0 && current->exists) {
+        item.version = current->version;
         item.value = record->value;
         item.value_len = record->value_len;
         item.expires_s = record->expires_s;
     }
-    int status = object_store_check(&collector->store);
-    if (status != 0 || collector->options->dry_run)
-        return status;
-    return object_record_write(&collector->store, current->exists ? KHO_OP_PUT : KHO_OP_DEL, &item,
-                               NULL);
+    if (status == 0)
+        status = object_record_write(&collector->store, current->exists ? KHO_OP_PUT : KHO_OP_DEL,
+                                     &item, NULL);
+    kho_completions_release(&whole, 1);
+    return status == KHO_ENOTFOUND ? KHO_ECHANGED : status;
 }
 
 static bool is_garbage(const struct found *record, const struct current *current)
@@ -187,8 +197,8 @@ static int garbage_delete(struct collector *collector, struct found *const *reco
     return status;
 }
 
-/* Returns OBJECT_ECHUNK if the current object lacks a chunk. The records may be an incomplete or an
- * outdated listing, so it looks the chunks up if some are not among them. */
+/* Returns KHO_EOBJECTCHUNK if the current object lacks a chunk. The records may be an incomplete or
+ * an outdated listing, so it looks the chunks up if some are not among them. */
 static int current_verify(struct collector *collector, struct found *const *records, size_t count,
                           struct current *current)
 {
@@ -208,7 +218,7 @@ static int current_verify(struct collector *collector, struct found *const *reco
     if (status != KHO_ENOTFOUND)
         return status;
     status = current_read(collector, name, current); /* an erasure deletes the head first */
-    return status == 0 && kho_id_equal(&current->head.upload, &upload) ? OBJECT_ECHUNK : status;
+    return status == 0 && kho_id_equal(&current->head.upload, &upload) ? KHO_EOBJECTCHUNK : status;
 }
 
 int garbage_collect(struct collector *collector, struct found *const *records, size_t count)

@@ -34,8 +34,8 @@ struct collector {
 uint64_t garbage_time_ms(const struct collector *collector);
 
 /* Sweeps `count` records of one name, which are sorted by key. They need not be all of its records.
- * Returns 0, OBJECT_EHEAD or OBJECT_ECHUNK if the object is broken, KHO_ECOLLECTIONGONE if the
- * collection must not be swept any more, or another error. */
+ * Returns 0, KHO_EOBJECTHEAD or KHO_EOBJECTCHUNK if the object is broken, KHO_ECOLLECTIONGONE if
+ * the collection must not be swept any more, or another error. */
 int garbage_collect(struct collector *collector, struct found *const *records, size_t count);
 
 #endif

@@ -3,7 +3,8 @@
 
 #include <errno.h>
 
-#include "client/object/store.h"
+#include <internal/base/object_summary.h>
+#include <kho/error.h>
 
 #define TIME_END_MS UINT64_C(253402300800000) /* the start of the year 10000 */
 
@@ -13,10 +14,16 @@ static const char MAGIC[4] = {'k', 'h', 'o', 'O'};
 _Static_assert(HEADER_SIZE + OBJECT_METADATA_MAX + OBJECT_PARTS_MAX * OBJECT_RUN_SIZE <=
                    OBJECT_HEAD_MAX,
                "the largest head fits");
+_Static_assert(HEADER_SIZE + OBJECT_METADATA_MAX + OBJECT_PARTS_MAX * OBJECT_RUN_SIZE ==
+                   SUMMARY_MAX,
+               "the nodes agree on the largest head");
 _Static_assert(OBJECT_PARTS_MAX <= OBJECT_CHUNK_SIZE / OBJECT_CHECKSUM_MAX,
                "the checksums of all parts fit in one chunk");
 
 /* --- Metadata --------------------------------------------------------------------------------- */
+
+const char *const OBJECT_HEADERS[] = {"cache-control",    "content-disposition", "content-encoding",
+                                      "content-language", "content-type",        "expires"};
 
 static bool pair_valid(const char *name, const char *value)
 {
@@ -145,33 +152,44 @@ static size_t body_len(const struct object_head *head)
     return head->run_count > 0 ? (size_t)head->run_count * OBJECT_RUN_SIZE : head->info.size;
 }
 
-int object_head_decode(const void *bytes, size_t len, struct object_head *ret_head)
+static int head_decode(const uint8_t *from, size_t len, bool with_data,
+                       struct object_head *ret_head)
 {
-    const uint8_t *from = bytes;
-    if (len < HEADER_SIZE || memcmp(from, MAGIC, sizeof MAGIC) != 0 || from[4] != FORMAT ||
-        from[6] > OBJECT_CHECKSUM_MAX || from[7] > 1)
-        return OBJECT_EHEAD;
+    if (from == NULL || len < HEADER_SIZE || memcmp(from, MAGIC, sizeof MAGIC) != 0 ||
+        from[4] != FORMAT || from[6] > OBJECT_CHECKSUM_MAX || from[7] > 1)
+        return KHO_EOBJECTHEAD;
     struct object_head head = {
         .info = {.size = kho_load64(from + 8),
                  .time_ms = kho_load64(from + 16),
                  .checksum = {.algorithm = from[5], .len = from[6], .composite = from[7] != 0}},
         .checksums_run = kho_load64(from + 88),
-        .run_count = kho_load16(from + 96),
-        .metadata = {(const char *)from + HEADER_SIZE, kho_load16(from + 98)}};
+        .run_count = kho_load16(from + SUMMARY_RUN_COUNT_AT),
+        .metadata = {(const char *)from + HEADER_SIZE, kho_load16(from + SUMMARY_METADATA_LEN_AT)}};
     memcpy(head.info.md5, from + 24, sizeof head.info.md5);
     memcpy(head.info.checksum.bytes, from + 40, sizeof head.info.checksum.bytes);
     memcpy(head.upload.bytes, from + 72, sizeof head.upload.bytes);
     head.info.parts = object_id_is_multipart(&head.upload) ? (uint16_t)head.run_count : 0;
-    bool has_runs = head.run_count > 0;
+    bool has_runs = head.run_count > 0, has_body = has_runs || with_data;
     if (head.info.size > (has_runs ? OBJECT_SIZE_MAX : OBJECT_INLINE_MAX) ||
         head.info.time_ms >= TIME_END_MS || has_runs == kho_id_is_zero(&head.upload) ||
-        head.metadata.len > OBJECT_METADATA_MAX || len != object_head_encode(&head, NULL))
-        return OBJECT_EHEAD;
-    head.body = from + HEADER_SIZE + head.metadata.len;
+        head.metadata.len > OBJECT_METADATA_MAX ||
+        len != HEADER_SIZE + head.metadata.len + (has_body ? body_len(&head) : 0))
+        return KHO_EOBJECTHEAD;
+    head.body = has_body ? from + HEADER_SIZE + head.metadata.len : NULL;
     if (!metadata_valid(head.metadata) || (has_runs && !runs_valid(&head)))
-        return OBJECT_EHEAD;
+        return KHO_EOBJECTHEAD;
     *ret_head = head;
     return 0;
+}
+
+int object_head_decode(const void *bytes, size_t len, struct object_head *ret_head)
+{
+    return head_decode(bytes, len, true, ret_head);
+}
+
+int object_summary_decode(const void *bytes, size_t len, struct object_head *ret_head)
+{
+    return head_decode(bytes, len, false, ret_head);
 }
 
 size_t object_head_encode(const struct object_head *head, uint8_t *to)

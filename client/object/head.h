@@ -1,7 +1,7 @@
 /* head.h: the format of an object's head, which describes the object and names its chunks.
  *
  * Any service that may write can store any bytes as a head, so the decoder trusts none of them.
- * Integers are little-endian.
+ * Integers are little-endian. Nodes know where the data begins (base/object_summary.h).
  *
  *   off len field
  *     0   4 magic         "khoO"
@@ -41,11 +41,18 @@ enum {
     OBJECT_INLINE_MAX = 16 << 10,
     OBJECT_METADATA_MAX = 8 << 10,
     OBJECT_PARTS_MAX = 10000,
+    OBJECT_BLOCK_PARTS = 100,
     OBJECT_CHECKSUM_MAX = 32,
     OBJECT_MD5_SIZE = 16,
     OBJECT_RUN_SIZE = 18, /* of an encoded run */
     OBJECT_ETAG_SIZE = 40
 };
+
+/* Returns the number of the part record which shows that a block (key.h) is in use. */
+static inline uint16_t object_block_part(size_t block)
+{
+    return (uint16_t)(OBJECT_PARTS_MAX + block);
+}
 
 /* A checksum that is stored for the caller. This layer neither computes nor verifies it. */
 struct object_checksum {
@@ -71,6 +78,15 @@ struct object_metadata {
     size_t len;
 };
 
+/* The headers that an object stores are these, and those with the prefix. */
+extern const char *const OBJECT_HEADERS[6];
+#define OBJECT_USER_PREFIX "x-amz-meta-"
+
+static inline bool object_header_is_users(const char *name)
+{
+    return strncmp(name, OBJECT_USER_PREFIX, strlen(OBJECT_USER_PREFIX)) == 0;
+}
+
 /* A view of an encoded head, whose bytes must outlive it. */
 struct object_head {
     struct object_info info;
@@ -81,8 +97,11 @@ struct object_head {
     const uint8_t *body; /* the data if `run_count` is 0, and otherwise the encoded runs */
 };
 
-/* Validates a head and creates a view of it. Returns 0 or OBJECT_EHEAD (store.h). */
+/* Validates a head and creates a view of it. Returns 0 or KHO_EOBJECTHEAD. */
 int object_head_decode(const void *bytes, size_t len, struct object_head *ret_head);
+/* Does the same for the result of a look-up (object_access.h), which may be NULL. Unless the object
+ * has runs, `body` is NULL. */
+int object_summary_decode(const void *bytes, size_t len, struct object_head *ret_head);
 /* Returns the length of the encoded head, and writes that many bytes unless `to` is NULL. */
 size_t object_head_encode(const struct object_head *head, uint8_t *to);
 

@@ -13,7 +13,10 @@
  * A *run* is one attempt to send a body or a part. It has the part's number PART (2 bytes) and the
  * random id RUN (8 bytes), and INDEX (4 bytes) counts its chunks from 0. A chunk is written once,
  * and belongs to one object. A part record names the latest finished run of a part. Integers are
- * little-endian. head.h describes the values. */
+ * little-endian. head.h describes the values.
+ *
+ * Part numbers form *blocks* of 100. Before a part of any block but the first is committed, its
+ * block gets a part record with the number object_block_part(), so listings can skip the others. */
 #ifndef KHO_CLIENT_OBJECT_KEY_H
 #define KHO_CLIENT_OBJECT_KEY_H
 

@@ -19,24 +19,34 @@ enum {
 
 static pthread_mutex_t lock = PTHREAD_MUTEX_INITIALIZER;
 static struct usage {
-    const struct kho_queue *queue;
-    char collection[65];
+    uint64_t dataset;
+    uint32_t collection;
     uint64_t renew_from_ms; /* when the period until the next measurement begins */
     uint64_t bytes;         /* its result, and what was admitted since it began */
 } usages[USAGES_MAX];
+
+/* A child of fork() may inherit the lock from a thread that it does not have. */
+static void lock_reset(void)
+{
+    pthread_mutex_init(&lock, NULL);
+}
+
+__attribute__((constructor)) static void lock_reset_in_children(void)
+{
+    pthread_atfork(NULL, NULL, lock_reset);
+}
 
 /* Returns the collection's entry. A new one replaces the entry that was measured longest ago. */
 static struct usage *usage_find(const struct object_store *store)
 {
     struct usage *oldest = usages;
     for (struct usage *usage = usages; usage < usages + USAGES_MAX; usage++) {
-        if (usage->queue == store->queue && strcmp(usage->collection, store->collection) == 0)
+        if (usage->dataset == store->dataset && usage->collection == store->id)
             return usage;
         if (usage->renew_from_ms < oldest->renew_from_ms)
             oldest = usage;
     }
-    *oldest = (struct usage){.queue = store->queue};
-    snprintf(oldest->collection, sizeof oldest->collection, "%s", store->collection);
+    *oldest = (struct usage){.dataset = store->dataset, .collection = store->id};
     return oldest;
 }
 

@@ -4,19 +4,23 @@
  * head again, so it cannot mix two versions of an object. */
 #include "client/object/read.h"
 
-int object_get_within(struct object_store *store, struct object_name name, size_t len_max,
-                      struct object *ret_object)
+int object_get_within(struct object_store *store, struct object_name name, bool with_data,
+                      size_t len_max, struct object *ret_object)
 {
     struct object object;
     if (!object_name_valid(name))
-        return OBJECT_ENAME;
-    int status = object_record_get(store, name.bytes, name.len, len_max, &object.completion);
+        return KHO_EOBJECTNAME;
+    const struct kho_item item = {.key = name.bytes, .key_len = name.len, .value_len = len_max};
+    const struct kho_request request = {
+        .operation = with_data ? KHO_OP_GET : KHO_OP_STAT, .items = &item, .count = 1};
+    int status = object_call(store, request, &object.completion);
     const struct kho_result *record = object.completion.records;
     if (status == 0)
-        status = object_head_decode(record->value, record->value_len, &object.head);
+        status = with_data ? object_head_decode(record->value, record->value_len, &object.head)
+                           : object_summary_decode(record->value, record->value_len, &object.head);
     if (status != 0) {
         object_fini(&object);
-        return status;
+        return status == KHO_EVALUESIZE && len_max >= OBJECT_HEAD_MAX ? KHO_EOBJECTHEAD : status;
     }
     object.name = (struct object_name){record->key, record->key_len};
     object.version = record->version;
@@ -27,8 +31,12 @@ int object_get_within(struct object_store *store, struct object_name name, size_
 
 int object_get(struct object_store *store, struct object_name name, struct object *ret_object)
 {
-    int status = object_get_within(store, name, OBJECT_HEAD_MAX, ret_object);
-    return status == KHO_EVALUESIZE ? OBJECT_EHEAD : status;
+    return object_get_within(store, name, true, OBJECT_HEAD_MAX, ret_object);
+}
+
+int object_look_up(struct object_store *store, struct object_name name, struct object *ret_object)
+{
+    return object_get_within(store, name, false, OBJECT_HEAD_MAX, ret_object);
 }
 
 void object_fini(struct object *object)
@@ -52,7 +60,7 @@ static int chunk_status(int status, const struct kho_completion *chunk, size_t l
 {
     bool missing = status == KHO_ENOTFOUND || status == KHO_EVALUESIZE ||
                    (status == 0 && chunk->records->value_len != len);
-    return missing ? OBJECT_ECHUNK : status;
+    return missing ? KHO_EOBJECTCHUNK : status;
 }
 
 int object_part_checksums(struct object_store *store, const struct object *object,

@@ -15,11 +15,16 @@ struct object {
 };
 
 /* Reads a head with one get. That includes the data of a small object. Returns 0, KHO_ENOTFOUND,
- * OBJECT_ENAME, OBJECT_EHEAD or another error. After success, the caller calls object_fini(). */
+ * KHO_EOBJECTNAME, KHO_EOBJECTHEAD or another error. After success, the caller calls object_fini().
+ */
 int object_get(struct object_store *store, struct object_name name, struct object *ret_object);
-/* Works like object_get(), but returns KHO_EVALUESIZE if the head is longer than `len_max`. */
-int object_get_within(struct object_store *store, struct object_name name, size_t len_max,
-                      struct object *ret_object);
+/* Works like object_get(), but fetches no data, so the audit log shows a look-up and not a read.
+ * The result cannot be given to a reader. */
+int object_look_up(struct object_store *store, struct object_name name, struct object *ret_object);
+/* Works like one of these two, but returns KHO_EVALUESIZE if the head is longer than `len_max`, and
+ * that is below OBJECT_HEAD_MAX. */
+int object_get_within(struct object_store *store, struct object_name name, bool with_data,
+                      size_t len_max, struct object *ret_object);
 /* Frees an object. A zeroed struct is allowed. */
 void object_fini(struct object *object);
 
@@ -53,7 +58,7 @@ void object_reader_init(struct object_reader *reader, struct object_store *store
                         const struct object *object, uint64_t offset, uint64_t len);
 /* Gets the next bytes of the range, which are valid until the next call. The following chunks are
  * fetched meanwhile. Returns their number, which is at most one chunk or record, or 0 at the end. A
- * missing chunk is the error OBJECT_ECHUNK, and never KHO_ENOTFOUND. An error is final. */
+ * missing chunk is the error KHO_EOBJECTCHUNK, and never KHO_ENOTFOUND. An error is final. */
 int object_reader_next(struct object_reader *reader, const void **ret_bytes);
 /* Ends a read, complete or not. */
 void object_reader_fini(struct object_reader *reader);

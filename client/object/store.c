@@ -1,48 +1,51 @@
 /* store.c: performs the requests of this directory on a completion queue (store.h). */
 #include "client/object/store.h"
 
-#include <stdatomic.h>
-
 #include "client/object/head.h"
 
 /* The requests that one write may take. Each can last until its deadline. */
 enum { WRITE_REQUESTS_MAX = 4 };
 
-static const struct {
-    const char *name, *sentence;
-} ERRORS[] = {
-    {"EOBJECTNAME", "invalid object name: use 1 to 980 bytes of UTF-8"},
-    {"EOBJECTHEAD", "the record is not an object of this format; a program has written it "
-                    "directly, so replace or delete it"},
-    {"EOBJECTCHUNK", "a part of the object is missing; if it was not just replaced, deleted or "
-                     "erased, restore it from a backup"},
-    {"EOBJECTSIZE", "the object is too large: the limit is 64 GiB"},
-    {"ENOUPLOAD", "the upload was completed, aborted or erased; begin a new one"}};
-
-static bool is_own_error(int status)
+static void settings_copy(struct object_store *store, const struct kho_collection_info *collection)
 {
-    return status <= OBJECT_ENAME && status > OBJECT_ENAME - (int)KHO_COUNT_OF(ERRORS);
-}
-
-const char *object_strerror(int status)
-{
-    return is_own_error(status) ? ERRORS[OBJECT_ENAME - status].sentence : kho_strerror(status);
-}
-
-const char *object_strerror_name(int status)
-{
-    return is_own_error(status) ? ERRORS[OBJECT_ENAME - status].name : kho_strerror_name(status);
+    store->id = collection->id;
+    store->dataset = collection->dataset;
+    store->separator = collection->separator;
+    store->quota_bytes = collection->quota_bytes;
+    store->objects = collection->objects;
 }
 
 void object_store_init(struct object_store *store, struct kho_queue *queue,
                        const struct kho_collection_info *collection)
 {
-    *store = (struct object_store){.queue = queue,
-                                   .collection = collection->name,
-                                   .id = collection->id,
-                                   .separator = collection->separator,
-                                   .quota_bytes = collection->quota_bytes,
-                                   .objects = collection->objects};
+    *store = (struct object_store){.queue = queue, .collection = collection->name};
+    settings_copy(store, collection);
+}
+
+/* Copies the settings from the collections that `operation` lists. Returns 0 or an error. */
+static int settings_find(struct object_store *store, enum kho_operation operation)
+{
+    struct kho_completion found;
+    int status = object_call(store, (struct kho_request){.operation = operation}, &found);
+    size_t at = 0;
+    while (at < found.count && strcmp(found.collections[at].name, store->collection) != 0)
+        at++;
+    if (at < found.count)
+        settings_copy(store, &found.collections[at]);
+    else if (status == 0)
+        status = KHO_ENOCOLLECTION;
+    kho_completions_release(&found, 1);
+    return status;
+}
+
+int object_store_find(struct object_store *store)
+{
+    int status = settings_find(store, KHO_OP_COLLECTIONS_GRANTED);
+    if (status != KHO_ENOMAP && status != KHO_ENOCOLLECTION && (status != 0 || store->objects))
+        return status;
+    /* The map may be missing or outdated. If a grant is missing, the nodes will say so. */
+    status = object_call(store, (struct kho_request){.operation = KHO_OP_CONNECT}, NULL);
+    return status != 0 ? status : settings_find(store, KHO_OP_COLLECTIONS);
 }
 
 int object_store_check(struct object_store *store)
@@ -59,8 +62,7 @@ int object_store_check(struct object_store *store)
 
 /* --- Requests --------------------------------------------------------------------------------- */
 
-/* Keeps the detail of a request that has failed. Returns `status`. */
-static int note(struct object_store *store, int status, const char *detail)
+int object_fail(struct object_store *store, int status, const char *detail)
 {
     if (status != 0)
         snprintf(store->detail, sizeof store->detail, "%s", detail != NULL ? detail : "");
@@ -71,16 +73,26 @@ int object_call_start(struct object_store *store, struct kho_request request, ui
 {
     request.collection = store->collection;
     request.actor = store->actor;
+    request.flags |= REQUEST_OBJECT_RECORDS;
+    if (request.deadline_ms == 0)
+        request.deadline_ms = store->deadline_ms;
+    if (store->cancellation != NULL && store->cancellation->requested)
+        return object_fail(store, KHO_ECANCELED, NULL);
     int status = store->admit != NULL ? store->admit(store->admit_arg) : 0;
-    return note(store, status != 0 ? status : kho_queue_start(store->queue, &request, ret_tag),
-                NULL);
+    return object_fail(
+        store, status != 0 ? status : kho_queue_start(store->queue, &request, ret_tag), NULL);
 }
 
 int object_call_finish(struct object_store *store, uint64_t tag, struct kho_completion *ret)
 {
     struct kho_completion done;
+    if (store->cancellation != NULL) {
+        store->cancellation->awaited_tag = tag;
+        if (store->cancellation->requested)
+            kho_queue_cancel(store->queue, tag);
+    }
     int status = kho_queue_finish(store->queue, tag, &done);
-    note(store, status, done.detail);
+    object_fail(store, status, done.detail);
     if (ret != NULL)
         *ret = done;
     else
@@ -122,7 +134,8 @@ int object_record_write(struct object_store *store, enum kho_operation operation
     for (unsigned i = 0; i < WRITE_REQUESTS_MAX; i++) {
         /* An expiry time may pass during a long upload, or belong to a head that is written back.
          */
-        request.flags = KHO_REQUEST_KEPT_EXPIRY | (attempt.token != NULL ? KHO_REQUEST_RESOLVE : 0);
+        request.flags = KHO_REQUEST_KEPT_EXPIRY | REQUEST_BORROW_VALUES |
+                        (attempt.token != NULL ? KHO_REQUEST_RESOLVE : 0);
         struct kho_completion done;
         int status = object_call(store, request, &done);
         bool in_doubt =
@@ -143,16 +156,20 @@ int object_record_write(struct object_store *store, enum kho_operation operation
     return attempt.token != NULL ? KHO_EINDOUBT : KHO_EUNAVAILABLE;
 }
 
+struct kho_request object_feed_request(const struct object_store *store, const void *owner)
+{
+    /* The top bit keeps the id apart from those that the queue's other users count up from 1. */
+    return (struct kho_request){.operation = KHO_OP_FEED,
+                                .flags = KHO_REQUEST_HEADERS_ONLY,
+                                .count = store->objects ? OBJECT_HEAD_MAX : 0,
+                                .scan = UINT64_C(1) << 63 | (uintptr_t)owner};
+}
+
 int object_feed_round(struct object_store *store, struct kho_feed_cursor *cursor,
                       int (*visit)(const struct kho_result *change, void *arg), void *arg)
 {
-    static atomic_uint_fast64_t feeds_opened;
-    /* The top bit keeps the id apart from those that the queue's other users count up from 1. */
-    const struct kho_request request = {.operation = KHO_OP_FEED,
-                                        .flags = KHO_REQUEST_HEADERS_ONLY,
-                                        .count = store->objects ? OBJECT_HEAD_MAX : 0,
-                                        .scan = UINT64_C(1) << 63 | ++feeds_opened,
-                                        .feed_cursor = cursor};
+    struct kho_request request = object_feed_request(store, cursor);
+    request.feed_cursor = cursor;
     int status = 0;
     for (bool done = false; status == 0 && !done;) {
         struct kho_completion page;

@@ -1,45 +1,45 @@
-/* store.h: the collection in which the functions of this directory work, and their errors.
+/* store.h: the collection in which the functions of this directory work.
  *
  * All functions block. Any number of threads may share a queue, but a struct object_store and
  * whatever was created with it belong to one thread at a time. A store owns nothing, so a server
  * fills in a new one for each request. It must outlive its readers, writers and uploads.
  *
- * Functions return 0 or a count, or else an error below, an error of libkho, or -ENOMEM. A write
+ * Functions return 0 or a count, or else an error of libkho or -ENOMEM. A write
  * that may have taken effect returns KHO_EINDOUBT. After any other error, it has had none.
  *
  * Reading needs the right `read`. Writing, deleting and all steps of a multipart upload need only
- * `write`. object_uploads_each() needs `list`, and the sweep needs `list` and `write`. */
+ * `write`. Listing needs `list`, and the sweep needs `list` and `write`. */
 #ifndef KHO_CLIENT_OBJECT_STORE_H
 #define KHO_CLIENT_OBJECT_STORE_H
 
+#include <stdatomic.h>
+
+#include <internal/base/object_access.h>
 #include <kho/queue.h>
 
 #include "client/object/key.h"
 
-/* These overlap neither with kho/error.h, nor with -errno, nor with enum ops_status. */
-enum object_status {
-    OBJECT_ENAME = -3001,     /* the name is not valid (object_name_valid()) */
-    OBJECT_EHEAD = -3002,     /* the record under the name is not a valid head */
-    OBJECT_ECHUNK = -3003,    /* a chunk is missing or has a wrong length */
-    OBJECT_ETOOLARGE = -3004, /* the object would exceed OBJECT_SIZE_MAX */
-    OBJECT_ENOUPLOAD = -3005  /* the upload does not exist, or was completed, aborted or erased */
-};
-/* These work like kho_strerror() and kho_strerror_name(), and also know the codes above. */
-const char *object_strerror(int status);
-const char *object_strerror_name(int status);
-
 enum { OBJECT_WINDOW_MAX = 4 };
+
+/* Another thread cancels a store's requests by setting `requested`, and then cancelling the tag. */
+struct object_cancellation {
+    atomic_bool requested;
+    atomic_uint_fast64_t awaited_tag;
+};
 
 /* The pointers are borrowed. */
 struct object_store {
     struct kho_queue *queue;
     const char *collection;
     uint32_t id; /* of the collection */
+    uint64_t dataset;
     int separator;
     uint64_t quota_bytes;
     bool objects; /* false in a collection of records, which only the functions of this file take */
 
-    /* The caller may set the next four after object_store_init(). */
+    /* The caller may set the following members after object_store_init(). */
+    uint32_t deadline_ms; /* of each request, or 0 for the default */
+    struct object_cancellation *cancellation;
     const char *actor; /* as in struct kho_request; kho_blocking_set_actor() does not apply */
     /* How many chunks a transfer has in flight; 0 selects OBJECT_WINDOW_MAX, which is the limit.
      * With 1, nothing is in flight between its calls. */
@@ -55,6 +55,11 @@ struct object_store {
  * kho_blocking_queue(). */
 void object_store_init(struct object_store *store, struct kho_queue *queue,
                        const struct kho_collection_info *collection);
+/* Completes a store that has only its queue and the name of its collection. Returns 0,
+ * KHO_ENOCOLLECTION or another error. */
+int object_store_find(struct object_store *store);
+/* Copies `detail`, which may be NULL, to the store unless `status` is 0. Returns `status`. */
+int object_fail(struct object_store *store, int status, const char *detail);
 
 /* Returns true if uploads and the sweep may work in this collection. */
 static inline bool object_collection_is_live(const struct kho_collection_info *collection)
@@ -99,6 +104,9 @@ int object_record_get(struct object_store *store, const void *key, size_t key_le
 int object_record_write(struct object_store *store, enum kho_operation operation,
                         const struct kho_item *item, struct kho_result *ret_result);
 
+/* Returns the request for a page of the feed that object_feed_round() reads. The address `owner`
+ * identifies the feed until it is closed. */
+struct kho_request object_feed_request(const struct object_store *store, const void *owner);
 /* Reads a feed from `cursor` to the end of a round, and advances the cursor. It passes each change
  * to `visit`, without its value. Of objects, it skips the values that are too long for a head. If
  * `visit` does not return 0, the function stops and returns its result. */

@@ -70,7 +70,7 @@ struct pass {
 static void failure_note(struct pass *pass, int status, struct object_name name)
 {
     struct sweep_result *result = pass->collector.result;
-    bool broken = status == OBJECT_EHEAD || status == OBJECT_ECHUNK;
+    bool broken = status == KHO_EOBJECTHEAD || status == KHO_EOBJECTCHUNK;
     result->broken += broken;
     result->failed += !broken;
     if (result->status != 0)

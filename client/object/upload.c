@@ -13,7 +13,7 @@
 #include "client/object/commit.h"
 #include "client/object/quota.h"
 
-enum { PART_RECORD_MAX = 256 };
+enum { PART_RECORD_MAX = 256, BLOCKS = OBJECT_PARTS_MAX / OBJECT_BLOCK_PARTS };
 
 int object_upload_create(struct object_store *store, struct object_name name,
                          struct object_metadata metadata, const struct object_checksum *checksum,
@@ -21,7 +21,7 @@ int object_upload_create(struct object_store *store, struct object_name name,
 {
     struct object_head marker = {.info.time_ms = wall_clock_ms(), .metadata = metadata};
     if (!object_name_valid(name))
-        return OBJECT_ENAME;
+        return KHO_EOBJECTNAME;
     if (checksum != NULL)
         marker.info.checksum = *checksum;
     int status = quota_admit(store, object_head_encode(&marker, NULL));
@@ -34,7 +34,7 @@ int object_upload_open(struct object_store *store, struct object_name name, cons
     struct object_upload upload = {.store = store, .name = name, .id = *id};
     struct object_key key;
     if (!object_name_valid(name) || !object_id_is_multipart(id))
-        return OBJECT_ENOUPLOAD;
+        return KHO_ENOUPLOAD;
     object_key_marker(name, store->separator, id, &key);
     int status =
         object_record_get(store, key.bytes, key.len, OBJECT_INLINE_MAX, &upload.completion);
@@ -45,7 +45,7 @@ int object_upload_open(struct object_store *store, struct object_name name, cons
         *ret_upload = upload;
     else
         object_upload_fini(&upload);
-    return status == KHO_ENOTFOUND || status == KHO_EVALUESIZE ? OBJECT_ENOUPLOAD : status;
+    return status == KHO_ENOTFOUND || status == KHO_EVALUESIZE ? KHO_ENOUPLOAD : status;
 }
 
 void object_upload_fini(struct object_upload *upload)
@@ -109,20 +109,23 @@ int object_parts_get(const struct object_upload *upload, struct object_part *par
 int object_parts_list(const struct object_upload *upload, unsigned after,
                       struct object_part *ret_parts, size_t capacity)
 {
-    struct object_part batch[OBJECT_LOOKUP_BATCH];
+    struct object_part batch[OBJECT_BLOCK_PARTS], blocks[BLOCKS] = {{.present = true}};
     size_t found = 0;
-    while (after < OBJECT_PARTS_MAX && found < capacity) {
-        size_t count = kho_min(OBJECT_PARTS_MAX - after, OBJECT_LOOKUP_BATCH);
+    for (size_t i = 1; i < BLOCKS; i++)
+        blocks[i].number = object_block_part(i);
+    int status = object_parts_get(upload, blocks + 1, BLOCKS - 1);
+    while (status == 0 && after < OBJECT_PARTS_MAX && found < capacity) {
+        bool in_use = blocks[after / OBJECT_BLOCK_PARTS].present;
+        size_t count = OBJECT_BLOCK_PARTS - after % OBJECT_BLOCK_PARTS;
         for (size_t i = 0; i < count; i++)
             batch[i] = (struct object_part){.number = (uint16_t)++after};
-        int status = object_parts_get(upload, batch, count);
-        if (status != 0)
-            return status;
+        if (in_use)
+            status = object_parts_get(upload, batch, count);
         for (size_t i = 0; i < count && found < capacity; i++)
             if (batch[i].present)
                 ret_parts[found++] = batch[i];
     }
-    return (int)found;
+    return status != 0 ? status : (int)found;
 }
 
 /* --- Completing ------------------------------------------------------------------------------- */
@@ -163,19 +166,22 @@ static int parts_join(const struct object_part *parts, struct object_info *info,
     if (EVP_Digest(buffer, (size_t)info->parts * OBJECT_MD5_SIZE, info->md5, NULL, EVP_md5(),
                    NULL) != 1)
         return -ENOMEM;
-    return info->size <= OBJECT_SIZE_MAX ? 0 : OBJECT_ETOOLARGE;
+    return info->size <= OBJECT_SIZE_MAX ? 0 : KHO_EOBJECTSIZE;
 }
 
 struct used_parts {
     const struct object_upload *upload;
     const struct object_part *parts;
+    size_t count; /* the indexes from this one on are the blocks after the first */
 };
 
 static void used_part_key(const void *arg, size_t index, struct object_key *ret_key)
 {
     const struct used_parts *used = arg;
     object_key_part(used->upload->name, used->upload->store->separator, &used->upload->id,
-                    used->parts[index].number, ret_key);
+                    index < used->count ? used->parts[index].number
+                                        : object_block_part(index - used->count + 1),
+                    ret_key);
 }
 
 int object_upload_complete(const struct object_upload *upload, const struct object_part *parts,
@@ -206,7 +212,8 @@ int object_upload_complete(const struct object_upload *upload, const struct obje
     if (status != 0)
         return status;
     /* If the part records stayed, the sweep would have to touch the head of every upload. */
-    records_discard(upload->store, count, used_part_key, &(struct used_parts){upload, parts});
+    records_discard(upload->store, count + (parts[count - 1].number - 1u) / OBJECT_BLOCK_PARTS,
+                    used_part_key, &(struct used_parts){upload, parts, count});
     *ret_info = head.info;
     return 0;
 }
@@ -215,40 +222,13 @@ int object_upload_completed(struct object_store *store, struct object_name name,
                             const struct kho_id *id, struct object_info *ret_info)
 {
     struct object current;
-    int status = object_id_is_multipart(id) ? object_get(store, name, &current) : KHO_ENOTFOUND;
+    int status = object_id_is_multipart(id) ? object_look_up(store, name, &current) : KHO_ENOTFOUND;
     if (status != 0)
-        return status == KHO_ENOTFOUND || status == OBJECT_EHEAD ? OBJECT_ENOUPLOAD : status;
+        return status == KHO_ENOTFOUND || status == KHO_EOBJECTHEAD ? KHO_ENOUPLOAD : status;
     if (kho_id_equal(&current.head.upload, id))
         *ret_info = current.head.info;
     else
-        status = OBJECT_ENOUPLOAD;
+        status = KHO_ENOUPLOAD;
     object_fini(&current);
     return status;
-}
-
-/* --- Listing ---------------------------------------------------------------------------------- */
-
-struct uploads_walk {
-    int separator;
-    int (*visit)(struct object_name name, const struct kho_id *id, uint64_t time_ms, void *arg);
-    void *arg;
-};
-
-static int change_visit(const struct kho_result *change, void *arg)
-{
-    const struct uploads_walk *walk = arg;
-    struct object_key_fields key = object_key_parse(change->key, change->key_len, walk->separator);
-    if (change->deleted || key.kind != OBJECT_KEY_MARKER || !object_id_is_multipart(&key.upload))
-        return 0;
-    return walk->visit(key.name, &key.upload, object_version_ms(change->version), walk->arg);
-}
-
-int object_uploads_each(struct object_store *store,
-                        int (*visit)(struct object_name name, const struct kho_id *id,
-                                     uint64_t time_ms, void *arg),
-                        void *arg)
-{
-    struct kho_feed_cursor start = {{0}};
-    struct uploads_walk walk = {store->separator, visit, arg};
-    return object_feed_round(store, &start, change_visit, &walk);
 }

@@ -29,7 +29,7 @@ struct object_part {
 int object_upload_create(struct object_store *store, struct object_name name,
                          struct object_metadata metadata, const struct object_checksum *checksum,
                          struct kho_id *ret_id);
-/* Reads an upload's marker. Returns 0, OBJECT_ENOUPLOAD or another error. After success, the caller
+/* Reads an upload's marker. Returns 0, KHO_ENOUPLOAD or another error. After success, the caller
  * calls object_upload_fini(), and `name` is borrowed until then. */
 int object_upload_open(struct object_store *store, struct object_name name, const struct kho_id *id,
                        struct object_upload *ret_upload);
@@ -42,30 +42,22 @@ int object_part_writer_create(const struct object_upload *upload, uint16_t numbe
 /* Looks up `count` parts, in which the caller has set `number`. */
 int object_parts_get(const struct object_upload *upload, struct object_part *parts, size_t count);
 /* Finds the first `capacity` parts with a number above `after`, and returns how many there are. It
- * may look up every possible number. */
+ * looks up the numbers of the blocks (key.h) that are in use. */
 int object_parts_list(const struct object_upload *upload, unsigned after,
                       struct object_part *ret_parts, size_t capacity);
 
 /* Makes an object of 1 to OBJECT_PARTS_MAX parts from object_parts_get(), which are present and in
  * strictly ascending order. It keeps their checksums if all have the algorithm and the length of
  * `checksum`. `checksum` and `condition` may be NULL. If the condition is false, the upload stays.
- * Returns 0, OBJECT_ENOUPLOAD, OBJECT_ETOOLARGE or another error. */
+ * Returns 0, KHO_ENOUPLOAD, KHO_EOBJECTSIZE or another error. */
 int object_upload_complete(const struct object_upload *upload, const struct object_part *parts,
                            size_t count, const struct object_checksum *checksum,
                            const struct object_condition *condition, struct object_info *ret_info);
-/* Returns 0 if the current object is the result of this upload, or else OBJECT_ENOUPLOAD or another
+/* Returns 0 if the current object is the result of this upload, or else KHO_ENOUPLOAD or another
  * error. A client may repeat a completion, so ask this if the upload or a part is missing. */
 int object_upload_completed(struct object_store *store, struct object_name name,
                             const struct kho_id *id, struct object_info *ret_info);
 /* Ends an upload, and leaves its parts to the sweep. */
 int object_upload_abort(const struct object_upload *upload);
-
-/* Calls `visit` once for each unfinished multipart upload of the collection, in any order. If that
- * returns an error, the function stops and returns it. `name` is valid during the call. The cost
- * grows with the number of objects, because no index of the uploads exists. */
-int object_uploads_each(struct object_store *store,
-                        int (*visit)(struct object_name name, const struct kho_id *id,
-                                     uint64_t time_ms, void *arg),
-                        void *arg);
 
 #endif

@@ -103,8 +103,8 @@ static int chunk_send(struct object_writer *writer)
         status = marker_create(store, writer->name, false, &marker, &writer->upload);
     if (status == 0 && clock_ms() >= writer->checked_ms + MARKER_CHECK_MS) {
         writer->checked_ms = clock_ms();
-        if (marker_check(store, writer->name, &writer->upload) == OBJECT_ENOUPLOAD)
-            return OBJECT_ENOUPLOAD;
+        if (marker_check(store, writer->name, &writer->upload) == KHO_ENOUPLOAD)
+            return KHO_ENOUPLOAD;
     }
     if (status == 0)
         status = object_store_check(store);
@@ -112,7 +112,8 @@ static int chunk_send(struct object_writer *writer)
         return status;
     struct object_key key;
     const struct kho_item item = chunk_item(writer, writer->sent++, &key);
-    const struct kho_request put = {.operation = KHO_OP_PUT, .items = &item, .count = 1};
+    const struct kho_request put = {
+        .operation = KHO_OP_PUT, .flags = REQUEST_BORROW_VALUES, .items = &item, .count = 1};
     status = object_call_start(store, put, &buffer->tag);
     return kho_error_is_retryable(status) ? 0 : status; /* chunks_confirm() tries again */
 }
@@ -140,7 +141,7 @@ int object_writer_create(struct object_store *store, struct object_name name,
                          struct object_writer **ret_writer)
 {
     if (!object_name_valid(name))
-        return OBJECT_ENAME;
+        return KHO_EOBJECTNAME;
     struct object_writer *writer = malloc(sizeof *writer);
     if (writer == NULL)
         return -ENOMEM;
@@ -176,7 +177,7 @@ int object_writer_write(struct object_writer *writer, const void *bytes, size_t 
 {
     KHO_ASSERT(!writer->committed);
     if (writer->status == 0 && len > OBJECT_SIZE_MAX - writer->run.size)
-        writer->status = OBJECT_ETOOLARGE;
+        writer->status = KHO_EOBJECTSIZE;
     for (const uint8_t *at = bytes; writer->status == 0 && len > 0;) {
         struct buffer *buffer = buffer_of(writer, writer->sent);
         size_t taken = kho_min(len, OBJECT_CHUNK_SIZE - buffer->len);
@@ -194,6 +195,24 @@ int object_writer_write(struct object_writer *writer, const void *bytes, size_t 
     return writer->status;
 }
 
+/* Records that the block of the writer's part is in use (key.h), unless that is known. */
+static int block_mark(struct object_writer *writer, const struct object_head *head)
+{
+    struct object_store *store = writer->store;
+    struct object_key key;
+    size_t block = (writer->run.part - 1u) / OBJECT_BLOCK_PARTS;
+    object_key_part(writer->name, store->separator, &writer->upload, object_block_part(block),
+                    &key);
+    int status = block > 0 ? object_record_read(store, KHO_OP_STAT, key.bytes, key.len, NULL) : 0;
+    if (status == KHO_ENOTFOUND)
+        status =
+            head_put(store, (struct kho_item){.key = key.bytes, .key_len = key.len}, head, NULL);
+    /* Concurrent parts can hide the outcome of the put, but any of their records will do. */
+    if (status == KHO_EINDOUBT)
+        status = object_record_read(store, KHO_OP_STAT, key.bytes, key.len, NULL);
+    return status == KHO_ENOTFOUND ? KHO_EUNAVAILABLE : status;
+}
+
 /* Writes the part record, unless the upload has ended. */
 static int part_commit(struct object_writer *writer, const struct object_head *head)
 {
@@ -202,6 +221,8 @@ static int part_commit(struct object_writer *writer, const struct object_head *h
     object_key_part(writer->name, store->separator, &writer->upload, writer->run.part, &key);
     const struct kho_item item = {.key = key.bytes, .key_len = key.len};
     int status = marker_check(store, writer->name, &writer->upload);
+    if (status == 0)
+        status = block_mark(writer, head);
     return status == 0 ? head_put(store, item, head, NULL) : status;
 }
 
@@ -280,5 +301,5 @@ int object_delete(struct object_store *store, struct object_name name,
     struct object_write_options options = {0};
     if (condition != NULL)
         options.condition = *condition;
-    return object_name_valid(name) ? head_commit(store, name, NULL, &options) : OBJECT_ENAME;
+    return object_name_valid(name) ? head_commit(store, name, NULL, &options) : KHO_EOBJECTNAME;
 }

@@ -32,7 +32,7 @@ struct object_write_options {
 struct object_writer;
 
 /* Creates a writer, without any I/O. `name` is borrowed until the writer is destroyed. `options` is
- * copied; NULL is allowed. Returns 0, OBJECT_ENAME or -ENOMEM. */
+ * copied; NULL is allowed. Returns 0, KHO_EOBJECTNAME or -ENOMEM. */
 int object_writer_create(struct object_store *store, struct object_name name,
                          const struct object_write_options *options,
                          struct object_writer **ret_writer);
@@ -40,7 +40,7 @@ int object_writer_create(struct object_store *store, struct object_name name,
  * error may belong to earlier bytes. An error is final, and is never KHO_EINDOUBT. */
 int object_writer_write(struct object_writer *writer, const void *bytes, size_t len);
 /* Makes the object or the part visible. Call it at most once. `md5` is NULL unless the option
- * md5_by_caller is set. `checksum` and `ret_info` may be NULL. It returns OBJECT_ENOUPLOAD if the
+ * md5_by_caller is set. `checksum` and `ret_info` may be NULL. It returns KHO_ENOUPLOAD if the
  * upload was aborted or erased meanwhile. */
 int object_writer_commit(struct object_writer *writer, const uint8_t *md5,
                          const struct object_checksum *checksum, struct object_info *ret_info);

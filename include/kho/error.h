@@ -250,12 +250,26 @@ enum kho_error_class {
       "a replica does not have the deletion of an erased key yet; run 'kho repair', or wait for "  \
       "the repair daemon")                                                                         \
     X(EOBJECTS, -1097, INVALID,                                                                    \
-      "the collection holds objects, not records; use kho-s3, 'kho get' or 'kho put'")             \
+      "the collection holds objects, not records; use the client's calls for objects")             \
     X(ENOGROUPS, -1100, INVALID,                                                                   \
       "the collection has no separator, so it has no groups; list all of it, or copy it into a "   \
       "collection that was created with --separator")                                              \
     X(ERECEIPT, -1110, DAMAGED,                                                                    \
       "the receipt is damaged, edited or forged; use another copy, or run 'kho erase' again")      \
+    X(ERECORDS, -1120, INVALID,                                                                    \
+      "the collection holds records, not objects; use the client's calls for records")             \
+    X(EOBJECTNAME, -1121, INVALID, "invalid object name: use 1 to 980 bytes of UTF-8")             \
+    X(EOBJECTSIZE, -1122, INVALID, "the object is too large: the limit is 64 GiB")                 \
+    X(EMETADATA, -1123, INVALID,                                                                   \
+      "invalid metadata: use at most 8 KiB, ASCII names without spaces or colons, and no control " \
+      "characters")                                                                                \
+    X(EOBJECTHEAD, -1124, DAMAGED,                                                                 \
+      "the record is not an object of this format; a program has written it directly, so replace " \
+      "or delete it")                                                                              \
+    X(EOBJECTCHUNK, -1125, DAMAGED,                                                                \
+      "a part of the object is missing; if it was not just replaced, deleted or erased, restore "  \
+      "it from a backup")                                                                          \
+    X(ENOUPLOAD, -1126, CONFLICT, "the upload was completed, aborted or erased; begin a new one")  \
     X(EFORKED, -1140, INVALID,                                                                     \
       "this process was forked after the client was opened; open a new client in each child "      \
       "process")

@@ -19,6 +19,8 @@
  *   a negative code, its callback never runs. The callback receives `arg` unchanged.
  * - Codes are those of error.h, or -errno. Every call can return KHO_ECLOSED or -ENOMEM, and
  *   returns -EINVAL for an invalid argument.
+ * - In a collection of objects, all calls on records fail with KHO_EOBJECTS, including listings,
+ *   scans and feeds. Use object.h there. Only erasures apply to both.
  * - The library copies names, keys, values and items before the call returns.
  * - The data passed to a callback (results, keys, values) is valid only until the callback returns.
  * - Each call ends by its deadline, which is in milliseconds from now. 0 selects the option
@@ -223,7 +225,7 @@ KHO_API int kho_set_actor(struct kho *client, const char *actor);
  * The usual errors in a result: KHO_ENOCOLLECTION, KHO_EUNAVAILABLE, KHO_EDEADLINE, KHO_ECANCELED,
  * KHO_EINDOUBT, KHO_EFULL, KHO_ECOLLECTIONGONE, KHO_ENOSPACE, KHO_EREADONLY, KHO_ECONFLICT,
  * KHO_EDAMAGED, KHO_EDENIED, KHO_EAUDIT, -ENOMEM. A write can also report KHO_ECHANGED,
- * KHO_ENOEXPIRY, KHO_EOBJECTS, KHO_EQUOTA, KHO_EHELD, KHO_ETOOFAR and, even without a token,
+ * KHO_ENOEXPIRY, KHO_EQUOTA, KHO_EHELD, KHO_ETOOFAR and, even without a token,
  * KHO_EUNDECIDABLE.
  * get and stat can also report KHO_ENOTFOUND and KHO_ECOLLISION, and a write with a token
  * KHO_ENOTAPPLIED. */
@@ -242,8 +244,7 @@ KHO_API int kho_append(struct kho *client, const char *collection, const struct 
                        kho_call_id *ret_call);
 /* Reads the newest value of each key, and verifies it against the content hash that its writer
  * computed. If the replicas disagree, the call first rewrites the record (R8.7), so it can fail if
- * they refuse writes. After KHO_ENOTFOUND, the result may have the version of a tombstone. A
- * collection of objects gives KHO_EOBJECTS. */
+ * they refuse writes. After KHO_ENOTFOUND, the result may have the version of a tombstone. */
 KHO_API int kho_get(struct kho *client, const char *collection, const struct kho_item *items,
                     size_t count, uint32_t deadline_ms, kho_records_cb cb, void *arg,
                     kho_call_id *ret_call);
@@ -421,9 +422,8 @@ struct kho_collection_info {
     int unaudited;
     uint8_t kind;  /* enum kho_collection_kind */
     uint8_t state; /* enum kho_collection_state */
-    /* 1 if it holds objects, which are several records each, and 0 if it holds plain records. Use
-     * objects only through kho-s3 or the command line. Such a collection always has a separator,
-     * and creating it with -1 selects the byte 0. This setting never changes. */
+    /* 1 if it holds objects (object.h), and 0 if it holds records. A collection of objects always
+     * has a separator, and creating it with -1 selects the byte 0. This setting never changes. */
     uint8_t objects;
     /* 1 if an admin has taken it out of service for a failover. All puts then fail with
      * KHO_EDENIED, and so does every call of a service other than a mirror. Only KHO_SET_FENCED

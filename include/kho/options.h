@@ -55,9 +55,6 @@
  *     With "off", writes with KHO_IF_NEWER end with KHO_ECOLLECTIONGONE once their collection is
  *     LIVE. A program that fills a copy then cannot change it after a promotion, however long that
  *     program was paused.
- * refuse_objects ("on" or "off"; default "on")
- *     A get in a collection of objects fails with KHO_EOBJECTS, because its result would not be the
- *     object's data. With "off", it returns the stored record, as listings, scans and feeds do.
  * compress_min (a size up to 16M, or "off"; default 8000)
  *     A put compresses each value of at least this many bytes, once for all replicas, if that saves
  *     at least an eighth of its size. This takes about 1 ms per MiB on the client's thread. Readers

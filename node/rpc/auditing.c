@@ -421,8 +421,8 @@ void auditing_coroutine_end(struct request *request)
     /* The cursor is past the listed keys, but a logged range includes its end. Subtract one. */
     if (last.fingerprint.low-- == 0 && last.fingerprint.high-- == 0)
         last.partition--;
-    bool values =
-        request->query.mode == KHO_LIST_RECORDS || request->query.mode == KHO_LIST_FROM_DISK;
+    bool values = (request->query.mode == KHO_LIST_RECORDS && !request->query.brief) ||
+                  request->query.mode == KHO_LIST_FROM_DISK;
     enum audit_action action = values ? AUDIT_ACTION_EXPORT : AUDIT_ACTION_LIST;
     range_add(request->conn, request->query.collection,
               request->type == WIRE_CHANGES ? AUDIT_ACTION_CHANGES : action, 0, first, last);

@@ -305,16 +305,20 @@ void conn_fini(struct conn *conn)
 
 /* Returns the size that the input buffer needs in order to append `len` bytes. The frame's header
  * gives the size of the whole frame, but the buffer is at most twice as large as what has arrived,
- * so that a header alone cannot claim much memory. The buffer holds more than one frame only while
- * reading is paused. */
+ * so that a header alone cannot claim much memory. A connection that holds the memory for a large
+ * value may also take half as much at once if memory is plentiful. That saves copying its frames
+ * while they grow. The buffer holds more than one frame only while reading is paused. */
 static uint32_t conn_input_size_needed(const struct conn *conn, const uint8_t *bytes, size_t len)
 {
     uint32_t total = conn->input_len + (uint32_t)len;
     const uint8_t *first = conn->input_len > 0 ? conn_input(conn) : bytes;
     int frame = wire_frame_length(first, conn->input_len > 0 ? conn->input_len : len);
     uint32_t wanted = total;
+    uint64_t at_once = buffers_available(&conn->shared->budget, KHO_FRAME_MAX, false)
+                           ? conn->incoming_value_bytes / 2
+                           : 0;
     if (frame > 0 && (uint32_t)frame > total)
-        wanted = (uint32_t)kho_min((uint32_t)frame, (uint64_t)total * 2);
+        wanted = (uint32_t)kho_min((uint32_t)frame, kho_max((uint64_t)total * 2, at_once));
     return (uint32_t)kho_round_up(wanted, CONN_INPUT_STEP);
 }
 

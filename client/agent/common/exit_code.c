@@ -1,7 +1,8 @@
 /* exit_code.c: see exit_code.h. */
 #include "client/agent/common/exit_code.h"
 
-#include "client/object/store.h"
+#include <kho/error.h>
+
 #include "client/ops/base/error.h"
 
 static int exit_code_for_class(enum kho_error_class error_class)
@@ -35,12 +36,7 @@ int exit_code_for_status(int status)
     case OPS_ENOLOCAL:
         return EXIT_NO_TARGET;
     case OPS_EUSAGE:
-    case OBJECT_ENAME:
-    case OBJECT_ETOOLARGE:
         return EXIT_USAGE;
-    case OBJECT_EHEAD:
-    case OBJECT_ECHUNK:
-        return EXIT_DAMAGE;
     case KHO_ERESOLVE:
         return EXIT_UNAVAILABLE;
     case KHO_ECHANGED:

@@ -38,6 +38,7 @@ enum {
 
     ABI_REQUEST_WITH_VALUES = 1,
     ABI_REQUEST_KEPT_EXPIRY = 8,
+    ABI_REQUEST_OBJECTS = 256,
     ABI_REQUEST_RESOLVE = 512,
     ABI_REQUEST_DISK_ORDER = 32,
     ABI_REQUEST_ORDERED = 64,
@@ -159,6 +160,7 @@ struct abi_collection_info {
     int unaudited;
     uint8_t kind;
     uint8_t state;
+    uint8_t objects;
     uint64_t dataset;
 };
 
@@ -211,6 +213,29 @@ struct abi_completion {
     void *memory;
     const struct abi_feed_cursor *feed_cursor;
     uint64_t reserved[2];
+};
+
+struct abi_object;
+
+struct abi_object_request {
+    const char *collection;
+    const char *name;
+    const char *actor;
+    char **metadata;
+    const char *if_etag;
+    int if_absent;
+    uint32_t expires_s;
+    uint32_t deadline_ms;
+    uint64_t reserved[4];
+};
+
+struct abi_object_info {
+    const char *name;
+    const char *etag;
+    char **metadata;
+    uint64_t size;
+    uint64_t time_ms;
+    uint32_t expires_s;
 };
 
 #endif

@@ -145,6 +145,7 @@ func (c *call) complete(from *C.struct_abi_completion) {
 				KeepDeletes: time.Duration(info.keep_deletes_s) * time.Second,
 				QuotaBytes:  uint64(info.quota_bytes),
 				Unaudited:   info.unaudited != 0,
+				Objects:     info.objects != 0,
 				Compression: Compression(info.compression),
 			}
 			if info.separator >= 0 {

@@ -112,8 +112,8 @@ func (c *Client) Close() error {
 	return nil
 }
 
-// do performs a call, and returns an error if it failed as a whole.
-func (c *Client) do(ctx context.Context, call *call) error {
+// prepare checks a call, and gives it the context and its actor.
+func (c *Client) prepare(ctx context.Context, call *call) error {
 	if c == nil || c.queue == nil {
 		return errorf(ErrClosed, "the client was never opened; create it with Open")
 	}
@@ -133,6 +133,14 @@ func (c *Client) do(ctx context.Context, call *call) error {
 		call.actor = cString(actor)
 	}
 	call.ctx = ctx
+	return nil
+}
+
+// do performs a call, and returns an error if it failed as a whole.
+func (c *Client) do(ctx context.Context, call *call) error {
+	if err := c.prepare(ctx, call); err != nil {
+		return err
+	}
 	c.queue.run(call)
 	runtime.KeepAlive(c)
 	if call.err != nil {
@@ -169,6 +177,8 @@ type Collection struct {
 	QuotaBytes uint64
 	// Unaudited leaves accesses to the records out of a secured cluster's audit log.
 	Unaudited bool
+	// Objects makes it hold objects (see [Client.CreateObject]) instead of records.
+	Objects bool
 	// Compression can be changed later with 'kho collection set'.
 	Compression Compression
 

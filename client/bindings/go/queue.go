@@ -8,7 +8,8 @@
 // completions and destroys the queue.
 //
 // The runtime starts a thread for each goroutine that blocks in C. All calls on a queue except the
-// dispatcher's therefore hold one mutex, so a queue never has more than two goroutines in C.
+// dispatcher's therefore hold one mutex, so a queue never has more than two goroutines in C,
+// apart from those in a call on an object.
 
 package kho
 
@@ -17,6 +18,7 @@ package kho
 import "C"
 
 import (
+	"context"
 	"fmt"
 	"os"
 	"runtime"
@@ -110,7 +112,9 @@ type queue struct {
 	destroyed chan struct{}
 
 	mu      sync.Mutex
-	handle  *C.struct_abi_queue   // nil once the queue is destroyed
+	handle  *C.struct_abi_queue   // nil once the queue has closed
+	closed  *C.struct_abi_queue   // the handle from then on, until no object uses it
+	objects int                   // the open handles of objects
 	request C.struct_shim_request // this and the next two are reused by each submission
 	name    []byte
 	items   []C.struct_shim_item
@@ -192,8 +196,8 @@ func (q *queue) dispatch(ready *os.File) {
 	ready.Close()
 
 	q.mu.Lock()
-	C.shim_queue_destroy(q.handle)
-	q.handle = nil
+	q.closed, q.handle = q.handle, nil
+	q.destroyIfUnused()
 	q.mu.Unlock()
 	if q.events != nil {
 		close(q.events)
@@ -401,6 +405,9 @@ func setSettings(request *C.struct_shim_request, from *Collection) {
 	request.base.keep_deletes_s = C.uint32_t((from.KeepDeletes + time.Second - 1) / time.Second)
 	request.base.quota_bytes = C.uint64_t(from.QuotaBytes)
 	request.base.compression = C.int(from.Compression)
+	if from.Objects {
+		request.base.flags |= C.ABI_REQUEST_OBJECTS
+	}
 	if from.Expiry {
 		request.base.expiry = 1
 	}
@@ -455,4 +462,85 @@ func (q *queue) closeScan(scan uint64) {
 // shutdown begins to close the queue. q.destroyed is closed when that has ended.
 func (q *queue) shutdown() {
 	q.unlessDestroyed(func() { C.shim_queue_shutdown(q.handle) })
+}
+
+// destroyIfUnused destroys a queue that has closed, unless an object uses it. The caller holds q.mu.
+func (q *queue) destroyIfUnused() {
+	if q.closed != nil && q.objects == 0 {
+		C.shim_queue_destroy(q.closed)
+		q.closed = nil
+	}
+}
+
+// openObject completes the request with the subject's actor and the metadata, and opens a handle.
+func (q *queue) openObject(subject *call, request C.struct_abi_object_request, metadata []*C.char) (*C.struct_abi_object, error) {
+	var handle *C.struct_abi_object
+	code := ErrClosed
+	q.unlessDestroyed(func() {
+		if code = Code(C.shim_open(q.handle, request, subject.actor, &metadata[0], &handle)); code == 0 {
+			q.objects++
+		}
+	})
+	if code != 0 {
+		return nil, subject.failure(code, "")
+	}
+	return handle, nil
+}
+
+func (q *queue) closeObject(handle *C.struct_abi_object) {
+	C.shim_object_close(handle)
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	q.objects--
+	q.destroyIfUnused()
+}
+
+// cancelObjectAfter cancels a handle if the context ends. It returns once it has received from stop.
+func cancelObjectAfter(ctx context.Context, handle *C.struct_abi_object, stop <-chan struct{}) {
+	select {
+	case <-stop:
+	case <-ctx.Done():
+		C.shim_object_cancel(handle)
+		<-stop
+	}
+}
+
+func objectDetail(handle *C.struct_abi_object) string {
+	return C.GoString(C.shim_object_detail(handle))
+}
+
+type objectVerb int
+
+const (
+	objectWrite objectVerb = iota
+	objectCommit
+	objectRead
+	objectStat
+	objectDelete
+	objectList
+)
+
+// An objectStep is one call on the handle of an object.
+type objectStep struct {
+	verb        objectVerb
+	bytes       []byte
+	offset, end int64
+}
+
+func (s objectStep) run(handle *C.struct_abi_object) (status C.int, info *C.struct_abi_object_info) {
+	switch bytes, size := cBytes(s.bytes), C.size_t(len(s.bytes)); s.verb {
+	case objectWrite:
+		status = C.shim_object_write(handle, bytes, size)
+	case objectCommit:
+		status = C.shim_object_commit(handle, &info)
+	case objectRead:
+		status = C.shim_object_read(handle, C.int64_t(s.offset), C.int64_t(s.end), bytes, size)
+	case objectStat:
+		status = C.shim_object_stat(handle, &info)
+	case objectDelete:
+		status = C.shim_object_delete(handle)
+	case objectList:
+		status = C.shim_object_list(handle, &info)
+	}
+	return status, info
 }

@@ -28,6 +28,15 @@
     X(int, options_set, (struct abi_options *o, char *name, char *value), (o, name, value))        \
     X(int, options_use_environment, (struct abi_options *o), (o))                                  \
     X(const char *, options_error, (struct abi_options *o), (o))                                   \
+    X(int, object_open, (struct abi_queue *q, void *request, void *ret), (q, request, ret))        \
+    X(int, object_write, (struct abi_object *o, char *bytes, size_t len), (o, bytes, len))         \
+    X(int, object_read, (struct abi_object *o, int64_t at, int64_t end, char *to, size_t len),     \
+      (o, at, end, to, len))                                                                       \
+    X(int, object_commit, (struct abi_object *o, struct abi_object_info **ret), (o, ret))          \
+    X(int, object_stat, (struct abi_object *o, struct abi_object_info **ret), (o, ret))            \
+    X(int, object_list, (struct abi_object *o, struct abi_object_info **ret), (o, ret))            \
+    X(int, object_delete, (struct abi_object *o), (o))                                             \
+    X(const char *, object_detail, (struct abi_object *o), (o))                                    \
     X(int, queue_open, (struct abi_options *o, struct abi_queue **ret), (o, ret))                  \
     X(int, queue_fd, (struct abi_queue *q), (q))                                                   \
     X(int, queue_submit, (struct abi_queue *q, struct abi_request *request), (q, request))         \
@@ -35,6 +44,8 @@
       (q, ret, capacity, ms))
 #define SHIM_PROCEDURES(X)                                                                         \
     X(void, options_destroy, (struct abi_options *o), (o))                                         \
+    X(void, object_cancel, (struct abi_object *o), (o))                                            \
+    X(void, object_close, (struct abi_object *o), (o))                                             \
     X(void, queue_cancel, (struct abi_queue *q, uint64_t tag), (q, tag))                           \
     X(void, queue_scan_close, (struct abi_queue *q, uint64_t scan), (q, scan))                     \
     X(void, queue_shutdown, (struct abi_queue *q), (q))                                            \
@@ -141,6 +152,15 @@ static inline int shim_submit(struct abi_queue *queue, const struct shim_request
     if (items != &only)
         free(items);
     return status;
+}
+
+/* Works like kho_object_open, with the two members that point to Go memory as arguments. */
+static inline int shim_open(struct abi_queue *queue, struct abi_object_request request,
+                            const char *actor, char **metadata, struct abi_object **ret_object)
+{
+    request.actor = actor;
+    request.metadata = metadata;
+    return shim_object_open(queue, &request, ret_object);
 }
 
 #endif

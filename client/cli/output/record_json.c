@@ -90,7 +90,7 @@ struct kho_result head_decode(const struct kho_result *result, struct object_inf
     struct kho_result decoded = *result;
     struct object_head head = {0};
     if (result->status == 0 && !result->deleted)
-        decoded.status = object_head_decode(result->value, result->value_len, &head);
+        decoded.status = object_summary_decode(result->value, result->value_len, &head);
     *ret_info = head.info;
     return decoded;
 }

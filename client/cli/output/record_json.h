@@ -18,7 +18,7 @@ struct object_info;
  * replace those of its head. It is NULL if the call has failed. */
 json_t *object_json(const struct kho_result *result, bool is_write, const struct object_info *info);
 /* Decodes the head that a get or a feed has returned. Returns `result`, whose status is
- * OBJECT_EHEAD if the head is invalid. Unless the status is 0, *ret_info is zero. */
+ * KHO_EOBJECTHEAD if the head is invalid. Unless the status is 0, *ret_info is zero. */
 struct kho_result head_decode(const struct kho_result *result, struct object_info *ret_info);
 
 #endif

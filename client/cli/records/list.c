@@ -1,10 +1,7 @@
 /* list.c: `kho ls` prints the records of a collection, page by page as they arrive.
  *
  * If a record's header cannot be read, the error is printed and determines the exit code. The
- * listing continues with the next record.
- *
- * A listing of objects would make the nodes read every chunk for its key. The names of a whole
- * collection therefore come from one round of the feed, which skips long values. */
+ * listing continues with the next record. */
 #include <stdlib.h>
 #include <string.h>
 
@@ -13,8 +10,7 @@
 #include "client/cli/common/input.h"
 #include "client/cli/output/print.h"
 #include "client/cli/output/record_json.h"
-#include "client/object/head.h"
-#include "client/object/store.h"
+#include "client/object/list.h"
 #include "client/ops/base/memory.h"
 
 enum { PAGE_RECORDS = 1000, PAGE_HEADS = 256 };
@@ -107,43 +103,22 @@ static int name_compare(const void *a, const void *b, void *range)
     return ((const struct kho_range *)range)->reverse ? -order : order;
 }
 
-/* Keeps the key of a head in the range. Returns an error, 0, or 1 if no further name is needed. */
-static int name_add(const struct kho_result *record, void *arg)
-{
-    struct listing *listing = arg;
-    const struct kho_range *range = &listing->range;
-    const void *key = record->key;
-    size_t len = record->key_len;
-    if (len == 0)
-        return record->status; /* The record is damaged, and may be a head. */
-    if (!record->deleted && object_key_is_head(key, len) &&
-        (range->start_len == 0 || key_order(key, len, range->start, range->start_len) >= 0) &&
-        (range->end_len == 0 || key_order(key, len, range->end, range->end_len) < 0))
-        *ARRAY_PUSH(listing->names, listing->name_count) =
-            (struct kho_item){.key = ops_copy(key, len), .key_len = len};
-    return listing->group.bytes == NULL && listing->name_count >= listing->records_left;
-}
-
 /* Collects the names. Returns a negative code if that fails. */
 static int names_find(struct listing *listing, struct object_store *store)
 {
-    const struct kho_item group = {.key = listing->group.bytes, .key_len = listing->group.len};
-    struct kho_request request = {
-        .operation = KHO_OP_LIST_GROUP, .items = &group, .count = PAGE_HEADS};
-    if (group.key == NULL)
-        return object_feed_round(store, &(struct kho_feed_cursor){{0}}, name_add, listing);
-    int rc = 0;
-    for (bool done = false; rc == 0 && !done;) {
-        struct kho_completion page;
-        (void)object_call(store, request, &page);
-        rc = page.status < 0 ? page.status : 0;
-        for (size_t i = 0; rc == 0 && i < page.count; i++)
-            rc = name_add(&page.records[i], listing);
-        request.cursor = page.next;
-        done = page.done != 0;
-        kho_completions_release(&page, 1);
+    struct object_listing found = {.store = store,
+                                   .group = {listing->group.bytes, listing->group.len},
+                                   .range = listing->range};
+    int count = 0;
+    while (listing->name_count < listing->records_left &&
+           (count = object_listing_next(&found)) > 0) {
+        for (struct kho_item *name = found.names; name < found.names + count; name++) {
+            name->key = ops_copy(name->key, name->key_len);
+            *ARRAY_PUSH(listing->names, listing->name_count) = *name;
+        }
     }
-    return rc;
+    object_listing_fini(&found);
+    return count;
 }
 
 /* Prints `count` objects. Their sizes are in their heads, which --keys does not read. */
@@ -157,9 +132,9 @@ static int objects_print(struct listing *listing, struct object_store *store,
                          NULL);
         return 0;
     }
-    (void)object_call(store,
-                      (struct kho_request){.operation = KHO_OP_GET, .items = names, .count = count},
-                      &heads);
+    (void)object_call(
+        store, (struct kho_request){.operation = KHO_OP_STAT, .items = names, .count = count},
+        &heads);
     for (size_t i = 0; i < heads.count; i++) {
         struct object_info info;
         const struct kho_result head = head_decode(&heads.records[i], &info);

@@ -160,7 +160,7 @@ int object_transfer_put(const struct args *args, struct connection *connection,
         transfer.progress.total = (uint64_t)file.st_size;
     int rc = transfer_begin(&transfer, args, connection);
     if (rc == 0 && transfer.progress.total > OBJECT_SIZE_MAX)
-        rc = OBJECT_ETOOLARGE;
+        rc = KHO_EOBJECTSIZE;
     if (rc == 0)
         rc = object_writer_create(&transfer.store, (struct object_name){item->key, item->key_len},
                                   &options, &writer);

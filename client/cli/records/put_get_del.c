@@ -290,8 +290,8 @@ static int resolve_name(const struct request *request, records_call call, const 
     }
     if (object_key_is_head(item->key, item->key_len))
         return 0;
-    return report_error(OBJECT_ENAME, "%s/%s: %s", request->collection, argument,
-                        ops_strerror(OBJECT_ENAME));
+    return report_error(KHO_EOBJECTNAME, "%s/%s: %s", request->collection, argument,
+                        ops_strerror(KHO_EOBJECTNAME));
 }
 
 /* Finds out what the collection holds, and checks the items accordingly. Except for an append,
@@ -329,8 +329,8 @@ static int send_request(struct request *request, records_call call, struct kho_i
         return object_transfer_put(request->args, connection, items, request->value);
     if (request->objects && call == kho_get)
         return object_transfer_get(request->args, connection, items, request->file);
-    if (request->objects && call == kho_stat)
-        call = kho_get; /* An object's size is in the value of its head. */
+    for (size_t i = 0; request->objects && call == kho_stat && i < count; i++)
+        items[i].value_len = KHO_VALUE_MAX; /* This makes the stat a look-up of the head. */
     int rc = call(connection->client, request->collection, items, count, connection->deadline_ms,
                   records_cb, request, NULL);
     rc = connection_await(connection, rc, &request->waited);

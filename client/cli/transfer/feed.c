@@ -14,6 +14,7 @@
 #include <sys/stat.h>
 #include <unistd.h>
 
+#include <internal/base/object_access.h>
 #include <kho/feed.h>
 
 #include "client/cli/common/commands.h"
@@ -240,7 +241,8 @@ static int feed_run(const struct args *args)
     f.progress.what = "feed";
     connection_on_interrupt(connection, interrupted_cb, &f);
     f.objects = connection_has_objects(connection, f.collection);
-    const struct kho_feed_options options = {.disk_order = 1,
+    const struct kho_feed_options options = {.headers_only = f.objects ? FEED_LOOK_UP : 0,
+                                             .disk_order = 1,
                                              .value_len_max = f.objects ? OBJECT_HEAD_MAX : 0};
     f.status = kho_feed_open_with(connection->client, f.collection, &f.cursor, &options, &feed);
     code = f.status == 0 ? print_pages(&f, connection, feed, args_flag(args, "follow")) : EXIT_OK;

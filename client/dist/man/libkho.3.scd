@@ -77,6 +77,10 @@ request name the official and the case for the audit log.
 	Follow the changes of a collection, from a cursor that the
 	program stores. See _kho/feed.h_.
 
+*kho_object_open*(), *kho_object_write*(), *kho_object_read*()
+	Stream, examine, list and delete objects of up to 64 GiB. See
+	_kho/object.h_.
+
 *kho_erase*(), *kho_receipt_advance*()
 	Erase records from the disks of all nodes, with a signed receipt. See
 	_kho/erasure.h_.

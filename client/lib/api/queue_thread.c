@@ -145,8 +145,10 @@ static void on_records(struct kho *client, const struct kho_result *records, siz
                        void *arg)
 {
     struct ticket *ticket = arg;
-    (void)client;
-    int status = ticket_store_records(ticket, &ticket->queue->heap, records, count);
+    const struct kho_heap *heap = &ticket->queue->heap;
+    void *value = client_take_value(client->core);
+    int status = value != NULL ? ticket_adopt_record(ticket, heap, records, value)
+                               : ticket_store_records(ticket, heap, records, count);
     if (ticket_resolves(ticket) && records[0].status == KHO_EINDOUBT)
         resolve_pause(ticket);
     else
@@ -170,6 +172,7 @@ static void resolve_resume(struct ticket *ticket, struct kho_now now)
     queue_remove(&ticket->link);
     ticket->resume_ns = 0;
     kho_set_actor(client, request->actor);
+    client_allow_objects(client->core, (request->flags & REQUEST_OBJECT_RECORDS) != 0);
     if (!ticket_resolves(ticket) || left_ms == 0 ||
         async_records(client, (enum client_verb)request->operation, request->collection, &item, 1,
                       left_ms, on_records, ticket, &ticket->call) != 0)
@@ -469,7 +472,9 @@ static int ticket_submit(struct kho_queue *q, struct ticket *ticket, struct kho_
     if (left_ms == 0)
         return KHO_EDEADLINE;
     unsigned list_flags = request->flags & KHO_REQUEST_WITH_VALUES ? KHO_LIST_WITH_VALUES : 0;
+    list_flags |= request->flags & REQUEST_HEADS_ONLY ? LIST_HEADS_ONLY : 0;
     kho_set_actor(client, request->actor); /* ticket_problem() has found it valid */
+    client_allow_objects(client->core, (request->flags & REQUEST_OBJECT_RECORDS) != 0);
     switch (request->operation) {
     case KHO_OP_LIST:
         return kho_list(client, request->collection, &request->cursor, request->count, list_flags,

@@ -20,7 +20,8 @@ enum {
     FLAGS_KNOWN = KHO_REQUEST_WITH_VALUES | KHO_REQUEST_BLOCK | KHO_REQUEST_PRIVATE |
                   KHO_REQUEST_KEPT_EXPIRY | KHO_REQUEST_ORDERED | KHO_REQUEST_REVERSE |
                   KHO_REQUEST_OBJECTS | KHO_REQUEST_HEADERS_ONLY | KHO_REQUEST_DISK_ORDER |
-                  KHO_REQUEST_RESOLVE,
+                  KHO_REQUEST_RESOLVE | REQUEST_OBJECT_RECORDS | REQUEST_HEADS_ONLY |
+                  REQUEST_BORROW_VALUES,
     EXPIRY_LATE_MAX_S = 60,
     /* A period in a larger unit than seconds, or a small number of nanoseconds, is below this. */
     PERIOD_MIN_S = 86400
@@ -36,6 +37,7 @@ _Static_assert((int)KHO_OP_PUT == CLIENT_PUT && (int)KHO_OP_DEL == CLIENT_DEL &&
 struct block {
     struct kho_heap heap;
     struct block *next;
+    void *adopted; /* NULL, or another allocation that is freed with this one */
     alignas(uint64_t) uint8_t bytes[];
 };
 
@@ -64,6 +66,7 @@ static void completion_release_block(struct kho_completion *completion)
     struct block *block = completion->memory;
     struct kho_heap heap = block->heap;
     completion->memory = block->next;
+    os_release(&heap, block->adopted);
     os_release(&heap, block);
 }
 
@@ -115,6 +118,11 @@ static bool has_values(const struct kho_request *request)
 {
     return request->operation == KHO_OP_PUT || request->operation == KHO_OP_APPEND ||
            request->operation == KHO_OP_RECEIPT_ADVANCE;
+}
+
+static bool copies_values(const struct kho_request *request)
+{
+    return has_values(request) && (request->flags & REQUEST_BORROW_VALUES) == 0;
 }
 
 /* Works like ticket_check() for the item of KHO_OP_RECEIPT_ADVANCE. */
@@ -198,7 +206,10 @@ static uint8_t *items_copy(const struct kho_request *request, struct kho_item *i
         const struct kho_item *from = &request->items[i];
         items[i] = *from;
         items[i].key = bytes_copy(&at, from->key, from->key_len);
-        items[i].value = has_values(request) ? bytes_copy(&at, from->value, from->value_len) : NULL;
+        if (copies_values(request))
+            items[i].value = bytes_copy(&at, from->value, from->value_len);
+        else if (!has_values(request))
+            items[i].value = NULL;
         if (items[i].value == NULL && from->value != NULL)
             items[i].value_len = 0; /* a get must not take this length for a limit */
         items[i].token = bytes_copy(&at, from->token, sizeof *from->token);
@@ -221,7 +232,8 @@ int ticket_copy_request(struct ticket *ticket, const struct kho_heap *heap,
     input_size += request->operation == KHO_OP_FEED ? sizeof *request->feed_cursor : 0;
     for (size_t i = 0, count = item_count(request); i < count; i++) {
         const struct kho_item *item = &request->items[i];
-        input_size += sizeof *item + item->key_len + (has_values(request) ? item->value_len : 0) +
+        input_size += sizeof *item + item->key_len +
+                      (copies_values(request) ? item->value_len : 0) +
                       (item->token != NULL ? sizeof *item->token : 0);
         results_size += sizeof(struct kho_result) + kho_max(item->key_len, GENERATED_KEY_SIZE);
     }
@@ -342,4 +354,19 @@ int ticket_store_records(struct ticket *ticket, const struct kho_heap *heap,
     completion->records = to;
     completion->count = count;
     return failed;
+}
+
+int ticket_adopt_record(struct ticket *ticket, const struct kho_heap *heap,
+                        const struct kho_result *record, void *allocation)
+{
+    struct kho_result without_value = *record;
+    without_value.value = NULL;
+    int status = ticket_store_records(ticket, heap, &without_value, 1);
+    if (status < 0) {
+        os_release(heap, allocation);
+        return status;
+    }
+    ((struct block *)ticket->completion.memory)->adopted = allocation;
+    ((struct kho_result *)ticket->completion.records)->value = record->value;
+    return status;
 }

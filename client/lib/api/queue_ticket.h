@@ -11,6 +11,7 @@
 #include <stdalign.h>
 
 #include <internal/base/base.h>
+#include <internal/base/object_access.h>
 #include <kho/queue.h>
 
 /* A ticket has "room" once its cost is reserved within inflight_bytes_max. It then goes through
@@ -87,6 +88,9 @@ void ticket_release_request(struct ticket *ticket, const struct kho_heap *heap);
  * or -ENOMEM, which cannot happen for a write. */
 int ticket_store_records(struct ticket *ticket, const struct kho_heap *heap,
                          const struct kho_result *records, size_t count);
+/* Does the same for one record, but takes over the allocation with its value instead of copying. */
+int ticket_adopt_record(struct ticket *ticket, const struct kho_heap *heap,
+                        const struct kho_result *record, void *allocation);
 
 /* Allocates memory that kho_completions_release frees. Both return NULL if memory runs out. */
 void *completion_allocate(struct kho_completion *completion, const struct kho_heap *heap,

@@ -29,6 +29,20 @@ static inline uint8_t *arena_allocate(struct client *client, struct arena_chunk 
     return bytes;
 }
 
+/* Removes and returns the chunk that consists of exactly these bytes, or returns NULL. */
+static inline struct arena_chunk *arena_take(struct arena_chunk **arena, const void *bytes,
+                                             size_t len)
+{
+    for (; *arena != NULL; arena = &(*arena)->next) {
+        struct arena_chunk *chunk = *arena;
+        if (chunk->bytes == bytes && chunk->size == len) {
+            *arena = chunk->next;
+            return chunk;
+        }
+    }
+    return NULL;
+}
+
 static inline void arena_release(struct client *client, struct arena_chunk **arena)
 {
     while (*arena != NULL) {

@@ -11,7 +11,8 @@ struct label {
     /* Only a secured cluster has an audit log, so only a client with a certificate sends labels.
      * This is equal in all calls on records of one client, because they share frames. */
     bool sent;
-    uint32_t call; /* the same in all requests of the call; 0 for repair and verification */
+    bool refuses_objects; /* the call is an application's (object_access.h); this is not sent */
+    uint32_t call;        /* the same in all requests of the call; 0 for repair and verification */
     uint8_t actor_len;
     char actor[KHO_ACTOR_MAX]; /* not terminated */
 };

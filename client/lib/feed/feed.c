@@ -17,6 +17,8 @@
  * continues in the next call. All work runs in the call's timer, which the responses merely set. */
 #include "client/lib/feed/feed.h"
 
+#include <internal/base/object_access.h>
+
 #include "client/lib/feed/cursor.h"
 #include "client/lib/feed/page.h"
 #include "client/lib/rpc/cause.h"
@@ -83,7 +85,7 @@ static int feed_collection(const struct client *client, const struct kho_feed *f
     if (index < 0)
         return KHO_ENOCOLLECTION;
     map_collection(&client->map, (uint32_t)index, ret_collection);
-    return 0;
+    return ret_collection->objects && feed->label.refuses_objects ? KHO_EOBJECTS : 0;
 }
 
 /* Returns the nodes' time, from which a feed derives its fence, or 0 if too few clocks are known. A
@@ -499,8 +501,9 @@ int client_feed_open(struct client *client, const char *collection,
 
 bool feed_options_valid(const struct kho_feed_options *options)
 {
-    return options == NULL || (((options->headers_only | options->disk_order) & ~1) == 0 &&
-                               (options->reserved[0] | options->reserved[1]) == 0);
+    return options == NULL ||
+           ((((options->headers_only & ~FEED_LOOK_UP) | options->disk_order) & ~1) == 0 &&
+            (options->reserved[0] | options->reserved[1]) == 0);
 }
 
 int client_feed_next(struct client *client, struct kho_feed *feed, uint32_t deadline_ms,

@@ -9,6 +9,8 @@
  * change fails. The page then consists of the changes before it, so no key is ever skipped. */
 #include "client/lib/feed/page.h"
 
+#include <internal/base/object_access.h>
+#include <internal/base/object_summary.h>
 #include <internal/proto/value_codec.h>
 
 /* A read fails if it makes no progress for half of the page's remaining time, within these bounds.
@@ -74,9 +76,10 @@ static void page_store_key(struct client *client, struct page *page, uint32_t in
     page->entries[index].state = ENTRY_UNSETTLED;
 }
 
-/* Stores `record`, whose version a quorum has, as the result of the change at `index`. */
+/* Stores `record`, whose version a quorum has, as the result of the change at `index`. Unless
+ * `summary` is NULL, it takes the place of the value. */
 static void page_store_record(struct client *client, struct page *page, uint32_t index,
-                              const struct record *record)
+                              const struct record *record, const uint8_t *summary)
 {
     struct page_entry *entry = &page->entries[index];
     struct version origin = record_origin(record);
@@ -93,8 +96,11 @@ static void page_store_record(struct client *client, struct page *page, uint32_t
         entry->state = ENTRY_SKIPPED;
         return;
     }
-    uint8_t *bytes =
-        page_allocate(client, page, (size_t)record->key_len + (with_value ? record->raw_len : 0));
+    uint32_t summary_len = page->options.headers_only == FEED_LOOK_UP
+                               ? object_summary_len(summary, record->raw_len)
+                               : 0;
+    uint8_t *bytes = page_allocate(
+        client, page, (size_t)record->key_len + (with_value ? record->raw_len : summary_len));
     if (bytes == NULL || (with_value && value_unpack(record, bytes + record->key_len) != 0)) {
         entry_fail(entry, bytes == NULL ? -ENOMEM : KHO_EDAMAGED);
         return;
@@ -109,6 +115,10 @@ static void page_store_record(struct client *client, struct page *page, uint32_t
         .expires_s = record->expires_s,
         .deleted = deleted,
     };
+    if (summary_len > 0) {
+        result->value = memcpy(bytes + record->key_len, summary, summary_len);
+        result->value_len = summary_len;
+    }
     memcpy(result->hash, record->hash.bytes, sizeof result->hash);
     entry->state = ENTRY_READ;
 }
@@ -219,7 +229,7 @@ static void page_fetched(struct client *client, struct fetch *fetch, uint32_t in
         entry_missed(&page->entries[index], status == KHO_EDAMAGED || status == -EIO);
     else if (entry_may_be_result(page, index) &&
              version_compare(record->version, page->changes[index].version) == 0)
-        page_store_record(client, page, index, record);
+        page_store_record(client, page, index, record, fetch->summary);
     else
         page_store_key(client, page, index, record);
 }
@@ -258,6 +268,7 @@ static void page_fetch(struct client *client, struct page *page, struct fetch *f
     fetch->stall_ns = kho_min(kho_max(left_ns / 2, PAGE_STALL_MIN_NS), PAGE_STALL_MAX_NS);
     fetch->deadline_ns = now.mono_ns + fetch->stall_ns;
     fetch->strict = true;
+    fetch->looks_up = page->options.headers_only == FEED_LOOK_UP;
     fetch->record = page_fetched;
     fetch->end = page_fetch_ended;
     fetch->label = &page->label;
@@ -298,7 +309,7 @@ static void page_settled(struct client *client, struct settle *settle, struct kh
         if (key->status != 0)
             entry_fail(&page->entries[i], key->status);
         else
-            page_store_record(client, page, i, &key->record);
+            page_store_record(client, page, i, &key->record, key->summary);
     }
     page->settling = false;
     page->wake(client, page, now);
@@ -339,6 +350,7 @@ static void page_settle(struct client *client, struct page *page, struct kho_now
                                    .count = count,
                                    .deadline_ns = page->deadline_ns,
                                    .headers_only = page->options.headers_only,
+                                   .looks_up = page->options.headers_only == FEED_LOOK_UP,
                                    .end = page_settled,
                                    .label = &page->label,
                                    .owner = page};

@@ -128,7 +128,7 @@ int items_set(struct client *client, struct kv_call *call, uint32_t index,
             call->has_non_object || call->verb == CLIENT_APPEND ||
             (from->condition != KHO_IF_NEWER &&
              object_rejects(from->key, from->key_len, from->value, from->value_len));
-    } else if (call->verb == CLIENT_GET && from->value == NULL) {
+    } else if (!kv_call_is_write(call) && from->value == NULL) {
         key_op->value_len_max = (uint32_t)kho_min(from->value_len, KHO_VALUE_MAX);
     }
     key_op->record.flags = call->verb == CLIENT_DEL ? KHO_RECORD_TOMBSTONE : 0;
@@ -172,8 +172,8 @@ int items_check_collection(const struct client *client, const struct kv_call *ca
 {
     if (!collection->expiry && items_set_expiry(call))
         return KHO_ENOEXPIRY;
-    if (collection->objects &&
-        (call->verb == CLIENT_GET ? client->refuse_objects : call->has_non_object))
+    bool refuses_objects = call->label.refuses_objects && call->internal_end == NULL;
+    if (collection->objects && (refuses_objects || call->has_non_object))
         return KHO_EOBJECTS;
     if (kv_call_is_write(call) && map_collection_is_sealed(collection))
         return KHO_EHELD;

@@ -152,6 +152,8 @@ static int kv_call_resolve(struct client *client, struct kv_call *call,
     for (uint32_t i = 0; i < call->count; i++) {
         struct key_op *key_op = &call->key_ops[i];
         memset(proposer_of(key_op), 0, offsetof(struct proposer, writer.own));
+        if (call->verb == CLIENT_STAT && !collection->objects)
+            key_op->value_len_max = 0;
         key_op->record.collection = collection->id;
         key_op->record.lineage = proposer_of(key_op)->lineage;
         if (key_op->doubt == DOUBT_TOKEN)

@@ -16,6 +16,7 @@
 #include "client/lib/kv/state/key_queue.h"
 #include "client/lib/kv/state/prefetch.h"
 
+#include <internal/base/object_summary.h>
 #include <internal/proto/value_codec.h>
 
 /* Removes entry `index` from the frame. Returns its replica op, or NULL if that was withdrawn. */
@@ -205,14 +206,15 @@ static int request_frame_check_header(const struct key_op *key_op, const struct 
 }
 
 /* Checks a record's value against its content hash. `wanted` is true if the read will keep this
- * record. If the value is compressed, `wanted` is set and the call is a get, it decompresses the
- * value into the call's memory and points *ret_raw there. Otherwise *ret_raw points to the record's
- * own bytes. Returns 0, KHO_ECHECKSUM or -ENOMEM. */
+ * record. If the value is compressed, `wanted` is set and the call returns values, it decompresses
+ * the value into the call's memory and points *ret_raw there. Otherwise *ret_raw points to the
+ * record's own bytes. Returns 0, KHO_ECHECKSUM or -ENOMEM. */
 static int request_frame_check_value(struct client *client, const struct key_op *key_op,
                                      const struct record *record, bool wanted,
                                      const uint8_t **ret_raw)
 {
-    if (record->codec == KHO_CODEC_NONE || !wanted || key_op->call->verb != CLIENT_GET) {
+    if (record->codec == KHO_CODEC_NONE || !wanted ||
+        (key_op->call->verb != CLIENT_GET && !key_op_is_look_up(key_op))) {
         *ret_raw = record->value;
         return value_matches(record, client->chunk_scratch) ? 0 : KHO_ECHECKSUM;
     }
@@ -253,6 +255,21 @@ static int request_frame_keep_record(struct client *client, const struct key_op 
     return status;
 }
 
+/* Moves a summary into the call's memory if the read needs it. Returns 0 or -ENOMEM. */
+static int request_frame_keep_summary(struct client *client, const struct key_op *key_op,
+                                      const uint8_t *summary, uint32_t len,
+                                      struct record_response *read)
+{
+    if (key_op->want_value || !key_op_is_look_up(key_op) ||
+        !reader_needs_version(key_op, read->record.version))
+        return 0;
+    uint8_t *copy = kv_call_allocate_value(client, key_op->call, len);
+    if (copy == NULL)
+        return -ENOMEM;
+    read->raw = memcpy(copy, summary, len);
+    return 0;
+}
+
 /* Returns where the record begins in an entry of the frame's response. */
 static uint32_t request_frame_record_offset(const struct request_frame *frame)
 {
@@ -287,12 +304,18 @@ static int request_frame_read_entry(struct client *client, struct request_frame 
             record_is_tombstone(&read.record) != (response.state == WIRE_TOMBSTONE))
             return KHO_EMALFORMED;
     }
+    uint32_t end = offset + response.record_len;
+    if (!object_summary_valid(from + end, response.summary_len, len - end, read.record.raw_len))
+        return KHO_EMALFORMED;
     struct replica_op *replica_op = request_frame_take(frame, response.index);
     if (replica_op != NULL && has_record)
         read.status = request_frame_keep_record(client, replica_op->key_op, &read);
+    if (replica_op != NULL && read.status == 0 && response.summary_len > 0)
+        read.status = request_frame_keep_summary(client, replica_op->key_op, from + end,
+                                                 response.summary_len, &read);
     if (replica_op != NULL)
         key_op_on_record(client, replica_op, &read, now);
-    return (int)(offset + response.record_len);
+    return (int)(end + response.summary_len);
 }
 
 static void request_frame_large_allocate(struct client *client, struct request_frame *frame)

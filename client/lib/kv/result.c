@@ -5,6 +5,8 @@
 #include "client/lib/kv/state/proposer.h"
 #include "client/lib/rpc/cause.h"
 
+#include <internal/base/object_summary.h>
+
 void result_set_version(struct key_op *key_op, struct version version)
 {
     key_op->call->results[key_op->index].version =
@@ -46,6 +48,10 @@ void result_set_read(struct client *client, struct key_op *key_op, int status)
         result->expires_s = key_op->record.expires_s;
         result->value_len = key_op->record.raw_len;
         memcpy(result->hash, key_op->record.hash.bytes, 16);
+    }
+    if (status == 0 && key_op_is_look_up(key_op)) {
+        result->value_len = object_summary_len(key_op->raw, key_op->record.raw_len);
+        result->value = result->value_len > 0 ? key_op->raw : NULL;
     }
 }
 

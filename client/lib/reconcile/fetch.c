@@ -10,6 +10,7 @@
  * damaged record fails only its own entry. */
 #include "client/lib/reconcile/fetch.h"
 
+#include <internal/base/object_summary.h>
 #include <internal/proto/value_codec.h>
 
 static void fetch_release(struct client *client, struct fetch *fetch)
@@ -107,6 +108,7 @@ static int fetch_large_data(struct client *client, struct fetch *fetch,
      * the record in use. */
     uint8_t *borrowed = fetch->large;
     fetch->large = NULL;
+    fetch->summary = NULL;
     fetch_deliver(client, fetch, fetch->large_index, 0, fetch->large_state, &record, now);
     client_release(client, borrowed);
     return 0;
@@ -126,6 +128,7 @@ static int fetch_entry(struct client *client, struct fetch *fetch, const struct 
         (response.record_len > len && !large))
         return KHO_EMALFORMED;
     const uint8_t *at = bytes + WIRE_READ_RESPONSE;
+    fetch->summary = NULL;
     int size = (int)(WIRE_READ_RESPONSE + response.record_len);
     if (response.status != 0 || response.state == WIRE_ABSENT) {
         if (response.record_len > len)
@@ -146,10 +149,14 @@ static int fetch_entry(struct client *client, struct fetch *fetch, const struct 
     int used = header_only ? record_decode_header(at, response.record_len, &record)
                            : record_decode(at, response.record_len, &record);
     if (used < 0 || (uint32_t)used != response.record_len ||
-        record_is_tombstone(&record) != (response.state == WIRE_TOMBSTONE))
+        record_is_tombstone(&record) != (response.state == WIRE_TOMBSTONE) ||
+        !object_summary_valid(at + used, response.summary_len, len - response.record_len,
+                              record.raw_len))
         return KHO_EMALFORMED;
+    if (response.summary_len > 0)
+        fetch->summary = at + used;
     fetch_deliver(client, fetch, response.index, 0, response.state, &record, now);
-    return size;
+    return size + (int)response.summary_len;
 }
 
 static void fetch_frame(struct client *client, struct request *request,
@@ -197,10 +204,11 @@ int fetch_start(struct client *client, struct fetch *fetch, const struct fetch_k
     if (fetch->body == NULL)
         return -ENOMEM;
     uint32_t shard = routing_shard(client, fetch->node, keys[0].partition);
+    uint16_t header_mode = fetch->looks_up ? KHO_READ_SUMMARY : KHO_READ_HEADER;
     for (uint32_t i = 0; i < count; i++) {
         struct wire_read_request query = {
             .collection = fetch->collection,
-            .mode = keys[i].header_only ? KHO_READ_HEADER : KHO_READ_RECORD,
+            .mode = keys[i].header_only ? header_mode : KHO_READ_RECORD,
             .partition = keys[i].partition,
             .hash = {.low = (uint64_t)keys[i].fingerprint.low << 56,
                      .high = keys[i].fingerprint.high},

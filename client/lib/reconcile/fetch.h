@@ -36,10 +36,13 @@ struct fetch {
     uint64_t deadline_ns;
     uint64_t stall_ns; /* how long the response may make no progress (struct request) */
     bool strict;       /* as in struct request */
+    bool looks_up;     /* with a header, also read the summary of an object's head */
     fetch_record_fn record;
     fetch_end_fn end;
     const struct label *label; /* borrowed; NULL for none */
     void *owner;
+
+    const uint8_t *summary; /* while `record` runs: the summary of its record, or NULL */
 
     /* Private state. */
     bool active;

@@ -581,6 +581,7 @@ static void merge_send(struct client *client, struct merge *merge, uint32_t inde
                 : replica->sends_records ? KHO_LIST_RECORDS
                                          : 0,
         .limit = merge->limit,
+        .brief = merge->brief && replica->sends_records,
     };
     wire_list_request_encode(&query, replica->body);
     if (merge->group != NULL)

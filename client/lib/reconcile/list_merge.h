@@ -108,6 +108,7 @@ struct merge {
      * headers and keys of the records (KHO_LIST_GROUP). `with_records` must not be set. */
     const uint8_t *group;
     uint16_t group_len;
+    bool brief; /* `with_records` omits the values, and `group` all but heads (wire.h) */
     uint64_t deadline_ns;
     /* How long a response may make no progress (struct request). If it is not 0, a response that
      * keeps arriving can outlast deadline_ns, so the owner must enforce its own deadline. */

@@ -17,6 +17,7 @@ static void settle_ended(struct client *client, struct kv_call *call, struct kho
         struct settle_key *key = &settle->keys[i];
         key->status = status == KHO_ENOTFOUND ? 0 : status;
         key->record = key->status == 0 ? call->key_ops[i].record : (struct record){0};
+        key->summary = call->results[i].value;
     }
     settle->call = NULL;
     settle->end(client, settle, now);
@@ -33,7 +34,9 @@ int settle_start(struct client *client, struct settle *settle, struct kho_now no
     if (call == NULL)
         return -ENOMEM;
     for (uint32_t i = 0; i < settle->count; i++) {
-        struct kho_item item = {.key = settle->keys[i].key, .key_len = settle->keys[i].key_len};
+        struct kho_item item = {.key = settle->keys[i].key,
+                                .key_len = settle->keys[i].key_len,
+                                .value_len = settle->looks_up ? KHO_VALUE_MAX : 0};
         int status = items_set(client, call, i, &item);
         KHO_ASSERT(status == 0 && item.key_len > 0);
     }

@@ -22,6 +22,7 @@ struct settle_key {
     /* The record that a quorum has, possibly a tombstone, with its value still compressed. Its
      * version is zero if the key has no record. It is valid only during the `end` callback. */
     struct record record;
+    const uint8_t *summary; /* with `looks_up`: the summary of that record, or NULL */
 };
 
 struct settle;
@@ -35,6 +36,7 @@ struct settle {
     uint32_t count;
     uint64_t deadline_ns;
     bool headers_only; /* read a value only if its record must be rewritten */
+    bool looks_up;     /* as in struct fetch */
     settle_end_fn end;
     const struct label *label; /* borrowed; NULL for none */
     void *owner;

@@ -253,6 +253,8 @@ static void denial_add_right(const struct client *client, enum client_verb verb,
     map_find_collection(&client->map, collection_id, &collection);
     if (collection.kind == KHO_COLLECTION_LEDGER && needs[verb].right == KHO_RIGHT_LIST)
         ledger_to_collection(&client->map, &collection);
+    if (collection.objects && verb == CLIENT_STAT)
+        verb = CLIENT_GET; /* a look-up needs the same right */
     if (collection.fenced) {
         denial_add(text,
                    " cannot use the collection '%s', which is fenced because of a failover; "

@@ -38,6 +38,7 @@
 #include "client/lib/scan/list_group.h"
 #include "client/lib/scan/list_order.h"
 
+#include <internal/base/object_access.h>
 #include <internal/proto/value_codec.h>
 
 #define LIST_LIMIT_MAX   65536u
@@ -72,7 +73,7 @@ struct list {
     enum list_phase phase;
     char name[KHO_NAME_MAX + 1];
     struct label label;
-    bool with_values;
+    bool with_values, heads_only;
     uint32_t limit;
     /* Number of ranges that timed out; each doubles the timeout, to allow for slow nodes. */
     uint32_t timeouts;
@@ -429,7 +430,7 @@ static bool list_decode_record(const struct client *client, const struct list *l
                                const struct merge_entry *entry, struct record *ret)
 {
     return entry->record != NULL &&
-           (list->selecting
+           (list->selecting || !list->with_values
                 ? record_decode_header(entry->record, entry->record_len, ret)
                 : record_decode(entry->record, entry->record_len, ret)) == (int)entry->record_len &&
            version_compare(ret->version, entry->version) == 0 &&
@@ -647,6 +648,10 @@ static void list_start_range(struct client *client, struct list *list, struct kh
         list_give_up(client, list, KHO_ENOGROUPS);
         return;
     }
+    if (collection.objects && list->label.refuses_objects) {
+        list_give_up(client, list, KHO_EOBJECTS);
+        return;
+    }
     if (list->group.key_len > 0)
         list_enter_group(list, map, collection.id);
     list->collection = collection.id;
@@ -675,6 +680,7 @@ static void list_start_range(struct client *client, struct list *list, struct kh
         1 + (uint32_t)(list->entry_distance * kho_max(merge->limit, LIST_SPAN_ENTRIES_MIN) >> 32);
     merge->by_quorum = true;
     merge->with_records = !list->selecting;
+    merge->brief = list->selecting ? list->heads_only : !list->with_values;
     merge->stall_ns = REQUEST_TIMEOUT_NS << list->timeouts;
     merge->deadline_ns = now.mono_ns + merge->stall_ns;
     merge->end = list_merged;
@@ -790,7 +796,7 @@ static int list_submit(struct client *client, const char *collection, const void
     struct list_cursor at;
     int rc = list_cursor_decode(from, &at);
     if (rc != 0 || limit < 1 || limit > LIST_LIMIT_MAX ||
-        (flags & ~(unsigned)KHO_LIST_WITH_VALUES) != 0)
+        (flags & ~(unsigned)(KHO_LIST_WITH_VALUES | LIST_HEADS_ONLY)) != 0)
         return -EINVAL;
     if (collection == NULL || !key_name_valid(collection, strlen(collection)))
         return KHO_ECOLLECTIONNAME;
@@ -810,6 +816,7 @@ static int list_submit(struct client *client, const char *collection, const void
     list->order = order;
     list->selecting = order != NULL;
     list->with_values = (flags & KHO_LIST_WITH_VALUES) != 0;
+    list->heads_only = (flags & LIST_HEADS_ONLY) != 0;
     list->limit = (uint32_t)limit;
     list->collection_tag = at.collection_tag;
     client_label(client, &list->label);

@@ -122,7 +122,8 @@ static int scan_init_partitions(struct client *client, struct kho_scan *scan)
 
 /* Looks up the collection's name in the current map, and copies its id and settings. If the name
  * now belongs to another collection, the scan switches to that one only if it has not listed any
- * range yet. Returns 0, or an error if the scan's collection has been moved to the trash. */
+ * range yet. Returns 0, or an error if the scan's collection has been moved to the trash, or holds
+ * objects that the caller must not see. */
 static int scan_follow_name(const struct client *client, struct kho_scan *scan)
 {
     struct map_collection collection;
@@ -139,7 +140,7 @@ static int scan_follow_name(const struct client *client, struct kho_scan *scan)
     scan->part.collection = collection.id;
     scan->keys = map_key_scheme(&client->map, collection.id);
     scan->replicas = collection.replicas;
-    return 0;
+    return collection.objects && scan->part.label.refuses_objects ? KHO_EOBJECTS : 0;
 }
 
 /* --- Pages of PLAN and STREAM ----------------------------------------------------------------- */

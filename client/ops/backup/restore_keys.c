@@ -318,7 +318,7 @@ static int write_object(struct restore_keys *keys, struct restored_key *key,
     head->info.time_ms = wall_clock_ms();
     rc = rc != 0 ? rc : head_commit(&keys->store, name_of(key), head, &options);
     key->committed = rc == 0;
-    if (rc == -ESTALE || rc == OBJECT_ENOUPLOAD)
+    if (rc == -ESTALE || rc == KHO_ENOUPLOAD)
         key->action = KEY_CHANGED;
     return key->action == KEY_CHANGED ? 0 : fail(key, rc, error);
 }

@@ -6,7 +6,7 @@
 #include <stdio.h>
 #include <string.h>
 
-#include "client/object/store.h"
+#include <kho/error.h>
 
 const char *ops_strerror(int status)
 {
@@ -16,7 +16,7 @@ const char *ops_strerror(int status)
     if (status == -EMEDIUMTYPE)
         return "objects cannot replace records, and records cannot replace objects; drop or "
                "rename the collection that has the name";
-    return object_strerror(status);
+    return kho_strerror(status);
 }
 
 const char *status_code_name(int status)
@@ -39,8 +39,7 @@ const char *status_code_name(int status)
     default:
         break;
     }
-    const char *name =
-        status <= OBJECT_ENAME ? object_strerror_name(status) : kho_error_name(status);
+    const char *name = kho_error_name(status);
     if (name == NULL)
         name = strerrorname_np(-status);
     return name != NULL ? name : "EFAILED";

@@ -64,10 +64,10 @@ enum s3_error call_error(int status, const char **ret_message)
         {KHO_EINDOUBT, S3_INTERNAL_ERROR, "The write may or may not have taken effect."},
         {KHO_EVALUESIZE, S3_ENTITY_TOO_LARGE, "A record has at most 16 MiB."},
         {KHO_EKEYSIZE, S3_KEY_TOO_LONG, "A key has at most 980 bytes, or 1,024 for a record."},
-        {OBJECT_ETOOLARGE, S3_ENTITY_TOO_LARGE, "An object has at most 64 GiB."},
-        {OBJECT_ENAME, S3_INVALID_ARGUMENT,
+        {KHO_EOBJECTSIZE, S3_ENTITY_TOO_LARGE, "An object has at most 64 GiB."},
+        {KHO_EOBJECTNAME, S3_INVALID_ARGUMENT,
          "A key must be UTF-8, and that of an object must not contain the byte 0."},
-        {OBJECT_ENOUPLOAD, S3_NO_SUCH_UPLOAD, NULL},
+        {KHO_ENOUPLOAD, S3_NO_SUCH_UPLOAD, NULL},
     };
     KHO_ASSERT(status < 0);
     enum s3_error error =
@@ -80,7 +80,7 @@ enum s3_error call_error(int status, const char **ret_message)
         }
     }
     if (error == S3_OK) {
-        *ret_message = object_strerror(status);
+        *ret_message = kho_strerror(status);
         return error_of_class(status);
     }
     if (*ret_message == NULL)
@@ -172,7 +172,7 @@ int bucket_check_key(const struct bucket *bucket, struct object_name key)
     /* The byte 0 is the default separator, so it would put a name into another object's group. */
     if (key.len == 0 || !xml_is_utf8(key.bytes, key.len) ||
         (bucket->info.objects && memchr(key.bytes, 0, key.len) != NULL))
-        return OBJECT_ENAME;
+        return KHO_EOBJECTNAME;
     return 0;
 }
 

@@ -113,7 +113,7 @@ static bool on_next(struct s3_request *request, const void **ret_bytes, size_t *
     int len = call->fetched_len > 0 ? (int)call->fetched_len : transfer_read(call, &call->fetched);
     if (len < 0)
         logger_write(LEVEL_WARNING, "a download from bucket %s was cut short: %s",
-                     call->bucket.name, object_strerror(len));
+                     call->bucket.name, kho_strerror(len));
     call->fetched_len = 0;
     *ret_bytes = call->fetched;
     *ret_len = (size_t)len;

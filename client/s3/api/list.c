@@ -1,7 +1,7 @@
 /* list.c: the three listings of S3. They differ only in the names of parameters and elements.
  *
  * A listing parses its parameters, selects a page from the bucket's key table, and writes it as
- * XML. In between, it reads the heads of objects, and audits the other entries. A page continues
+ * XML. In between, it looks up the heads of objects, and audits the other entries. A page continues
  * after a key or a common prefix, so any gateway can serve the next one.
  *
  * If the table cannot catch up or a head cannot be read, the listing fails. It is never stale. */
@@ -125,7 +125,8 @@ static bool page_visit(const struct key_row *row, void *arg)
     struct listing *listing = arg;
     struct object_name name = {row->key, row->key_len}, prefix = listing->prefix,
                        delimiter = listing->delimiter;
-    if (name.len < prefix.len || memcmp(name.bytes, prefix.bytes, prefix.len) != 0)
+    if (row->key[0] == KEY_TABLE_UPLOAD || name.len < prefix.len ||
+        memcmp(name.bytes, prefix.bytes, prefix.len) != 0)
         return false;
     const uint8_t *found = delimiter.len == 0 ? NULL
                                               : memmem(row->key + prefix.len, name.len - prefix.len,
@@ -161,25 +162,26 @@ static int page_select(struct listing *listing, struct key_slot *slot)
 }
 
 /* Replaces the properties of a head's record by those of its object. A record that is no valid head
- * keeps its own, so that a tool can find and delete it. Returns 0 or the error of the get. */
+ * keeps its own, so that a tool can find and delete it. Returns 0 or the error of the look-up. */
 static int entry_read_head(struct entry *entry, const struct kho_result *record)
 {
     struct object_head head;
     if (record->status == KHO_ENOTFOUND)
         entry->kind = ENTRY_DELETED;
-    if (record->status == 0 && object_head_decode(record->value, record->value_len, &head) == 0)
+    if (record->status == 0 && object_summary_decode(record->value, record->value_len, &head) == 0)
         entry->info = head.info;
     return record->status == KHO_ENOTFOUND || record->status == KHO_EVALUESIZE ? 0 : record->status;
 }
 
-/* Reads a head that has become longer than the key table says. Returns 0 or the error of the get.
+/* Reads a head that has become longer than the key table says. Returns 0 or the error of the
+ * look-up.
  */
 static int entry_read_grown(struct entry *entry, struct kho_blocking *client, const char *bucket)
 {
     const struct kho_item item = {
         .key = entry->key.bytes, .key_len = entry->key.len, .value_len = OBJECT_HEAD_MAX};
     struct kho_completion head = {0};
-    int error = kho_blocking_batch(client, KHO_OP_GET, bucket, &item, 1, 0, &head);
+    int error = kho_blocking_batch(client, KHO_OP_STAT, bucket, &item, 1, 0, &head);
     if (head.count == 1)
         error = entry_read_head(entry, head.records);
     kho_completions_release(&head, 1);
@@ -204,7 +206,7 @@ static int page_read_heads(struct listing *listing, struct kho_blocking *client,
         }
         struct kho_completion heads = {0};
         if (count > 0)
-            (void)kho_blocking_batch(client, KHO_OP_GET, bucket, items, count, 0, &heads);
+            (void)kho_blocking_batch(client, KHO_OP_STAT, bucket, items, count, 0, &heads);
         KHO_ASSERT(heads.count <= count);
         error = heads.status < 0 ? heads.status : 0;
         for (size_t i = 0; i < heads.count && error == 0; i++)
@@ -216,26 +218,30 @@ static int page_read_heads(struct listing *listing, struct kho_blocking *client,
     return error;
 }
 
-/* All callers share the key table, so the nodes do not see who lists what. This looks up the
- * entries that no get has read, to give each an audit entry with the caller as its actor. Returns
- * 0, or an error if one may be missing. */
-static int page_audit(struct listing *listing, struct kho_blocking *client,
-                      const struct kho_collection_info *bucket)
+int list_audit(struct call *call, const struct kho_item *keys, size_t count)
 {
-    struct kho_item *items = s3_allocate(listing->request, listing->count * sizeof *items);
-    struct kho_completion stats = {0};
-    size_t count = 0;
-    for (const struct entry *e = listing->entries; e < listing->entries + listing->count; e++)
-        if (!bucket->objects || e->kind == ENTRY_PREFIX)
-            items[count++] = (struct kho_item){.key = e->key.bytes, .key_len = e->row_len};
-    if (count > 0)
-        (void)kho_blocking_batch(client, KHO_OP_STAT, bucket->name, items, count, 0, &stats);
+    const struct kho_request request = {.operation = KHO_OP_STAT, .items = keys, .count = count};
+    struct kho_completion stats;
+    if (count == 0 || call->bucket.info.unaudited || target_certs(call->api->target) == NULL)
+        return 0;
+    (void)object_call(&call->bucket.store, request, &stats);
     int error = stats.status < 0 ? stats.status : 0;
     for (size_t i = 0; i < stats.count && error == 0; i++)
         if (stats.records[i].status != KHO_ENOTFOUND && stats.records[i].status != KHO_EDAMAGED)
             error = stats.records[i].status;
     kho_completions_release(&stats, 1);
     return error;
+}
+
+/* Audits the entries that page_read_heads() has not looked up. */
+static int page_audit(struct listing *listing, struct call *call)
+{
+    struct kho_item *items = s3_allocate(listing->request, listing->count * sizeof *items);
+    size_t count = 0;
+    for (const struct entry *e = listing->entries; e < listing->entries + listing->count; e++)
+        if (!call->bucket.info.objects || e->kind == ENTRY_PREFIX)
+            items[count++] = (struct kho_item){.key = e->key.bytes, .key_len = e->row_len};
+    return list_audit(call, items, count);
 }
 
 /* --- The response ----------------------------------------------------------------------------- */
@@ -321,7 +327,7 @@ static void write_page(const struct listing *listing, const char *bucket, struct
     }
 }
 
-static bool fail(struct s3_request *request, int error)
+bool list_fail(struct s3_request *request, int error)
 {
     if (error == KHO_EDENIED)
         return s3_fail_with(request, S3_ACCESS_DENIED,
@@ -343,7 +349,7 @@ static bool page_collect(struct listing *listing, struct key_tables *tables,
     struct key_slot *slot;
     int error = key_tables_acquire(tables, bucket, &slot);
     if (error != 0)
-        return fail(listing->request, error);
+        return list_fail(listing->request, error);
     size_t keys_max = (size_t)listing->entries_max * KHO_KEY_MAX;
     bool reserved =
         s3_reserve(listing->request, keys_max + listing->entries_max * sizeof(struct entry));
@@ -352,7 +358,7 @@ static bool page_collect(struct listing *listing, struct key_tables *tables,
         s3_unreserve(listing->request, keys_max - listing->key_bytes);
     }
     key_slot_release(slot);
-    return error != 0 ? fail(listing->request, error) : reserved;
+    return error != 0 ? list_fail(listing->request, error) : reserved;
 }
 
 bool list_keys(struct call *call)
@@ -374,10 +380,10 @@ bool list_keys(struct call *call)
     if (!s3_reserve(request, bytes))
         return false;
     int error = bucket->objects ? page_read_heads(&listing, call->api->client, bucket->name) : 0;
-    if (error == 0 && !bucket->unaudited && target_certs(call->api->target) != NULL)
-        error = page_audit(&listing, call->api->client, bucket);
+    if (error == 0)
+        error = page_audit(&listing, call);
     if (error != 0)
-        return fail(request, error);
+        return list_fail(request, error);
     write_page(&listing, bucket->name, &xml);
     s3_unreserve(request, bytes);
     return s3_respond_xml(request, &xml);

@@ -28,7 +28,7 @@ int multipart_open(struct call *call)
 {
     struct kho_id id;
     if (!id_parse(call, &id))
-        return OBJECT_ENOUPLOAD;
+        return KHO_ENOUPLOAD;
     return object_upload_open(&call->bucket.store, call->name, &id, &call->upload);
 }
 
@@ -328,7 +328,7 @@ bool multipart_complete(struct call *call)
         status = object_upload_complete(&call->upload, list.parts, list.count, &whole.checksum,
                                         &condition, &info);
     }
-    if (status == OBJECT_ENOUPLOAD)
+    if (status == KHO_ENOUPLOAD)
         status = object_upload_completed(&call->bucket.store, call->name, &id, &info);
     if (!call_check(call, status) || !result_check(call->request, &list, &info))
         return false;

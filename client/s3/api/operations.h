@@ -39,6 +39,12 @@ bool setting_delete(struct call *call);
  * Each key in the range, present or absent, is as a get would have found it at some moment of the
  * request. A listing is not a snapshot. */
 bool list_keys(struct call *call);
+/* All callers share a key table, so the nodes do not see who lists what. This looks up the keys, to
+ * give each an audit entry with the caller as its actor. Returns 0, or an error if one may be
+ * missing. */
+int list_audit(struct call *call, const struct kho_item *keys, size_t count);
+/* Fails a listing with an error of a key table or of a look-up, and returns false. */
+bool list_fail(struct s3_request *request, int error);
 
 /* --- get.c ------------------------------------------------------------------------------------ */
 

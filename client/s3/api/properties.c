@@ -6,18 +6,6 @@
 
 /* --- Metadata --------------------------------------------------------------------------------- */
 
-#define USER_PREFIX "x-amz-meta-"
-
-/* The headers that an object stores besides those with USER_PREFIX. */
-static const char *const STANDARD_HEADERS[] = {"cache-control",    "content-disposition",
-                                               "content-encoding", "content-language",
-                                               "content-type",     "expires"};
-
-static bool is_user_header(const char *name)
-{
-    return strncmp(name, USER_PREFIX, strlen(USER_PREFIX)) == 0;
-}
-
 /* Returns a list of encodings without aws-chunked, which only describes this request's body. */
 static const char *encodings_to_store(struct s3_request *request, const char *list)
 {
@@ -39,8 +27,8 @@ bool metadata_from_headers(struct call *call, struct object_metadata *ret_metada
     char bytes[OBJECT_METADATA_MAX];
     size_t len = 0;
     int status = 0;
-    for (size_t i = 0; i < KHO_COUNT_OF(STANDARD_HEADERS) && status == 0; i++) {
-        const char *name = STANDARD_HEADERS[i], *value = s3_header(request, name);
+    for (size_t i = 0; i < KHO_COUNT_OF(OBJECT_HEADERS) && status == 0; i++) {
+        const char *name = OBJECT_HEADERS[i], *value = s3_header(request, name);
         if (value != NULL && strcmp(name, "content-encoding") == 0)
             value = encodings_to_store(request, value);
         if (value != NULL && value[0] != '\0')
@@ -48,7 +36,7 @@ bool metadata_from_headers(struct call *call, struct object_metadata *ret_metada
     }
     for (size_t i = 0; i < request->header_count && status == 0; i++) {
         const struct s3_field *header = &request->headers[i];
-        if (is_user_header(header->name))
+        if (object_header_is_users(header->name))
             status = object_metadata_add(bytes, &len, header->name, header->value);
     }
     if (status == -E2BIG)
@@ -63,7 +51,7 @@ bool metadata_drop(struct call *call, struct object_metadata metadata)
 {
     const char *name, *value;
     while (!call->api->drops_metadata && object_metadata_next(&metadata, &name, &value))
-        if (is_user_header(name) ||
+        if (object_header_is_users(name) ||
             (strcmp(name, "content-encoding") == 0 && strcasecmp(value, "identity") != 0))
             return s3_fail_with(
                 call->request, S3_INVALID_REQUEST,
@@ -85,16 +73,16 @@ static const char *metadata_find(struct object_metadata metadata, const char *wa
 void metadata_add_headers(struct call *call, struct object_metadata metadata)
 {
     const char *name, *value;
-    for (size_t i = 0; i < KHO_COUNT_OF(STANDARD_HEADERS); i++) {
+    for (size_t i = 0; i < KHO_COUNT_OF(OBJECT_HEADERS); i++) {
         char override[40];
-        name = STANDARD_HEADERS[i];
+        name = OBJECT_HEADERS[i];
         snprintf(override, sizeof override, "response-%s", name);
         if ((value = call_parameter(call, override)) != NULL ||
             (value = metadata_find(metadata, name)) != NULL)
             s3_add_header(call->request, name, "%s", value);
     }
     while (object_metadata_next(&metadata, &name, &value))
-        if (is_user_header(name))
+        if (object_header_is_users(name))
             s3_add_header(call->request, name, "%s", value);
 }
 

@@ -69,7 +69,7 @@ static bool commit(struct call *call, const void *bytes, size_t len, const uint8
                      ? object_writer_commit(call->writer, md5, &stored, ret_info)
                      : record_write(&call->bucket, KHO_OP_PUT, item, &call->condition, ret_info);
     transfer_end_turn(call);
-    if (status == OBJECT_ENOUPLOAD && !is_part(call))
+    if (status == KHO_ENOUPLOAD && !is_part(call))
         status = CALL_STATUS(S3_OPERATION_ABORTED);
     ret_info->checksum = stored;
     return call_check(call, status);

@@ -69,10 +69,12 @@ bool record_open(struct call *call, struct bucket *bucket, struct object_name ke
     if (!bucket->info.objects)
         return with_data ? record_get(call, bucket, key)
                          : call_check(call, record_read(bucket, key, 0, &call->source));
-    int status = object_get_within(&bucket->store, key, S3_UNCHARGED_BYTES, &call->source);
+    int status =
+        object_get_within(&bucket->store, key, with_data, S3_UNCHARGED_BYTES, &call->source);
     if (status == KHO_EVALUESIZE)
         return s3_reserve(call->request, OBJECT_HEAD_MAX) &&
-               call_check(call, object_get(&bucket->store, key, &call->source));
+               call_check(call, object_get_within(&bucket->store, key, with_data, OBJECT_HEAD_MAX,
+                                                  &call->source));
     return call_check(call, status) &&
            s3_reserve(call->request, object_head_encode(&call->source.head, NULL));
 }

@@ -32,7 +32,7 @@ enum {
 static const char SCHEMA[] =
     "PRAGMA page_size = 4096;"
     "CREATE TABLE keys (key BLOB PRIMARY KEY, length, time, hash) WITHOUT ROWID;"
-    "CREATE TABLE cursor_1 (bytes);";
+    "CREATE TABLE cursor_2 (bytes);";
 
 struct key_table {
     char *path; /* NULL if the file has no name */
@@ -154,7 +154,7 @@ static int configure(struct key_table *table, const char *schema, bool journal)
 static int cursor_load(struct key_table *table, struct kho_feed_cursor *ret_cursor)
 {
     sqlite3_stmt *select = NULL;
-    int error = prepare(table, "SELECT bytes FROM cursor_1", &select);
+    int error = prepare(table, "SELECT bytes FROM cursor_2", &select);
     int code = error == 0 ? sqlite3_step(select) : SQLITE_OK;
     *ret_cursor = (struct kho_feed_cursor){{0}};
     if (code == SQLITE_ROW && sqlite3_column_bytes(select, 0) == sizeof *ret_cursor)
@@ -202,7 +202,7 @@ int key_table_open(const char *name, struct key_table **ret_table,
     if (error == 0)
         error = prepare(table, "SELECT * FROM keys WHERE key >= ? ORDER BY key", &table->scan);
     if (error == 0)
-        error = prepare(table, "REPLACE INTO cursor_1 (rowid, bytes) VALUES (1, ?)",
+        error = prepare(table, "REPLACE INTO cursor_2 (rowid, bytes) VALUES (1, ?)",
                         &table->store_cursor);
     if (error != 0)
         key_table_close(table, true);

@@ -118,6 +118,22 @@ static int table_open(struct key_slot *slot)
     return error;
 }
 
+/* Stores a change of a record that is not a head, if it is the marker of a multipart upload. */
+static int upload_store(struct key_table *table, struct kho_result change)
+{
+    const uint8_t *end = memchr(change.key, KEY_TABLE_UPLOAD, change.key_len);
+    if (end == NULL || end == change.key)
+        return 0;
+    struct object_key_fields fields = object_key_parse(change.key, change.key_len, end[-1]);
+    if (fields.kind != OBJECT_KEY_MARKER || !object_id_is_multipart(&fields.upload))
+        return 0;
+    uint8_t key[KHO_KEY_MAX] = {KEY_TABLE_UPLOAD}; /* it has the length of the marker's key */
+    memcpy(key + 1, fields.name.bytes, fields.name.len);
+    memcpy(key + 2 + fields.name.len, fields.upload.bytes, sizeof fields.upload.bytes);
+    change.key = key;
+    return key_table_update(table, &change);
+}
+
 static int table_store(struct key_slot *slot, const struct kho_completion *page)
 {
     int error = 0;
@@ -129,6 +145,8 @@ static int table_store(struct key_slot *slot, const struct kho_completion *page)
             error = key_table_update(slot->table, change);
         else if (!slot->objects || object_key_is_head(change->key, change->key_len))
             slot->tables->not_utf8 += !change->deleted;
+        else
+            error = upload_store(slot->table, *change);
     }
     if (error == 0)
         error = key_table_commit(slot->table, page->feed_cursor);

@@ -8,6 +8,10 @@
 #include "client/ops/base/error.h"
 #include "client/s3/listing/key_table.h"
 
+/* The table of a bucket of objects also has a row for each unfinished multipart upload. Its key is
+ * this byte, the name, the byte 0 and the upload's id, so these rows follow all others. */
+enum { KEY_TABLE_UPLOAD = 0xFF };
+
 struct key_tables;
 struct key_slot; /* the place of one bucket's table */
 

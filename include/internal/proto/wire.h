@@ -20,7 +20,7 @@
  * HELLO from the client (64 bytes)
  *   off len field
  *     0   4 magic "khoH"
- *     4   2 protocol     7. A node refuses any other version with KHO_EVERSION
+ *     4   2 protocol     8. A node refuses any other version with KHO_EVERSION
  *     6   2 reserved
  *     8  16 cluster      zero if the client does not know it yet
  *    24   4 shard
@@ -33,7 +33,7 @@
  *
  * HELLO from the node (128 bytes)
  *     0   4 magic "khoH"
- *     4   2 protocol     7
+ *     4   2 protocol     8
  *     6   2 flags        KHO_HELLO_*
  *     8   4 status       0, or a code of error.h, after which the node closes the connection
  *    12   4 shard_count
@@ -174,8 +174,12 @@
  * fingerprint (key.h), which is all that listing and repair know.
  *   request   { collection 4, key_len 2, mode 2, partition 4, reserved 4, hash_low 8, hash_high 8,
  *             key } x count
- *   response  { index 4, status 4, watermark 8, purge_generation 8, state 1, reserved 3,
- *             record_len 4, record } x count, in any order, over one or more frames
+ *   response  { index 4, status 4, watermark 8, purge_generation 8, state 1, summary_len 3,
+ *             record_len 4, record, summary } x count, in any order, over one or more frames
+ *
+ * KHO_READ_SUMMARY is like KHO_READ_HEADER, but needs the right to read. If the record is the head
+ * of an object, the node verifies its content hash, and appends its summary (object_summary.h)
+ * uncompressed. In all other cases, summary_len is 0.
  *
  * A client that may read only headers gets them with a content hash of zero.
  *
@@ -188,7 +192,7 @@
  *
  * LIST returns index entries in (partition, fingerprint) order. partition_to is exclusive.
  *   request   { collection 4, partition_from 4, partition_to 4, fingerprint_low 1, mode 1,
- *             reserved 2, fingerprint_high 8, limit 4, reserved 4 }, count 1
+ *             brief 1, reserved 1, fingerprint_high 8, limit 4, reserved 4 }, count 1
  *   response  each frame has { next_partition 4, next_fingerprint_low 1, done 1, reserved 2,
  *             next_fingerprint_high 8 }, then { partition 4, writer 4, counter 8,
  *             fingerprint_high 8, fingerprint_low 1, state 1, reserved 2, record_len 4, record }
@@ -211,6 +215,9 @@
  * and the range is that key's partition. Only the entries of that group are returned, including
  * tombstones. Each has its record's header and key, without the value and with a content hash of
  * zero. An entry whose key cannot be read has record_len 0.
+ *
+ * `brief` is 0, or 1 in the following two modes. With KHO_LIST_RECORDS, it omits the records'
+ * values. With KHO_LIST_GROUP, it omits the entries that cannot be the heads of objects.
  *
  * CHANGES is one shard's part in a round of the feed (R9). The shard first raises
  * the fence of the collection, so that it refuses all ballots whose counter is at or below `fence`.
@@ -390,7 +397,7 @@
 #include <kho/limits.h>
 #include <kho/security.h>
 
-#define KHO_PROTOCOL               7u
+#define KHO_PROTOCOL               8u
 #define KHO_HELLO_MAGIC            0x486F686Bu /* "khoH" */
 #define KHO_HELLO_CLIENT_SIZE      64u
 #define KHO_HELLO_NODE_SIZE        128u
@@ -438,6 +445,7 @@
 #define KHO_READ_RECORD    0u
 #define KHO_READ_HEADER    1u
 #define KHO_READ_ATTESTED  2u
+#define KHO_READ_SUMMARY   3u
 #define KHO_LIST_RECORDS   1u
 #define KHO_LIST_FROM_DISK 2u
 #define KHO_LIST_GROUP     3u
@@ -684,7 +692,7 @@ struct wire_read_response {
     uint64_t watermark;
     uint64_t purge_generation;
     uint8_t state;
-    uint32_t record_len;
+    uint32_t record_len, summary_len;
 };
 struct wire_list_request {
     uint32_t collection;
@@ -693,6 +701,7 @@ struct wire_list_request {
     struct key_fingerprint fingerprint;
     uint8_t mode;
     uint32_t limit;
+    bool brief;
 };
 struct wire_list_header {
     uint32_t next_partition;

@@ -349,7 +349,7 @@ static inline int wire_read_request_decode(const uint8_t *from, size_t len,
         .hash = {.low = kho_load64(from + 16), .high = kho_load64(from + 24)},
         .key = from + WIRE_READ_REQUEST,
     };
-    if (e.key_len > KHO_KEY_MAX || e.mode > KHO_READ_ATTESTED || kho_load32(from + 12) != 0 ||
+    if (e.key_len > KHO_KEY_MAX || e.mode > KHO_READ_SUMMARY || kho_load32(from + 12) != 0 ||
         len - WIRE_READ_REQUEST < e.key_len)
         return KHO_EMALFORMED;
     *ret = e;
@@ -361,7 +361,7 @@ static inline void wire_read_response_encode(const struct wire_read_response *e,
     kho_store32(to + 4, (uint32_t)e->status);
     kho_store64(to + 8, e->watermark);
     kho_store64(to + 16, e->purge_generation);
-    kho_store32(to + 24, e->state);
+    kho_store32(to + 24, e->state | e->summary_len << 8);
     kho_store32(to + 28, e->record_len);
 }
 static inline void wire_read_response_decode(const uint8_t *from, struct wire_read_response *ret)
@@ -371,6 +371,7 @@ static inline void wire_read_response_decode(const uint8_t *from, struct wire_re
     ret->watermark = kho_load64(from + 8);
     ret->purge_generation = kho_load64(from + 16);
     ret->state = from[24];
+    ret->summary_len = kho_load32(from + 24) >> 8;
     ret->record_len = kho_load32(from + 28);
 }
 static inline void wire_list_request_encode(const struct wire_list_request *e, uint8_t *to)
@@ -381,6 +382,7 @@ static inline void wire_list_request_encode(const struct wire_list_request *e, u
     kho_store32(to + 8, e->partition_to);
     to[12] = e->fingerprint.low;
     to[13] = e->mode;
+    to[14] = e->brief;
     kho_store64(to + 16, e->fingerprint.high);
     kho_store32(to + 24, e->limit);
 }
@@ -391,6 +393,7 @@ static inline void wire_list_request_decode(const uint8_t *from, struct wire_lis
     ret->partition_to = kho_load32(from + 8);
     ret->fingerprint.low = from[12];
     ret->mode = from[13];
+    ret->brief = from[14] != 0;
     ret->fingerprint.high = kho_load64(from + 16);
     ret->limit = kho_load32(from + 24);
 }

@@ -23,8 +23,8 @@ enum frame_result handle_list(struct conn *conn, const struct wire_header *heade
 {
     struct wire_list_request query;
     struct access_policy policy = {0};
-    if (len < WIRE_LIST_REQUEST || body[13] > KHO_LIST_FROM_DISK || kho_load16(body + 14) != 0 ||
-        kho_load32(body + 28) != 0)
+    if (len < WIRE_LIST_REQUEST || body[13] > KHO_LIST_FROM_DISK ||
+        kho_load16(body + 14) > (body[13] == KHO_LIST_RECORDS) || kho_load32(body + 28) != 0)
         return FRAME_MALFORMED;
     wire_list_request_decode(body, &query);
     uint32_t modes_len = len - WIRE_LIST_REQUEST;
@@ -58,7 +58,8 @@ enum frame_result handle_list(struct conn *conn, const struct wire_header *heade
         server->disk_listing_ns = server->shared.now.mono_ns;
     request->query = query;
     request->replicas = policy.replicas;
-    request->query.limit = account_page_entries(&conn->shared->accounts, conn->account, query.limit);
+    request->query.limit =
+        account_page_entries(&conn->shared->accounts, conn->account, query.limit);
     coroutine_begin(request);
     return FRAME_DONE;
 }
@@ -111,7 +112,9 @@ static void list_write(struct request *request, const struct wire_list_entry *en
     if (to == NULL)
         return;
     wire_list_entry_encode(entry, to);
-    if (record != NULL)
+    if (record != NULL && request->query.brief)
+        record_encode_header(record, to + WIRE_LIST_ENTRY);
+    else if (record != NULL)
         record_encode(record, to + WIRE_LIST_ENTRY);
     conn_frame_added(request->conn, bytes, 1);
     request->tally.entries++;
@@ -124,8 +127,8 @@ static void list_write(struct request *request, const struct wire_list_entry *en
 
 /* Updates `entry` from a completed read, and sets *ret_record to the record to send, or to NULL.
  * Returns false if the record no longer exists. */
-static bool list_apply_read_result(const struct store_read *read, struct wire_list_entry *entry,
-                                   const struct record **ret_record)
+static bool list_apply_read_result(const struct request *request, const struct store_read *read,
+                                   struct wire_list_entry *entry, const struct record **ret_record)
 {
     *ret_record = NULL;
     entry->record_len = 0;
@@ -145,7 +148,8 @@ static bool list_apply_read_result(const struct store_read *read, struct wire_li
         entry->state = read->state;
         if (record_prefix_size(record) + record->raw_len > KHO_LIST_RECORD_MAX)
             return true;
-        entry->record_len = (uint32_t)record_size(record);
+        entry->record_len =
+            (uint32_t)(request->query.brief ? record_prefix_size(record) : record_size(record));
         *ret_record = record;
     }
     return true;
@@ -158,7 +162,7 @@ static void list_deliver(struct read_slot *slot)
     struct wire_list_entry entry = slot->entry;
     const struct record *record = NULL;
     entry.record_len = 0;
-    if (!slot->read_started || list_apply_read_result(&slot->read, &entry, &record))
+    if (!slot->read_started || list_apply_read_result(slot->request, &slot->read, &entry, &record))
         list_write(slot->request, &entry, record);
     slot_end(slot);
 }
@@ -255,7 +259,8 @@ static bool list_page_full(const struct request *request)
     const struct conn *conn = request->conn;
     return request->query.partition_from >= request->query.partition_to ||
            request->page_entries >= request->query.limit ||
-           request->page_bytes >= account_page_tokens(&conn->shared->accounts, &conn->account->bytes, SERVER_LIST_BYTES_MAX);
+           request->page_bytes >= account_page_tokens(&conn->shared->accounts,
+                                                      &conn->account->bytes, SERVER_LIST_BYTES_MAX);
 }
 
 /* Appends one entry, whose record was found in the cache, to the response. Returns false if the
@@ -266,7 +271,7 @@ static bool list_group_write(struct request *request, const struct store_read *r
     struct conn *conn = request->conn;
     struct wire_list_entry entry = *listed;
     const struct record *record;
-    bool exists = list_apply_read_result(read, &entry, &record);
+    bool exists = list_apply_read_result(request, read, &entry, &record);
     uint32_t bytes = WIRE_LIST_ENTRY + entry.record_len;
     /* This check must not be stricter than the one in slot_begin(). Otherwise entries would be
      * refused here and then read one at a time, and each would waste a whole batch of cache

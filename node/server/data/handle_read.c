@@ -24,6 +24,7 @@
 #include "node/rpc/auditing.h"
 #include "node/rpc/request.h"
 #include "node/server/data/attested.h"
+#include "node/server/object/summary.h"
 
 #include <errno.h>
 
@@ -43,6 +44,12 @@ static enum access_kind read_kind(uint32_t key_len, uint32_t mode)
     return mode == KHO_READ_HEADER ? ACCESS_HEADER : ACCESS_READ;
 }
 
+/* Returns true if a read in this mode returns the value. Only then is it logged as a read. */
+static bool read_has_value(uint32_t mode)
+{
+    return mode != KHO_READ_HEADER && mode != KHO_READ_SUMMARY;
+}
+
 /* Writes a key to the audit log if its collection is audited. Call read_locate() first. */
 static void read_audit(struct conn *conn, struct access_policy *policy, uint32_t index,
                        const struct wire_read_request *query, enum audit_outcome outcome)
@@ -60,8 +67,7 @@ static void read_audit(struct conn *conn, struct access_policy *policy, uint32_t
                         ? AUDIT_ENTRY_NO_KEY
                         : auditing_name_object(policy, query->key, query->key_len, &key);
     auditing_key(conn, policy, index,
-                 query->mode == KHO_READ_HEADER ? AUDIT_ACTION_STAT : AUDIT_ACTION_READ, flags,
-                 key);
+                 read_has_value(query->mode) ? AUDIT_ACTION_READ : AUDIT_ACTION_STAT, flags, key);
 }
 
 /* Counts one entry as complete. After the last one, it ends the request and returns true. */
@@ -101,7 +107,7 @@ static void read_emit_entry(struct request *request, const struct wire_read_resp
     bool attested = (request->flags & KHO_FRAME_ATTESTED) != 0;
     uint32_t offset =
         read_entry_size(attested && record != NULL ? KHO_READ_ATTESTED : KHO_READ_RECORD);
-    uint32_t bytes = offset + response->record_len;
+    uint32_t bytes = offset + response->record_len + response->summary_len;
     if (response->status != 0)
         metrics_note_error(&request->tally, response->status);
     uint8_t *to = conn_frame_reserve(conn, request, WIRE_READ, request->id, 0, bytes);
@@ -113,6 +119,8 @@ static void read_emit_entry(struct request *request, const struct wire_read_resp
         size_t value = response->record_len - header;
         if (value > 0)
             memcpy(to + offset + header, record->value, value);
+        else if (response->summary_len > 0)
+            summary_write(server_of(conn), record, response->summary_len, to + offset + header);
         /* Without the right to read, the content hash is hidden: it could confirm a guess. */
         else if (!access_permits(conn, record->collection, ACCESS_READ) &&
                  !KHO_MUTATION(erase_sees_hash))
@@ -139,7 +147,7 @@ static bool read_has_record(const struct store_read *read)
 
 static bool read_is_large(const struct store_read *read, uint32_t mode)
 {
-    return read_has_record(read) && mode != KHO_READ_HEADER &&
+    return read_has_record(read) && read_has_value(mode) &&
            KHO_FRAME_HEADER + read_entry_size(mode) + record_size(&read->record) > KHO_FRAME_MAX;
 }
 
@@ -148,10 +156,14 @@ static void read_make_response(const struct server *server, const struct store_r
 {
     struct wire_read_response response = {
         .index = index, .status = read->status, .state = read->state};
-    if (read_has_record(read)) {
-        const struct record *record = &read->record;
-        bool header_only = mode == KHO_READ_HEADER;
-        size_t bytes = header_only ? record_prefix_size(record) : record_size(record);
+    const struct record *record = &read->record;
+    int summary =
+        mode == KHO_READ_SUMMARY && read_has_record(read) ? summary_measure(server, record) : 0;
+    if (summary < 0) {
+        response.status = summary;
+    } else if (read_has_record(read)) {
+        size_t bytes = read_has_value(mode) ? record_size(record) : record_prefix_size(record);
+        response.summary_len = (uint32_t)summary;
         response.record_len = (uint32_t)bytes;
     }
     store_watermark(server->store, read->partition, &response.watermark,
@@ -208,7 +220,7 @@ static bool read_deliver(struct read_slot *slot)
         struct wire_read_response response;
         const struct store_read *read = &slot->read;
         read_make_response(server_of(conn), read, slot->index, slot->mode, &response);
-        read_emit_entry(request, &response, read_has_record(read) ? &read->record : NULL);
+        read_emit_entry(request, &response, response.record_len > 0 ? &read->record : NULL);
     } else if (open) {
         struct wire_read_request query = {.partition = slot->read.partition};
         read_emit_refusal(request, slot->index, &query, KHO_EDENIED);
@@ -353,15 +365,16 @@ static struct read_slot *read_issue(struct request *request, const struct wire_r
     struct conn *conn = request->conn;
     uint32_t size = read->record_len > 0 ? store_record_size_max(read->record_len) : 0;
     size += size > 0 && query->mode == KHO_READ_ATTESTED ? ATTESTATION_SIZE : 0;
-    bool large = size > READ_DATA_MAX && query->mode != KHO_READ_HEADER;
+    bool large = size > READ_DATA_MAX && read_has_value(query->mode);
     bool large_busy = conn->large_slot != NULL || !queue_empty(&conn->large_send_queue);
     if (large && (large_busy || request->reads_in_flight > 0)) {
         *ret_why = COROUTINE_BLOCKED;
         return NULL;
     }
-    uint32_t expected_bytes = query->mode == KHO_READ_HEADER ? KHO_RECORD_PREFIX_MAX
-                              : large                        ? KHO_FRAME_MAX
-                                                             : size;
+    uint32_t expected_bytes = !read_has_value(query->mode) ? KHO_RECORD_PREFIX_MAX
+                              : large                      ? KHO_FRAME_MAX
+                                                           : size;
+    expected_bytes += query->mode == KHO_READ_SUMMARY ? summary_len_max(size) : 0;
     struct read_slot *slot = slot_begin(request, size, expected_bytes, ret_why);
     if (slot == NULL)
         return NULL;
@@ -475,13 +488,14 @@ static uint32_t read_group_respond(struct request *request, struct access_policy
         read_make_response(server, read, group->index[i], group->queries[i].mode, &response);
         if (read_is_large(read, group->queries[i].mode) ||
             !read_may_write(server, conn,
-                            read_entry_size(group->queries[i].mode) + response.record_len)) {
+                            read_entry_size(group->queries[i].mode) + response.record_len +
+                                response.summary_len)) {
             deferred_mask |= 1u << i;
         } else {
             if (request->audited)
                 read_audit(conn, policy, group->index[i], &group->queries[i],
                            auditing_outcome(read->status, read->state));
-            read_emit_entry(request, &response, read_has_record(read) ? &read->record : NULL);
+            read_emit_entry(request, &response, response.record_len > 0 ? &read->record : NULL);
         }
         store_read_end(server->store, read);
     }

@@ -15,6 +15,9 @@
 
 #include <errno.h>
 
+/* A brief listing does not read a record if its index entry has a greater length than this. */
+enum { HEAD_RECORD_MAX = 256 << 10 };
+
 /* Restricts the query to the group's partition and fingerprints, and returns the group's highest
  * fingerprint.high. If the cursor is already past the group, the query becomes empty. */
 static uint64_t restrict_range(struct wire_list_request *query, const struct key_scheme *keys,
@@ -38,7 +41,7 @@ enum frame_result handle_group(struct conn *conn, const struct wire_header *head
     struct access_policy policy = {0};
     const uint8_t *group = body + WIRE_LIST_REQUEST;
     uint32_t group_len = len - WIRE_LIST_REQUEST;
-    if (group_len > KHO_KEY_MAX || kho_load16(body + 14) != 0 || kho_load32(body + 28) != 0)
+    if (group_len > KHO_KEY_MAX || kho_load16(body + 14) > 1 || kho_load32(body + 28) != 0)
         return FRAME_MALFORMED;
     struct request *request = request_begin(conn, header);
     if (request == NULL)
@@ -103,6 +106,8 @@ static bool in_group(const struct request *request, const struct record *record)
     const struct map *map = store_map(request->conn->shared->store);
     uint16_t separator = map_key_scheme(map, request->query.collection).separator;
     size_t len = key_placement_len(separator, record->key, record->key_len);
+    if (request->query.brief && object_key_name_len(record->key, record->key_len) < record->key_len)
+        return false;
     return (len == request->body_len && memcmp(record->key, request->body, len) == 0) ||
            KHO_MUTATION(group_lists_others);
 }
@@ -233,7 +238,8 @@ enum coroutine_result handle_group_run(struct request *request)
         request->done = !group_next(request, &entry);
         if (request->done)
             break;
-        if (!group_read(request, &entry, &why))
+        bool is_chunk = request->query.brief && entry.record_len > HEAD_RECORD_MAX;
+        if (!is_chunk && !group_read(request, &entry, &why))
             return why;
         cursor_after(&request->query, &entry);
     }

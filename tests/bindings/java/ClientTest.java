@@ -39,6 +39,9 @@ import kho.InDoubtWrite;
 import kho.Item;
 import kho.KhoException;
 import kho.Listing;
+import kho.ObjectInfo;
+import kho.ObjectOptions;
+import kho.ObjectWriter;
 import kho.Page;
 import kho.Result;
 import kho.Scan;
@@ -81,6 +84,7 @@ final class ClientTest {
         run("an update can end in doubt", ClientTest::updateInDoubt);
         run("a feed continues after an interrupt", ClientTest::feed);
         run("a feed scans only in disk order", ClientTest::feedInDiskOrder);
+        run("objects are streamed, and only a commit exposes one", ClientTest::objects);
         run("a full client makes its callers wait", ClientTest::backpressure);
         run("a callback may block and close", ClientTest::callbacks);
         run("closing races with calls", ClientTest::closeWhileCalling);
@@ -93,8 +97,8 @@ final class ClientTest {
 
     private static void layout() throws Exception {
         Map<String, String> members =
-                Map.of("counter", "version.counter", "writer", "version.writer", "array", "records");
-        StringBuilder source = new StringBuilder("#include <kho/queue.h>\n");
+                Map.of("counter", "version.counter", "writer", "version.writer", "array", "records", "length", "size");
+        StringBuilder source = new StringBuilder("#include <kho/object.h>\n");
         for (Class<?> type : Class.forName("kho.Libkho").getDeclaredClasses()) {
             String struct = "struct kho" + type.getSimpleName().substring(1)
                     .replaceAll("[A-Z]", "_$0").toLowerCase(Locale.ROOT);
@@ -118,6 +122,48 @@ final class ClientTest {
         check(source.indexOf("kho_item, expires_s") > 0, "the offsets were found");
         String include = System.getProperty("kho.include");
         shell("cc -fsyntax-only -I'" + include + "' -xc - <<END\n" + source + "END");
+    }
+
+    private static ObjectWriter begin(Client writing, byte[] data, ObjectOptions options) throws Exception {
+        ObjectWriter writer = writing.createObject(COLLECTION + ".objects", "1/a", options);
+        writer.write(data[0]);
+        writer.write(data, 1, data.length - 1);
+        return writer;
+    }
+
+    private static void objects() throws Exception {
+        String scans = COLLECTION + ".objects";
+        byte[] data = bytes("\u00e9123456789".repeat(250_000));
+        Map<String, String> metadata = Map.of("content-type", "image/png", "case", "17");
+        Instant expires = Instant.ofEpochSecond(4_000_000_000L);
+        ObjectOptions plain = ObjectOptions.DEFAULT, fresh = plain.ifAbsent().withMetadata(metadata).expiringAt(expires);
+        client.createCollection(scans, CollectionSettings.DEFAULT.withObjects().withSeparator('/').withExpiry(true));
+        check(client.collections().get(scans).hasObjects(), "the collection reports its objects");
+
+        thrown(java.io.IOException.class, begin(client, data, plain)::close);
+        Client other = open(Map.of());
+        ObjectWriter orphan = begin(other, data, plain), interrupted = begin(client, data, plain);
+        other.close();
+        fails("ECLOSED", orphan::commit);
+        Thread.currentThread().interrupt();
+        fails("ECANCELED", interrupted::commit);
+        check(Thread.interrupted() && client.statObject(scans, "1/a").isEmpty(), "nothing is exposed");
+
+        ObjectInfo info = begin(client.withActor("Lan"), data, fresh).commit();
+        check(info.size() == data.length && info.metadata().equals(metadata) && info.expires().get().equals(expires),
+                "the commit describes the object");
+        thrown(kho.ChangedException.class, begin(client, VALUE, fresh)::commit);
+        try (var reader = client.openObject(scans, "1/a", 5, 2 << 20);
+                var all = client.listObjects(scans);
+                var group = client.listObjects(scans, "1")) {
+            check(reader.info().equals(info) && reader.skip(6) == 6 && reader.read() == 0xc3, "a byte is unsigned");
+            check(Arrays.equals(reader.readAllBytes(), Arrays.copyOfRange(data, 12, 5 + (2 << 20))), "the range");
+            check(all.toList().equals(List.of(info)) && group.toList().equals(List.of(info)), "the listings");
+        }
+        fails("EINVAL", () -> client.withActor("\n").statObject(scans, "1/a"));
+        fails("ECHANGED", () -> client.deleteObject(scans, "1/a", plain.ifEtag("other")));
+        client.deleteObject(scans, "1/a", plain.ifEtag(info.etag()));
+        fails("ENOTFOUND", () -> client.openObject(scans, "1/a"));
     }
 
     private static void wrongArguments() {

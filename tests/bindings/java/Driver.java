@@ -89,6 +89,7 @@ final class Driver {
         switch (w[0]) {
             case "open" -> open(w);
             case "close" -> opened.close();
+            case "copy_object" -> copyObject(text(w[1]), text(w[2]), text(w[3]));
             case "flush" -> client().flush();
             case "deadline" -> deadlineMs = Long.parseLong(w[1]);
             case "actor" -> actor = text(w[1]);
@@ -141,6 +142,16 @@ final class Driver {
             case "counters" -> client().counters().forEach((name, value) -> out.println(
                     "counter " + name + " " + Long.toUnsignedString(value)));
             default -> throw new IllegalStateException("unknown command '" + w[0] + "'");
+        }
+    }
+
+    private void copyObject(String collection, String source, String target) {
+        try (var reader = client().openObject(collection, source);
+                var writer = client().createObject(collection, target, kho.ObjectOptions.DEFAULT)) {
+            reader.transferTo(writer);
+            writer.commit();
+        } catch (java.io.IOException e) {
+            throw (KhoException) e.getCause();
         }
     }
 

@@ -175,7 +175,7 @@ class PackageTest(unittest.TestCase):
                 facts.append(f"sizeof({struct}) == {ffi.sizeof(struct)}")
                 facts += [f"offsetof({struct}, {member}) == {field.offset}"
                           for member, field in fields]
-        source = "#include <kho/queue.h>\n" + "".join(
+        source = "#include <kho/object.h>\n" + "".join(
             f'_Static_assert({fact}, "{fact}");\n' for fact in facts
         )
         include = Path(__file__).resolve().parents[3] / "include"

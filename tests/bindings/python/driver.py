@@ -5,6 +5,7 @@ import asyncio
 import contextlib
 import errno
 import inspect
+import shutil
 import signal
 import sys
 
@@ -95,6 +96,12 @@ class Driver:
     async def close(self):
         if self.client is not None:
             await settle(self.client.close())
+
+    async def copy_object(self, *fields):
+        collection, source, target = (decode(f).decode() for f in fields)
+        with (self.client.open_object(collection, source) as reader,
+              self.client.create_object(collection, target) as writer):
+            shutil.copyfileobj(reader, writer)
 
     async def flush(self):
         await self.call("flush")

@@ -580,7 +580,8 @@ static void fake_list(struct fake_cluster *cluster, struct fake_conn *conn,
         if ((request.mode == KHO_LIST_RECORDS || request.mode == KHO_LIST_FROM_DISK) &&
             entry->state != WIRE_VALUE_UNKNOWN &&
             (record_size(&record) <= KHO_LIST_RECORD_MAX || node->lists_large_records))
-            entry->record_len = (uint32_t)record_size(&record);
+            entry->record_len =
+                (uint32_t)(request.brief ? record_prefix_size(&record) : record_size(&record));
         wire_list_entry_encode(entry, page + len);
         len += WIRE_LIST_ENTRY;
         if (entry->record_len > 0)

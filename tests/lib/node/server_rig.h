@@ -35,6 +35,8 @@ struct serving {
     char event[320];
 };
 
+static bool serving_has_objects; /* collection 2 of the next map holds objects */
+
 /* Returns an encoded map, which the caller frees. The map has four nodes and R = 3, and most
  * partitions are on the first three nodes. `authority` is the index of the map authority, and
  * `self` the index of the node under test (incarnation 11). `salt` becomes the time of the last
@@ -62,6 +64,7 @@ static inline uint8_t *serving_map(uint64_t epoch, uint64_t salt, uint16_t autho
         collections[i].id = (uint32_t)i + 1;
         collections[i].replicas = 3;
         collections[i].separator = i == 0 ? KHO_NO_SEPARATOR : '/';
+        collections[i].objects = i == 1 && serving_has_objects;
         collections[i].since = 1;
     }
     collections[2] = (struct map_collection){.name = "five",

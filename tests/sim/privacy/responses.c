@@ -178,7 +178,10 @@ static void read_report(const struct exchange *x, const struct wire_read_request
         record != NULL || named.key_len > 0
             ? record_access(x, record != NULL ? record : &named)
             : key_access(x, request->collection, request->partition, request->hash);
-    access.actions = request->mode == KHO_READ_HEADER ? ACTION(STAT) : ACTION(READ);
+    access.actions = ACTION(READ);
+    if ((request->mode == KHO_READ_HEADER || request->mode == KHO_READ_SUMMARY) &&
+        (record == NULL || response->record_len == record_prefix_size(record)))
+        access.actions = ACTION(STAT);
     access.outcomes = response->status == 0 ? outcomes_of_state(response->state)
                                             : outcomes_of_failure(response->status);
     /* A read is logged when it is issued, so it may be denied later (R13). */
@@ -208,7 +211,7 @@ static void reads_report(const struct exchange *x)
                           record_decode_header(x->response + at, x->response_len - at, &record) > 0;
         KHO_ASSERT(response.index < x->request_count);
         read_report(x, &requests[response.index], &response, has_record ? &record : NULL);
-        at += response.record_len;
+        at += response.record_len + response.summary_len;
     }
     free(requests);
 }
@@ -306,7 +309,11 @@ static void listing_report(const struct exchange *x, struct access *run)
         struct access key =
             key_access(x, request.collection, entry.partition, (struct key_hash){0});
         key.first = key.last = entry.fingerprint;
-        bool value = entry.record_len > 0 && request.mode != KHO_LIST_GROUP;
+        struct record header;
+        bool header_only = !changes && request.brief &&
+                           record_decode_header(x->response + at - entry.record_len,
+                                                entry.record_len, &header) == (int)entry.record_len;
+        bool value = entry.record_len > 0 && request.mode != KHO_LIST_GROUP && !header_only;
         bool has_key = request.mode != KHO_LIST_GROUP || entry.record_len > 0;
         if (has_key && entry.state != WIRE_UNKNOWN)
             run_extend(x, run, key,

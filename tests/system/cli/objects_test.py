@@ -87,7 +87,7 @@ def test_conditions_names_and_expiry(cluster):
 
 
 def test_a_denied_listing_names_the_right(cluster):
-    cluster.kho("collection", "create", "closed", "--objects")
+    cluster.kho("collection", "create", "closed", "--objects", "--separator", "/")
     for options in (), ("--group", "1"):
         assert "'list'" in cluster.kho("ls", "closed", *options, "--certs", cluster.service, expect=10).text
 

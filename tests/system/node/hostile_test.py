@@ -58,7 +58,7 @@ def test_random_bytes_do_no_harm(cluster, port):
 
 
 @pytest.mark.parametrize("name, bytes_sent", [
-    ("version", hello(protocol=8)),
+    ("version", hello(protocol=7)),
     ("shard", hello(shard=5)),
     ("malformed", hello()[:-1] + bytes([hello()[-1] ^ 1]))], ids=["version", "shard", "malformed"])
 def test_invalid_hello_gets_its_error_code(port, name, bytes_sent):

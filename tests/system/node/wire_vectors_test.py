@@ -63,7 +63,7 @@ class Description:
 WIRE, RECORD, MAP = (Description(name) for name in ("wire.h", "record.h", "map.h"))
 CLUSTER, INCARNATION, BOOT = (bytes(range(first, first + 16)) for first in (0x10, 0x20, 0x30))
 WALL_MS = 1700000000000
-PROTOCOL = (4, 2, "protocol", 7)
+PROTOCOL = (4, 2, "protocol", 8)
 
 
 def hello(size, *fields):

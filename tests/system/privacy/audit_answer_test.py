@@ -53,7 +53,7 @@ def test_each_call_is_one_line(site):
             ("civil", "civil-work", LAN, "wrote"), ("civil", "", "Minh", "wrote"), ("civil", "", "", "wrote"),
             ("reader", "", "", "read"), ("reader", "", "", "read"), ("reader", "", "", "refused_change"),
             ("outsider", "", "", "refused_read"), ("civil", "", "Hoa", "erased")]
-        assert lines(answer["bulk"]) == [("civil", "", "export", "scanned"), ("civil", "", "ls", "scanned"),
+        assert lines(answer["bulk"]) == [("civil", "", "export", "scanned"), ("civil", "", "ls", "listed"),
                                          ("civil", "", "backup", "read")]
         assert lines(answer["maintenance"]) == [("lan", "", "kho expiry", "scanned"), ("lan", "", "", "scanned")]
 

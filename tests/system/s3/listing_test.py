@@ -210,7 +210,7 @@ def test_restart_and_damage(cluster, gateway):
 
     def change_format():
         with sqlite3.connect(table) as database:
-            database.execute("ALTER TABLE cursor_1 RENAME TO cursor_2")
+            database.execute("ALTER TABLE cursor_2 RENAME TO cursor_1")
         database.close()
 
     for damage in lambda: overwrite(0), lambda: overwrite(10 * 4096), change_format, lambda: os.remove(table):

@@ -387,17 +387,6 @@ def test_a_record_cannot_replace_an_object(site, s3, objects):
 
 
 @pytest.mark.unsanitized
-def test_a_get_of_libkho_does_not_return_a_head(site, s3, objects):
-    s3.put_object(Bucket=objects, Key="k", Body=b"data")
-    client = raw_objects.connect(site.cluster, site.cluster.service, refuse_objects=None)
-    import kho
-    with pytest.raises(kho.Error, match="holds objects, not records; use kho-s3") as refusal:
-        client.get(objects, "k")
-    assert refusal.value.name == "EOBJECTS"
-    assert site.cluster.kho("get", objects, "k", "-").out == b"data"
-
-
-@pytest.mark.unsanitized
 def test_completion_can_be_repeated_while_its_marker_remains(site, s3, objects):
     """A repetition may overlap the first completion, or that may have failed to delete the marker."""
     upload = {"Bucket": objects, "Key": "k", "UploadId": s3.create_multipart_upload(Bucket=objects, Key="k")["UploadId"]}

@@ -100,9 +100,9 @@ struct key_op {
     /* The record that is being sent or was last read. It has no collection or lineage while the
      * call is unresolved. */
     struct record record;
-    const uint8_t *raw;     /* get: the uncompressed value for the caller */
+    const uint8_t *raw;     /* the uncompressed value for a get, or its start for a look-up */
     struct proof *proof;    /* a rewrite's attestations, in the call's memory; NULL until needed */
-    uint32_t value_len_max; /* get: the limit from its item (items.h), or 0 */
+    uint32_t value_len_max; /* read: the limit from its item (items.h), or 0 */
     uint32_t ballot_epoch;  /* write: the epoch of its proposal (R8), or 0 if it has made none */
     uint32_t ballot_scope;  /* write: identifies its proposal's cluster and collection */
     uint32_t window_period; /* when it entered the write window, or 0 if it is not in it */
@@ -204,7 +204,7 @@ struct record_response {
     uint8_t state; /* enum wire_state; `record` is zeroed if this is WIRE_ABSENT */
     /* If the read needs the value, it is in the call's memory, and its hash has been checked. */
     struct record record;
-    const uint8_t *raw;         /* for a get, the uncompressed value */
+    const uint8_t *raw;         /* as in struct key_op */
     const uint8_t *attestation; /* borrowed; NULL unless the READ was attested */
 };
 
@@ -277,6 +277,11 @@ static inline uint8_t *kv_call_allocate_value(struct client *client, struct kv_c
     return arena_allocate(client, &call->arena, len, kho_min(chunk_bytes, KV_CALL_ARENA_MAX));
 }
 
+/* Returns true if the key op is a stat that returns the summary of a head (object_access.h). */
+static inline bool key_op_is_look_up(const struct key_op *key_op)
+{
+    return key_op->call->verb == CLIENT_STAT && key_op->value_len_max != 0;
+}
 static inline bool key_op_is_running(const struct key_op *key_op)
 {
     return key_op->state >= KEY_OP_STARTING && key_op->state < KEY_OP_RETAINED;

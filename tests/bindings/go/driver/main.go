@@ -7,6 +7,7 @@ import (
 	"encoding/hex"
 	"errors"
 	"fmt"
+	"io"
 	"log"
 	"os"
 	"strconv"
@@ -76,6 +77,8 @@ func (d *driver) run(fields []string) error {
 		return err
 	case "close":
 		return d.client.Close()
+	case "copy_object":
+		return d.copyObject(ctx, string(decode(args[0])), string(decode(args[1])), string(decode(args[2])))
 	case "flush":
 		return d.client.Flush(ctx)
 	case "deadline":
@@ -336,4 +339,21 @@ func must[T any](value T, err error) T {
 		log.Fatal(err)
 	}
 	return value
+}
+
+func (d *driver) copyObject(ctx context.Context, collection, source, target string) error {
+	reader, err := d.client.OpenObject(ctx, collection, source)
+	if err != nil {
+		return err
+	}
+	defer reader.Close()
+	writer, err := d.client.CreateObject(ctx, collection, target, kho.ObjectOptions{})
+	if err != nil {
+		return err
+	}
+	defer writer.Close()
+	if _, err = io.Copy(writer, reader); err == nil {
+		_, err = writer.Commit()
+	}
+	return err
 }

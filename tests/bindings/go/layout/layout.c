@@ -1,6 +1,6 @@
 /* layout.c: compiles only if the Go module's abi.h agrees with libkho's headers. */
 #include <abi.h>
-#include <kho/queue.h>
+#include <kho/object.h>
 
 #define CONSTANT(name) _Static_assert((int)ABI_##name == (int)KHO_##name, #name " differs")
 #define SIZE(type)                                                                                 \
@@ -29,6 +29,7 @@ CONSTANT(OP_ERASE);
 CONSTANT(OP_ERASE_GROUPS);
 CONSTANT(OP_RECEIPT_ADVANCE);
 CONSTANT(REQUEST_KEPT_EXPIRY);
+CONSTANT(REQUEST_OBJECTS);
 CONSTANT(REQUEST_RESOLVE);
 CONSTANT(REQUEST_DISK_ORDER);
 CONSTANT(REQUEST_ORDERED);
@@ -134,6 +135,7 @@ CONSTANT(COLLECTION_ORDINARY);
 CONSTANT(COLLECTION_LIVE);
 CONSTANT(COLLECTION_MIRRORED);
 SIZE(collection_info);
+MEMBER(collection_info, objects);
 MEMBER(collection_info, name);
 MEMBER(collection_info, id);
 MEMBER(collection_info, replicas);
@@ -195,3 +197,21 @@ MEMBER(completion, done);
 MEMBER(completion, memory);
 MEMBER(completion, feed_cursor);
 MEMBER(completion, reserved);
+
+SIZE(object_request);
+MEMBER(object_request, collection);
+MEMBER(object_request, name);
+MEMBER(object_request, actor);
+MEMBER(object_request, metadata);
+MEMBER(object_request, if_etag);
+MEMBER(object_request, if_absent);
+MEMBER(object_request, expires_s);
+MEMBER(object_request, deadline_ms);
+
+SIZE(object_info);
+MEMBER(object_info, name);
+MEMBER(object_info, etag);
+MEMBER(object_info, metadata);
+MEMBER(object_info, size);
+MEMBER(object_info, time_ms);
+MEMBER(object_info, expires_s);

@@ -10,6 +10,7 @@
 #include <cmocka.h>
 
 #include <internal/base/clock.h>
+#include <internal/base/object_summary.h>
 #include <internal/proto/key.h>
 #include <kho/repair.h>
 
@@ -157,10 +158,14 @@ static struct kho_completion request_perform(const struct kho_request *request, 
         struct kho_result *results = done.memory = calloc(request->count, sizeof *results);
         done.records = results;
         for (const struct kho_item *item = request->items; done.count < request->count; item++) {
-            results[done.count] = request->operation < KHO_OP_GET
-                                      ? write_perform(request, item, fault)
-                                      : result_of(stored_find(item->key, item->key_len),
-                                                  request->operation == KHO_OP_GET);
+            results[done.count] =
+                request->operation < KHO_OP_GET
+                    ? write_perform(request, item, fault)
+                    : result_of(stored_find(item->key, item->key_len),
+                                request->operation == KHO_OP_GET || item->value_len > 0);
+            struct kho_result *result = &results[done.count];
+            if (request->operation == KHO_OP_STAT && item->value_len > 0)
+                result->value_len = object_summary_len(result->value, (uint32_t)result->value_len);
             done.status += results[done.count++].status != 0;
         }
     }
@@ -375,10 +380,10 @@ static void test_ranges_across_parts(void **state)
     assert_int_equal(object_parts_list(&upload, 2, parts, 1), 1);
     assert_int_equal(parts[0].number, 5);
     assert_int_equal(object_parts_list(&upload, 0, parts, 4), 3);
-    assert_int_equal(object_upload_completed(&store, NAME, &upload.id, &info), OBJECT_ENOUPLOAD);
+    assert_int_equal(object_upload_completed(&store, NAME, &upload.id, &info), KHO_ENOUPLOAD);
     assert_int_equal(object_upload_complete(&upload, parts, 3, NULL, NULL, &info), 0);
     assert_int_equal(object_upload_completed(&store, NAME, &upload.id, &info), 0);
-    assert_int_equal(part_put(&upload, 1, 0, 5), OBJECT_ENOUPLOAD);
+    assert_int_equal(part_put(&upload, 1, 0, 5), KHO_ENOUPLOAD);
     assert_int_equal(pass(NULL, 0, 0).deleted, 1);
     assert_int_equal(live_count(), 5);
     assert_int_equal(object_get(&store, NAME, &object), 0);
@@ -460,7 +465,7 @@ static void test_a_sweep_precedes_each_request(void **state)
             cluster.intruder = variant < 2 ? sweep_all : delete_and_sweep;
             int status = put(MIB + 1), before = variant == 0 ? 20000 : KHO_ENOTFOUND;
             bool written = status == 0 || status == KHO_EINDOUBT;
-            assert_true(written || status == OBJECT_ENOUPLOAD);
+            assert_true(written || status == KHO_ENOUPLOAD);
             assert_int_equal(get(), written && (variant < 2 || n == 1) ? MIB + 1 : before);
         }
 }
@@ -507,7 +512,7 @@ static void test_grace_periods(void **state)
     result = pass(NULL, HOUR_MS, HOUR_MS);
     assert_true(result.deleted_bytes == 20000 && result.uploads_aborted == 1 &&
                 result.waiting == 2);
-    assert_int_equal(part_put(&upload, 2, 0, 10), OBJECT_ENOUPLOAD);
+    assert_int_equal(part_put(&upload, 2, 0, 10), KHO_ENOUPLOAD);
     object_upload_fini(&upload);
 }
 
@@ -562,18 +567,18 @@ static void test_broken_objects(void **state)
     struct stored *chunk = cluster.records[2], *head = stored_find(NAME.bytes, NAME.len);
     assert_int_equal(chunk->len, 1);
     chunk->len = 0;
-    assert_int_equal(get(), OBJECT_ECHUNK);
+    assert_int_equal(get(), KHO_EOBJECTCHUNK);
     free(chunk->value);
     chunk->value = NULL;
-    assert_int_equal(get(), OBJECT_ECHUNK);
+    assert_int_equal(get(), KHO_EOBJECTCHUNK);
     struct sweep_result result = pass(NULL, 0, 0);
-    assert_true(result.status == OBJECT_ECHUNK && result.broken == 1 &&
+    assert_true(result.status == KHO_EOBJECTCHUNK && result.broken == 1 &&
                 result.name.len == NAME.len);
 
     head->value[4]++; /* a later format */
-    assert_int_equal(get(), OBJECT_EHEAD);
+    assert_int_equal(get(), KHO_EOBJECTHEAD);
     result = pass(NULL, 0, 0);
-    assert_true(result.status == OBJECT_EHEAD && result.deleted == 0);
+    assert_true(result.status == KHO_EOBJECTHEAD && result.deleted == 0);
     assert_int_equal(put(20000), 0);
     assert_int_equal(pass(NULL, 0, 0).deleted, 1);
 }
@@ -593,6 +598,23 @@ static void test_the_protocol_agrees_on_the_keys(void **state)
     assert_int_equal(object_key_name_len(key.bytes, key.len), name.len);
 }
 
+/* A listing of parts finds any number, without looking up all of them. */
+static void test_listing_parts_skips_unused_numbers(void **state)
+{
+    static const unsigned numbers[] = {100, 101, 5000, OBJECT_PARTS_MAX};
+    struct object_upload upload = upload_begin((struct object_metadata){0});
+    struct object_part parts[5];
+    (void)state;
+    for (size_t i = 0; i < KHO_COUNT_OF(numbers); i++)
+        assert_int_equal(part_put(&upload, numbers[i], 0, 1), 0);
+    for (size_t i = 0; i < KHO_COUNT_OF(numbers); i++) {
+        assert_int_equal(object_parts_list(&upload, numbers[i] - 1, parts, 5), 4 - i);
+        assert_int_equal(parts[0].number, numbers[i]);
+    }
+    assert_true(cluster.count < 600); /* the stand-in keeps every key that was looked up */
+    object_upload_fini(&upload);
+}
+
 int main(void)
 {
     uint64_t seed = 1;
@@ -602,6 +624,7 @@ int main(void)
     const struct CMUnitTest tests[] = {TEST(test_sizes_at_the_limits),
                                        TEST(test_ranges_across_parts),
                                        TEST(test_the_most_parts_keep_their_checksums),
+                                       TEST(test_listing_parts_skips_unused_numbers),
                                        TEST(test_each_request_fails),
                                        TEST(test_a_sweep_precedes_each_request),
                                        TEST(test_a_change_precedes_each_request_of_a_sweep),

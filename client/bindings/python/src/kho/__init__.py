@@ -17,7 +17,8 @@ AsyncClient, which has the same calls for asyncio. These rules apply to both:
   That wait counts towards the deadline.
 - A failure raises Error. A write that raises InDoubtError may be stored, and a
   batch that raises BatchError may be stored in part. After any other Error,
-  nothing was written, except possibly by an erasure.
+  nothing was written, except possibly by an erasure, or by a write of an
+  object that fails with EINDOUBT.
 - An argument that cannot be passed to libkho raises TypeError or ValueError.
 - KeyboardInterrupt and task cancellation cancel a call, and then propagate.
   interrupted_results() tells what became of a write.
@@ -40,6 +41,7 @@ from ._errors import (
     interrupted_results,
 )
 from ._native import BATCH_MAX, KEY_MAX, VALUE_MAX
+from ._objects import AsyncObject, ObjectReader, ObjectWriter
 from ._sync import Client, Feed, Pages, connect
 from ._types import (
     DELETE,
@@ -48,6 +50,7 @@ from ._types import (
     Data,
     FeedPage,
     Item,
+    ObjectInfo,
     Receipt,
     Record,
     Version,
@@ -60,6 +63,7 @@ __all__ = [
     "VALUE_MAX",
     "AsyncClient",
     "AsyncFeed",
+    "AsyncObject",
     "AsyncPages",
     "BatchError",
     "ChangedError",
@@ -74,6 +78,9 @@ __all__ = [
     "FeedPage",
     "InDoubtError",
     "Item",
+    "ObjectInfo",
+    "ObjectReader",
+    "ObjectWriter",
     "Pages",
     "Receipt",
     "Record",

@@ -21,6 +21,7 @@ from . import _native as native
 from . import _retries as retries
 from ._errors import Error
 from ._native import CData, ffi, library
+from ._objects import AsyncObject, async_listing
 from ._pages import FeedPager, Pager, RecordPager
 from ._queue import Option, event_logger, open_queue
 from ._sync import Client
@@ -28,6 +29,7 @@ from ._types import OMITTED, Data, FeedPage, Omitted, Record
 
 P = ParamSpec("P")
 T = TypeVar("T")
+U = TypeVar("U")
 
 _COMPLETIONS_MAX = 512  # per iteration of the event loop
 _SEEN = 2**64 - 1  # a tag that no call has
@@ -214,6 +216,19 @@ def _coroutine(
     return run
 
 
+def _threaded(
+    method: Callable[Concatenate[Client, P], T], convert: Callable[[T], U]
+) -> Callable[Concatenate["AsyncClient", P], Coroutine[Any, Any, U]]:
+    """Share a method on objects, which runs to its end in another thread."""
+
+    @functools.wraps(method, assigned=("__name__", "__doc__"))
+    async def run(self: Any, /, *args: P.args, **kwargs: P.kwargs) -> U:
+        view = Client(self._dispatcher.queue)
+        return convert(await asyncio.to_thread(method, view, *args, **kwargs))
+
+    return run
+
+
 class AsyncClient:
     """A client for asyncio. connect_async() creates it.
 
@@ -261,6 +276,11 @@ class AsyncClient:
     create_collection = _coroutine(Client.create_collection)
     collections = _coroutine(Client.collections)
     counters = _coroutine(Client.counters)
+    create_object = _threaded(Client.create_object, AsyncObject)
+    open_object = _threaded(Client.open_object, AsyncObject)
+    stat_object = _threaded(Client.stat_object, lambda info: info)
+    delete_object = _threaded(Client.delete_object, lambda none: none)
+    list_objects = _threaded(Client.list_objects, async_listing)
 
     async def update(
         self,

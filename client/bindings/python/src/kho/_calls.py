@@ -398,6 +398,7 @@ class CreateCollection(Command):
         quota_bytes: int | None,
         audit: bool,
         compression: Compression,
+        objects: bool,
         exist_ok: bool,
         timeout: float | None,
     ) -> None:
@@ -405,6 +406,7 @@ class CreateCollection(Command):
         super().__init__(native.OP_COLLECTION_CREATE, timeout)
         self._set_collection(name)
         self.request.replicas = unsigned(replicas or 0, "replicas", 32)
+        self.request.flags = native.REQUEST_OBJECTS if objects else 0
         self.request.expiry = bool(expiry)
         self.request.retention_s = _seconds(retention, "retention")
         self.request.keep_deletes_s = _seconds(keep_deletes, "keep_deletes")
@@ -442,6 +444,7 @@ class ListCollections(_GeneralCall[list[Collection]]):
                 info.quota_bytes or None,
                 not info.unaudited,
                 "lz4" if info.compression == native.COMPRESSION_LZ4 else "zstd",
+                bool(info.objects),
             )
             for info in completion.collections[0:completion.count]
             if info.kind == native.COLLECTION_ORDINARY

@@ -1,6 +1,6 @@
 """The declarations of libkho's C interface, and the loading of the library.
 
-The declarations follow include/kho/queue.h and the headers that it includes.
+The declarations follow include/kho/object.h and the headers that it includes.
 Byte strings are declared as char, which cffi converts to bytes.
 """
 
@@ -65,6 +65,7 @@ struct kho_collection_info {
     int unaudited;
     uint8_t kind;
     uint8_t state;
+    uint8_t objects;
     uint64_t dataset;
 };
 
@@ -125,6 +126,29 @@ struct kho_completion {
     uint64_t reserved[2];
 };
 
+struct kho_object;
+
+struct kho_object_request {
+    const char *collection;
+    const char *name;
+    const char *actor;
+    char **metadata;
+    const char *if_etag;
+    int if_absent;
+    uint32_t expires_s;
+    uint32_t deadline_ms;
+    uint64_t reserved[4];
+};
+
+struct kho_object_info {
+    const char *name;
+    const char *etag;
+    char **metadata;
+    uint64_t size;
+    uint64_t time_ms;
+    uint32_t expires_s;
+};
+
 const char *kho_strerror(int);
 const char *kho_strerror_name(int);
 int kho_error_classify(int);
@@ -147,6 +171,18 @@ int kho_queue_fd(struct kho_queue *);
 int kho_queue_take(struct kho_queue *, struct kho_completion *, int, int);
 int kho_queue_wait(struct kho_queue *, uint64_t, int, struct kho_completion *);
 void kho_completions_release(struct kho_completion *, size_t);
+
+int kho_object_open(struct kho_queue *, const struct kho_object_request *,
+                    struct kho_object **);
+void kho_object_close(struct kho_object *);
+int kho_object_write(struct kho_object *, const char *, size_t);
+int kho_object_commit(struct kho_object *, struct kho_object_info **);
+int kho_object_read(struct kho_object *, uint64_t, uint64_t, char *, size_t);
+int kho_object_stat(struct kho_object *, struct kho_object_info **);
+int kho_object_delete(struct kho_object *);
+int kho_object_list(struct kho_object *, struct kho_object_info **);
+void kho_object_cancel(struct kho_object *);
+const char *kho_object_detail(struct kho_object *);
 """)
 
 REQUEST = ffi.typeof("struct kho_request *")
@@ -185,6 +221,7 @@ REQUEST_KEPT_EXPIRY = 8
 REQUEST_DISK_ORDER = 32
 REQUEST_ORDERED = 64
 REQUEST_REVERSE = 128
+REQUEST_OBJECTS = 256
 REQUEST_RESOLVE = 512
 QUEUE_WAITING = 1
 IN_DOUBT = 2

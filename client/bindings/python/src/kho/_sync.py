@@ -11,7 +11,7 @@ import sys
 import threading
 import time
 import warnings
-from collections.abc import Callable, Iterable
+from collections.abc import Callable, Iterable, Iterator, Mapping
 from typing import Any, Generic, Self, TypeVar
 
 from . import _calls as calls
@@ -19,6 +19,7 @@ from . import _native as native
 from . import _retries as retries
 from ._errors import Error, InDoubtError
 from ._native import CData, ffi, library
+from ._objects import Handle, ObjectReader, ObjectWriter
 from ._pages import FeedPager, Pager, RecordPager
 from ._queue import Option, event_logger, open_queue
 from ._types import (
@@ -28,6 +29,7 @@ from ._types import (
     Data,
     FeedPage,
     Item,
+    ObjectInfo,
     Omitted,
     Receipt,
     Record,
@@ -313,6 +315,79 @@ class Client:
         """
         return self._run(calls.Resolve(write, timeout))
 
+    def create_object(
+        self,
+        collection: str,
+        name: str,
+        *,
+        metadata: Mapping[str, str] | None = None,
+        if_etag: str | Omitted = OMITTED,
+        if_absent: bool = False,
+        expires: float | None = None,
+        timeout: float | None = None,
+    ) -> ObjectWriter:
+        """Return a file that writes an object of up to 64 GiB.
+
+        Args:
+            metadata: Up to 8 KiB, whose names are stored in lower case. S3
+                shows standard headers such as "content-type" under their
+                names, and the others as user metadata.
+            if_etag: Commit only if the current object has this ETag.
+            if_absent: Commit only if the name is free.
+            expires: As for put().
+            timeout: The deadline of each request, as in all calls on objects.
+        """
+        terms = timeout, if_etag, if_absent, metadata, expires
+        return ObjectWriter(Handle(self._queue, collection, name, *terms))
+
+    def open_object(
+        self,
+        collection: str,
+        name: str,
+        *,
+        offset: int = 0,
+        length: int | None = None,
+        timeout: float | None = None,
+    ) -> ObjectReader:
+        """Return a file with an object or a range, or fail with ENOTFOUND."""
+        handle = Handle(self._queue, collection, name, timeout)
+        return ObjectReader(handle, offset, length)
+
+    def stat_object(
+        self, collection: str, name: str, *, timeout: float | None = None
+    ) -> ObjectInfo | None:
+        """Describe an object, or return None. It is audited as a look-up."""
+        handle = Handle(self._queue, collection, name, timeout)
+        try:
+            return handle.describe(library().kho_object_stat)
+        except Error as error:
+            if error.code != native.ENOTFOUND:
+                raise
+            return None
+
+    def delete_object(
+        self,
+        collection: str,
+        name: str,
+        *,
+        if_etag: str | Omitted = OMITTED,
+        timeout: float | None = None,
+    ) -> None:
+        """Delete an object, if it exists. See ObjectWriter.commit()."""
+        handle = Handle(self._queue, collection, name, timeout, if_etag)
+        handle.call(library().kho_object_delete)
+
+    def list_objects(
+        self,
+        collection: str,
+        *,
+        group: str | Omitted = OMITTED,
+        timeout: float | None = None,
+    ) -> Iterator[ObjectInfo]:
+        """Iterate over all objects in any order, or over a group by name."""
+        handle = Handle(self._queue, collection, group, timeout)
+        return iter(lambda: handle.describe(library().kho_object_list), None)
+
     def erase(
         self,
         collection: str,
@@ -383,6 +458,7 @@ class Client:
         quota_bytes: int | None = None,
         audit: bool = True,
         compression: Compression = "lz4",
+        objects: bool = False,
         exist_ok: bool = False,
         timeout: float | None = None,
     ) -> None:
@@ -403,6 +479,7 @@ class Client:
             audit: Whether a secured cluster logs each access to a record.
             compression: How the nodes compress small records in the
                 background. "zstd" takes less disk space and more CPU time.
+            objects: Hold objects (see create_object()) instead of records.
             exist_ok: Accept an existing collection, whatever its settings,
                 instead of failing with ECOLLECTIONEXISTS.
         """
@@ -417,6 +494,7 @@ class Client:
                 quota_bytes,
                 audit,
                 compression,
+                objects,
                 exist_ok,
                 timeout,
             )

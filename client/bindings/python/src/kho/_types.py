@@ -133,6 +133,19 @@ class Collection:
     quota_bytes: int | None
     audit: bool
     compression: Compression
+    objects: bool = False
+
+
+@dataclass(slots=True)
+class ObjectInfo:
+    """The properties of an object. Times are in seconds since 1970."""
+
+    name: str
+    size: int
+    etag: str  # as in S3, without quotes
+    modified: float  # by the writer's clock
+    expires: int | None
+    metadata: dict[str, str]
 
 
 def to_bytes(data: object, what: str) -> bytes:

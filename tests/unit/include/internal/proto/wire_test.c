@@ -216,19 +216,20 @@ static void test_entries(void **state)
     assert_int_equal(ra2.hash.high, 12);
     for (size_t len = 0; len < 35; len++)
         assert_int_equal(wire_read_request_decode(b, len, &ra2), KHO_EMALFORMED);
-    kho_store16(b + 6, KHO_READ_ATTESTED + 1);
+    kho_store16(b + 6, KHO_READ_SUMMARY + 1);
     assert_int_equal(wire_read_request_decode(b, 35, &ra2), KHO_EMALFORMED);
-    struct wire_read_response rn = {1, KHO_EUNKNOWN, 2, 3, WIRE_UNKNOWN, 4}, rn2;
+    struct wire_read_response rn = {1, KHO_EUNKNOWN, 2, 3, WIRE_UNKNOWN, 4, 70000}, rn2;
     wire_read_response_encode(&rn, b);
     wire_read_response_decode(b, &rn2);
     assert_true(rn2.index == 1 && rn2.status == KHO_EUNKNOWN && rn2.watermark == 2 &&
-                rn2.purge_generation == 3 && rn2.state == WIRE_UNKNOWN && rn2.record_len == 4);
-    struct wire_list_request la = {1, 2, 3, {4, 5}, KHO_LIST_RECORDS, 6}, la2;
+                rn2.purge_generation == 3 && rn2.state == WIRE_UNKNOWN && rn2.record_len == 4 &&
+                rn2.summary_len == 70000);
+    struct wire_list_request la = {1, 2, 3, {4, 5}, KHO_LIST_RECORDS, 6, true}, la2;
     wire_list_request_encode(&la, b);
     wire_list_request_decode(b, &la2);
     assert_true(la2.collection == 1 && la2.partition_from == 2 && la2.partition_to == 3 &&
                 la2.fingerprint.high == 4 && la2.fingerprint.low == 5 &&
-                la2.mode == KHO_LIST_RECORDS && la2.limit == 6);
+                la2.mode == KHO_LIST_RECORDS && la2.limit == 6 && la2.brief);
     struct wire_list_header lh = {7, {8, 9}, true}, lh2;
     wire_list_header_encode(&lh, b);
     wire_list_header_decode(b, &lh2);

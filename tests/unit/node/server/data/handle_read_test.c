@@ -174,6 +174,52 @@ static void test_read_statuses(void **state)
     serving_destroy(s);
 }
 
+/* Looks a key up, and checks that only its header and the summary's bytes of `value` arrive.
+ * Returns the length of the summary, or the entry's error. */
+static int look_up(struct serving *s, uint32_t collection, const char *key, const uint8_t *value)
+{
+    struct wire_header header;
+    struct wire_read_response response;
+    frame_begin(&frame);
+    frame_add_read(&frame, s, collection, key, KHO_READ_SUMMARY, true);
+    uint64_t request = serving_send(s, 0, &frame, WIRE_READ, 0);
+    serving_step(s);
+    const uint8_t *body = serving_expect(s, 0, request, 0, &header);
+    wire_read_response_decode(body, &response);
+    size_t at = WIRE_READ_RESPONSE +
+                (response.status == 0 ? KHO_RECORD_HEADER + strlen(key) + KHO_LINEAGE_SIZE : 0);
+    assert_int_equal(header.length, KHO_FRAME_HEADER + at + response.summary_len);
+    assert_true(memcmp(body + at, value, response.summary_len) == 0);
+    return response.status != 0 ? response.status : (int)response.summary_len;
+}
+
+/* A look-up returns the summary of an intact head. It returns nothing of a chunk or an ordinary
+ * record, even if that looks like a head. */
+static void test_a_look_up_returns_no_data(void **state)
+{
+    static const uint8_t head[200] = {'k', 'h', 'o', 'O', [98] = 4, [100] = 'a', [102] = 'b'};
+    struct wire_header header;
+    (void)state;
+    serving_has_objects = true;
+    struct serving *s = serving_ready();
+    serving_has_objects = false;
+    frame_begin(&frame);
+    frame_add_record(&frame, 2, "g/head", 100, head, sizeof head);
+    frame_add_record(&frame, 2, "g/head/\xff.", 100, head, sizeof head);
+    frame_add_record(&frame, 2, "g/short", 100, head, 103);
+    frame_add_record(&frame, 1, "key-1", 100, head, sizeof head);
+    uint64_t request = serving_send(s, 0, &frame, WIRE_WRITE, 0);
+    serving_step(s);
+    (void)serving_expect(s, 0, request, 0, &header);
+    assert_int_equal(look_up(s, 2, "g/head", head), 104);
+    assert_int_equal(look_up(s, 2, "g/head/\xff.", head), 0);
+    assert_int_equal(look_up(s, 2, "g/short", head), 0);
+    assert_int_equal(look_up(s, 1, "key-1", head), 0);
+    fake->records[0].record.hash.bytes[0] ^= 1;
+    assert_int_equal(look_up(s, 2, "g/head", head), KHO_EDAMAGED);
+    serving_destroy(s);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -181,6 +227,7 @@ int main(void)
         cmocka_unit_test(test_quiet),
         cmocka_unit_test(test_reads_in_any_order),
         cmocka_unit_test(test_read_statuses),
+        cmocka_unit_test(test_a_look_up_returns_no_data),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -52,6 +52,10 @@ final class CMemory {
         return address;
     }
 
+    static ByteBuffer view(long address, int length) {
+        return window(address).slice(offset(address), length);
+    }
+
     static int getInt(long address) {
         return window(address).getInt(offset(address));
     }

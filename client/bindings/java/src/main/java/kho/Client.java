@@ -11,6 +11,7 @@ import java.util.Map;
 import java.util.Optional;
 import java.util.function.Function;
 import java.util.function.UnaryOperator;
+import java.util.stream.Stream;
 import kho.Libkho.Op;
 
 /**
@@ -559,6 +560,73 @@ public final class Client implements AutoCloseable {
     }
 
     /**
+     * Begins to write an object of up to 64 GiB. In all calls on objects, the deadline applies to
+     * each request to the nodes, and an interrupt takes effect in the stream's next call.
+     */
+    public ObjectWriter createObject(String collection, String name, ObjectOptions options) {
+        return new ObjectWriter(object(Op.PUT, collection, name, options));
+    }
+
+    /** Begins to read an object, or fails with {@code ENOTFOUND}. */
+    public ObjectReader openObject(String collection, String name) {
+        return openObject(collection, name, 0, Long.MAX_VALUE);
+    }
+
+    /** Begins to read at most {@code length} bytes of an object, from {@code offset}. */
+    public ObjectReader openObject(String collection, String name, long offset, long length) {
+        if (offset < 0 || length < 0) {
+            throw new IllegalArgumentException("a range's offset and length must not be negative");
+        }
+        return new ObjectReader(object(Op.GET, collection, name, ObjectOptions.DEFAULT), offset, length);
+    }
+
+    /** Describes an object, if it exists. The audit log shows a look-up. */
+    public Optional<ObjectInfo> statObject(String collection, String name) {
+        try (NativeObject object = object(Op.STAT, collection, name, ObjectOptions.DEFAULT)) {
+            return Optional.of(object.describe(Libkho::kho_object_stat));
+        } catch (KhoException e) {
+            if (e.code() != Libkho.ENOTFOUND) {
+                throw e;
+            }
+            return Optional.empty();
+        }
+    }
+
+    /** Deletes an object on the options' condition. It can fail like {@link ObjectWriter#commit}. */
+    public void deleteObject(String collection, String name, ObjectOptions options) {
+        try (NativeObject object = object(Op.DELETE, collection, name, options)) {
+            object.call(Libkho::kho_object_delete);
+        }
+    }
+
+    /** Lists all objects of a collection, in any order. Close the stream. */
+    public Stream<ObjectInfo> listObjects(String collection) {
+        return listing(object(Op.LIST, collection, null, ObjectOptions.DEFAULT));
+    }
+
+    /** Lists the objects of a group, in the order of their names. Close the stream. */
+    public Stream<ObjectInfo> listObjects(String collection, String group) {
+        return listing(object(Op.LIST_GROUP, collection, group, ObjectOptions.DEFAULT));
+    }
+
+    private static Stream<ObjectInfo> listing(NativeObject object) {
+        UnaryOperator<ObjectInfo> next = previous -> object.describe(Libkho::kho_object_list);
+        return Stream.iterate(next.apply(null), info -> info != null, next).onClose(object::close);
+    }
+
+    private NativeObject object(Op op, String collection, String name, ObjectOptions options) {
+        Request subject = new Request(op, collection);
+        subject.actor = actor;
+        if (op != Op.LIST) {
+            requireNonNull(name, "the name is null");
+        }
+        if (deadlineMs == NativeQueue.DEADLINE_PASSED) {
+            throw subject.error(Libkho.EDEADLINE, null);
+        }
+        return new NativeObject(this, queue, subject, name, options, deadlineMs);
+    }
+
+    /**
      * Returns the client's counters by name, such as {@code put.applied}. This contacts no node.
      * {@code client/doc/observing.md} lists the names.
      */
@@ -633,6 +701,7 @@ public final class Client implements AutoCloseable {
     private static Request creation(String name, CollectionSettings settings) {
         Request request = new Request(Op.CREATE, name);
         request.settings = requireNonNull(settings, "the settings are null");
+        request.flags = settings.hasObjects() ? Libkho.CRequest.FLAG_OBJECTS : 0;
         return request;
     }
 }

@@ -16,9 +16,10 @@ import java.util.OptionalInt;
  * @param quotaBytes the quota as an unsigned number, or 0 if there is none
  * @param isAudited whether a secured cluster logs each access to a record
  * @param compression the compression of cold data
+ * @param hasObjects whether the collection holds objects instead of records
  */
 public record CollectionSettings(OptionalInt separator, int replicas, boolean hasExpiry, Duration retention,
-        Duration keepDeletes, long quotaBytes, boolean isAudited, Compression compression) {
+        Duration keepDeletes, long quotaBytes, boolean isAudited, Compression compression, boolean hasObjects) {
     /** How the nodes compress small records in the background, in the order of enum kho_compression. */
     public enum Compression {
         /** Has the fastest reads from disk. */
@@ -29,7 +30,7 @@ public record CollectionSettings(OptionalInt separator, int replicas, boolean ha
 
     /** The default number of replicas, LZ4, audited, with no separator, expiry or quota. */
     public static final CollectionSettings DEFAULT = new CollectionSettings(
-            OptionalInt.empty(), 0, false, Duration.ZERO, Duration.ZERO, 0, true, Compression.LZ4);
+            OptionalInt.empty(), 0, false, Duration.ZERO, Duration.ZERO, 0, true, Compression.LZ4, false);
 
     /**
      * Checks the settings, and rounds the periods up to seconds.
@@ -56,7 +57,7 @@ public record CollectionSettings(OptionalInt separator, int replicas, boolean ha
      */
     public CollectionSettings withSeparator(int separator) {
         return new CollectionSettings(OptionalInt.of(separator),
-                replicas, hasExpiry, retention, keepDeletes, quotaBytes, isAudited, compression);
+                replicas, hasExpiry, retention, keepDeletes, quotaBytes, isAudited, compression, hasObjects);
     }
 
     /**
@@ -66,7 +67,7 @@ public record CollectionSettings(OptionalInt separator, int replicas, boolean ha
      */
     public CollectionSettings withReplicas(int replicas) {
         return new CollectionSettings(
-                separator, replicas, hasExpiry, retention, keepDeletes, quotaBytes, isAudited, compression);
+                separator, replicas, hasExpiry, retention, keepDeletes, quotaBytes, isAudited, compression, hasObjects);
     }
 
     /**
@@ -80,25 +81,31 @@ public record CollectionSettings(OptionalInt separator, int replicas, boolean ha
             throw new IllegalArgumentException("a quota must not be negative, but is " + quotaBytes);
         }
         return new CollectionSettings(
-                separator, replicas, hasExpiry, retention, keepDeletes, quotaBytes, isAudited, compression);
+                separator, replicas, hasExpiry, retention, keepDeletes, quotaBytes, isAudited, compression, hasObjects);
     }
 
     /** Returns settings in which a secured cluster logs each access to a record, or does not. */
     public CollectionSettings withAudit(boolean audit) {
         return new CollectionSettings(
-                separator, replicas, hasExpiry, retention, keepDeletes, quotaBytes, audit, compression);
+                separator, replicas, hasExpiry, retention, keepDeletes, quotaBytes, audit, compression, hasObjects);
     }
 
     /** Returns settings with this compression of cold data. */
     public CollectionSettings withCompression(Compression compression) {
         return new CollectionSettings(
-                separator, replicas, hasExpiry, retention, keepDeletes, quotaBytes, isAudited, compression);
+                separator, replicas, hasExpiry, retention, keepDeletes, quotaBytes, isAudited, compression, hasObjects);
+    }
+
+    /** Returns settings of a collection that holds objects (see {@link Client#createObject}). */
+    public CollectionSettings withObjects() {
+        return new CollectionSettings(
+                separator, replicas, hasExpiry, retention, keepDeletes, quotaBytes, isAudited, compression, true);
     }
 
     /** Returns settings that allow or forbid {@link Item#expiringAt}. */
     public CollectionSettings withExpiry(boolean expiry) {
         return new CollectionSettings(
-                separator, replicas, expiry, retention, keepDeletes, quotaBytes, isAudited, compression);
+                separator, replicas, expiry, retention, keepDeletes, quotaBytes, isAudited, compression, hasObjects);
     }
 
     /**
@@ -109,7 +116,7 @@ public record CollectionSettings(OptionalInt separator, int replicas, boolean ha
      */
     public CollectionSettings withRetention(Duration period) {
         return new CollectionSettings(
-                separator, replicas, hasExpiry, period, keepDeletes, quotaBytes, isAudited, compression);
+                separator, replicas, hasExpiry, period, keepDeletes, quotaBytes, isAudited, compression, hasObjects);
     }
 
     /**
@@ -119,7 +126,7 @@ public record CollectionSettings(OptionalInt separator, int replicas, boolean ha
      */
     public CollectionSettings withKeepDeletes(Duration period) {
         return new CollectionSettings(
-                separator, replicas, hasExpiry, retention, period, quotaBytes, isAudited, compression);
+                separator, replicas, hasExpiry, retention, period, quotaBytes, isAudited, compression, hasObjects);
     }
 
     private static Duration wholeSeconds(Duration period) {

@@ -130,7 +130,8 @@ record Completion(Request request, long struct) {
                     CMemory.getLong(info + CCollectionInfo.QUOTA_BYTES),
                     CMemory.getInt(info + CCollectionInfo.UNAUDITED) == 0,
                     CollectionSettings.Compression.values()[
-                            CMemory.getInt(info + CCollectionInfo.COMPRESSION)]));
+                            CMemory.getInt(info + CCollectionInfo.COMPRESSION)],
+                    CMemory.getBytes(info + CCollectionInfo.OBJECTS, 1)[0] != 0));
         }
         return Collections.unmodifiableMap(collections);
     }

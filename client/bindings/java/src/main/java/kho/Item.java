@@ -53,11 +53,15 @@ public final class Item {
      * @throws IllegalArgumentException if the time is not between 1970 and 2106
      */
     public Item expiringAt(Instant time) {
+        return new Item(key, value, ifVersion, expirySeconds(time));
+    }
+
+    static int expirySeconds(Instant time) {
         long seconds = time.getEpochSecond() + Integer.signum(time.getNano());
         if (seconds <= 0 || seconds > Libkho.UINT32_MAX) {
             throw new IllegalArgumentException("an expiry time is between 1970 and 2106, not " + time);
         }
-        return new Item(key, value, ifVersion, (int) seconds);
+        return (int) seconds;
     }
 
     /** Returns the key. */

@@ -8,7 +8,7 @@ package kho;
  * DeniedException} is not stored, and never will be.
  * {@link InDoubtException} and {@link BatchException} report the other cases. {@link
  * Client#resolve} differs: there, only {@code ENOTAPPLIED} means that the write is not stored.
- * An erasure may also fail after it has deleted records.
+ * An erasure may also fail after it has deleted records, and the write of an object with {@code EINDOUBT}.
  */
 public sealed class KhoException extends RuntimeException
         permits ChangedException, DeniedException, InDoubtException, BatchException {

@@ -10,7 +10,7 @@ import java.util.Map;
 
 /**
  * The C interface of libkho: its functions, its constants, and the offsets in its structs on 64-bit
- * Linux. include/kho/queue.h documents them.
+ * Linux. include/kho/queue.h and object.h document them.
  *
  * <p>Pointers are passed as {@code long}, because JNA converts primitives without allocating.
  */
@@ -73,7 +73,7 @@ final class Libkho {
         static final int KEEP_DELETES_S = 96, QUOTA_BYTES = 104, UNAUDITED = 112;
         static final int PART = 100, PARTS = 102, COMPRESSION = 116, ACTOR = 120, SIZE = 128;
         static final int FLAG_WITH_VALUES = 1, FLAG_BLOCK = 2, FLAG_PRIVATE = 4, FLAG_KEPT_EXPIRY = 8;
-        static final int FLAG_RESOLVE = 512;
+        static final int FLAG_OBJECTS = 256, FLAG_RESOLVE = 512;
         static final int FLAG_DISK_ORDER = 32, FLAG_ORDERED = 64, FLAG_REVERSE = 128;
     }
 
@@ -96,8 +96,17 @@ final class Libkho {
     static final class CCollectionInfo {
         static final int NAME = 0, REPLICAS = 12, SEPARATOR = 16, RETENTION_S = 20;
         static final int KEEP_DELETES_S = 24, EXPIRY = 28, QUOTA_BYTES = 40, UNAUDITED = 48;
-        static final int COMPRESSION = 32, KIND = 52, STATE = 53, SIZE = 64;
+        static final int COMPRESSION = 32, KIND = 52, STATE = 53, OBJECTS = 54, SIZE = 64;
         static final int KIND_ORDINARY = 0, STATE_LIVE = 0, STATE_MIRRORED = 3;
+    }
+
+    static final class CObjectRequest {
+        static final int COLLECTION = 0, NAME = 8, ACTOR = 16, METADATA = 24, IF_ETAG = 32;
+        static final int IF_ABSENT = 40, EXPIRES_S = 44, DEADLINE_MS = 48, SIZE = 88;
+    }
+
+    static final class CObjectInfo {
+        static final int NAME = 0, ETAG = 8, METADATA = 16, LENGTH = 24, TIME_MS = 32, EXPIRES_S = 40;
     }
 
     static final class CCounter {
@@ -216,4 +225,24 @@ final class Libkho {
     static native int kho_queue_wait(long queue, long tag, int timeoutMs, long retCompletion);
 
     static native void kho_completions_release(long completions, long count);
+
+    static native int kho_object_open(long queue, long request, long[] retObject);
+
+    static native void kho_object_close(long object);
+
+    static native int kho_object_write(long object, long bytes, long length);
+
+    static native int kho_object_commit(long object, long[] retInfo);
+
+    static native int kho_object_read(long object, long offset, long end, long buffer, long capacity);
+
+    static native int kho_object_stat(long object, long[] retInfo);
+
+    static native int kho_object_delete(long object);
+
+    static native int kho_object_list(long object, long[] retInfo);
+
+    static native void kho_object_cancel(long object);
+
+    static native long kho_object_detail(long object);
 }

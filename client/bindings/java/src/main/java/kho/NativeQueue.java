@@ -194,6 +194,25 @@ final class NativeQueue {
         }
     }
 
+    /** Opens a struct kho_object, which holds a reference until {@link #closeObject}. */
+    long openObject(Request subject, long request) {
+        if (!acquire()) {
+            throw subject.error(Libkho.ECLOSED, null);
+        }
+        long[] object = new long[1];
+        int status = Libkho.kho_object_open(queue, request, object);
+        if (status < 0) {
+            release();
+            throw subject.error(status, null);
+        }
+        return object[0];
+    }
+
+    void closeObject(long object) {
+        Libkho.kho_object_close(object);
+        release();
+    }
+
     void cancel(long tag) {
         ifAlive(() -> Libkho.kho_queue_cancel(queue, tag));
     }

@@ -1,0 +1,281 @@
+// This file streams objects, on the handles of libkho's object.h. Their calls block in C, so each
+// running one occupies a thread.
+
+package kho
+
+// #include <stdlib.h>
+// #include "abi.h"
+import "C"
+
+import (
+	"context"
+	"io"
+	"math"
+	"runtime"
+	"sync"
+	"time"
+	"unsafe"
+)
+
+// ObjectInfo has the properties of an object.
+type ObjectInfo struct {
+	Name     string
+	Size     int64
+	ETag     string    // as in S3, without quotes
+	Modified time.Time // by the writer's clock
+	Expires  time.Time // the zero value is never
+	Metadata map[string]string
+}
+
+// ObjectOptions apply to a write. If a condition is false, the error matches [ErrChanged].
+type ObjectOptions struct {
+	// Metadata has up to 8 KiB. Its names are stored in lower case. S3 shows standard headers such
+	// as "content-type" under their names, and the others as user metadata.
+	Metadata map[string]string
+	IfETag   *string // the ETag that the current object must have
+	IfAbsent bool    // the name must be free
+	Expires  time.Time
+}
+
+// An object owns a handle, which keeps its queue from being destroyed.
+type object struct {
+	client  *Client
+	subject call // names the failures, and has the context
+	mu      sync.Mutex
+	handle  *C.struct_abi_object // nil once it is closed
+	stop    chan struct{}        // ends the goroutine that waits for the context
+}
+
+// openObject creates a handle. A nil name selects the whole collection for a listing.
+func (c *Client) openObject(subject call, name *string, options ObjectOptions) (*object, error) {
+	subject.items = []Item{{Value: []byte{}, Expires: options.Expires}}
+	err := c.prepare(subject.ctx, &subject)
+	var memory []unsafe.Pointer // cgo forbids passing a struct that points to Go memory
+	text := func(what string, s *string) *C.char {
+		if s == nil || err != nil {
+			return nil
+		}
+		err = checkString(what, *s)
+		copied := C.CString(*s)
+		memory = append(memory, unsafe.Pointer(copied))
+		return copied
+	}
+	request := C.struct_abi_object_request{
+		collection: text("collection name", &subject.collection),
+		name:       text("name", name),
+		if_etag:    text("ETag", options.IfETag),
+		expires_s:  C.uint32_t(subject.items[0].expiresSeconds()),
+	}
+	if options.IfAbsent {
+		request.if_absent = 1
+	}
+	var pairs []*C.char
+	for key, value := range options.Metadata {
+		pairs = append(pairs, text("metadata", &key), text("metadata", &value))
+	}
+	o := &object{client: c, subject: subject, stop: make(chan struct{})}
+	if err == nil {
+		o.handle, err = c.queue.openObject(&subject, request, append(pairs, nil))
+	}
+	for _, pointer := range memory {
+		C.free(pointer)
+	}
+	if err != nil {
+		return nil, err
+	}
+	go cancelObjectAfter(subject.ctx, o.handle, o.stop)
+	runtime.SetFinalizer(o, func(o *object) { go o.close() })
+	return o, nil
+}
+
+// close frees the handle, and reports whether it was open.
+func (o *object) close() bool {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	if o.handle == nil {
+		return false
+	}
+	o.stop <- struct{}{}
+	o.client.queue.closeObject(o.handle)
+	o.handle = nil
+	return true
+}
+
+// run makes a call, and returns its count and the properties that it has given.
+func (o *object) run(step objectStep) (int, ObjectInfo, error) {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	if o.handle == nil {
+		return 0, ObjectInfo{}, errorf(ErrClosed, "the object is closed")
+	}
+	if contextError(o.subject.ctx) != nil {
+		return 0, ObjectInfo{}, o.subject.failure(ErrCanceled, "")
+	}
+	status, from := step.run(o.handle)
+	if status < 0 {
+		return 0, ObjectInfo{}, o.subject.failure(Code(status), objectDetail(o.handle))
+	}
+	if from == nil {
+		return int(status), ObjectInfo{}, nil
+	}
+	info := ObjectInfo{Name: C.GoString(from.name), Size: int64(from.size), ETag: C.GoString(from.etag),
+		Modified: time.UnixMilli(int64(from.time_ms)), Metadata: map[string]string{}}
+	if from.expires_s != 0 {
+		info.Expires = time.Unix(int64(from.expires_s), 0)
+	}
+	for at := from.metadata; *at != nil; {
+		pair := unsafe.Slice(at, 3)
+		info.Metadata[C.GoString(pair[0])], at = C.GoString(pair[1]), &pair[2]
+	}
+	return int(status), info, nil
+}
+
+// finish makes the handle's last call.
+func (o *object) finish(verb objectVerb) (ObjectInfo, error) {
+	defer o.close()
+	_, info, err := o.run(objectStep{verb: verb})
+	return info, err
+}
+
+// An ObjectWriter is an [io.WriteCloser] whose data stays invisible until it is committed.
+type ObjectWriter struct{ object *object }
+
+// CreateObject begins to write an object of up to 64 GiB. The context applies to the whole transfer,
+// and the option deadline_ms to each request. Defer Close, and call Commit after the last write.
+func (c *Client) CreateObject(ctx context.Context, collection, name string, options ObjectOptions) (*ObjectWriter, error) {
+	o, err := c.openObject(call{ctx: ctx, op: opPut, collection: collection}, &name, options)
+	if err != nil {
+		return nil, err
+	}
+	return &ObjectWriter{o}, nil
+}
+
+// Write appends bytes. An error may belong to earlier bytes, and makes Commit fail too.
+func (w *ObjectWriter) Write(p []byte) (int, error) {
+	if _, _, err := w.object.run(objectStep{verb: objectWrite, bytes: p}); err != nil {
+		return 0, err
+	}
+	return len(p), nil
+}
+
+// Commit creates or replaces the object atomically, and closes the writer. After [ErrInDoubt], the
+// object may have been stored. There is no token, so examine the object or write it again.
+func (w *ObjectWriter) Commit() (ObjectInfo, error) { return w.object.finish(objectCommit) }
+
+// Close has no effect after Commit. Otherwise it discards the data, and returns [ErrCanceled].
+func (w *ObjectWriter) Close() error {
+	if w.object.close() {
+		return errorf(ErrCanceled, "the object was discarded; call Commit to store it")
+	}
+	return nil
+}
+
+// An ObjectReader is an [io.ReadSeekCloser] for one version of an object, which stays readable for
+// an hour after it has been replaced or deleted. Positions count from the start of the object.
+type ObjectReader struct {
+	Info ObjectInfo
+
+	object        *object
+	position, end int64
+}
+
+// OpenObject begins to read an object, or fails with [ErrNotFound]. The context applies to the whole
+// transfer. The caller must close the reader.
+func (c *Client) OpenObject(ctx context.Context, collection, name string) (*ObjectReader, error) {
+	return c.OpenObjectRange(ctx, collection, name, 0, math.MaxInt64)
+}
+
+// OpenObjectRange works like OpenObject, but reads at most length bytes from offset.
+func (c *Client) OpenObjectRange(ctx context.Context, collection, name string, offset, length int64) (*ObjectReader, error) {
+	if offset < 0 || length < 0 {
+		return nil, errorf(ErrInvalid, "invalid range: its offset and length must not be negative")
+	}
+	o, err := c.openObject(call{ctx: ctx, op: opGet, collection: collection}, &name, ObjectOptions{})
+	if err != nil {
+		return nil, err
+	}
+	r := &ObjectReader{object: o, position: offset}
+	if _, _, err = o.run(objectStep{verb: objectRead}); err == nil {
+		_, r.Info, err = o.run(objectStep{verb: objectStat})
+	}
+	if err != nil {
+		o.close()
+		return nil, err
+	}
+	if r.end = r.Info.Size; length < r.end-offset {
+		r.end = offset + length
+	}
+	return r, nil
+}
+
+// Read reads the next bytes. After an error, it may be repeated.
+func (r *ObjectReader) Read(p []byte) (int, error) {
+	count, _, err := r.object.run(objectStep{objectRead, p, r.position, r.end})
+	if err == nil && r.position >= r.end {
+		return 0, io.EOF
+	}
+	r.position += int64(count)
+	return count, err
+}
+
+// Seek sets the position of the next read, without any I/O.
+func (r *ObjectReader) Seek(offset int64, whence int) (int64, error) {
+	origins := []int64{io.SeekStart: 0, io.SeekCurrent: r.position, io.SeekEnd: r.end}
+	if whence < 0 || whence >= len(origins) || origins[whence]+offset < 0 {
+		return 0, errorf(ErrInvalid, "invalid position %d from the origin %d", offset, whence)
+	}
+	r.position = origins[whence] + offset
+	return r.position, nil
+}
+
+// Close frees the reader, and always returns nil.
+func (r *ObjectReader) Close() error {
+	r.object.close()
+	return nil
+}
+
+// StatObject describes an object, or fails with [ErrNotFound]. The audit log shows a look-up.
+func (c *Client) StatObject(ctx context.Context, collection, name string) (ObjectInfo, error) {
+	o, err := c.openObject(call{ctx: ctx, op: opStat, collection: collection}, &name, ObjectOptions{})
+	if err != nil {
+		return ObjectInfo{}, err
+	}
+	return o.finish(objectStat)
+}
+
+// DeleteObject deletes an object on the options' condition. Deleting an absent one succeeds.
+func (c *Client) DeleteObject(ctx context.Context, collection, name string, options ObjectOptions) error {
+	o, err := c.openObject(call{ctx: ctx, op: opDelete, collection: collection}, &name, options)
+	if err == nil {
+		_, err = o.finish(objectDelete)
+	}
+	return err
+}
+
+// ListObjects passes each object of a collection to visit, in any order. It stops at the first
+// error, which may be that of visit, and returns it.
+func (c *Client) ListObjects(ctx context.Context, collection string, visit func(ObjectInfo) error) error {
+	return c.listObjects(ctx, collection, nil, visit)
+}
+
+// ListObjectGroup works like ListObjects for one group, in the order of its names.
+func (c *Client) ListObjectGroup(ctx context.Context, collection, group string, visit func(ObjectInfo) error) error {
+	return c.listObjects(ctx, collection, &group, visit)
+}
+
+func (c *Client) listObjects(ctx context.Context, collection string, group *string, visit func(ObjectInfo) error) error {
+	o, err := c.openObject(call{ctx: ctx, op: opList, collection: collection}, group, ObjectOptions{})
+	if err != nil {
+		return err
+	}
+	defer o.close()
+	for {
+		count, info, err := o.run(objectStep{verb: objectList})
+		if count == 0 {
+			return err
+		}
+		if err := visit(info); err != nil {
+			return err
+		}
+	}
+}

@@ -1,0 +1,125 @@
+package kho;
+
+import com.sun.jna.Native;
+import java.lang.ref.Cleaner;
+import java.lang.ref.Reference;
+import java.time.Instant;
+import java.util.ArrayList;
+import java.util.HashMap;
+import java.util.List;
+import java.util.Map;
+import java.util.Optional;
+import java.util.function.LongToIntFunction;
+import kho.Libkho.CObjectInfo;
+import kho.Libkho.CObjectRequest;
+
+/** Owns a struct kho_object, a buffer for its data, and a reference to its queue. It is thread-safe. */
+final class NativeObject implements AutoCloseable {
+    static final int BUFFER_SIZE = 64 << 10;
+
+    /** A function that gives the properties of an object. */
+    interface Describer {
+        int describe(long object, long[] retInfo);
+    }
+
+    /** It may be used only within {@link #call}. */
+    final long buffer;
+
+    private final Client client;
+    private final Request subject;
+    private final Cleaner.Cleanable cleanable;
+    private long handle;
+
+    /** Opens a handle. {@code subject} has the collection and the actor. The name may be null. */
+    NativeObject(Client client, NativeQueue queue, Request subject, String name, ObjectOptions options,
+            int deadlineMs) {
+        List<Long> memory = new ArrayList<>();
+        try {
+            int size = CObjectRequest.SIZE + (2 * options.metadata.size() + 1) * Long.BYTES;
+            long request = copy(new byte[size], memory), pair = request + CObjectRequest.SIZE;
+            CMemory.putLong(request + CObjectRequest.COLLECTION, copy(subject.collection, memory));
+            CMemory.putLong(request + CObjectRequest.NAME, copy(name, memory));
+            CMemory.putLong(request + CObjectRequest.ACTOR, subject.actor == null ? 0 : copy(subject.actor, memory));
+            CMemory.putLong(request + CObjectRequest.METADATA, pair);
+            CMemory.putLong(request + CObjectRequest.IF_ETAG, copy(options.ifEtag, memory));
+            CMemory.putInt(request + CObjectRequest.IF_ABSENT, options.ifAbsent ? 1 : 0);
+            CMemory.putInt(request + CObjectRequest.EXPIRES_S, options.expiresS);
+            CMemory.putInt(request + CObjectRequest.DEADLINE_MS, deadlineMs);
+            for (var entry : options.metadata.entrySet()) {
+                CMemory.putLong(pair, copy(entry.getKey(), memory));
+                CMemory.putLong(pair + Long.BYTES, copy(entry.getValue(), memory));
+                pair += 2 * Long.BYTES;
+            }
+            handle = queue.openObject(subject, request);
+        } finally {
+            memory.forEach(Native::free);
+        }
+        long opened = handle, allocated = CMemory.allocate(BUFFER_SIZE);
+        this.buffer = allocated;
+        this.client = client;
+        this.subject = subject;
+        this.cleanable = Client.CLEANER.register(this, () -> {
+            queue.closeObject(opened);
+            Native.free(allocated);
+        });
+    }
+
+    private static long copy(String text, List<Long> memory) {
+        return text == null ? 0 : copy(CMemory.encode(text, "an argument"), memory);
+    }
+
+    private static long copy(byte[] bytes, List<Long> memory) {
+        long address = CMemory.allocate(bytes.length);
+        memory.add(address);
+        CMemory.putBytes(address, bytes);
+        return address;
+    }
+
+    /** Passes the handle to a function, and returns its count. An interrupt cancels the handle. */
+    synchronized int call(LongToIntFunction function) {
+        if (handle == 0) {
+            throw subject.error(Libkho.ECLOSED, "the object is closed");
+        }
+        if (Thread.currentThread().isInterrupted()) {
+            Libkho.kho_object_cancel(handle);
+        }
+        int status = function.applyAsInt(handle);
+        Reference.reachabilityFence(client);
+        if (status == Libkho.ECHANGED) {
+            throw new ChangedException(subject.toString(), Version.ABSENT);
+        }
+        if (status < 0) {
+            String detail = CMemory.getString(Libkho.kho_object_detail(handle));
+            throw subject.error(status, detail.isEmpty() ? null : detail);
+        }
+        return status;
+    }
+
+    /** Returns the properties that a function gives, or null at the end of a listing. */
+    synchronized ObjectInfo describe(Describer function) {
+        long[] result = new long[1];
+        call(object -> function.describe(object, result));
+        long info = result[0];
+        if (info == 0) {
+            return null;
+        }
+        Map<String, String> metadata = new HashMap<>();
+        for (long at = CMemory.getLong(info + CObjectInfo.METADATA); CMemory.getLong(at) != 0; at += 2 * Long.BYTES) {
+            metadata.put(stringAt(at), stringAt(at + Long.BYTES));
+        }
+        long expiresS = Integer.toUnsignedLong(CMemory.getInt(info + CObjectInfo.EXPIRES_S));
+        return new ObjectInfo(stringAt(info + CObjectInfo.NAME), CMemory.getLong(info + CObjectInfo.LENGTH),
+                stringAt(info + CObjectInfo.ETAG), Instant.ofEpochMilli(CMemory.getLong(info + CObjectInfo.TIME_MS)),
+                expiresS == 0 ? Optional.empty() : Optional.of(Instant.ofEpochSecond(expiresS)), Map.copyOf(metadata));
+    }
+
+    private static String stringAt(long member) {
+        return CMemory.getString(CMemory.getLong(member));
+    }
+
+    @Override
+    public synchronized void close() {
+        handle = 0;
+        cleanable.clean();
+    }
+}
