@@ -27,6 +27,7 @@
 enum {
     CONNECTION_BYTES = 32 << 10, /* libmicrohttpd's buffer, which bounds a request's headers */
     SEND_BLOCK_BYTES = 64 << 10,
+    SEND_BLOCK_SHARE = 16, /* a download that has reserved much may have a block of this fraction */
     UNSENT_BYTES_MAX = 4 * SEND_BLOCK_BYTES, /* what the kernel buffers for a connection */
     STACK_BYTES = 512 << 10,
     DISCARD_BYTES_MAX = 64 << 20,
@@ -200,7 +201,9 @@ static struct MHD_Response *create_body(struct session *session)
                                                MHD_RESPMEM_PERSISTENT);
     session->exchange.lent = response->bytes;
     session->exchange.lent_len = response->bytes != NULL ? response->len : 0;
-    size_t block = request->method == S3_HEAD ? 1 : kho_min(response->len, SEND_BLOCK_BYTES);
+    size_t block = request->reserved / SEND_BLOCK_SHARE >= UNSENT_BYTES_MAX ? UNSENT_BYTES_MAX
+                                                                            : SEND_BLOCK_BYTES;
+    block = request->method == S3_HEAD ? 1 : kho_min(response->len, block);
     return MHD_create_response_from_callback(response->len, block, download_cb, session, NULL);
 }
 

@@ -14,8 +14,8 @@
 #include "client/ops/cluster/collection.h"
 #include "client/ops/cluster/reserved.h"
 #include "client/ops/collection/rename.h"
-#include "client/s3/api/document.h"
 #include "client/s3/protocol/budget.h"
+#include "client/s3/protocol/document.h"
 
 enum { BUCKETS_PER_PAGE_MAX = 10000 };
 

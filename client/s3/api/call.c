@@ -5,8 +5,8 @@
 #include <time.h>
 
 #include "client/ops/cluster/reserved.h"
-#include "client/s3/api/document.h"
 #include "client/s3/protocol/budget.h"
+#include "client/s3/protocol/document.h"
 
 void call_release(struct s3_request *request)
 {

@@ -34,7 +34,7 @@ struct call {
     struct object_writer *writer;
     size_t unsent_len;       /* of the writer's incomplete chunk */
     struct s3_hasher hasher; /* of the bytes that a copy has read */
-    uint8_t *copied;         /* those bytes, if the copy has no writer */
+    uint8_t *copied;         /* those bytes, if it joins chunks into a record */
     size_t copied_len;
     bool wide;     /* the call counts in `wide_transfers` */
     bool has_turn; /* see transfer.h */

@@ -2,9 +2,9 @@
  * the request has a condition. */
 #include "client/s3/api/operations.h"
 
-#include "client/s3/api/document.h"
 #include "client/s3/api/record.h"
 #include "client/s3/protocol/budget.h"
+#include "client/s3/protocol/document.h"
 
 enum { KEYS_MAX = 1000 };
 

@@ -7,10 +7,10 @@
 #include "client/s3/api/operations.h"
 
 #include "client/ops/base/escape.h"
-#include "client/s3/api/document.h"
 #include "client/s3/api/properties.h"
 #include "client/s3/api/record.h"
 #include "client/s3/protocol/budget.h"
+#include "client/s3/protocol/document.h"
 
 enum {
     PART_SIZE_MIN = 5 << 20,

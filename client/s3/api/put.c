@@ -163,8 +163,10 @@ static bool copy_begin(struct call *call)
         return false;
     s3_hasher_init(&call->hasher, algorithm);
     object_reader_init(&call->reader, &from->store, &call->source, range.offset, range.len);
-    return call->writer != NULL ? transfer_reserve(call, &call->bucket, range.len)
-                                : (call->copied = call_allocate(call, range.len)) != NULL;
+    if (call->writer != NULL)
+        return transfer_reserve(call, &call->bucket, range.len);
+    return call->source.head.run_count == 0 ||
+           (call->copied = call_allocate(call, range.len)) != NULL;
 }
 
 /* Copies one chunk. If none is left, it commits the copy and responds. */
@@ -177,13 +179,15 @@ static bool copy_step(struct call *call)
         s3_hasher_update(&call->hasher, bytes, (size_t)len);
         if (call->writer != NULL)
             return call_check(call, transfer_write(call, bytes, (size_t)len));
-        memcpy(call->copied + call->copied_len, bytes, (size_t)len);
+        if (call->copied != NULL)
+            memcpy(call->copied + call->copied_len, bytes, (size_t)len);
         call->copied_len += (size_t)len;
         return true;
     }
     const struct s3_checksum checksum = s3_hasher_fini(&call->hasher);
     if (!call_check(call, len) ||
-        !commit(call, call->copied, call->copied_len, NULL, &checksum, &info))
+        !commit(call, call->copied != NULL ? call->copied : call->source.head.body,
+                call->copied_len, NULL, &checksum, &info))
         return false;
     struct xml xml;
     xml_begin(&xml, is_part(call) ? "CopyPartResult" : "CopyObjectResult");

@@ -5,8 +5,8 @@
 #include "client/s3/api/operations.h"
 
 #include "client/ops/base/text.h"
-#include "client/s3/api/document.h"
 #include "client/s3/api/record.h"
+#include "client/s3/protocol/document.h"
 
 #define OWNER "<ID>kho</ID><DisplayName>kho</DisplayName>"
 

@@ -93,12 +93,13 @@ static bool move_parameters(struct s3_request *request)
     static const char *const dropped[] = {
         "X-Amz-Algorithm", "X-Amz-Credential", "X-Amz-Date", "X-Amz-Expires", "X-Amz-SignedHeaders",
         "X-Amz-Signature", "AWSAccessKeyId",   "Expires",    "Signature",     "x-id"};
+    bool is_from_sdk = s3_parameter(request, "x-amz-sdk-checksum-algorithm") != NULL;
     size_t kept = 0;
     for (size_t i = 0; i < request->parameter_count; i++) {
         struct s3_field field = request->parameters[i];
         /* The SDK for JavaScript presigns each upload with the checksum of an empty body. */
-        bool drops =
-            strcmp(field.name, "x-amz-checksum-crc32") == 0 && strcmp(field.value, "AAAAAA==") == 0;
+        bool drops = is_from_sdk && strcmp(field.name, "x-amz-checksum-crc32") == 0 &&
+                     strcmp(field.value, "AAAAAA==") == 0;
         for (size_t k = 0; k < KHO_COUNT_OF(dropped); k++)
             drops |= strcmp(field.name, dropped[k]) == 0;
         if (drops)

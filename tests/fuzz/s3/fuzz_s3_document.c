@@ -3,7 +3,7 @@
  * XML can carry survives being written and parsed. */
 #include "tests/fuzz/lib/fuzz.h"
 
-#include "client/s3/api/document.h"
+#include "client/s3/protocol/document.h"
 #include "client/s3/protocol/xml.h"
 
 static bool on_element(const char *item, const char *field, const char *text, void *arg)

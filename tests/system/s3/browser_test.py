@@ -69,6 +69,12 @@ def test_url_of_version_2_cannot_list(gateway):
             assert fetch("GET", url.replace("prefix=42", "").replace("encoding-type=url", "")).status == 403
 
 
+def test_checksum_in_a_url_binds_unless_an_sdk_has_added_it_for_no_body(gateway):
+    target = "/scans/summed?x-amz-checksum-crc32=AAAAAA%3D%3D"
+    for more, status in ("", 400), ("&x-amz-sdk-checksum-algorithm=CRC32", 200):
+        assert send(gateway, Request("PUT", target + more, {"content-length": 1}).head() + b"1")[0] == status
+
+
 def test_key_is_limited_to_its_buckets(gateway):
     s3 = add_key(gateway, "scanner", "--buckets", "scans,records-2")
     gateway.s3.put_object(Bucket="records", Key="secret")

@@ -165,11 +165,14 @@ def test_mc(site):
        "writer/scans/a")
     mc("cp", "--preserve", "reader/scans/a", "a")
     assert json.loads(mc("stat", "--json", "reader/scans/a"))["metadata"]["X-Amz-Meta-Case"] == "17"
+    mc("mv", "writer/scans/a", "writer/scans/cases/a")
+    mc("mirror", "--preserve", "writer/scans/cases", "writer/scans/mirrored")
+    assert "X-Amz-Meta-Case" in mc("stat", "reader/scans/mirrored/a")
     assert "private" in mc("anonymous", "get", "reader/scans")
     for command in "stat", "du", "tree", "find", "ls --versions", "ls --incomplete", "version info", "encrypt info":
         mc(*command.split(), "reader/scans")
     mc("diff", "reader/scans/files", "reader/scans/moved")
-    mc("tag", "remove", "writer/scans/a")
+    mc("tag", "remove", "writer/scans/cases/a")
     mc("rm", "--recursive", "--force", "reader/scans")
     assert site.names() == []
 

@@ -6,8 +6,8 @@
  *     <Delete> <Quiet>true</Quiet> <Object> <Key>a</Key> </Object> </Delete>
  *
  * Attributes and namespaces are ignored. A DTD is refused, so no entity can be defined. */
-#ifndef KHO_CLIENT_S3_API_DOCUMENT_H
-#define KHO_CLIENT_S3_API_DOCUMENT_H
+#ifndef KHO_CLIENT_S3_PROTOCOL_DOCUMENT_H
+#define KHO_CLIENT_S3_PROTOCOL_DOCUMENT_H
 
 #include <stdbool.h>
 #include <stddef.h>

@@ -1,5 +1,5 @@
 /* document.c: see document.h. */
-#include "client/s3/api/document.h"
+#include "client/s3/protocol/document.h"
 
 #include <expat.h>
 #include <internal/base/base.h>
