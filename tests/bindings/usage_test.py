@@ -1,4 +1,4 @@
-"""Each binding has a short example that works, and passes its own tests."""
+"""Each binding passes its own tests, and has an example that works. portal_test.py covers Python's."""
 
 import glob
 import os
@@ -11,9 +11,10 @@ from harness import ROOT, Program, run, say
 pytestmark = [pytest.mark.quick, pytest.mark.timeout(1200)]  # A test may have to build its language.
 
 EXAMPLE_LINES_MAX = 40
-EXAMPLES = {"python": "example*.py", "go": "example*/**/*.go", "java": "Example.java"}
+EXAMPLES = {"go": "example*/**/*.go", "java": "Example.java"}
 
 
+@pytest.mark.parametrize("language", EXAMPLES)
 def test_example_is_short(language):
     examples = glob.glob(f"{ROOT}/client/bindings/{language}/**/{EXAMPLES[language]}",
                          recursive=True)
@@ -25,6 +26,7 @@ def test_example_is_short(language):
 
 
 @pytest.mark.unsanitized
+@pytest.mark.parametrize("language", EXAMPLES)
 def test_example_can_run_twice(script, clusters):
     cluster = clusters.local(None, secure=False)  # The examples are written for a trial cluster.
     for _ in range(2):  # The second run finds that its collection exists.

@@ -22,7 +22,7 @@ static const char STYLE[] =
     "p{margin:.4em 0}table{width:100%;border-collapse:collapse;table-layout:fixed;font-size:.92em}"
     "th,td{border:1px solid #999;padding:.3em .5em;text-align:left;vertical-align:top}"
     "th{background:#eee}th:nth-child(-n+4){width:13%}tr{break-inside:avoid}"
-    "@media screen{section{overflow-x:auto}table{min-width:44em}}"
+    "@media screen{section{overflow-x:auto}table{min-width:54em}}"
     "@page{size:A4;margin:16mm}@media print{body{margin:0;padding:0;font-size:10pt}}";
 
 static void escaped_print(const char *text)
@@ -118,9 +118,11 @@ static void section_print(const struct page *page, enum access_section section)
             continue;
         if (rows++ == 0)
             printf("<table><thead><tr>%s<tbody>\n",
-                   SAY(page, "<th>Time<th>Collection<th>Service<th>Purpose<th>Official and case<th>What it did",
+                   SAY(page,
+                       "<th>Time<th>Collection<th>Service<th>Purpose<th>Official and case<th>What "
+                       "it did",
                        "<th>Thời điểm<th>Tập dữ liệu<th>Bên truy cập"
-"<th>Mục đích<th>Cán bộ, hồ sơ<th>Thao tác"));
+                       "<th>Mục đích<th>Cán bộ, hồ sơ<th>Thao tác"));
         row_print(page, access);
     }
     printf("%s</section>\n", rows > 0 ? "</table>"
@@ -214,14 +216,16 @@ static void scope_print(const struct page *page, bool group)
         fputs(i > 0 ? ", " : "", stdout);
         escaped_print(page->search->names[i]);
     }
-    printf("</b>. %s\n", SAY(page, "This page does not cover your data in any other collection.",
-                             "Trang này không bao gồm dữ liệu của Ông/Bà trong các tập dữ liệu khác."));
+    printf("</b>. %s\n",
+           SAY(page, "This page does not cover your data in any other collection.",
+               "Trang này không bao gồm dữ liệu của Ông/Bà trong các tập dữ liệu khác."));
     if (!group)
         puts(SAY(page, "It covers only the records that have exactly this identifier.",
                  "Chỉ những bản ghi có đúng mã này được tra cứu."));
 }
 
-void citizen_page_print(const struct search *search, const char *key, bool group, enum language language)
+void citizen_page_print(const struct search *search, const char *key, bool group,
+                        enum language language)
 {
     time_t now = time(NULL);
     struct tm local;

@@ -1,0 +1,34 @@
+"""Shows how a service tests itself: on a real, secured cluster, with the grants that it has in production."""
+
+import kho
+import pytest
+
+from portal import open_portal
+
+
+@pytest.fixture(scope="session")
+def portal(tmp_path_factory):
+    """All tests share one cluster, so each uses a citizen of its own."""
+    with open_portal(tmp_path_factory.mktemp("kho"), "http://127.0.0.1:8000") as opened:
+        yield opened
+
+
+def test_a_number_is_registered_only_once(portal):
+    portal.register("000000000001", "Lê Văn An")
+    with pytest.raises(ValueError, match="already registered"):
+        portal.register("000000000001", "Phạm Thị Bình")
+    assert portal.dossier("000000000001") == {"name": "Lê Văn An", "scans": []}
+
+
+def test_a_service_stores_a_scan_without_the_gateway(portal):
+    portal.register("000000000002", "Đỗ Minh Chi")
+    with portal.registry.create_object("scans", "000000000002/card", metadata={"content-type": "image/png"}) as scan:
+        scan.write(b"pixels")
+    assert portal.dossier("000000000002")["scans"] == ["card"]
+
+
+def test_the_citizen_sees_a_refused_change(portal):
+    portal.register("000000000003", "Vũ Tiến Dũng")
+    with kho.acting_as("Hùng, case 9"), pytest.raises(kho.DeniedError):
+        portal.tax.put("citizens", "000000000003/identity", "{}")
+    assert "Hùng, case 9<td>was refused" in portal.accesses("000000000003", "en")
