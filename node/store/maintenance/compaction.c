@@ -24,7 +24,10 @@ static const uint64_t SEAL_INTERVAL_NS = 3600000000000ull;
 static const uint64_t WRITE_PAUSE_NS = 30000000000ull;
 /* Reclustering waits at most this long for a bulk load, because some loads never end. */
 static const uint64_t BULK_WAIT_NS = 3600000000000ull;
+/* Copies stop yielding to the clients' commits if those have been queued for this long. */
+static const uint64_t STARVED_NS = 100000000ull;
 enum {
+    LOAD_WAIT_S = 3600,        /* reclustering waits this long for a load to end (`loaded_s`) */
     BUSY_RECORDS_PER_S = 5000, /* above this client load, reclustering pauses */
     IDLE_RECORDS_PER_S = 100,  /* below this client load, compaction runs at the full rate */
     QUIET_BYTES_PER_S = 65536, /* above this rate of client writes, no separation starts */
@@ -36,6 +39,9 @@ enum {
     /* Under load, compaction runs at this multiple of the rate that would free space just as fast
      * as clients write. The factor covers the costs of reading and packing, and a margin. */
     KEEP_UP_FACTOR = 4,
+    /* Overdue reclustering runs at this multiple of the clients' write rate. Otherwise their
+     * records would dominate the new segments, which would need the same work again. */
+    OUTWEIGH_FACTOR = 8,
     PACKING_FACTOR = 2, /* cost of packing a byte, relative to reading one */
     COMMIT_SECTORS = 4, /* minimum size of a commit of copies, in alignment units */
     /* zstd takes six times as long as LZ4, so a step packs at most about this many bytes with it:
@@ -140,6 +146,10 @@ static void sample_load(struct compaction *compaction, struct kho_now now)
     double rate = (double)(requested - compaction->sampled_records) / seconds;
     compaction->clients_busy = rate > BUSY_RECORDS_PER_S;
     compaction->clients_idle = rate < IDLE_RECORDS_PER_S;
+    if (compaction->clients_busy || now.mono_ns < compaction->separate_ns)
+        compaction->loaded_s += compaction->loaded_s < 2 * LOAD_WAIT_S;
+    else
+        compaction->loaded_s -= compaction->loaded_s > 0;
     if (!compaction->clients_idle || compaction->sampled_ns == 0)
         compaction->seal_ns = kho_max(compaction->seal_ns, now.mono_ns + SEAL_IDLE_NS);
     if (compaction->log->records_accepted != compaction->sampled_writes)
@@ -151,6 +161,18 @@ static void sample_load(struct compaction *compaction, struct kho_now now)
     compaction->sampled_writes = compaction->log->records_accepted;
     compaction->sampled_write_bytes = compaction->log->bytes_accepted;
     compaction->sampled_ns = now.mono_ns;
+}
+
+/* Returns true if reclustering has waited enough for the load to end, and can outweigh it. */
+static bool is_overdue(const struct compaction *compaction)
+{
+    return compaction->loaded_s >= LOAD_WAIT_S &&
+           compaction->write_rate * OUTWEIGH_FACTOR <= compaction->shared->options.compact_rate;
+}
+
+static bool awaits_calm(const struct compaction *compaction)
+{
+    return compaction->clients_busy && !is_overdue(compaction);
 }
 
 /* Decides whether compaction frees space, recompacts for an erasure, or reclusters (sorts records).
@@ -171,7 +193,7 @@ static uint32_t choose_purpose(struct compaction *compaction, struct kho_now now
 
 /* Adapts a running compaction to changed conditions. Reclustering and recompacting become a normal
  * compaction if there is now space to free, and a normal compaction may become urgent. Reclustering
- * can pause indefinitely, so it also gives way to a recompaction. */
+ * can pause for long, so it also gives way to a recompaction. */
 static void update_purpose(struct compaction *compaction, struct kho_now now)
 {
     if (compaction->phase != PHASE_IDLE && (compaction->reclustering || compaction->recompacting)) {
@@ -197,17 +219,17 @@ static uint32_t choose_for_reclustering(struct compaction *compaction, struct kh
 {
     const struct store_state *shared = compaction->shared;
     struct separation *separation = &compaction->separation;
-    if (compaction->clients_busy || !may_recluster(shared))
+    if (awaits_calm(compaction) || !may_recluster(shared))
         return MANIFEST_NO_SLOT;
     bool quiet = now.mono_ns >= compaction->separate_ns;
-    if (quiet && separation->count == 0)
-        separation_start(separation, compaction->log, now.mono_ns - WRITE_PAUSE_NS);
+    /* The copies would spread over all segments that a bulk load of another collection fills. */
+    bool awaits_bulk =
+        now.mono_ns < kho_min(compaction->bulk_until_ns, compaction->bulk_since_ns + BULK_WAIT_NS);
+    if ((quiet || (is_overdue(compaction) && !awaits_bulk)) && separation->count == 0)
+        separation_start(separation, compaction->log, now.mono_ns - WRITE_PAUSE_NS, !quiet);
     if (separation->count > 0)
         return separation_next_victim(separation, compaction->log);
-    /* The copies would spread over all segments that a bulk load of another collection fills. */
-    if (now.mono_ns <
-            kho_min(compaction->bulk_until_ns, compaction->bulk_since_ns + BULK_WAIT_NS) &&
-        separation_applies(&shared->map))
+    if (awaits_bulk && separation_applies(&shared->map))
         return MANIFEST_NO_SLOT;
     bool clients_write = now.mono_ns < compaction->writing_until_ns;
     uint32_t victim = victim_choose_for_reclustering(shared, clients_write, now);
@@ -306,8 +328,8 @@ static void begin_compaction(struct compaction *compaction, struct kho_now now)
 
 static bool may_copy(const struct compaction *compaction)
 {
-    return compaction->urgent || (log_accepts_copies(compaction->log) &&
-                                  !(compaction->reclustering && compaction->clients_busy));
+    return compaction->urgent || ((log_accepts_copies(compaction->log) || compaction->starved) &&
+                                  !(compaction->reclustering && awaits_calm(compaction)));
 }
 
 static void wait_for_memory(struct compaction *compaction, struct kho_now now)
@@ -507,7 +529,9 @@ static uint64_t current_rate(const struct compaction *compaction)
 {
     const struct shard_options *options = &compaction->shared->options;
     if (compaction->reclustering)
-        return options->recluster_rate / (compaction->clients_idle ? 1 : RECLUSTER_SLOWDOWN);
+        return kho_max(options->recluster_rate /
+                           (compaction->clients_idle ? 1 : RECLUSTER_SLOWDOWN),
+                       is_overdue(compaction) ? compaction->write_rate * OUTWEIGH_FACTOR : 0);
     uint64_t full = full_rate(compaction), needed = 0;
     if (compaction->clients_idle || state_disk_low(compaction->shared))
         needed = full;
@@ -814,6 +838,9 @@ void compaction_step(struct compaction *compaction, struct kho_now now)
         separation_stop(&compaction->separation, compaction->log);
     if (compaction->phase == PHASE_IDLE && choice_due(compaction, now))
         begin_compaction(compaction, now);
+    if (log_accepts_copies(compaction->log))
+        compaction->accepted_ns = now.mono_ns;
+    compaction->starved = now.mono_ns - compaction->accepted_ns >= STARVED_NS;
     bool due = now.mono_ns >= compaction->next_ns && may_copy(compaction);
     compaction->zstd_bytes = 0;
     if (compaction->phase != PHASE_IDLE && compaction->output_separated)
@@ -840,7 +867,7 @@ uint64_t compaction_deadline(const struct compaction *compaction)
         return compaction->choose_ns;
     case PHASE_COPY:
     case PHASE_FLUSH:
-        if (compaction->reclustering && compaction->clients_busy)
+        if (compaction->reclustering && awaits_calm(compaction))
             return compaction->sampled_ns + CHECK_NS;
         if (compaction->block_iter.read_in_flight || !may_copy(compaction))
             return UINT64_MAX; /* an op completion will trigger the next step */

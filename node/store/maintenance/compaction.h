@@ -42,14 +42,15 @@
  * minute and other segments are compacted. Copies that were already committed remain valid.
  *
  * Throttling: compaction reads up to options.compact_rate bytes per second, one slice per step, and
- * pauses while commits are queued for writing. There are four exceptions:
+ * pauses while commits are queued for writing, unless they always are. There are four exceptions:
  * - It is urgent if disk space is low or the dead percentage is far above the threshold. It then no
  *   longer yields to commits. It is also unthrottled if disk space is low or clients write at more
  *   than half of compact_rate, which would outrun it.
  * - It is slowed if clients are active and disk space is not low. It then runs just fast enough to
  *   free more than they write, but at no less than a sixteenth of compact_rate.
  * - Reclustering runs at options.recluster_rate on an idle shard and at a quarter of that under
- *   light load. It pauses above a few thousand reads and writes per second.
+ *   light load. It pauses above a few thousand reads and writes per second, but not if the load
+ *   has lasted for an hour. It then speeds up with the clients' writes, if compact_rate suffices.
  * - Recompacting runs at a sixteenth of compact_rate while clients are active. If an erasure would
  *   then miss its deadline, all compaction speeds up, to at most four times compact_rate. */
 #ifndef KHO_NODE_STORE_MAINTENANCE_COMPACTION_H
@@ -84,6 +85,10 @@ struct compaction {
     uint8_t phase;
     /* Disk space is short, so copies are written even while client commits are queued. */
     bool urgent;
+    bool starved;         /* client commits have been queued for long, so the same applies */
+    uint64_t accepted_ns; /* when the log last had no commit queued */
+    /* Counts up per second in which clients are busy or write much, and otherwise down. */
+    uint32_t loaded_s;
     bool out_of_space;      /* no segment has space for copies */
     bool reclustering;      /* the victim is recompacted to sort its records, not to free space */
     bool recompacting;      /* compaction runs only for a recompaction (recompaction.h), not to free

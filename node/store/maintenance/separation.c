@@ -143,10 +143,12 @@ static void pass_begin(struct separation *separation, struct log *log)
         current->seal_early = true;
 }
 
-void separation_start(struct separation *separation, struct log *log, uint64_t written_ns)
+void separation_start(struct separation *separation, struct log *log, uint64_t written_ns,
+                      bool under_load)
 {
     KHO_ASSERT(separation->count == 0);
     *separation = batch_plan(log->shared, written_ns);
+    separation->under_load = under_load && separation->count > 0;
     for (uint32_t k = 0; k < separation->count; k++)
         manifest_segment(&log->shared->manifest, separation->slots[k])->separating = true;
     if (separation->count > 0)
@@ -186,13 +188,17 @@ void separation_stop(struct separation *separation, struct log *log)
     /* The current segment will receive other records too, so it may become mixed. If the batch
      * itself has left it mixed, it keeps its flag, because another batch would do the same. */
     struct segment *current = current_segment(log);
-    if (separation->count > 0 && current != NULL && current->separated) {
+    if (separation->under_load && current != NULL) {
+        current->seal_early =
+            true; /* clients would soon mix it, and cause one batch after another */
+    } else if (separation->count > 0 && current != NULL && current->separated) {
         current->separated = false; /* is_mixed() ignores a flagged segment */
         current->separated = is_mixed(log->shared, current, UINT64_MAX);
     }
     for (uint32_t k = 0; k < separation->count; k++)
         manifest_segment(&log->shared->manifest, separation->slots[k])->separating = false;
     separation->count = 0;
+    separation->under_load = false;
 }
 
 uint64_t separation_pending_bytes(const struct separation *separation,

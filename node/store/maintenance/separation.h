@@ -13,8 +13,9 @@
  * Each record is copied in one pass. The segments that the passes fill are flagged as `separated`,
  * and never count as mixed. A batch without a large collection does not start.
  *
- * There is only one log, so clients' writes land between the copies. A batch therefore starts only
- * while they write very little, and never for the sake of a collection that they are writing.
+ * There is only one log, so clients' writes land between the copies. A batch therefore waits up to
+ * an hour for them to write very little. It never starts for the sake of a collection that they are
+ * writing, because that one is in all new segments.
  *
  * A batch needs disk space for its copies, because its segments are freed only in the last pass.
  * It is sized to fit, and is abandoned if space becomes low. Nothing about it is durable. After a
@@ -30,14 +31,16 @@ struct separation {
     uint32_t slots[SEPARATION_BATCH]; /* the batch, oldest first */
     uint32_t count;                   /* 0 if no batch is running */
     uint32_t collection;              /* what the current pass copies; KHO_ALL in the last pass */
-    uint32_t next; /* index in `slots` of the next victim; compaction increments it */
+    uint32_t next;   /* index in `slots` of the next victim; compaction increments it */
+    bool under_load; /* the running batch has started although clients write much */
 };
 
 /* Returns true if the map has several collections, not counting those of kho itself. */
 bool separation_applies(const struct map *map);
 /* Starts a batch if there is one. No batch may be running. Collections that clients have written
  * after `written_ns` are not worth separating from others. */
-void separation_start(struct separation *separation, struct log *log, uint64_t written_ns);
+void separation_start(struct separation *separation, struct log *log, uint64_t written_ns,
+                      bool under_load);
 /* Returns the segment from which compaction must copy `separation->collection` next. Returns
  * MANIFEST_NO_SLOT if no batch is running any more, or if the log has yet to change segments. */
 uint32_t separation_next_victim(struct separation *separation, struct log *log);

@@ -254,6 +254,55 @@ static void it_waits_for_writers(void **state)
     assert_int_equal(mixed_segments(rig), 0);
 }
 
+/* Passes `seconds` in which clients overwrite records of the large collection at 100 kB/s. */
+static void pass_writing(struct rig *rig, uint32_t seconds)
+{
+    for (uint32_t i = 0; i < seconds * 10; i++) {
+        struct rig_key key = rig_key(LARGE, COUNT);
+        assert_int_equal(
+            rig_put(rig, &key, T0 + rig->store->log.records_accepted, i, 10000, false, NULL), 0);
+        for (int step = 0; step < 25; step++)
+            rig_pass(rig, 4);
+    }
+}
+
+/* Writes that never pause delay a separation by an hour. It then outruns them, and ends. */
+static void constant_writes(void **state)
+{
+    enum { BYTES = 3000 }; /* too large to be reclustered, so that only separation copies */
+    struct rig *rig = *state;
+    rig->options.compact_dead_percent = 90;
+    start(rig);
+    rig->store->shared.options.recluster_rate = 16 << 10;
+    write_interleaved(rig, COUNT, BYTES);
+    for (uint32_t i = 0; i < 3500 / 25; i++) {
+        pass_writing(rig, 2);
+        pass_seconds(rig, 23);
+    }
+    assert_int_equal(copied(rig), 0);
+    pass_writing(rig, 200);
+    uint64_t before = copied(rig);
+    assert_in_range(before, LIVE_BYTES, LIVE_BYTES * 1.2);
+    pass_writing(rig, 60);
+    assert_int_equal(copied(rig), before);
+    assert_in_range(erasure_cost(rig), COUNT * BYTES, COUNT * BYTES * 2);
+    check_interleaved(rig, COUNT, BYTES);
+}
+
+/* The same holds for 10,000 reads per second. */
+static void constant_reads(void **state)
+{
+    struct rig *rig = *state;
+    start(rig);
+    write_interleaved(rig, COUNT, SMALL_BYTES);
+    for (uint32_t tenths = 0; tenths < 37000; tenths++) {
+        assert_true(tenths > 35000 || copied(rig) == 0);
+        rig->store->reader.reads += 1000;
+        rig_pass(rig, 100);
+    }
+    assert_int_equal(mixed_segments(rig), 0);
+}
+
 /* The segments that clients fill while a batch is running are separated by a later one. */
 static void writes_during_a_batch(void **state)
 {
@@ -350,6 +399,8 @@ int main(void)
         SEPARATION_TEST(it_does_not_fight_for_space),
         SEPARATION_TEST(merged_during_the_batch),
         SEPARATION_TEST(it_waits_for_writers),
+        SEPARATION_TEST(constant_writes),
+        SEPARATION_TEST(constant_reads),
         SEPARATION_TEST(writes_during_a_batch),
         SEPARATION_TEST(reserved_collections_do_not_count),
         SEPARATION_TEST(low_disk_space),
