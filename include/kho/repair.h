@@ -158,13 +158,17 @@ typedef void (*kho_repair_cb)(struct kho *client, int status,
                               const struct kho_repair_result *result, int done, void *arg);
 /* A value of bytes_per_second: copy as fast as the nodes and disks allow. */
 #define KHO_RATE_UNLIMITED UINT64_MAX
+#define KHO_RATE_DEFAULT   (64u << 20)
+/* The bytes per second that a shard reserves for restoring redundancy, and for a planned move. */
+#define KHO_RATE_RESTORE (4u << 20)
+#define KHO_RATE_MOVE    (1u << 20)
 struct kho_repair_options {
     size_t struct_size;
     const char *collection; /* NULL for all collections */
-    /* The maximum copy rate; 0 selects 64 MiB per second. The repair slows down if applications are
-     * reading or writing and the nodes' latency rises above the lowest latency that the repair has
-     * measured. It slows to no less than 1/64 of this rate or 1 MiB per second. KHO_RATE_UNLIMITED
-     * turns all throttling off. */
+    /* The maximum copy rate; 0 selects KHO_RATE_DEFAULT. On a shard that serves applications, the
+     * repair works two thirds of the time to restore redundancy, and a quarter for a planned move.
+     * It takes more if it would otherwise stay below the reserved rate. KHO_RATE_UNLIMITED turns
+     * all throttling off. */
     uint64_t bytes_per_second;
     /* For continuous repair under load. A write that is still in flight to its last replica causes
      * a brief difference that needs no repair. If settle_ms is not 0, a partition is repaired only

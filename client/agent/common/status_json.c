@@ -222,6 +222,8 @@ static json_t *repair_json(const struct repair_record *repair, bool stale)
     ADD_COUNT(json, repair, partitions_done);
     ADD_COUNT(json, repair, records_copied);
     ADD_COUNT(json, repair, bytes_copied);
+    if (repair->seconds_left > 0)
+        ADD_COUNT(json, repair, seconds_left);
     ADD_TIME(json, repair, finished_at_ms);
     ADD_TIME(json, repair, expiry_at_ms);
     ADD_COUNT(json, repair, records_expired);

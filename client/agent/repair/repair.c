@@ -3,7 +3,8 @@
  * Every TICK_MS, the daemon renews its lease (kho_lease()) and checks the cluster (kho_health(),
  * node_watch.h). It logs what has changed, and publishes its job record (status_record.h). A repair
  * starts when the pause after the previous one ends (schedule.h), or at once if a node's status has
- * changed or it reports new damage. Repairs throttle themselves so that applications have priority.
+ * changed or it reports new damage. Repairs throttle themselves and share the nodes with
+ * applications.
  *
  * Beside the repairs, a pass deletes expired records every EXPIRY_INTERVAL_MS (expiry.h), and
  * another the unused records of objects (sweeper.h). The daemon deletes the collections whose time
@@ -529,7 +530,7 @@ static void on_repair(struct kho *client, int status, const struct kho_repair_re
     if (schedule_repair_begins(&repaird->schedule, result))
         log_repair_start(result);
     if (repaird->schedule.logged || result->records_copied > 0)
-        record_progress(&repaird->record, result);
+        record_progress(&repaird->record, result, now_ms(repaird));
     repaird->result = *result;
     repaird->status = status;
     repaird->ended = done != 0;
@@ -606,7 +607,7 @@ static void replace_lost(struct repaird *repaird, const struct watched_node *nod
         .max_rate = repaird->options.bytes_per_second,
     };
     repaird->working = true;
-    record_progress(&repaird->record, &(struct kho_repair_result){0});
+    record_progress(&repaird->record, &(struct kho_repair_result){0}, now_ms(repaird));
     const char *listed = args_text(repaird->job->args, "standby");
     char *standbys =
         listed != NULL ? abort_if_null(strdup(listed)) : NULL; /* copied: a reload frees it */
@@ -615,7 +616,8 @@ static void replace_lost(struct repaird *repaird, const struct watched_node *nod
     repaird->working = false;
     record_progress(&repaird->record,
                     &(struct kho_repair_result){.records_copied = repaird->rebalance.copied_records,
-                                                .bytes_copied = repaird->rebalance.copied_bytes});
+                                                .bytes_copied = repaird->rebalance.copied_bytes},
+                    now_ms(repaird));
     record_ended(&repaird->record, rc, wall_clock_ms());
     if (rc == 0 || (rc != before && rc != KHO_ECANCELED))
         log_replacement(repaird, name, new_name, rc);

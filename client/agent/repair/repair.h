@@ -14,7 +14,7 @@ bool parse_max_rate(const struct args *args, uint64_t *ret_bytes_per_second);
     {                                                                                              \
         "max-rate", "SIZE",                                                                        \
             "Bytes copied per second, or 'unlimited' (default: 64M). Unless it is unlimited, the " \
-            "rate is lowered while the nodes respond slowly."                                      \
+            "copying also leaves a share of each shard to the services."                           \
     }
 
 /* The options of the repair daemon, which a single run of `kho repair` does not accept. */

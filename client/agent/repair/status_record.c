@@ -33,8 +33,12 @@ void record_pass_reached(struct pass_progress *pass, uint32_t collection,
     memcpy(pass->cursor, cursor->bytes, sizeof pass->cursor);
 }
 
-void record_progress(struct record *record, const struct kho_repair_result *result)
+void record_progress(struct record *record, const struct kho_repair_result *result, uint64_t now_ms)
 {
+    if (!record->running || result->partitions_done < record->counts.partitions_done)
+        record->begun_ms = now_ms;
+    uint64_t done = result->partitions_done, left = result->partitions - done;
+    record->counts.seconds_left = done > 0 ? (now_ms - record->begun_ms) * left / done / 1000 : 0;
     record->written &= record->running;
     record->running = true;
     record->counts.partitions = result->partitions;
@@ -49,6 +53,7 @@ void record_ended(struct record *record, int status, uint64_t now_at_ms)
     if (record->running)
         record->counts.finished_at_ms = now_at_ms;
     record->running = false;
+    record->counts.seconds_left = 0;
     record->status = status;
 }
 

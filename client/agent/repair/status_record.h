@@ -18,7 +18,8 @@ enum { RECORD_PROGRESS_MS = 10000 };
 
 /* The state from which the job record is built. The caller initialises it to zero. */
 struct record {
-    bool inherited; /* record_inherit() has been called */
+    bool inherited;    /* record_inherit() has been called */
+    uint64_t begun_ms; /* when the running repair first reported progress */
     bool running;
     int status;                  /* the status of the last repair, whether or not it found work */
     struct repair_record counts; /* the record's counters and times; record_get() adds the rest */
@@ -36,7 +37,8 @@ void record_inherit(struct record *record, const void *bytes, size_t len);
 void record_pass_reached(struct pass_progress *pass, uint32_t collection,
                          const struct kho_cursor *cursor, uint64_t now_at_ms);
 /* Records the progress of a repair that has found work. */
-void record_progress(struct record *record, const struct kho_repair_result *result);
+void record_progress(struct record *record, const struct kho_repair_result *result,
+                     uint64_t now_ms);
 /* Records the end of a repair, whether or not it found work. */
 void record_ended(struct record *record, int status, uint64_t now_at_ms);
 /* Records the end of an expiry pass. A cancelled pass is neither a success nor a failure, and

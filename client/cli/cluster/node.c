@@ -241,7 +241,7 @@ static int readmit_run(const struct args *args)
 #define PLAN                                                                                       \
     {                                                                                              \
         "plan", NULL,                                                                              \
-            "Change nothing. Show what would be moved, and how long that takes at --max-rate. "    \
+            "Change nothing. Show what would be moved, and how long that takes under load. "       \
             "MAX FILL is the ratio of the fullest node's replicas to its fair share."              \
     }
 

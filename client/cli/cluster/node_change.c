@@ -15,7 +15,7 @@ static void print_plan(const struct args *args, const struct rebalance *rebalanc
                        const struct kho_node_change *wanted)
 {
     const struct kho_node_change_result *r = &rebalance->change;
-    double seconds = node_change_seconds(rebalance);
+    double seconds = node_change_seconds(rebalance, wanted);
     struct table table = TABLE(">PARTITIONS", ">REPLICAS", ">RECORDS", ">BYTES", ">TIME",
                                ">AT RISK", ">MAX FILL NOW", ">MAX FILL AFTER", ">FIRST ROUND");
     struct small_text text;

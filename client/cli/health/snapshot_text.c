@@ -300,9 +300,7 @@ static void print_why(const struct snapshot *snapshot, const struct snapshot_reb
     else if (rebalance->bytes_per_second == 0)
         puts("not blocked");
     else
-        print_wrapped(stdout, 0, 2,
-                      "not blocked: copying %s per second (copying slows to below --max-rate if "
-                      "nodes respond slowly)",
+        print_wrapped(stdout, 0, 2, "not blocked: copying %s per second",
                       human_bytes(rebalance->bytes_per_second, &bytes));
     if (snapshot->authority != NULL && snapshot->authority->status != 0)
         print_wrapped(stdout, 0, 2,
@@ -333,10 +331,12 @@ static void print_rebalance(const struct snapshot *snapshot, bool why)
 static void print_repair_job(const struct snapshot *snapshot)
 {
     const struct repair_record *job = &snapshot->repair;
-    struct small_text done, total;
+    struct small_text done, total, left;
     if (snapshot->has_repair && !snapshot->repair_stale && job->state == JOB_RUNNING)
-        PRINT_ROW("Repair", "running; %s of %s partitions are done",
-                  human_count(job->partitions_done, &done), human_count(job->partitions, &total));
+        PRINT_ROW("Repair", "running; %s of %s partitions are done%s%s",
+                  human_count(job->partitions_done, &done), human_count(job->partitions, &total),
+                  job->seconds_left > 0 ? "; the rest takes about " : "",
+                  job->seconds_left > 0 ? human_seconds((double)job->seconds_left, &left) : "");
 }
 
 static void print_waivers(const struct snapshot *snapshot)

@@ -11,7 +11,6 @@
 #include "client/lib/reconcile/fetch.h"
 #include "client/lib/reconcile/list_merge.h"
 #include "client/lib/reconcile/settle.h"
-#include "client/lib/reconcile/throttle.h"
 #include "client/lib/reconcile/watermarks.h"
 
 /* Limit on buffered record bytes; the last record may exceed it. */
@@ -19,7 +18,7 @@
 /* If the copying is throttled, these are the limit on buffered record bytes and the approximate
  * frame size. They are small, so that other requests are not delayed for long. */
 #define RECONCILE_THROTTLED_BYTES (256u << 10)
-#define RECONCILE_THROTTLED_FRAME (32u << 10)
+#define RECONCILE_THROTTLED_FRAME (64u << 10)
 /* The most times that a key's version is queried. A new version or a purge causes a repeat. */
 #define RECONCILE_PROBES_MAX 4u
 
@@ -54,6 +53,9 @@ typedef void (*reconcile_record_fn)(struct client *client, struct reconcile *rec
  * has its result), KHO_EEPOCHOLD, -ENOMEM or, for a listing, KHO_EDENIED. */
 typedef void (*reconcile_end_fn)(struct client *client, struct reconcile *reconcile, int status,
                                  struct kho_now now);
+/* Called before each round of reads. If it returns true, the reconciliation pauses. */
+typedef bool (*reconcile_pause_fn)(struct client *client, struct reconcile *reconcile,
+                                   struct kho_now now);
 
 enum reconcile_phase {
     RECONCILE_IDLE,
@@ -103,9 +105,9 @@ struct reconcile {
     uint64_t deadline_ns;
     /* Timeout of each request; if 0, deadline_ns applies to all requests. */
     uint64_t timeout_ns;
-    uint64_t stall_ns;          /* how long a request may make no progress (struct request) */
-    struct throttle *throttle;  /* limits the copy rate; NULL for no limit */
-    reconcile_record_fn record; /* may be NULL */
+    uint64_t stall_ns;               /* how long a request may make no progress (struct request) */
+    reconcile_pause_fn should_pause; /* NULL unless the copying is throttled */
+    reconcile_record_fn record;      /* may be NULL */
     reconcile_end_fn end;
     const struct label *label; /* borrowed; NULL for none */
     void *owner;

@@ -18,9 +18,7 @@
 
 static uint64_t reconcile_bytes_max(const struct reconcile *reconcile)
 {
-    return reconcile->throttle != NULL && reconcile->throttle->max_rate != 0
-               ? RECONCILE_THROTTLED_BYTES
-               : RECONCILE_BYTES_MAX;
+    return reconcile->should_pause != NULL ? RECONCILE_THROTTLED_BYTES : RECONCILE_BYTES_MAX;
 }
 
 /* Handles a read from replica `k` that returned a newer version than any probe reported. That
@@ -161,7 +159,7 @@ void reconcile_resume(struct client *client, struct reconcile *reconcile, uint64
 void reconcile_read(struct client *client, struct reconcile *reconcile, struct kho_now now)
 {
     struct fetch_key keys[FETCH_MAX];
-    if (reconcile->throttle != NULL && !throttle_allows(reconcile->throttle, now)) {
+    if (reconcile->should_pause != NULL && reconcile->should_pause(client, reconcile, now)) {
         reconcile->paused = true;
         return;
     }
@@ -299,7 +297,7 @@ static uint32_t reconcile_write_plan(const struct reconcile *reconcile,
                                      struct reconcile_replica *replica, uint32_t k, bool *ret_large)
 {
     const uint32_t capacity = KHO_FRAME_MAX - KHO_FRAME_HEADER - label_size(reconcile->label);
-    bool throttled = reconcile->throttle != NULL && reconcile->throttle->max_rate != 0;
+    bool throttled = reconcile->should_pause != NULL;
     uint32_t bytes = 0, values = 0,
              preferred_size = throttled ? RECONCILE_THROTTLED_FRAME : capacity;
     *ret_large = false;
@@ -372,8 +370,6 @@ static int reconcile_write_replica(struct client *client, struct reconcile *reco
                                    reconcile->entries[reconcile->first].position.partition);
     int rc = request_send(client, &replica->request, reconcile->nodes[k], shard, now);
     replica->requested = rc == 0;
-    if (rc == 0 && reconcile->throttle != NULL)
-        throttle_charge(reconcile->throttle, (uint64_t)size + replica->request.data_len);
     return rc;
 }
 

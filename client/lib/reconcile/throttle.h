@@ -1,52 +1,62 @@
-/* throttle.h: adapts the copy rate of a repair, so that it barely affects applications.
+/* throttle.h: divides each shard between a repair and the applications.
  *
- * The throttle is a token bucket. Callers charge the bytes that they have copied, and must wait
- * while the balance is negative. The balance refills at the current rate. That rate is the
- * configured limit, or less if nodes respond slowly.
+ * A repair works in *steps*. A step lists and copies about THROTTLE_STEP_BYTES, and occupies one
+ * shard of each node that takes part. Three rules decide when it may begin. They correspond to the
+ * limit, the weight and the reservation of mClock (Gulati, Merchant and Varman, 2010).
  *
- * The repair sends empty probes to one node after another, to measure how long requests currently
- * wait. If a latency is far above the node's best, the rate is halved. Otherwise it grows in steps
- * (additive increase, multiplicative decrease; Chiu and Jain, 1989). The steps are smaller near the
- * rate that last caused overload, because applications notice every overload. A slow response is
- * ignored if the repair had nothing in flight, because it must have another cause. Latency is also
- * ignored while no application reads or writes records. */
+ * - The limit: all steps together copy at most `max_rate` bytes per second.
+ * - The share: a shard runs one step at a time, and then rests in proportion to its duration. Steps
+ *   that restore redundancy get two thirds of its time, and those of a planned move a quarter.
+ * - The reservation: steps are slow on a shard that is overloaded or far away. If the share would
+ *   give less than KHO_RATE_RESTORE or KHO_RATE_MOVE, the rest ends early, and steps may overlap.
+ *
+ * A shard that serves no application never rests. A slow shard delays only the steps that use it.
+ */
 #ifndef KHO_CLIENT_LIB_RECONCILE_THROTTLE_H
 #define KHO_CLIENT_LIB_RECONCILE_THROTTLE_H
 
-#include <internal/base/base.h>
+#include "client/lib/base/quorum.h"
 
-#include "client/lib/base/op.h"
+#define THROTTLE_STEP_BYTES (128u << 10) /* small, so that no other request waits for long */
+#define THROTTLE_STEPS_MAX  4u           /* the most steps that overlap on one shard */
 
+/* All times are monotonic. A zeroed struct is the initial state of all three. */
 struct throttle {
-    uint64_t max_rate;    /* maximum rate in bytes per second; 0 means unlimited */
-    double rate;          /* current rate in bytes per second */
-    double overload_rate; /* the rate that last caused overload; 0 if none is known */
-    double balance;       /* balance in bytes; callers wait while it is negative */
-    uint64_t refilled_ns; /* when the balance was last updated */
-    uint64_t probed_ns;   /* when the last probe was sent */
-    uint64_t reduced_ns;  /* when the rate was last reduced */
-    uint64_t work_ns;     /* when the repair last had work in flight */
-    uint64_t traffic_ns;  /* when a node last reported application traffic */
+    uint64_t max_rate; /* in bytes per second; 0 turns all throttling off */
+    uint64_t limit_ns; /* when the limit allows the next step */
 };
 
-#define THROTTLE_PROBE_NS (10000000ull) /* interval between probes */
+struct throttle_shard {
+    uint64_t share_ns, reserved_ns; /* when the share and the reservation allow the next step */
+    uint32_t steps;                 /* the steps that are running */
+    bool quiet;                     /* the shard serves no application; the owner sets this */
+};
 
-/* Initialises the throttle. `max_rate` is its limit in bytes per second, or 0 for no limit. */
-void throttle_init(struct throttle *throttle, uint64_t max_rate, struct kho_now now);
-/* Updates the balance, and returns true if copying may continue. */
-bool throttle_allows(struct throttle *throttle, struct kho_now now);
-/* Subtracts copied bytes from the balance. */
-void throttle_charge(struct throttle *throttle, uint64_t bytes);
-/* Records that the repair is listing or copying, or was until now. */
-void throttle_note_work(struct throttle *throttle, struct kho_now now);
-/* Records that the probed node is serving applications. Call it before throttle_note_latency(). */
-void throttle_note_traffic(struct throttle *throttle, struct kho_now now);
-/* Adjusts the rate after a probe that took `took_ns`. *best_ns is the probed node's latency without
- * load, which this function updates. The caller keeps one such value per node, initially 0, because
- * some nodes are much farther away than others. */
-void throttle_note_latency(struct throttle *throttle, uint64_t *best_ns, uint64_t took_ns,
-                           struct kho_now now);
-/* Returns the time at which a negative balance will be positive again. */
-uint64_t throttle_wake_ns(const struct throttle *throttle);
+struct throttle_step {
+    /* The owner sets these three members while the step is not running. */
+    struct throttle_shard *shards[REPLICA_INDEXES_MAX]; /* borrowed */
+    uint32_t shard_count;
+    bool restores; /* the step restores redundancy, and is not just part of a planned move */
+
+    bool running;
+    uint64_t begun_ns;
+    uint64_t bytes; /* charged since the step began */
+    /* Counted against the reservation in advance. It follows the size of the previous step. */
+    uint64_t expected_bytes;
+};
+
+/* Returns the time from which the step may begin, or UINT64_MAX if another one must end first. */
+uint64_t throttle_ready_ns(const struct throttle *throttle, const struct throttle_step *step);
+/* Begins a step that is not running. */
+void throttle_begin(struct throttle_step *step, uint64_t now_ns);
+/* Counts bytes of a step against the limit and the reservation. */
+void throttle_charge(struct throttle *throttle, struct throttle_step *step, uint64_t bytes,
+                     uint64_t now_ns);
+/* Ends the step if it is running. After throttle_cancel(), its shards do not rest. */
+void throttle_end(struct throttle_step *step, uint64_t now_ns);
+void throttle_cancel(struct throttle_step *step);
+/* Returns the bytes that one step must copy to reach the reservation without overlapping others, if
+ * it takes as long as this one has so far. That is at most THROTTLE_STEPS_MAX usual steps. */
+uint32_t throttle_serial_bytes(const struct throttle_step *step, uint64_t now_ns);
 
 #endif

@@ -38,12 +38,10 @@
 #include "client/lib/repair/repair_internal.h"
 #include "client/lib/repair/repair_loss.h"
 #include "client/lib/repair/repair_partition.h"
-#include "client/lib/repair/repair_throttle.h"
 #include "client/lib/repair/witness.h"
 #include "client/lib/rpc/cause.h"
 
-#define REPAIR_PASSES_MAX   3u
-#define REPAIR_RATE_DEFAULT (64ull << 20)
+#define REPAIR_PASSES_MAX 3u
 /* The maximum number of restarts because a node is busy storing a map. After that, busy nodes are
  * skipped. */
 #define REPAIR_BUSY_RESTARTS_MAX 8
@@ -105,7 +103,6 @@ static void repair_stop(struct client *client, struct repair *repair)
     purge_find_stop(client, repair);
     repair_purge_stop(client, repair);
     digest_set_stop(client, &repair->digest_set);
-    repair_throttle_stop(client, repair);
 }
 
 /* Frees the arrays that are sized by the map's node and partition counts. */
@@ -384,8 +381,6 @@ static void repair_begin_work(struct client *client, struct repair *repair, stru
     repair->copied_before = repair->result.records_copied;
     repair->discarded_before = repair_discarded_count(repair);
     repair->cleared_before = repair->result.markers_cleared;
-    if (repair->throttle.max_rate != 0)
-        call_timer_set(client, &repair->call, now.mono_ns + THROTTLE_PROBE_NS);
     if (repair->work_count > 0)
         repair_report_progress(client, repair, now);
     repair_backfill_plan(client, repair);
@@ -623,7 +618,10 @@ static void repair_timer(struct client *client, struct call *call, struct kho_no
     else if (repair->phase == REPAIR_WAIT && now.mono_ns >= repair->map_deadline_ns)
         repair_end(client, repair, client->map_error != 0 ? client->map_error : KHO_EUNAVAILABLE);
     repair_diff_repeat_if_due(client, repair, now);
-    uint64_t throttle_ns = repair_throttle(client, repair, now);
+    repair->resume_ns = CLIENT_NEVER;
+    repair_work_resume(client, repair, now);
+    if (repair->phase == REPAIR_BACKFILL)
+        repair_backfill(client, repair, now);
     if (repair->phase == REPAIR_ENDED)
         return;
     if (now.mono_ns >= repair->progress_ns && client_has_map(client))
@@ -631,7 +629,7 @@ static void repair_timer(struct client *client, struct call *call, struct kho_no
     uint64_t next = kho_max(repair->progress_ns, now.mono_ns + REPAIR_PAUSE_NS);
     if (repair_is_updating_map(repair))
         next = kho_min(next, repair->change.wake_ns);
-    next = kho_min(next, kho_min(throttle_ns, repair->next_diff_ns));
+    next = kho_min(next, kho_min(repair->resume_ns, repair->next_diff_ns));
     call_timer_set(client, call, kho_min(next, now.mono_ns + REPAIR_PROGRESS_NS));
 }
 
@@ -672,7 +670,7 @@ int client_repair(struct client *client, const struct kho_repair_options *option
                   struct kho_now now, kho_call_id *ret_call)
 {
     const char *collection = options != NULL ? options->collection : NULL;
-    uint64_t throttle = options != NULL ? options->bytes_per_second : 0;
+    uint64_t max_rate = options != NULL ? options->bytes_per_second : 0;
     if (collection != NULL && !key_name_valid(collection, strlen(collection)))
         return KHO_ECOLLECTIONNAME;
     struct repair *repair = client_allocate_zeroed(client, sizeof *repair);
@@ -681,11 +679,9 @@ int client_repair(struct client *client, const struct kho_repair_options *option
     repair->phase = REPAIR_WAIT;
     repair->all_collections = collection == NULL;
     repair->accept_loss = options != NULL && options->accept_loss != 0;
-    throttle_init(&repair->throttle,
-                  throttle == 0                    ? REPAIR_RATE_DEFAULT
-                  : throttle == KHO_RATE_UNLIMITED ? 0
-                                                   : throttle,
-                  now);
+    if (max_rate != KHO_RATE_UNLIMITED)
+        repair->throttle.max_rate = max_rate != 0 ? max_rate : KHO_RATE_DEFAULT;
+    queue_init(&repair->active_units);
     repair->change.wake_ns = repair->next_diff_ns = CLIENT_NEVER;
     repair->settle_ns = options != NULL ? options->settle_ms * CLIENT_MS_NS : 0;
     repair->progress_ns = now.mono_ns + REPAIR_PROGRESS_NS;

@@ -35,6 +35,7 @@
 #include <internal/proto/value_codec.h>
 
 #include "client/lib/repair/repair_clear.h"
+#include "client/lib/repair/repair_throttle.h"
 
 #define BACKFILL_STREAMS_MAX    128u
 #define BACKFILL_ACTIVE_MAX     16u /* maximum number of streams that run at once */
@@ -55,7 +56,6 @@
 #define BACKFILL_IN_FLIGHT_BYTES (2u << 20)
 /* When throttled, pages and frames are smaller, so that other requests are not delayed for long.
  * Log bytes that the source scans count towards the rate, divided by BACKFILL_SCAN_COST_DIVISOR. */
-#define BACKFILL_THROTTLED_PAGE    (64u << 10)
 #define BACKFILL_THROTTLED_FRAME   (32u << 10)
 #define BACKFILL_SCAN_COST_DIVISOR 4u
 
@@ -83,12 +83,17 @@ struct backfill_stream {
     bool begun, exhausted;    /* once `exhausted` is set, no more pages are requested */
     struct queue writes;      /* the struct backfill_write entries in flight */
     uint64_t bytes_in_flight; /* total size of `writes` */
+    /* A step covers a page and its writes, or lasts until the next page is requested. */
+    struct throttle_step step;
+    uint32_t throttled_page_bytes;
 };
 
 struct repair_backfill {
     struct backfill_stream streams[BACKFILL_STREAMS_MAX];
     uint32_t count;
     uint32_t partitions;
+    uint32_t partitions_reported; /* how many of them result.partitions_done includes */
+    uint64_t sent_bytes;          /* uncompressed, like the streams' `bytes` */
     /* Per node, the number of partitions for which it could be the source. */
     uint32_t suppliable_partitions[BACKFILL_NODES_MAX];
 };
@@ -98,6 +103,7 @@ struct repair_backfill {
 static void stream_stop(struct client *client, struct backfill_stream *stream)
 {
     request_drop(client, &stream->read);
+    throttle_cancel(&stream->step);
     QUEUE_FOREACH_SAFE (link, &stream->writes) {
         struct backfill_write *write = KHO_CONTAINER_OF(link, struct backfill_write, link);
         request_drop(client, &write->request);
@@ -269,6 +275,8 @@ static struct backfill_stream *stream_find_or_create(struct client *client, stru
                                        .target = target,
                                        .target_shard = target_shard,
                                        .request_body = query,
+                                       .step.shard_count = 2,
+                                       .throttled_page_bytes = THROTTLE_STEP_BYTES,
                                        .connected_by_ns = CLIENT_NEVER};
     if (!KHO_MUTATION(backfill_after_digests))
         stream_limit_to_digests(repair, stream);
@@ -322,6 +330,7 @@ static void plan_partition(struct client *client, struct repair *repair, uint32_
             continue;
         stream->request_body[WIRE_STREAM_REQUEST + partition] = (uint8_t)k;
         stream->bytes += view.bytes;
+        stream->step.restores |= repair_restores(client, repair, partition);
     }
 }
 
@@ -538,7 +547,8 @@ static int stream_write(struct client *client, struct backfill_stream *stream, u
     }
     queue_push(&stream->writes, &write->link);
     stream->bytes_in_flight += len;
-    throttle_charge(&repair->throttle, write->raw_len);
+    repair->backfill->sent_bytes += write->raw_len;
+    throttle_charge(&repair->throttle, &stream->step, write->raw_len, now.mono_ns);
     return 0;
 }
 
@@ -577,9 +587,10 @@ static void read_ended(struct client *client, struct request *request, int statu
     /* A source that serves too many streams or lacks memory refuses the request. The stream then
      * ends, and the next pass copies the records without a backfill. */
     stream->exhausted |= status != 0 || stream->last_page.done || !advanced;
-    throttle_charge(&repair->throttle,
-                    kho_min(stream->last_page.scanned, UINT64_C(2) * query.limit) /
-                        BACKFILL_SCAN_COST_DIVISOR);
+    uint64_t scanned = kho_min(stream->last_page.scanned, UINT64_C(2) * query.limit);
+    throttle_charge(&repair->throttle, &stream->step, scanned / BACKFILL_SCAN_COST_DIVISOR,
+                    now.mono_ns);
+    stream->throttled_page_bytes = throttle_serial_bytes(&stream->step, now.mono_ns);
     repair_backfill(client, repair, now);
 }
 
@@ -589,7 +600,7 @@ static int stream_read(struct client *client, struct backfill_stream *stream, st
     bool throttled = stream->repair->throttle.max_rate != 0;
     const struct wire_stream_request query = {
         .from = stream->last_page.next,
-        .limit = throttled ? BACKFILL_THROTTLED_PAGE : BACKFILL_PAGE_BYTES,
+        .limit = throttled ? stream->throttled_page_bytes : BACKFILL_PAGE_BYTES,
         .frame = throttled ? BACKFILL_THROTTLED_FRAME : KHO_FRAME_RAW_MAX};
     wire_stream_request_encode(&query, stream->request_body);
     stream->last_page.scanned = 0;
@@ -631,6 +642,21 @@ static bool stream_may_begin(const struct repair_backfill *backfill,
     return active < BACKFILL_ACTIVE_MAX;
 }
 
+/* Counts partitions as done in proportion to the bytes sent, so that the remaining time can be
+ * estimated. In fact, a stream completes all its partitions only when it ends. */
+static void backfill_report_progress(struct repair *repair, bool ended)
+{
+    struct repair_backfill *backfill = repair->backfill;
+    uint64_t bytes = 0;
+    for (uint32_t i = 0; i < backfill->count; i++)
+        bytes += backfill->streams[i].bytes;
+    uint32_t done = backfill->partitions;
+    if (!ended && backfill->sent_bytes < bytes)
+        done = (uint32_t)((double)backfill->sent_bytes / (double)bytes * done);
+    repair->result.partitions_done += done - backfill->partitions_reported;
+    backfill->partitions_reported = done;
+}
+
 /* Ends the backfill after all streams have completed or failed. The next pass finds what is still
  * missing. */
 static void backfill_end(struct client *client, struct repair *repair, struct kho_now now)
@@ -638,7 +664,6 @@ static void backfill_end(struct client *client, struct repair *repair, struct kh
     for (uint32_t p = 0; p < repair->partitions; p++)
         if (repair_bit(repair->backfilling, p))
             repair_bit_set(repair->backfilled, p);
-    repair->result.partitions_done += repair->backfill->partitions;
     repair->interrupted = true;
     repair->backfill_count++;
     repair_backfill_stop(client, repair);
@@ -650,28 +675,26 @@ void repair_backfill(struct client *client, struct repair *repair, struct kho_no
     struct repair_backfill *backfill = repair->backfill;
     KHO_ASSERT(backfill != NULL);
     bool ended = true;
+    for (uint32_t i = 0; i < backfill->count; i++)
+        if (!backfill->streams[i].reading && queue_empty(&backfill->streams[i].writes))
+            throttle_end(&backfill->streams[i].step, now.mono_ns);
     for (uint32_t i = 0; i < backfill->count; i++) {
         struct backfill_stream *stream = &backfill->streams[i];
         ended = ended && stream_ended(stream);
         if (stream->exhausted || stream->reading ||
             stream->bytes_in_flight > BACKFILL_IN_FLIGHT_BYTES ||
-            (!stream->begun && !stream_may_begin(backfill, stream)) ||
-            !throttle_allows(&repair->throttle, now))
+            (!stream->begun && !stream_may_begin(backfill, stream)))
+            continue;
+        stream->step.shards[0] = repair_shard(client, repair, stream->source, stream->source_shard);
+        stream->step.shards[1] = repair_shard(client, repair, stream->target, stream->target_shard);
+        if (!repair_step_begin(client, repair, &stream->step, now))
             continue;
         if (stream_read(client, stream, now) != 0) {
             repair_end(client, repair, -ENOMEM);
             return;
         }
     }
+    backfill_report_progress(repair, ended);
     if (ended)
         backfill_end(client, repair, now);
-}
-
-bool repair_backfill_in_flight(const struct repair *repair)
-{
-    bool in_flight = false;
-    for (uint32_t i = 0; repair->phase == REPAIR_BACKFILL && i < repair->backfill->count; i++)
-        in_flight |= repair->backfill->streams[i].reading ||
-                     !queue_empty(&repair->backfill->streams[i].writes);
-    return in_flight;
 }

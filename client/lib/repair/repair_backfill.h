@@ -10,8 +10,6 @@ void repair_backfill_plan(struct client *client, struct repair *repair);
 /* Starts or continues the backfill, as far as the throttle allows. Calls repair_clear() when it is
  * complete. */
 void repair_backfill(struct client *client, struct repair *repair, struct kho_now now);
-/* Returns true if the backfill has a request in flight. */
-bool repair_backfill_in_flight(const struct repair *repair);
 void repair_backfill_stop(struct client *client, struct repair *repair);
 
 #endif

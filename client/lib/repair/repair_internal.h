@@ -8,12 +8,12 @@
 #include "client/lib/reconcile/digests.h"
 #include "client/lib/reconcile/fence.h"
 #include "client/lib/reconcile/reconcile.h"
+#include "client/lib/reconcile/throttle.h"
 
 #define REPAIR_UNITS 64u /* maximum number of partitions repaired at once */
 /* Replaces REPAIR_UNITS while records may be large, because each record is buffered in full. */
-#define REPAIR_UNITS_LARGE     16u
-#define REPAIR_UNITS_THROTTLED 4u /* replaces REPAIR_UNITS when throttled */
-#define REPAIR_TIMEOUT_NS      (30000 * CLIENT_MS_NS)
+#define REPAIR_UNITS_LARGE 16u
+#define REPAIR_TIMEOUT_NS  (30000 * CLIENT_MS_NS)
 /* Writes in flight make digests differ briefly. If the caller sets the option settle_ms, the
  * digests are therefore compared up to this many times. Only a difference that appears in every
  * comparison is repaired. */
@@ -61,7 +61,7 @@ struct repair_node {
     uint8_t *body;
     uint32_t clear_marker, clear_partition;
     uint32_t responded;
-    uint64_t best_latency_ns; /* the node's latency without load (throttle.h) */
+    struct throttle_shard shards[256]; /* as many as the map allows */
 };
 
 /* The request that tells one replica to discard versions whose value is lost (repair_loss.c). It
@@ -76,6 +76,9 @@ struct repair_discard {
 struct repair_unit {
     struct repair *repair;
     bool active;
+    struct queue link;         /* in repair->active_units, while the unit is active */
+    struct throttle_step step; /* an active unit waits for the throttle unless this is running */
+    uint64_t charged_bytes; /* the part of reconcile.copied_bytes that the throttle has counted */
     uint32_t partition;
     /* All replicas of the partition. The next three masks use the indices of this array. */
     uint16_t nodes[REPLICA_INDEXES_MAX];
@@ -197,14 +200,10 @@ struct repair {
     uint32_t marker_query_count;
     uint32_t waiting; /* requests in flight in the MARKERS or CLEAR phase */
     struct throttle throttle;
-    struct request probe; /* the latency probe for the throttle */
-    bool was_working;     /* work was in flight at the last check */
-    uint64_t probe_ns;
-    uint32_t busy_count;  /* how often a node was too busy storing another map to accept ours */
-    uint32_t probe_shard; /* the shard last probed, counted over all reachable shards */
-    uint32_t probe_node;  /* the node that was last probed */
-    bool probing;
+    uint64_t resume_ns;  /* when work that waits for the throttle may continue, or CLIENT_NEVER */
+    uint32_t busy_count; /* how often a node was too busy storing another map to accept ours */
     struct repair_unit *units;
+    struct queue active_units; /* oldest first, which is the order of their urgency */
     uint32_t next_partition;
     /* Partitions with the fewest complete copies are repaired first. The repair is now starting the
      * partitions that have this many copies. */

@@ -44,12 +44,15 @@
  * incomplete, so their markers stay set. */
 #include "client/lib/repair/repair_partition.h"
 
+#include "client/lib/reconcile/reconcile_copy.h"
 #include "client/lib/repair/repair_diff.h"
 #include "client/lib/repair/repair_loss.h"
+#include "client/lib/repair/repair_throttle.h"
 
 /* Each listed page counts as this many bytes per replica towards the rate limit. If many partitions
  * each lack a few records, the listings affect applications more than the copies do. */
 enum { LISTING_COST_BYTES = 4096 };
+enum { COMPARISON_COST_BYTES = 16 }; /* the same for each record of the page */
 
 static void unit_next_collection(struct client *client, struct repair_unit *unit,
                                  struct kho_now now);
@@ -73,6 +76,9 @@ static void unit_stop(struct client *client, struct repair_unit *unit)
     reconcile_stop(client, &unit->reconcile);
     client_release(client, unit->entries);
     unit->entries = NULL;
+    throttle_cancel(&unit->step);
+    if (unit->active)
+        queue_remove(&unit->link);
     unit->active = false;
 }
 
@@ -84,6 +90,42 @@ void repair_work_stop(struct client *client, struct repair *repair)
         unit_stop(client, &repair->units[i]);
     /* The array is not freed until the call is released, because a unit's callback may be on the
      * stack. */
+}
+
+/* --- Steps of the throttle -------------------------------------------------------------------- */
+
+/* Begins a step on the reachable replicas of the collection. Returns false if it must wait. */
+static bool unit_step_begin(struct client *client, struct repair_unit *unit, struct kho_now now)
+{
+    struct throttle_step *step = &unit->step;
+    step->shard_count = 0;
+    for (uint32_t k = 0; k < unit->merge.replicas; k++) {
+        uint32_t node = unit->merge.nodes[k];
+        if (unit->repair->skip_reasons[node] == 0)
+            step->shards[step->shard_count++] = repair_shard(
+                client, unit->repair, node, routing_shard(client, node, unit->partition));
+    }
+    return repair_step_begin(client, unit->repair, step, now);
+}
+
+/* Ends the unit's step. repair_work_resume() then chooses the next one among all units. */
+static void unit_step_end(struct client *client, struct repair_unit *unit, struct kho_now now)
+{
+    throttle_charge(&unit->repair->throttle, &unit->step,
+                    unit->reconcile.copied_bytes - unit->charged_bytes, now.mono_ns);
+    unit->charged_bytes = unit->reconcile.copied_bytes;
+    throttle_end(&unit->step, now.mono_ns);
+    repair_resume_at(client, unit->repair, now.mono_ns);
+}
+
+/* Divides a page into several steps if it has much to copy. */
+static bool unit_should_pause(struct client *client, struct reconcile *reconcile,
+                              struct kho_now now)
+{
+    struct repair_unit *unit = reconcile->owner;
+    if (reconcile->copied_bytes - unit->charged_bytes >= THROTTLE_STEP_BYTES)
+        unit_step_end(client, unit, now);
+    return !unit->step.running;
 }
 
 /* --- The proof -------------------------------------------------------------------------------- */
@@ -279,7 +321,8 @@ static bool unit_reconcile(struct client *client, struct repair_unit *unit, stru
     reconcile->entries = unit->entries;
     reconcile->count = count;
     reconcile->timeout_ns = reconcile->stall_ns = REPAIR_TIMEOUT_NS;
-    reconcile->throttle = &unit->repair->throttle;
+    reconcile->should_pause = unit->repair->throttle.max_rate != 0 ? unit_should_pause : NULL;
+    unit->charged_bytes = 0;
     reconcile->end = unit_reconciled;
     reconcile->owner = unit;
     if (reconcile_start(client, reconcile, now) != 0)
@@ -305,8 +348,8 @@ static void unit_merged(struct client *client, struct merge *merge, int status, 
         repair_exclude_node(repair, merge->nodes[k], replica->status);
     }
     repair->result.records_compared += merge->count;
-    throttle_charge(&repair->throttle,
-                    (uint64_t)replica_mask_count(merge->responded) * LISTING_COST_BYTES);
+    throttle_charge(&repair->throttle, &unit->step, (uint64_t)merge->count * COMPARISON_COST_BYTES,
+                    now.mono_ns);
     unit->records += merge->count;
     unit->listed &= merge->responded;
     unit->damaged |= merge->damaged;
@@ -376,8 +419,8 @@ static bool unit_listing_is_useless(const struct client *client, const struct re
            repair_digests_empty(client, unit->repair, unit->collection, unit->partition);
 }
 
-/* Requests the next page. Returns true if the collection is finished, so that the caller must start
- * the next one. */
+/* Requests the next page, or waits for the throttle. Returns true if the collection is finished, so
+ * that the caller must start the next one. */
 static bool unit_page_request(struct client *client, struct repair_unit *unit, struct kho_now now)
 {
     struct merge *merge = &unit->merge;
@@ -401,6 +444,12 @@ static bool unit_page_request(struct client *client, struct repair_unit *unit, s
         unit->collection++;
         return true;
     }
+    if (!unit->step.running) {
+        repair_resume_at(client, unit->repair, now.mono_ns);
+        return false;
+    }
+    throttle_charge(&unit->repair->throttle, &unit->step,
+                    (uint64_t)replica_mask_count(reachable) * LISTING_COST_BYTES, now.mono_ns);
     if (unit->bulk)
         unit_query_watermarks(client, unit, now);
     else
@@ -410,6 +459,7 @@ static bool unit_page_request(struct client *client, struct repair_unit *unit, s
 
 static void unit_next_page(struct client *client, struct repair_unit *unit, struct kho_now now)
 {
+    unit_step_end(client, unit, now);
     if (unit_page_request(client, unit, now))
         unit_next_collection(client, unit, now);
 }
@@ -418,8 +468,6 @@ static void unit_next_page(struct client *client, struct repair_unit *unit, stru
 /* A listing includes records only if their mean size is at most this. Others are read later. */
 #define BULK_MEAN_RECORD_BYTES_MAX 4096u
 #define BULK_BYTES                 (1u << 20)
-/* Bytes per page when throttled, so that other requests are not delayed for long. */
-#define BULK_THROTTLED_BYTES (64u << 10)
 
 /* Chooses how the unit's collection is listed, from the record counts in the digests.
  *
@@ -457,7 +505,7 @@ static void unit_choose_listing_mode(struct repair_unit *unit)
     merge->with_records = unit->bulk;
     if (!unit->bulk)
         return;
-    uint64_t bytes = repair->throttle.max_rate != 0 ? BULK_THROTTLED_BYTES : BULK_BYTES;
+    uint64_t bytes = repair->throttle.max_rate != 0 ? THROTTLE_STEP_BYTES : BULK_BYTES;
     merge->limit = (uint32_t)kho_min(kho_max(bytes / kho_max(mean, 1), 16), PAGE_ENTRIES_MAX);
 }
 
@@ -591,6 +639,9 @@ static void unit_start(struct client *client, struct repair_unit *unit, uint32_t
     struct repair *repair = unit->repair;
     KHO_ASSERT(!unit->active && partition < repair->partitions);
     unit->active = true;
+    queue_push(&repair->active_units, &unit->link);
+    unit->step.restores = repair_restores(client, repair, partition);
+    unit->charged_bytes = unit->reconcile.copied_bytes;
     unit->partition = partition;
     unit->collection = 0;
     unit->lost = 0;
@@ -631,9 +682,7 @@ void repair_work(struct client *client, struct repair *repair, struct kho_now no
         return; /* a recursive call; the outer call continues its loop */
     repair->scheduling = true;
     bool busy = false;
-    uint32_t units = repair->throttle.max_rate != 0 ? REPAIR_UNITS_THROTTLED
-                     : repair->small_records        ? REPAIR_UNITS
-                                                    : REPAIR_UNITS_LARGE;
+    uint32_t units = repair->small_records ? REPAIR_UNITS : REPAIR_UNITS_LARGE;
     for (uint32_t i = 0; i < REPAIR_UNITS && repair->phase == REPAIR_WORK; i++) {
         struct repair_unit *unit = &repair->units[i];
         unit->repair = repair;
@@ -651,4 +700,26 @@ void repair_work(struct client *client, struct repair *repair, struct kho_now no
     repair->scheduling = false;
     if (repair->phase == REPAIR_WORK && !busy)
         repair_work_done(client, repair, now);
+}
+
+/* Begins a step for the oldest unit that waits and may continue. Returns that unit, or NULL. */
+static struct repair_unit *repair_admit_unit(struct client *client, struct repair *repair,
+                                             struct kho_now now)
+{
+    QUEUE_FOREACH (link, &repair->active_units) {
+        struct repair_unit *unit = KHO_CONTAINER_OF(link, struct repair_unit, link);
+        if (!unit->step.running && unit_step_begin(client, unit, now))
+            return unit;
+    }
+    return NULL;
+}
+
+void repair_work_resume(struct client *client, struct repair *repair, struct kho_now now)
+{
+    for (struct repair_unit *unit; (unit = repair_admit_unit(client, repair, now)) != NULL;) {
+        if (unit->reconcile.paused)
+            reconcile_resume(client, &unit->reconcile, now.mono_ns + REPAIR_TIMEOUT_NS, now);
+        else if (unit_page_request(client, unit, now))
+            unit_next_collection(client, unit, now);
+    }
 }

@@ -10,6 +10,8 @@ void repair_work(struct client *client, struct repair *repair, struct kho_now no
  * false if none is left, or if a backfill has priority over the remaining ones. The next pass then
  * handles those. */
 bool repair_next_partition(struct repair *repair, uint32_t *ret_partition);
+/* Continues the partitions that wait for the throttle, as far as it allows. */
+void repair_work_resume(struct client *client, struct repair *repair, struct kho_now now);
 void repair_work_stop(struct client *client, struct repair *repair);
 /* Copies the missing records of the page (the batch of keys that the unit has just listed), and
  * then lists the next page. It runs after repair_discard() has finished with the page. */

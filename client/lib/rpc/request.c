@@ -389,6 +389,7 @@ static void request_note_response(struct session *session, const struct wire_hea
     inflight->answered = true;
     session->wall_ms = header->wall_ms;
     session->wall_received_ns = now.mono_ns;
+    session->quiet = (header->flags & KHO_FRAME_QUIET) != 0;
     session->durable_sequence = kho_max(session->durable_sequence, header->durable);
     if (header->epoch >= session->epoch) { /* a lower epoch is from an outdated response */
         session->epoch = header->epoch;

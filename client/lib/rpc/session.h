@@ -104,6 +104,7 @@ struct session {
     struct wire_hello_node hello;
     bool hello_known;
     bool hello_behind; /* the HELLO had an older epoch, and no request has succeeded since */
+    bool quiet;        /* the latest response had the flag KHO_FRAME_QUIET */
     uint64_t durable_sequence;
     uint64_t epoch, map_hash; /* the map that the node last reported; 0 if none */
     /* The node's wall time, as received at `wall_received_ns`, or 0 if it is unknown. */

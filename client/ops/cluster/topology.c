@@ -36,6 +36,19 @@ char *topology_addresses(struct kho *client)
     return list;
 }
 
+unsigned topology_fewest_shards(struct kho *client)
+{
+    struct kho_map map;
+    struct kho_map_node node;
+    uint32_t count = topology_map(client, &map) ? map.node_count : 0;
+    unsigned fewest = 1;
+    for (uint32_t i = 0; i < count; i++) {
+        kho_map_node(&map, i, &node);
+        fewest = i == 0 || node.shards < fewest ? node.shards : fewest;
+    }
+    return fewest;
+}
+
 bool topology_find(struct kho *client, const char *name, struct kho_map_node *ret_node)
 {
     struct kho_map map;

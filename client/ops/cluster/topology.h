@@ -19,6 +19,8 @@ bool topology_has_node(struct kho *client, const char *name);
 bool topology_find(struct kho *client, const char *name, struct kho_map_node *ret_node);
 /* Returns the number of nodes in the map. */
 unsigned topology_node_count(struct kho *client);
+/* Returns the number of shards of the node that has the fewest, or 1 without a map. */
+unsigned topology_fewest_shards(struct kho *client);
 /* Returns true if a map change has removed one of the addresses in `seeds`. `before` and `after`
  * are the addresses of all nodes before and after the change. All three are lists
  * "HOST:PORT,...". */

@@ -23,14 +23,21 @@ struct number {
 };
 #define NUMBER(type, member) .name = #member, .offset = offsetof(struct type, member)
 
-static const struct number repair_numbers[] = {
-    {NUMBER(repair_record, updated_at_ms)},   {NUMBER(repair_record, partitions)},
-    {NUMBER(repair_record, partitions_done)}, {NUMBER(repair_record, records_copied)},
-    {NUMBER(repair_record, bytes_copied)},    {NUMBER(repair_record, finished_at_ms)},
-    {NUMBER(repair_record, expiry_at_ms)},    {NUMBER(repair_record, records_expired)},
-    {NUMBER(repair_record, expiry_failures)}, {NUMBER(repair_record, sweep_at_ms)},
-    {NUMBER(repair_record, sweep_failures)},  {NUMBER(repair_record, bytes_swept)},
-    {NUMBER(repair_record, objects_broken)},  {.name = NULL}};
+static const struct number repair_numbers[] = {{NUMBER(repair_record, updated_at_ms)},
+                                               {NUMBER(repair_record, partitions)},
+                                               {NUMBER(repair_record, partitions_done)},
+                                               {NUMBER(repair_record, records_copied)},
+                                               {NUMBER(repair_record, seconds_left)},
+                                               {NUMBER(repair_record, bytes_copied)},
+                                               {NUMBER(repair_record, finished_at_ms)},
+                                               {NUMBER(repair_record, expiry_at_ms)},
+                                               {NUMBER(repair_record, records_expired)},
+                                               {NUMBER(repair_record, expiry_failures)},
+                                               {NUMBER(repair_record, sweep_at_ms)},
+                                               {NUMBER(repair_record, sweep_failures)},
+                                               {NUMBER(repair_record, bytes_swept)},
+                                               {NUMBER(repair_record, objects_broken)},
+                                               {.name = NULL}};
 static const struct number run_numbers[] = {
     {NUMBER(run_record, point)},        {NUMBER(run_record, started_at_ms)},
     {NUMBER(run_record, directory)},    {NUMBER(run_record, valid_ms)},

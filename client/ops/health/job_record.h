@@ -36,6 +36,7 @@ struct repair_record {
     uint64_t updated_at_ms;
     /* These describe the running repair, or else the last one that found work. */
     uint64_t partitions, partitions_done, records_copied, bytes_copied;
+    uint64_t seconds_left;   /* of the running repair, at its rate so far; 0 if it is unknown */
     uint64_t finished_at_ms; /* when the last repair that found work ended, or 0 */
     /* The last expiry pass that succeeded: when it ended, or 0, and how many records it deleted. */
     uint64_t expiry_at_ms, records_expired;

@@ -10,8 +10,7 @@
 #include "client/ops/cluster/local_dir.h"
 #include "client/ops/cluster/peers.h"
 #include "client/ops/health/warnings.h"
-
-enum { COPY_BYTES_PER_SECOND = 64 << 20 }; /* the default of --max-rate */
+#include "client/ops/repair/rebalance.h"
 
 /* Adds a problem, which takes ownership of `message`. The next call invalidates the result. */
 static struct finding *add(struct snapshot *snapshot, const char *code,
@@ -86,7 +85,7 @@ static void advise_on_no_response(const struct snapshot *snapshot, struct findin
                        "Check that the nodes are running, and that this machine can reach them.");
 }
 
-/* Estimates how long it takes to copy the node's share of all records at the default rate. */
+/* Estimates how long it takes to copy the node's share of all records under load. */
 static uint64_t replacement_seconds(const struct snapshot *snapshot,
                                     const struct snapshot_node *node)
 {
@@ -94,7 +93,8 @@ static uint64_t replacement_seconds(const struct snapshot *snapshot,
     LIST_EACH (collection, snapshot->collections)
         bytes += (double)collection->contents.bytes * collection->replicas;
     double share = (double)node->health.partitions / snapshot->partitions / snapshot->replicas;
-    return snapshot->has_contents ? (uint64_t)(bytes * share / COPY_BYTES_PER_SECOND) + 1 : 0;
+    double seconds = rebalance_seconds(bytes * share, snapshot->fewest_shards, true, 0);
+    return snapshot->has_contents ? (uint64_t)seconds + 1 : 0;
 }
 
 static void advise_on_down(const struct snapshot *snapshot, struct finding *problem)

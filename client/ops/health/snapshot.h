@@ -128,6 +128,7 @@ struct snapshot {
     uint64_t epoch;
     const struct snapshot_node *authority; /* NULL if etcd is the map authority */
     unsigned partitions, replicas, zones, partitions_sharing_zone, partitions_rebalancing;
+    unsigned fewest_shards; /* of any node */
     struct topology_warning topology;
     struct kho_health_report availability; /* its list of nodes is not kept */
     /* The zones with a node that is not safe to stop. A node without a zone is listed by name. */

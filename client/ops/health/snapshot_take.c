@@ -270,6 +270,7 @@ static void measure(struct collector *collector)
     find_moved_nodes(collector);
     bool reused = reuse_contents(snapshot, collector->previous, options->contents_interval_ms);
     int rc = reused ? 0 : kho_verify(connection->client, NULL, deadline_ms, digests_cb, collector);
+    snapshot->fewest_shards = topology_fewest_shards(connection->client);
     rebalance_progress_add(connection, snapshot, collector->previous, deadline_ms,
                            collector->node_silent ? 0 : options->sample_ms);
     if (!reused)

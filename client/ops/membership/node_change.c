@@ -230,10 +230,13 @@ void node_change_warn(const struct rebalance *rebalance, const struct kho_node_c
                  rebalance->change.partitions_left);
 }
 
-double node_change_seconds(const struct rebalance *rebalance)
+double node_change_seconds(const struct rebalance *rebalance, const struct kho_node_change *wanted)
 {
-    uint64_t max_rate = rebalance->max_rate != 0 ? rebalance->max_rate : 64u << 20;
-    return max_rate == KHO_RATE_UNLIMITED ? -1 : (double)rebalance->change.bytes / (double)max_rate;
+    if (rebalance->max_rate == KHO_RATE_UNLIMITED)
+        return -1;
+    return rebalance_seconds((double)rebalance->change.bytes,
+                             topology_fewest_shards(rebalance->connection->client),
+                             wanted->verb == KHO_NODE_REPLACE, rebalance->max_rate);
 }
 
 int node_readmit(struct connection *connection, const char *name, struct ops_error *error)

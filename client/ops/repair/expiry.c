@@ -30,7 +30,6 @@
 
 enum {
     SCAN_MEMORY_MAX = 128 << 20,
-    DEFAULT_BYTES_PER_SECOND = 64 << 20,
     PAUSE_FACTOR = 4, /* ratio of the pause after a page to the time that the page took */
     BUSY_PAUSE_MAX_MS = 5000,
     RESUMED_PARTS = 64,
@@ -91,8 +90,7 @@ static uint64_t pause_ms(const struct expiry *expiry)
 {
     if (expiry->cancelled || expiry->bytes_per_second == KHO_RATE_UNLIMITED)
         return 0;
-    uint64_t rate =
-        expiry->bytes_per_second != 0 ? expiry->bytes_per_second : DEFAULT_BYTES_PER_SECOND;
+    uint64_t rate = expiry->bytes_per_second != 0 ? expiry->bytes_per_second : KHO_RATE_DEFAULT;
     uint64_t took_ms = now_ms(expiry) - expiry->page_begun_ms;
     return kho_max(kho_min(PAUSE_FACTOR * took_ms, BUSY_PAUSE_MAX_MS),
                    expiry->page_bytes * 1000 / rate);

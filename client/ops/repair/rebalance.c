@@ -6,6 +6,8 @@
 
 #include <string.h>
 
+#include <internal/base/base.h>
+
 #include "client/ops/repair/repair_run.h"
 
 static void changed_cb(struct kho *client, int status, const struct kho_node_change_result *result,
@@ -73,6 +75,12 @@ static int run_rounds(struct rebalance *rebalance)
             rc = rebalance_commit(rebalance, &next_round);
     }
     return rc;
+}
+
+double rebalance_seconds(double bytes, unsigned shards, bool restores, uint64_t max_rate)
+{
+    uint64_t reserved = kho_max(shards, 1) * (restores ? KHO_RATE_RESTORE : KHO_RATE_MOVE);
+    return bytes / (double)kho_min(reserved, max_rate != 0 ? max_rate : KHO_RATE_DEFAULT);
 }
 
 bool rebalance_keeps_name(const struct kho_node_change *wanted)

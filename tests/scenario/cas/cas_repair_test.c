@@ -289,7 +289,7 @@ static void test_writes_in_flight_are_not_rewritten(void **state)
     uint64_t compared = 0;
     wipe(s, 2);
     writer_next(&writer.call, &writer);
-    for (unsigned i = 0; i < 30; i++) {
+    for (unsigned i = 0; i < 30 || (i < 1000 && writer.batches < 100); i++) {
         assert_int_equal(story_repair(s, &result), 0);
         compared += result.records_compared;
     }

@@ -84,7 +84,7 @@ def test_no_record_is_lost_while_the_membership_changes(clusters, settings):
         d, e = new_node(), new_node()
         plan = members.kho("node", "add", d.name, d.address, "--plan", "--json").json()
         assert (plan["partitions"] > 0 and plan["replicas"] > 0 and plan["records"] > 0 and
-                plan["bytes"] > 0 and abs(plan["seconds"] - plan["bytes"] / (64 << 20)) < 0.01 and
+                plan["bytes"] > 0 and abs(plan["seconds"] - plan["bytes"] / (opts.shards << 20)) < 0.01 and
                 plan["at_risk"] == 0), "the plan estimates the work: %s" % plan
         assert d.name not in names(members), "a plan changes nothing"
         interrupted(members, story, "node", "add", d.name, d.address)

@@ -12,6 +12,7 @@ import time
 import pytest
 
 from harness import KHO, path, say, start_subprocess, wait_for
+from history import Story
 
 pytestmark = pytest.mark.unsanitized
 
@@ -151,3 +152,17 @@ def test_daemons_repair_take_over_and_outlast_an_outage(cluster):
             "every event has a stable code: %s" % line
     cluster.kho("repair")
     cluster.kho("verify")
+
+
+def test_expiry_finishes_while_services_write_the_collection(clusters):
+    members = clusters.loopback()
+    members.kho("collection", "set", "records", "--expiry", "on", "--yes")
+    for number in range(20):
+        members.kho("put", "records", "permit%d" % number, "v", "--expires", "1s")
+    story = Story("expiry", members, 1, "")
+    load = story.load(rate=5000)
+    story.wait_for_progress(load, lines=5000)
+    wait_for("the records have expired", lambda: members.kho("expire", "--dry-run", "--json").json()["expired"] == 20)
+    counts = members.kho("expire", "--json").json()
+    assert counts["deleted"] == 20 < counts["records"] and counts["failed"] == 0, str(counts)
+    story.wait_for_progress(load)

@@ -72,6 +72,7 @@ function repairElement(job) {
     return jobProgress("repair", null, ratio(job.partitions_done, job.partitions), [
       text("job.partitions", {done: job.partitions_done, total: job.partitions}, ""),
       text("repair.copied", {n: job.records_copied}, ""),
+      job.seconds_left && text("next.estimate", {duration: duration(job.seconds_left)}),
     ]);
   return jobRow(
     "repair",

@@ -40,10 +40,10 @@ static void test_states(void **state)
     record_ended(&record, 0, 10);
     assert_false(check(&record, true, 2000));
     expect(&record, "idle", "OK", 0);
-    record_progress(&record, &progress);
+    record_progress(&record, &progress, 0);
     assert_true(check(&record, true, 3000));
     expect(&record, "running", "OK", 0);
-    record_progress(&record, &progress);
+    record_progress(&record, &progress, 0);
     assert_false(check(&record, true, 4000));
     assert_true(check(&record, true, 3000 + RECORD_PROGRESS_MS));
     record_ended(&record, KHO_EDAMAGED, 20);
@@ -62,7 +62,7 @@ static void test_refused(void **state)
     struct record record = {0};
     (void)state;
     assert_true(check(&record, false, 1000));
-    record_progress(&record, &progress);
+    record_progress(&record, &progress, 0);
     record_ended(&record, 0, 10);
     assert_false(check(&record, false, 30000));
     assert_true(check(&record, false, 1000 + HEALTH_JOB_REFRESH_MS));
@@ -98,10 +98,27 @@ static void test_sweep_fails_to_start(void **state)
     assert_int_equal(record.counts.sweep.begun_at_ms, 0);
 }
 
+/* The remaining time follows from the rate that the running repair has reached. */
+static void test_remaining_time(void **state)
+{
+    struct record record = {0};
+    const struct kho_repair_result third = {.partitions = 9, .partitions_done = 3};
+    (void)state;
+    for (uint64_t begun_ms = 5000; begun_ms < 200000; begun_ms += 100000) {
+        record_progress(&record, &progress, begun_ms);
+        assert_int_equal(record.counts.seconds_left, 0);
+        record_progress(&record, &third, begun_ms + 30000);
+        assert_int_equal(record.counts.seconds_left, 60);
+        record_ended(&record, 0, 1);
+        assert_int_equal(record.counts.seconds_left, 0);
+    }
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(test_states), cmocka_unit_test(test_refused),
-        cmocka_unit_test(test_expiry_failures), cmocka_unit_test(test_sweep_fails_to_start)};
+        cmocka_unit_test(test_states), cmocka_unit_test(test_remaining_time),
+        cmocka_unit_test(test_refused), cmocka_unit_test(test_expiry_failures),
+        cmocka_unit_test(test_sweep_fails_to_start)};
     return cmocka_run_group_tests(tests, NULL, NULL);
 }
