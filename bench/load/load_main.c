@@ -13,6 +13,7 @@
 #include <stdio.h>
 #include <string.h>
 #include <time.h>
+#include <unistd.h>
 
 #include <internal/base/base.h>
 
@@ -31,8 +32,9 @@ enum { START_DELAY_NS = 20000000, PHASE_BATCH = 256, PHASE_CALLS = 8, PHASE_BYTE
  * The second wait is shorter, so that a node that is down does not stall the progress lines. */
 enum { END_STATS_MS = 3000, PROGRESS_STATS_MS = 500 };
 enum { CAPACITY_SECONDS_MAX = 30, TRIAL_CALLS_MIN = 100, PROGRESS_S = 2, SEGMENTS_WAIT_S = 30 };
-#define NEW_RECORDS 24000000 /* except in `get`, nodes get memory for at least this many */
-#define RATE_MAX    1e9
+#define NEW_RECORDS        24000000 /* except in `get`, nodes get memory for at least this many */
+#define OTHERS_PERCENT_MAX 15 /* if other programs take more of the processor, the run warns */
+#define RATE_MAX           1e9
 
 struct worker_result {
     uint64_t preloaded; /* number of records preloaded */
@@ -60,11 +62,11 @@ struct bench {
     struct workers workers;
     struct timeline timeline;
     struct timeline_totals totals;
-    struct load_round round;    /* the current or last round */
-    struct load_round reported; /* the round in the report; its `seconds` is 0 if there is none */
-    double generator_seconds;   /* CPU time per record of the load generator itself */
-    double steal_at_start;      /* the machine's steal time when the current window began */
-    bool target_missed;         /* --find-rate has found no rate */
+    struct load_round round;      /* the current or last round */
+    struct load_round reported;   /* the round in the report; its `seconds` is 0 if there is none */
+    double generator_seconds;     /* CPU time per record of the load generator itself */
+    struct machine_usage machine; /* when the current window began */
+    bool target_missed;           /* --find-rate has found no rate */
 };
 
 static struct shared *shared(const struct workers *workers)
@@ -235,7 +237,7 @@ static void point_add(struct bench *b, double seconds)
 {
     const struct load_figures *f = &b->round.figures;
     b->totals.seconds = seconds;
-    b->totals.steal_seconds = machine_steal_seconds() - b->steal_at_start;
+    b->totals.steal_seconds = machine_usage().steal_seconds - b->machine.steal_seconds;
     b->totals.records = load_figures_records(f);
     b->totals.errors = f->failed + f->missing + f->wrong;
     b->totals.nodes = b->round.after;
@@ -264,6 +266,23 @@ static void intervals_watch(struct bench *b, struct load_window window)
     }
 }
 
+/* Warns if the processor did much other work in the window that has just ended. Nodes on other
+ * machines make the figure too low. It is unknown if a node is down, or with --connect. */
+static void warn_of_other_programs(const struct bench *b)
+{
+    const struct load_round *round = &b->round;
+    struct machine_usage now = machine_usage();
+    double all =
+        now.cpu_seconds - b->machine.cpu_seconds + now.steal_seconds - b->machine.steal_seconds;
+    double own = round->client_seconds + (round->after.cpu_us - round->before.cpu_us) / 1e6;
+    double percent = 100 * (all - own) / round->seconds / (double)sysconf(_SC_NPROCESSORS_ONLN);
+    if (round->before.complete && round->after.complete && b->options->connect == 0 &&
+        percent > OTHERS_PERCENT_MAX)
+        warnx("other programs or virtual machines took %.0f %% of the processor, which distorts "
+              "the results; repeat the run on a quiet machine",
+              fmin(percent, 100));
+}
+
 /* Runs a warm-up, measures for `seconds`, and stores the results in b->round. If `charted` is set,
  * they are also added to the time series. Returns false if the run has stopped. */
 static bool round_run(struct bench *b, struct worker_order order, double seconds, bool charted)
@@ -280,7 +299,7 @@ static bool round_run(struct bench *b, struct worker_order order, double seconds
     round->client_seconds = -cpu_of_clients(b);
     driver_read_nodes(&b->driver, END_STATS_MS, &round->before);
     timeline_start(&b->timeline, &round->before);
-    b->steal_at_start = machine_steal_seconds();
+    b->machine = machine_usage();
     if (charted && b->options->kill)
         driver_kill_node(&b->driver);
     if (charted && driver_running(&b->driver))
@@ -288,6 +307,7 @@ static bool round_run(struct bench *b, struct worker_order order, double seconds
     wait_until(b, order.window.end_ns);
     round->client_seconds += cpu_of_clients(b);
     driver_read_nodes(&b->driver, END_STATS_MS, &round->after);
+    warn_of_other_programs(b);
     while (driver_running(&b->driver) && !clients_poll(b))
         continue;
     /* The last point includes the calls that were due in the window, but completed after it. */

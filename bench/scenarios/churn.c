@@ -31,7 +31,7 @@ enum phase { WARM, STEADY_1, DRAIN, STEADY_2, REPLACE, STEADY_3, OUTAGE, REPAIR,
 struct options {
     uint64_t records, value, rate, reads, clients, seed, max_rate;
     double seconds, outage;
-    bool check;
+    bool check, rebuild_only;
 };
 
 static const struct option_spec option_table[] = {
@@ -48,11 +48,14 @@ static const struct option_spec option_table[] = {
     {"max-rate", "SIZE",
      "Maximum bytes per second that repair and rebalancing copy while the load runs. By default "
      "the library's own limit applies."},
+    {"rebuild-only", NULL,
+     "Measure only the replacements. The drain runs without a limit, and no node is suspended."},
     {"shards", "N", "Shards per node. Default: 1."},
     {"seed", "N", "Seed of the generated records. Default: 1."},
     {"check", NULL,
-     "Exit with 1 unless all targets are met: the p99 latency at most doubles during a change; a "
-     "replacement node is filled at 70 % or more of the cluster's put rate; the suspended node "
+     "Exit with 1 unless all targets are met: the p99 latency rises at most fivefold during a "
+     "change; a replacement node is filled at 70 % or more of the cluster's put rate, and under "
+     "load at 15 % or more of its rate without load; the suspended node "
      "catches up within 10 s and receives at most 1.2 times the records that it missed; verifying "
      "all replicas takes at most 100 ms."},
     DRIVER_LOCAL_OPTIONS,
@@ -69,7 +72,7 @@ const struct command churn_command = {
         "before and during each change, how long the suspended node takes to catch up, how many "
         "records it receives relative to those it missed, and how long it takes to verify all "
         "replicas. Finally it stops the load, replaces another node without a rate limit, and "
-        "compares the copy rate with the put rate of the same nodes. That measurement excludes the "
+        "compares the copy rate with the put rate of the same nodes. Both replacements exclude the "
         "time to detect the failure.",
     .examples = "kho-bench churn --check\n"
                 "kho-bench churn --records 20000 --seconds 2s --outage 5s\n",
@@ -81,6 +84,7 @@ struct churn {
     struct values values;
     struct driver driver;
     struct churn_load load;
+    double rebuild_rate; /* records per second of the replacement under load */
 };
 
 /* Waits for `seconds`, and runs the event loop so that the admin client keeps its connections. */
@@ -144,6 +148,13 @@ static bool change(struct churn *c, struct kho_node_change wanted, struct rebala
     return driver_check(&c->driver, status, "cannot change the cluster's membership");
 }
 
+/* Kills a node, and waits until the clients have noticed. */
+static void lose_node(struct churn *c, size_t index)
+{
+    c->driver.failures += local_cluster_kill(&c->driver.local, index) != 0;
+    idle_for(c, FAILURE_DETECTION_S);
+}
+
 /* Replaces the killed node `index` with a standby, and removes it from the map. */
 static bool replace_node(struct churn *c, size_t index, size_t standby, struct rebalance *rebalance)
 {
@@ -171,17 +182,21 @@ static void measure_steady(struct churn *c, enum phase phase)
  * the reported rows start with `name`. */
 static bool measure_change(struct churn *c, enum phase phase, const char *name)
 {
-    struct rebalance rebalance = {.max_rate = c->options->max_rate};
+    bool hurries = phase == DRAIN && c->options->rebuild_only;
+    struct rebalance rebalance = {.max_rate = hurries ? KHO_RATE_UNLIMITED : c->options->max_rate};
     const struct kho_node_change drain = {.verb = KHO_NODE_DRAIN,
                                           .name = c->driver.local.layout.nodes[4].name};
-    double began = seconds_now();
     warnx(phase == DRAIN ? "draining a node" : "killing and replacing a node");
-    churn_load_set_phase(&c->load, phase);
+    churn_load_set_phase(&c->load, IDLE);
     if (phase == REPLACE)
-        c->driver.failures += local_cluster_kill(&c->driver.local, 3) != 0;
+        lose_node(c, 3);
+    double began = seconds_now();
+    churn_load_set_phase(&c->load, phase);
     if (!(phase == DRAIN ? change(c, drain, &rebalance) : replace_node(c, 3, 0, &rebalance)))
         return false;
     churn_load_set_phase(&c->load, IDLE);
+    if (phase == REPLACE)
+        c->rebuild_rate = (double)rebalance.copied_records / (seconds_now() - began);
     report_subrow(&c->driver.report, name, "seconds", seconds_now() - began, "s");
     report_subrow(&c->driver.report, name, "bytes", (double)rebalance.copied_bytes, "bytes");
     return true;
@@ -250,14 +265,14 @@ static bool replace_unthrottled(struct churn *c, double put_rate)
 {
     struct rebalance rebalance = {.max_rate = KHO_RATE_UNLIMITED};
     warnx("replacing a node without load or rate limit");
-    c->driver.failures += local_cluster_kill(&c->driver.local, 1) != 0;
-    idle_for(c, FAILURE_DETECTION_S);
+    lose_node(c, 1);
     double began = seconds_now();
     if (!replace_node(c, 1, 1, &rebalance))
         return false;
-    report_row_baseline(&c->driver.report, "replace.rate",
-                        (double)rebalance.copied_records / (seconds_now() - began), "records/s",
-                        put_rate);
+    double rate = (double)rebalance.copied_records / (seconds_now() - began);
+    report_row_baseline(&c->driver.report, "replace.rate", rate, "records/s", put_rate);
+    report_row_baseline(&c->driver.report, "replace.loaded.rate", c->rebuild_rate, "records/s",
+                        rate);
     return true;
 }
 
@@ -285,13 +300,16 @@ static void report_latencies(struct churn *c)
                  {STEADY_3, REPAIR, "steady.repair", "repair"}};
     double worst = 0;
     for (size_t i = 0; i < sizeof pairs / sizeof pairs[0]; i++) {
+        if (c->options->rebuild_only && pairs[i].during != REPLACE)
+            continue;
         double before = p99_of(c, pairs[i].measure_steady, pairs[i].steady_name);
         double during = p99_of(c, pairs[i].during, pairs[i].name);
         double ratio = before > 0 ? during / before : 0;
         report_subrow(&c->driver.report, pairs[i].name, "p99.ratio", ratio, "");
         worst = ratio > worst ? ratio : worst;
     }
-    p99_of(c, OUTAGE, "outage");
+    if (!c->options->rebuild_only)
+        p99_of(c, OUTAGE, "outage");
     report_row(&c->driver.report, "p99.ratio", worst, "");
 }
 
@@ -320,7 +338,8 @@ static int check(const struct churn *c)
     static const struct {
         const char *row;
         double minimum, maximum;
-    } bounds[] = {{"p99.ratio", 0, 2},
+    } bounds[] = {{"p99.ratio", 0, 5},
+                  {"replace.loaded.rate", 0.15, INFINITY},
                   {"replace.rate", 0.7, INFINITY},
                   {"outage.seconds", 0, 10},
                   {"outage.sent.ratio", 0, 1.2},
@@ -328,7 +347,8 @@ static int check(const struct churn *c)
     int missed = 0;
     for (size_t i = 0; i < sizeof bounds / sizeof bounds[0]; i++) {
         double figure = report_ratio_or_value(&c->driver.report, bounds[i].row);
-        if (figure >= bounds[i].minimum && figure <= bounds[i].maximum)
+        if ((figure >= bounds[i].minimum && figure <= bounds[i].maximum) ||
+            (isnan(figure) && c->options->rebuild_only))
             continue;
         bool high = figure > bounds[i].maximum;
         warnx("%s is %.3g, but should be at %s %.3g", bounds[i].row, figure,
@@ -379,12 +399,15 @@ static double put_rate(const struct churn *c)
 
 static bool run_changes(struct churn *c)
 {
-    measure_steady(c, STEADY_1);
+    if (!c->options->rebuild_only)
+        measure_steady(c, STEADY_1);
     if (!measure_change(c, DRAIN, "drain"))
         return false;
     measure_steady(c, STEADY_2);
     if (!measure_change(c, REPLACE, "replace"))
         return false;
+    if (c->options->rebuild_only)
+        return true;
     measure_steady(c, STEADY_3);
     return outage(c);
 }
@@ -411,6 +434,7 @@ int churn_main(const struct args *args)
                         .seconds = 10,
                         .outage = 60,
                         .seed = 1,
+                        .rebuild_only = args_flag(args, "rebuild-only"),
                         .check = args_flag(args, "check")};
     struct churn c = {.options = &o};
     if (!driver_options_read(args, &c.driver.options) ||

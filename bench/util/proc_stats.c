@@ -43,19 +43,21 @@ int process_usage(pid_t pid, struct process_usage *ret_usage)
     return 0;
 }
 
-/* The steal time is the eighth number after "cpu" in the first line of /proc/stat. */
-double machine_steal_seconds(void)
+/* The times are among the numbers after "cpu" in the first line of /proc/stat. */
+struct machine_usage machine_usage(void)
 {
-    enum { FIELD_STEAL = 8 };
+    enum { FIELD_USER, FIELD_NICE, FIELD_SYSTEM, FIELD_STEAL = 7 };
     char line[256] = "";
     FILE *file = fopen("/proc/stat", "re");
     if (file == NULL)
-        return 0;
+        return (struct machine_usage){0};
     bool valid = fgets(line, sizeof line, file) != NULL && strncmp(line, "cpu ", 4) == 0;
     fclose(file);
-    unsigned long long ticks = 0;
+    double seconds[FIELD_STEAL + 1] = {0};
     char *at = line + 4;
-    for (int field = 1; valid && field <= FIELD_STEAL; field++)
-        ticks = strtoull(at, &at, 10);
-    return (double)ticks / (double)sysconf(_SC_CLK_TCK);
+    for (int field = 0; valid && field <= FIELD_STEAL; field++)
+        seconds[field] = (double)strtoull(at, &at, 10) / (double)sysconf(_SC_CLK_TCK);
+    return (struct machine_usage){.cpu_seconds = seconds[FIELD_USER] + seconds[FIELD_NICE] +
+                                                 seconds[FIELD_SYSTEM],
+                                  .steal_seconds = seconds[FIELD_STEAL]};
 }

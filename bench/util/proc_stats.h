@@ -1,4 +1,4 @@
-/* proc_stats.h: reads a process's CPU time and resident memory, and the machine's steal time. */
+/* proc_stats.h: reads a process's CPU time and resident memory, and the machine's CPU time. */
 #ifndef KHO_BENCH_UTIL_PROC_STATS_H
 #define KHO_BENCH_UTIL_PROC_STATS_H
 
@@ -12,8 +12,14 @@ struct process_usage {
 
 /* Reads a process's CPU time and memory. Returns 0 or -errno; -ESRCH means that it has exited. */
 int process_usage(pid_t pid, struct process_usage *ret_usage);
-/* Returns the steal time of all cores since the machine started, or 0 if it is unknown. That is the
- * time in which a virtual core was ready to run, but the hypervisor ran something else. */
-double machine_steal_seconds(void);
+
+/* The time of all cores since the machine started. Both members are 0 if it is unknown. */
+struct machine_usage {
+    double cpu_seconds; /* user and system time of all processes */
+    /* The time in which a virtual core was ready to run, but the hypervisor ran something else. */
+    double steal_seconds;
+};
+
+struct machine_usage machine_usage(void);
 
 #endif

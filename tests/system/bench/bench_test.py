@@ -8,7 +8,7 @@ from pathlib import Path
 
 import pytest
 
-from harness import BIN, KHO, ROOT, Program, path, run, wait_for
+from harness import BIN, KHO, ROOT, Program, path, run, start_subprocess, wait_for
 
 BENCH = os.path.join(BIN, "kho-bench")
 # A shorter run could complete no record if the disk stalls for half a second.
@@ -73,6 +73,12 @@ def test_put_reads_acknowledged_records_back():
     assert rows["read_back"] > 0, "acknowledged records were read back: %s" % rows
 
 
+def test_busy_machine_causes_a_warning():
+    for _ in range(os.cpu_count()):
+        start_subprocess(["sh", "-c", "while :; do :; done"])
+    assert "of the processor" in run(BENCH, "put", "--rate", "100", "--batch", "1", *COMMON, within=120).text
+
+
 def test_get_loads_its_records_first():
     rows = load("get", "--records", "5000")
     assert rows["preload.rate"] > 0, "records were loaded first: %s" % rows
@@ -112,7 +118,7 @@ def test_churn_measures_membership_changes_under_load():
         assert rows["steady.%s.p99" % name] > 0 and rows["%s.p99.ratio" % name] >= 0, \
             "%s is reported together with its baseline: %s" % (name, rows)
     for name in ("drain.bytes", "replace.bytes", "outage.seconds", "verify.seconds", "replace.rate",
-                 "p99.ratio"):
+                 "replace.loaded.rate", "p99.ratio"):
         assert rows[name] > 0, "%s is positive in %s" % (name, rows)
     assert rows["errors"] == 0 and rows["wrong"] == 0, "all records were correct: %s" % rows
 
