@@ -213,6 +213,15 @@ static int call_begin(struct kho_object *object, enum task task)
 
 /* --- Writing ---------------------------------------------------------------------------------- */
 
+/* Corrects the general advice for a write in doubt, and returns `status`. */
+static int doubt_explain(struct kho_object *object, int status)
+{
+    if (status == KHO_EINDOUBT)
+        object_fail(&object->store, status,
+                    "an object has no token, so examine it or repeat the write");
+    return status;
+}
+
 static int writer_begin(struct kho_object *object)
 {
     const struct object_write_options *options = &object->options;
@@ -248,14 +257,15 @@ int kho_object_commit(struct kho_object *object, const struct kho_object_info **
     status = object_writer_commit(object->writer, NULL, NULL, &info);
     if (status == 0 && ret_info != NULL)
         *ret_info = info_finish(object, &info);
-    return status;
+    return doubt_explain(object, status);
 }
 
 int kho_object_delete(struct kho_object *object)
 {
     int status = call_begin(object, TASK_DELETE);
-    return status != 0 ? status
-                       : object_delete(&object->store, object->name, &object->options.condition);
+    if (status == 0)
+        status = object_delete(&object->store, object->name, &object->options.condition);
+    return doubt_explain(object, status);
 }
 
 /* --- Reading ---------------------------------------------------------------------------------- */

@@ -406,7 +406,7 @@ void store_promise(struct store *store, const struct wire_prepare_request *reque
         refusal = WIRE_REFUSED_BALLOT;
     else
         store->promised = request->ballot.counter;
-    *ret_response = (struct wire_prepare_response){*probe, store->promised, refusal};
+    *ret_response = (struct wire_prepare_response){*probe, store->promised, refusal, 0};
 }
 bool store_counter_allowed(const struct store *store, const struct store_entry *entry,
                            struct kho_now now)

@@ -103,7 +103,7 @@ def test_only_a_commit_exposes_data(site):
         text.write(str(1 / 0))
     with fails("ECANCELED"):
         begun().close()
-    with fails("ECANCELED"), begun() as file, pytest.raises(TypeError):
+    with fails("ECANCELED"), begun() as file, pytest.raises(TypeError, match="bytes-like"):
         file.write("a write that fails")
     file = begun()
     file.cycle, file = file, None
@@ -143,7 +143,7 @@ def test_mistakes_name_their_cause(site):
                                  ("EMETADATA", "k", {"metadata": {"a" * 9000: ""}}), ("EINVAL", "k", {"expires": 3600})]:
         with fails(error):
             store(site, name, b"data", **options)
-    with fails("ENOTFOUND"):
+    with pytest.raises(kho.Error, match="^ENOTFOUND: .*'scans'"):
         site.client.open_object("scans", "k")
     with fails("ENOGROUPS"):
         list(site.client.list_objects("flat", group="k"))

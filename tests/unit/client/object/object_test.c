@@ -12,6 +12,7 @@
 #include <internal/base/clock.h>
 #include <internal/base/object_summary.h>
 #include <internal/proto/key.h>
+#include <kho/object.h>
 #include <kho/repair.h>
 
 #include "client/object/sweep.h"
@@ -615,6 +616,74 @@ static void test_listing_parts_skips_unused_numbers(void **state)
     object_upload_fini(&upload);
 }
 
+static struct kho_object *handle_open(const char *name)
+{
+    static const char *const metadata[] = {"Case", "17", "expires", "", NULL};
+    const struct kho_object_request request = {
+        .collection = "scans", .name = name, .metadata = metadata};
+    struct kho_object *object;
+    assert_int_equal(kho_object_open(NULL, &request, &object), 0);
+    return object;
+}
+
+/* Whichever request fails, a handle whose caller ignores the errors of its writes either commits
+ * all the data or exposes none. */
+static void test_a_handle_commits_all_or_nothing(void **state)
+{
+    bool reached = true;
+    for (unsigned at = 1; reached; at++) {
+        reset(state);
+        cluster.at = at;
+        cluster.fault = FAULT_REFUSED;
+        struct kho_object *object = handle_open(NAME.bytes);
+        for (size_t offset = 0; offset < sizeof data; offset += MIB)
+            (void)kho_object_write(object, data + offset, MIB);
+        int status = kho_object_commit(object, NULL);
+        assert_true(status != KHO_EINDOUBT ||
+                    strstr(kho_object_detail(object), "no token") != NULL);
+        assert_true(kho_object_commit(object, NULL) < 0);
+        assert_int_equal(kho_object_delete(object), -EINVAL);
+        kho_object_close(object);
+        reached = cluster.requests >= at;
+        cluster.at = 0;
+        assert_int_equal(get(),
+                         status == 0 || status == KHO_EINDOUBT ? (int)sizeof data : KHO_ENOTFOUND);
+    }
+}
+
+/* Whichever request fails, the repeated call of a reader or a listing skips nothing. */
+static void test_a_handle_continues_after_a_failure(void **state)
+{
+    static uint8_t piece[300000];
+    const struct kho_object_info *info;
+    struct kho_object *writer = handle_open(NAME.bytes);
+    (void)state;
+    assert_int_equal(kho_object_write(writer, data, sizeof data), 0);
+    assert_int_equal(kho_object_commit(writer, &info), 0);
+    kho_object_close(writer);
+    cluster.fault = FAULT_TIMEOUT;
+    for (cluster.at = 1; cluster.at <= cluster.requests; cluster.at++) {
+        struct kho_object *reader = handle_open(NAME.bytes), *listing = handle_open(NULL);
+        size_t offset = 5;
+        int got;
+        cluster.requests = 0;
+        while ((got = kho_object_read(reader, offset, UINT64_MAX, piece, sizeof piece)) != 0) {
+            assert_true(got == KHO_EDEADLINE ||
+                        (got > 0 && memcmp(piece, data + offset, (size_t)got) == 0));
+            offset += got > 0 ? (size_t)got : 0;
+        }
+        assert_int_equal(offset, sizeof data);
+        if (kho_object_list(listing, &info) != 1)
+            assert_int_equal(kho_object_list(listing, &info), 1);
+        assert_string_equal(info->name, NAME.bytes);
+        assert_string_equal(info->metadata[0], "case");
+        assert_true(info->size == sizeof data && info->metadata[4] == NULL);
+        assert_int_equal(kho_object_list(listing, &info), 0);
+        kho_object_close(reader);
+        kho_object_close(listing);
+    }
+}
+
 int main(void)
 {
     uint64_t seed = 1;
@@ -626,6 +695,8 @@ int main(void)
                                        TEST(test_the_most_parts_keep_their_checksums),
                                        TEST(test_listing_parts_skips_unused_numbers),
                                        TEST(test_each_request_fails),
+                                       TEST(test_a_handle_commits_all_or_nothing),
+                                       TEST(test_a_handle_continues_after_a_failure),
                                        TEST(test_a_sweep_precedes_each_request),
                                        TEST(test_a_change_precedes_each_request_of_a_sweep),
                                        TEST(test_grace_periods),

@@ -65,7 +65,7 @@ class Handle:
         opened, lib = ffi.new("struct kho_object **"), library()
         if status := lib.kho_object_open(queue, request, opened):
             raise Error(status)
-        self._pointer = opened[0]
+        self._pointer, self._subject = opened[0], f"collection {collection!r}"
         self._calling, self._closing = threading.RLock(), threading.RLock()
         self._free = weakref.finalize(
             self, lambda _queue: lib.kho_object_close(opened[0]), queue
@@ -78,7 +78,7 @@ class Handle:
                 raise ValueError("the object is closed")
             if (status := function(self._pointer, *arguments)) < 0:
                 detail = library().kho_object_detail(self._pointer)
-                raise _error(status, from_c_string(detail))
+                raise _error(status, from_c_string(detail) or self._subject)
             return status
 
     def describe(self, function: Callable[..., int]) -> ObjectInfo | None:
@@ -138,7 +138,7 @@ class ObjectWriter(io.BufferedIOBase):
         try:
             if self.closed:
                 raise ValueError("the object is closed")
-            with ffi.from_buffer(data) as start:
+            with ffi.from_buffer(memoryview(data)) as start:
                 write, size = library().kho_object_write, len(start)
                 for at in range(0, size, _PIECE):
                     length = min(size - at, _PIECE)
