@@ -32,6 +32,7 @@ enum {
     STACK_BYTES = 512 << 10,
     DISCARD_BYTES_MAX = 64 << 20,
     KEEP_ALIVE_MS = 3000,
+    TRIM_IDLE_TICKS = 15, /* fresh pages are slow, so a short pause must not free them */
     DRAIN_MS = 10000,
     DRAIN_POLL_US = 20000,
     LOG_INTERVAL_MS = 10000
@@ -508,7 +509,7 @@ int s3_server_start(struct s3_server *server, struct ops_error *error)
 void s3_server_tick(struct s3_server *server)
 {
     peers_tick(&server->peers, &server->budget);
-    if (server->budget.all.used == 0)
+    if (server->budget.all.used == 0 && ++server->idle_ticks % TRIM_IDLE_TICKS == 0)
         malloc_trim(0); /* By itself, glibc returns only the end of a heap. */
 }
 

@@ -25,6 +25,7 @@ struct s3_server {
     _Atomic uint64_t next_request_id;
     _Atomic uint64_t quiet_until_ms[S3_ERROR_COUNT]; /* limits the lines in the log */
     _Atomic bool is_stopping;
+    unsigned idle_ticks; /* those in which no request had a large buffer */
 };
 
 /* Starts to serve. Returns 0 or OPS_EFAILED. */

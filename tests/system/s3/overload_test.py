@@ -164,7 +164,7 @@ def test_default_memory_carries_a_thousand_downloads_and_200_uploads(cluster):
         list(results)
     assert send(gateway, Request("GET", "/files/1194").head()) == (200, scan)
     check_memory(gateway, 3072)
-    wait_for("the idle gateway is small again", lambda: memory_mib(gateway, "VmRSS") < 96)
+    wait_for("the idle gateway is small again", lambda: memory_mib(gateway, "VmRSS") < 96, 60)
     say("the idle gateway has %d MiB" % memory_mib(gateway, "VmRSS"))
 
 
