@@ -35,6 +35,9 @@
  * one key whose replicas do not respond would block the other keys of the same call. */
 #define SEND_DEFERRED_MAX 128u
 #define SEND_DEFER_NS     (10 * CLIENT_MS_NS)
+#define SEND_PACED_FACTOR                                                                          \
+    8u /* a client with a backlog (write_window.h) multiplies both by this                         \
+        */
 
 static uint32_t send_free_bytes(const struct send_buffer *block)
 {
@@ -283,10 +286,11 @@ static bool send_defer_writes(struct client *client, const struct session *sessi
 {
     const struct queue *first = session->waiting[REPLICA_OP_WRITE].next;
     const struct kv_call *call = KHO_CONTAINER_OF(first, struct replica_op, link)->key_op->call;
+    uint32_t factor = client->write_window.paced_limit != 0 ? SEND_PACED_FACTOR : 1;
     if (client->writes_due || call->preparing_count == 0 || call->has_backed_off ||
-        session->waiting_count[REPLICA_OP_WRITE] >= SEND_DEFERRED_MAX)
+        session->waiting_count[REPLICA_OP_WRITE] >= factor * SEND_DEFERRED_MAX)
         return false;
-    client->writes_due_ns = kho_min(client->writes_due_ns, now.mono_ns + SEND_DEFER_NS);
+    client->writes_due_ns = kho_min(client->writes_due_ns, now.mono_ns + factor * SEND_DEFER_NS);
     return true;
 }
 

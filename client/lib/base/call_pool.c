@@ -31,8 +31,10 @@ struct pooled_block call_pool_get(struct client *client, size_t bytes)
                                      .bytes = bytes};
     if (worth_keeping(bytes)) {
         for (unsigned i = call_pool->count; i-- > 0;)
-            if (call_pool->large[i].bytes >= bytes && call_pool->large[i].bytes / 2 <= bytes)
+            if (call_pool->large[i].bytes >= bytes && call_pool->large[i].bytes / 2 <= bytes) {
+                call_pool->in_use++;
                 return call_pool_remove(call_pool, i);
+            }
         /* Round the size up, so that a slightly larger call can reuse the block. */
         bytes = kho_round_up(bytes, CALL_POOL_BYTES_MIN / 2);
     }
@@ -41,6 +43,7 @@ struct pooled_block call_pool_get(struct client *client, size_t bytes)
         call_pool_free(client);
         block = client_allocate(client, bytes);
     }
+    call_pool->in_use += block != NULL && worth_keeping(bytes);
     return (struct pooled_block){.block = block, .bytes = bytes};
 }
 
@@ -56,7 +59,9 @@ void call_pool_put(struct client *client, struct pooled_block pooled_block)
         client_release(client, pooled_block.block);
         return;
     }
-    if (call_pool->count == CALL_POOL_BLOCKS_MAX)
+    call_pool->in_use--;
+    while (call_pool->count >=
+           kho_min(CALL_POOL_BLOCKS_IDLE + call_pool->in_use, CALL_POOL_BLOCKS_MAX))
         client_release(client, call_pool_remove(call_pool, 0).block);
     call_pool->large[call_pool->count++] = pooled_block;
 }

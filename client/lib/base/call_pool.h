@@ -2,8 +2,8 @@
  *
  * A batched call occupies one block of heap memory of a few hundred KiB. When several end at once,
  * the C library returns their memory to the system, and the next calls take a page fault for every
- * four records. The pool avoids this by keeping up to CALL_POOL_BLOCKS_MAX blocks of at most
- * CALL_POOL_BYTES_MAX each until the client is closed.
+ * four records. The pool avoids this by keeping up to CALL_POOL_BLOCKS_IDLE blocks of at most
+ * CALL_POOL_BYTES_MAX each until the client is closed, and one more for each that is in use.
  *
  * Calls with one small record arrive at a rate of 100,000 or more per second. Their blocks all have
  * CALL_POOL_BYTES_SMALL bytes, and the pool keeps up to CALL_POOL_SMALL_MAX of them (1 MiB) in a
@@ -15,7 +15,8 @@
 
 struct client;
 
-enum { CALL_POOL_BLOCKS_MAX = 8, CALL_POOL_BYTES_MIN = 32 << 10, CALL_POOL_BYTES_MAX = 1 << 20 };
+enum { CALL_POOL_BLOCKS_IDLE = 8, CALL_POOL_BLOCKS_MAX = 256 };
+enum { CALL_POOL_BYTES_MIN = 32 << 10, CALL_POOL_BYTES_MAX = 2 << 20 };
 enum { CALL_POOL_SMALL_MAX = 512, CALL_POOL_BYTES_SMALL = 2048 };
 
 struct pooled_block {
@@ -25,7 +26,7 @@ struct pooled_block {
 
 struct call_pool {
     struct pooled_block large[CALL_POOL_BLOCKS_MAX]; /* oldest first */
-    unsigned count;
+    unsigned count, in_use;
     void *small[CALL_POOL_SMALL_MAX];
     unsigned small_count;
 };

@@ -6,7 +6,16 @@
 
 #include "client/lib/kv/key_op.h"
 
-enum { KEY_OPS_PER_TURN = 256 };
+enum { GROUPED_CALL_MIN = 256 }; /* the writes of smaller calls are not grouped */
+
+void admission_map_changed(struct client *client)
+{
+    uint32_t node_shards = 1;
+    for (uint32_t i = 0; i < client->endpoint_count; i++)
+        node_shards = (uint32_t)kho_max(node_shards, client->endpoints[i]->shards);
+    write_window_resize(&client->write_window, client->endpoint_count, node_shards,
+                        client->map.width);
+}
 
 static void admission_start_write(struct client *client, struct key_op *key_op, struct kho_now now)
 {
@@ -18,47 +27,62 @@ void admission_enter(struct client *client, struct key_op *key_op, struct kho_no
 {
     struct kv_call *call = key_op->call;
     struct write_window *window = &client->write_window;
+    /* A large call waits at least for the end of the step if its writes have several groups. */
+    bool large = call->count >= GROUPED_CALL_MIN, scatters = large && window->node_shards > 1;
     KHO_ASSERT(key_op->state == KEY_OP_QUEUED);
     if (!kv_call_stores(call)) {
         key_op_start(client, key_op, now);
-    } else if (!write_window_full(window) && queue_empty(&window->calls)) {
+    } else if (!scatters && !write_window_full(window) && !write_window_has_waiters(window)) {
         admission_start_write(client, key_op, now);
+    } else if (large) {
+        uint32_t group = key_op->partition % window->node_shards % WRITE_WINDOW_GROUPS;
+        queue_push(&window->groups[group], &key_op->link);
+        window->used_groups |= UINT64_C(1) << group;
     } else {
-        queue_push(&call->waiters, &key_op->link);
-        if (queue_empty(&call->window_link))
-            queue_push(&window->calls, &call->window_link);
+        queue_push(&window->ungrouped, &key_op->link);
     }
 }
 
-/* Starts some waiting key ops of the call whose turn it is. Calls take turns, so that a large batch
- * does not delay the small calls behind it. A turn may overfill the window, because the records of
- * a call are sent and compressed best together. */
-static void admission_take_turn(struct client *client, struct kho_now now)
+/* Starts the oldest writes of a queue. A turn may overfill the window, because records are sent and
+ * compressed best together. */
+static void admission_take_turn(struct client *client, struct queue *waiting, struct kho_now now)
+{
+    uint64_t count = kho_min(client->write_window.turn_max, client->write_window.limit);
+    for (struct queue *link; count > 0 && (link = queue_pop(waiting)) != NULL; count--)
+        admission_start_write(client, KHO_CONTAINER_OF(link, struct key_op, link), now);
+}
+
+/* Gives a turn to the small calls, so that no batch delays them for long, and to the next group. */
+static void admission_take_turns(struct client *client, struct kho_now now)
 {
     struct write_window *window = &client->write_window;
-    struct kv_call *call = KHO_CONTAINER_OF(queue_pop(&window->calls), struct kv_call, window_link);
-    struct queue *link;
-    for (int i = 0; i < KEY_OPS_PER_TURN && (link = queue_pop(&call->waiters)) != NULL; i++)
-        admission_start_write(client, KHO_CONTAINER_OF(link, struct key_op, link), now);
-    if (!queue_empty(&call->waiters))
-        queue_push(&window->calls, &call->window_link);
+    admission_take_turn(client, &window->ungrouped, now);
+    if (window->used_groups == 0)
+        return;
+    do
+        window->last_group = (window->last_group + 1) % WRITE_WINDOW_GROUPS;
+    while ((window->used_groups >> window->last_group & 1) == 0);
+    admission_take_turn(client, &window->groups[window->last_group], now);
+    if (queue_empty(&window->groups[window->last_group]))
+        window->used_groups &= ~(UINT64_C(1) << window->last_group);
 }
 
 bool admission_is_due(const struct client *client)
 {
     const struct write_window *window = &client->write_window;
     return !queue_empty(&client->ready_key_ops) ||
-           (!queue_empty(&window->calls) && !write_window_full(window));
+           (write_window_has_waiters(window) && !write_window_full(window));
 }
 
 void admission_run(struct client *client, struct kho_now now)
 {
     write_window_tick(&client->write_window, now.mono_ns);
+    write_window_pace(&client->write_window, client->key_queues.count, now.mono_ns);
     while (admission_is_due(client)) {
         struct queue *link = queue_pop(&client->ready_key_ops);
         if (link != NULL)
             admission_enter(client, KHO_CONTAINER_OF(link, struct key_op, link), now);
         else
-            admission_take_turn(client, now);
+            admission_take_turns(client, now);
     }
 }

@@ -4,6 +4,8 @@
 
 #include "client/lib/kv/state/types.h"
 
+/* Fits the write window to the client's map. */
+void admission_map_changed(struct client *client);
 /* Starts a queued key op, or makes it wait for its turn in the client's write window. */
 void admission_enter(struct client *client, struct key_op *key_op, struct kho_now now);
 /* Starts the key ops that reached the front of their key queue in this step, and the waiting ones

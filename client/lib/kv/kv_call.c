@@ -398,6 +398,7 @@ static void kv_call_restart(struct client *client, struct kv_call *call, struct 
 
 void kv_calls_map_changed(struct client *client, struct kho_now now)
 {
+    admission_map_changed(client);
     QUEUE_FOREACH_SAFE (link, &client->retained) {
         kv_call_restart(client, KHO_CONTAINER_OF(link, struct kv_call, retained_link), now);
     }

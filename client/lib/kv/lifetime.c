@@ -34,8 +34,6 @@ struct kv_call *kv_call_create(struct client *client, enum client_verb verb, siz
     struct kv_call *call = (struct kv_call *)(void *)block;
     memset(call, 0, sizeof *call);
     queue_init(&call->retained_link);
-    queue_init(&call->waiters);
-    queue_init(&call->window_link);
     call->catch_up_ns = CLIENT_NEVER;
     call->verb = verb;
     call->label.sent = client->label.sent;
@@ -136,7 +134,6 @@ void kv_call_key_op_ended(struct client *client, struct kv_call *call, bool reta
     call->retained_count += retained;
     if (++call->ended_count < call->count)
         return;
-    queue_remove(&call->window_link);
     KHO_ASSERT(client->inflight_bytes >= call->bytes);
     client->inflight_bytes -= call->bytes;
     call_end(client, &call->call, 0);

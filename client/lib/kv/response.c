@@ -414,6 +414,7 @@ static bool request_frame_read_response(struct client *client, struct request_fr
         return header->count == 1 &&
                request_frame_large_begin(client, frame, suspect, body, len, now);
     for (uint32_t i = 0; i < header->count; i++) {
+        request_frame_prefetch(client, frame);
         int used = request_frame_read_entry(client, frame, suspect, body, len, now);
         if (used < 0)
             return false;

@@ -177,14 +177,14 @@ static uint32_t writes_running(const struct story *s)
 static void test_backlog_of_single_puts(void **state)
 {
     (void)state;
-    enum { PUTS = 10 * WRITE_WINDOW_MAX };
+    enum { PUTS = 10 * WRITE_WINDOW_SMALL };
     struct story *s = begin(0, 5);
     struct call_result *calls = calloc(PUTS, sizeof *calls);
     assert_non_null(calls);
     story_put(s, "k", "connect");
     for (uint32_t i = 0; i < PUTS; i++)
         put_range(s, &calls[i], i, 1);
-    assert_in_range(writes_running(s), 0, WRITE_WINDOW_MAX);
+    assert_in_range(writes_running(s), 0, WRITE_WINDOW_SMALL);
     assert_true(call_results_wait_all(s->cluster, 121 * SIM_S));
     for (uint32_t i = 0; i < PUTS; i++)
         expect_applied(&calls[i], 1);
@@ -197,7 +197,7 @@ static void test_backlog_of_single_puts(void **state)
 static void test_small_call_behind_a_batch(void **state)
 {
     (void)state;
-    enum { BATCH = 4 * WRITE_WINDOW_MAX };
+    enum { BATCH = 4 * WRITE_WINDOW_SMALL };
     struct story *s = begin(0, 6);
     struct call_result batch = {0};
     story_put(s, "k", "connect");
@@ -211,6 +211,48 @@ static void test_small_call_behind_a_batch(void **state)
     story_end(s);
 }
 
+/* The writes of a backlog start shard by shard, and a single put does not wait for all of them. */
+static void test_backlog_is_grouped_by_shard(void **state)
+{
+    (void)state;
+    enum { BATCH = WRITE_WINDOW_BACKLOG * WRITE_WINDOW_SMALL };
+    struct cluster_options options = story_options();
+    options.shards = 3;
+    struct story *s = story_begin(&options, 8);
+    struct call_result batch = {0};
+    story_put(s, "k", "connect");
+    put_range(s, &batch, 0, BATCH);
+    const struct write_window *window = &s->client->client->write_window;
+    const struct kv_call *call =
+        KHO_CONTAINER_OF(s->client->client->calls.prev, struct kv_call, call.link);
+    story_put(s, "k", "small");
+    assert_int_not_equal(window->paced_limit, 0);
+    assert_in_range(call->ended_count, 0, BATCH / 4 * 3);
+    uint32_t started[3] = {0};
+    for (uint32_t i = 0; i < BATCH; i++)
+        started[call->key_ops[i].partition % 3] += call->key_ops[i].state != KEY_OP_QUEUED;
+    for (int shard = 0; shard < 3; shard++)
+        assert_true(started[shard] > 0 && started[shard] % (3 * WRITE_WINDOW_TURN) == 0);
+    assert_true(call_results_wait_all(s->cluster, 121 * SIM_S));
+    expect_applied(&batch, BATCH);
+    story_end(s);
+}
+
+/* The window grows with the cluster, but a new map does not undo what an overload has taught it. */
+static void test_window_follows_the_cluster(void **state)
+{
+    (void)state;
+    struct write_window window;
+    write_window_init(&window);
+    write_window_resize(&window, 24, 16, 3);
+    assert_int_equal(window.limit, 8192);
+    write_window_shrink(&window);
+    write_window_resize(&window, 48, 16, 3);
+    assert_int_equal(window.limit, 8192 - WRITE_WINDOW_STEP);
+    write_window_resize(&window, 3, 1, 3);
+    assert_int_equal(window.limit, WRITE_WINDOW_SMALL);
+}
+
 /* Writes that wait for stalled disks fill the window, but the next ones start after two periods. */
 static void test_stalled_writes_leave_the_window(void **state)
 {
@@ -219,8 +261,8 @@ static void test_stalled_writes_leave_the_window(void **state)
     struct call_result stalled = {0}, next = {0};
     story_put(s, "k", "connect");
     set_disk_times(s, 1500 * SIM_MS);
-    put_range(s, &stalled, 0, WRITE_WINDOW_MAX);
-    put_range(s, &next, WRITE_WINDOW_MAX, 1);
+    put_range(s, &stalled, 0, WRITE_WINDOW_SMALL);
+    put_range(s, &next, WRITE_WINDOW_SMALL, 1);
     const struct kv_call *call =
         KHO_CONTAINER_OF(s->client->client->calls.prev, struct kv_call, call.link);
     story_run_ms(s, 100);
@@ -228,7 +270,7 @@ static void test_stalled_writes_leave_the_window(void **state)
     story_run_ms(s, 2 * WRITE_WINDOW_PERIOD_NS / SIM_MS);
     assert_true(key_op_is_running(&call->key_ops[0]));
     assert_true(call_results_wait_all(s->cluster, 121 * SIM_S));
-    expect_applied(&stalled, WRITE_WINDOW_MAX);
+    expect_applied(&stalled, WRITE_WINDOW_SMALL);
     expect_applied(&next, 1);
     story_end(s);
 }
@@ -242,6 +284,8 @@ int main(void)
         cmocka_unit_test(test_connections_taken),
         cmocka_unit_test(test_backlog_of_single_puts),
         cmocka_unit_test(test_small_call_behind_a_batch),
+        cmocka_unit_test(test_backlog_is_grouped_by_shard),
+        cmocka_unit_test(test_window_follows_the_cluster),
         cmocka_unit_test(test_stalled_writes_leave_the_window),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);

@@ -45,11 +45,12 @@ static uint32_t bytes_available(const struct client *client, const struct sessio
         if (walked++ == WRITE_BLOCK_WALK_MAX)
             break;
         prefetch_later_key_op(client, key_op);
+        prefetch_bytes(key_op->record.value,
+                       kho_min(key_op->record.stored_len, WRITE_BLOCK_VALUE_MAX));
         if (!key_op_can_join_block(key_op) || key_op->replica_set != first->replica_set)
             continue;
         if (bytes + record_size(&key_op->record) > batch_bytes)
             break;
-        prefetch_bytes(key_op->record.value, key_op->record.stored_len);
         bytes += (uint32_t)record_size(&key_op->record);
     }
     return bytes;

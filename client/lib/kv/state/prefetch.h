@@ -2,7 +2,7 @@
  *
  * A write has about 1 KiB of state, which the client visits at submission, at each send and at each
  * response. With thousands of writes in flight, most visits would miss the CPU's cache. Loops over
- * writes therefore prefetch a later one. Reads end too soon to gain from this. */
+ * writes therefore prefetch a later one. Reads gain only if they are scattered over many shards. */
 #ifndef KHO_CLIENT_LIB_KV_STATE_PREFETCH_H
 #define KHO_CLIENT_LIB_KV_STATE_PREFETCH_H
 
@@ -16,7 +16,7 @@ enum {
 
 static inline bool prefetch_pays(const struct client *client)
 {
-    return client->key_queues.count >= PREFETCH_WRITES_MIN;
+    return client->key_queues.count >= PREFETCH_WRITES_MIN || client->write_window.node_shards > 1;
 }
 
 static inline void prefetch_bytes(const void *from, size_t len)
@@ -27,12 +27,13 @@ static inline void prefetch_bytes(const void *from, size_t len)
 }
 
 /* Prefetches a later key op of the same call, and its replica ops. A session's queue is a linked
- * list that is hard to prefetch, but it mostly has the order of `call->key_ops`. */
+ * list that is hard to prefetch, but with one shard per node it mostly has the order of
+ * `call->key_ops`. */
 static inline void prefetch_later_key_op(const struct client *client, const struct key_op *key_op)
 {
     const struct kv_call *call = key_op->call;
     size_t index = key_op->index + PREFETCH_DISTANCE, width = call->replica_ops_per_key;
-    if (!prefetch_pays(client) || index >= call->count)
+    if (!prefetch_pays(client) || index >= call->count || client->write_window.node_shards > 1)
         return;
     prefetch_bytes(&call->key_ops[index], sizeof *key_op);
     prefetch_bytes(&call->replica_ops[index * width], width * sizeof(struct replica_op));

@@ -89,7 +89,7 @@ struct key_op {
     /* Hash table links (key_queue.c). They are used only while this key op is first for its key. */
     struct key_op *bucket_next, **bucket_link;
     struct key_hash hash;
-    struct queue link;    /* in some `waiters`, or in client->ready_key_ops */
+    struct queue link;    /* in some `waiters`, the write window or client->ready_key_ops */
     struct queue waiters; /* the key ops for the same key that wait for this one to end */
     struct kv_call *call;
     uint32_t index;
@@ -153,8 +153,6 @@ struct kv_call {
     uint64_t serial; /* order of submission, for flush */
     uint32_t count;
     uint32_t preparing_count; /* key ops for which key_op_is_preparing() is true */
-    struct queue waiters;     /* key ops that wait for room in the client's write window */
-    struct queue window_link; /* in the write window's `calls`, or in no list */
     uint64_t catch_up_ns;     /* when a catch-up is due, or CLIENT_NEVER */
     uint32_t ended_count;
     uint32_t retained_count;      /* key ops that continue in the background */

@@ -30,7 +30,7 @@ static void test_bounded(void **state)
 {
     (void)state;
     struct fake_cluster *cluster = fake_open();
-    struct pooled_block taken[3 * CALL_POOL_BLOCKS_MAX];
+    struct pooled_block taken[3 * CALL_POOL_BLOCKS_IDLE];
     uint64_t live = cluster->live;
     call_pool_put(cluster->client, call_pool_get(cluster->client, CALL_POOL_BYTES_MIN - 1));
     call_pool_put(cluster->client, call_pool_get(cluster->client, CALL_POOL_BYTES_MAX + 1));
@@ -39,7 +39,7 @@ static void test_bounded(void **state)
         taken[i] = call_pool_get(cluster->client, BYTES);
     for (size_t i = 0; i < KHO_COUNT_OF(taken); i++)
         call_pool_put(cluster->client, taken[i]);
-    assert_int_equal(cluster->live, live + CALL_POOL_BLOCKS_MAX);
+    assert_int_equal(cluster->live, live + CALL_POOL_BLOCKS_IDLE);
     fake_destroy(cluster);
 }
 
