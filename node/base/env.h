@@ -37,6 +37,13 @@ void env_log(struct shard_env *env, enum event_level level, const char *format, 
     __attribute__((format(printf, 3, 4)));
 void env_push_op(struct shard_env *env, struct op *op);
 
+/* Returns when a periodic check is next due. That is a multiple of its period, so that all checks
+ * of an idle shard share one wakeup. */
+static inline uint64_t env_next_check_ns(uint64_t mono_ns, uint64_t period_ns)
+{
+    return mono_ns - mono_ns % period_ns + period_ns;
+}
+
 /* Returns true if the error is a lack of file descriptors or memory. An open that failed this way
  * changed nothing on disk, so it may be retried. For any other op, these errors are final (R4). */
 static inline bool env_open_error_transient(int error)

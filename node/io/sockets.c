@@ -25,6 +25,8 @@
 #include <sys/socket.h>
 #include <unistd.h>
 
+#include "node/base/env.h"
+
 #define SECOND_NS ((uint64_t)1000000000)
 
 enum {
@@ -201,9 +203,11 @@ void sockets_tick(struct sockets *sockets)
 
 uint64_t sockets_deadline(const struct sockets *sockets)
 {
-    /* Check at each full second whether a certificate has expired, as the wall clock can jump. */
+    /* Check every second whether a certificate has expired, as the wall clock can jump. */
     if (sockets->expiry_s == UINT64_MAX)
         return UINT64_MAX;
+    if (sockets->expiry_s > sockets->now.wall_ms / 1000 + 1)
+        return env_next_check_ns(sockets->now.mono_ns, SECOND_NS);
     return sockets->now.mono_ns + (1000 - sockets->now.wall_ms % 1000) * (SECOND_NS / 1000);
 }
 

@@ -361,7 +361,7 @@ void server_tick(struct server *server)
     admission_relieve_waiters(server);
     sweep_again |= admission_restore_reserve(server);
     server->shared.sweep_at_ns =
-        sweep_again ? server->shared.now.mono_ns + CONN_SWEEP_NS : UINT64_MAX;
+        sweep_again ? env_next_check_ns(server->shared.now.mono_ns, CONN_SWEEP_NS) : UINT64_MAX;
 }
 
 uint64_t server_deadline(const struct server *server)

@@ -623,7 +623,7 @@ static void space_check(struct store *store, struct kho_now now)
         now.mono_ns < store->space_check_ns)
         return;
     store->space_check_in_flight = true;
-    store->space_check_ns = now.mono_ns + SPACE_CHECK_NS;
+    store->space_check_ns = env_next_check_ns(now.mono_ns, SPACE_CHECK_NS);
     store->space_op = (struct op){.file = -1, .conn = -1};
     state_push_op(&store->shared, &store->space_op, OP_SPACE, PURPOSE_SPACE, store);
 }

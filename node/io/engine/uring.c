@@ -36,13 +36,15 @@ struct uring {
     uint64_t busy_poll_ns; /* how long uring_wait() polls before it sleeps; 0 disables polling */
     /* Predicts whether polling is worthwhile. It rises by one after a wait shorter than
      * busy_poll_ns and falls by one after a longer wait, within 0 to POLL_SCORE_MAX. uring_wait()
-     * polls only if it is at least POLL_SCORE_MIN. */
+     * polls only if it is at least POLL_SCORE_MIN. A sleep of POLL_IDLE_NS resets it, because the
+     * sends of a lightly loaded shard complete at once, and would keep it high. */
     uint32_t poll_score;
     uint64_t poll_overran_ns; /* when a poll last ended more than POLL_OVERRUN_NS late */
     uint64_t poll_resume_ns;  /* polling pauses until this monotonic time */
 };
 
 enum { SUBMISSIONS = 1024, COMPLETIONS_MAX = 65536, POLL_SCORE_MAX = 8, POLL_SCORE_MIN = 4 };
+enum { POLL_IDLE_NS = 5000000 };
 enum { POLL_OVERRUN_NS = 1000000, POLL_OVERRUNS_APART_NS = 25000000, POLL_PAUSE_NS = 2000000000 };
 
 /* --- Creating --------------------------------------------------------------------------------- */
@@ -331,11 +333,13 @@ static int sleep_until_completion(struct uring *uring, uint64_t timeout_ns)
 {
     struct __kernel_timespec timeout = {.tv_sec = (long long)(timeout_ns / 1000000000u),
                                         .tv_nsec = (long long)(timeout_ns % 1000000000u)};
-    bool measure_wait = uring->busy_poll_ns > 0 && uring->poll_score < POLL_SCORE_MIN;
-    uint64_t begun = measure_wait ? clock_ns() : 0;
+    uint64_t begun = clock_ns();
     int code = submit_and_sleep(uring, timeout_ns == UINT64_MAX ? NULL : &timeout);
-    if (measure_wait)
-        busy_poll_record(uring, clock_ns() - begun < uring->busy_poll_ns);
+    uint64_t slept_ns = clock_ns() - begun;
+    if (slept_ns >= POLL_IDLE_NS)
+        uring->poll_score = 0;
+    else if (uring->poll_score < POLL_SCORE_MIN)
+        busy_poll_record(uring, slept_ns < uring->busy_poll_ns);
     return code;
 }
 

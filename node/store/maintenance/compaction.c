@@ -300,7 +300,7 @@ static void begin_compaction(struct compaction *compaction, struct kho_now now)
     uint32_t victim = choose_purpose(compaction, now);
     if (compaction->reclustering)
         victim = choose_for_reclustering(compaction, now);
-    compaction->choose_ns = now.mono_ns + CHECK_NS;
+    compaction->choose_ns = env_next_check_ns(now.mono_ns, CHECK_NS);
     compaction->newest_at_choice = compaction->shared->manifest.newest;
     bool begins =
         victim != MANIFEST_NO_SLOT && (compaction->memory != NULL || memory_allocate(compaction));
@@ -824,7 +824,7 @@ void compaction_step(struct compaction *compaction, struct kho_now now)
         apply_zero_rates(compaction);
     if (!is_enabled(compaction))
         return;
-    if (now.mono_ns >= compaction->sampled_ns + CHECK_NS) {
+    if (now.mono_ns >= env_next_check_ns(compaction->sampled_ns, CHECK_NS)) {
         sample_load(compaction, now);
         update_purpose(compaction, now);
         /* End the throttle's pause, which can last a minute after a large value. */
@@ -868,7 +868,7 @@ uint64_t compaction_deadline(const struct compaction *compaction)
     case PHASE_COPY:
     case PHASE_FLUSH:
         if (compaction->reclustering && awaits_calm(compaction))
-            return compaction->sampled_ns + CHECK_NS;
+            return env_next_check_ns(compaction->sampled_ns, CHECK_NS);
         if (compaction->block_iter.read_in_flight || !may_copy(compaction))
             return UINT64_MAX; /* an op completion will trigger the next step */
         return compaction->next_ns;

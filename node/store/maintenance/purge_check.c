@@ -106,9 +106,10 @@ void purge_check_watch(struct purge_check *purge_check, struct store_state *shar
     uint64_t age_ms =
         map_keep_deletes_ms(&shared->map) + kho_max(3 * shared->options.scrub_ms, OVERDUE_MIN_MS);
     uint64_t limit = version_counter_at(now.wall_ms - kho_min(now.wall_ms, age_ms));
-    purge_check->watch_ns = now.mono_ns + WATCH_NS;
+    purge_check->watch_ns = env_next_check_ns(now.mono_ns, WATCH_NS);
     purge_check->overdue = false;
-    for (uint32_t p = 0; p < shared->manifest.partitions; p++) {
+    for (uint32_t p = shared->options.shard; p < shared->manifest.partitions;
+         p += shared->options.shard_count) {
         const struct watermark *watermark = &shared->manifest.watermarks[p];
         if (kho_max(watermark->oldest, watermark->counter) >= limit)
             continue;
@@ -151,6 +152,7 @@ void purge_check_step(struct purge_check *purge_check, struct store_state *share
                       uint64_t assigned_sequence, uint64_t durable_sequence)
 {
     struct manifest *manifest = &shared->manifest;
+    const uint32_t first = shared->options.shard, stride = shared->options.shard_count;
     if (shared->options.compact_rate == 0)
         return; /* without compaction, older versions are never removed */
     /* The manifest must be durable, so that a power cut cannot bring back a reclaimed segment. */
@@ -158,12 +160,12 @@ void purge_check_step(struct purge_check *purge_check, struct store_state *share
         !shared->manifest_dirty && shared->durable_generation == manifest->generation;
     if (purge_check->phase == PURGE_CHECK_SCANNING && manifest_durable &&
         segments_checked(manifest)) {
-        for (uint32_t p = 0; p < manifest->partitions; p++)
+        for (uint32_t p = first; p < manifest->partitions; p += stride)
             manifest->watermarks[p].purgeable = manifest->watermarks[p].lowest_unchecked - 1;
         purge_check->phase = PURGE_CHECK_IDLE;
     }
     if (purge_check->phase == PURGE_CHECK_IDLE) {
-        for (uint32_t p = 0; p < manifest->partitions; p++)
+        for (uint32_t p = first; p < manifest->partitions; p += stride)
             manifest->watermarks[p].lowest_unchecked = UINT64_MAX;
         purge_check->sequence = assigned_sequence;
         purge_check->running_compaction = shared->running_compaction;

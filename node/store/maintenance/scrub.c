@@ -79,7 +79,7 @@ static void begin_segment(struct scrub *scrub, struct kho_now now)
     struct store_state *shared = scrub->shared;
     uint64_t total, min_age_ms = shared->options.scrub_ms / 2;
     uint32_t slot = least_recently_checked(shared, now.wall_ms, &total);
-    scrub->next_ns = now.mono_ns + POLL_NS;
+    scrub->next_ns = env_next_check_ns(now.mono_ns, POLL_NS);
     purge_check_step(&scrub->purge_check, shared, scrub->log->sequence, scrub->log->durable);
     if (slot == MANIFEST_NO_SLOT)
         return;
