@@ -7,12 +7,14 @@
 
 #include "client/object/key.h"
 #include "client/ops/base/memory.h"
+#include "client/ops/cluster/topology.h"
 #include "client/ops/copy/copy.h"
 
-enum { BLOCKS_IN_FLIGHT = 8, CHECKPOINT_S = 2 };
+enum { BLOCKS_MIN = 8, BLOCKS_MAX = KHO_BATCH_MAX / POINT_BLOCK_RECORDS, CHECKPOINT_S = 2 };
 
 struct slot {
     struct point_block block;
+    struct restore_position position; /* the position after the block */
     struct copy copy;
 };
 
@@ -20,8 +22,11 @@ struct filling {
     struct restore_plan *plan;
     struct restore_item *item;
     struct ops_error *error;
-    struct slot slots[BLOCKS_IN_FLIGHT]; /* a ring buffer of the blocks in flight */
-    uint64_t blocks;                     /* the number of blocks sent so far */
+    struct slot slots[BLOCKS_MAX];   /* a ring buffer of the blocks in flight */
+    uint64_t sent, finished;         /* the numbers of blocks so far */
+    size_t bytes;                    /* the size of the blocks in flight */
+    size_t blocks_wanted;            /* how many of them the size of the cluster calls for */
+    struct restore_position written; /* all blocks up to here are stored */
     struct ledger replaced; /* suppresses the objects that a later point replaces or deletes */
     double checkpoint_s;    /* when the next checkpoint is due */
     struct ops_progress progress;
@@ -32,13 +37,35 @@ static bool canceled(const struct filling *filling)
     return !filling->plan->options->proceed();
 }
 
-/* Waits until the slot's block has been written, and repeats the write if necessary. */
-static int slot_finish(struct filling *filling, struct slot *slot)
+/* Waits until the oldest block has been written, and repeats the write if necessary. */
+static int slot_finish(struct filling *filling)
 {
+    struct slot *slot = &filling->slots[filling->finished++ % BLOCKS_MAX];
     unsigned failures = 0;
     int rc;
     while ((rc = copy_wait(&slot->copy)) != 0 && !canceled(filling) && copy_retry(rc, &failures))
         copy_start(&slot->copy);
+    if (rc == 0)
+        filling->written = slot->position;
+    filling->bytes -= slot->block.raw.len;
+    point_block_fini(&slot->block);
+    slot->block.raw = (struct point_buffer){0};
+    return rc;
+}
+
+static bool slots_full(const struct filling *filling)
+{
+    uint64_t blocks = filling->sent - filling->finished;
+    return blocks >= BLOCKS_MIN &&
+           (blocks >= filling->blocks_wanted || filling->bytes >= TOPOLOGY_BULK_BYTES);
+}
+
+/* Waits for the oldest blocks until another may be sent or, with `all`, until none is in flight. */
+static int slots_finish(struct filling *filling, bool all)
+{
+    int rc = 0;
+    while (rc == 0 && (all ? filling->finished < filling->sent : slots_full(filling)))
+        rc = slot_finish(filling);
     rc = canceled(filling) ? KHO_ECANCELED : rc;
     return rc == 0 ? 0
                    : ops_fail(filling->error, rc, "%s was not restored: %s",
@@ -55,7 +82,8 @@ static void slot_start(struct filling *filling, struct slot *slot)
                                .count = slot->block.count,
                                .read_s = copy_now_s()};
     copy_start(&slot->copy);
-    filling->blocks++;
+    filling->sent++;
+    filling->bytes += slot->block.raw.len;
     filling->item->records += slot->block.count;
     filling->progress.records = filling->progress.done += slot->block.count;
     filling->progress.bytes += slot->block.raw.len;
@@ -86,16 +114,12 @@ static void leave_out_suppressed(struct filling *filling, struct point_block *bl
     block->count = kept;
 }
 
-/* Waits for the blocks in flight, and stores the position in the journal. */
+/* Stores a position in the journal. */
 static int checkpoint(struct filling *filling, struct restore_position position)
 {
-    int rc = 0;
     KHO_ASSERT(position.point >= filling->item->chain.first &&
                position.point <= filling->item->chain.last);
-    for (size_t i = 0; rc == 0 && i < BLOCKS_IN_FLIGHT; i++)
-        rc = slot_finish(filling, &filling->slots[i]);
-    if (rc == 0)
-        rc = restore_journal_write(filling->plan, filling->item, position, filling->error);
+    int rc = restore_journal_write(filling->plan, filling->item, position, filling->error);
     filling->checkpoint_s = copy_now_s() + CHECKPOINT_S;
     return rc;
 }
@@ -111,8 +135,8 @@ static int copy_point(struct filling *filling, const struct catalog_entry *entry
     if (rc == 0)
         rc = catalog_check_encrypted(entry, file.reader.point.encrypted, filling->error);
     for (uint64_t blocks = 1; rc == 0; blocks++) {
-        struct slot *slot = &filling->slots[filling->blocks % BLOCKS_IN_FLIGHT];
-        rc = slot_finish(filling, slot);
+        struct slot *slot = &filling->slots[filling->sent % BLOCKS_MAX];
+        rc = slots_finish(filling, false);
         if (rc != 0 || (rc = catalog_file_next(&file, &slot->block, filling->error)) <= 0)
             break;
         rc = 0;
@@ -121,9 +145,10 @@ static int copy_point(struct filling *filling, const struct catalog_entry *entry
             continue;
         }
         leave_out_suppressed(filling, &slot->block);
+        slot->position = (struct restore_position){entry, blocks};
         slot_start(filling, slot);
-        if (copy_now_s() >= filling->checkpoint_s)
-            rc = checkpoint(filling, (struct restore_position){entry, blocks});
+        if (filling->finished > 0 && copy_now_s() >= filling->checkpoint_s)
+            rc = checkpoint(filling, filling->written);
     }
     catalog_file_close(&file);
     return rc;
@@ -141,6 +166,8 @@ int fill_run(struct restore_plan *plan, struct restore_item *item, struct ops_er
     filling->plan = plan;
     filling->item = item;
     filling->error = error;
+    filling->blocks_wanted =
+        topology_bulk_records(plan->remote.connection->client) / POINT_BLOCK_RECORDS;
     filling->checkpoint_s = copy_now_s() + CHECKPOINT_S;
     filling->progress =
         (struct ops_progress){.what = chain->point.collection, .total = chain->records};
@@ -156,9 +183,9 @@ int fill_run(struct restore_plan *plan, struct restore_item *item, struct ops_er
             filling->progress.done += inventory_point(&plan->inventory, entry)->header.records;
         else
             rc = copy_point(filling, entry);
-    for (size_t i = 0; i < BLOCKS_IN_FLIGHT; i++) {
-        if (rc == 0)
-            rc = slot_finish(filling, &filling->slots[i]);
+    if (rc == 0)
+        rc = slots_finish(filling, true);
+    for (size_t i = 0; i < BLOCKS_MAX; i++) {
         (void)copy_wait(&filling->slots[i].copy);
         point_block_fini(&filling->slots[i].block);
     }

@@ -49,6 +49,19 @@ unsigned topology_fewest_shards(struct kho *client)
     return fewest;
 }
 
+size_t topology_bulk_records(struct kho *client)
+{
+    enum { RECORDS_PER_SHARD = 256 };
+    struct kho_map map;
+    struct kho_map_node node;
+    size_t records = 0;
+    for (uint32_t i = topology_map(client, &map) ? map.node_count : 0; i > 0; i--) {
+        kho_map_node(&map, i - 1, &node);
+        records += (size_t)node.shards * RECORDS_PER_SHARD;
+    }
+    return kho_min(records, KHO_BATCH_MAX);
+}
+
 bool topology_find(struct kho *client, const char *name, struct kho_map_node *ret_node)
 {
     struct kho_map map;

@@ -21,6 +21,10 @@ bool topology_find(struct kho *client, const char *name, struct kho_map_node *re
 unsigned topology_node_count(struct kho *client);
 /* Returns the number of shards of the node that has the fewest, or 1 without a map. */
 unsigned topology_fewest_shards(struct kho *client);
+/* Returns how many records a bulk writer should have in flight, so that the client can group them
+ * into large frames for every shard. They should not take more than TOPOLOGY_BULK_BYTES. */
+size_t topology_bulk_records(struct kho *client);
+enum { TOPOLOGY_BULK_BYTES = 32 << 20 };
 /* Returns true if a map change has removed one of the addresses in `seeds`. `before` and `after`
  * are the addresses of all nodes before and after the change. All three are lists
  * "HOST:PORT,...". */

@@ -5,7 +5,11 @@
 #include <errno.h>
 #include <string.h>
 
+#include "client/ops/base/memory.h"
+#include "client/ops/cluster/topology.h"
 #include "client/ops/copy/copy.h"
+
+enum { JOIN_S = 1 }; /* on a slow link, pages are not joined for longer than this */
 
 void pages_init(struct pages *pages, struct remote *remote,
                 const struct kho_collection_info *collection, const struct kho_feed_cursor *from)
@@ -75,9 +79,62 @@ static int objects_next(struct pages *pages, int timeout_ms, struct page *ret_pa
     return 1;
 }
 
+static void joined_release(struct pages *pages)
+{
+    for (size_t i = 0; i < pages->joined.part_count; i++)
+        kho_completions_release(&pages->joined.parts[i].completion, 1);
+    free(pages->joined.parts);
+    free(pages->joined.records);
+    memset(&pages->joined, 0, sizeof pages->joined);
+}
+
+/* Adds the page `ahead` to the joined ones if it fits, and returns true if a further one may
+ * follow. An empty page stays alone, because its cursor may be due (pages_cursor_is_due()). */
+static bool joined_add(struct pages *pages)
+{
+    const struct kho_completion *page = &pages->ahead.completion;
+    if (pages->joined.part_count > 0 &&
+        (page->count == 0 || pages->joined.count + page->count > pages->joined_max))
+        return false;
+    *ARRAY_PUSH(pages->joined.parts, pages->joined.part_count) = pages->ahead;
+    pages->ahead_result = 0;
+    for (size_t i = 0; i < page->count; i++) {
+        *ARRAY_PUSH(pages->joined.records, pages->joined.count) = page->records[i];
+        pages->joined.bytes += page->records[i].key_len + page->records[i].value_len;
+    }
+    return page->count > 0 && !page->done && pages->joined.count < pages->joined_max &&
+           pages->joined.bytes < TOPOLOGY_BULK_BYTES;
+}
+
+/* Returns consecutive pages as one, which has the age of the first and the cursor of the last. */
+static int joined_next(struct pages *pages, int timeout_ms, struct page *ret_page)
+{
+    joined_release(pages);
+    double until_s = copy_now_s() + JOIN_S;
+    do {
+        if (pages->ahead_result == 0)
+            pages->ahead_result = feed_next(pages, timeout_ms, &pages->ahead);
+    } while (pages->ahead_result > 0 && joined_add(pages) && copy_now_s() < until_s);
+    if (pages->joined.part_count == 0) {
+        int rc = pages->ahead_result;
+        pages->ahead_result = 0;
+        return rc;
+    }
+    const struct kho_completion *last =
+        &pages->joined.parts[pages->joined.part_count - 1].completion;
+    *ret_page = (struct page){.completion = {.records = pages->joined.records,
+                                             .count = pages->joined.count,
+                                             .done = last->done,
+                                             .feed_cursor = last->feed_cursor},
+                              .requested_s = pages->joined.parts[0].requested_s};
+    return 1;
+}
+
 int pages_next(struct pages *pages, int timeout_ms, struct page *ret_page)
 {
-    int rc = (pages->follows ? objects_next : feed_next)(pages, timeout_ms, ret_page);
+    int rc = (pages->follows          ? objects_next
+              : pages->joined_max > 0 ? joined_next
+                                      : feed_next)(pages, timeout_ms, ret_page);
     if (rc > 0)
         pages->cursor = *ret_page->completion.feed_cursor;
     return rc;
@@ -87,6 +144,9 @@ void pages_fini(struct pages *pages)
 {
     struct kho_queue *queue = pages->remote->queue;
     struct kho_completion page;
+    joined_release(pages);
+    if (pages->ahead_result > 0)
+        kho_completions_release(&pages->ahead.completion, 1);
     follower_fini(&pages->follower);
     kho_completions_release(&pages->followed.completion, 1);
     kho_queue_scan_close(queue, pages->request.scan);

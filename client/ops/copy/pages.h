@@ -16,6 +16,17 @@ struct pages {
     struct follower follower;
     bool follows;         /* the pages come from the follower */
     struct page followed; /* the feed's page that the follower is working on, or zero */
+    /* A caller that writes the pages to a cluster sets this to topology_bulk_records(). Consecutive
+     * pages of records are then joined, up to that many. */
+    size_t joined_max;
+    struct {
+        struct page *parts; /* the pages that own the keys and values */
+        struct kho_result *records;
+        size_t part_count, count, bytes;
+    } joined;
+    /* What the feed has returned after those parts: 1 and a page, an error, or 0 for nothing. */
+    int ahead_result;
+    struct page ahead;
 };
 
 /* Prepares to read the feed, starting at `from`. The collection's name is borrowed until

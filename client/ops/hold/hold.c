@@ -14,6 +14,7 @@
 #include "client/ops/base/escape.h"
 #include "client/ops/base/memory.h"
 #include "client/ops/cluster/collection.h"
+#include "client/ops/cluster/topology.h"
 #include "client/ops/copy/copy.h"
 #include "client/ops/copy/pages.h"
 
@@ -212,6 +213,7 @@ static int copy_all(struct adding *adding)
     bool done = false;
     int rc = 0;
     pages_init(&pages, adding->remote, &adding->source, &(struct kho_feed_cursor){0});
+    pages.joined_max = topology_bulk_records(adding->remote->connection->client);
     pages.follower.observer = adding->options->observer;
     while (!done && (rc >= 0 || copy_retry(rc, &failures))) {
         struct page page;

@@ -13,6 +13,7 @@
 #include "client/ops/base/memory.h"
 #include "client/ops/cluster/collection.h"
 #include "client/ops/cluster/reserved.h"
+#include "client/ops/cluster/topology.h"
 #include "client/ops/copy/copy.h"
 #include "client/ops/health/job_record.h"
 #include "client/ops/policy/entries.h"
@@ -238,6 +239,7 @@ void stream_open(struct mirror *mirror, struct stream *stream,
     struct kho_collection_info source = *from;
     source.name = stream->from;
     pages_init(&stream->pages, &mirror->source.remote, &source, cursor);
+    stream->pages.joined_max = topology_bulk_records(mirror->target.remote.connection->client);
     stream->pages.follower.observer = mirror->options->observer;
     stream->pages.follower.copy_remote = &mirror->target.remote;
     stream->pages.follower.copy = stream->to;

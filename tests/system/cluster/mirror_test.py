@@ -259,3 +259,15 @@ def test_an_idle_mirror_adds_nothing_to_the_audit_logs(main, spare, mirror):
     before = entries()
     time.sleep(6)
     assert entries() == before and mirror.running()
+
+
+def test_many_shards_get_joined_pages_from_a_mirror_and_a_hold(main, clusters):
+    wide = clusters.local(None, "wide", shards=12)
+    for tag in "in disk order", "in a later round":
+        lines = "".join('{"id":%d,"tag":"%s"}\n' % (number, tag) for number in range(20000))
+        main.kho("import", "people", "-", "--format", "jsonl", "--all", stdin=lines.encode())
+        main.kho("del", "people", str(len(tag)))
+        main.kho("mirror", "people", *to(wide), "--once", within=120)
+        check_equal(records(wide, "people"), records(main, "people"), "the copy equals the source")
+    wide.kho("import", "own", "-", "--format", "jsonl", "--create", stdin=lines.encode())
+    assert wide.kho("hold", "add", "case", "own", "--json", within=120).json()["records"] == 20000
