@@ -110,6 +110,12 @@ class Nodes:
         return [int(Path(f"/proc/{node['pid']}/io").read_text().split(f"\n{direction}_bytes:")[1].split()[0])
                 for node in self.kho("local", "status", "--json")["nodes"]]
 
+    def cpu_seconds(self):
+        """Returns the kernel's count of the CPU time of all nodes."""
+        fields = (Path(f"/proc/{int(pid.read_text())}/stat").read_text().rpartition(")")[2].split()
+                  for pid in Path(self.scratch).glob("nodes/*/pid"))
+        return sum(int(field[11]) + int(field[12]) for field in fields) / os.sysconf("SC_CLK_TCK")
+
     def compacted_stats(self):
         """Waits until compaction has ended on all nodes, and returns the first one's statistics."""
         previous, deadline = None, time.monotonic() + 3600

@@ -88,11 +88,11 @@ struct client {
 static int phase_run(struct client *c, enum work_phase phase)
 {
     static const struct load_plan one_by_one = {.batch = 1, .inflight = 1};
-    const size_t batch_limit = PHASE_BYTES / PHASE_CALLS / (size_t)c->options->value_max;
-    const struct load_plan plan = {.batch = batch_limit < 1             ? 1
-                                            : batch_limit < PHASE_BATCH ? batch_limit
-                                                                        : PHASE_BATCH,
-                                   .inflight = PHASE_CALLS};
+    const struct load_options *o = c->options;
+    const size_t fitting = PHASE_BYTES / (size_t)o->value_max;
+    struct load_plan plan = {.batch = kho_max(1, kho_min(fitting / PHASE_CALLS, PHASE_BATCH))};
+    /* A cluster of many shards needs as many records in flight as in the measurement. */
+    plan.inflight = kho_max(PHASE_CALLS, kho_min(o->batch * o->inflight, fitting) / plan.batch);
     workload_start_phase(&c->workload, phase);
     return load_run(c->connection->client, &c->connection->loop, &c->workload,
                     phase == PHASE_LIST ? &one_by_one : &plan, c->figures);
