@@ -1,5 +1,5 @@
 """The examples of client/doc/analytics.md count the citizens per province, as they are after moves
-and deletions. They need the packages of tests/lib/install-deps --s3-tools."""
+and deletions, and load a data set. They need the packages of tests/lib/install-deps --s3-tools."""
 
 import collections
 import json
@@ -68,12 +68,47 @@ def test_duckdb_stores_the_counts_as_parquet_unless_the_export_fails(cluster):
     assert dict(rows.json()) == cluster.counts
 
 
-def test_spark_reads_one_feed_part_per_task(cluster):
+def spark(cluster, script, **options):
     package("pyspark")
-    result = run(str(VENV / "bin/spark-submit"), "--master", "local[1]", "--conf", "spark.ui.enabled=false",
-                 f"{ROOT}/client/examples/provinces_spark.py", within=350, environment=environment(
+    return run(str(VENV / "bin/spark-submit"), "--master", "local[2]", "--conf", "spark.ui.enabled=false",
+                 script, within=350, **options, environment=environment(
                      cluster, SPARK_LOCAL_IP="127.0.0.1", SPARK_LOCAL_DIRS=path(), PYTHONUTF8="1",
                      PYTHONDONTWRITEBYTECODE="1", PYTHONPATH=f"{ROOT}/client/bindings/python/src",
                      KHO_LIBRARY=f"{BIN}/../lib/libkho.so.1"))
+
+
+LOADS = """
+import runpy, sys, kho
+from pyspark.sql import SparkSession
+
+def load(*columns):
+    sys.argv[1:] = "taxes.parquet", "taxes", *columns
+    runpy.run_path(%r, run_name="__main__")
+
+rows = SparkSession.builder.getOrCreate().range(0, 900, numPartitions=3)
+rows.selectExpr("id div 3 as citizen", "2020 + id %% 3 as year", "'Huế' as city").write.parquet("taxes.parquet")
+load("citizen", "year")
+with kho.connect() as client:
+    client.put("taxes", "7/2020", "corrected")
+    client.delete("taxes", "7/2021")  # as if a task had failed before this record
+load("citizen", "year")
+load("citizen")
+"""
+
+
+def test_spark_loads_parquet_again_without_replacing_a_record_and_refuses_repeated_keys(cluster):
+    cluster.kho("collection", "create", "taxes", "--separator", "/")
+    cluster.admit("taxes")
+    Path(path("loads.py")).write_text(LOADS % f"{ROOT}/client/examples/load_spark.py", encoding="utf-8")
+    result = spark(cluster, path("loads.py"), expect=1)
+    assert b"is repeated or invalid" in result.out + result.err
+    keys = {json.loads(line)["key"] for line in cluster.kho("ls", "taxes", "--json").out.splitlines()}
+    assert keys == {f"{n // 3}/{2020 + n % 3}" for n in range(900)}
+    assert cluster.kho("get", "taxes", "7/2020").out == b"corrected"
+    assert cluster.kho("get", "taxes", "7/2021").json() == {"citizen": 7, "year": 2021, "city": "Huế"}
+
+
+def test_spark_reads_one_feed_part_per_task(cluster):
+    result = spark(cluster, f"{ROOT}/client/examples/provinces_spark.py")
     rows = [line.split("\t") for line in result.out.decode().splitlines() if line.count("\t") == 1]
     assert {name: int(count) for name, count in rows} == cluster.counts
