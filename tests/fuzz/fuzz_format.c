@@ -152,7 +152,7 @@ static void compare_with_jansson(struct fuzz_input file)
 
 int LLVMFuzzerTestOneInput(const uint8_t *bytes, size_t len)
 {
-    static const char *const keys[] = {NULL, "a.0.b", "2", NULL};
+    static const char *const keys[] = {"{Package}/{Tag}", "a.0.b", "2", NULL};
     static const char *const encodings[] = {NULL, NULL, "binary", "WINDOWS-1258"};
     if (len < 2 || len > FUZZ_INPUT_MAX)
         return 0;

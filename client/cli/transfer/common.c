@@ -32,6 +32,7 @@ const struct format *transfer_format(const struct args *args, const char *file,
     const char *name = args_text(args, "format"), *delimiter = args_text(args, "delimiter");
     const struct format *format =
         name != NULL ? format_find(name) : guess_format(file, delimiter != NULL);
+    struct key_template key;
     *ret_delimiter = delimiter != NULL ? csv_delimiter_parse(delimiter) : 0;
     if (delimiter != NULL && *ret_delimiter == 0)
         report_message(
@@ -44,6 +45,10 @@ const struct format *transfer_format(const struct args *args, const char *file,
                        format_names());
     else if (format->no_fields_reason != NULL && args_flag(args, "key"))
         report_message("--key %s: %s", args_text(args, "key"), format->no_fields_reason);
+    else if (!key_template_parse(&key, args_text(args, "key")))
+        report_message("invalid --key '%s': a template has 1 to %d names in braces, as in "
+                       "'{citizen}/{year}', and fewer than %d bytes",
+                       args_text(args, "key"), KEY_FIELDS_MAX, KEY_TEMPLATE_SIZE);
     else
         return format;
     return NULL;

@@ -284,7 +284,9 @@ static int import_command(const struct args *args)
 
 static const struct option_spec import_options_table[] = {
     {"format", "FORMAT", "One of the formats above (default: guessed from the name of FILE)."},
-    {"key", "FIELD", "The field that holds the key. In JSON it may be a path such as doc.code."},
+    {"key", "FIELD",
+     "The field that holds the key. In JSON it may be a path such as doc.code. A template such as "
+     "'{citizen}/tax/{year}' composes the key from several fields."},
     {"dry-run", NULL, "Check the whole file and show the first keys, but write nothing."},
     {"allow-duplicates", NULL, "Accept repeated keys, and keep the last record of each."},
     {"encoding", "NAME", "For example WINDOWS-1252, or binary (default: UTF-8 or UTF-16)."},

@@ -7,6 +7,7 @@
  * found. It is then reported once, with the line on which it began. */
 #include "client/ops/format/format.h"
 
+#include <ctype.h>
 #include <errno.h>
 #include <stdarg.h>
 #include <stdio.h>
@@ -79,6 +80,8 @@ void splitter_init(struct splitter *s, const struct splitter_options *options)
         s->options.key_field = options->format->default_key;
     if (s->options.source == NULL)
         s->options.source = "-";
+    bool valid = key_template_parse(&s->key_template, s->options.key_field);
+    KHO_ASSERT(valid);
     s->line = 1;
     s->csv = options->csv;
 }
@@ -257,6 +260,37 @@ int splitter_set_key(struct splitter *s, struct format_record *record, const uin
     record->key = key;
     record->key_len = len;
     return 1;
+}
+
+/* Appends to the composed key. Bytes that do not fit are only counted. */
+static void key_append(struct splitter *s, struct format_record *record, const void *text,
+                       size_t len)
+{
+    if (record->key_len + len <= sizeof s->composed_key)
+        memcpy(s->composed_key + record->key_len, text, len);
+    record->key_len += len;
+}
+
+int splitter_add_key_field(struct splitter *s, struct format_record *record, size_t index,
+                           const uint8_t *text, size_t len)
+{
+    const struct key_template *key = &s->key_template;
+    const char *after = key->literals[index + 1];
+    if (len == 0 && key->fields[index] != s->options.key_field)
+        return splitter_fail(s, record->line, KHO_EKEYSIZE,
+                             "the key's field \"%.60s\" is empty; choose another field with --key",
+                             key->fields[index]);
+    /* Such a record could get the key of another, or join the group of another citizen. */
+    if (ispunct((uint8_t)*after) && memchr(text, *after, kho_min(len, KHO_KEY_MAX)) != NULL)
+        return splitter_fail(s, record->line, KHO_EMALFORMED,
+                             "the key's field \"%.60s\" contains '%c', which also ends it in "
+                             "--key; correct the record, or choose another character",
+                             key->fields[index], *after);
+    if (index == 0)
+        key_append(s, record, key->literals[0], strlen(key->literals[0]));
+    key_append(s, record, text, len);
+    key_append(s, record, after, strlen(after));
+    return splitter_set_key(s, record, s->composed_key, record->key_len);
 }
 
 /* Skips a byte order mark, and lets the format inspect the start of the file. Returns 1 when that

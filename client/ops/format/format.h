@@ -1,6 +1,6 @@
 /* format.h: the record formats of import and export. A splitter is a streaming parser that divides
  * bytes into records. It does no I/O, and its memory is bounded by the longest record. A record's
- * value is its raw bytes. Its key comes from one of its fields, from the file name and line number,
+ * value is its raw bytes. Its key comes from its fields, from the file name and line number,
  * or from a prefix, which is a header that the "records" format writes before each value.
  *
  * The caller feeds a splitter chunks of any size:
@@ -21,6 +21,9 @@
 #include <stdint.h>
 
 #include <kho/limits.h>
+
+#include "client/ops/format/format_json_text.h"
+#include "client/ops/format/key_template.h"
 
 enum {
 
@@ -122,7 +125,7 @@ const char *csv_delimiter_name(uint8_t delimiter, char buffer[2]);
 struct splitter_options {
     const struct format *format;
     const char *source;     /* the file's name, for messages and the keys of lines; borrowed */
-    const char *key_field;  /* NULL: the format's default; borrowed */
+    const char *key_field;  /* see key_template.h; NULL: the format's default; borrowed */
     bool no_header;         /* csv: the first row is a record */
     bool force_header;      /* csv: the first row is the header, even if it looks like a record */
     struct csv_dialect csv; /* what is known in advance; the rest is detected */
@@ -142,6 +145,7 @@ struct json_scan {
     uint8_t last;        /* the last byte that was not white space */
     bool line_start;     /* the next byte is the first of its line */
     bool multiline;      /* the record contains a line end */
+    bool parsed;         /* the record is a valid object, and `json_members` has its members */
     bool unclosed_array; /* the file has ended inside the top-level array */
     size_t restarts;     /* how many lines of the record, after its first, start with '{' */
     size_t restart;      /* the offset in the record of the last line counted in `restarts` */
@@ -179,7 +183,8 @@ struct splitter {
     uint64_t short_rows;  /* csv: how many rows have omitted their last columns */
     unsigned mode;        /* csv, json: state of the scan */
     bool header_done;     /* csv: the first row was read; records: the last line was read */
-    size_t column;        /* csv: the key's column; records: the number of records read */
+    size_t records;       /* records: the number of records read */
+    size_t columns[KEY_FIELDS_MAX]; /* csv: the column of each field of the key */
     struct csv_dialect csv;
     uint8_t *header; /* csv: a copy of the header row, owned by the splitter; NULL: none */
     size_t header_len;
@@ -192,11 +197,16 @@ struct splitter {
     uint64_t first_joined_line;
     struct json_scan json;
     enum json_position json_position;
-    uint8_t key[KHO_KEY_MAX + 1];
+    struct json_member json_members[2 + KEY_FIELDS_MAX]; /* those of an envelope, then the key's */
+    bool valid_utf8; /* the caller feeds only UTF-8 that it has checked */
+    struct key_template key_template;
+    uint8_t key[KHO_KEY_MAX + 1]; /* a decoded key or field */
+    uint8_t composed_key[KHO_KEY_MAX];
     char message[FORMAT_MESSAGE_MAX];
 };
 
-/* Initialises a splitter, which borrows the strings of `options` until splitter_fini(). */
+/* Initialises a splitter, which borrows the strings of `options` until splitter_fini().
+ * key_template_parse() must accept its `key_field`. */
 void splitter_init(struct splitter *s, const struct splitter_options *options);
 void splitter_fini(struct splitter *s);
 /* Returns the splitter to its initial state, but keeps its buffer. */
@@ -245,6 +255,10 @@ int splitter_fail(struct splitter *s, uint64_t line, int code, const char *messa
 /* Checks the length of a key and stores the key in `record`. */
 int splitter_set_key(struct splitter *s, struct format_record *record, const uint8_t *key,
                      size_t len);
+/* Adds the text of field `index` of s->key_template to the record's key. Call it for each field in
+ * order. Returns 1, or an error with the reason in s->message. */
+int splitter_add_key_field(struct splitter *s, struct format_record *record, size_t index,
+                           const uint8_t *text, size_t len);
 
 /* format_fit() checks that an import would read an exported record back as one identical record. It
  * resets `s`, so do not pass a splitter that is in use. */

@@ -1,7 +1,7 @@
 /* format_csv.c: CSV (RFC 4180) with any delimiter, and TSV. A row ends with LF, CRLF or CR outside
  * quotes. A field that starts with a quote ends with one; inside it, a doubled quote stands for a
  * quote, and delimiters and line ends are text. The value is the row's bytes without its line end.
- * The key is one decoded field: the first, or the one that --key names. Empty rows are skipped.
+ * The key is made of decoded fields: the first, or those that --key names. Empty rows are skipped.
  *
  * The delimiter comes from the options, from Excel's "sep=" line, or from a sample of the file. The
  * sample is parsed with each candidate delimiter. The winner is the one with which the most rows
@@ -395,9 +395,9 @@ static struct field trim_field(const struct splitter *s, struct field field)
     return field;
 }
 
-/* Checks a whole row and finds the field in the key's column, if the row has it. Returns the number
+/* Checks a whole row and finds those fields of the key that the row has. Returns the number
  * of columns, or KHO_EMALFORMED. */
-static int split_row(struct splitter *s, const struct format_record *row, struct field *ret_key)
+static int split_row(struct splitter *s, const struct format_record *row, struct field *ret_keys)
 {
     const uint8_t *at = row->value;
     for (int columns = 1;; columns++) {
@@ -405,25 +405,27 @@ static int split_row(struct splitter *s, const struct format_record *row, struct
         int rc = find_field(s, row, at, &field);
         if (rc < 0)
             return rc;
-        if ((size_t)columns == s->column + 1)
-            *ret_key = field;
+        for (size_t i = 0; i < s->key_template.count; i++)
+            if ((size_t)columns == s->columns[i] + 1)
+                ret_keys[i] = field;
         if (field.end == row->value + row->value_len)
             return columns;
         at = field.end + 1;
     }
 }
 
-/* Sets s->column and returns true if the header has a column that --key names. */
-static bool find_named_column(struct splitter *s, const struct format_record *header, bool trim)
+/* Sets s->columns[index] and returns true if the header names that field of the key. */
+static bool find_named_column(struct splitter *s, const struct format_record *header, size_t index,
+                              bool trim)
 {
-    const char *name = s->options.key_field;
+    const char *name = s->key_template.fields[index];
     const uint8_t *at = header->value;
     struct field field;
     for (size_t column = 0; find_field(s, header, at, &field) == 0; column++) {
         size_t len = decode_field(s, trim ? trim_field(s, field) : field);
         if (len == strlen(name) && len < sizeof s->key && memcmp(name, s->key, len) == 0) {
-            s->column = column;
-            s->csv.trim_key = trim;
+            s->columns[index] = column;
+            s->csv.trim_key = trim || (index > 0 && s->csv.trim_key);
             return true;
         }
         if (field.end == header->value + header->value_len)
@@ -433,22 +435,23 @@ static bool find_named_column(struct splitter *s, const struct format_record *he
     return false;
 }
 
-/* Sets s->column from --key, which is a name in `header` or a number from 1. `header` is NULL if
- * the file has none. Returns 0 or -EINVAL. */
-static int choose_key_column(struct splitter *s, const struct format_record *header, uint64_t line)
+/* Sets s->columns[index] from its field, which is a name in `header` or a number from 1. `header`
+ * is NULL if the file has none. Returns 0 or -EINVAL. */
+static int choose_key_column(struct splitter *s, const struct format_record *header, size_t index,
+                             uint64_t line)
 {
-    const char *name = s->options.key_field;
+    const char *name = s->key_template.fields[index];
     if (name == NULL)
         return 0;
     if (header != NULL &&
-        (find_named_column(s, header, false) || find_named_column(s, header, true))) {
+        (find_named_column(s, header, index, false) || find_named_column(s, header, index, true))) {
         s->unverified_header_line = 0; /* A row in which --key names a column is a header. */
         return 0;
     }
     char *rest;
     unsigned long number = strtoul(name, &rest, 10);
     if (*name >= '1' && *name <= '9' && *rest == '\0' && number <= 10000) {
-        s->column = number - 1;
+        s->columns[index] = number - 1;
         return 0;
     }
     if (header == NULL)
@@ -460,6 +463,14 @@ static int choose_key_column(struct splitter *s, const struct format_record *hea
         "the header row has no column \"%.60s\"; give --key a column name or number, "
         "or --no-header if the file has no header",
         name);
+}
+
+static int choose_key_columns(struct splitter *s, const struct format_record *header, uint64_t line)
+{
+    int rc = 0;
+    for (size_t i = 0; rc == 0 && i < s->key_template.count; i++)
+        rc = choose_key_column(s, header, i, line);
+    return rc;
 }
 
 /* Returns true if the header field that was decoded into s->key looks like a number, a date or a
@@ -527,7 +538,7 @@ static bool header_resembles_record(struct splitter *s, const struct format_reco
         /* The first row is a real header if it has text above a number, or if the key column has no
          * name, as is usual for an index column. */
         if ((kind == FIELD_TEXT && kind_below == FIELD_NUMBER) ||
-            (kind == FIELD_EMPTY && column == s->column))
+            (kind == FIELD_EMPTY && column == s->columns[0]))
             return false;
         formatted |= kind == FIELD_FORMATTED && kind_below == FIELD_FORMATTED;
         if (kind == FIELD_NUMBER && (kind_below == FIELD_NUMBER || kind_below == FIELD_EMPTY)) {
@@ -561,13 +572,13 @@ static bool repeats_header(const struct splitter *s, const struct format_record 
 
 static int read_header(struct splitter *s, const struct format_record *row)
 {
-    struct field key = {0};
+    struct field keys[KEY_FIELDS_MAX] = {0};
     s->unverified_header_line = s->options.force_header ? 0 : row->line;
-    if (split_row(s, row, &key) < 0 || choose_key_column(s, row, row->line) < 0)
+    if (split_row(s, row, keys) < 0 || choose_key_columns(s, row, row->line) < 0)
         return -EINVAL;
-    int columns = split_row(s, row, &key);
-    if (!s->options.force_header && (size_t)columns > s->column &&
-        looks_like_data(s, decode_field(s, key)))
+    int columns = split_row(s, row, keys);
+    if (!s->options.force_header && (size_t)columns > s->columns[0] &&
+        looks_like_data(s, decode_field(s, keys[0])))
         return splitter_fail(s, row->line, -EINVAL,
                              "the first row looks like a record, because its key column holds "
                              "\"%.60s\"; give --no-header to store it, or --header to skip it",
@@ -609,15 +620,15 @@ static int csv_key(struct splitter *s, struct format_record *record)
         s->header_done = true;
         if (!s->options.no_header)
             return read_header(s, record);
-        if (choose_key_column(s, NULL, record->line) < 0)
+        if (choose_key_columns(s, NULL, record->line) < 0)
             return -EINVAL;
     }
     if (repeats_header(s, record)) {
         s->repeated_headers++;
         return 0;
     }
-    struct field key = {0};
-    int columns = split_row(s, record, &key);
+    struct field keys[KEY_FIELDS_MAX] = {0};
+    int columns = split_row(s, record, keys);
     if (columns < 0)
         return columns;
     if (s->header != NULL && s->unverified_header_line != 0 && header_resembles_record(s, record))
@@ -628,10 +639,11 @@ static int csv_key(struct splitter *s, struct format_record *record)
     s->unverified_header_line = 0;
     if (s->csv.columns == 0)
         s->csv.columns = (size_t)columns;
-    if (key.begin == NULL)
-        return splitter_fail(s, record->line, KHO_EMALFORMED,
-                             "the row has %d column%s, but the key is in column %zu", columns,
-                             columns == 1 ? "" : "s", s->column + 1);
+    for (size_t i = 0; i < s->key_template.count; i++)
+        if (keys[i].begin == NULL)
+            return splitter_fail(s, record->line, KHO_EMALFORMED,
+                                 "the row has %d column%s, but the key is in column %zu", columns,
+                                 columns == 1 ? "" : "s", s->columns[i] + 1);
     if ((size_t)columns > s->csv.columns && !s->csv.allow_ragged)
         return splitter_fail(s, record->line, KHO_EMALFORMED,
                              "the row has %d columns instead of %zu; check its quotes and "
@@ -644,10 +656,13 @@ static int csv_key(struct splitter *s, struct format_record *record)
                              "give --no-quotes, or --allow-ragged if it really is one row");
     if (joined && s->joined_rows++ == 0)
         s->first_joined_line = record->line;
-    if (s->csv.trim_key)
-        key = trim_field(s, key);
     s->short_rows += (size_t)columns < s->csv.columns;
-    return splitter_set_key(s, record, s->key, decode_field(s, key));
+    int rc = 1;
+    for (size_t i = 0; rc == 1 && i < s->key_template.count; i++) {
+        size_t len = decode_field(s, s->csv.trim_key ? trim_field(s, keys[i]) : keys[i]);
+        rc = splitter_add_key_field(s, record, i, s->key, len);
+    }
+    return rc;
 }
 
 const struct format format_csv = {

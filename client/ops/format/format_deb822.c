@@ -39,7 +39,7 @@ static bool deb822_scan(struct splitter *s)
 
 /* Classifies one line of a stanza. Returns 1 for the key field, 0 for another field or a
  * continuation, and KHO_EMALFORMED otherwise. */
-static int match_line(const struct splitter *s, const uint8_t *line, const uint8_t *end,
+static int match_line(const char *name, const uint8_t *line, const uint8_t *end,
                       const uint8_t **ret_text)
 {
     if (is_space(*line))
@@ -47,14 +47,13 @@ static int match_line(const struct splitter *s, const uint8_t *line, const uint8
     const uint8_t *colon = memchr(line, ':', (size_t)(end - line));
     if (colon == NULL || colon == line)
         return KHO_EMALFORMED;
-    size_t len = strlen(s->options.key_field);
+    size_t len = strlen(name);
     *ret_text = colon + 1;
-    return (size_t)(colon - line) == len &&
-           strncasecmp((const char *)line, s->options.key_field, len) == 0;
+    return (size_t)(colon - line) == len && strncasecmp((const char *)line, name, len) == 0;
 }
 
-static int set_trimmed_key(struct splitter *s, struct format_record *record, uint64_t line,
-                           const uint8_t *from, const uint8_t *to)
+static int add_trimmed_text(struct splitter *s, struct format_record *record, size_t index,
+                            uint64_t line, const uint8_t *from, const uint8_t *to)
 {
     while (from < to && is_space(*from))
         from++;
@@ -64,12 +63,13 @@ static int set_trimmed_key(struct splitter *s, struct format_record *record, uin
         return splitter_fail(
             s, line, KHO_EKEYSIZE,
             "the key field %.60s has no text on its first line; choose another field with --key",
-            s->options.key_field);
-    return splitter_set_key(s, record, from, (size_t)(to - from));
+            s->key_template.fields[index]);
+    return splitter_add_key_field(s, record, index, from, (size_t)(to - from));
 }
 
-static int deb822_key(struct splitter *s, struct format_record *record)
+static int add_key_field(struct splitter *s, struct format_record *record, size_t index)
 {
+    const char *name = s->key_template.fields[index];
     const uint8_t *at = record->value;
     const uint8_t *stanza_end = at + record->value_len;
     uint64_t line = record->line;
@@ -80,7 +80,7 @@ static int deb822_key(struct splitter *s, struct format_record *record)
         if (next < stanza_end && *end == '\r' && *next == '\n')
             next++;
         const uint8_t *text = NULL;
-        int rc = match_line(s, at, end, &text);
+        int rc = match_line(name, at, end, &text);
         if (rc < 0)
             return splitter_fail(s, line, rc,
                                  "the line is neither a field (\"Name: text\") nor a continuation "
@@ -90,9 +90,9 @@ static int deb822_key(struct splitter *s, struct format_record *record)
                 s, line, KHO_EMALFORMED,
                 "the field %.60s appears twice in this stanza; separate stanzas with an "
                 "empty line",
-                s->options.key_field);
+                name);
         if (rc == 1) {
-            found = set_trimmed_key(s, record, line, text, end);
+            found = add_trimmed_text(s, record, index, line, text, end);
             if (found < 0)
                 return found;
         }
@@ -100,9 +100,16 @@ static int deb822_key(struct splitter *s, struct format_record *record)
     if (found == 0)
         return splitter_fail(
             s, record->line, KHO_EMALFORMED,
-            "the stanza that begins here has no field %.60s; name the key field with --key",
-            s->options.key_field);
+            "the stanza that begins here has no field %.60s; name the key field with --key", name);
     return 1;
+}
+
+static int deb822_key(struct splitter *s, struct format_record *record)
+{
+    int rc = 1;
+    for (size_t i = 0; rc == 1 && i < s->key_template.count; i++)
+        rc = add_key_field(s, record, i);
+    return rc;
 }
 
 const struct format format_deb822 = {

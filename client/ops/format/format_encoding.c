@@ -4,12 +4,21 @@
 
 #include <string.h>
 
+#include <internal/base/base.h>
+
 enum { SAMPLE_MAX = 1024 };
 
 size_t detect_utf8_prefix(const uint8_t *bytes, size_t len)
 {
+    const uint64_t ones = UINT64_MAX / 0xFF;
     size_t at = 0;
     while (at < len) {
+        /* Skip eight bytes at once if none is zero or has its top bit set. */
+        uint64_t word = len - at >= 8 ? kho_load64(bytes + at) : 0;
+        if (((word | (word - ones)) & ones << 7) == 0) {
+            at += 8;
+            continue;
+        }
         uint8_t first = bytes[at];
         if (first >= 1 && first < 0x80) {
             at++;

@@ -4,8 +4,9 @@
  * number that --key names, by default the member "id": a string is decoded, and a number is taken
  * as it is written. An envelope (format.h) gives both the key and the value.
  *
- * The scanner only follows strings and brackets to find where a record ends, so an array of any
- * size needs the memory of one element. The syntax is checked once the record is complete.
+ * A valid object that is wholly in the buffer is parsed once, which finds its end and its key. For
+ * any other record, the scanner follows strings and brackets to find the end, and the syntax is
+ * checked afterwards. An array of any size thus needs the memory of one element.
  *
  * A record without a usable key is reported and skipped. So is invalid JSON in a sequence, where
  * the next line that starts with '{' starts the next record. In an array nothing marks the next
@@ -16,6 +17,7 @@
 #include <errno.h>
 #include <string.h>
 
+#include <internal/base/base.h>
 #include <kho/error.h>
 
 #include "client/ops/base/escape.h"
@@ -29,6 +31,8 @@ enum json_mode {
     JSON_AFTER,      /* after the closing bracket of a record in a sequence */
     JSON_TO_LINE_END /* in a line that is not a bracketed value */
 };
+
+enum { MEMBER_ENVELOPE_KEY, MEMBER_ENVELOPE_VALUE, MEMBER_KEY_FIELDS }; /* in s->json_members */
 
 static bool in_array(const struct splitter *s)
 {
@@ -59,7 +63,8 @@ static bool starts_record(struct splitter *s, size_t at)
     uint8_t c = s->bytes[at];
     /* A '[' at the start normally opens an array of records. But in JSON lines with a numeric
      * --key, each line is itself an array, and the key is an index into it. */
-    bool unwraps = s->options.format == &format_json || !isdigit((uint8_t)*s->options.key_field);
+    bool unwraps =
+        s->options.format == &format_json || !isdigit((uint8_t)*s->key_template.fields[0]);
     if ((c == ' ' || c == '\t') && !in_array(s))
         return false; /* The indentation of a line is part of its value. */
     if (c == '[' && unwraps &&
@@ -98,6 +103,7 @@ static bool scan_structure(struct splitter *s, size_t at)
         json->restarts++;
         json->restart = at - s->begin;
     }
+    json->parsed = false;
     json->last = c;
     s->value_end = at + 1;
     if (c == '"')
@@ -109,12 +115,41 @@ static bool scan_structure(struct splitter *s, size_t at)
     return false;
 }
 
+/* Calls json_text_parse() for s->json_members. */
+static int find_members(struct splitter *s, struct json_text *text)
+{
+    struct json_member *members = s->json_members;
+    members[MEMBER_ENVELOPE_KEY] = (struct json_member){.path = JSON_ENVELOPE_KEY};
+    members[MEMBER_ENVELOPE_VALUE] = (struct json_member){.path = JSON_ENVELOPE_VALUE};
+    for (size_t i = 0; i < s->key_template.count; i++)
+        members[MEMBER_KEY_FIELDS + i] = (struct json_member){.path = s->key_template.fields[i]};
+    return json_text_parse(text, members, MEMBER_KEY_FIELDS + s->key_template.count);
+}
+
+/* Parses the object at `at`. Returns true if it is valid, and ends at s->value_end. */
+static bool parse_object(struct splitter *s, size_t at)
+{
+    struct json_text text = {s->bytes + at, s->bytes + kho_min(s->end, at + KHO_VALUE_MAX)};
+    s->json.parsed = find_members(s, &text) == 1;
+    if (s->json.parsed) {
+        s->value_end = (size_t)(text.begin - s->bytes);
+        s->mode = in_array(s) ? JSON_INSIDE : JSON_AFTER;
+    }
+    return s->json.parsed;
+}
+
 static bool json_scan(struct splitter *s)
 {
+    s->json.parsed = false; /* the buffer may have moved since the last call */
     for (size_t at = s->scan; at < s->end; at++) {
         uint8_t c = s->bytes[at];
-        if (s->mode == JSON_BEFORE && !starts_record(s, at))
+        bool first = s->mode == JSON_BEFORE;
+        if (first && !starts_record(s, at))
             continue;
+        if (first && c == '{' && parse_object(s, at)) {
+            at = s->value_end - 1;
+            continue;
+        }
         if (s->mode == JSON_IN_STRING || s->mode == JSON_IN_ESCAPE) {
             if (!format_is_line_end(c)) {
                 bool escaped = s->mode == JSON_IN_ESCAPE;
@@ -134,6 +169,7 @@ static bool json_scan(struct splitter *s)
         } else if (s->mode == JSON_AFTER && c == '{') {
             return end_record(s, s->value_end, at);
         } else if (!json_text_is_space(c)) {
+            s->json.parsed = false;
             s->mode = JSON_TO_LINE_END;
         }
     }
@@ -153,14 +189,12 @@ static bool json_scan(struct splitter *s)
 }
 
 /* Returns true if valid JSON is an envelope. It then sets the record's key and value. */
-static bool envelope_open(struct splitter *s, struct json_text text, struct format_record *record)
+static bool envelope_open(struct splitter *s, struct format_record *record)
 {
-    struct json_text key, value;
+    struct json_text key = s->json_members[MEMBER_ENVELOPE_KEY].value;
+    struct json_text value = s->json_members[MEMBER_ENVELOPE_VALUE].value;
     struct key_text escaped;
-    if (memmem(record->value, record->value_len, JSON_ENVELOPE_KEY, strlen(JSON_ENVELOPE_KEY)) ==
-            NULL ||
-        json_text_find(text, JSON_ENVELOPE_KEY, &key) != 1 || *key.begin != '"' ||
-        json_text_find(text, JSON_ENVELOPE_VALUE, &value) != 1)
+    if (key.begin == NULL || *key.begin != '"' || value.begin == NULL)
         return false;
     ssize_t len = json_text_decode(key, (uint8_t *)escaped.text, sizeof escaped.text);
     if (len < 0 || (size_t)len >= sizeof escaped.text)
@@ -174,16 +208,44 @@ static bool envelope_open(struct splitter *s, struct json_text text, struct form
     return true;
 }
 
+/* Adds a member to the key. Returns 1, -ENOMEM without a message, or another error with one. */
+static int add_key_member(struct splitter *s, struct format_record *record, size_t index)
+{
+    struct json_text text = {record->value, record->value + record->value_len};
+    struct json_text key = s->json_members[MEMBER_KEY_FIELDS + index].value;
+    const char *path = s->key_template.fields[index];
+    if (key.begin == NULL)
+        return splitter_fail(s, record->line, KHO_EMALFORMED,
+                             "the record has no member \"%.60s\"; name the key with --key%s", path,
+                             json_text_wraps_array(text)
+                                 ? ". If this object wraps the array of records, "
+                                   "extract the array first, for example with jq"
+                                 : "");
+    if (*key.begin == '-' || isdigit(*key.begin))
+        return splitter_add_key_field(s, record, index, key.begin, (size_t)(key.end - key.begin));
+    if (*key.begin != '"')
+        return splitter_fail(s, record->line, KHO_EMALFORMED,
+                             "the member \"%.60s\" is neither a string nor a number; name another "
+                             "with --key",
+                             path);
+    ssize_t len = json_text_decode(key, s->key, sizeof s->key);
+    if (len == -EILSEQ)
+        return splitter_fail(s, record->line, KHO_EMALFORMED,
+                             "the member \"%.60s\" contains an unpaired surrogate, which has no "
+                             "UTF-8 form; name another with --key",
+                             path);
+    return len < 0 ? -ENOMEM : splitter_add_key_field(s, record, index, s->key, (size_t)len);
+}
+
 static int json_key(struct splitter *s, struct format_record *record)
 {
-    struct json_text text = {record->value, record->value + record->value_len}, key;
-    const char *path = s->options.key_field;
-    size_t offset;
+    struct json_text text = {record->value, record->value + record->value_len};
+    size_t offset = 0;
     if (s->json.unclosed_array)
         return splitter_fail(s, record->line, -EINVAL,
                              "the file ends before the JSON array is closed; it is truncated, or a "
                              "bracket or a quote is missing");
-    const char *error = json_text_check(text, &offset);
+    const char *error = s->json.parsed && s->valid_utf8 ? NULL : json_text_check(text, &offset);
     if (error != NULL && s->json_position != JSON_IN_SEQUENCE)
         return splitter_fail(s, record->line, -EINVAL,
                              "invalid JSON at byte %zu of the array element that begins here: %s; "
@@ -193,34 +255,14 @@ static int json_key(struct splitter *s, struct format_record *record)
         return splitter_fail(s, record->line, KHO_EMALFORMED,
                              "invalid JSON at byte %zu of the record that begins here: %s",
                              offset + 1, error);
-    if (envelope_open(s, text, record))
+    int rc = s->json.parsed ? 1 : find_members(s, &text);
+    if (rc == 1 && envelope_open(s, record))
         return 1;
-    ssize_t rc = json_text_find(text, path, &key);
-    if (rc == 0)
-        return splitter_fail(s, record->line, KHO_EMALFORMED,
-                             "the record has no member \"%.60s\"; name the key with --key%s", path,
-                             json_text_wraps_array(text)
-                                 ? ". If this object wraps the array of records, "
-                                   "extract the array first, for example with jq"
-                                 : "");
-    if (rc > 0 && (*key.begin == '-' || isdigit(*key.begin)))
-        return splitter_set_key(s, record, key.begin, (size_t)(key.end - key.begin));
-    if (rc > 0 && *key.begin != '"')
-        return splitter_fail(s, record->line, KHO_EMALFORMED,
-                             "the member \"%.60s\" is neither a string nor a number; name another "
-                             "with --key",
-                             path);
-    if (rc > 0)
-        rc = json_text_decode(key, s->key, sizeof s->key);
+    for (size_t i = 0; rc == 1 && i < s->key_template.count; i++)
+        rc = add_key_member(s, record, i);
     if (rc == -ENOMEM)
-        return splitter_fail(s, record->line, -ENOMEM,
-                             "there is not enough memory to read the record");
-    if (rc < 0)
-        return splitter_fail(s, record->line, KHO_EMALFORMED,
-                             "the member \"%.60s\" contains an unpaired surrogate, which has no "
-                             "UTF-8 form; name another with --key",
-                             path);
-    return splitter_set_key(s, record, s->key, (size_t)rc);
+        return splitter_fail(s, record->line, rc, "there is not enough memory to read the record");
+    return rc;
 }
 
 const struct format format_json = {

@@ -60,16 +60,21 @@ static bool skip_number(struct json_text *text)
     return skip_digits(text);
 }
 
+/* Skips the characters of a string up to a quote, an escape or a control character. */
+static void skip_characters(struct json_text *text)
+{
+    const uint8_t *at = text->begin;
+    while (at < text->end && *at != '"' && *at != '\\' && *at >= 0x20)
+        at++;
+    text->begin = at;
+}
+
 static bool skip_string(struct json_text *text)
 {
     if (!skip_byte(text, '"'))
         return false;
-    while (!skip_byte(text, '"')) {
-        if (peek(text) < 0x20)
-            return false;
-        if (*text->begin++ != '\\')
-            continue;
-        if (peek(text) == 0 || strchr("\"\\/bfnrtu", peek(text)) == NULL)
+    for (skip_characters(text); !skip_byte(text, '"'); skip_characters(text)) {
+        if (!skip_byte(text, '\\') || peek(text) == 0 || strchr("\"\\/bfnrtu", peek(text)) == NULL)
             return false;
         for (int digits = *text->begin++ == 'u' ? 4 : 0; digits > 0; digits--, text->begin++)
             if (!isxdigit(peek(text)))
@@ -192,39 +197,51 @@ ssize_t json_text_decode(struct json_text string, uint8_t *to, size_t space)
     return (ssize_t)len;
 }
 
-int json_text_find(struct json_text text, const char *path, struct json_text *ret_value)
+/* Takes `value`, or a value within it, if the member's path begins with `name`. Returns 0 or
+ * -ENOMEM. */
+static int member_match(struct json_member *member, const char *name, size_t len,
+                        struct json_text value)
 {
-    size_t path_len = strlen(path);
-    bool object = skip_punctuation(&text, '{'), exact = false;
-    int found = 0;
-    if ((!object && !skip_byte(&text, '[')) || skip_punctuation(&text, object ? '}' : ']'))
-        return 0;
-    for (size_t index = 0; index == 0 || skip_punctuation(&text, ','); index++) {
-        uint8_t name[KHO_KEY_MAX];
+    const char *rest = member->path;
+    for (size_t i = 0; i < len; i++, rest++)
+        if (*rest != name[i] || *rest == '\0')
+            return 0;
+    if (*rest == '\0') {
+        member->value = value;
+        member->exact = true;
+    } else if (*rest == '.' && !member->exact) {
+        struct json_member inner = {.path = rest + 1, .value = member->value};
+        if (json_text_parse(&value, &inner, 1) < 0)
+            return -ENOMEM;
+        member->value = inner.value;
+    }
+    return 0;
+}
+
+int json_text_parse(struct json_text *text, struct json_member *members, size_t count)
+{
+    bool object = skip_punctuation(text, '{');
+    if (!object && !skip_byte(text, '['))
+        return skip_scalar(text);
+    for (size_t index = 0; !skip_punctuation(text, object ? '}' : ']'); index++) {
+        char name[KHO_KEY_MAX];
         struct json_text quoted, value;
-        ssize_t len = object && skip_name(&text, &quoted)
-                          ? json_text_decode(quoted, name, sizeof name)
-                          : snprintf((char *)name, sizeof name, "%zu", index);
+        if ((index > 0 && !skip_byte(text, ',')) || (object && !skip_name(text, &quoted)))
+            return 0;
+        ssize_t len = object ? json_text_decode(quoted, (uint8_t *)name, sizeof name)
+                             : snprintf(name, sizeof name, "%zu", index);
         if (len == -ENOMEM)
             return -ENOMEM;
-        skip_space(&text);
-        value.begin = text.begin;
-        skip_value(&text);
-        value.end = text.begin;
-        if (len < 0 || (size_t)len > path_len || (size_t)len > sizeof name ||
-            memcmp(name, path, (size_t)len) != 0)
-            continue;
-        if (path[len] == '\0') {
-            *ret_value = value;
-            exact = true;
-        } else if (path[len] == '.' && !exact) {
-            int rc = json_text_find(value, path + len + 1, ret_value);
-            if (rc < 0)
-                return rc;
-            found |= rc;
-        }
+        skip_space(text);
+        value.begin = text->begin;
+        if (skip_value(text) != NULL)
+            return 0;
+        value.end = text->begin;
+        for (size_t i = 0; i < count && len >= 0 && (size_t)len <= sizeof name; i++)
+            if (member_match(&members[i], name, (size_t)len, value) != 0)
+                return -ENOMEM;
     }
-    return exact || found;
+    return 1;
 }
 
 bool json_text_wraps_array(struct json_text text)

@@ -25,11 +25,20 @@ static inline bool json_text_is_space(uint8_t c)
  * returns a static description of the error and stores its offset. */
 const char *json_text_check(struct json_text text, size_t *ret_offset);
 
-/* Finds the value that `path` names in valid text. A path is a list of member names and array
- * indexes, separated by dots. For the path "a.b", a member named "a.b" takes precedence over the
- * member "b" of "a". Of several members with the same name, the last one counts. Returns 1, 0 if
- * there is no such value, or -ENOMEM. */
-int json_text_find(struct json_text text, const char *path, struct json_text *ret_value);
+/* A value to find. A path is a list of member names and array indexes, separated by dots. For the
+ * path "a.b", a member named "a.b" takes precedence over the member "b" of "a". Of several members
+ * with the same name, the last one counts. */
+struct json_member {
+    const char *path;
+    struct json_text value; /* `begin` is NULL if there is no such value */
+    bool exact;             /* the whole path is the name of the value */
+};
+
+/* Checks the syntax of the value at the start of `text`, which has at most KHO_VALUE_MAX bytes, and
+ * finds `count` members in the same pass. The caller zeroes them, and sets their paths. It does not
+ * check UTF-8. Returns 1 with text->begin after the value, 0 if that is invalid or incomplete, or
+ * -ENOMEM. */
+int json_text_parse(struct json_text *text, struct json_member *members, size_t count);
 
 /* Returns true if `text` is a JSON object with a member that is an array of objects. */
 bool json_text_wraps_array(struct json_text text);

@@ -280,6 +280,7 @@ int format_reader_next(struct format_reader *reader, struct format_record *ret_r
         }
         if (got == 0)
             splitter_end(s);
+        s->valid_utf8 = reader->decoding == READER_UTF8;
         splitter_filled(s, (size_t)got);
     }
     return 0;

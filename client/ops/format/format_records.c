@@ -106,7 +106,7 @@ static bool parse_header(const struct splitter *s, struct record_offsets *ret_of
         ret_offsets->last = true;
         ret_offsets->key = (size_t)(newline + 1 - header);
         ret_offsets->problem =
-            ret_offsets->records == s->column
+            ret_offsets->records == s->records
                 ? NULL
                 : "the count in this last line differs from the number of records read";
         return true;
@@ -185,7 +185,7 @@ static int records_key(struct splitter *s, struct format_record *record)
             problem = "the record that begins here does not match its hash";
     }
     if (problem == NULL) {
-        s->column++;
+        s->records++;
         return 1;
     }
     return splitter_fail(s, record->line, -EINVAL,

@@ -18,9 +18,9 @@ enum { PAGE_RECORDS = 2000, FILE_BUFFER = 256 << 10 /* holds a typical page of r
 struct exporting {
     const struct export_options *options;
     const struct format *format;
-    struct splitter validator; /* parses each value as an import would, to check it */
-    struct csv_layout layout;  /* what to write for csv and tsv */
-    char key_column[24];       /* csv, tsv: the key's column, as text for `validator` */
+    struct splitter validator;           /* parses each value as an import would, to check it */
+    struct csv_layout layout;            /* what to write for csv and tsv */
+    char key_columns[KEY_TEMPLATE_SIZE]; /* csv, tsv: the `validator`'s key, by column numbers */
     FILE *out;
     struct kho_scan *scan;    /* NULL if a listing is used instead */
     struct kho_cursor cursor; /* where the listing continues */
@@ -292,8 +292,9 @@ static int export_records(struct exporting *ex, struct connection *connection,
 }
 
 /* Finds the number of columns and the key's column by parsing the header as an import would. */
-static int parse_header(struct csv_layout *layout, const char *key_field, struct ops_error *error)
+static int parse_header(struct exporting *ex, const char *key_field, struct ops_error *error)
 {
+    struct csv_layout *layout = &ex->layout;
     struct splitter s;
     struct format_record none;
     splitter_init(&s, &(struct splitter_options){.format = &format_csv,
@@ -315,8 +316,13 @@ static int parse_header(struct csv_layout *layout, const char *key_field, struct
             ops_fail(error, OPS_EUSAGE, "%s", rc < 0 ? s.message : "--header must be a single row");
     layout->dialect.columns = s.csv.columns;
     layout->dialect.trim_key = s.csv.trim_key;
-    if (key_field != NULL)
-        layout->key_column = s.column;
+    const struct key_template *key = &s.key_template;
+    for (size_t i = 0, len = 0; key_field != NULL && i < key->count && len < KEY_TEMPLATE_SIZE; i++)
+        len += (size_t)snprintf(ex->key_columns + len, KEY_TEMPLATE_SIZE - len, "%s{%zu}%s",
+                                i == 0 ? key->literals[0] : "", s.columns[i] + 1,
+                                key->literals[i + 1]);
+    if (rc == 0 && strlen(ex->key_columns) + 1 == KEY_TEMPLATE_SIZE)
+        rc = ops_fail(error, OPS_EUSAGE, "the template of --key is too long; shorten it");
     splitter_fini(&s);
     return rc;
 }
@@ -351,12 +357,13 @@ static int prepare_csv(struct exporting *ex, struct connection *connection,
         layout->header = abort_if_null(strdup(header));
         layout->header_len = strlen(header);
     }
-    if (layout->header != NULL && (rc = parse_header(layout, validator->key_field, error)) != 0)
+    snprintf(ex->key_columns, sizeof ex->key_columns, "%zu", layout->key_column + 1);
+    if (layout->header != NULL && (rc = parse_header(ex, validator->key_field, error)) != 0)
         return rc;
     if (layout->header != NULL || validator->key_field == NULL) {
-        snprintf(ex->key_column, sizeof ex->key_column, "%zu", layout->key_column + 1);
-        validator->key_field = ex->key_column;
-    } else if (*validator->key_field < '1' || *validator->key_field > '9') {
+        validator->key_field = ex->key_columns;
+    } else if ((*validator->key_field < '1' || *validator->key_field > '9') &&
+               strchr(validator->key_field, '{') == NULL) {
         return ops_fail(error, OPS_EUSAGE,
                         "%s has no header, so --key is a column's number from 1, not '%s'",
                         collection, validator->key_field);

@@ -29,12 +29,13 @@
 #include "client/ops/base/escape.h"
 #include "client/ops/base/memory.h"
 #include "client/ops/base/text.h"
+#include "client/ops/cluster/topology.h"
 #include "client/ops/format/format_json_text.h"
 #include "client/ops/format/format_reader.h"
 #include "client/ops/transfer/import_batch.h"
 #include "client/ops/transfer/key_set.h"
 
-enum { BATCHES_MAX = 8, THROTTLE_MS = 10 };
+enum { BATCHES_MIN = 8, THROTTLE_MS = 10 };
 
 struct import {
     struct connection *connection;
@@ -55,6 +56,9 @@ struct import {
     struct batch *current;
     struct batch *waiting; /* batches that wait for space in the client's buffer */
     unsigned in_flight;
+    size_t records_in_flight, bytes_in_flight;
+    size_t bulk_records;     /* see topology_bulk_records() */
+    bool keys_are_new;       /* the cluster had none of the keys of the batch that ended last */
     struct ops_error *error; /* its status is 0 until the import has failed as a whole */
     bool stopping;
     bool reached_eof;
@@ -140,7 +144,10 @@ static void batch_finish(struct batch *batch)
             break;
         }
     }
+    im->keys_are_new = !batch->found_keys;
     im->in_flight--;
+    im->records_in_flight -= batch->count;
+    im->bytes_in_flight -= batch->used;
     batch_destroy(batch);
 }
 
@@ -150,7 +157,7 @@ static void results_cb(struct kho *client, const struct kho_result *results, siz
     struct batch *batch = arg;
     struct import *im = batch->owner;
     (void)client;
-    if (batch->step != BATCH_PUT)
+    if (!batch_writes(batch))
         batch_apply_read_results(batch, results, count);
     else
         batch_apply_put_results(batch, results, count);
@@ -183,7 +190,7 @@ static void batch_continue(struct batch *batch)
         return;
     }
     struct kho *client = im->connection->client;
-    int rc = (batch->step == BATCH_PUT   ? kho_put
+    int rc = (batch_writes(batch)        ? kho_put
               : batch->step == BATCH_GET ? kho_get
                                          : kho_stat)(client, im->options->collection, batch->items,
                                                      batch->item_count, im->connection->deadline_ms,
@@ -213,8 +220,16 @@ static void send_current(struct import *im)
     if (batch == NULL)
         return;
     im->in_flight++;
-    batch->step = im->options->store_all ? BATCH_PUT : BATCH_STAT;
+    im->records_in_flight += batch->count;
+    im->bytes_in_flight += batch->used;
+    batch->step = im->options->store_all ? BATCH_PUT : im->keys_are_new ? BATCH_CREATE : BATCH_STAT;
     batch_continue(batch);
+}
+
+static bool has_room_for_batch(const struct import *im)
+{
+    return im->in_flight < BATCHES_MIN ||
+           (im->records_in_flight < im->bulk_records && im->bytes_in_flight < TOPOLOGY_BULK_BYTES);
 }
 
 /* --- Records ---------------------------------------------------------------------------------- */
@@ -252,6 +267,8 @@ static void replace_in_current(struct import *im)
  * must wait for the batches in flight. */
 static int resolve_duplicate(struct import *im)
 {
+    if (im->looked_ahead && im->key_set.count == im->expected)
+        return 1;
     struct key_set_entry *entry = key_set_insert(&im->key_set, im->record.key, im->record.key_len);
     if (im->looked_ahead) {
         if (entry->number == im->number || entry->number == UINT64_MAX)
@@ -488,7 +505,7 @@ static void advance(struct import *im)
                                           .done = im->read_bytes,
                                           .total = im->size};
     ops_progress(im->options->observer, &progress);
-    while (!im->stopping && !im->polling && !im->finished && im->in_flight < BATCHES_MAX) {
+    while (!im->stopping && !im->polling && !im->finished && has_room_for_batch(im)) {
         if (!rate_allows_record(im)) {
             uv_timer_start(&im->throttle, throttle_cb, THROTTLE_MS, 0);
             break;
@@ -557,6 +574,7 @@ static bool look_ahead(struct import *im)
 static void store_records(struct import *im)
 {
     struct connection *connection = im->connection;
+    im->bulk_records = topology_bulk_records(connection->client);
     im->begun = im->throttle_begun = seconds_now();
     uv_timer_init(&connection->loop, &im->throttle);
     im->throttle.data = im;
@@ -632,7 +650,7 @@ static int report_and_destroy(struct import *im, struct import_result *ret_resul
                      : "check the file and --format");
     ret_result->counts = im->counts;
     ret_result->layout = (struct csv_layout){.dialect = s->csv,
-                                             .key_column = s->column,
+                                             .key_column = s->columns[0],
                                              .header = s->header,
                                              .header_len = s->header_len};
     s->header = NULL;

@@ -78,8 +78,8 @@ size_t batch_collect_waiting(struct batch *batch)
             .key_len = slot->key_len,
             .value = batch->bytes + slot->value,
             .value_len = slot->value_len,
-            .token = slot->has_token ? &slot->token : NULL,
-            .expires_s = batch->step == BATCH_PUT ? slot->expires_s : 0, /* must be 0 in a read */
+            .condition = batch->step == BATCH_CREATE ? KHO_IF_ABSENT : KHO_ALWAYS,
+            .expires_s = batch_writes(batch) ? slot->expires_s : 0, /* must be 0 in a read */
         };
     }
     return batch->item_count;
@@ -105,6 +105,7 @@ void batch_apply_read_results(struct batch *batch, const struct kho_result *resu
         struct slot *slot = &batch->slots[batch->slot_of[i]];
         int status = results[i].status;
         slot->state = SLOT_WAITING;
+        batch->found_keys |= status == 0;
         if (status == 0 && same_content(batch, slot, &results[i]))
             slot->state = batch->step == BATCH_GET ? SLOT_SKIPPED : SLOT_SAME_HASH;
         else if (status == 0 && !slot->may_replace)
@@ -127,14 +128,14 @@ void batch_apply_put_results(struct batch *batch, const struct kho_result *resul
     for (size_t i = 0; i < count && i < batch->item_count; i++) {
         struct slot *slot = &batch->slots[batch->slot_of[i]];
         slot->status = results[i].status;
-        slot->has_token = results[i].outcome == KHO_IN_DOUBT && slot->status != KHO_EUNDECIDABLE;
-        slot->token = results[i].token;
-        bool retry = slot->has_token || slot->status == KHO_ENOTAPPLIED;
+        bool retry = results[i].outcome == KHO_IN_DOUBT || batch->step == BATCH_CREATE;
         if (slot->status == 0)
             slot->state = SLOT_STORED;
         else if (!retry || batch->tries >= BATCH_TRIES_MAX)
             slot->state = SLOT_FAILED;
     }
+    if (batch->step == BATCH_CREATE)
+        batch->step = BATCH_STAT;
 }
 
 bool batch_error_stops_import(int status)

@@ -1,6 +1,9 @@
-/* import_batch.h: a batch of records being imported. kho_stat() first finds the records whose
+/* import_batch.h: a batch of records being imported. kho_stat() finds the records whose
  * content hash is unchanged. That hash can be forged, so kho_get() fetches them for a comparison.
- * kho_put() then writes all that differ. Writes that end in doubt are retried with their tokens. */
+ * kho_put() then writes all that differ.
+ *
+ * If the keys are expected to be new, a put with KHO_IF_ABSENT comes first, which saves a round
+ * trip. Only the records that it has not stored take the other steps. */
 #ifndef KHO_CLIENT_OPS_TRANSFER_IMPORT_BATCH_H
 #define KHO_CLIENT_OPS_TRANSFER_IMPORT_BATCH_H
 
@@ -14,7 +17,7 @@
 
 enum { BATCH_BYTES_MAX = 1 << 20, BATCH_TRIES_MAX = 4 };
 
-enum batch_step { BATCH_STAT, BATCH_GET, BATCH_PUT };
+enum batch_step { BATCH_CREATE, BATCH_STAT, BATCH_GET, BATCH_PUT };
 
 enum slot_state {
     SLOT_WAITING,   /* waiting for a stat or a put */
@@ -34,8 +37,6 @@ struct slot {
     enum slot_state state;
     int status;
     bool may_replace; /* the record may replace a different one */
-    bool has_token;
-    struct kho_token token;
 };
 
 struct batch {
@@ -52,6 +53,7 @@ struct batch {
     size_t item_count;
     enum batch_step step;
     unsigned tries;
+    bool found_keys; /* the cluster already had one of the keys */
 };
 
 struct batch *batch_create(void *owner, size_t capacity, uint64_t first);
@@ -60,15 +62,19 @@ void batch_destroy(struct batch *batch);
 void batch_add(struct batch *batch, const struct format_record *record, uint64_t number);
 bool batch_full(const struct batch *batch);
 
+static inline bool batch_writes(const struct batch *batch)
+{
+    return batch->step == BATCH_CREATE || batch->step == BATCH_PUT;
+}
+
 /* Fills `items` from the slots that wait for the current step. Returns their number. */
 size_t batch_collect_waiting(struct batch *batch);
 /* Applies the results of a stat or a get, and selects the next step. A record that the cluster
  * already has with the same value is marked SLOT_SKIPPED, and is not written. One that it has with
  * another value fails with KHO_ECHANGED, unless `may_replace` is set. */
 void batch_apply_read_results(struct batch *batch, const struct kho_result *results, size_t count);
-/* Applies the results of a put. A write that is in doubt waits for a retry with its token. If that
- * finds that it was not applied, it is repeated without the token. There are up to BATCH_TRIES_MAX
- * attempts in total. */
+/* Applies the results of a put, and selects the next step. A write that is in doubt is repeated,
+ * as a second import would do. There are up to BATCH_TRIES_MAX attempts in total. */
 void batch_apply_put_results(struct batch *batch, const struct kho_result *results, size_t count);
 /* Returns true if the error would affect other records too, so that the import should stop. */
 bool batch_error_stops_import(int status);

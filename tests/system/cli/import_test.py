@@ -224,6 +224,23 @@ def test_last_record_of_a_key_wins_in_a_file_a_stream_and_a_second_run(cluster):
     assert got["repeated"] == 4993 and values(cluster, "stream") == want, "a stream: %s" % got
 
 
+def test_template_composes_the_keys_of_an_import_and_an_export(cluster):
+    key = "--key", "{citizen}/tax/{year}"
+    taxes = write("taxes.csv", b"year,citizen\n2025,7\n2026,7\n")
+    counts(cluster, "taxes", taxes, "--create", *key)
+    assert values(cluster, "taxes") == {"7/tax/2025": b"2025,7", "7/tax/2026": b"2026,7"}
+    assert cluster.kho("export", "taxes", path("again.csv"), *key, "--json").json()["other_keys"] == 0
+    assert "names in braces" in cluster.kho("import", "taxes", taxes, "--key", "{year", expect=2).text
+
+
+def test_existing_records_after_many_new_ones_are_skipped_or_stop_the_import(cluster):
+    counts(cluster, "late", write("old.jsonl", b'{"id":2998}\n{"id":2999,"old":1}\n'), "--create")
+    late = write("late.jsonl", b"".join(b'{"id":%d}\n' % n for n in range(3000)))
+    got = counts(cluster, "late", late, "--batch", "100", expect=2)
+    assert (got["stored"], got["skipped"], got["failed"]) == (2998, 1, 1)
+    assert cluster.kho("get", "late", "2999").out == b'{"id":2999,"old":1}'
+
+
 @pytest.mark.quick
 def test_invalid_records_are_reported_with_their_line_and_the_others_are_stored(cluster):
     bad = write("bad.jsonl", b'{"id":1}\nnonsense\n{"id":2}\n{"no":3}\n{"id":"' + b"x" * 1025 + b'"}\n')

@@ -333,6 +333,7 @@ def add_bulk(cluster, tag):
     (("people", "--as", "copy"), ("kho.health", "restore/copy"), signal.SIGINT)], ids=["cluster", "collection"])
 def test_interrupted_restore_continues_within_a_collection(old, new, words, journal, how):
     count = add_bulk(old, "first")
+    time.sleep(0.5)  # The next point would repeat the writes that are within the feed lag.
     old.back_up()
     target, name = new(), words[-1] if words else "people"
     interrupt(target, words, journal, how).wait(expect=None)

@@ -143,6 +143,28 @@ static void test_json_wrapper(void **state)
     assert_false(wraps_array("[[{}]]"));
 }
 
+/* In every format with fields, a template composes the key. Fields that make it ambiguous fail. */
+static void test_key_templates(void **state)
+{
+    (void)state;
+    static const char *const invalid[] = {"{",    "{}",    "}{a}",
+                                          "{a}}", "{{a}}", "{1}{2}{3}{4}{5}{6}{7}{8}{9}"};
+    struct key_template key;
+    for (size_t i = 0; i < sizeof invalid / sizeof invalid[0]; i++)
+        assert_false(key_template_parse(&key, invalid[i]));
+    expect(&format_jsonl, "c{id}/tax/{in.year}",
+           "{\"in\":{\"year\":2026},\"id\":\"\\u0041\"}\n{\"id\":1}\n",
+           "cA/tax/2026@1={\"in\":{\"year\":2026},\"id\":\"\\u0041\"}|"
+           "!f:2: the record has no member \"in.year\"; name the key with --key|");
+    expect(&format_deb822, "{B}_{A}", "A: 1\nB: 2\n", "2_1@1=A: 1\nB: 2|");
+    expect(&format_csv, "{id}/{1}", "kind,id\na/b,\"7\"\n,7\nb,7/a\nb\n",
+           "7/a/b@2=a/b,\"7\"|"
+           "!f:3: the key's field \"1\" is empty; choose another field with --key|"
+           "!f:4: the key's field \"id\" contains '/', which also ends it in --key; correct the "
+           "record, or choose another character|"
+           "!f:5: the row has 1 column, but the key is in column 2|");
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -152,6 +174,7 @@ int main(void)
         cmocka_unit_test(test_json_layouts),
         cmocka_unit_test(test_json_array_refusals),
         cmocka_unit_test(test_json_keys),
+        cmocka_unit_test(test_key_templates),
         cmocka_unit_test(test_json_syntax),
         cmocka_unit_test(test_json_wrapper),
     };

@@ -6,40 +6,41 @@
 
 #include <internal/proto/key.h>
 
-/* Returns a batch whose only record has been sent once, and is in doubt. */
-static struct batch *batch_in_doubt(void)
+static struct batch *batch_of_one(enum batch_step step)
 {
     const struct format_record record = {.key = (const uint8_t *)"k", .key_len = 1};
-    const struct kho_result result = {
-        .status = KHO_EINDOUBT, .outcome = KHO_IN_DOUBT, .token = {{7}}};
     struct batch *batch = batch_create(NULL, 1, 0);
     batch_add(batch, &record, 0);
-    assert_int_equal(batch_collect_waiting(batch), 1);
-    batch_apply_put_results(batch, &result, 1);
-    assert_int_equal(batch_collect_waiting(batch), 1);
-    assert_int_equal(batch->items[0].token->bytes[0], 7);
+    batch->step = step;
     return batch;
 }
 
-/* If the token shows that the write was not applied, the record is written again without it. */
-static void test_not_applied(void **state)
+/* A record that was expected to be new does not replace a different one. */
+static void test_key_is_not_new(void **state)
 {
     (void)state;
-    const struct kho_result result = {.status = KHO_ENOTAPPLIED, .outcome = KHO_NOT_APPLIED};
-    struct batch *batch = batch_in_doubt();
-    batch_apply_put_results(batch, &result, 1);
+    struct batch *batch = batch_of_one(BATCH_CREATE);
     assert_int_equal(batch_collect_waiting(batch), 1);
-    assert_null(batch->items[0].token);
+    assert_int_equal(batch->items[0].condition, KHO_IF_ABSENT);
+    batch_apply_put_results(batch, &(struct kho_result){.status = KHO_ECHANGED}, 1);
+    assert_int_equal(batch->step, BATCH_STAT);
+    assert_int_equal(batch_collect_waiting(batch), 1);
+    batch_apply_read_results(batch, &(struct kho_result){.value_len = 5}, 1);
+    assert_int_equal(batch->slots[0].state, SLOT_FAILED);
+    assert_true(batch->found_keys);
     batch_destroy(batch);
 }
 
-/* A write whose outcome can never be known is not retried, and does not stop the import. */
+/* A write in doubt is repeated a few times. Contention for its key does not stop the import. */
 static void test_undecidable(void **state)
 {
     (void)state;
     const struct kho_result result = {.status = KHO_EUNDECIDABLE, .outcome = KHO_IN_DOUBT};
-    struct batch *batch = batch_in_doubt();
-    batch_apply_put_results(batch, &result, 1);
+    struct batch *batch = batch_of_one(BATCH_PUT);
+    for (int i = 0; i < BATCH_TRIES_MAX; i++) {
+        assert_int_equal(batch_collect_waiting(batch), 1);
+        batch_apply_put_results(batch, &result, 1);
+    }
     assert_int_equal(batch->slots[0].state, SLOT_FAILED);
     assert_false(batch_error_stops_import(batch->slots[0].status));
     batch_destroy(batch);
@@ -68,6 +69,7 @@ static void test_crafted_value(void **state)
     uint8_t twins[2][32];
     struct kho_result stored[3];
     struct batch *batch = batch_create(NULL, 3, 0);
+    batch->step = BATCH_STAT;
     craft_twins(twins);
     for (uint8_t i = 0; i < 3; i++) {
         const struct format_record record = {
@@ -110,7 +112,7 @@ int main(void)
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(test_crafted_key),
         cmocka_unit_test(test_crafted_value),
-        cmocka_unit_test(test_not_applied),
+        cmocka_unit_test(test_key_is_not_new),
         cmocka_unit_test(test_undecidable),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);

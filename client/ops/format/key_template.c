@@ -1,0 +1,29 @@
+/* key_template.c: see key_template.h. A copy of the template is cut into strings at its braces. */
+#include "client/ops/format/key_template.h"
+
+#include <stdio.h>
+#include <string.h>
+
+bool key_template_parse(struct key_template *key, const char *text)
+{
+    key->count = 1;
+    key->fields[0] = text;
+    key->literals[0] = key->literals[1] = "";
+    if (text == NULL || strchr(text, '{') == NULL)
+        return true;
+    if (snprintf(key->text, sizeof key->text, "%s", text) >= (int)sizeof key->text)
+        return false;
+    key->count = 0;
+    key->literals[0] = key->text;
+    for (char *open = strpbrk(key->text, "{}"), *close; open != NULL;
+         open = strpbrk(close + 1, "{}")) {
+        close = strpbrk(open + 1, "{}");
+        if (*open != '{' || close == NULL || *close != '}' || close == open + 1 ||
+            key->count == KEY_FIELDS_MAX)
+            return false;
+        *open = *close = '\0';
+        key->fields[key->count++] = open + 1;
+        key->literals[key->count] = close + 1;
+    }
+    return true;
+}
