@@ -40,8 +40,8 @@ def bars(results, systems, cases, row, divisor=1):
             if (value := results.median(system.name, case, row)) is not None]
 
 
-def rates(results, systems, *cases):
-    return capitalise(CASES[cases[0]]), "records per second; more is better", bars(results, systems, cases, "rate")
+def rates(results, systems, case):
+    return capitalise(CASES[case]), "records per second; more is better", bars(results, systems, [case], "rate")
 
 
 def summary(results):

@@ -2,8 +2,8 @@
 
 import textwrap
 
-from results import NOISE_FACTOR, capitalise, factor, number
-from systems import APPEND, CASES, KILLS, PROMOTION_NOTE
+from results import NOISE_FACTOR, capitalise, number
+from systems import CASES, KILLS, PROMOTION_NOTE
 
 BEGIN = "<!-- bench/compare --update-docs writes the text from here to the next comment. -->\n"
 END = "<!-- End of the results of bench/compare. -->\n"
@@ -11,11 +11,6 @@ END = "<!-- End of the results of bench/compare. -->\n"
 
 def _wrap(text, indent=""):
     return textwrap.fill(" ".join(text.split()), 110, subsequent_indent=indent, break_on_hyphens=False) + "\n"
-
-
-def _summary(introduction, comparisons):
-    lines = [_wrap(f"- {one.title}: **{factor(one.ratio)}** {one.claim}. {one.evidence}", "  ") for one in comparisons]
-    return [_wrap(introduction), "".join(lines)] if lines else []
 
 
 def _cell(results, system, case):
@@ -26,7 +21,7 @@ def _cell(results, system, case):
 
 
 def _table(results):
-    cases = [case for case in results.cases if case != APPEND]
+    cases = results.cases
     lines = [["System", "Durable on", *(capitalise(CASES[case]) for case in cases)], ["---", "---", *["---:"] * len(cases)]]
     lines += [[results.title(system), system.durable_on, *(_cell(results, system, case) for case in cases)]
               for system in results.systems]
@@ -40,8 +35,8 @@ def brief(results):
         "(bench/report/summary.svg)\n",
         _wrap("Every store keeps three copies of 300-byte records and syncs before it acknowledges. Only \"kho, production\" "
               f"has TLS, audit and encryption. All servers and the client shared {results.report['machine'].split(',')[0]}. "
-              f"{results.cold_systems()} {results.faster_stores()} [Benchmarks](bench/README.md#other-systems) has all "
-              "figures, and also compares Kafka."),
+              f"{results.cold_systems()} {results.faster_stores()} [Benchmarks](bench/README.md#on-equal-terms) also "
+              "compares PostgreSQL with TLS and calls of the same shape, and the logs."),
         _wrap(f"\\{PROMOTION_NOTE}")])
 
 
@@ -49,8 +44,7 @@ def full(results):
     """Returns the text for the terminal and bench/README.md."""
     parts = [_table(results),
              _wrap(f"Rates are in records per second, and times are the longest pause of writes. {results.provenance()}"),
-             _wrap(f"\\{PROMOTION_NOTE}"),
-             *_summary("Without TLS, as the peers run, kho compares as follows:", results.against_fastest())]
+             _wrap(f"\\{PROMOTION_NOTE}")]
     reasons = [_wrap(f"- {reason}", "  ") + "".join(f"  - {win}\n" for win in wins)
                for reason, wins in results.wins().items()]
     if reasons:

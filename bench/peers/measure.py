@@ -15,7 +15,7 @@ import time
 from pathlib import Path
 
 from script import run
-from systems import APPEND, KILLS, SATURATED
+from systems import KILLS, SATURATED
 
 TIMEOUT_SECONDS = 240  # of a run, in addition to its window
 
@@ -88,7 +88,7 @@ class Bench:
     def run(self, system, case, settings):
         """Measures one candidate of a case, and returns its rows by name."""
         options = self.options
-        seconds = options.saturated_seconds if case in (SATURATED, APPEND) else options.seconds
+        seconds = options.saturated_seconds if case == SATURATED else options.seconds
         kill = case.partition(".")[2] if case in KILLS else None
         try:
             # The longer warm-up is for a node that was started again after the previous round.

@@ -5,8 +5,8 @@ from html import escape
 from pathlib import Path
 
 import chart
-from results import NOISE_FACTOR, capitalise, factor, number
-from systems import APPEND, CASES, PLAIN, PROMOTION_NOTE, READ_RECORDS, SATURATED, SYSTEMS
+from results import NOISE_FACTOR, capitalise, number
+from systems import CASES, PLAIN, PROMOTION_NOTE, READ_RECORDS, SATURATED, SYSTEMS
 
 TITLE = "kho compared with PostgreSQL, Cassandra and other durable stores"
 
@@ -29,11 +29,6 @@ def _figure(svg):
     return f'<figure class="scroll">{svg}</figure>'
 
 
-def _cards(comparisons):
-    return ['<div class="cards">', *(f"<div>{escape(one.title)}{_tag('b', factor(one.ratio))}{escape(one.claim)}"
-                                     f"{_tag('small', one.evidence)}</div>" for one in comparisons), "</div>"]
-
-
 # --- Sections -------------------------------------------------------------------------------------
 
 
@@ -48,19 +43,18 @@ def _stores(results):
         _tag("p", "A record is in flight from the client's call until its acknowledgement. A conditional put stores a "
              f"record only if its key is absent. {results.faster_stores()}"),
         _figure(chart.summary(results)), f"<p>{_tag('small', PROMOTION_NOTE)}</p>",
-        _tag("p", "These ratios are for kho in production. With few cores, they mostly show the CPU time per record. "
-             "That is hard on Cassandra, which is designed for many cores per node."),
-        *_cards(results.against_rivals())]
+        _tag("p", "With few cores, the rates mostly show the CPU time per record. "
+             "That is hard on Cassandra, which is designed for many cores per node.")]
 
 
 def _with_logs(results):
     return [
         _tag("h2", "Writes, including the logs"),
         _tag("p", "Kafka and BookKeeper keep records in order, and cannot read one by its key. In the saturated case, "
-             "each system has thousands of records in flight, in batches. The ratios are for kho without TLS."),
+             "each system has thousands of records in flight, in batches. BookKeeper stores a batch as one entry, and kho "
+             "each record under its own key. bench/compare --matched also packs the records for kho."),
         _figure(chart.render([chart.rates(results, results.systems, "put.1"), chart.rates(results, results.systems, "put.64"),
-                              chart.rates(results, results.systems, SATURATED, APPEND)])),
-        *_cards(results.against_fastest())]
+                              chart.rates(results, results.systems, SATURATED)]))]
 
 
 def _wins(results):

@@ -1,15 +1,13 @@
 """Draws the conclusions from a report, for the page and for the Markdown tables.
 
 In report.json, systems[SYSTEM].cases[CASE][SETTINGS][ROW] is a list with one value per round. A
-figure is the median of such a list, for the settings with the highest median rate. The member
-`result` has the ratios of Results.comparisons() by name.
+figure is the median of such a list, for the settings with the highest median rate.
 """
 
 import itertools
 import statistics
-from dataclasses import dataclass
 
-from systems import APPEND, CASES, CONDITIONAL, KILL_REPLICA, KILLS, PLAIN, PRODUCTION, SATURATED, SYSTEMS
+from systems import CASES, KILL_REPLICA, KILLS, PLAIN, PRODUCTION, SATURATED, SYSTEMS
 
 # The generators' rows that a report keeps. Latencies and CPU times per record are in microseconds.
 # `disk` and `memory.per_record` are bytes per record and copy.
@@ -24,7 +22,6 @@ NOISE_FACTOR = 1.1  # A smaller difference is not called a win.
 SECURITY = "The peer runs without TLS, audit and encryption. It does not win if kho runs without them too."
 UNEXPLAINED = "The cause of these differences has not been analysed."
 BUSY_COMPILER_CORES = 0.1
-RIVALS = ("postgresql", "cassandra")
 
 
 def number(value):
@@ -42,17 +39,6 @@ def factor(value):
 
 def capitalise(text):
     return text[0].upper() + text[1:]
-
-
-@dataclass(frozen=True)
-class Comparison:
-    """kho's figure divided by a peer's."""
-
-    name: str
-    title: str
-    ratio: float
-    claim: str  # completes the ratio to a phrase
-    evidence: str
 
 
 class Results:
@@ -108,47 +94,6 @@ class Results:
         cold = [system.label for system in self._cold()]
         names = " and ".join(filter(None, [", ".join(cold[:-1]), *cold[-1:]]))
         return f"The JVMs of {names} were still compiling, so those rates are too low." if cold else ""
-
-    # --- The result -------------------------------------------------------------------------------
-
-    def fastest_peer(self, case):
-        """Returns the name of the fastest peer, or None."""
-        names = [system.name for system in self.systems_in(case) if system.is_peer]
-        return max(names, key=lambda name: self.median(name, case, "rate"), default=None)
-
-    def against_rivals(self):
-        """Compares kho's production configuration with PostgreSQL and Cassandra, if they were warmed up."""
-        cold = {system.name for system in self._cold()}
-        return [comparison for peer in RIVALS if peer not in cold for case in ("put.64", CONDITIONAL, "get.64")
-                for comparison in self._compare(f"{case}.{peer}", PRODUCTION, case, peer, case)]
-
-    def against_fastest(self):
-        """Compares kho without TLS with the fastest peers, which may be logs."""
-        found = []
-        for case in "put.1", "put.64":
-            found += self._compare(f"{case}.fastest", PLAIN, case, self.fastest_peer(case), case)
-        for case in SATURATED, APPEND:
-            found += self._compare(f"{case}.kafka", PLAIN, case, "kafka", SATURATED)
-        return found
-
-    def comparisons(self):
-        return self.against_rivals() + self.against_fastest()
-
-    def _compare(self, name, kho, case, peer, peer_case):
-        """Returns a list with one comparison of rates, or an empty one if a side was not measured."""
-        ours, theirs = self.median(kho, case, "rate"), self.median(peer, peer_case, "rate")
-        if not ours or not theirs:
-            return []
-        evidence = f"kho reached {number(ours)} records/s against {number(theirs)}."
-        ratios = [a / b for a, b in zip(self.series(kho, case, "rate"), self.series(peer, peer_case, "rate"))]
-        if len(ratios) > 1:
-            evidence += f" Single rounds gave {factor(min(ratios))} to {factor(max(ratios))}."
-        other, where = (PRODUCTION, "in production") if kho == PLAIN else (PLAIN, "without TLS")
-        if rate := self.median(other, case, "rate"):
-            evidence += f" The ratio is {factor(rate / theirs)} {where}."
-        rank = ", the fastest peer" if peer == self.fastest_peer(peer_case) else ""
-        return [Comparison(name, capitalise(CASES[case]), ours / theirs,
-                           f"the rate of {SYSTEMS[peer].label}{rank}", evidence)]
 
     # --- Where a peer wins ------------------------------------------------------------------------
 

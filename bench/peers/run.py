@@ -112,7 +112,6 @@ def to_json(report):
 def publish(options, report):
     options.out.mkdir(parents=True, exist_ok=True)
     results = Results(report)
-    report["result"] = {comparison.name: round(comparison.ratio, 3) for comparison in results.comparisons()}
     (options.out / "report.json").write_text(to_json(report), encoding="utf-8")
     (options.out / "index.html").write_text(page.render(results), encoding="utf-8")
     (options.out / "summary.svg").write_text(chart.summary(results), encoding="utf-8")

@@ -7,6 +7,7 @@ import os
 import pwd
 import secrets
 import subprocess
+import threading
 
 import servers
 from cluster import COPIES, HOST, Cluster
@@ -18,6 +19,7 @@ class PostgreSQL(Cluster):
 
     profile, store, program = "postgresql", "PostgresStore", "postgres"
     data_files = "server?/base/*/*"
+    SSL_MODE = "disable"
     SETTINGS = {
         "listen_addresses": HOST,
         "unix_socket_directories": "",
@@ -41,7 +43,10 @@ class PostgreSQL(Cluster):
         super().__init__(directory, bin_dir)
         for name in [name for name in os.environ if name.startswith("PG")]:  # They may name a real server.
             del os.environ[name]
-        os.environ.update(PGHOST=HOST, PGDATABASE="postgres", PGUSER="bench", PGPASSWORD=secrets.token_hex(16))
+        os.environ.update(PGHOST=HOST, PGDATABASE="postgres", PGUSER="bench", PGPASSWORD=secrets.token_hex(16),
+                          PGSSLMODE=self.SSL_MODE)
+        for name in "PGSSLCERT", "PGSSLROOTCERT":  # The standbys may be unable to read this user's home directory.
+            os.environ[name] = str(self.directory / "none")
         self.ports = {}  # by process
         self.account = {}  # PostgreSQL refuses to run as root.
         if os.geteuid() == 0:
@@ -58,6 +63,8 @@ class PostgreSQL(Cluster):
             cd "$0" || { echo "the user $(id -un) cannot enter $0; set TMPDIR to a public directory" >&2; exit 1; }
             echo "$PGPASSWORD" >password
             initdb --no-sync --no-locale --auth md5 --username "$PGUSER" --pwfile password server0
+            openssl req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -noenc -subj /CN=bench \\
+                -keyout server0/server.key -out server0/server.crt
             for standby in server1 server2; do cp -a server0 $standby; touch $standby/standby.signal; done
             """, self.data, **self.account)
         ports = servers.free_ports(COPIES)
@@ -116,6 +123,35 @@ class PostgreSQL(Cluster):
             self._query(server, "CHECKPOINT")
             self._wait_for_standbys()
         return growth
+
+
+class SecuredPostgreSQL(PostgreSQL):
+    """The client and the standbys require TLS. Unlike kho, the servers neither audit nor encrypt their files."""
+
+    SSL_MODE = "require"
+    # Without a generic plan, each query of few keys would be planned again.
+    SETTINGS = {**PostgreSQL.SETTINGS, "ssl": "on", "plan_cache_mode": "force_generic_plan"}
+
+
+class UncachedPostgreSQL(SecuredPostgreSQL):
+    """Like a node of kho, the primary caches only in its own memory: its tables are evicted from the page cache."""
+
+    MEMORY_MIB, EVICTION_SECONDS = 192, 0.05
+    SETTINGS = {**SecuredPostgreSQL.SETTINGS, "shared_buffers": f"{MEMORY_MIB}MB"}
+
+    def measure(self, *arguments):
+        ended = threading.Event()
+        threading.Thread(target=self._evict, args=[ended]).start()
+        try:
+            return super().measure(*arguments)
+        finally:
+            ended.set()
+
+    def _evict(self, ended):
+        while not ended.wait(self.EVICTION_SECONDS):
+            for path in self.data.glob("server0/base/5/?????"):  # the tables and indexes of the database "postgres"
+                with contextlib.suppress(FileNotFoundError), open(path, "rb") as file:
+                    os.posix_fadvise(file.fileno(), 0, 0, os.POSIX_FADV_DONTNEED)
 
 
 class Cassandra(Cluster):

@@ -7,7 +7,7 @@ from logs import BookKeeper, Kafka
 from stores import Cassandra, Etcd, PostgreSQL, Redis
 
 READ_RECORDS = 10240
-SATURATED, APPEND, CONDITIONAL = "put.saturated", "append.saturated", "conditional.64"
+SATURATED, CONDITIONAL = "put.saturated", "conditional.64"
 KILLS = KILL_REPLICA, KILL_LEADER = "kill.replica", "kill.leader"
 PRODUCTION, PLAIN = "kho-secured", "kho"
 
@@ -17,7 +17,6 @@ CASES = {
     CONDITIONAL: "conditional puts, 64 in flight",
     "get.64": "gets, 64 in flight",
     SATURATED: "puts, saturated",
-    APPEND: "appends, saturated",
     KILL_REPLICA: "a replica is killed",
     KILL_LEADER: "the leader is killed",
 }
@@ -54,23 +53,23 @@ class System:
         return f"{self.label}, {self.variants[case]}" if case in self.variants else self.label
 
 
-def _shape(inflight, batch=1):
+def shape(inflight, batch=1):
     return f"--inflight {inflight} --batch {batch}"
 
 
 def _store_cases(shapes_of_64, saturated=None, kills=()):
     """Returns the cases of a peer that reads by key. The first shape with 64 records is used in all cases."""
-    return {"put.1": [_shape(1)], "put.64": shapes_of_64, CONDITIONAL: [f"{shapes_of_64[0]} --conditional yes"],
+    return {"put.1": [shape(1)], "put.64": shapes_of_64, CONDITIONAL: [f"{shapes_of_64[0]} --conditional yes"],
             "get.64": [f"{shapes_of_64[0]} --records {READ_RECORDS}"],
-            **({SATURATED: [saturated]} if saturated else {}), **{case: [_shape(1)] for case in kills}}
+            **({SATURATED: [saturated]} if saturated else {}), **{case: [shape(1)] for case in kills}}
 
 
 # --- kho ------------------------------------------------------------------------------------------
 
 
 def _kho_cases(security, **more):
-    cases = {"put.1": f"put {_shape(1)}", "put.64": f"put {_shape(64)}", CONDITIONAL: f"put {_shape(64)} --conditional",
-             "get.64": f"get {_shape(64)} --records {READ_RECORDS}", SATURATED: f"put {_shape(16, 1024)}", **more}
+    cases = {"put.1": f"put {shape(1)}", "put.64": f"put {shape(64)}", CONDITIONAL: f"put {shape(64)} --conditional",
+             "get.64": f"get {shape(64)} --records {READ_RECORDS}", SATURATED: f"put {shape(16, 1024)}", **more}
     return {case: [f"{options} {security}"] for case, options in cases.items()}
 
 
@@ -81,13 +80,12 @@ _KHO_PRODUCTION = System(
     "a majority and are linearizable. There is no leader.",
     "One libkho client makes the calls. With up to 64 in flight, each has one record, and the library combines "
     "them into messages.",
-    _kho_cases("--secure", **{KILL_REPLICA: f"put {_shape(1)} --kill"}))
+    _kho_cases("--secure", **{KILL_REPLICA: f"put {shape(1)} --kill"}))
 
 _KHO_PLAIN = System(
     PLAIN, "kho, no TLS", "#93bade", "2 of 3",
     "This is the same without TLS, grants, audit and encryption, which the peers do not have here either.",
-    "An append is a put under a key that the library generates.",
-    _kho_cases("--insecure", **{APPEND: f"append {_shape(16, 1024)}"}), variants={APPEND: "appends"})
+    "The calls are the same.", _kho_cases("--insecure"))
 
 # --- Stores that read by key ----------------------------------------------------------------------
 
@@ -108,9 +106,9 @@ _POSTGRESQL = System(
     "64 rows, which is far faster but needs an application that collects its requests. Conditional puts use that "
     "form too, and gets are two queries of 32 keys. Larger batches are pipelined. The keys ascend, which is the "
     "best case for a B-tree. No checkpoint falls into a run.",
-    {**_store_cases([_shape(1, 64), _shape(64)], _shape(4, 1024), KILLS),
-     "get.64": [f"{_shape(2, 32)} --records {READ_RECORDS}"]},
-    PostgreSQL, 30, _shape(16), {KILL_REPLICA: "standby", KILL_LEADER: "primary*"},
+    {**_store_cases([shape(1, 64), shape(64)], shape(4, 1024), KILLS),
+     "get.64": [f"{shape(2, 32)} --records {READ_RECORDS}"]},
+    PostgreSQL, 30, shape(16), {KILL_REPLICA: "standby", KILL_LEADER: "primary*"},
     {**_COMMON_ADVANTAGES, **_ONE_SERVER_READS})
 
 _CASSANDRA = System(
@@ -121,8 +119,8 @@ _CASSANDRA = System(
     "Statements are prepared and asynchronous. A conditional put is IF NOT EXISTS with Paxos v2, and saturated puts "
     "are unlogged batches. Each node has a heap of 2 GiB and trie memtables. Cassandra is designed for far more "
     "cores than three nodes get here.",
-    _store_cases([_shape(64)], _shape(32, 64), [KILL_REPLICA]),
-    Cassandra, 600, _shape(64),
+    _store_cases([shape(64)], shape(32, 64), [KILL_REPLICA]),
+    Cassandra, 600, shape(64),
     advantages={**_COMMON_ADVANTAGES, "disk": "Cassandra compresses chunks of 16 KiB. kho compresses smaller blocks, and "
                 "stores a hash and a version per record."})
 
@@ -131,8 +129,8 @@ _ETCD = System(
     "A put is acknowledged when a majority has synced its Raft log. Gets are linearizable. etcd also keeps every "
     "revision and a total order of all writes. It elects a new leader after the default timeout of 1 s.",
     "Calls go to the leader over gRPC. A conditional put is a transaction.",
-    _store_cases([_shape(64)], kills=[KILL_LEADER]),
-    Etcd, 15, _shape(64), {KILL_LEADER: "leader"}, _COMMON_ADVANTAGES)
+    _store_cases([shape(64)], kills=[KILL_LEADER]),
+    Etcd, 15, shape(64), {KILL_LEADER: "leader"}, _COMMON_ADVANTAGES)
 
 _REDIS = System(
     "redis", "Redis", "#d55e00", "2 of 3",
@@ -140,8 +138,8 @@ _REDIS = System(
     "which in Redis 7.0 has synced too, although the documentation does not promise it. Gets query only the "
     "primary. A failover can lose acknowledged writes, so no node is killed.",
     "Commands are pipelined, as libkho combines calls. Each pipeline of SETs ends with one WAIT.",
-    _store_cases([_shape(2, 32)]),
-    Redis, 9, _shape(64), advantages={**_COMMON_ADVANTAGES, **_ONE_SERVER_READS})
+    _store_cases([shape(2, 32)]),
+    Redis, 9, shape(64), advantages={**_COMMON_ADVANTAGES, **_ONE_SERVER_READS})
 
 # --- Replicated logs ------------------------------------------------------------------------------
 
@@ -163,7 +161,7 @@ _KAFKA = System(
     "acknowledged. Kafka is usually run without fsync, and is faster then. It keeps records in order, "
     "but cannot read one by its key.",
     "One idempotent producer writes keyed records with LZ4 to one partition. Three partitions were "
-    "no faster on a machine with two cores.",
+    "no faster on a machine with two cores. When saturated, it has eight times as many records in flight as kho.",
     {"put.1": [_kafka(1, 0, 64)], "put.64": [_kafka(64, 0, 64)], SATURATED: [f"{_kafka(131072, 10, 2048)} --feeder yes"]},
     Kafka, 240, f"{_kafka(1, 0, 64)} --unsynced yes", advantages=_LOG_ADVANTAGES)
 
@@ -173,8 +171,8 @@ _BOOKKEEPER = System(
     "has one writer, and is read by position, not by key.",
     "One client writes to one ledger, with the V2 protocol and CRC32C. An entry is one record, but when saturated, "
     "the application compresses 1,024 records into one entry with LZ4.",
-    {"put.1": [_shape(1)], "put.64": [_shape(64)], SATURATED: [f"{_shape(16, 1024)} --feeder yes"]},
-    BookKeeper, 240, _shape(1), advantages=_LOG_ADVANTAGES)
+    {"put.1": [shape(1)], "put.64": [shape(64)], SATURATED: [f"{shape(16, 1024)} --feeder yes"]},
+    BookKeeper, 240, shape(1), advantages=_LOG_ADVANTAGES)
 
 SYSTEMS = {system.name: system for system in (
     _KHO_PRODUCTION, _KHO_PLAIN, _POSTGRESQL, _CASSANDRA, _ETCD, _REDIS, _KAFKA, _BOOKKEEPER)}

@@ -27,6 +27,7 @@ import java.util.concurrent.atomic.AtomicLong;
  * </pre>
  *
  * With "--records N", it writes that many records first, and then measures random reads of them.
+ * With "--keys N", it writes the first N records again and again.
  * With "--retry yes", it repeats a failed write, whose latency counts from the first attempt. It
  * then reads back every record instead of counting them, because a scan may wait for a killed server.
  * The callback of a request starts the next one, which saves a thread switch. With "--feeder yes", a
@@ -46,6 +47,7 @@ final class Load {
     private final int inflight;
     private final int batch;
     private final int readRecords;
+    private final int keys;
     private final boolean chained;
     private final boolean retries;
     private final Semaphore idleSlots;
@@ -69,6 +71,7 @@ final class Load {
         inflight = options.inflight();
         batch = options.batch();
         readRecords = options.number("records", 0);
+        keys = options.number("keys", Integer.MAX_VALUE);
         chained = !options.is("feeder");
         retries = options.is("retry");
         idleSlots = new Semaphore(inflight);
@@ -98,6 +101,7 @@ final class Load {
     }
 
     private void run(Options options, PrintStream out) throws Exception {
+        nextNumber.set(readRecords > 0 ? store.preload(readRecords) : 0);
         while (nextNumber.get() < readRecords) {
             idleSlots.acquire();
             write(nextNumber.getAndAdd(batch), idleSlots::release);
@@ -155,7 +159,7 @@ final class Load {
             }
         };
         if (readRecords == 0) {
-            write(nextNumber.getAndAdd(batch), next);
+            write(nextNumber.getAndAdd(batch) % keys, next);
             return;
         }
         store.readRandom(readRecords, (position, error) -> {
@@ -207,7 +211,7 @@ final class Load {
     }
 
     private synchronized void readBack() throws Exception {
-        long acknowledged = nextNumber.get() / batch;
+        long acknowledged = Math.min(nextNumber.get(), keys) / batch;
         long stored = retries ? acknowledged : store.seal();
         if (stored != acknowledged) {
             throw new IllegalStateException(

@@ -1,4 +1,4 @@
-"""The report of bench/compare draws its result, its bars and the peers' wins from the figures."""
+"""The report of bench/compare draws its table, its bars and the peers' wins from the figures."""
 
 import json
 import re
@@ -21,7 +21,7 @@ SYSTEMS = {
     "kho-secured": {"put.1": {"a": rounds(25)}, "put.64": {"a": rounds(300)}, "get.64": {"a": rounds(100)},
                     "kill.replica": {"a": rounds(1, pause_ms=4)}},
     "kho": {"put.1": {"a": rounds(30)}, "put.64": {"a": rounds(400)}, "get.64": {"a": rounds(200)},
-            "put.saturated": {"a": rounds(300, 400, 900)}, "append.saturated": {"a": rounds(600)}},
+            "put.saturated": {"a": rounds(300, 400, 900)}},
     "postgresql": {"put.1": {"a": rounds(20)}, "put.64": {"a": rounds(100)}, "get.64": {"a": rounds(150)},
                    "kill.replica": {"a": rounds(1, pause_ms=2)}, "kill.leader": {"a": rounds(1, pause_ms=200)}},
 }
@@ -44,18 +44,15 @@ def page(report):
     return (directory / "index.html").read_text(encoding="utf-8")
 
 
-def test_result_uses_the_best_median_and_the_fastest_peer(report):
-    text, directory = report
-    assert json.loads((directory / "report.json").read_bytes())["result"] == {
-        "put.64.postgresql": 3, "get.64.postgresql": 0.667, "put.1.fastest": 1.5, "put.64.fastest": 4,
-        "put.saturated.kafka": 0.8, "append.saturated.kafka": 1.2}
-    assert "**1.50×** the rate of PostgreSQL" in text and "1.25× in production" in text, "the summary: %s" % text
+def test_table_uses_the_best_median(report):
+    text, _ = report
+    assert "| Kafka 1 | 3 of 3 | 10.0 | – | – | 500 |" in text and "| 30.0 | 400 | 200 | 400 |" in text, text
     assert "| 2.00 ms | 200 ms\\* |" in text, "the table has the pauses: %s" % text
 
 
 def test_page_opens_with_the_stores_and_names_its_origin(page):
     opening = page[page.index("<h2>"):page.index("Where a peer wins")]
-    assert "<b>3.00×</b>" in opening and "Kafka" not in opening
+    assert "kho, production" in opening and "Kafka" not in opening
     assert "faster than kho in production: PostgreSQL (gets, 64 in flight: 1.50×)." in opening
     assert "The JVMs of Kafka were still compiling" in page
     assert "c0ffee" in page and "&lt;abacus&gt;" in page, "the page names the commit and the machine"

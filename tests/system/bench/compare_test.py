@@ -19,12 +19,12 @@ pytestmark = pytest.mark.skipif(
     reason="a peer is missing; run tests/lib/install-deps --compare")
 
 
-def compare(*args, expect=0, **environment):
+def compare(*args, matched=False, expect=0, **environment):
     # PostgreSQL's user cannot enter the test's own directory.
     with tempfile.TemporaryDirectory(dir="/var/tmp") as scratch:
         os.chmod(scratch, 0o711)
-        result = Program(ROOT + "/bench/compare", "--quick", "--no-install", "--build", os.path.dirname(BIN),
-                         "--out", path("report"), *args,
+        mode = ["--matched", "--rounds", "1", "--jvm-warmup", "0"] if matched else ["--quick", "--out", path("report")]
+        result = Program(ROOT + "/bench/compare", "--no-install", "--build", os.path.dirname(BIN), *mode, *args,
                          environment=dict(environment, TMPDIR=scratch)).wait(expect, within=280)
         assert os.listdir(scratch) == [], "nothing is left behind"
     for process in Path("/proc").glob("[0-9]*"):
@@ -64,6 +64,11 @@ def test_short_run_of_kho_and_postgresql_covers_all_cases():
                     assert rows[row][0] > 0, "%s has %s of %s" % (name, row, case)
                 assert case.startswith("kill") or {"cpu.nodes", "cpu.client"} <= set(rows)
                 assert case.startswith("get") or rows["read_back"][0] > 0, "%s read back in %s" % (name, case)
-    assert list(results["result"]) == ["put.64.postgresql", "conditional.64.postgresql", "get.64.postgresql"]
     page = (report / "index.html").read_text(encoding="utf-8")
     assert "src=" not in page and 'href="http' not in page, "the page loads no external resources"
+
+
+def test_matched_run_overwrites_and_reads_over_tls():
+    cases = compare("--cases", "overwrite,get", "--json", matched=True).json()["cases"]
+    assert list(cases) == ["overwrite", "get"]
+    assert all(row["ratios"] == [row["kho"] / row["peer"]] and row["kho"] > 0 for row in cases.values()), str(cases)

@@ -1,0 +1,95 @@
+"""Compares kho in production with a peer that gets calls of the same shape, and as many bytes in flight.
+`bench/compare --matched` runs `matched.py BIN [OPTION...]`. The two take turns, and each round gives a ratio."""
+
+import argparse
+import contextlib
+import json
+import os
+import statistics
+from dataclasses import dataclass, replace
+
+from measure import Bench, describe_machine, progress
+from results import BUSY_COMPILER_CORES, factor, number
+from script import ignore_configuration, run_main, scratch_directory, selection
+from stores import SecuredPostgreSQL, UncachedPostgreSQL
+from systems import PRODUCTION, READ_RECORDS, SYSTEMS, System, shape
+
+POSTGRESQL = replace(SYSTEMS["postgresql"], label="PostgreSQL with TLS", cluster=SecuredPostgreSQL)
+UNCACHED = replace(POSTGRESQL, name="uncached", cluster=UncachedPostgreSQL, warmup_seconds=10)
+BOOKKEEPER = replace(SYSTEMS["bookkeeper"], label="BookKeeper without TLS, 1,024 records per entry")
+PACK, RECORD_BYTES = 1024, 316
+
+
+@dataclass(frozen=True)
+class Case:
+    title: str
+    peer: System
+    both: str  # the options of both load generators
+    ours: str  # the command of kho-bench, and its further options
+    theirs: str = ""
+    records_per_value: int = 1  # in kho
+
+
+_CACHED, _ENTRIES = f"--records {READ_RECORDS}", f"--batch {PACK} --feeder yes"
+CASES = {
+    "put.single": Case("Puts, 64 calls of 1", POSTGRESQL, shape(64), "put"),
+    "put": Case("Puts, 1 call of 64", POSTGRESQL, shape(1, 64), "put"),
+    "overwrite": Case("Overwrites, 1 call of 64", POSTGRESQL, shape(1, 64), f"put {_CACHED}", f"--keys {READ_RECORDS}"),
+    "get.single": Case("Cached gets, 64 calls of 1", POSTGRESQL, f"{shape(64)} {_CACHED}", "get"),
+    "get": Case("Cached gets, 2 calls of 32", POSTGRESQL, f"{shape(2, 32)} {_CACHED}", "get"),
+    "get.uncached": Case("Gets beyond the cache, 16 calls of 4", UNCACHED, f"{shape(16, 4)} --records {1 << 20}",
+                         f"get --memory {UncachedPostgreSQL.MEMORY_MIB}M"),
+    "keyed": Case("Events with a key each", BOOKKEEPER, "--inflight 16", f"put --batch {PACK}", _ENTRIES),
+    "packed": Case("Events packed, 1,024 per value", BOOKKEEPER, "--inflight 16",
+                   f"put --batch 1 --value {PACK * RECORD_BYTES}", _ENTRIES, PACK),
+}
+
+
+def measure(bench, name):
+    """Returns the medians of a case, and the ratio of each round."""
+    case, rounds = CASES[name], []
+    for _ in range(bench.options.rounds):
+        ours = bench.run(SYSTEMS[PRODUCTION], name, f"{case.ours} {case.both}")["rate"] * case.records_per_value
+        theirs = bench.run(case.peer, name, f"{case.both} {case.theirs}")
+        rounds.append({"kho": ours, "peer": theirs["rate"], "compiler_cores": theirs["compiler.cores"]})
+        progress(f"{name}: {number(ours)} records/s against {number(theirs['rate'])}")
+    return {**{row: statistics.median(one[row] for one in rounds) for row in rounds[0]},
+            "ratios": [one["kho"] / one["peer"] for one in rounds]}
+
+
+def to_markdown(report):
+    lines = [["In flight", "Peer", "kho", "The peer", "Ratio in each round"], ["---", "---", "---:", "---:", "---"]]
+    lines += [[CASES[name].title, CASES[name].peer.label, number(row["kho"]),
+               number(row["peer"]) + " (still compiling)" * (row["compiler_cores"] > BUSY_COMPILER_CORES),
+               ", ".join(map(factor, row["ratios"]))] for name, row in report["cases"].items()]
+    return ("".join(f"| {' | '.join(line)} |\n" for line in lines) +
+            f"\nRates are medians, in records per second. The machine had {report['machine']}.")
+
+
+def main():
+    parser = argparse.ArgumentParser(prog="bench/compare --matched", usage="see bench/compare --help", add_help=False)
+    parser.add_argument("bin", type=os.path.abspath)
+    parser.add_argument("--rounds", type=int, default=3)
+    parser.add_argument("--seconds", type=float, default=2)
+    parser.add_argument("--cases", type=selection(CASES), default=list(CASES))
+    parser.add_argument("--jvm-warmup", type=float)
+    parser.add_argument("--json", action="store_true")
+    options = parser.parse_args(namespace=argparse.Namespace(warmup=0.5))
+    if options.rounds < 1 or options.seconds <= 0:
+        parser.error("--rounds and --seconds must be above 0")
+    ignore_configuration()
+    with scratch_directory() as work:
+        report = {"machine": describe_machine(work), "cases": {}}
+        for peer in POSTGRESQL, UNCACHED, BOOKKEEPER:
+            cases = {name: [f"{case.both} {case.theirs}"] for name, case in CASES.items()
+                     if case.peer is peer and name in options.cases}
+            if not cases:
+                continue
+            with contextlib.ExitStack() as cleanup:
+                bench = Bench(options, work, cleanup)
+                bench.prepare(replace(peer, cases=cases))
+                report["cases"].update({name: measure(bench, name) for name in cases})
+    print(json.dumps(report, indent=1) if options.json else to_markdown(report))
+
+
+run_main("compare", main)
