@@ -27,6 +27,7 @@
 enum { NODES = 5, STANDBYS = 2, REPLICAS = 3, STATUS_MS = 60000, REPAIRS_MAX = 50, VERIFIES = 5 };
 #define FAILURE_DETECTION_S 2.5 /* seconds until clients consider a killed node unreachable */
 enum phase { WARM, STEADY_1, DRAIN, STEADY_2, REPLACE, STEADY_3, OUTAGE, REPAIR, IDLE, PHASES };
+enum { COPYING = PHASES }; /* the part of REPLACE between its changes of the map */
 
 struct options {
     uint64_t records, value, rate, reads, clients, seed, max_rate;
@@ -84,7 +85,8 @@ struct churn {
     struct values values;
     struct driver driver;
     struct churn_load load;
-    double rebuild_rate; /* records per second of the replacement under load */
+    struct rebalance *rebalance; /* the running change */
+    double rebuild_rate;         /* records per second of the replacement under load */
 };
 
 /* Waits for `seconds`, and runs the event loop so that the admin client keeps its connections. */
@@ -125,18 +127,23 @@ static bool repair(struct churn *c)
 
 static void on_progress(void *arg, const struct ops_progress *progress)
 {
-    struct rebalance *rebalance = arg;
-    (void)progress;
-    rebalance->stop = interrupt_requested();
+    struct churn *c = arg;
+    uint32_t phase = __atomic_load_n(&c->load.shared->phase, __ATOMIC_RELAXED);
+    bool copying = progress != NULL && progress->records > 0 &&
+                   progress->done < c->rebalance->repair.partitions_rebalancing;
+    if (phase == REPLACE || phase == COPYING)
+        churn_load_set_phase(&c->load, copying ? (uint32_t)COPYING : REPLACE);
+    c->rebalance->stop = interrupt_requested();
 }
 
 /* Runs a membership change to completion, and resumes it after a failure. The caller sets the rate
  * in `rebalance`, which receives the results. */
 static bool change(struct churn *c, struct kho_node_change wanted, struct rebalance *rebalance)
 {
-    const struct ops_observer observer = {.progress = on_progress, .arg = rebalance};
+    const struct ops_observer observer = {.progress = on_progress, .arg = c};
     int status = KHO_ECANCELED;
     wanted.struct_size = sizeof wanted;
+    c->rebalance = rebalance;
     rebalance->connection = c->driver.admin;
     rebalance->observer = &observer;
     for (int i = 0; i < REPAIRS_MAX && status != 0 && !interrupt_requested(); i++) {
@@ -145,6 +152,7 @@ static bool change(struct churn *c, struct kho_node_change wanted, struct rebala
             idle_for(c, 0.2);
     }
     rebalance->observer = NULL;
+    c->rebalance = NULL;
     return driver_check(&c->driver, status, "cannot change the cluster's membership");
 }
 
@@ -280,10 +288,13 @@ static bool replace_unthrottled(struct churn *c, double put_rate)
 
 /* Reports the p99 latency and the operation count of a phase, in rows that start with `name`.
  * Returns the p99 latency in microseconds. */
-static double p99_of(struct churn *c, enum phase phase, const char *name)
+static double p99_of(struct churn *c, uint32_t phase, const char *name)
 {
-    static struct churn_figures figures;
+    static struct churn_figures figures, copying;
     churn_load_figures(&c->load, phase, &figures);
+    churn_load_figures(&c->load, COPYING, &copying);
+    if (phase == REPLACE)
+        histogram_merge(&figures.latency, &copying.latency);
     double p99 = (double)histogram_percentile(&figures.latency, 99) / 1e3;
     report_subrow(&c->driver.report, name, "p99", p99, "us");
     report_subrow(&c->driver.report, name, "operations", (double)figures.latency.count, "");
@@ -308,6 +319,7 @@ static void report_latencies(struct churn *c)
         report_subrow(&c->driver.report, pairs[i].name, "p99.ratio", ratio, "");
         worst = ratio > worst ? ratio : worst;
     }
+    p99_of(c, COPYING, "replace.copying");
     if (!c->options->rebuild_only)
         p99_of(c, OUTAGE, "outage");
     report_row(&c->driver.report, "p99.ratio", worst, "");
