@@ -80,7 +80,7 @@ def run(*args, progress=False, **options):
             raise
     if process.returncode != 0:
         raise RuntimeError(f"{' '.join(args)} exited with code {process.returncode}:\n"
-                     + (err or out).decode(errors="replace")[-4000:])
+                     + (out + (err or b"")).decode(errors="replace")[-4000:])
     return json.loads(out) if "--json" in args else out
 
 

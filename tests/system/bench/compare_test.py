@@ -6,6 +6,7 @@ import glob
 import json
 import os
 import shutil
+import subprocess
 import tempfile
 from pathlib import Path
 
@@ -17,6 +18,15 @@ REDIS = shutil.which("redis-server")
 pytestmark = pytest.mark.skipif(
     not (REDIS and shutil.which("mvn") and glob.glob("/usr/lib/postgresql/*/bin/initdb")),
     reason="a peer is missing; run tests/lib/install-deps --compare")
+
+
+@pytest.fixture(scope="session", autouse=True)
+def downloaded():
+    """Maven may download the clients. The scope makes it run before this file leaves the machine's network."""
+    with tempfile.TemporaryDirectory() as target:
+        for peer in "postgresql", "redis":
+            subprocess.run(["mvn", "--batch-mode", "--quiet", "--file", ROOT + "/bench/peers/java/pom.xml",
+                            "--activate-profiles", peer, "-Dkho.target=" + target, "dependency:copy-dependencies"], check=True)
 
 
 def compare(*args, matched=False, expect=0, **environment):
