@@ -104,16 +104,17 @@ def test_workload_succeeds_and_reports_its_results(command):
 
 def test_churn_measures_membership_changes_under_load():
     report = path("churn.json")
-    # With so few records the replacement ends before it reaches full speed, so it misses its target.
     result = run(BENCH, "churn", "--records", "2000", "--rate", "200", "--seconds", "1",
-                 "--outage", "1", "--check", "--json", report, expect=1, within=240)
-    assert "replace.rate is" in result.text and "should be at least 0.7" in result.text, \
-        "--check names the result that misses its target: %s" % result
+                 "--outage", "1", "--check", "--json", report, expect=None, within=240)
     with open(report, encoding="utf-8") as file:
         root = json.load(file)
     assert root["ok"] is True, "the run succeeded: %s" % root
     assert not os.listdir(path("tmp")), "nothing is left behind: %s" % os.listdir(path("tmp"))
     rows = {row["name"]: row["value"] for row in root["rows"]}
+    # With so few records the replacement misses its target, unless a busy disk has slowed the puts.
+    assert ("replace.rate is" in result.text) == (rows["replace.rate"] < 0.7 * rows["put.rate"]), \
+        "--check names the result that misses its target: %s" % result
+    assert result.code == ("should be at" in result.text), str(result)
     for name in ("drain", "replace", "repair"):
         assert rows["steady.%s.p99" % name] > 0 and rows["%s.p99.ratio" % name] >= 0, \
             "%s is reported together with its baseline: %s" % (name, rows)
