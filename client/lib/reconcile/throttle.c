@@ -69,6 +69,13 @@ void throttle_charge(struct throttle *throttle, struct throttle_step *step, uint
         step->shards[i]->reserved_ns += reserved_duration_ns(step, step->bytes - counted);
 }
 
+void throttle_refund(struct throttle *throttle, const struct throttle_step *step)
+{
+    if (throttle->max_rate != 0)
+        throttle->limit_ns -=
+            kho_min(throttle->limit_ns, duration_ns(step->bytes, throttle->max_rate));
+}
+
 void throttle_end(struct throttle_step *step, uint64_t now_ns)
 {
     for (uint32_t i = 0; i < step->shard_count && step->running; i++) {

@@ -111,6 +111,8 @@ static bool unit_step_begin(struct client *client, struct repair_unit *unit, str
 /* Ends the unit's step. repair_work_resume() then chooses the next one among all units. */
 static void unit_step_end(struct client *client, struct repair_unit *unit, struct kho_now now)
 {
+    if (unit->reconcile.copied_bytes == unit->charged_bytes)
+        throttle_refund(&unit->repair->throttle, &unit->step);
     throttle_charge(&unit->repair->throttle, &unit->step,
                     unit->reconcile.copied_bytes - unit->charged_bytes, now.mono_ns);
     unit->charged_bytes = unit->reconcile.copied_bytes;
