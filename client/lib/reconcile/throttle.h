@@ -52,7 +52,7 @@ void throttle_begin(struct throttle_step *step, uint64_t now_ns);
 /* Counts bytes of a step against the limit and the reservation. */
 void throttle_charge(struct throttle *throttle, struct throttle_step *step, uint64_t bytes,
                      uint64_t now_ns);
-/* Takes back what a step has counted against the limit, because it has found nothing to copy. */
+/* Takes back what a step has counted against the limit, because those bytes were not copied. */
 void throttle_refund(struct throttle *throttle, const struct throttle_step *step);
 /* Ends the step if it is running. After throttle_cancel(), its shards do not rest. */
 void throttle_end(struct throttle_step *step, uint64_t now_ns);

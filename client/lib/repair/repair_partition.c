@@ -49,8 +49,8 @@
 #include "client/lib/repair/repair_loss.h"
 #include "client/lib/repair/repair_throttle.h"
 
-/* Each listed page counts as this many bytes per replica towards the rate limit. If many partitions
- * each lack a few records, the listings affect applications more than the copies do. */
+/* Each listed page counts as this many bytes per replica towards the reservation. If many
+ * partitions each lack a few records, the listings affect applications more than the copies do. */
 enum { LISTING_COST_BYTES = 4096 };
 enum { COMPARISON_COST_BYTES = 16 }; /* the same for each record of the page */
 
@@ -111,7 +111,7 @@ static bool unit_step_begin(struct client *client, struct repair_unit *unit, str
 /* Ends the unit's step. repair_work_resume() then chooses the next one among all units. */
 static void unit_step_end(struct client *client, struct repair_unit *unit, struct kho_now now)
 {
-    if (unit->reconcile.copied_bytes == unit->charged_bytes)
+    if (unit->step.running)
         throttle_refund(&unit->repair->throttle, &unit->step);
     throttle_charge(&unit->repair->throttle, &unit->step,
                     unit->reconcile.copied_bytes - unit->charged_bytes, now.mono_ns);
