@@ -46,8 +46,8 @@ const struct format *transfer_format(const struct args *args, const char *file,
     else if (format->no_fields_reason != NULL && args_flag(args, "key"))
         report_message("--key %s: %s", args_text(args, "key"), format->no_fields_reason);
     else if (!key_template_parse(&key, args_text(args, "key")))
-        report_message("invalid --key '%s': a template has 1 to %d names in braces, as in "
-                       "'{citizen}/{year}', and fewer than %d bytes",
+        report_message("invalid --key '%s': a template has 1 to %d names in braces with text "
+                       "between them, as in '{citizen}/{year}', and fewer than %d bytes",
                        args_text(args, "key"), KEY_FIELDS_MAX, KEY_TEMPLATE_SIZE);
     else
         return format;

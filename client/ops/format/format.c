@@ -288,8 +288,16 @@ int splitter_add_key_field(struct splitter *s, struct format_record *record, siz
                              key->fields[index], *after);
     if (index == 0)
         key_append(s, record, key->literals[0], strlen(key->literals[0]));
+    size_t begin = record->key_len, after_len = strlen(after);
     key_append(s, record, text, len);
-    key_append(s, record, after, strlen(after));
+    key_append(s, record, after, after_len);
+    /* Any other text between two fields must also first occur where the field ends. */
+    if (index + 1 < key->count && record->key_len <= sizeof s->composed_key &&
+        memmem(s->composed_key + begin, len + after_len - 1, after, after_len) != NULL)
+        return splitter_fail(s, record->line, KHO_EMALFORMED,
+                             "the key's field \"%.60s\" overlaps the '%.20s' that ends it in "
+                             "--key; choose another separator",
+                             key->fields[index], after);
     return splitter_set_key(s, record, s->composed_key, record->key_len);
 }
 

@@ -21,6 +21,8 @@ bool key_template_parse(struct key_template *key, const char *text)
         if (*open != '{' || close == NULL || *close != '}' || close == open + 1 ||
             key->count == KEY_FIELDS_MAX)
             return false;
+        if (close[1] == '{')
+            return false; /* "{a}{b}" would give 1 and 23 the same key as 12 and 3 */
         *open = *close = '\0';
         key->fields[key->count++] = open + 1;
         key->literals[key->count] = close + 1;

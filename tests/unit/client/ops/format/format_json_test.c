@@ -148,7 +148,7 @@ static void test_key_templates(void **state)
 {
     (void)state;
     static const char *const invalid[] = {"{",    "{}",    "}{a}",
-                                          "{a}}", "{{a}}", "{1}{2}{3}{4}{5}{6}{7}{8}{9}"};
+                                          "{a}}", "{{a}}", "{1}/{2}/{3}/{4}/{5}/{6}/{7}/{8}/{9}"};
     struct key_template key;
     for (size_t i = 0; i < sizeof invalid / sizeof invalid[0]; i++)
         assert_false(key_template_parse(&key, invalid[i]));
@@ -156,6 +156,11 @@ static void test_key_templates(void **state)
            "{\"in\":{\"year\":2026},\"id\":\"\\u0041\"}\n{\"id\":1}\n",
            "cA/tax/2026@1={\"in\":{\"year\":2026},\"id\":\"\\u0041\"}|"
            "!f:2: the record has no member \"in.year\"; name the key with --key|");
+    assert_false(key_template_parse(&key, "{a}{b}"));
+    expect(&format_csv, "{a} {b}", "a,b\nLe,Van An\nLe Van,An\n",
+           "Le Van An@2=Le,Van An|"
+           "!f:3: the key's field \"a\" overlaps the ' ' that ends it in --key; choose another "
+           "separator|");
     expect(&format_deb822, "{B}_{A}", "A: 1\nB: 2\n", "2_1@1=A: 1\nB: 2|");
     expect(&format_csv, "{id}/{1}", "kind,id\na/b,\"7\"\n,7\nb,7/a\nb\n",
            "7/a/b@2=a/b,\"7\"|"
