@@ -129,6 +129,8 @@ void batch_apply_put_results(struct batch *batch, const struct kho_result *resul
         struct slot *slot = &batch->slots[batch->slot_of[i]];
         slot->status = results[i].status;
         bool retry = results[i].outcome == KHO_IN_DOUBT || batch->step == BATCH_CREATE;
+        /* Later writes hide the outcome. A repetition would undo them, even a deletion. */
+        retry &= slot->status != KHO_EUNDECIDABLE;
         if (slot->status == 0)
             slot->state = SLOT_STORED;
         else if (!retry || batch->tries >= BATCH_TRIES_MAX)

@@ -31,18 +31,32 @@ static void test_key_is_not_new(void **state)
     batch_destroy(batch);
 }
 
-/* A write in doubt is repeated a few times. Contention for its key does not stop the import. */
+/* A write that later ones have hidden is not repeated, and does not stop the import. */
 static void test_undecidable(void **state)
 {
     (void)state;
     const struct kho_result result = {.status = KHO_EUNDECIDABLE, .outcome = KHO_IN_DOUBT};
+    for (int creates = 0; creates < 2; creates++) {
+        struct batch *batch = batch_of_one(creates ? BATCH_CREATE : BATCH_PUT);
+        assert_int_equal(batch_collect_waiting(batch), 1);
+        batch_apply_put_results(batch, &result, 1);
+        assert_int_equal(batch->slots[0].state, SLOT_FAILED);
+        assert_false(batch_error_stops_import(batch->slots[0].status));
+        batch_destroy(batch);
+    }
+}
+
+/* Any other write in doubt is repeated a few times. */
+static void test_in_doubt(void **state)
+{
+    (void)state;
+    const struct kho_result result = {.status = KHO_EINDOUBT, .outcome = KHO_IN_DOUBT};
     struct batch *batch = batch_of_one(BATCH_PUT);
     for (int i = 0; i < BATCH_TRIES_MAX; i++) {
         assert_int_equal(batch_collect_waiting(batch), 1);
         batch_apply_put_results(batch, &result, 1);
     }
     assert_int_equal(batch->slots[0].state, SLOT_FAILED);
-    assert_false(batch_error_stops_import(batch->slots[0].status));
     batch_destroy(batch);
 }
 
@@ -110,10 +124,9 @@ static void test_crafted_key(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(test_crafted_key),
-        cmocka_unit_test(test_crafted_value),
-        cmocka_unit_test(test_key_is_not_new),
-        cmocka_unit_test(test_undecidable),
+        cmocka_unit_test(test_crafted_key),    cmocka_unit_test(test_crafted_value),
+        cmocka_unit_test(test_key_is_not_new), cmocka_unit_test(test_undecidable),
+        cmocka_unit_test(test_in_doubt),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }
