@@ -19,7 +19,8 @@ struct key_template {
 };
 
 /* Parses `text`, which is borrowed. NULL is allowed, and gives one field whose name is NULL.
- * Returns false if a template is too long, has too many fields, or has empty or unpaired braces. */
+ * Returns false if a template is too long, has too many or adjacent fields, or has empty or
+ * unpaired braces. */
 bool key_template_parse(struct key_template *key, const char *text);
 
 #endif

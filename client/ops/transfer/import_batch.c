@@ -72,13 +72,17 @@ size_t batch_collect_waiting(struct batch *batch)
         const struct slot *slot = &batch->slots[i];
         if (slot->state != (batch->step == BATCH_GET ? SLOT_SAME_HASH : SLOT_WAITING))
             continue;
+        if (batch->step == BATCH_CREATE && batch->tries > 0 && !slot->has_token)
+            continue;
         batch->slot_of[batch->item_count] = i;
         batch->items[batch->item_count++] = (struct kho_item){
             .key = batch->bytes + slot->key,
             .key_len = slot->key_len,
             .value = batch->bytes + slot->value,
             .value_len = slot->value_len,
-            .condition = batch->step == BATCH_CREATE ? KHO_IF_ABSENT : KHO_ALWAYS,
+            .token = slot->has_token ? &slot->token : NULL,
+            .condition =
+                batch->step == BATCH_CREATE && !slot->has_token ? KHO_IF_ABSENT : KHO_ALWAYS,
             .expires_s = batch_writes(batch) ? slot->expires_s : 0, /* must be 0 in a read */
         };
     }
@@ -124,19 +128,24 @@ void batch_apply_read_results(struct batch *batch, const struct kho_result *resu
 
 void batch_apply_put_results(struct batch *batch, const struct kho_result *results, size_t count)
 {
+    bool resolving = false;
     batch->tries++;
     for (size_t i = 0; i < count && i < batch->item_count; i++) {
         struct slot *slot = &batch->slots[batch->slot_of[i]];
         slot->status = results[i].status;
-        bool retry = results[i].outcome == KHO_IN_DOUBT || batch->step == BATCH_CREATE;
+        slot->has_token = results[i].outcome == KHO_IN_DOUBT;
+        slot->token = results[i].token;
+        bool retry =
+            slot->has_token || slot->status == KHO_ENOTAPPLIED || batch->step == BATCH_CREATE;
         /* Later writes hide the outcome. A repetition would undo them, even a deletion. */
         retry &= slot->status != KHO_EUNDECIDABLE;
         if (slot->status == 0)
             slot->state = SLOT_STORED;
         else if (!retry || batch->tries >= BATCH_TRIES_MAX)
             slot->state = SLOT_FAILED;
+        resolving |= slot->has_token && slot->state == SLOT_WAITING;
     }
-    if (batch->step == BATCH_CREATE)
+    if (batch->step == BATCH_CREATE && !resolving)
         batch->step = BATCH_STAT;
 }
 

@@ -37,6 +37,8 @@ struct slot {
     enum slot_state state;
     int status;
     bool may_replace; /* the record may replace a different one */
+    bool has_token;
+    struct kho_token token;
 };
 
 struct batch {
@@ -73,8 +75,9 @@ size_t batch_collect_waiting(struct batch *batch);
  * already has with the same value is marked SLOT_SKIPPED, and is not written. One that it has with
  * another value fails with KHO_ECHANGED, unless `may_replace` is set. */
 void batch_apply_read_results(struct batch *batch, const struct kho_result *results, size_t count);
-/* Applies the results of a put, and selects the next step. A write that is in doubt is repeated,
- * as a second import would do. There are up to BATCH_TRIES_MAX attempts in total. */
+/* Applies the results of a put, and selects the next step. A write that is in doubt waits for a
+ * retry with its token, and is repeated only if that finds that it was not applied. There are up to
+ * BATCH_TRIES_MAX attempts in total. */
 void batch_apply_put_results(struct batch *batch, const struct kho_result *results, size_t count);
 /* Returns true if the error would affect other records too, so that the import should stop. */
 bool batch_error_stops_import(int status);

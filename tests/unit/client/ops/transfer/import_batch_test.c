@@ -46,7 +46,29 @@ static void test_undecidable(void **state)
     }
 }
 
-/* Any other write in doubt is repeated a few times. */
+/* A write in doubt is repeated only after its token has shown that it was not applied. */
+static void test_not_applied(void **state)
+{
+    (void)state;
+    const struct kho_result doubt = {
+        .status = KHO_EINDOUBT, .outcome = KHO_IN_DOUBT, .token = {{7}}};
+    const struct kho_result verdict = {.status = KHO_ENOTAPPLIED, .outcome = KHO_NOT_APPLIED};
+    for (int creates = 0; creates < 2; creates++) {
+        struct batch *batch = batch_of_one(creates ? BATCH_CREATE : BATCH_PUT);
+        assert_int_equal(batch_collect_waiting(batch), 1);
+        batch_apply_put_results(batch, &doubt, 1);
+        assert_int_equal(batch_collect_waiting(batch), 1);
+        assert_true(batch_writes(batch));
+        assert_int_equal(batch->items[0].token->bytes[0], 7);
+        batch_apply_put_results(batch, &verdict, 1);
+        assert_int_equal(batch->step, creates ? BATCH_STAT : BATCH_PUT);
+        assert_int_equal(batch_collect_waiting(batch), 1);
+        assert_null(batch->items[0].token);
+        batch_destroy(batch);
+    }
+}
+
+/* A token is presented only a few times. */
 static void test_in_doubt(void **state)
 {
     (void)state;
@@ -126,7 +148,7 @@ int main(void)
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(test_crafted_key),    cmocka_unit_test(test_crafted_value),
         cmocka_unit_test(test_key_is_not_new), cmocka_unit_test(test_undecidable),
-        cmocka_unit_test(test_in_doubt),
+        cmocka_unit_test(test_in_doubt),       cmocka_unit_test(test_not_applied),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }
