@@ -326,6 +326,17 @@ static void begin_compaction(struct compaction *compaction, struct kho_now now)
 
 /* --- Copying ---------------------------------------------------------------------------------- */
 
+/* Copies starve if the clients' commits keep passing them. On a stalled disk, none do. */
+static void note_starvation(struct compaction *compaction, struct kho_now now)
+{
+    if (log_accepts_copies(compaction->log)) {
+        compaction->accepted_ns = now.mono_ns;
+        compaction->accepted_durable = compaction->log->durable;
+    }
+    compaction->starved = now.mono_ns - compaction->accepted_ns >= STARVED_NS &&
+                          compaction->log->durable > compaction->accepted_durable;
+}
+
 static bool may_copy(const struct compaction *compaction)
 {
     return compaction->urgent || ((log_accepts_copies(compaction->log) || compaction->starved) &&
@@ -822,6 +833,7 @@ void compaction_step(struct compaction *compaction, struct kho_now now)
     reclaim_step(&compaction->reclaim);
     if (compaction->phase == PHASE_IDLE)
         apply_zero_rates(compaction);
+    note_starvation(compaction, now);
     if (!is_enabled(compaction))
         return;
     if (now.mono_ns >= env_next_check_ns(compaction->sampled_ns, CHECK_NS)) {
@@ -838,9 +850,6 @@ void compaction_step(struct compaction *compaction, struct kho_now now)
         separation_stop(&compaction->separation, compaction->log);
     if (compaction->phase == PHASE_IDLE && choice_due(compaction, now))
         begin_compaction(compaction, now);
-    if (log_accepts_copies(compaction->log))
-        compaction->accepted_ns = now.mono_ns;
-    compaction->starved = now.mono_ns - compaction->accepted_ns >= STARVED_NS;
     bool due = now.mono_ns >= compaction->next_ns && may_copy(compaction);
     compaction->zstd_bytes = 0;
     if (compaction->phase != PHASE_IDLE && compaction->output_separated)

@@ -85,8 +85,9 @@ struct compaction {
     uint8_t phase;
     /* Disk space is short, so copies are written even while client commits are queued. */
     bool urgent;
-    bool starved;         /* client commits have been queued for long, so the same applies */
-    uint64_t accepted_ns; /* when the log last had no commit queued */
+    bool starved;              /* client commits have been queued for long, so the same applies */
+    uint64_t accepted_ns;      /* when the log last had no commit queued */
+    uint64_t accepted_durable; /* its durable sequence number at that time */
     /* Counts up per second in which clients are busy or write much, and otherwise down. */
     uint32_t loaded_s;
     bool out_of_space;      /* no segment has space for copies */
