@@ -8,6 +8,7 @@ import os
 import random
 import shutil
 import signal
+import threading
 import time
 import zipfile
 
@@ -135,6 +136,22 @@ def test_a_failed_write_is_final_and_a_failed_read_is_not(site):
     with pytest.raises(kho.Error):
         writer.commit()
     assert site.client.stat_object("scans", "5/a") == old and reader.read() == DATA
+
+
+def test_another_thread_cannot_commit_half_a_write(site, monkeypatch):
+    file = site.client.create_object("scans", "12/a")
+    call, committer = file._handle.call, threading.Thread(target=file.commit)
+
+    def first_piece(*arguments):
+        monkeypatch.undo()
+        call(*arguments)
+        committer.start()
+        committer.join(0.2)
+
+    monkeypatch.setattr(file._handle, "call", first_piece)
+    file.write(DATA)
+    committer.join()
+    assert file.info.size == len(DATA)
 
 
 def test_mistakes_name_their_cause(site):

@@ -66,14 +66,14 @@ class Handle:
         if status := lib.kho_object_open(queue, request, opened):
             raise Error(status)
         self._pointer, self._subject = opened[0], f"collection {collection!r}"
-        self._calling, self._closing = threading.RLock(), threading.RLock()
+        self.calling, self._closing = threading.RLock(), threading.RLock()
         self._free = weakref.finalize(
             self, lambda _queue: lib.kho_object_close(opened[0]), queue
         )
         self._free.atexit = False  # A daemon thread may be in a call.
 
     def call(self, function: Callable[..., int], *arguments: object) -> int:
-        with self._calling:
+        with self.calling:
             if not self._free.alive:
                 raise ValueError("the object is closed")
             if (status := function(self._pointer, *arguments)) < 0:
@@ -84,7 +84,7 @@ class Handle:
     def describe(self, function: Callable[..., int]) -> ObjectInfo | None:
         """Call a function that gives properties, or ends a listing."""
         result = ffi.new("struct kho_object_info **")
-        with self._calling:
+        with self.calling:
             self.call(function, result)
             if not (info := result[0]):
                 return None
@@ -106,7 +106,7 @@ class Handle:
                 library().kho_object_cancel(self._pointer)
 
     def close(self) -> None:
-        with self._calling, self._closing:
+        with self.calling, self._closing:
             self._free()
 
 
@@ -135,6 +135,11 @@ class ObjectWriter(io.BufferedIOBase):
 
     def write(self, data: Any) -> int:
         """Append bytes. After any exception, the commit fails too."""
+        # No other thread may write or commit between the pieces.
+        with self._handle.calling:
+            return self._write_pieces(data)
+
+    def _write_pieces(self, data: Any) -> int:
         try:
             if self.closed:
                 raise ValueError("the object is closed")
