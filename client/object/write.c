@@ -67,6 +67,17 @@ static struct kho_item chunk_item(struct object_writer *writer, uint32_t index,
         .key = key->bytes, .key_len = key->len, .value = buffer->bytes, .value_len = buffer->len};
 }
 
+/* Works like object_store_check(), which cannot tell a lost grant from a lost collection. The nodes
+ * can, so this returns KHO_EDENIED if they refuse to show the marker. */
+static int collection_check(struct object_writer *writer)
+{
+    int status = object_store_check(writer->store);
+    if (status == KHO_ECOLLECTIONGONE &&
+        marker_check(writer->store, writer->name, &writer->upload) == KHO_EDENIED)
+        return KHO_EDENIED;
+    return status;
+}
+
 /* Waits until at most `in_flight` puts remain. */
 static int chunks_confirm(struct object_writer *writer, uint32_t in_flight)
 {
@@ -79,7 +90,7 @@ static int chunks_confirm(struct object_writer *writer, uint32_t in_flight)
         if (kho_error_is_retryable(status) || status == KHO_EUNDECIDABLE) {
             struct object_key key;
             const struct kho_item item = chunk_item(writer, writer->confirmed, &key);
-            status = object_store_check(writer->store);
+            status = collection_check(writer);
             if (status == 0)
                 status = object_record_write(writer->store, KHO_OP_PUT, &item, NULL);
         }
@@ -107,7 +118,7 @@ static int chunk_send(struct object_writer *writer)
             return KHO_ENOUPLOAD;
     }
     if (status == 0)
-        status = object_store_check(store);
+        status = collection_check(writer);
     if (status != 0)
         return status;
     struct object_key key;

@@ -154,6 +154,19 @@ def test_another_thread_cannot_commit_half_a_write(site, monkeypatch):
     assert file.info.size == len(DATA)
 
 
+def test_an_upload_that_loses_its_grant_is_denied(site):
+    certs = site.issue("service", "tax")
+    site.grant("tax", "scans", "write")
+    client = connect(site, certs)
+    file = client.create_object("scans", "13/a")
+    file.write(DATA)
+    client.flush()
+    site.kho("grant", "rm", "tax", "scans")
+    for call in lambda: client.stat_object("scans", "13/a"), lambda: file.write(DATA):
+        with pytest.raises(kho.DeniedError, match="kho grant add"):
+            call()
+
+
 def test_mistakes_name_their_cause(site):
     for error, name, options in [("ERECORDS", "k", {"collection": "notes"}), ("ENOCOLLECTION", "k", {"collection": "no"}),
                                  ("EOBJECTNAME", "k" * 981, {}), ("EMETADATA", "k", {"metadata": {"a": "1\r\nb: 2"}}),
