@@ -247,6 +247,17 @@ int kho_object_write(struct kho_object *object, const void *bytes, size_t len)
     return status;
 }
 
+/* While the data arrives, the name may pass to another collection, even one of records. Returns 0
+ * if it has not, and otherwise an error. */
+static int collection_recheck(struct object_store *store)
+{
+    struct object_store now = *store;
+    int status = object_store_find(&now);
+    if (status == 0 && now.id != store->id)
+        status = KHO_ECOLLECTIONGONE;
+    return object_fail(store, status, now.detail);
+}
+
 int kho_object_commit(struct kho_object *object, const struct kho_object_info **ret_info)
 {
     struct object_info info;
@@ -254,7 +265,9 @@ int kho_object_commit(struct kho_object *object, const struct kho_object_info **
     if (status != 0)
         return status;
     object->task = TASK_COMMITTED;
-    status = object_writer_commit(object->writer, NULL, NULL, &info);
+    status = collection_recheck(&object->store);
+    if (status == 0)
+        status = object_writer_commit(object->writer, NULL, NULL, &info);
     if (status == 0 && ret_info != NULL)
         *ret_info = info_finish(object, &info);
     return doubt_explain(object, status);
@@ -269,6 +282,21 @@ int kho_object_delete(struct kho_object *object)
 }
 
 /* --- Reading ---------------------------------------------------------------------------------- */
+
+/* Reads the current head. That may bring a map in which another collection has the name, so the
+ * separator for the keys of the chunks is looked up afterwards. */
+static int source_select(struct kho_object *object)
+{
+    struct object source = {0};
+    int status = object_get(&object->store, object->name, &source);
+    if (status == 0 && source.head.run_count > 0)
+        status = object_store_find(&object->store);
+    if (status == 0)
+        object->source = source;
+    else
+        object_fini(&source);
+    return status;
+}
 
 /* Moves to `offset`. It keeps what the reader has fetched if the new position is within that. */
 static void reader_seek(struct kho_object *object, uint64_t offset, uint64_t end)
@@ -291,7 +319,7 @@ int kho_object_read(struct kho_object *object, uint64_t offset, uint64_t end, vo
 {
     int status = call_begin(object, TASK_READ);
     if (status == 0 && object->source.name.len == 0)
-        status = object_get(&object->store, object->name, &object->source);
+        status = source_select(object);
     end = kho_min(end, object->source.head.info.size);
     if (status != 0 || offset >= end || capacity == 0)
         return status;

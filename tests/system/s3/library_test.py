@@ -167,6 +167,31 @@ def test_an_upload_that_loses_its_grant_is_denied(site):
             call()
 
 
+def test_a_reader_follows_a_take_over(site):
+    site.kho("collection", "create", "live", "--objects")
+    site.kho("collection", "create", "next", "--objects", "--separator", "/")
+    site.admit("live")
+    with site.raw.create_object("next", "k") as file:
+        file.write(DATA)
+    assert site.client.stat_object("live", "k") is None
+    site.kho("collection", "rename", "next", "live", "--take-over")
+    assert site.client.open_object("live", "k").read() == DATA
+
+
+def test_a_commit_never_overwrites_a_record(site):
+    site.kho("collection", "create", "drafts", "--objects")
+    client = connect(site, refuse_objects=None)
+    file = client.create_object("drafts", "k")
+    file.write(b"small")
+    site.kho("collection", "drop", "drafts", "--permanent", "--yes")
+    site.kho("collection", "create", "drafts")
+    client.collections()  # This fetches the new map.
+    client.put("drafts", "k", b"record")
+    with fails("ECOLLECTIONGONE"):
+        file.commit()
+    assert client.get("drafts", "k") == b"record"
+
+
 def test_mistakes_name_their_cause(site):
     for error, name, options in [("ERECORDS", "k", {"collection": "notes"}), ("ENOCOLLECTION", "k", {"collection": "no"}),
                                  ("EOBJECTNAME", "k" * 981, {}), ("EMETADATA", "k", {"metadata": {"a": "1\r\nb: 2"}}),
