@@ -236,8 +236,25 @@ static bool fail_malformed(struct s3_request *request, const struct claim *claim
                         "The signature is malformed: %s.", cause);
 }
 
-/* Checks that the signed headers include the host and all x-amz-* headers. Their names must be
- * sorted, so that a short request cannot have one long value hashed many times. */
+static bool is_listed(const char *const *names, size_t count, const char *name)
+{
+    for (size_t i = 0; i < count; i++)
+        if (strcmp(names[i], name) == 0)
+            return true;
+    return false;
+}
+
+/* Returns true if HTTP lets the header `name` cancel one of the signed headers. */
+static bool cancels_signed(const char *const *names, size_t count, const char *name)
+{
+    return (strcmp(name, "if-range") == 0 && is_listed(names, count, "range")) ||
+           (strcmp(name, "if-match") == 0 && is_listed(names, count, "if-unmodified-since")) ||
+           (strcmp(name, "if-none-match") == 0 && is_listed(names, count, "if-modified-since"));
+}
+
+/* Checks that the signed headers include the host, all x-amz-* headers, and all that could cancel a
+ * signed one. Their names must be sorted, so that a short request cannot have one long value hashed
+ * many times. */
 static bool check_signed_headers(struct s3_request *request, const struct claim *claim)
 {
     const char *names[S3_HEADERS_MAX];
@@ -254,10 +271,9 @@ static bool check_signed_headers(struct s3_request *request, const struct claim 
         /* The hash of the payload has its own place in the canonical request. */
         bool is_payload_hash = strcmp(name, "x-amz-content-sha256") == 0 &&
                                strcmp(request->headers[i].value, claim->payload_hash) == 0;
-        bool is_missing = strcmp(name, "host") == 0 || (is_amz(name) && !is_payload_hash);
-        for (size_t k = 0; is_missing && k < count; k++)
-            is_missing = strcmp(names[k], name) != 0;
-        if (is_missing)
+        bool is_needed = strcmp(name, "host") == 0 || (is_amz(name) && !is_payload_hash) ||
+                         cancels_signed(names, count, name);
+        if (is_needed && !is_listed(names, count, name))
             return s3_fail_with(request, S3_ACCESS_DENIED, "The header %s must be signed.", name);
     }
     return true;

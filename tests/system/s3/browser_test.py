@@ -69,6 +69,19 @@ def test_url_of_version_2_cannot_list(gateway):
             assert fetch("GET", url.replace("prefix=42", "").replace("encoding-type=url", "")).status == 403
 
 
+@pytest.mark.parametrize("name, value, status, canceller", [
+    ("Range", "bytes=0-1", 206, {"If-Range": '"other"'}),
+    ("If-Unmodified-Since", "Sat, 01 Jan 2000 00:00:00 GMT", 412, {"If-Match": "*"}),
+    ("If-Modified-Since", "Fri, 01 Jan 2100 00:00:00 GMT", 304, {"If-None-Match": '"other"'})])
+def test_holder_of_a_url_cannot_cancel_a_signed_header(gateway, name, value, status, canceller):
+    s3, key = gateway.client(signature_version="s3v4"), {"Bucket": "scans", "Key": "bounded"}
+    s3.put_object(**key, Body=b"secret")
+    assert fetch("GET", s3.generate_presigned_url("get_object", key), {name: value, **canceller}).status == 200
+    url = s3.generate_presigned_url("get_object", {**key, name.replace("-", ""): value})
+    assert fetch("GET", url, {name: value}).status == status
+    assert fetch("GET", url, {name: value, **canceller}).status == 403
+
+
 def test_checksum_in_a_url_binds_unless_an_sdk_has_added_it_for_no_body(gateway):
     target = "/scans/summed?x-amz-checksum-crc32=AAAAAA%3D%3D"
     for more, status in ("", 400), ("&x-amz-sdk-checksum-algorithm=CRC32", 200):
