@@ -189,3 +189,5 @@ def test_recipe_for_uploads_through_nginx(nginx, monkeypatch):
     response = fetch("GET", url, context=context)
     assert response.data == scan and "script-src 'none'" in response.headers["Content-Security-Policy"]
     assert fetch("GET", endpoint + "/-/metrics", context=context).status == 404
+    url = guide["s3"].generate_presigned_url("put_object", {"Bucket": "scans", "Key": "k", "Metadata": {"a_b": "7"}})
+    assert fetch("PUT", url, {"x-amz-meta-a_b": "7"}, b"scan", context).status == 200
