@@ -82,7 +82,7 @@ def test_from_registration_to_erasure(python, settings):
     scan_url = browser.evaluate("document.images[0].src")
     assert fetch("POST", address[0] + "erase?citizen=001099012345") == 403, "another origin cannot erase"
     assert fetch("GET", scan_url) == image
-    signed = browser.evaluate("send('POST', url('/upload', {actor: 'Lan', type: 'image/png', size: 2}))")
+    signed = browser.evaluate("send('POST', url('/upload', {actor: 'Lan %41', type: 'image/png', size: 2}))")
     assert [fetch("PUT", signed, b"long"), fetch("PUT", signed, b"ok", "text/html"),
             fetch("PUT", signed.replace("=Lan", "=Hoa"), b"ok"), fetch("PUT", signed, b"ok"),
             fetch("PUT", signed, b"no")] == [403, 403, 403, b"", 412]
@@ -90,6 +90,7 @@ def test_from_registration_to_erasure(python, settings):
     assert submit("erase").endswith("citizens.receipt scans.receipt")
     submit("accesses")
     assert browser.evaluate("document.querySelector('iframe').srcdoc").count(f"{HOA}<td>erased") == 2
+    assert "upload: Lan %41<td>" in browser.evaluate("document.querySelector('iframe').srcdoc")
     if screenshots := settings(screenshots="").screenshots:
         browser.screenshots(screenshots, "portal")
     assert browser.errors == []

@@ -18,7 +18,7 @@ import uuid
 from collections.abc import Iterator
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 from pathlib import Path
-from urllib.parse import parse_qsl, urlsplit
+from urllib.parse import parse_qsl, quote, urlsplit
 
 import kho
 from botocore.auth import S3SigV4QueryAuth
@@ -54,7 +54,8 @@ class Portal:
             raise ValueError("A scan must be a JPEG or PNG image of at most 50 MiB.")
         if not self.registry.stat("citizens", f"{citizen}/identity"):
             raise ValueError("This number is not registered.")
-        request = AWSRequest("PUT", f"{self.s3_url}/scans/{citizen}/{uuid.uuid4()}", params={"x-amz-kho-actor": actor},
+        request = AWSRequest("PUT", f"{self.s3_url}/scans/{citizen}/{uuid.uuid4()}",
+                             params={"x-amz-kho-actor": quote(actor)},  # The gateway decodes the value itself too.
                              headers={"Content-Type": kind, "Content-Length": str(size)})
         self.signer.add_auth(request)
         return request.url
