@@ -58,3 +58,12 @@ def test_copy_ends_if_its_client_has_left(gateway):
     wait_for("the end of the copy", lambda: gateway.metrics()["kho_s3_active_requests"] == 0)
     assert gateway.metrics()["kho_s3_buffer_bytes"] == 0
     assert error_of(gateway.s3.get_object, Bucket="files", Key="abandoned") == (404, "NoSuchKey")
+
+
+def test_copy_onto_itself_does_not_undo_a_write(cluster, gateway):
+    cluster.kho("put", "files", "edited", "-", stdin=DATA)
+    connection = begin_copy(gateway, "edited",
+                            {"x-amz-copy-source": "files/edited", "x-amz-metadata-directive": "REPLACE"})
+    cluster.kho("put", "files", "edited", "newer")
+    assert response_on(connection) == (200, "PreconditionFailed")
+    assert cluster.kho("get", "files", "edited", "-").out == b"newer"
