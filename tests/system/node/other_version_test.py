@@ -40,9 +40,9 @@ def test_data_directory_is_refused_and_left_unchanged(version):
         assert change_times(identity.parent) == before
 
 
-@pytest.mark.parametrize("version", [1, 6, 8])
+@pytest.mark.parametrize("version", [1, 7, 9])
 def test_client_is_refused(version):
     with connect(Node("one").start().port) as client:
         client.sendall(hello(protocol=version))
-        assert struct.unpack_from("<4xH2xi", receive(client, 128)) == (7, EVERSION)
+        assert struct.unpack_from("<4xH2xi", receive(client, 128)) == (8, EVERSION)
         assert receive(client, 1) == b""
