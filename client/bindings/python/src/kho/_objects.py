@@ -266,6 +266,15 @@ class AsyncObject:
     async def write(self, data: bytes | bytearray | memoryview) -> int:
         return await self._run(self._file.write, data)
 
+    async def seek(self, offset: int, whence: int = io.SEEK_SET) -> int:
+        return await self._run(self._file.seek, offset, whence)
+
+    async def commit(self) -> ObjectInfo:
+        return await self._run(self._file.commit)
+
+    async def abort(self) -> None:
+        await self._run(self._file.abort)
+
     async def __aenter__(self) -> Self:
         return self
 
