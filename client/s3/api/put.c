@@ -146,7 +146,8 @@ static bool copy_prepare(struct call *call, bool onto_itself, enum s3_algorithm 
     if (!call->bucket.info.objects && source->info.size > KHO_VALUE_MAX)
         return call_check(call, KHO_EVALUESIZE);
     /* A copy onto itself must not undo a write or a deletion that happens meanwhile. */
-    if (onto_itself && !condition_is_set(&call->condition))
+    bool matches_any = call->condition.match != NULL && strcmp(call->condition.match, "*") == 0;
+    if (onto_itself && (matches_any || !condition_is_set(&call->condition)))
         call->condition.match =
             object_etag(&source->info, s3_allocate(call->request, OBJECT_ETAG_SIZE));
     return writer_create(call, replace ? NULL : &source->metadata, false);
