@@ -81,18 +81,21 @@ void account_charge_limited(const struct accounts *accounts, struct account *acc
     bucket_take(&account->bytes, bytes * accounts->shard_count, now_ns);
 }
 
-uint32_t account_page_tokens(const struct accounts *accounts, const struct token_bucket *bucket, uint32_t most)
+uint32_t account_page_tokens(const struct accounts *accounts, const struct token_bucket *bucket,
+                             uint32_t most)
 {
     if (bucket->rate == 0)
         return most;
     return (uint32_t)kho_min(1 + bucket->rate / accounts->shard_count / PAGES_PER_SECOND, most);
 }
 
-uint32_t account_page_entries(const struct accounts *accounts, const struct account *account, uint32_t wanted)
+uint32_t account_page_entries(const struct accounts *accounts, const struct account *account,
+                              uint32_t wanted)
 {
     uint32_t bytes = account_page_tokens(accounts, &account->bytes, UINT32_MAX);
     uint32_t most = (uint32_t)kho_min(1 + bytes / WIRE_LIST_ENTRY, KHO_FRAME_ENTRIES_MAX);
-    return account_page_tokens(accounts, &account->operations, wanted != 0 && wanted < most ? wanted : most);
+    return account_page_tokens(accounts, &account->operations,
+                               wanted != 0 && wanted < most ? wanted : most);
 }
 
 bool account_throttled(struct accounts *accounts, struct account *account, uint64_t now_ns)

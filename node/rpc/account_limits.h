@@ -69,9 +69,11 @@ static inline void account_charge(const struct accounts *accounts, struct accoun
 }
 /* Returns how many tokens a page of a listing may take from a bucket: 1 to `most`. A larger page
  * would pause the service for so long that its next request would time out. */
-uint32_t account_page_tokens(const struct accounts *accounts, const struct token_bucket *bucket, uint32_t most);
+uint32_t account_page_tokens(const struct accounts *accounts, const struct token_bucket *bucket,
+                             uint32_t most);
 /* Returns the limit on the entries of a page, if the client has asked for `wanted` (0 for any). */
-uint32_t account_page_entries(const struct accounts *accounts, const struct account *account, uint32_t wanted);
+uint32_t account_page_entries(const struct accounts *accounts, const struct account *account,
+                              uint32_t wanted);
 /* Returns true if the account is in debt, so that its work must pause. It then adds the pause to
  * the statistics, and lowers accounts->resume_ns to the end of the pause if that is earlier. */
 bool account_throttled(struct accounts *accounts, struct account *account, uint64_t now_ns);

@@ -6,7 +6,9 @@
 #include "client/ops/audit/archive/search.h"
 
 /* Prints an HTML page that needs no other file and runs no script. `key` is the key or the `group`
- * that was searched for. The page names the collections as they were given. It names no node, and shows neither a hold's accesses nor its case id. */
-void citizen_page_print(const struct search *search, const char *key, bool group, enum language language);
+ * that was searched for. The page names the collections as they were given. It names no node, and
+ * shows neither a hold's accesses nor its case id. */
+void citizen_page_print(const struct search *search, const char *key, bool group,
+                        enum language language);
 
 #endif

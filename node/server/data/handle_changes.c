@@ -57,7 +57,8 @@ enum frame_result handle_changes(struct conn *conn, const struct wire_header *he
     if (request == NULL)
         return backpressure_wait(conn, CONN_WAIT_POOL);
     request->query = query.range;
-    request->query.limit = account_page_entries(&conn->shared->accounts, conn->account, query.range.limit);
+    request->query.limit =
+        account_page_entries(&conn->shared->accounts, conn->account, query.range.limit);
     request->replicas = policy.replicas;
     request->after = query.after;
     request->mark = fence + 1;
