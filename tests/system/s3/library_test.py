@@ -323,6 +323,11 @@ def test_asyncio_has_the_same_calls(site):
             assert [info async for info in await client.list_objects("scans", group="10")] == [file.info]
             async with await client.open_object("scans", "10/a", offset=3) as file:
                 assert await file.read() == DATA[3:]
+                await file.seek(5)
+                assert await file.read(2) == DATA[5:7]
+            for ending, size in (("abort", len(DATA)), ("commit", 0)):
+                await getattr(await client.create_object("scans", "10/a"), ending)()
+                assert (await client.stat_object("scans", "10/a")).size == size
             await client.delete_object("scans", "10/a")
             assert await client.stat_object("scans", "10/a") is None
 
