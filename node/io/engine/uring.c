@@ -36,15 +36,15 @@ struct uring {
     uint64_t busy_poll_ns; /* how long uring_wait() polls before it sleeps; 0 disables polling */
     /* Predicts whether polling is worthwhile. It rises by one after a wait shorter than
      * busy_poll_ns and falls by one after a longer wait, within 0 to POLL_SCORE_MAX. uring_wait()
-     * polls only if it is at least POLL_SCORE_MIN. A sleep of POLL_IDLE_NS resets it, because the
-     * sends of a lightly loaded shard complete at once, and would keep it high. */
+     * polls only if it is at least POLL_SCORE_MIN. A sleep of POLL_IDLE_NS lowers it more, because
+     * the sends of a lightly loaded shard complete at once, and would keep it high. */
     uint32_t poll_score;
     uint64_t poll_overran_ns; /* when a poll last ended more than POLL_OVERRUN_NS late */
     uint64_t poll_resume_ns;  /* polling pauses until this monotonic time */
 };
 
 enum { SUBMISSIONS = 1024, COMPLETIONS_MAX = 65536, POLL_SCORE_MAX = 8, POLL_SCORE_MIN = 4 };
-enum { POLL_IDLE_NS = 5000000 };
+enum { POLL_IDLE_NS = 5000000, POLL_IDLE_PENALTY = 2 };
 enum { POLL_OVERRUN_NS = 1000000, POLL_OVERRUNS_APART_NS = 25000000, POLL_PAUSE_NS = 2000000000 };
 
 /* --- Creating --------------------------------------------------------------------------------- */
@@ -337,7 +337,7 @@ static int sleep_until_completion(struct uring *uring, uint64_t timeout_ns)
     int code = submit_and_sleep(uring, timeout_ns == UINT64_MAX ? NULL : &timeout);
     uint64_t slept_ns = clock_ns() - begun;
     if (slept_ns >= POLL_IDLE_NS)
-        uring->poll_score = 0;
+        uring->poll_score -= (uint32_t)kho_min(uring->poll_score, POLL_IDLE_PENALTY);
     else if (uring->poll_score < POLL_SCORE_MIN)
         busy_poll_record(uring, slept_ns < uring->busy_poll_ns);
     return code;
