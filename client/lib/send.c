@@ -35,9 +35,8 @@
  * one key whose replicas do not respond would block the other keys of the same call. */
 #define SEND_DEFERRED_MAX 128u
 #define SEND_DEFER_NS     (10 * CLIENT_MS_NS)
-#define SEND_PACED_FACTOR                                                                          \
-    8u /* a client with a backlog (write_window.h) multiplies both by this                         \
-        */
+/* A client with a backlog (write_window.h) multiplies both by this. */
+#define SEND_PACED_FACTOR 8u
 
 static uint32_t send_free_bytes(const struct send_buffer *block)
 {
