@@ -42,7 +42,7 @@
     /* clocks */                                                                                   \
     X(version_ahead, 400,                                                                          \
       "a version is far ahead, because all of a write's clocks were, or a buggy client used one")  \
-    X(two_clocks_ahead, 100,                                                                       \
+    X(two_clocks_ahead, 50,                                                                        \
       "a version is far ahead, because the clocks of both a client and a replica were")            \
     X(version_behind, 100,                                                                         \
       "a version is far behind, because two clocks were, or one of fewer than three replicas")     \

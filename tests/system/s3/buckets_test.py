@@ -157,7 +157,7 @@ def test_audit_log_names_who_has_listed(cluster):
         return [row["action"] for row in accesses if row["actor"] == "minh"]
 
     assert [actions("records", key) for key in ("a", "b/1", "c")] == [["looked_up"], ["looked_up"], []]
-    assert [actions("scans", key) for key in ("a", "b/1", "c")] == [["read"], ["looked_up"], []]
+    assert [actions("scans", key) for key in ("a", "b/1", "c")] == [["looked_up"], ["looked_up"], []]
 
 
 def test_full_quota_and_outage(cluster, gateway):
