@@ -15,6 +15,7 @@ import zipfile
 import pytest
 
 from gateway import Gateway
+from harness import wait_for
 from raw_objects import CHUNK, connect
 
 import kho  # raw_objects has added it to the path.
@@ -241,7 +242,13 @@ def test_names_cost_no_chunks(site):
         return sum(int(line.split()[1]) for node in site.names for line in open(f"/proc/{site.pid(node)}/io")
                    if line.startswith("read_bytes"))
 
+    def disks_are_idle():
+        earlier = bytes_read()
+        time.sleep(1.5)  # A shard looks for background work once per second.
+        return bytes_read() == earlier
+
     store(site, "8/a", os.urandom(24 * CHUNK))
+    wait_for("the end of the nodes' background reads", disks_are_idle, 60)
     before = bytes_read()
     assert len(list(site.client.list_objects("scans", group="8"))) == 1
     assert site.kho("ls", "scans", "--group", "8", "--keys").text == "8/a\n"
