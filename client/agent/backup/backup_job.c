@@ -55,10 +55,10 @@ static uint64_t monotonic_ms(void)
 json_t *backup_point_json(const struct point *point)
 {
     return abort_if_null(
-        json_pack("{s:s, s:b, s:I, s:I, s:I, s:I, s:o}", "collection", point->collection, "full",
-                  point->parent == 0, "point", (json_int_t)point->number, "started_at_ms",
-                  (json_int_t)point->started_ms, "records", (json_int_t)point->records, "bytes",
-                  (json_int_t)point->size, "key",
+        json_pack("{s:s, s:b, s:I, s:I, s:I, s:I, s:I, s:o}", "collection", point->collection,
+                  "full", point->parent == 0, "point", (json_int_t)point->number, "started_at_ms",
+                  (json_int_t)point->started_ms, "ended_at_ms", (json_int_t)point->ended_ms,
+                  "records", (json_int_t)point->records, "bytes", (json_int_t)point->size, "key",
                   point->encrypted ? json_sprintf("%08x", point->key_id) : json_null()));
 }
 
@@ -158,7 +158,7 @@ static void broken_cb(void *job, const char *collection)
 static int mark_checked(const char *path)
 {
     const struct timespec now = {.tv_sec = (time_t)(wall_clock_ms() / 1000)};
-    int rc = atomic_file_write(path, "", 0);
+    int rc = atomic_file_write_for_job(path, "", 0);
     if (rc == 0)
         (void)utimensat(AT_FDCWD, path, (const struct timespec[]){now, now}, 0);
     return rc;

@@ -5,9 +5,6 @@
 #include <errno.h>
 #include <inttypes.h>
 #include <string.h>
-#include <time.h>
-
-#include <internal/base/units.h>
 
 #include "client/cli/audit/citizen_page.h"
 #include "client/cli/audit/report.h"
@@ -212,40 +209,6 @@ static void result_print(const struct search *search)
 
 /* --- The commands ----------------------------------------------------------------------------- */
 
-/* Parses option `name` as a UTC time, or as an age such as "7d". With `last`, a UTC time means the
- * last millisecond of that day, minute or second. Returns false after printing an error. */
-static bool time_option(const struct args *args, const char *name, bool last, uint64_t *ret_ms)
-{
-    static const struct {
-        const char *format;
-        uint32_t length_ms;
-    } forms[] = {{"%Y-%m-%d", 86400000}, {"%Y-%m-%d %H:%M", 60000}, {"%Y-%m-%d %H:%M:%S", 1000}};
-    const char *text = args_text(args, name);
-    uint64_t ago_ms, now_ms = (uint64_t)time(NULL) * 1000;
-    if (text == NULL)
-        return true;
-    if (units_is_ambiguous_period(text))
-        return args_fail(args, "--%s: '%.20s' " UNITS_AMBIGUOUS_PERIOD, name, text);
-    if (units_parse_duration(text, &ago_ms)) {
-        *ret_ms = now_ms - kho_min(ago_ms, now_ms);
-        return true;
-    }
-    for (size_t i = 0; i < KHO_COUNT_OF(forms); i++) {
-        struct tm fields = {0};
-        const char *end = strptime(text, forms[i].format, &fields);
-        int day = fields.tm_mday; /* kept to detect February 30, which timegm() turns into March */
-        time_t seconds = end != NULL && *end == '\0' ? timegm(&fields) : -1;
-        if (seconds >= 0 && fields.tm_mday == day) {
-            *ret_ms = (uint64_t)seconds * 1000 + (last ? forms[i].length_ms - 1 : 0);
-            return true;
-        }
-    }
-    return args_fail(args,
-                     "--%s takes a time in UTC such as 2026-01-31 or '2026-01-31 12:00', or an age "
-                     "such as 7d, not '%s'",
-                     name, text);
-}
-
 /* Adds the key or the group of the command line to the search, in one collection. Returns an exit
  * code. */
 static int target_add(struct search *search, const struct args *args, const char *collection)
@@ -306,6 +269,8 @@ static enum language language_of(const struct args *args)
 static int search_report(struct search *search, const struct args *args)
 {
     search_run(search);
+    if (!args_flag(args, "json"))
+        search->access_count = accesses_summarise(search->accesses, search->access_count);
     if (args_flag(args, "json"))
         result_print_json(search);
     else if (!search->events && args_flag(args, "html"))
@@ -329,8 +294,8 @@ static int search_command(const struct args *args, bool events)
 {
     struct period period = {0, UINT64_MAX};
     struct search search;
-    if (!time_option(args, "since", false, &period.from_ms) ||
-        !time_option(args, "until", true, &period.until_ms))
+    if (!input_time(args, "since", INPUT_TIME_UTC, &period.from_ms) ||
+        !input_time(args, "until", INPUT_TIME_UTC | INPUT_TIME_LAST, &period.until_ms))
         return EXIT_USAGE;
     if (period.from_ms > period.until_ms)
         return report_error(OPS_EUSAGE, "--since is later than --until");

@@ -1,4 +1,5 @@
 /* restore.c: `kho restore` brings back a whole cluster, one collection or single records. */
+#include <internal/base/clock.h>
 #include <internal/program/signals.h>
 
 #include "client/agent/common/key_options.h"
@@ -28,12 +29,14 @@ static bool confirm_take_over(const struct args *args, const struct restore_plan
 {
     const struct restore_item *item = &plan->items[0];
     uint64_t records = collection_measure(plan->remote.connection, item->name).records;
+    uint64_t at_ms =
+        plan->options->at_ms != 0 ? plan->options->at_ms : item->chain.point.started_ms;
     struct small_text count, date;
     return confirm(args,
                    "%s would go back to %s and lose all later writes; its %s record%s (including "
                    "tombstones) would be moved to the trash and deleted in 7 days",
-                   item->name, clock_time(item->chain.point.started_ms, true, &date),
-                   human_count(records, &count), plural(records));
+                   item->name, zoned_time(at_ms, &date), human_count(records, &count),
+                   plural(records));
 }
 
 /* Asks for confirmation, unless the restore only adds a collection. A script gives --yes as a
@@ -128,6 +131,22 @@ static bool options_suit(const struct args *args)
     return true;
 }
 
+/* Parses --at. A time in the future is probably meant in another zone, or on another day. */
+static bool at_option(const struct args *args, uint64_t *ret_ms)
+{
+    struct small_text time;
+    if (!args_flag(args, "at"))
+        return true;
+    if (args_flag(args, "point"))
+        return args_fail(args, "give either --at or --point");
+    if (!input_time(args, "at", 0, ret_ms))
+        return false;
+    *ret_ms = kho_max(*ret_ms, 1); /* 0 would select the latest point */
+    return *ret_ms <= wall_clock_ms() ||
+           args_fail(args, "--at: %s is in the future; check the date and the zone",
+                     zoned_time(*ret_ms, &time));
+}
+
 static int restore_command(const struct args *args)
 {
     const char *collection = args->words[1];
@@ -143,7 +162,8 @@ static int restore_command(const struct args *args)
                                       .observer = &terminal_observer};
     struct ops_error error;
     uint64_t number = 0;
-    if (!options_suit(args) || !args_number(args, "point", 1, UINT32_MAX, &number))
+    if (!options_suit(args) || !at_option(args, &options.at_ms) ||
+        !args_number(args, "point", 1, UINT32_MAX, &number))
         return EXIT_USAGE;
     options.point = (uint32_t)number;
     if ((collection != NULL && remote_check_name(options.name, &error) != 0) ||
@@ -170,6 +190,9 @@ static int restore_command(const struct args *args)
 }
 
 static const struct option_spec restore_options[] = {
+    {"at", "WHEN",
+     "Give each key its last saved state before this time, such as '2026-01-31 14:05' (local), "
+     "'14:05 +07:00' or 2h (ago). This is not a snapshot across keys."},
     {"point", "N", "The backup point to restore (default: the latest)."},
     {"as", "NEW", "Restore to the collection NEW instead of NAME."},
     {"take-over", NULL,
@@ -209,7 +232,7 @@ const struct command command_restore = {
         "The command shows its plan, and asks before it adopts a policy, overwrites a record, or "
         "replaces a collection. If it is interrupted, run it again; it continues where it stopped.",
     .examples = "kho restore /srv/backup --key-file backup.keys\n"
-                "kho restore /srv/backup people --point 12 --take-over\n"
+                "kho restore /srv/backup people --at '2026-01-31 14:05' --take-over\n"
                 "kho restore /srv/backup people --point 12 --as people-monday\n"
                 "kho restore /srv/backup people --group 001099012345",
     .options = restore_options,

@@ -15,12 +15,12 @@ struct wording {
 static const struct wording item_wordings[] = {
     [RESTORE_COPY] = {"copy", "", 0},
     [RESTORE_FINISHED] = {"finished", "an earlier run has copied it", 0},
-    [RESTORE_EMPTY] = {"empty", "it was never backed up, and is created without records", 0},
+    [RESTORE_EMPTY] = {"empty", "it had not been backed up, and is created without records", 0},
     [RESTORE_EXISTS] = {"exists", "the cluster has it, and keeps it as it is", 0},
     [RESTORE_DROPPED] = {"dropped", "the newest policy no longer has it; name it to restore it", 0},
     [RESTORE_LEDGER] = {"ledger", "the erasures of a collection that has no backup are kept", 0},
     [RESTORE_MISSING] =
-        {"missing", "it was never backed up; --allow-empty creates a collection without records",
+        {"missing", "it had not been backed up; --allow-empty creates a collection without records",
          OPS_EUNHEALTHY},
     [RESTORE_TAKEN] = {"taken",
                        "another collection has its name; drop that, or name it and add --take-over",
@@ -43,8 +43,8 @@ static void print_item(FILE *out, const struct restore_plan *plan, const struct 
     fprintf(out, "%-8s %s: %s", item_wordings[item->action].name, item->name,
             item_wordings[item->action].text);
     if (item->action == RESTORE_COPY)
-        fprintf(out, "point %u of %s, from %s", point->number, point->collection,
-                clock_time(point->started_ms, true, &text));
+        fprintf(out, "%spoint %u of %s, from %s", item->chain.before_ms != 0 ? "up to " : "",
+                point->number, point->collection, clock_time(point->started_ms, true, &text));
     fputc('\n', out);
     if (item->replaced[0] != '\0')
         fprintf(out,
@@ -82,6 +82,12 @@ void restore_print_plan(FILE *out, const struct restore_plan *plan, const struct
     const struct policy_source *source = plan->inventory.signed_by;
     struct small_text date, count;
     bool shows_policy = plan->adopts_rules || plan->options->collection == NULL;
+    if (plan->options->at_ms != 0)
+        fprintf(out,
+                "Each key gets its last saved state before %s.\n"
+                "This is not a snapshot across keys: a state that was replaced between two points "
+                "is not saved.\n",
+                zoned_time(plan->options->at_ms, &date));
     if (shows_policy && source != NULL)
         fprintf(out, "The admin %s signed the backup's newest policy on %s.\n", source->signer.name,
                 clock_time(source->signed_ms, true, &date));
@@ -154,10 +160,14 @@ json_t *restore_json(const struct restore_plan *plan, const struct restore_keys 
                                                  text_json(key->saved.key, key->saved.key_len),
                                                  "action", key_wordings[key->action].name));
     }
-    return json_pack("{s:s?, s:o, s:o, s:o, s:o}", "signer",
-                     source != NULL ? source->signer.name : NULL, "signed_at_ms",
-                     source != NULL ? json_integer((json_int_t)source->signed_ms) : json_null(),
-                     "policy", plan_json(&plan->policy), "collections", items, "keys", records);
+    json_t *json = json_pack(
+        "{s:s?, s:o, s:o, s:o, s:o}", "signer", source != NULL ? source->signer.name : NULL,
+        "signed_at_ms", source != NULL ? json_integer((json_int_t)source->signed_ms) : json_null(),
+        "policy", plan_json(&plan->policy), "collections", items, "keys", records);
+    struct small_text time;
+    if (plan->options->at_ms != 0)
+        json_object_set_new(json, "at", json_string(zoned_time(plan->options->at_ms, &time)));
+    return json;
 }
 
 static int report_gap(const struct wording *wording, const char *name, int code)

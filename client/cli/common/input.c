@@ -8,7 +8,12 @@
 #include <stdlib.h>
 #include <string.h>
 #include <sys/stat.h>
+#include <time.h>
 #include <unistd.h>
+
+#include <internal/base/base.h>
+#include <internal/base/clock.h>
+#include <internal/base/units.h>
 
 #include "client/cli/output/print.h"
 #include "client/ops/cluster/reserved.h"
@@ -109,6 +114,67 @@ void input_fini(struct input *input)
     if (input->unfinished && input->fd != STDIN_FILENO)
         close(input->fd);
     input->unfinished = false;
+}
+
+/* Parses a time in the format of strptime(), and any fraction and zone after it. `unit_ms` is the
+ * length of the format's last field. */
+static bool time_parse(const char *text, const char *format, uint64_t unit_ms, unsigned flags,
+                       uint64_t *ret_ms)
+{
+    const time_t now = (time_t)(wall_clock_ms() / 1000);
+    bool local = (flags & INPUT_TIME_UTC) == 0;
+    struct tm fields, zone = {0};
+    uint64_t fraction_ms = 0;
+    (local ? localtime_r : gmtime_r)(&now, &fields);
+    fields = (struct tm){.tm_year = fields.tm_year,
+                         .tm_mon = fields.tm_mon,
+                         .tm_mday = fields.tm_mday,
+                         .tm_isdst = -1};
+    const char *end = strptime(text, format, &fields);
+    if (end != NULL && *end == '.' && unit_ms == 1000)
+        for (end++; *end >= '0' && *end <= '9'; end++) {
+            unit_ms /= 10;
+            fraction_ms += unit_ms * (uint64_t)(*end - '0');
+        }
+    if (end != NULL && *end != '\0') {
+        local = false;
+        end = strptime(end, " %z", &zone);
+    }
+    /* The conversion would turn February 30 into March, and move an hour that summer time skips. */
+    const struct tm given = fields;
+    time_t seconds = local ? mktime(&fields) : timegm(&fields) - zone.tm_gmtoff;
+    if (end == NULL || *end != '\0' || seconds < 0 || fields.tm_mday != given.tm_mday ||
+        fields.tm_hour != given.tm_hour)
+        return false;
+    bool last = (flags & INPUT_TIME_LAST) != 0 && unit_ms > 0;
+    *ret_ms = (uint64_t)seconds * 1000 + fraction_ms + (last ? unit_ms - 1 : 0);
+    return true;
+}
+
+bool input_time(const struct args *args, const char *name, unsigned flags, uint64_t *ret_ms)
+{
+    static const struct {
+        const char *format;
+        uint32_t unit_ms;
+    } forms[] = {{"%F", 86400000}, {"%F %R", 60000}, {"%FT%R", 60000}, {"%R", 60000},
+                 {"%F %T", 1000},  {"%FT%T", 1000},  {"%T", 1000}};
+    const char *text = args_text(args, name);
+    uint64_t ago_ms, now_ms = wall_clock_ms();
+    if (text == NULL)
+        return true;
+    if (units_is_ambiguous_period(text))
+        return args_fail(args, "--%s: '%.20s' " UNITS_AMBIGUOUS_PERIOD, name, text);
+    if (units_parse_duration(text, &ago_ms)) {
+        *ret_ms = now_ms - kho_min(ago_ms, now_ms);
+        return true;
+    }
+    for (size_t i = 0; i < KHO_COUNT_OF(forms); i++)
+        if (time_parse(text, forms[i].format, forms[i].unit_ms, flags, ret_ms))
+            return true;
+    return args_fail(args,
+                     "--%s takes a time in %s such as 2026-01-31 or '2026-01-31 12:00', one with "
+                     "a zone such as +07:00, or an age such as 7d, not '%s'",
+                     name, (flags & INPUT_TIME_UTC) != 0 ? "UTC" : "the local zone", text);
 }
 
 bool refuse_reserved_collection(const char *name)

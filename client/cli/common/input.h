@@ -5,6 +5,7 @@
 
 #include <stdbool.h>
 #include <stddef.h>
+#include <stdint.h>
 
 struct args;
 
@@ -29,6 +30,15 @@ int input_check_size(const struct input *value);
  * record has that text as its key, the command uses the text instead of the 16 bytes. */
 int input_key(const struct args *args, const char *argument, struct input *ret_input);
 void input_fini(struct input *input);
+
+enum {
+    INPUT_TIME_UTC = 1, /* a time without a zone is in UTC, and not in the local zone */
+    INPUT_TIME_LAST = 2 /* a day, a minute or a second means its last millisecond */
+};
+/* Parses option `name`, if it is given, into milliseconds since 1970. It is an age such as "2h", a
+ * date, a time of today, or both, as in "2026-01-31 14:05:00.250 +07:00" or in RFC 3339. Returns
+ * false after printing an error. */
+bool input_time(const struct args *args, const char *name, unsigned flags, uint64_t *ret_ms);
 
 /* Prints an error and returns true if the collection is reserved. A command that would change the
  * collection then exits with EXIT_USAGE. */

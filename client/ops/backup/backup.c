@@ -187,8 +187,8 @@ static int write_records(struct backup *backup, struct attempt *attempt,
         attempt->complete = page.completion.done != 0;
         kho_completions_release(&page.completion, 1);
         point->to = attempt->pages.cursor;
-        may_end =
-            attempt->in_pieces && memcmp(&point->to, &attempt->point->to, sizeof point->to) != 0;
+        may_end = attempt->in_pieces && point->pieces < UINT16_MAX &&
+                  memcmp(&point->to, &attempt->point->to, sizeof point->to) != 0;
         const struct ops_progress progress = {
             .what = point->collection, .records = point->records, .bytes = point->size};
         ops_progress(options->observer, &progress);
@@ -209,6 +209,16 @@ static int check_same_collection(struct backup *backup, const struct point *poin
     return rc == 0 && now.id != point->collection_id ? KHO_ECOLLECTIONGONE : rc;
 }
 
+/* Returns the present time. If this machine's clock is slow, a restore must not take a point for
+ * older than its records. */
+static uint64_t end_time_ms(const struct backup *backup, const struct point *point)
+{
+    uint64_t nodes_ms;
+    if (kho_cluster_date(backup->remote.connection->client, &nodes_ms) != 0)
+        nodes_ms = kho_feed_cursor_time_ms(&point->to);
+    return kho_max(wall_clock_ms(), nodes_ms);
+}
+
 /* Writes the contents of one file to `out`, and adds them to the attempt's point. */
 static int write_contents(struct backup *backup, struct attempt *attempt, FILE *out)
 {
@@ -223,6 +233,7 @@ static int write_contents(struct backup *backup, struct attempt *attempt, FILE *
     }
     if (rc == 0) {
         attempt->unwritable = true;
+        point->ended_ms = writer.point.ended_ms = end_time_ms(backup, &writer.point);
         rc = point_writer_end(&writer);
     }
     point->records += writer.point.records;
@@ -237,7 +248,7 @@ static int write_file(struct backup *backup, struct attempt *attempt, const char
 {
     struct encrypted_writer *encrypter = NULL;
     struct atomic_file file;
-    int rc = atomic_file_open(&file, path);
+    int rc = atomic_file_open_for_job(&file, path);
     if (rc != 0)
         return rc;
     if (attempt->point->encrypted)
@@ -464,19 +475,6 @@ static int back_up_kind(struct backup *backup, enum kho_collection_kind kind,
 
 /* --- Backing up the cluster ------------------------------------------------------------------- */
 
-/* Returns true if an encoded map has this policy, and the same collections behind it. */
-static bool has_policy(const struct point_buffer *map, const struct kho_policy *policy)
-{
-    struct kho_policy own = {0};
-    bool same = policy_from_map(map->bytes, map->len, &own) == 0 && policy_equal(&own, policy) &&
-                own.collection_count == policy->collection_count;
-    for (size_t i = 0; same && i < own.collection_count; i++)
-        same = own.collections[i].id == policy->collections[i].id &&
-               own.collections[i].dataset == policy->collections[i].dataset;
-    policy_fini(&own);
-    return same;
-}
-
 /* Writes a point of the policy, unless the latest one has the same policy and master key. */
 static int back_up_policy(struct backup *backup, struct ops_error *error)
 {
@@ -487,7 +485,7 @@ static int back_up_policy(struct backup *backup, struct ops_error *error)
     bool unchanged = last != NULL && catalog_file_open(&file, last, error) == 0 &&
                      point_same_collection(previous, &point) &&
                      previous->encrypted == point.encrypted && previous->key_id == point.key_id &&
-                     has_policy(&file.reader.map, &backup->policy);
+                     policy_is_of_map(file.reader.map.bytes, file.reader.map.len, &backup->policy);
     catalog_file_close(&file);
     int rc = unchanged ? 0 : write_point(backup, &point, error);
     if (rc == 0 && !unchanged)

@@ -19,6 +19,7 @@
 
 #include "client/ops/base/directory.h"
 #include "client/ops/base/memory.h"
+#include "client/ops/base/text.h"
 #include "client/ops/cluster/reserved.h"
 #include "client/ops/erasure/ledger.h"
 
@@ -105,7 +106,7 @@ static int lock_directory(struct catalog *catalog, enum catalog_lock lock, struc
 {
     char *path = ops_format("%s/%s", catalog->dir, lock == CATALOG_RULES ? "lock-rules" : "lock");
     int rc = 0;
-    catalog->lock = open(path, O_WRONLY | O_CREAT | O_NOFOLLOW | O_CLOEXEC, 0600);
+    catalog->lock = directory_open_file(path, O_WRONLY | O_CREAT);
     if (catalog->lock < 0 || flock(catalog->lock, LOCK_EX | LOCK_NB) != 0)
         rc = errno == EWOULDBLOCK ? -EBUSY : fail_errno("lock", path, error);
     if (rc == -EBUSY)
@@ -178,12 +179,19 @@ void catalog_remove_abandoned(const struct catalog *catalog,
 const struct catalog_entry *catalog_find(const struct catalog *catalog, const char *collection,
                                          uint32_t number)
 {
-    for (size_t i = catalog->count; i-- > 0;) {
-        const struct catalog_entry *entry = &catalog->entries[i];
-        if (strcmp(entry->collection, collection) == 0 && (number == 0 || entry->number == number))
-            return entry;
+    size_t low = 0, high = catalog->count; /* the first later entry is between these */
+    while (low < high) {
+        size_t middle = low + (high - low) / 2;
+        int order = strcmp(catalog->entries[middle].collection, collection);
+        if (order > 0 || (order == 0 && number != 0 && catalog->entries[middle].number > number))
+            high = middle;
+        else
+            low = middle + 1;
     }
-    return NULL;
+    if (low == 0 || strcmp(catalog->entries[low - 1].collection, collection) != 0)
+        return NULL;
+    const struct catalog_entry *entry = &catalog->entries[low - 1];
+    return number == 0 || entry->number == number ? entry : NULL;
 }
 
 /* --- Files ------------------------------------------------------------------------------------ */
@@ -346,27 +354,39 @@ int catalog_check_encrypted(const struct catalog_entry *entry, bool encrypted,
                     entry->path);
 }
 
+/* Passes the remaining blocks of an open file to `visit`, with their states before `before_ms`. */
+static int visit_blocks(struct catalog_file *file, uint64_t before_ms, catalog_visit_fn visit,
+                        void *arg, const struct ops_observer *observer, struct ops_error *error)
+{
+    struct point_block *block = abort_if_null(calloc(1, sizeof *block));
+    int rc;
+    while ((rc = catalog_file_next(file, block, error)) > 0) {
+        const struct point_reader *reader =
+            file->piece != NULL ? &file->piece->reader : &file->reader;
+        point_block_keep_before(block, &file->reader.point, before_ms);
+        if (!visit(arg, block))
+            break;
+        struct ops_progress progress = {
+            .what = "verify", .records = reader->records, .total = reader->point.size};
+        progress.bytes = progress.done = reader->offset;
+        ops_progress(observer, &progress);
+    }
+    ops_progress(observer, NULL);
+    point_block_fini(block);
+    free(block);
+    return rc > 0 ? ops_fail(error, KHO_ECANCELED, "reading %s was cancelled", file->entry->path)
+                  : rc;
+}
+
 int catalog_read_piece(const struct catalog_entry *entry, const struct point *point, uint32_t index,
                        catalog_visit_fn visit, void *arg, const struct ops_observer *observer,
                        struct ops_error *error)
 {
-    struct point_block *block = abort_if_null(calloc(1, sizeof *block));
     struct catalog_file file;
     int rc = catalog_piece_open(&file, entry, point, index, error);
-    if (rc == 0) {
-        struct ops_progress progress = {.what = "verify", .total = file.reader.point.size};
-        while ((rc = catalog_file_next(&file, block, error)) > 0 && visit(arg, block)) {
-            progress.records = file.reader.records;
-            progress.bytes = progress.done = file.reader.offset;
-            ops_progress(observer, &progress);
-        }
-        ops_progress(observer, NULL);
-    }
-    if (rc > 0)
-        rc = ops_fail(error, KHO_ECANCELED, "reading %s was cancelled", entry->path);
+    if (rc == 0)
+        rc = visit_blocks(&file, 0, visit, arg, observer, error);
     catalog_file_close(&file);
-    point_block_fini(block);
-    free(block);
     return rc;
 }
 
@@ -496,13 +516,74 @@ int catalog_chain(const struct catalog *catalog, const struct catalog_entry *las
     return 0;
 }
 
+/* Adds the next point of the chain's name. Returns 1, or 0 if it is of another collection. */
+static int chain_extend(const struct catalog *catalog, struct point_chain *chain,
+                        struct ops_error *error)
+{
+    const struct catalog_entry *next = chain->last + 1;
+    struct point point, previous;
+    int rc = catalog_header(next, &point, error);
+    if (rc == 0 && (!next->full || next->number != chain->last->number + 1))
+        rc = catalog_previous(catalog, next, &point, &previous, error);
+    if (rc != 0)
+        ops_detail(error, "the points of %s up to %u do not need it", next->collection,
+                   chain->last->number);
+    if (rc != 0 || !point_same_collection(&point, &chain->point))
+        return rc;
+    chain->last = next;
+    chain->point = point;
+    chain->records += point.records;
+    chain->encrypted &= point.encrypted;
+    return 1;
+}
+
+int catalog_chain_at(const struct catalog *catalog, const char *collection, uint64_t before_ms,
+                     struct point_chain *ret_chain, struct ops_error *error)
+{
+    const struct catalog_entry *latest = catalog_find(catalog, collection, 0), *entry = latest;
+    struct point_chain chain;
+    struct point point;
+    struct small_text time;
+    int rc = 0;
+    /* A point that cannot be read matters only if the chain is extended to it. */
+    while (entry != NULL &&
+           ((rc = catalog_header(entry, &point, error)) != 0 || point.ended_ms >= before_ms))
+        entry = entry > catalog->entries && strcmp(entry[-1].collection, collection) == 0
+                    ? entry - 1
+                    : NULL;
+    if (entry == NULL && rc == 0) {
+        ops_fail(error, KHO_ENOCOLLECTION, "%s holds no backup of %s from before %s", catalog->dir,
+                 collection, zoned_time(before_ms, &time));
+        if (latest != NULL)
+            ops_detail(error, "give a time after %s, or the name that the collection had then",
+                       zoned_time(point.ended_ms, &time));
+        return KHO_ENOCOLLECTION;
+    }
+    if (rc != 0 || (rc = catalog_chain(catalog, entry, &chain, error)) != 0)
+        return rc;
+    chain.before_ms = before_ms;
+    while (chain.last < latest && (rc = chain_extend(catalog, &chain, error)) > 0)
+        if (kho_feed_cursor_time_ms(&chain.point.to) >= before_ms)
+            break;
+    if (rc < 0)
+        return rc;
+    *ret_chain = chain;
+    return 0;
+}
+
 int catalog_read_chain(const struct point_chain *chain, catalog_visit_fn visit, void *arg,
                        const struct ops_observer *observer, struct ops_error *error)
 {
-    struct point point;
     int rc = 0;
-    for (const struct catalog_entry *entry = chain->first; rc == 0 && entry <= chain->last; entry++)
-        if ((rc = catalog_read(entry, visit, arg, observer, &point, error)) == 0)
-            rc = catalog_check_encrypted(entry, point.encrypted, error);
+    for (const struct catalog_entry *entry = chain->first; rc == 0 && entry <= chain->last;
+         entry++) {
+        struct catalog_file file;
+        rc = catalog_file_open(&file, entry, error);
+        if (rc == 0)
+            rc = catalog_check_encrypted(entry, file.reader.point.encrypted, error);
+        if (rc == 0)
+            rc = visit_blocks(&file, chain->before_ms, visit, arg, observer, error);
+        catalog_file_close(&file);
+    }
     return rc;
 }

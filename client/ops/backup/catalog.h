@@ -120,12 +120,20 @@ struct point_chain {
     uint64_t full_started_ms;                 /* when `first` began */
     uint64_t records;                         /* the total of the records in all points */
     bool encrypted;                           /* all points are encrypted */
+    uint64_t before_ms;                       /* 0, or the time from which states are left out */
 };
 /* Finds the chain that ends with `last`. It checks the headers and the sizes of the files, but does
  * not read their blocks. */
 int catalog_chain(const struct catalog *catalog, const struct catalog_entry *last,
                   struct point_chain *ret_chain, struct ops_error *error);
-/* Works like catalog_read() and catalog_check_encrypted() for each point, the oldest first. */
+/* Finds the points that have each key's last saved state from before a time. They are the chain of
+ * the last point that ended before it, and the following points until one has all earlier writes.
+ * Those may include a full point, which cannot stand alone: it lacks the states that were replaced
+ * before it read them. Fails with KHO_ENOCOLLECTION if no point had ended by then. */
+int catalog_chain_at(const struct catalog *catalog, const char *collection, uint64_t before_ms,
+                     struct point_chain *ret_chain, struct ops_error *error);
+/* Works like catalog_read(), catalog_check_encrypted() and point_block_keep_before() for each
+ * point, the oldest first. */
 int catalog_read_chain(const struct point_chain *chain, catalog_visit_fn visit, void *arg,
                        const struct ops_observer *observer, struct ops_error *error);
 

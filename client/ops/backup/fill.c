@@ -144,6 +144,7 @@ static int copy_point(struct filling *filling, const struct catalog_entry *entry
             filling->progress.done += slot->block.count;
             continue;
         }
+        point_block_keep_before(&slot->block, &file.reader.point, filling->item->chain.before_ms);
         leave_out_suppressed(filling, &slot->block);
         slot->position = (struct restore_position){entry, blocks};
         slot_start(filling, slot);
@@ -174,10 +175,10 @@ int fill_run(struct restore_plan *plan, struct restore_item *item, struct ops_er
     /* The journal must name the end of this chain before the copy gets any of its records. */
     if (item->copied.point != NULL)
         rc = checkpoint(filling, item->copied);
-    struct point header;
-    for (const struct catalog_entry *entry = chain->first + 1;
-         rc == 0 && item->settings.objects && entry <= chain->last; entry++)
-        rc = catalog_read(entry, replaced_cb, filling, plan->options->observer, &header, error);
+    struct point_chain later = *chain;
+    later.first++;
+    if (rc == 0 && item->settings.objects)
+        rc = catalog_read_chain(&later, replaced_cb, filling, plan->options->observer, error);
     for (const struct catalog_entry *entry = chain->first; rc == 0 && entry <= chain->last; entry++)
         if (item->copied.point != NULL && entry < item->copied.point)
             filling->progress.done += inventory_point(&plan->inventory, entry)->header.records;

@@ -8,11 +8,13 @@
 #include "client/ops/backup/inventory.h"
 
 #include <internal/base/base.h>
+#include <internal/base/hash.h>
 #include <internal/base/lineage.h>
 
 #include "client/ops/base/memory.h"
 #include "client/ops/base/text.h"
 #include "client/ops/cluster/reserved.h"
+#include "client/ops/policy/entries.h"
 #include "client/ops/policy/policy.h"
 
 #define LEDGER_PREFIX "kho.erased."
@@ -38,6 +40,35 @@ static size_t source_of(struct inventory *inventory, const struct point_buffer *
     return inventory->source_count - 1;
 }
 
+/* Returns true if a point within a chain has the policy of the previous one. The map changes every
+ * hour (R16), so keeping and verifying all maps would cost memory and time for nothing. */
+static bool repeats_policy(const struct inventory *inventory, const struct catalog_file *file)
+{
+    const struct catalog_entry *entry = file->entry;
+    const struct inventory_point *point = inventory_point(inventory, entry);
+    const struct point_buffer *map = &file->reader.map;
+    if (entry->full || point == inventory->points || point[-1].header.id != point->header.parent ||
+        entry == catalog_find(&inventory->catalog, entry->collection, 0) || entry[1].full)
+        return false;
+    if (point[-1].map_hash == point->map_hash)
+        return true;
+    const struct policy_source *source = &inventory->sources[point[-1].source];
+    struct kho_policy policy = {0};
+    bool same = policy_from_map(source->bytes, source->len, &policy) == 0 &&
+                policy_is_of_map(map->bytes, map->len, &policy);
+    policy_fini(&policy);
+    return same;
+}
+
+static void add_point(struct inventory *inventory, size_t index, const struct catalog_file *file)
+{
+    struct inventory_point *point = &inventory->points[index];
+    const struct point_buffer *map = &file->reader.map;
+    point->header = file->reader.point;
+    point->map_hash = XXH3_64bits(map->bytes, map->len);
+    point->source = repeats_policy(inventory, file) ? point[-1].source : source_of(inventory, map);
+}
+
 int inventory_init(struct inventory *inventory, const char *dir, const struct keyring *keyring,
                    bool whole, const struct ops_observer *observer, struct ops_error *error)
 {
@@ -52,8 +83,7 @@ int inventory_init(struct inventory *inventory, const char *dir, const struct ke
         const struct catalog_entry *entry = &catalog->entries[i];
         struct catalog_file file;
         if (catalog_file_open(&file, entry, error) == 0)
-            inventory->points[i] = (struct inventory_point){
-                .header = file.reader.point, .source = source_of(inventory, &file.reader.map)};
+            add_point(inventory, i, &file);
         else if ((whole || strcmp(entry->collection, POLICY_POINTS) == 0) &&
                  entry == catalog_find(catalog, entry->collection, 0))
             rc = advise_removal(error);
@@ -82,11 +112,18 @@ void inventory_fini(struct inventory *inventory)
 
 const struct catalog_entry *inventory_latest(const struct inventory *inventory, uint64_t dataset)
 {
+    return inventory_latest_before(inventory, dataset, 0);
+}
+
+const struct catalog_entry *inventory_latest_before(const struct inventory *inventory,
+                                                    uint64_t dataset, uint64_t before_ms)
+{
     const struct point *latest = NULL;
     size_t found = 0;
     for (size_t i = 0; i < inventory->catalog.count; i++) {
         const struct point *point = &inventory->points[i].header;
-        if (point->dataset != dataset || point->kind != KHO_COLLECTION_ORDINARY)
+        if (point->dataset != dataset || point->kind != KHO_COLLECTION_ORDINARY ||
+            (before_ms != 0 && point->ended_ms >= before_ms))
             continue;
         /* The numbers order the points of one name, even if a clock has jumped. */
         if (latest == NULL || strcmp(latest->collection, point->collection) == 0 ||

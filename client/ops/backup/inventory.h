@@ -12,7 +12,8 @@
 
 struct inventory_point {
     struct point header; /* its `id` is 0 if the point cannot be read */
-    size_t source;       /* the index of its map in `sources` */
+    size_t source;       /* the index in `sources` of its map, or of one with the same policy */
+    uint64_t map_hash;   /* of its own map */
 };
 
 struct inventory_head {
@@ -52,6 +53,9 @@ const struct inventory_head *inventory_decider(const struct inventory *inventory
 
 /* Returns the latest point of an ordinary collection of the data set, under any name, or NULL. */
 const struct catalog_entry *inventory_latest(const struct inventory *inventory, uint64_t dataset);
+/* Does the same among the points that ended before a time. The time 0 allows all. */
+const struct catalog_entry *inventory_latest_before(const struct inventory *inventory,
+                                                    uint64_t dataset, uint64_t before_ms);
 /* Adds the entries of all points of the data set's ledgers. Returns 0 or an error of the catalog.
  */
 int inventory_load_ledger(const struct inventory *inventory, uint64_t dataset,

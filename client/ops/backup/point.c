@@ -17,7 +17,7 @@
 #define POINT_MAGIC 0x426F686Bu /* "khoB" */
 
 enum {
-    POINT_FORMAT = 4,
+    POINT_FORMAT = 5,
     CHECKSUM_AT = POINT_HEADER - 8,
     RECORD_HEADER = 24,
     BLOCK_FULL = 256 << 10, /* a block ends with the record that reaches this size */
@@ -28,7 +28,7 @@ static int buffer_reserve(struct point_buffer *buffer, size_t capacity)
 {
     if (capacity <= buffer->capacity)
         return 0;
-    capacity = kho_max(capacity, (size_t)2 * BLOCK_FULL);
+    capacity = kho_max(capacity, kho_min(2 * capacity, (size_t)2 * BLOCK_FULL));
     uint8_t *bytes = realloc(buffer->bytes, capacity);
     if (bytes == NULL)
         return -ENOMEM;
@@ -64,6 +64,7 @@ bool point_follows(const struct point *point, const struct point *previous)
 
 static void header_encode(const struct point *point, uint8_t to[POINT_HEADER])
 {
+    uint64_t took_ms = point->ended_ms - kho_min(point->started_ms, point->ended_ms);
     memset(to, 0, POINT_HEADER);
     kho_store32(to, POINT_MAGIC);
     kho_store32(to + 4, POINT_FORMAT);
@@ -74,7 +75,8 @@ static void header_encode(const struct point *point, uint8_t to[POINT_HEADER])
     memcpy(to + 32, point->cluster, 16);
     memcpy(to + 48, point->collection, strlen(point->collection));
     to[112] = point->kind;
-    kho_store32(to + 116, point->pieces);
+    kho_store16(to + 114, (uint16_t)point->pieces);
+    kho_store32(to + 116, (uint32_t)kho_min(took_ms, UINT32_MAX));
     kho_store64(to + 120, point->dataset);
     kho_store64(to + 128, point->started_ms);
     kho_store64(to + 136, point->records);
@@ -93,9 +95,10 @@ static bool header_decode(const uint8_t from[POINT_HEADER], struct point *point)
         .number = kho_load32(from + 24),
         .collection_id = kho_load32(from + 28),
         .kind = from[112],
-        .pieces = kho_load32(from + 116),
+        .pieces = kho_load16(from + 114),
         .dataset = kho_load64(from + 120),
         .started_ms = kho_load64(from + 128),
+        .ended_ms = kho_load64(from + 128) + kho_load32(from + 116),
         .records = kho_load64(from + 136),
         .size = kho_load64(from + 144),
     };
@@ -333,6 +336,18 @@ void point_reader_fini(struct point_reader *reader)
 {
     free(reader->stored.bytes);
     free(reader->map.bytes);
+}
+
+void point_block_keep_before(struct point_block *block, const struct point *point,
+                             uint64_t before_ms)
+{
+    size_t kept = 0;
+    if (before_ms == 0 || point->ended_ms < before_ms)
+        return;
+    for (size_t i = 0; i < block->count; i++)
+        if (block->records[i].version.counter >> 20 < before_ms)
+            block->records[kept++] = block->records[i];
+    block->count = kept;
 }
 
 void point_block_fini(struct point_block *block)

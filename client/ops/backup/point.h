@@ -8,7 +8,7 @@
  *
  *   off len header
  *     0   4 magic           "khoB"
- *     4   4 format          4. A reader refuses any other format. Later formats keep the size of
+ *     4   4 format          5. A reader refuses any other format. Later formats keep the size of
  *                           the header and the place of its checksum
  *     8   8 id              random; never zero
  *    16   8 parent          the id of the previous point, or zero in a full point
@@ -17,8 +17,10 @@
  *    32  16 cluster         the id of the cluster
  *    48  64 collection      the name, NUL-padded
  *   112   1 kind            enum kho_collection_kind
- *   113   3 reserved        0
- *   116   4 pieces          how many pieces precede this file
+ *   113   1 reserved        0
+ *   114   2 pieces          how many pieces precede this file
+ *   116   4 took_ms         from `started_ms` until the last record was read, by the clock of the
+ *                           backup's machine or of the nodes, whichever is later
  *   120   8 dataset         the id of the collection's data set
  *   128   8 started_ms      when the backup began, by the clock of its machine
  *   136   8 records         including deletions
@@ -45,7 +47,7 @@
  *
  * A point that takes long is written in several files of this format, so that it can be continued
  * after an interruption. All but the last are *pieces*. They share the point's header, except for
- * `pieces`, `records`, `size` and `to`, which describe each file.
+ * `pieces`, `took_ms`, `records`, `size` and `to`, which describe each file.
  *
  * A key can appear more than once in a point. Its record with the highest version counts. Each
  * head of an object comes after all of its chunks, which have the head's version (follower.h). */
@@ -70,7 +72,7 @@ struct point {
     uint32_t collection_id;
     uint8_t kind; /* enum kho_collection_kind */
     uint64_t dataset;
-    uint64_t started_ms, records, size;
+    uint64_t started_ms, ended_ms, records, size;
     struct kho_feed_cursor from, to;
     /* These two are not in the point's header. `key_id` is the short id of the master key. */
     bool encrypted;
@@ -94,7 +96,7 @@ struct point_buffer {
 
 struct point_writer {
     FILE *out;
-    struct point point; /* the caller sets `to` before point_writer_end() */
+    struct point point; /* the caller sets `to` and `ended_ms` before point_writer_end() */
     struct point_buffer raw, stored;
     uint32_t pending; /* the number of records in `raw` */
 };
@@ -115,6 +117,11 @@ struct point_block {
     size_t count;
     struct point_buffer raw;
 };
+/* Removes the states that were not written before `before_ms` from a block of `point`. The time 0
+ * removes nothing. A version dates its state, unless the whole point is older: versions can be
+ * ahead of the clocks (R15). A rewrite keeps the version, and so keeps the date. */
+void point_block_keep_before(struct point_block *block, const struct point *point,
+                             uint64_t before_ms);
 void point_block_fini(struct point_block *block);
 
 struct point_reader {

@@ -34,6 +34,7 @@ static const struct kho_collection_info *in_target(const struct restore_plan *pl
 
 /* --- The journal ------------------------------------------------------------------------------ */
 
+/* "until" is the id of the chain's last point, plus the time of a restore by time. */
 #define JOURNAL_FORMAT "collection %" PRIx32 " until %" PRIx64 " point %" PRIu32 " blocks %" PRIu64
 
 /* Parses `label` and the number after it, and moves `*text` past both. */
@@ -79,7 +80,7 @@ int restore_journal_read(struct restore_plan *plan, struct restore_item *item, u
     item->copied.point = NULL;
     for (const struct catalog_entry *end = item->chain.first; valid && end <= item->chain.last;
          end++)
-        if (inventory_point(&plan->inventory, end)->header.id == until &&
+        if (inventory_point(&plan->inventory, end)->header.id + item->chain.before_ms == until &&
             point <= (uint64_t)(end - item->chain.first))
             item->copied.point = item->chain.first + point;
     free(text);
@@ -92,8 +93,9 @@ int restore_journal_read(struct restore_plan *plan, struct restore_item *item, u
 int restore_journal_write(struct restore_plan *plan, struct restore_item *item,
                           struct restore_position copied, struct ops_error *error)
 {
-    char *text = ops_format(JOURNAL_FORMAT, item->settings.id, item->chain.point.id,
-                            (uint32_t)(copied.point - item->chain.first), copied.blocks);
+    char *text =
+        ops_format(JOURNAL_FORMAT, item->settings.id, item->chain.point.id + item->chain.before_ms,
+                   (uint32_t)(copied.point - item->chain.first), copied.blocks);
     unsigned failures = 0;
     int rc;
     if (plan->options->collection != NULL && item->copied.point == NULL)
@@ -137,9 +139,13 @@ static const struct policy_source *source_of(const struct restore_plan *plan,
 static int item_set_chain(const struct restore_plan *plan, struct restore_item *item,
                           const struct catalog_entry *last, struct ops_error *error)
 {
-    int rc = catalog_chain(&plan->inventory.catalog, last, &item->chain, error);
+    const struct catalog *catalog = &plan->inventory.catalog;
+    uint64_t at_ms = item->settings.kind == KHO_COLLECTION_HOLD ? 0 : plan->options->at_ms;
+    int rc = at_ms != 0 ? catalog_chain_at(catalog, last->collection, at_ms, &item->chain, error)
+                        : catalog_chain(catalog, last, &item->chain, error);
     if (rc != 0)
         return rc;
+    last = item->chain.last;
     const struct policy_source *source = source_of(plan, last);
     struct kho_policy own = {0};
     (void)policy_from_map(source->bytes, source->len, &own); /* if it fails, `own` stays empty */
@@ -182,9 +188,9 @@ static int plan_listed(struct restore_plan *plan, const struct inventory_head *h
     const struct kho_collection_info *existing = in_target(plan, listed->name);
     bool is_hold = listed->kind == KHO_COLLECTION_HOLD;
     bool resumes = in_target(plan, RESTORE_JOURNAL) != NULL;
-    const struct catalog_entry *last = is_hold
-                                           ? catalog_find(&plan->inventory.catalog, listed->name, 0)
-                                           : inventory_latest(&plan->inventory, listed->dataset);
+    const struct catalog_entry *last =
+        is_hold ? catalog_find(&plan->inventory.catalog, listed->name, 0)
+                : inventory_latest_before(&plan->inventory, listed->dataset, plan->options->at_ms);
     /* Of two clusters that have used the name, the newer one counts if it has backed it up. */
     struct restore_item *item = item_find(plan, listed->name);
     if (item != NULL && item->action != RESTORE_MISSING)
@@ -201,7 +207,7 @@ static int plan_listed(struct restore_plan *plan, const struct inventory_head *h
     int rc = item->action == RESTORE_COPY ? item_set_chain(plan, item, last, error) : 0;
     if (rc == 0 && item->action == RESTORE_COPY && existing != NULL && resumes)
         rc = restore_journal_read(plan, item, existing->id, error);
-    if (last != NULL && item->copied.point == last && item->copied.blocks == UINT64_MAX)
+    if (last != NULL && item->copied.point == item->chain.last && item->copied.blocks == UINT64_MAX)
         item->action = RESTORE_FINISHED;
     if (rc == 0 && restore_creates(item)) {
         item_want(plan, item, plan->inventory.signed_by != NULL);
@@ -256,7 +262,8 @@ static void plan_unlisted(struct restore_plan *plan)
                        entry != catalog_find(&inventory->catalog, point->collection, 0) ||
                        entry != inventory_latest(inventory, point->dataset);
         for (size_t k = 0; !covered && k < plan->item_count; k++)
-            covered = plan->items[k].chain.last == entry;
+            covered = plan->items[k].settings.kind == KHO_COLLECTION_ORDINARY &&
+                      plan->items[k].chain.point.dataset == point->dataset;
         if (covered)
             continue;
         struct restore_item *item = item_add(plan, point->collection);

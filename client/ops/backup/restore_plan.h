@@ -17,6 +17,9 @@ struct restore_options {
     const char *collection; /* NULL for the whole cluster */
     bool without_rules;     /* leave out the backup's grants, limits and auditors */
     bool allow_empty; /* for the whole cluster: also create the collections that have no backup */
+    /* If this is not 0, each key gets its last saved state before this time. The policy, the holds
+     * and the ledgers are the newest in any case. */
+    uint64_t at_ms;
     /* For one collection. */
     uint32_t point;   /* 0 for the latest */
     const char *name; /* the name that it gets; see remote_check_name() */

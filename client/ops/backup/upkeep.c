@@ -11,6 +11,7 @@
 #include <fcntl.h>
 #include <unistd.h>
 
+#include "client/ops/base/directory.h"
 #include "client/ops/base/memory.h"
 #include "client/ops/base/tally.h"
 #include "client/ops/erasure/ledger.h"
@@ -130,7 +131,7 @@ static bool read_policy(const struct catalog_entry *entry, struct point *ret_poi
  * clock of the backup's machine was slow. */
 static bool is_old(const struct upkeep *upkeep, const struct point *point)
 {
-    uint64_t made_ms = kho_max(point->started_ms, kho_feed_cursor_time_ms(&point->to));
+    uint64_t made_ms = kho_max(point->ended_ms, kho_feed_cursor_time_ms(&point->to));
     return made_ms + upkeep->options->keep_s * UINT64_C(1000) <= upkeep->options->now_ms;
 }
 
@@ -178,7 +179,7 @@ static int id_compare(const void *left, const void *right)
 
 static void journal_open(struct upkeep *upkeep, const char *path)
 {
-    int fd = open(path, O_RDWR | O_APPEND | O_CREAT | O_NOFOLLOW | O_CLOEXEC, 0600);
+    int fd = directory_open_file(path, O_RDWR | O_APPEND | O_CREAT);
     if (fd < 0)
         return;
     upkeep->journal = abort_if_null(fdopen(fd, "a+"));

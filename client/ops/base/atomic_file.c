@@ -10,6 +10,7 @@
 #include <sys/stat.h>
 #include <unistd.h>
 
+#include "client/ops/base/directory.h"
 #include "client/ops/base/memory.h"
 
 static void free_paths(struct atomic_file *atomic)
@@ -31,9 +32,10 @@ static bool lock_and_truncate_part(int fd, const char *part)
 
 /* Opens the temporary file, and copies the owner, group and permissions of the existing target as
  * far as that is allowed. A new file holds records or the map, so only its owner may read it. */
-static FILE *open_part(const char *part, const struct stat *existing)
+static FILE *open_part(const char *part, const struct stat *existing, bool for_job)
 {
-    int fd = open(part, O_WRONLY | O_CREAT | O_NOFOLLOW | O_CLOEXEC, 0600);
+    int fd = for_job ? directory_open_file(part, O_WRONLY | O_CREAT)
+                     : open(part, O_WRONLY | O_CREAT | O_NOFOLLOW | O_CLOEXEC, 0600);
     if (fd >= 0 && !lock_and_truncate_part(fd, part)) {
         close(fd);
         errno = EBUSY;
@@ -51,24 +53,36 @@ static FILE *open_part(const char *part, const struct stat *existing)
     return out;
 }
 
-int atomic_file_open(struct atomic_file *atomic, const char *file)
+static int open_file(struct atomic_file *atomic, const char *file, bool for_job)
 {
     struct stat existing, link;
-    bool exists = stat(file, &existing) == 0;
+    bool exists = for_job ? lstat(file, &existing) == 0 && S_ISREG(existing.st_mode)
+                          : stat(file, &existing) == 0;
     /* Write directly, without a temporary file, to a pipe, a device or a dangling symbolic link. */
-    bool in_place = exists ? !S_ISREG(existing.st_mode) : lstat(file, &link) == 0;
-    *atomic =
-        (struct atomic_file){.file = exists && !in_place ? realpath(file, NULL) : strdup(file)};
+    bool in_place = exists ? !S_ISREG(existing.st_mode) : !for_job && lstat(file, &link) == 0;
+    *atomic = (struct atomic_file){.file = exists && !in_place && !for_job ? realpath(file, NULL)
+                                                                           : strdup(file)};
     if (atomic->file == NULL)
         return -errno;
     if (!in_place)
         atomic->part = ops_format("%s.part", atomic->file);
-    atomic->out = in_place ? fopen(file, "we") : open_part(atomic->part, exists ? &existing : NULL);
+    atomic->out =
+        in_place ? fopen(file, "we") : open_part(atomic->part, exists ? &existing : NULL, for_job);
     if (atomic->out != NULL)
         return 0;
     int rc = -errno;
     free_paths(atomic);
     return rc != 0 ? rc : -EIO;
+}
+
+int atomic_file_open(struct atomic_file *atomic, const char *file)
+{
+    return open_file(atomic, file, false);
+}
+
+int atomic_file_open_for_job(struct atomic_file *atomic, const char *file)
+{
+    return open_file(atomic, file, true);
 }
 
 /* Makes the written data durable, unless `error` is set. Returns the first error. */
@@ -109,11 +123,21 @@ int atomic_file_keep_partial(struct atomic_file *atomic)
     return close_and_free(atomic, sync_file(atomic, 0));
 }
 
-int atomic_file_write(const char *file, const void *bytes, size_t len)
+static int write_file(const char *file, const void *bytes, size_t len, bool for_job)
 {
     struct atomic_file atomic;
-    int rc = atomic_file_open(&atomic, file);
+    int rc = open_file(&atomic, file, for_job);
     if (rc != 0)
         return rc;
     return atomic_file_close(&atomic, fwrite(bytes, 1, len, atomic.out) == len ? 0 : -errno);
+}
+
+int atomic_file_write(const char *file, const void *bytes, size_t len)
+{
+    return write_file(file, bytes, len, false);
+}
+
+int atomic_file_write_for_job(const char *file, const void *bytes, size_t len)
+{
+    return write_file(file, bytes, len, true);
 }

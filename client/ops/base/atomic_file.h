@@ -25,4 +25,9 @@ int atomic_file_keep_partial(struct atomic_file *atomic);
 /* Opens, writes and closes a file. Returns 0 or -errno. */
 int atomic_file_write(const char *file, const void *bytes, size_t len);
 
+/* These two are for a file in a job's directory, which they create with directory_open_file(). They
+ * replace whatever has the name, because root must not follow a link that the job has made. */
+int atomic_file_open_for_job(struct atomic_file *atomic, const char *file);
+int atomic_file_write_for_job(const char *file, const void *bytes, size_t len);
+
 #endif

@@ -7,6 +7,7 @@
 #include <fnmatch.h>
 #include <libgen.h>
 #include <limits.h>
+#include <stdbool.h>
 #include <stdlib.h>
 #include <string.h>
 #include <sys/stat.h>
@@ -45,6 +46,25 @@ int directory_create(const char *directory)
     if (errno != EEXIST || stat(directory, &info) != 0)
         return -errno;
     return S_ISDIR(info.st_mode) ? 0 : -ENOTDIR;
+}
+
+int directory_open_file(const char *path, int flags)
+{
+    struct stat file, parent;
+    int fd = open(path, flags | O_NOFOLLOW | O_CLOEXEC, 0600);
+    /* A file with contents or another name may have been planted, and must not be given away. */
+    if (fd < 0 || fstat(fd, &file) != 0 || file.st_uid != 0 || !S_ISREG(file.st_mode) ||
+        file.st_size != 0 || file.st_nlink != 1)
+        return fd;
+    char *copy = abort_if_null(strdup(path));
+    bool refused = stat(dirname(copy), &parent) == 0 && parent.st_uid != 0 &&
+                   fchown(fd, parent.st_uid, parent.st_gid) != 0;
+    free(copy);
+    if (!refused)
+        return fd;
+    close(fd);
+    errno = EPERM;
+    return -1;
 }
 
 char *directory_name(const char *directory)

@@ -1,5 +1,5 @@
-/* directory.h: creates, lists and syncs directories. Each function that returns a number returns 0
- * or -errno. */
+/* directory.h: creates, lists and syncs directories. Unless it says otherwise, a function that
+ * returns a number returns 0 or -errno. */
 #ifndef KHO_CLIENT_OPS_BASE_DIRECTORY_H
 #define KHO_CLIENT_OPS_BASE_DIRECTORY_H
 
@@ -13,6 +13,10 @@ int directory_sync_fd(int fd);
 int directory_sync_parent(const char *path);
 /* Durably creates a directory with mode 0700, unless it exists. */
 int directory_create(const char *directory);
+/* Works like open() for a file in a job's directory, and so returns -1 and sets errno on failure.
+ * It follows no link, and a new file has mode 0600. If root creates it, it gets the owner of the
+ * directory, so that a command that is run by hand does not lock the job out. */
+int directory_open_file(const char *path, int flags);
 /* Returns "HOST:/PATH", for the caller to free. Links are not resolved, because a directory must
  * keep its name while it is unreachable. */
 char *directory_name(const char *directory);

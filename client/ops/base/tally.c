@@ -20,7 +20,7 @@ enum { TALLY_REMOVED = 8, TALLY_SIZE = 16 };
 static int tally_open(const char *dir, int flags, uint8_t ret_bytes[TALLY_SIZE])
 {
     char *path = ops_format("%s/tally", dir);
-    int fd = open(path, flags | O_RDWR | O_CLOEXEC | O_NOFOLLOW, 0600), rc = fd;
+    int fd = directory_open_file(path, flags | O_RDWR), rc = fd;
     memset(ret_bytes, 0, TALLY_SIZE);
     if (fd < 0 || flock(fd, LOCK_EX) != 0 || pread(fd, ret_bytes, TALLY_SIZE, 0) < 0)
         rc = -errno;

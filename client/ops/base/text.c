@@ -75,6 +75,19 @@ const char *clock_time(uint64_t at_ms, bool in_full, struct small_text *text)
     return text->text;
 }
 
+const char *zoned_time(uint64_t at_ms, struct small_text *text)
+{
+    time_t seconds = (time_t)(at_ms / 1000);
+    struct tm fields;
+    char fraction[8] = "", zone[8] = "";
+    size_t len = strlen(clock_time(at_ms, true, text));
+    if (at_ms % 1000 != 0)
+        snprintf(fraction, sizeof fraction, ".%03u", (unsigned)(at_ms % 1000));
+    if (localtime_r(&seconds, &fields) != NULL && strftime(zone, sizeof zone, "%z", &fields) != 0)
+        snprintf(text->text + len, sizeof text->text - len, "%s %.3s:%s", fraction, zone, zone + 3);
+    return text->text;
+}
+
 const char *period_text(uint32_t seconds, struct small_text *text)
 {
     static const struct unit units[] = {

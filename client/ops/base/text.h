@@ -29,6 +29,8 @@ bool version_parse(const char *text, struct kho_version *ret_version);
 const char *version_time(struct kho_version version, struct small_text *text);
 /* Formats milliseconds since 1970 as a local time: "12:00", or "2026-01-31 12:00:00". */
 const char *clock_time(uint64_t at_ms, bool in_full, struct small_text *text);
+/* Formats such a time with its zone, and any milliseconds: "2026-01-31 12:00:00 +07:00". */
+const char *zoned_time(uint64_t at_ms, struct small_text *text);
 /* Formats such a time in UTC with strftime(). The result is "?" if it does not fit. */
 const char *utc_time(uint64_t at_ms, const char *format, struct small_text *text)
     __attribute__((format(strftime, 2, 0)));

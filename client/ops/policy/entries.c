@@ -397,3 +397,15 @@ int policy_entry_parse(struct kho_policy *policy, struct kho_collection_info *co
                ? 0
                : ops_fail(error, OPS_EUSAGE, "invalid entry '%s = %s': write %s", word, text, form);
 }
+
+bool policy_is_of_map(const void *map, size_t len, const struct kho_policy *policy)
+{
+    struct kho_policy own = {0};
+    bool same = policy_from_map(map, len, &own) == 0 && policy_equal(&own, policy) &&
+                own.collection_count == policy->collection_count;
+    for (size_t i = 0; same && i < own.collection_count; i++)
+        same = own.collections[i].id == policy->collections[i].id &&
+               own.collections[i].dataset == policy->collections[i].dataset;
+    policy_fini(&own);
+    return same;
+}

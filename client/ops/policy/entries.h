@@ -46,5 +46,7 @@ int policy_setting_parse(struct kho_collection_info *collection, const char *wor
 int policy_entry_parse(struct kho_policy *policy, struct kho_collection_info *collection,
                        const char *word, const char *text, struct policy_entry *ret_entry,
                        struct ops_error *error);
+/* Returns true if an encoded map has this policy, and the same collections behind it. */
+bool policy_is_of_map(const void *map, size_t len, const struct kho_policy *policy);
 
 #endif

@@ -16,6 +16,7 @@
 #include <unistd.h>
 
 #include "client/object/store.h"
+#include "client/ops/base/directory.h"
 #include "client/ops/base/memory.h"
 
 enum {
@@ -115,8 +116,8 @@ void key_table_set_directory(const char *dir)
 static int file_open(struct key_table *table, const char *name)
 {
     char *path = ops_format("%s/%s", sqlite3_temp_directory, name != NULL ? name : "kho-s3.XXXXXX");
-    table->fd = name != NULL ? open(path, O_RDWR | O_CREAT | O_NOFOLLOW | O_CLOEXEC, 0600)
-                             : mkostemp(path, O_CLOEXEC);
+    table->fd =
+        name != NULL ? directory_open_file(path, O_RDWR | O_CREAT) : mkostemp(path, O_CLOEXEC);
     int error = table->fd < 0 || fchmod(table->fd, 0600) != 0 ? -errno : 0;
     if (error == 0)
         error = status_of(

@@ -72,3 +72,17 @@ def test_a_removed_receipt(cluster):
     assert warnings(cluster) == {}
     os.unlink(path("receipts", "old.receipt"))
     wait_for("the warning", lambda: "has lost files" in warnings(cluster).get("directory/1", ""))
+
+
+@pytest.mark.skipif(os.geteuid() != 0, reason="it needs root")
+def test_commands_by_root_leave_their_files_to_the_job(cluster):
+    job_user, directories = 65534, ("backup", "archive", "receipts")
+    for name in directories:
+        os.mkdir(path(name), 0o700)
+        os.chown(path(name), job_user, job_user)
+    cluster.kho("auditor", "add", "main")
+    cluster.kho("erase", "records", "k", "--receipt", path("receipts"))
+    cluster.kho("backup", path("backup"), "--unencrypted")
+    cluster.kho("audit", "collect", path("archive"), "--once", "--certs", issue("auditor", "main"))
+    for name in directories:
+        assert {os.stat(file).st_uid for file in glob.glob(path(name, "*"))} == {job_user}, name

@@ -115,6 +115,21 @@ def test_a_read_that_poses_as_a_feed_needs_list_and_is_on_the_page(site):
                      page, re.DOTALL), page
 
 
+def test_the_page_summarises_bulk_reads_per_service_and_purpose(site):
+    site.kho("grant", "add", "civil", "people", "list", "--purpose", "census", "--until", "1d")
+    site.kho("put", "people", KEY, VALUE)
+    for purpose in 3 * ["civil-work"] + 2 * ["census"]:
+        service(site, "civil", "ls", "people", "--purpose", purpose)
+        site.kho("get", "people", KEY)
+    service(site, "civil", "ls", "people", "--purpose", "census", "--actor", "desk")
+    collect(site)
+    assert len(who()["bulk"]) == 6, "the JSON output has each call"
+    direct, bulk = run(KHO, "audit", "who", "audit", "people", KEY, "--html", "--lang", "en").text.split("<section>")[1:3]
+    assert direct.count("<td>read") == 5
+    assert re.findall(r"<td>civil<td>([\w-]+)<td>(.*)<td>listed without contents(?: \((\d) times)?", bulk) == [
+        ("civil-work", "<i>not stated</i>", "3"), ("census", "<i>not stated</i>", "2"), ("census", "desk", "")]
+
+
 def test_a_chunk_that_is_read_without_its_key_appears_under_its_object(site):
     site.kho("collection", "create", "scans", "--objects", "--separator", "/")
     site.kho("grant", "add", "civil", "scans", "write,list", "--purpose", "civil-work", "--until", "1d")

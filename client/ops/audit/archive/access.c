@@ -414,3 +414,34 @@ struct access_nodes access_nodes(const struct access *access, const struct check
     }
     return nodes;
 }
+
+static bool is_repetition(const struct access *a, const struct access *b)
+{
+    if (a->section != b->section || a->collection != b->collection || a->actor != b->actor ||
+        a->verbs != b->verbs || a->uncertain != b->uncertain || a->unverified != b->unverified ||
+        a->upload != b->upload || a->claims_rewrite != b->claims_rewrite)
+        return false;
+    const struct sender first = access_sender(a), second = access_sender(b);
+    return strcmp(first.name.text, second.name.text) == 0 && strcmp(first.role, second.role) == 0 &&
+           strcmp(first.purpose.text, second.purpose.text) == 0;
+}
+
+size_t accesses_summarise(struct access *accesses, size_t count)
+{
+    size_t kept = 0;
+    for (size_t i = 0; i < count; i++) {
+        const struct access next = accesses[i];
+        struct access *line = accesses + (next.section == SECTION_DIRECT ? kept : 0);
+        while (line < accesses + kept && !is_repetition(line, &next))
+            line++;
+        if (line == accesses + kept) {
+            accesses[kept++] = next;
+            continue;
+        }
+        line->times = (line->hedged ? 1 : line->times) + (next.hedged ? 1 : next.times);
+        line->hedged = false;
+        line->until_ms = kho_max(line->until_ms, next.until_ms);
+        line->records = kho_max(line->records, next.records);
+    }
+    return kept;
+}

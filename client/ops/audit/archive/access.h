@@ -77,6 +77,9 @@ static inline bool action_stores(uint8_t action)
 
 /* Merges single entries in place, and sorts the result by time. Returns the new count. */
 size_t accesses_merge(struct access *accesses, size_t count);
+/* Combines the bulk reads and the maintenance of merged accesses per service and purpose, in place.
+ * Different officials, collections and deeds stay apart. Returns the new count. */
+size_t accesses_summarise(struct access *accesses, size_t count);
 
 struct sender {
     struct key_text name, purpose, actor; /* printable UTF-8; empty if there is none */

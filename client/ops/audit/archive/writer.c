@@ -65,7 +65,7 @@ int writer_lock(const char *dir)
     int status = directory_create(dir);
     if (status != 0)
         return status;
-    int fd = open(archive_path(dir, "lock", &path), O_RDWR | O_CREAT | O_CLOEXEC, 0600);
+    int fd = directory_open_file(archive_path(dir, "lock", &path), O_RDWR | O_CREAT);
     if (fd < 0)
         return -errno;
     if (flock(fd, LOCK_EX | LOCK_NB) == 0)
@@ -87,7 +87,7 @@ static int head_write(struct writer *writer)
     int status = checkpoint_sign(&writer->head, writer->crypto, &bytes, &len);
     if (status != 0)
         return status;
-    status = atomic_file_write(archive_path(writer->dir, "head", &path), bytes, len);
+    status = atomic_file_write_for_job(archive_path(writer->dir, "head", &path), bytes, len);
     free(bytes);
     return status == 0 ? directory_sync_fd(writer->dir_fd) : status;
 }
@@ -134,7 +134,7 @@ static int index_write(const struct writer *writer, uint32_t number)
         return status;
     uint8_t *index = index_build(volume, number, &len);
     file_unmap(&volume);
-    status = atomic_file_write(index_path(writer->dir, number, &path), index, len);
+    status = atomic_file_write_for_job(index_path(writer->dir, number, &path), index, len);
     free(index);
     return status;
 }
@@ -173,8 +173,8 @@ static int volume_create(struct writer *writer, struct crypto_bytes checkpoint)
 {
     struct checkpoint *head = &writer->head;
     struct path path;
-    writer->volume_fd = open(volume_path(writer->dir, ++head->volume, &path),
-                             O_WRONLY | O_CREAT | O_TRUNC | O_NOFOLLOW | O_CLOEXEC, 0600);
+    writer->volume_fd = directory_open_file(volume_path(writer->dir, ++head->volume, &path),
+                                            O_WRONLY | O_CREAT | O_TRUNC);
     if (writer->volume_fd < 0)
         return -errno;
     head->length = writer->start_length = (uint32_t)checkpoint.len;
@@ -314,8 +314,7 @@ void writer_close(struct writer *writer)
 static int map_append(struct writer *writer, const struct map *map)
 {
     struct path path;
-    int fd = open(archive_path(writer->dir, "maps", &path),
-                  O_WRONLY | O_CREAT | O_NOFOLLOW | O_CLOEXEC, 0600);
+    int fd = directory_open_file(archive_path(writer->dir, "maps", &path), O_WRONLY | O_CREAT);
     if (fd < 0)
         return -errno;
     int status = write_at(fd, map->bytes, map->length, writer->head.maps_length);

@@ -18,6 +18,7 @@ static const struct point HEADER = {
     .kind = KHO_COLLECTION_LEDGER,
     .dataset = UINT64_MAX - 2,
     .started_ms = 1700000000000,
+    .ended_ms = 1700000009000,
     .from = {{[47] = 5}},
     .to = {{[47] = 6}},
 };
@@ -97,6 +98,7 @@ static void test_header(void **state)
     assert_true(point->id == 77 && point->parent == 76 && point->number == 4);
     assert_true(point->collection_id == 9 && point->kind == KHO_COLLECTION_LEDGER);
     assert_true(point->dataset == HEADER.dataset && point->started_ms == HEADER.started_ms);
+    assert_int_equal(point->ended_ms, HEADER.ended_ms);
     assert_int_equal(reader.map.len, MAP.len);
     assert_memory_equal(reader.map.bytes, MAP.bytes, MAP.len);
     assert_true(point->records == 3 && point->size == file.len);
@@ -170,7 +172,7 @@ static void test_other_format(void **state)
 {
     struct point_buffer file = write_file(SMALL, 3, 3);
     (void)state;
-    for (uint8_t format = 3; format <= 5; format += 2) {
+    for (uint8_t format = 4; format <= 6; format += 2) {
         file.bytes[4] = format;
         kho_store64(file.bytes + POINT_HEADER - 8, XXH3_64bits(file.bytes, POINT_HEADER - 8));
         assert_int_equal(read_file(file.bytes, file.len, SMALL, 3), KHO_EVERSION);
@@ -202,13 +204,31 @@ static void test_full_disk(void **state)
     fclose(out);
 }
 
+/* A version dates its state, unless the point ended before the time. */
+static void test_states_before_a_time(void **state)
+{
+    const uint64_t at_ms = HEADER.ended_ms;
+    (void)state;
+    g_block.records[0].version.counter = (at_ms + 3600000) << 20;
+    g_block.records[1].version.counter = at_ms << 20;
+    g_block.records[2].version.counter = (at_ms << 20) - 1;
+    g_block.count = 3;
+    point_block_keep_before(&g_block, &HEADER, 0);
+    point_block_keep_before(&g_block, &HEADER, at_ms + 1);
+    assert_int_equal(g_block.count, 3);
+    point_block_keep_before(&g_block, &HEADER, at_ms);
+    assert_int_equal(g_block.count, 1);
+    assert_int_equal(g_block.records[0].version.counter, (at_ms << 20) - 1);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(test_header),          cmocka_unit_test(test_round_trip),
-        cmocka_unit_test(test_largest_record),  cmocka_unit_test(test_damage),
-        cmocka_unit_test(test_misplaced_block), cmocka_unit_test(test_other_format),
-        cmocka_unit_test(test_follows),         cmocka_unit_test(test_full_disk),
+        cmocka_unit_test(test_header),       cmocka_unit_test(test_states_before_a_time),
+        cmocka_unit_test(test_round_trip),   cmocka_unit_test(test_largest_record),
+        cmocka_unit_test(test_damage),       cmocka_unit_test(test_misplaced_block),
+        cmocka_unit_test(test_other_format), cmocka_unit_test(test_follows),
+        cmocka_unit_test(test_full_disk),
     };
     int failed = cmocka_run_group_tests(tests, NULL, NULL);
     point_block_fini(&g_block);

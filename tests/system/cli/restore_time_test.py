@@ -1,0 +1,105 @@
+"""A restore by time gives each key its last saved state before that time, in each of its forms."""
+
+import datetime
+import os
+import time
+
+from copies import check_equal, delete, load, records, refused
+from harness import path, say
+from restore_test import DIR, KEY, ca, erase, holds, new, old, shifted  # noqa: F401 (fixtures)
+
+
+def moment():
+    """Returns a time that is after all earlier writes, and before all later ones."""
+    time.sleep(0.3)
+    now = datetime.datetime.now(datetime.timezone.utc)
+    time.sleep(0.3)
+    return now.isoformat()
+
+
+def test_each_form_takes_the_earlier_states_from_a_later_point(old, new):
+    old.back_up()
+    load(old, "people", (1, 2, 20), "good")
+    delete(old, "people", [3])
+    expected, at = records(old, "people"), moment()
+    load(old, "people", (4, 21), "bad")
+    delete(old, "people", [5])
+    old.back_up()
+    load(old, "people", [1], "bad")
+    old.kho("hold", "add", "case", "people", "k/21")
+    erase(old, "k/2")
+    del expected["k/2"]
+    old.create("younger")
+    old.back_up()
+
+    target = new()
+    actions = target.restore("--at", at, expect=8)
+    assert (actions["people"], actions["younger"]) == ("copy", "missing")
+    check_equal(records(target, "people"), expected, "the cluster is restored, with the newest ledger")
+    assert [set(records(target, hold)) for hold in holds(target)] == [{"k/21"}], "a later hold is whole"
+    old.restore("people", "--at", at, "--as", "copy")
+    check_equal(records(old, "copy"), expected, "the copy has the states of that time")
+    assert old.restore("people", *("k/%d" % n for n in (1, 2, 3, 4, 5, 20, 21)), "--at", at, expect=1) == {
+        "k/1": "overwrite", "k/2": "erased", "k/3": "absent", "k/4": "overwrite", "k/5": "add", "k/20": "same",
+        "k/21": "absent"}
+    assert b"good" in old.kho("get", "people", "k/1").out
+    old.restore("people", "--at", at, "--take-over")
+    check_equal(records(old, "people"), expected, "the collection is replaced")
+
+
+def test_later_full_point_and_rename_hide_no_state_even_with_a_slow_clock(old, new):
+    old.back_up()
+    load(old, "people", [1], "good")
+    expected, at = records(old, "people"), moment()
+    load(old, "people", [2], "bad")
+    delete(old, "people", [3])
+    old.back_up("--full", environment=shifted(-1800))
+    old.kho("collection", "rename", "people", "citizens")
+    old.back_up()
+    target = new()
+    assert target.restore("--at", at) == {"citizens": "copy"}
+    check_equal(records(target, "citizens"), expected, "both chains of the old name contribute")
+
+
+def test_objects_keep_their_chunks(old):
+    old.kho("collection", "create", "scans", "--objects")
+    old.grant("backup", "scans", "list", "backup")
+    good = {name: os.urandom(40000) for name in ("replaced", "deleted", "recent")}
+    for name, data in good.items():
+        if name == "recent":
+            old.back_up()
+        old.kho("put", "scans", name, "-", stdin=data)
+    at = moment()
+    for name in "replaced", "junk":
+        old.kho("put", "scans", name, "-", stdin=os.urandom(50000))
+    old.kho("del", "scans", "deleted")
+    old.back_up()
+    old.restore("scans", "--at", at, "--as", "copy")
+    old.restore("scans", *good, "--at", at)
+    for collection in "copy", "scans":
+        assert {name: old.kho("get", collection, name).out for name in good} == good
+    old.kho("get", "copy", "junk", expect=1)
+
+
+def test_time_is_shown_with_its_zone_and_must_be_covered(old):
+    def plan(at, *words, **options):
+        return old.kho("restore", DIR, "people", "--as", "copy", *KEY, "--plan", "--at", at, *words,
+                       environment={"TZ": "ICT-7"}, **options)
+
+    old.back_up()
+    at = moment()
+    old.back_up()
+    old.back_up("--full")
+    assert "+07:00.\nThis is not a snapshot across keys" in plan(at).text
+    assert plan(at, "--json").json()["at"].endswith(" +07:00")
+    for text in "2020-01-31 14:05", "2020-01-31T07:05:00Z", "2020-01-31 02:05:00.000 -05:00":
+        refused(plan(text, "--json", expect=7), "ENOCOLLECTION", "before 2020-01-31 14:05:00 +07:00")
+    for text in "2020-02-30", "2020-01-31 14", "2999-01-01", "14:05 Hanoi", "":
+        plan(text, expect=2)
+    plan(at, "--point", "1", expect=2)
+
+    say("a point that may have states of that time is not skipped")
+    os.truncate(path(DIR, "people.000002.incremental"), 300)
+    refused(plan(at, "--json", expect=5), "ECHECKSUM", "up to 1")
+    os.remove(path(DIR, "people.000002.incremental"))
+    refused(plan(at, "--json", expect=5), "EDAMAGED", "point 2, which is missing")
