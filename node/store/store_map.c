@@ -132,6 +132,7 @@ void store_finish_map_install(struct store *store, int status)
         state_map_adopt(shared, &map_install->map);
         map_install->map = (struct map){0};
         promises_separate(&store->promises, &shared->map);
+        promises_release_all(&store->promises);
         store_share_index(store);
     } else if (status != KHO_ENOSPACE && status != -ENOMEM && !shared->metadata_failed) {
         state_fail_read_only(shared, "replacing the file 'map'", 0, 0, status);

@@ -274,6 +274,14 @@ void promises_release(struct promises *promises, uint32_t collection, struct key
         entry->reservation_start_ms = 0;
 }
 
+void promises_release_all(struct promises *promises)
+{
+    for (uint32_t i = 0; i < promises->bucket_count; i++)
+        for (uint32_t way = 0; way < PROMISE_WAYS; way++)
+            if (!given_to_reader(&promises->buckets[i].entries[way]))
+                promises->buckets[i].entries[way].reservation_start_ms = 0;
+}
+
 /* --- Readers ---------------------------------------------------------------------------------- */
 
 void promises_give_reader(struct promises *promises, uint32_t collection,

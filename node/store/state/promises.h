@@ -96,6 +96,9 @@ uint32_t promises_reservation_ms(const struct promises *promises, uint32_t colle
 /* Ends the key's reservation if it belongs to `ballot`. The promise remains. */
 void promises_release(struct promises *promises, uint32_t collection, struct key_fingerprint key,
                       struct version ballot);
+/* Ends the reservations of all writers. A ballot lives in one epoch (R8.6), so after a change of
+ * the map they would only delay the same writers' next ballots. The promises remain. */
+void promises_release_all(struct promises *promises);
 
 /* A reader is a client that gets a signed promise (R11). Readers give way to writers, so that no
  * flood of their requests can stop a writer. */

@@ -131,6 +131,19 @@ static void write_in_flight(void **state)
     assert_int_equal(response.probe.version.counter, T0 + 5);
 }
 
+/* No ballot survives a new map, so that ends the reservation. The promise remains. */
+static void reservation_ends_with_its_epoch(void **state)
+{
+    struct rig *rig = *state;
+    cas_ready(rig);
+    assert_int_equal(prepare(rig, 1, T0 + 2), WIRE_PROMISED);
+    assert_int_equal(prepare(rig, 1, T0 + 3), WIRE_REFUSED_WAIT);
+    rig_map_build(rig, 2, 0, 1);
+    assert_int_equal(rig_map_set(rig), 0);
+    assert_int_equal(prepare(rig, 1, T0 + 1), WIRE_REFUSED_BALLOT);
+    assert_int_equal(prepare(rig, 1, T0 + 3), WIRE_PROMISED);
+}
+
 /* A reservation ends with time, with its own release and with its own write. The promise outlasts
  * it. */
 static void reservation(void **state)
@@ -497,6 +510,7 @@ int main(void)
         STORE_TEST(block_below_promise),
         STORE_TEST(write_in_flight),
         STORE_TEST(reservation),
+        STORE_TEST(reservation_ends_with_its_epoch),
         STORE_TEST(useless_ballots),
         STORE_TEST(ballot_limits),
         STORE_TEST(wiped),
