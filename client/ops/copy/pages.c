@@ -140,6 +140,12 @@ int pages_next(struct pages *pages, int timeout_ms, struct page *ret_page)
     return rc;
 }
 
+void pages_release(struct pages *pages, struct page *page)
+{
+    kho_completions_release(&page->completion, 1);
+    joined_release(pages);
+}
+
 void pages_fini(struct pages *pages)
 {
     struct kho_queue *queue = pages->remote->queue;

@@ -37,6 +37,9 @@ void pages_init(struct pages *pages, struct remote *remote,
  * releases, 0 if none has arrived yet, or an error. The page is valid until the next call. After an
  * error, the caller may continue and misses nothing. */
 int pages_next(struct pages *pages, int timeout_ms, struct page *ret_page);
+/* Releases the page that was last returned. This also frees the pages from which it was joined, so
+ * that a caller who reads many collections in turns holds those of only one. */
+void pages_release(struct pages *pages, struct page *page);
 void pages_fini(struct pages *pages);
 
 /* Returns true if an empty page's `cursor` must be stored before further records are applied. Each

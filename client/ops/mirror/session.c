@@ -283,7 +283,7 @@ int stream_read(struct track *track, struct stream *stream,
             if (copy_is_transient(rc))
                 return rc;
             rc = rc == 0 ? page->completion.done != 0 : rc;
-            kho_completions_release(&page->completion, 1);
+            pages_release(&stream->pages, page);
         }
     }
     if (rc < 0)
