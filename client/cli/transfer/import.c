@@ -116,8 +116,8 @@ static void print_layout(const struct csv_layout *layout)
     struct key_text text;
     char name[2];
     if (has_delimiter(&layout->dialect))
-        printf("delimiter '%s', key in column %zu, ",
-               csv_delimiter_name(layout->dialect.delimiter, name), layout->key_column + 1);
+        printf("delimiter '%s', key in column %s, ",
+               csv_delimiter_name(layout->dialect.delimiter, name), layout->key);
     else
         printf("one column, ");
     if (layout->header == NULL)

@@ -29,3 +29,16 @@ bool key_template_parse(struct key_template *key, const char *text)
     }
     return true;
 }
+
+bool key_template_by_columns(const struct key_template *key, const size_t *columns,
+                             char ret_text[KEY_TEMPLATE_SIZE])
+{
+    size_t len = 0;
+    if (key->count == 1 && *key->literals[0] == '\0' && *key->literals[1] == '\0')
+        return snprintf(ret_text, KEY_TEMPLATE_SIZE, "%zu", columns[0] + 1) > 0;
+    for (size_t i = 0; i < key->count && len < KEY_TEMPLATE_SIZE; i++)
+        len +=
+            (size_t)snprintf(ret_text + len, KEY_TEMPLATE_SIZE - len, "%s{%zu}%s",
+                             i == 0 ? key->literals[0] : "", columns[i] + 1, key->literals[i + 1]);
+    return len < KEY_TEMPLATE_SIZE;
+}

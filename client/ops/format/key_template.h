@@ -22,5 +22,9 @@ struct key_template {
  * Returns false if a template is too long, has too many or adjacent fields, or has empty or
  * unpaired braces. */
 bool key_template_parse(struct key_template *key, const char *text);
+/* Writes the template with the numbers of its fields' columns instead of their names. `columns`
+ * counts from 0, and the text from 1. Returns false if the text does not fit. */
+bool key_template_by_columns(const struct key_template *key, const size_t *columns,
+                             char ret_text[KEY_TEMPLATE_SIZE]);
 
 #endif

@@ -2,14 +2,15 @@
  * decimal. The value, with little-endian numbers, is:
  *
  *   offset length field
- *        0      1 version, 1
+ *        0      1 version, 2
  *        1      1 delimiter
  *        2      1 flags: 1 no quotes, 2 ragged rows are allowed, 4 "sep=" line,
  *                 8 imports had different columns, 16 keys are trimmed
  *        3      1 reserved, 0
  *        4      4 number of columns
- *        8      4 key column, from 0
- *       12        the header row; empty if the file had none */
+ *        8      4 n, the length of the key's template
+ *       12      n that template, with the numbers of its columns
+ *   12 + n        the header row; empty if the file had none */
 #include "client/ops/transfer/csv_layout.h"
 
 #include <stdlib.h>
@@ -21,7 +22,7 @@
 #include "client/ops/base/memory.h"
 #include "client/ops/cluster/reserved.h"
 
-enum { VERSION = 1, FIXED_LEN = 12, KEY_MAX = 16 };
+enum { VERSION = 2, FIXED_LEN = 12, KEY_MAX = 16 };
 enum { NO_QUOTES = 1, ALLOW_RAGGED = 2, SEP_LINE = 4, MIXED = 8, TRIM_KEY = 16 };
 
 struct layout_call {
@@ -33,6 +34,9 @@ static int decode(const uint8_t *value, size_t len, struct csv_layout *ret_layou
 {
     if (len < FIXED_LEN || value[0] != VERSION || value[1] == 0)
         return KHO_EMALFORMED;
+    size_t key_len = kho_load32(value + 8);
+    if (key_len >= KEY_TEMPLATE_SIZE || key_len > len - FIXED_LEN)
+        return KHO_EMALFORMED;
     *ret_layout = (struct csv_layout){
         .dialect = {.delimiter = value[1],
                     .no_quotes = (value[2] & NO_QUOTES) != 0,
@@ -40,30 +44,32 @@ static int decode(const uint8_t *value, size_t len, struct csv_layout *ret_layou
                     .sep_line = (value[2] & SEP_LINE) != 0,
                     .trim_key = (value[2] & TRIM_KEY) != 0,
                     .columns = kho_load32(value + 4)},
-        .key_column = kho_load32(value + 8),
-        .header_len = len - FIXED_LEN,
+        .header_len = len - FIXED_LEN - key_len,
         .mixed = (value[2] & MIXED) != 0,
     };
-    if (len > FIXED_LEN)
-        ret_layout->header =
-            memcpy(abort_if_null(malloc(len - FIXED_LEN)), value + FIXED_LEN, len - FIXED_LEN);
+    memcpy(ret_layout->key, value + FIXED_LEN, key_len);
+    if (ret_layout->header_len > 0)
+        ret_layout->header = ops_copy(value + FIXED_LEN + key_len, ret_layout->header_len);
     return 0;
 }
 
-/* Encodes a layout into FIXED_LEN + header_len bytes, which the caller frees. */
-static uint8_t *encode(const struct csv_layout *layout)
+/* Encodes a layout into *ret_len bytes, which the caller frees. */
+static uint8_t *encode(const struct csv_layout *layout, size_t *ret_len)
 {
     const struct csv_dialect *dialect = &layout->dialect;
-    uint8_t *value = abort_if_null(calloc(1, FIXED_LEN + layout->header_len));
+    size_t key_len = strlen(layout->key);
+    *ret_len = FIXED_LEN + key_len + layout->header_len;
+    uint8_t *value = abort_if_null(calloc(1, *ret_len));
     value[0] = VERSION;
     value[1] = dialect->delimiter;
     value[2] = (dialect->no_quotes ? NO_QUOTES : 0) | (dialect->allow_ragged ? ALLOW_RAGGED : 0) |
                (dialect->sep_line ? SEP_LINE : 0) | (layout->mixed ? MIXED : 0) |
                (dialect->trim_key ? TRIM_KEY : 0);
     kho_store32(value + 4, (uint32_t)dialect->columns);
-    kho_store32(value + 8, (uint32_t)layout->key_column);
+    kho_store32(value + 8, (uint32_t)key_len);
+    memcpy(value + FIXED_LEN, layout->key, key_len);
     if (layout->header != NULL)
-        memcpy(value + FIXED_LEN, layout->header, layout->header_len);
+        memcpy(value + FIXED_LEN + key_len, layout->header, layout->header_len);
     return value;
 }
 
@@ -125,9 +131,10 @@ static int store(struct connection *connection, const char *collection,
     int rc = connection_collection_id(connection, LAYOUT_COLLECTION) != 0
                  ? 0
                  : connection_create_collection(connection, LAYOUT_COLLECTION);
-    uint8_t *value = encode(layout);
+    size_t len;
+    uint8_t *value = encode(layout, &len);
     if (rc == 0)
-        rc = call_and_wait(connection, collection, value, FIXED_LEN + layout->header_len, NULL);
+        rc = call_and_wait(connection, collection, value, len, NULL);
     free(value);
     return rc;
 }

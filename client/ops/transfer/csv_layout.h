@@ -13,9 +13,9 @@
 #include "client/ops/format/format.h"
 
 struct csv_layout {
-    struct csv_dialect dialect; /* `delimiter` is 0 if there is no layout */
-    size_t key_column;          /* from 0; the first, if the key has several fields */
-    uint8_t *header;            /* without its line end; NULL if the file had none */
+    struct csv_dialect dialect;  /* `delimiter` is 0 if there is no layout */
+    char key[KEY_TEMPLATE_SIZE]; /* as from key_template_by_columns(); empty if unknown */
+    uint8_t *header;             /* without its line end; NULL if the file had none */
     size_t header_len;
     bool mixed; /* an earlier import into the collection had other columns */
 };

@@ -18,9 +18,8 @@ enum { PAGE_RECORDS = 2000, FILE_BUFFER = 256 << 10 /* holds a typical page of r
 struct exporting {
     const struct export_options *options;
     const struct format *format;
-    struct splitter validator;           /* parses each value as an import would, to check it */
-    struct csv_layout layout;            /* what to write for csv and tsv */
-    char key_columns[KEY_TEMPLATE_SIZE]; /* csv, tsv: the `validator`'s key, by column numbers */
+    struct splitter validator; /* parses each value as an import would, to check it */
+    struct csv_layout layout;  /* what to write for csv and tsv */
     FILE *out;
     struct kho_scan *scan;    /* NULL if a listing is used instead */
     struct kho_cursor cursor; /* where the listing continues */
@@ -316,12 +315,8 @@ static int parse_header(struct exporting *ex, const char *key_field, struct ops_
             ops_fail(error, OPS_EUSAGE, "%s", rc < 0 ? s.message : "--header must be a single row");
     layout->dialect.columns = s.csv.columns;
     layout->dialect.trim_key = s.csv.trim_key;
-    const struct key_template *key = &s.key_template;
-    for (size_t i = 0, len = 0; key_field != NULL && i < key->count && len < KEY_TEMPLATE_SIZE; i++)
-        len += (size_t)snprintf(ex->key_columns + len, KEY_TEMPLATE_SIZE - len, "%s{%zu}%s",
-                                i == 0 ? key->literals[0] : "", s.columns[i] + 1,
-                                key->literals[i + 1]);
-    if (rc == 0 && strlen(ex->key_columns) + 1 == KEY_TEMPLATE_SIZE)
+    if (rc == 0 && key_field != NULL &&
+        !key_template_by_columns(&s.key_template, s.columns, layout->key))
         rc = ops_fail(error, OPS_EUSAGE, "the template of --key is too long; shorten it");
     splitter_fini(&s);
     return rc;
@@ -357,11 +352,10 @@ static int prepare_csv(struct exporting *ex, struct connection *connection,
         layout->header = abort_if_null(strdup(header));
         layout->header_len = strlen(header);
     }
-    snprintf(ex->key_columns, sizeof ex->key_columns, "%zu", layout->key_column + 1);
     if (layout->header != NULL && (rc = parse_header(ex, validator->key_field, error)) != 0)
         return rc;
     if (layout->header != NULL || validator->key_field == NULL) {
-        validator->key_field = ex->key_columns;
+        validator->key_field = *layout->key != '\0' ? layout->key : "1";
     } else if ((*validator->key_field < '1' || *validator->key_field > '9') &&
                strchr(validator->key_field, '{') == NULL) {
         return ops_fail(error, OPS_EUSAGE,

@@ -649,10 +649,10 @@ static int report_and_destroy(struct import *im, struct import_result *ret_resul
                      ? "if its only row is not a header, give --no-header"
                      : "check the file and --format");
     ret_result->counts = im->counts;
-    ret_result->layout = (struct csv_layout){.dialect = s->csv,
-                                             .key_column = s->columns[0],
-                                             .header = s->header,
-                                             .header_len = s->header_len};
+    ret_result->layout =
+        (struct csv_layout){.dialect = s->csv, .header = s->header, .header_len = s->header_len};
+    if (!key_template_by_columns(&s->key_template, s->columns, ret_result->layout.key))
+        *ret_result->layout.key = '\0';
     s->header = NULL;
     end_reader(im);
     key_set_fini(&im->key_set);

@@ -230,6 +230,7 @@ def test_template_composes_the_keys_of_an_import_and_an_export(cluster):
     counts(cluster, "taxes", taxes, "--create", *key)
     assert values(cluster, "taxes") == {"7/tax/2025": b"2025,7", "7/tax/2026": b"2026,7"}
     assert cluster.kho("export", "taxes", path("again.csv"), *key, "--json").json()["other_keys"] == 0
+    assert cluster.kho("export", "taxes", path("remembered.csv"), "--json").json()["other_keys"] == 0
     assert "names in braces" in cluster.kho("import", "taxes", taxes, "--key", "{year", expect=2).text
 
 
