@@ -33,18 +33,22 @@ def brief(results):
     return "\n".join([
         "![Bar charts of puts, conditional puts, gets and the pause after a crash, for kho and other stores]"
         "(bench/report/summary.svg)\n",
-        _wrap("Every store keeps three copies of 300-byte records and syncs before it acknowledges. Only \"kho, production\" "
-              f"has TLS, audit and encryption. All servers and the client shared {results.report['machine'].split(',')[0]}. "
-              f"{results.cold_systems()} {results.faster_stores()} [Benchmarks](bench/README.md#on-equal-terms) also "
-              "compares PostgreSQL with TLS and calls of the same shape, and the logs."),
+        _wrap("Every system keeps three copies of 300-byte records, and syncs before it acknowledges. Only "
+              f"\"kho, production\" has TLS, audit and encryption. {results.rankings()}"),
+        _wrap(f"\\{PROMOTION_NOTE}")])
+
+
+def table(results):
+    """Returns the text for bench/README.md."""
+    return "\n".join([
+        _table(results),
+        _wrap(f"Rates are in records per second, and times are the longest pause of writes. {results.provenance()}"),
         _wrap(f"\\{PROMOTION_NOTE}")])
 
 
 def full(results):
-    """Returns the text for the terminal and bench/README.md."""
-    parts = [_table(results),
-             _wrap(f"Rates are in records per second, and times are the longest pause of writes. {results.provenance()}"),
-             _wrap(f"\\{PROMOTION_NOTE}")]
+    """Returns the text for the terminal."""
+    parts = [table(results)]
     reasons = [_wrap(f"- {reason}", "  ") + "".join(f"  - {win}\n" for win in wins)
                for reason, wins in results.wins().items()]
     if reasons:

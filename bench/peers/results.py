@@ -121,8 +121,16 @@ class Results:
             return 0
         return theirs / ours if measure == "rate" else ours / theirs
 
-    def faster_stores(self):
-        """Returns a sentence that names the stores with a higher rate than kho's production configuration."""
-        found = [f"{system.label} ({CASES[case]}: {factor(lead)})" for system in self.stores if system.is_peer
-                 for case in LOADS if (lead := self._lead(PRODUCTION, system.name, case, "rate")) >= NOISE_FACTOR]
-        return f"These stores are faster than kho in production: {'; '.join(found)}." if found else ""
+    def rankings(self):
+        """Returns sentences that say where kho's production configuration has the highest rate, and who beats it."""
+        won, lost = [], []
+        for case in (case for case in self.cases if case in LOADS):
+            leads = {system.label: self._lead(PRODUCTION, system.name, case, "rate")
+                     for system in self.systems_in(case) if system.is_peer}
+            faster = [f"{label} ({factor(lead)})" for label, lead in leads.items() if lead >= NOISE_FACTOR]
+            load = CASES[case].replace(", saturated", " in bulk").replace(",", " with")
+            if faster:
+                lost.append(f"{' and '.join(faster)} {'are' if faster[1:] else 'is'} faster for {load}.")
+            elif 0 < max(leads.values(), default=0) <= 1 / NOISE_FACTOR:
+                won.append(load)
+        return " ".join([f"In production, kho is the fastest for {' and for '.join(won)}."] * bool(won) + lost)

@@ -117,7 +117,7 @@ def publish(options, report):
     (options.out / "summary.svg").write_text(chart.summary(results), encoding="utf-8")
     if options.update_docs:
         markdown.replace_block(ROOT / "README.md", markdown.brief(results))
-        markdown.replace_block(ROOT / "bench" / "README.md", markdown.full(results))
+        markdown.replace_block(ROOT / "bench" / "README.md", markdown.table(results))
     print(to_json(report) if options.json else markdown.full(results), end="", flush=True)
     progress(f"report written to {options.out / 'index.html'}")
 
