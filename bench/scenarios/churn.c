@@ -113,8 +113,7 @@ static double records_written(struct churn *c, size_t node)
 /* Repeats a repair until it succeeds. */
 static bool repair(struct churn *c)
 {
-    const struct kho_repair_options options = {.struct_size = sizeof options,
-                                               .bytes_per_second = c->options->max_rate};
+    const struct kho_repair_options options = {.bytes_per_second = c->options->max_rate};
     struct repair_run run = {.status = KHO_EUNAVAILABLE};
     for (int i = 0; i < REPAIRS_MAX && run.status != 0 && !interrupt_requested(); i++) {
         repair_run_wait(c->driver.admin, &options, NULL, &run);
@@ -142,7 +141,6 @@ static bool change(struct churn *c, struct kho_node_change wanted, struct rebala
 {
     const struct ops_observer observer = {.progress = on_progress, .arg = c};
     int status = KHO_ECANCELED;
-    wanted.struct_size = sizeof wanted;
     c->rebalance = rebalance;
     rebalance->connection = c->driver.admin;
     rebalance->observer = &observer;

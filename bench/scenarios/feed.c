@@ -246,7 +246,8 @@ static int measure_catch_up(struct bench *b)
     if (error == 0)
         error = connection_open(&consumer->connection, b->driver.seeds, b->driver.load_certs);
     if (error == 0)
-        error = kho_feed_open(consumer->connection->client, COLLECTION, NULL, &consumer->feed);
+        error =
+            kho_feed_open(consumer->connection->client, COLLECTION, NULL, NULL, &consumer->feed);
     uint64_t began_ns = uv_hrtime();
     if (error == 0)
         error = consume_round(b);

@@ -223,8 +223,7 @@ static int run_command(struct args *args, int argc, char **argv, int at)
         print_command(command);
         return EXIT_OK;
     }
-    /* A job checks its arguments itself, after it has added those from the file of --config. */
-    if (!args_flag(args, "config") && !args_check_words(args, command))
+    if (!args_check_words(args, command))
         return EXIT_USAGE;
     return config_load(args) ? command->run(args) : EXIT_USAGE;
 }

@@ -1,4 +1,4 @@
-# Prometheus alert rules for the metrics of `kho monitor` and kho-s3. They expect scrape jobs whose names
+# Prometheus alert rules for the metrics of `kho-agent monitor` and kho-s3. They expect scrape jobs whose names
 # start with "kho" and "kho-s3". Each runbook_url points into the installed documentation; if you publish
 # that on a web server, replace the prefix.
 groups:

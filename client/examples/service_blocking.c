@@ -51,11 +51,16 @@ static int retry_put(struct kho_blocking *client, const struct kho_item *item,
                      struct kho_token token)
 {
     struct kho_item retry = *item;
+    const struct kho_request request = {.operation = KHO_OP_PUT,
+                                        .flags = KHO_REQUEST_RESOLVE,
+                                        .deadline_ms = RESOLVE_DEADLINE_MS,
+                                        .collection = "dossiers",
+                                        .items = &retry,
+                                        .count = 1};
     int status;
     retry.token = &token;
     do {
-        status =
-            kho_blocking_resolve(client, KHO_OP_PUT, "dossiers", &retry, RESOLVE_DEADLINE_MS, NULL);
+        status = kho_blocking_call(client, &request, NULL);
         retry.token = NULL;
     } while (status == KHO_ENOTAPPLIED);
     return status == 0 ? 0 : report_failure("put", item, status);
@@ -106,8 +111,8 @@ static int delete_last(struct kho_blocking *client, const struct kho_item *item)
     int status = kho_blocking_del(client, "dossiers", item, 0, NULL);
     if (status != 0)
         return report_failure("del", item, status);
-    status = kho_blocking_stat(client, "dossiers", item, 0, NULL);
-    return status == KHO_ENOTFOUND ? 0 : report_failure("stat after del", item, status);
+    status = kho_blocking_get(client, "dossiers", item, 0, NULL);
+    return status == KHO_ENOTFOUND ? 0 : report_failure("get after del", item, status);
 }
 
 static void *worker_main(void *arg)
@@ -127,8 +132,9 @@ static int run(struct kho_blocking *client)
     struct worker workers[THREADS];
     pthread_t threads[THREADS];
     int failures = 0, started = 0;
-    /* -1: no key separator. 0, 0: the default replica count and the default deadline. */
-    int error = kho_blocking_collection_create(client, "dossiers", -1, 0, 0);
+    const struct kho_request creation = {.operation = KHO_OP_COLLECTION_CREATE,
+                                         .collection = "dossiers"};
+    int error = kho_blocking_call(client, &creation, NULL);
     if (error != 0 && error != KHO_ECOLLECTIONEXISTS) {
         fprintf(stderr, "collection dossiers: %s\n", kho_strerror(error));
         return 1;
@@ -144,7 +150,8 @@ static int run(struct kho_blocking *client)
         pthread_join(threads[i], NULL);
         failures += workers[i].failures;
     }
-    error = kho_blocking_flush(client, 0);
+    const struct kho_request flush = {.operation = KHO_OP_FLUSH};
+    error = kho_blocking_call(client, &flush, NULL);
     /* KHO_EUNAVAILABLE from a flush means that a replica is unreachable. No write is lost, because
      * repair copies the writes to that replica later. */
     if (error != 0 && error != KHO_EUNAVAILABLE) {

@@ -205,9 +205,10 @@ static void on_events_created(struct kho *client, int status, void *arg)
 static void on_requests_created(struct kho *client, int status, void *arg)
 {
     struct service *service = arg;
+    const struct kho_collection_info settings = {.name = "events", .separator = -1 /* none */};
     int error = status;
     if (status == 0 || status == KHO_ECOLLECTIONEXISTS)
-        error = kho_collection_create(client, "events", -1, 0, 0, on_events_created, service);
+        error = kho_collection_create(client, &settings, 0, on_events_created, service);
     if (error != 0) {
         record_failure(service, "collections", error);
         service_stop(service);
@@ -217,10 +218,10 @@ static void on_requests_created(struct kho *client, int status, void *arg)
 static void on_opened(struct kho *client, int status, void *arg)
 {
     struct service *service = arg;
+    const struct kho_collection_info settings = {.name = "requests", .separator = -1 /* none */};
     int error = status;
-    /* -1: no key separator. 0, 0: the default replica count and the default deadline. */
     if (status == 0)
-        error = kho_collection_create(client, "requests", -1, 0, 0, on_requests_created, service);
+        error = kho_collection_create(client, &settings, 0, on_requests_created, service);
     if (error != 0) {
         record_failure(service, "open", error);
         service_stop(service);

@@ -14,8 +14,8 @@
 
 #include <stdatomic.h>
 
+#include <internal/api/client.h>
 #include <internal/base/object_access.h>
-#include <kho/queue.h>
 
 #include "client/object/key.h"
 

@@ -14,8 +14,8 @@
 #include <stdlib.h>
 #include <unistd.h>
 
+#include <internal/api/audit.h>
 #include <internal/base/clock.h>
-#include <kho/audit.h>
 
 #include "client/object/garbage.h"
 

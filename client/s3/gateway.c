@@ -87,12 +87,15 @@ static int connect_client(struct job *job, const struct target *target,
 
 static void log_client_events(struct kho_blocking *client)
 {
-    struct kho_event event;
-    while (kho_blocking_event(client, 0, &event) == 0)
-        logger_event(event.level == KHO_EVENT_ERROR     ? LEVEL_ERROR
-                     : event.level == KHO_EVENT_WARNING ? LEVEL_WARNING
-                                                        : LEVEL_INFO,
-                     event.code, event.error, NULL, "%s", event.message);
+    struct kho_completion taken;
+    while (kho_queue_take(kho_blocking_queue(client), &taken, 1, 0) == 1) {
+        const struct kho_event *event = taken.event;
+        logger_event(event->level == KHO_EVENT_ERROR     ? LEVEL_ERROR
+                     : event->level == KHO_EVENT_WARNING ? LEVEL_WARNING
+                                                         : LEVEL_INFO,
+                     event->code, event->error, NULL, "%s", event->message);
+        kho_completions_release(&taken, 1);
+    }
 }
 
 /* Returns true if most nodes are reachable. The health check reports the result, so that its
@@ -102,8 +105,9 @@ static bool probe(struct kho_blocking *client)
     struct kho_completion result;
     size_t nodes = 0, unreachable = 0;
     /* The client connects on demand. Asking for the newest map makes it try the nodes. */
-    kho_blocking_collections(client, PROBE_DEADLINE_MS, NULL);
-    kho_blocking_counters(client, &result);
+    api_refresh_map(client, PROBE_DEADLINE_MS);
+    const struct kho_request reading = {.operation = KHO_OP_COUNTERS};
+    kho_blocking_call(client, &reading, &result);
     for (size_t i = 0; i < result.count; i++) {
         if (fnmatch("node.*.unreachable", result.counters[i].name, 0) == 0) {
             nodes++;

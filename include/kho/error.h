@@ -124,7 +124,7 @@ enum kho_error_class {
       "the node refused to clear the partition's damage marker; run 'kho repair' again")           \
     X(EOVERLAP, -1037, DAMAGED,                                                                    \
       "too many replicas of one partition are damaged; an admin must accept the possible data "    \
-      "loss with 'kho repair --accept-loss'")                                                      \
+      "loss with 'kho cluster accept-loss'")                                                       \
     X(ENOTAUTHORITY, -1038, MISCONFIGURED,                                                         \
       "this node is not the map authority, so it cannot commit map changes")                       \
     X(EDENIED, -1039, DENIED,                                                                      \
@@ -238,14 +238,14 @@ enum kho_error_class {
       "or delete existing records to make room for puts")                                          \
     X(EAUDIT, -1092, UNAVAILABLE,                                                                  \
       "the node cannot write to its audit log, so it refuses audited requests; see 'kho status', " \
-      "and check that 'kho audit collect' runs and that the disk has space")                       \
+      "and check that 'kho-agent audit' runs and that the disk has space")                         \
     X(EWRONGKEY, -1093, MISCONFIGURED,                                                             \
       "the data is encrypted with a master key that was not supplied; add that key to the source " \
       "that --key-file, --key-credential or --key-command names")                                  \
     X(EKEYSOURCE, -1094, MISCONFIGURED,                                                            \
       "the master keys cannot be read; check --key-file, --key-credential or --key-command")       \
     X(EHELD, -1095, BLOCKED,                                                                       \
-      "a legal hold preserves these records until an admin releases it; see 'kho hold list'")      \
+      "a legal hold preserves these records until an admin releases it; see 'kho hold ls'")        \
     X(ENOTDELETED, -1096, BLOCKED,                                                                 \
       "a replica does not have the deletion of an erased key yet; run 'kho repair', or wait for "  \
       "the repair daemon")                                                                         \

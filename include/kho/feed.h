@@ -43,12 +43,6 @@ KHO_API int kho_feed_cursor_init(enum kho_feed_start start, unsigned part, unsig
  * has not ended or the cursor is damaged. */
 KHO_API uint64_t kho_feed_cursor_time_ms(const struct kho_feed_cursor *cursor);
 
-/* Creates a feed that starts at `from` (copied; NULL is the start). The caller frees *ret_feed with
- * kho_feed_close. Returns 0, KHO_ECURSOR (the cursor is damaged), KHO_ECOLLECTIONNAME, KHO_ECLOSED,
- * -ENOMEM or -EINVAL. */
-KHO_API int kho_feed_open(struct kho *client, const char *collection,
-                          const struct kho_feed_cursor *from, struct kho_feed **ret_feed);
-
 /* How a feed reads. Zero selects the default of each member. */
 struct kho_feed_options {
     /* If this is 1, results have no `value`, like those of kho_stat. The audit log then records
@@ -66,11 +60,15 @@ struct kho_feed_options {
     uint64_t reserved[2]; /* must be zero */
 };
 
-/* Works like kho_feed_open, with `options` (copied; NULL selects the defaults). A cursor does not
- * contain them, and what a feed has skipped is not delivered after a resume with other options. */
-KHO_API int kho_feed_open_with(struct kho *client, const char *collection,
-                               const struct kho_feed_cursor *from,
-                               const struct kho_feed_options *options, struct kho_feed **ret_feed);
+/* Creates a feed that starts at `from` (copied; NULL is the start), with `options` (copied; NULL
+ * selects the defaults). A cursor does not contain them, and what a feed has skipped is not
+ * delivered after a resume with other options. The caller frees *ret_feed with kho_feed_close.
+ *
+ * Returns 0, KHO_ECURSOR (the cursor is damaged), KHO_ECOLLECTIONNAME, KHO_ECLOSED, -ENOMEM or
+ * -EINVAL. */
+KHO_API int kho_feed_open(struct kho *client, const char *collection,
+                          const struct kho_feed_cursor *from,
+                          const struct kho_feed_options *options, struct kho_feed **ret_feed);
 
 /* Receives a page. Each result has a key, a version, and either a value or `deleted`. Store
  * `cursor` once the results have been processed. `caught_up` is set on the last page of a round.

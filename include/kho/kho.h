@@ -2,8 +2,8 @@
  *
  * This header has the calls for programs with a libuv loop. blocking.h has the same calls for
  * programs without an event loop, and queue.h has them for other event loops and for bindings. See
- * also options.h (a client's options), observe.h (its counters and log events), admin.h
- * (inspecting, repairing and changing a cluster) and error.h (the error codes).
+ * also options.h (a client's options), observe.h (its counters and log events) and error.h (the
+ * error codes).
  *
  * The guarantee: a write that ends with KHO_APPLIED is on stable storage on a majority of the
  * record's replicas (2 of 3 by default). Every read that begins later returns that write or a newer
@@ -172,11 +172,6 @@ typedef uint64_t kho_call_id;
 KHO_API int kho_open(struct uv_loop_s *loop, const struct kho_options *options, kho_done_cb opened,
                      void *arg, struct kho **ret_client);
 
-/* Reads the certificate files now, for example after SIGHUP. An event reports the result. A client
- * also finds changed files by itself, within a second. This call does nothing unless the option
- * certs is set. */
-KHO_API void kho_reload_certs(struct kho *client);
-
 /* Returns a sentence that names the client and the right or role that it lacks, for the latest
  * callback that received the status KHO_EDENIED, or NULL if there was none. Call it in that
  * callback, because the next denial replaces the text. The result for a record has such a text in
@@ -254,9 +249,6 @@ KHO_API int kho_stat(struct kho *client, const char *collection, const struct kh
                      size_t count, uint32_t deadline_ms, kho_records_cb cb, void *arg,
                      kho_call_id *ret_call);
 
-/* Returns the bytes of keys and values in flight, which the option inflight_bytes_max limits.
- * Returns 0 if the client is closed. */
-KHO_API uint64_t kho_inflight_bytes(const struct kho *client);
 /* Runs `cb` once when the client can accept calls again. That is when the bytes in flight have
  * fallen to half of the limit, and the smallest call that was rejected with KHO_EBUSY would fit.
  * The client keeps one such callback, so a later call replaces an earlier one. */
@@ -267,7 +259,7 @@ KHO_API void kho_on_capacity(struct kho *client, kho_done_cb cb, void *arg);
  *
  * It receives KHO_EUNAVAILABLE if the client gave up sending a write to some replica, because the
  * replica could not store it by the write's deadline, or the option retained_bytes_max was reached.
- * A service in a secured cluster also gives up if the map changes. kho_repair copies such writes. A
+ * A service in a secured cluster also gives up if the map changes. Repair copies such writes. A
  * write that ended in doubt also fails the flush, even if a retry has since found its outcome. Once
  * such a write has made a flush fail, it does not affect flushes that begin later. */
 KHO_API int kho_flush(struct kho *client, uint32_t deadline_ms, kho_done_cb cb, void *arg);
@@ -453,42 +445,16 @@ struct kho_cluster_info {
  * -ENOMEM. */
 KHO_API int kho_cluster(struct kho *client, struct kho_cluster_info *ret_info);
 
-/* A node, seed or etcd member that the client cannot use, and why. */
-enum kho_peer_kind { KHO_PEER_NODE = 1, KHO_PEER_SEED, KHO_PEER_ETCD };
-struct kho_peer_error {
-    enum kho_peer_kind kind;
-    /* KHO_ERESOLVE, KHO_ERESOLVER, KHO_ENOTKHO, KHO_ECLUSTER, KHO_EINCARNATION, -ECONNREFUSED,
-     * -ETIMEDOUT, -EMFILE, or another code that the node or the kernel reported. */
-    int cause;
-    char name[33];                   /* the node's name in the map; empty for other peers */
-    char address[KHO_ADDRESS_SIZE];  /* "HOST:PORT", or the URL of an etcd member */
-    char found_at[KHO_ADDRESS_SIZE]; /* where kho_locate found the node instead; otherwise empty */
-};
-
-/* Lists the peers whose latest connection failed or is overdue. Use it to explain a failed open,
- * KHO_EUNAVAILABLE, KHO_EDEADLINE, KHO_EINDOUBT, KHO_EAUTHORITYUNREACHABLE or KHO_EETCDUNREACHABLE.
- * Seeds are listed only while the client has no map. Writes up to `capacity` entries and returns
- * how many there are, which may be more. It does no I/O and may be called in a callback. */
-KHO_API size_t kho_peer_errors(struct kho *client, struct kho_peer_error *ret_errors,
-                               size_t capacity);
-
-/* Creates a collection. Keys that are equal up to the first occurrence of the byte value
- * `separator` share a partition; -1 selects no separator. `replicas` 0 selects the cluster's
- * default. The call ends when a majority of the nodes has the new map.
+/* Creates a collection with the name and the settings in `settings`, whose `id` is ignored. Set
+ * `separator` to -1 for none. `replicas` 0 selects the cluster's default. The call ends when a
+ * majority of the nodes has the new map.
  *
  * The call can fail with KHO_ECOLLECTIONNAME, KHO_ECOLLECTIONEXISTS, or KHO_EETCD if etcd is the
  * map authority and the option etcd is not set. After KHO_EUNAVAILABLE, KHO_EDEADLINE,
  * KHO_EAUTHORITYUNREACHABLE or KHO_EETCDUNREACHABLE, the change may have been committed. In that
  * case a retry reports KHO_ECOLLECTIONEXISTS. */
-KHO_API int kho_collection_create(struct kho *client, const char *name, int separator,
-                                  unsigned replicas, uint32_t deadline_ms, kho_done_cb cb,
-                                  void *arg);
-
-/* Works like kho_collection_create, with the name and all settings in `settings`, whose `id` is
- * ignored. */
-KHO_API int kho_collection_create_with(struct kho *client,
-                                       const struct kho_collection_info *settings,
-                                       uint32_t deadline_ms, kho_done_cb cb, void *arg);
+KHO_API int kho_collection_create(struct kho *client, const struct kho_collection_info *settings,
+                                  uint32_t deadline_ms, kho_done_cb cb, void *arg);
 
 #ifdef __cplusplus
 }

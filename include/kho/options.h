@@ -41,7 +41,7 @@
  * retained_bytes_max (a size; default 64M)
  *     The limit on the bytes of acknowledged writes that the client retains for lagging replicas.
  *     Beyond it, the client stops sending the oldest of those writes to the lagging replicas, and
- *     kho_repair copies them later. The newest call is retained even if it alone exceeds the limit.
+ *     repair copies them later. The newest call is retained even if it alone exceeds the limit.
  * linger_ms (1 to 86,400,000)
  *     A closing client stops sending retained writes to lagging replicas after this long. By
  *     default, it sends each until its deadline, unless the replica is down (kho_close).
@@ -67,7 +67,7 @@
  * etcd
  *     The addresses of the etcd members, "http://HOST:PORT,https://HOST:PORT". One reachable member
  *     is enough. An address without a scheme has the default port 2379, and uses https if a PEM
- *     file is given. If etcd is the map authority (see kho_set_authority), calls that change the
+ *     file is given. If etcd is the map authority (node/doc/etcd.md), calls that change the
  *     cluster map need this option. Reads and writes never do: they continue under the current map
  *     while etcd is unreachable. A client with this option also watches etcd, and pushes each new
  *     map to the nodes that are behind. libkho loads libcurl.so.4 only for such a client. If that
@@ -111,18 +111,6 @@ KHO_API int kho_options_use_environment(struct kho_options *options);
 /* Returns a sentence that explains why no client can be opened with these options, or NULL if one
  * can. The sentence names the option and the remedy, and is valid until the options change. */
 KHO_API const char *kho_options_error(const struct kho_options *options);
-
-/* An allocator. `release` must accept NULL. A blocking client and a queue call the functions from
- * several threads at once. */
-struct kho_heap {
-    void *(*allocate)(size_t size, void *arg);
-    void (*release)(void *memory, void *arg);
-    void *arg;
-};
-
-/* Makes clients use a copy of `heap` instead of malloc and free. libuv, libcurl, jansson and TLS
- * still use malloc. Returns 0, or -EINVAL if a function is NULL. */
-KHO_API int kho_options_set_heap(struct kho_options *options, const struct kho_heap *heap);
 
 #ifdef __cplusplus
 }

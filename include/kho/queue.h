@@ -68,7 +68,7 @@ enum kho_operation {
     /* Waits until the client has the cluster map. This is optional, but reports a wrong address
      * early. */
     KHO_OP_CONNECT = 9,
-    /* kho_collection_create_with: `collection`, `separator`, `replicas`, `expiry`, `retention_s`,
+    /* kho_collection_create: `collection`, `separator`, `replicas`, `expiry`, `retention_s`,
      * `keep_deletes_s`, `quota_bytes`, `unaudited` and `compression`. */
     KHO_OP_COLLECTION_CREATE = 10,
     /* Fetches the newest map that is reachable, and lists its collections. */
@@ -102,7 +102,7 @@ enum kho_operation {
      * insecure cluster. If `collection` is set, only that one is listed. It does no I/O, and uses
      * the client's current map, which KHO_OP_COLLECTIONS brings up to date. */
     KHO_OP_COLLECTIONS_GRANTED = 19,
-    /* Measures `collection` as kho_verify does. The completion has one counter, with the size that
+    /* Measures `collection` on its replicas. The completion has one counter, with the size that
      * counts towards the quota. Replicas that do not respond are left out. */
     KHO_OP_USAGE = 20
 };
@@ -229,23 +229,6 @@ KHO_API int kho_queue_wait(struct kho_queue *queue, uint64_t tag, int timeout_ms
 /* Frees the memory of `count` completions, and zeroes their pointers and counts. Releasing a
  * completion again, or one that is all zeros, has no effect. */
 KHO_API void kho_completions_release(struct kho_completion *completions, size_t count);
-
-/* --- Waiting for one request ------------------------------------------------------------------ */
-
-/* Submits a request with KHO_REQUEST_BLOCK and KHO_REQUEST_PRIVATE, under a new tag whose top bit
- * is set. Returns 0 and stores that tag, or returns an error of kho_queue_submit. */
-KHO_API int kho_queue_start(struct kho_queue *queue, const struct kho_request *request,
-                            uint64_t *ret_tag);
-/* Waits for a request that was started. Returns 0 if it and all its records have succeeded.
- * Otherwise it returns the code with which the request failed as a whole, or else the status of
- * the first write that is in doubt, or else that of the first record that failed. The completion's
- * `detail` belongs to that code. The caller releases *ret_completion in any case; NULL is allowed.
- */
-KHO_API int kho_queue_finish(struct kho_queue *queue, uint64_t tag,
-                             struct kho_completion *ret_completion);
-/* Starts a request and waits for it. The results are those of kho_queue_finish. */
-KHO_API int kho_queue_call(struct kho_queue *queue, const struct kho_request *request,
-                           struct kho_completion *ret_completion);
 
 #ifdef __cplusplus
 }

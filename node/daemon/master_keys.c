@@ -101,11 +101,10 @@ static bool survey_add(struct survey *survey, const char *file, int found, const
     if (found < 0 || (found == 0 && keyring->count == 0))
         return true;
     if (found == 0) {
-        snprintf(
-            survey->error, MASTER_KEYS_TEXT_MAX,
-            "%.600s/%s is not encrypted, but a master key was supplied; a secured "
-            "node needs a new data directory; move the records with 'kho backup' or 'kho mirror'",
-            data, file);
+        snprintf(survey->error, MASTER_KEYS_TEXT_MAX,
+                 "%.600s/%s is not encrypted, but a master key was supplied; a secured "
+                 "node needs a new data directory; move the records with a backup or a mirror",
+                 data, file);
         return false;
     }
     const struct master_key *master = keyring_find(keyring, id);

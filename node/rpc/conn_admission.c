@@ -197,7 +197,7 @@ bool admission_reclaim_memory(struct server *server, const struct account *claim
     server->reclaim_log_ns = server->shared.now.mono_ns + LOG_INTERVAL_NS;
     env_log(server->env, EVENT_WARNING,
             "closed connections of %s %s, which held %llu KiB while other clients had no memory; "
-            "raise --memory, or slow it down with 'kho limit'",
+            "raise --memory, or slow it down with 'kho limit set'",
             kho_role_name(largest->principal.role), largest->principal.name,
             (unsigned long long)(largest->memory_bytes >> 10));
     return true;

@@ -325,8 +325,8 @@ class Step:
         file = pathlib.Path(path(self.text(self.step.get("save", "{me}")) + ".receipt"))
         file.write_bytes(bytes.fromhex(lines[0][2]))
         ca = os.path.join(self.step["certs"]["admin"], "ca.pem")
-        result = run(KHO, "receipt", "check", str(file), "--ca", ca, "--json", expect=None)
-        expect("the exit code of 'kho receipt check'", result.code, {"open": 11, "complete": 0}[state])
+        result = run(KHO, "receipt", "verify", str(file), "--ca", ca, "--json", expect=None)
+        expect("the exit code of 'kho receipt verify'", result.code, {"open": 11, "complete": 0}[state])
         if "save" in self.step:
             self.data.saved[self.text(self.step["save"])] = lines[0][2]
 
@@ -372,7 +372,7 @@ class Nodes:
 
     def recompaction(self, receipt):
         """Has the nodes recompact their files for a saved receipt. Only its file is advanced."""
-        command = ("receipt", "check", path(receipt + ".receipt"), "--online", "--now")
+        command = ("receipt", "advance", path(receipt + ".receipt"), "--now")
         wait_for("the nodes have recompacted their files", lambda: self.cluster.kho(*command, expect=None).code == 0)
 
     def kill(self, name):

@@ -85,7 +85,7 @@ def test_each_call_names_its_own_actor_in_the_audit_log(script, language, cluste
 
     auditor = ("--certs", cluster.issue("auditor", "main"))
     cluster.kho("auditor", "add", "main")
-    cluster.kho("audit", "collect", "audit", "--once", *auditor)
+    cluster.kho("audit", "collect", "audit", *auditor)
     accesses = cluster.kho("audit", "who", "audit", "notes", "k", "--json", *auditor).json()["accesses"]
     assert [(access["actor"], access["action"]) for access in accesses] == expected
 
@@ -101,7 +101,7 @@ def test_java_does_not_blame_libkho_if_jna_cannot_load_itself(bindings):
 @pytest.mark.unsanitized
 def test_page_that_times_out_names_the_rate_limit(bindings, clusters):
     cluster = clusters.local("notes")
-    cluster.kho("limit", cluster.SERVICE, "--bytes", "1")
+    cluster.kho("limit", "set", cluster.SERVICE, "--bytes", "1")
     program = "import kho; client = kho.connect(); [list(client.list('notes', timeout=0.2)) for _ in range(3)]"
     bindings.build("python")
     result = run(os.environ["KHO_BINDINGS_BUILD"] + "/python/venv/bin/python", "-c", program, expect=1,

@@ -75,8 +75,7 @@ int LLVMFuzzerTestOneInput(const uint8_t *bytes, size_t len)
         lines[i] = at[0] != '\0' || i == 0 ? at : NULL;
         at = end != NULL ? end + 1 : NULL;
     }
-    struct kho_cluster_plan plan = {.struct_size = sizeof plan,
-                                    .addresses = lines[0],
+    struct kho_cluster_plan plan = {.addresses = lines[0],
                                     .names = lines[1],
                                     .zones = lines[2],
                                     .partitions = len % 7 == 0 ? 16 : 0,

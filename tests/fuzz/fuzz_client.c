@@ -700,9 +700,8 @@ static int call_make(uint8_t what, uint32_t *ended)
     case 8:
         return client_status(g_client, DEADLINE_MS, ended, g_now, &call);
     case 9:
-        return client_verify(g_client, CLIENT_DIGESTS, NULL, DEADLINE_MS, ended, g_now, &call);
     case 10:
-        return client_verify(g_client, CLIENT_VERIFY, NULL, DEADLINE_MS, ended, g_now, &call);
+        return client_verify(g_client, NULL, DEADLINE_MS, ended, g_now, &call);
     case 11:
         return client_collection_create_with(
             g_client, &(struct kho_collection_info){.name = "young", .separator = -1}, DEADLINE_MS,

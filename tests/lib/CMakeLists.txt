@@ -14,6 +14,7 @@ target_link_libraries(kho_test_archive PRIVATE kho_flags PUBLIC kho_ops)
 add_test(NAME layering COMMAND ${CMAKE_CURRENT_SOURCE_DIR}/layering ${PROJECT_BINARY_DIR})
 add_test(NAME layering.rules COMMAND ${CMAKE_CURRENT_SOURCE_DIR}/layering-test ${CMAKE_C_COMPILER})
 add_test(NAME option-names COMMAND ${CMAKE_CURRENT_SOURCE_DIR}/option-names)
+add_test(NAME grammar COMMAND ${CMAKE_CURRENT_SOURCE_DIR}/grammar ${PROJECT_BINARY_DIR})
 add_test(NAME invariants COMMAND ${CMAKE_CURRENT_SOURCE_DIR}/invariants)
-set_tests_properties(layering layering.rules option-names invariants
+set_tests_properties(layering layering.rules option-names grammar invariants
   PROPERTIES LABELS layering TIMEOUT 120)

@@ -1,11 +1,11 @@
 /* audit_job.c: runs ops/audit/collector.h until it is stopped, and logs its events.
  *
- * Without --once, it waits for a cluster that is down. After an error of the archive, such as a
+ * As a daemon, it waits for a cluster that is down. After an error of the archive, such as a
  * full disk, it opens the archive again and so resumes from the last commit. It ends only if the
  * options are wrong, if the archive cannot be continued, or if the certificate is replaced by that
  * of another auditor.
  *
- * Without --once, it also verifies the archive when it starts and then at an interval. Every minute
+ * As a daemon, it also verifies the archive when it starts and then at an interval. Every minute
  * it reports that result, and that it is collecting, for `kho status`. The report also has
  * the position of a running verification, which the next process continues. Admins could forge that
  * position, so a verification from the start follows at once. */
@@ -240,7 +240,7 @@ static bool audit_configure(struct job *job, const struct args *args)
     state->check.every_ms = VERIFY_EVERY_MS;
     *collector = (struct collector){.dir = args->words[0],
                                     .certs = args_text(args, "certs"),
-                                    .once = args_flag(args, "once"),
+                                    .once = collector->once,
                                     .skip_after_s = SKIP_AFTER_S,
                                     .observer = collector->observer,
                                     .on_event = event_cb,
@@ -255,29 +255,22 @@ static bool audit_configure(struct job *job, const struct args *args)
                            "--certs, and see 'kho help cert issue'");
 }
 
-const struct option_spec audit_options[] = {
-    {"once", NULL, "Exit when the archive has everything from before this command."},
-    {"retention", "TIME", "Remove what was collected longer ago than this (default: keep all)."},
-    {"skip-after", "TIME",
-     "Skip a block that a node cannot read for this long (default 10m); --once skips only with "
-     "0s."},
+static const struct option_spec audit_options[] = {
+    AUDIT_OPTIONS,
     {"verify-every", "TIME", "Verify the whole archive at the start and this often (default: 7d)."},
     {"ca", "FILE", "The CAs for that, including retired ones (default: those of --certs)."},
-    BULK_RATE_OPTION,
     JOB_OPTIONS,
     {NULL, NULL, NULL},
 };
 
-const char audit_details[] =
+static const char audit_details[] =
     "Follows the audit log of every shard until SIGTERM, checks each block's signature and "
     "chain, and stores it in the directory DIR, which it creates. It needs an auditor's "
     "certificate. Run it on a machine that the cluster's admins do not control.\n\n"
     "Once 'kho auditor add' has listed the auditor, a node keeps each block until it is "
-    "durable in this archive, and refuses audited requests if its log fills up. The command "
+    "durable in this archive, and refuses audited requests if its log fills up. The job "
     "may be killed at any time. It waits for nodes that are down, and for space on a full "
-    "disk. A broken chain is logged and stays on record, and collection goes on.\n\n"
-    "With --once, the exit code is 3 if a node is unreachable, 5 if the last volume is "
-    "incomplete, and 8 if a chain has ever been broken.";
+    "disk. A broken chain is logged and stays on record, and collection goes on.";
 
 const struct job_type audit_job = {
     .command = {.words = "audit",

@@ -26,12 +26,17 @@ struct audit_state {
     bool resumed;               /* the running verification continues that of an earlier process */
     uint64_t report_due_ms;
     bool failing;    /* a failure has been reported, and nothing has been collected since */
-    bool has_result; /* a run with --once has ended, and the collector has its totals */
+    bool has_result; /* a run with `once` has ended, and the collector has its totals */
 };
 
 extern const struct job_type audit_job;
-extern const struct option_spec audit_options[];
-extern const char audit_details[];
+
+/* The options that the job and `kho audit collect` share. */
+#define AUDIT_OPTIONS                                                                              \
+    {"retention", "TIME", "Remove what was collected longer ago than this (default: keep all)."},  \
+        {"skip-after", "TIME",                                                                     \
+         "Skip a block that a node cannot read for this long (default: 10m)."},                    \
+        BULK_RATE_OPTION
 
 json_t *gap_json(const struct gap *gap);
 

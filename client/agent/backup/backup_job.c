@@ -23,7 +23,7 @@
 #include "client/ops/base/text.h"
 #include "client/ops/health/job_record.h"
 
-/* An incremental backup must follow the previous backup within the collection's --keep-deletes
+/* An incremental backup must follow the previous backup within the collection's --retention-deletes
  * period. That is one day by default, so the default interval is well below a day. */
 enum { EVERY_MS = 6 * 3600 * 1000, ROUNDS_PER_INTERVAL = 12, PAUSE_MIN_MS = 100, RETRY_MS = 5000 };
 enum { WEEK_MS = 7 * DAY_S * 1000, KEEP_S = 30 * DAY_S, RULES_MS = 60000, RULES_MIN_MS = 1000 };
@@ -255,10 +255,10 @@ static bool configure(struct job *job, const struct args *args)
     struct schedule *schedule = job->state;
     uint64_t every_ms = EVERY_MS, full_every_ms = WEEK_MS, check_every_ms = WEEK_MS;
     uint32_t keep_s = KEEP_S;
-    if (!args_long_duration(args, "every", &every_ms) ||
+    if (!args_long_duration(args, "interval", &every_ms) ||
         !args_long_duration(args, "full-every", &full_every_ms) ||
-        !args_long_duration(args, "check-every", &check_every_ms) ||
-        !args_period(args, "keep", DAY_S, &keep_s))
+        !args_long_duration(args, "verify-every", &check_every_ms) ||
+        !args_period(args, "retention", DAY_S, &keep_s))
         return false;
     schedule->every_ms = every_ms;
     schedule->full_every_ms = full_every_ms;
@@ -320,10 +320,10 @@ static int run(struct job *job, struct ops_error *error)
 }
 
 static const struct option_spec job_options[] = {
-    {"every", "TIME", "Back up a collection when its latest point is this old (default: 6h)."},
+    {"interval", "TIME", "Back up a collection when its latest point is this old (default: 6h)."},
     {"full-every", "TIME", "Start a new chain if the last full point is this old (default: 7d)."},
-    {"check-every", "TIME", "Verify all files and remove old chains this often (default: 7d)."},
-    {"keep", "TIME",
+    {"verify-every", "TIME", "Verify all files and remove old chains this often (default: 7d)."},
+    {"retention", "TIME",
      "Keep the points that a restore to any time this long ago needs (default: 30d)."},
     BACKUP_OPTIONS,
     JOB_OPTIONS,
@@ -336,14 +336,16 @@ const struct job_type backup_job = {
          .arguments = "DIR [NAME...]",
          .summary = "Back up collections to a directory at an interval.",
          .details =
-             "Adds points to DIR as 'kho backup' does. Every minute, when it starts and after "
+             "Adds points to DIR as 'kho backup create' does. Every minute, when it starts and "
+             "after "
              "SIGHUP, the job copies a changed policy or erasure ledger, and looks for collections "
              "that are due. It retries a failure after 5s, and then with growing pauses. If its "
              "check finds a collection's latest chain damaged, it starts a new one.",
-         .examples = "kho-agent backup /srv/backup --key-file backup.keys --every 1h",
+         .examples = "kho-agent backup /srv/backup --key-file backup.keys --interval 1h",
          .options = job_options},
     .state_size = sizeof(struct schedule),
-    .reloadable = (const char *const[]){"every", "full-every", "check-every", "keep", NULL},
+    .reloadable =
+        (const char *const[]){"interval", "full-every", "verify-every", "retention", NULL},
     .configure = configure,
     .run = run,
 };

@@ -1,4 +1,4 @@
-/* backup_job.h: the job of `kho-agent backup`, and what `kho backup` shares with it. */
+/* backup_job.h: the job of `kho-agent backup`, and what `kho backup create` shares with it. */
 #ifndef KHO_CLIENT_AGENT_BACKUP_BACKUP_JOB_H
 #define KHO_CLIENT_AGENT_BACKUP_BACKUP_JOB_H
 

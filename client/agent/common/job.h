@@ -1,8 +1,8 @@
 /* job.h: what all long-lived jobs share: their configuration and its reload, signals, the log,
  * the reload of certificates, and their status for systemd.
  *
- * A job defines a struct job_type. `kho-agent JOB` and the `kho` command that does the same in the
- * foreground both pass it to job_run(). A job logs with logger_event(), and never prints.
+ * A job defines a struct job_type. `kho-agent JOB` and the `kho` command that does its work
+ * once both pass it to job_run(). A job logs with logger_event(), and never prints.
  *
  * The file of --config has a line "name = value" per option (program/config.h), and lines such as
  * "arguments = /srv/backup notes" for the positional arguments. */

@@ -52,9 +52,6 @@ static bool configure(struct job *job, const struct args *args)
         return args_fail(args, "give the target cluster with --to");
     if (!address_list_check(args_text(args, "to"), message, sizeof message))
         return args_fail(args, "--to: %s", message);
-    /* A daemon would repeat --take-over at each restart, and could replace a promoted copy. */
-    if (args_flag(args, "take-over") && !args_flag(args, "once"))
-        return args_fail(args, "--take-over requires --once");
     return true;
 }
 
@@ -104,13 +101,14 @@ static int run_and_log(struct job *job, const struct mirror_options *options,
 static int run(struct job *job, struct ops_error *error)
 {
     const struct args *args = &job->started;
+    const struct mirror_job_state *state = job->state;
     struct mirror_options options = {.names = mirror_names(args),
-                                     .once = args_flag(args, "once"),
+                                     .once = state->once,
                                      .take_over = args_flag(args, "take-over"),
                                      .event = event_cb,
                                      .proceed = proceed_cb,
                                      .arg = job,
-                                     .observer = job->state};
+                                     .observer = &state->observer};
     for (size_t i = 0; i < args->word_count; i++)
         if (remote_check_name(args->words[i], error) != 0)
             return error->status;
@@ -123,16 +121,26 @@ static int run(struct job *job, struct ops_error *error)
     return rc;
 }
 
-static const struct option_spec job_options[] = {MIRROR_OPTIONS, {NULL, NULL, NULL}};
+/* The job has no --take-over, which it would repeat at each restart. */
+static const struct option_spec job_options[] = {MIRROR_OPTIONS, JOB_OPTIONS, {NULL, NULL, NULL}};
 
 const struct job_type mirror_job = {
     .command = {.words = "mirror",
                 .arguments = "[COLLECTION...]",
                 .summary = "Keep copies of collections in another cluster.",
-                .details = "'kho help mirror' describes the copies, and how to promote them.",
+                .details =
+                    "Copies the collections, or all of them, to the target cluster, and then "
+                    "follows their changes. A copy gets its name once it is complete. It has the "
+                    "source's versions, settings, holds and erasures. Until 'kho mirror promote', "
+                    "services cannot write to it, and nothing in it expires.\n\n"
+                    "The mirror stores its position in the target, so it can be killed, and "
+                    "started again on any machine. It waits for a cluster that is down. It refuses "
+                    "to run beside another mirror of a collection, or to write to one that it did "
+                    "not create or that was promoted. 'kho status' shows its lag, which is the "
+                    "span of writes that a failover would lose.",
                 .examples = "kho-agent mirror --to 10.1.0.1:7700,10.1.0.2:7700",
                 .options = job_options},
-    .state_size = sizeof(struct ops_observer),
+    .state_size = sizeof(struct mirror_job_state),
     .configure = configure,
     .run = run,
 };

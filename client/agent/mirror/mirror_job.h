@@ -1,4 +1,4 @@
-/* mirror_job.h: the job of `kho-agent mirror` and `kho mirror --to`. */
+/* mirror_job.h: the job of `kho-agent mirror` and `kho mirror sync`. */
 #ifndef KHO_CLIENT_AGENT_MIRROR_MIRROR_JOB_H
 #define KHO_CLIENT_AGENT_MIRROR_MIRROR_JOB_H
 
@@ -9,12 +9,16 @@
     {"to", "ADDRESSES", "Seed nodes of the target cluster, as HOST:PORT,..."},                     \
         {"to-certs", "DIR", "Certificate directory for the target (default: that of --certs)."},   \
         {"to-etcd", "URL,...", "The etcd that is the target's map authority, if it has one."},     \
-        BULK_RATE_OPTION, JOB_OPTIONS
+        BULK_RATE_OPTION
 
 /* Returns the arguments as a list that ends with NULL, even if there are none. */
 const char *const *mirror_names(const struct args *args);
 
-/* The mirror job. Its job.state is the struct ops_observer that receives the progress. */
+struct mirror_job_state {
+    bool once;                    /* end when the copies have caught up */
+    struct ops_observer observer; /* receives the progress */
+};
+
 extern const struct job_type mirror_job;
 
 #endif

@@ -150,7 +150,7 @@ static int run(struct job *job, struct ops_error *error)
     return rc;
 }
 
-const struct option_spec monitor_options[] = {
+static const struct option_spec monitor_options[] = {
     LISTENER_OPTIONS(LISTEN_DEFAULT),
     {"interval", "TIME", "Time between checks of the cluster (default: 5s)."},
     {"no-probe", NULL, "Write nothing to the cluster, not even the probe's records."},
@@ -158,28 +158,27 @@ const struct option_spec monitor_options[] = {
     {NULL, NULL, NULL},
 };
 
-const char monitor_summary[] = "Serve a status page, metrics and a health check.";
-const char monitor_details[] =
-    "Checks the cluster as 'kho status' does, and serves the latest result over HTTP "
-    "until SIGTERM:\n\n"
-    "/\tA read-only status page.\n"
-    "/metrics\tMetrics for Prometheus.\n"
-    "/health\tThe status 200, or 503 if the cluster is unavailable or the result is "
-    "stale.\n"
-    "/status.json\tThe data of the status page.\n\n"
-    "The monitor also runs while no node responds. It logs every change of the cluster; "
-    "with --json each line is an object. Its default --deadline is 3s. SIGHUP reloads "
-    "the configuration files.\n\n"
-    "In a secured cluster, --certs names a monitor's certificate. The server has no "
-    "passwords. It shows the names and addresses of nodes, the names of collections and "
-    "principals, but no grants, purposes, case ids, keys or values.";
-
 const struct job_type monitor_job = {
-    .command = {.words = "monitor",
-                .arguments = "",
-                .summary = monitor_summary,
-                .details = monitor_details,
-                .options = monitor_options},
+    .command =
+        {.words = "monitor",
+         .arguments = "",
+         .summary = "Serve a status page, metrics and a health check.",
+         .details =
+             "Checks the cluster as 'kho status' does, and serves the latest result over HTTP "
+             "until SIGTERM:\n\n"
+             "/\tA read-only status page.\n"
+             "/metrics\tMetrics for Prometheus.\n"
+             "/health\tThe status 200, or 503 if the cluster is unavailable or the result is "
+             "stale.\n"
+             "/status.json\tThe data of the status page.\n\n"
+             "The monitor also runs while no node responds. It logs every change of the cluster; "
+             "with --json each line is an object. Its default --deadline is 3s. SIGHUP reloads "
+             "the configuration files.\n\n"
+             "In a secured cluster, --certs names a monitor's certificate. The server has no "
+             "passwords. It shows the names and addresses of nodes, the names of collections and "
+             "principals, but no grants, purposes, case ids, keys or values.",
+         .examples = "kho-agent monitor --listen 10.0.0.5 --https-cert web.pem --https-key web.key",
+         .options = monitor_options},
     .roles = ROLES_OBSERVING,
     .state_size = sizeof(struct monitor),
     .reloadable = (const char *const[]){"interval", "deadline", "no-probe", NULL},

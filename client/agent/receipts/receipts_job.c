@@ -29,7 +29,7 @@ static int advance(struct connection *connection, const struct receipt_file *fil
     if (call.updated && call.receipt->state == KHO_RECEIPT_COMPLETE)
         logger_event(LEVEL_INFO, "receipt_completed", 0, NULL, "%s is complete", file->path);
     else if (rc == 0 && file->receipt->time_ms + OVERDUE_MS < wall_clock_ms())
-        rc = ops_fail(error, OPS_EOPEN, "%s is still open after 4 days; see 'kho receipt check'",
+        rc = ops_fail(error, OPS_EOPEN, "%s is still open after 4 days; see 'kho receipt verify'",
                       file->path);
     receipt_call_fini(&call);
     return rc;
@@ -97,13 +97,13 @@ static bool configure(struct job *job, const struct args *args)
 {
     uint64_t *every_ms = job->state;
     *every_ms = EVERY_MS;
-    return args_long_duration(args, "every", every_ms) &&
+    return args_long_duration(args, "interval", every_ms) &&
            (args_flag(args, "certs") ||
             args_fail(args, "give the certificate of a service that may erase with --certs"));
 }
 
 static const struct option_spec job_options[] = {
-    {"every", "TIME", "Ask the nodes this often (default: 1h)."},
+    {"interval", "TIME", "Ask the nodes this often (default: 1h)."},
     {"ca", "FILE", "The trusted CA certificates (default: ca.pem in the directory of --certs)."},
     JOB_OPTIONS,
     {NULL, NULL, NULL},
@@ -113,7 +113,7 @@ const struct job_type receipts_job = {
     .command = {.words = "receipts",
                 .arguments = "DIR",
                 .summary = "Complete the open receipts of erasures in a directory.",
-                .details = "Does what 'kho receipt check DIR --online' does. It needs the right "
+                .details = "Does what 'kho receipt advance DIR' does. It needs the right "
                            "'erase' on the receipts' collections, and 'write' on kho.health. 'kho "
                            "status' shows if a receipt is invalid, or still open after 4 days.",
                 .examples = "kho-agent receipts /var/lib/kho-receipts --certs pki/service/privacy",

@@ -7,7 +7,7 @@
 #include <stddef.h>
 #include <stdint.h>
 
-#include <kho/admin.h>
+#include <internal/api/admin.h>
 
 struct watched_node {
     char name[33];

@@ -148,7 +148,7 @@ static bool configure(struct job *job, const struct args *args)
     uint64_t max_rate = 0, replace_after_ms = 0, grace_ms = SWEEP_GRACE_MS;
     uint32_t interval_ms = DEFAULT_INTERVAL_MS;
     if (!parse_max_rate(args, &max_rate) || !args_duration(args, "interval", &interval_ms) ||
-        !args_long_duration(args, "sweep-grace", &grace_ms) ||
+        !args_long_duration(args, "grace", &grace_ms) ||
         !args_long_duration(args, "auto-replace", &replace_after_ms))
         return false;
     if (replace_after_ms == 0 && standbys != NULL)
@@ -290,8 +290,7 @@ static void on_renewal(struct kho *client, int status, void *arg)
 /* Starts to renew the map's signature. The library sends nothing if no renewal is due. */
 static void renew_signature(struct repaird *repaird)
 {
-    const struct kho_security_change renewal = {.struct_size = sizeof renewal,
-                                                .action = KHO_SECURITY_RENEW};
+    const struct kho_security_change renewal = {.action = KHO_SECURITY_RENEW};
     if (repaird->role == ROLE_ACTIVE && !repaird->stopping && !repaird->renewing)
         repaird->renewing = kho_security_change(repaird->connection->client, &renewal,
                                                 REQUEST_TIMEOUT_MS, on_renewal, repaird) == 0;
@@ -713,7 +712,6 @@ static int run(struct job *job, struct ops_error *error)
 {
     struct repaird *repaird = job->state;
     repaird->job = job;
-    repaird->options.struct_size = sizeof repaird->options;
     repaird->options.settle_ms = SETTLE_MS;
     repaird->options.collection = job->started.words[0];
     job_ready(job);
@@ -731,7 +729,19 @@ static int run(struct job *job, struct ops_error *error)
 }
 
 static const struct option_spec options[] = {
-    MAX_RATE_OPTION, REPAIR_JOB_OPTIONS, {NULL, NULL, NULL}};
+    MAX_RATE_OPTION,
+    {"interval", "TIME", "Time between checks (default: 5s)."},
+    {"auto-replace", "TIME",
+     "Replace a node that has been unreachable for this long, at least 6 times --interval "
+     "(default: never)."},
+    {"standby", "ADDRESSES",
+     "With --auto-replace: running, empty nodes to use as replacements, as HOST:PORT,..."},
+    {"grace", "TIME",
+     "How long a replaced or deleted object stays, so that its downloads can finish "
+     "(default: 1h)."},
+    JOB_OPTIONS,
+    {NULL, NULL, NULL},
+};
 
 const struct job_type repair_job = {
     .command = {.words = "repair",
@@ -750,8 +760,8 @@ const struct job_type repair_job = {
                 .options = options},
     .roles = ROLES_ADMIN,
     .state_size = sizeof(struct repaird),
-    .reloadable = (const char *const[]){"max-rate", "interval", "auto-replace", "standby",
-                                        "sweep-grace", NULL},
+    .reloadable =
+        (const char *const[]){"max-rate", "interval", "auto-replace", "standby", "grace", NULL},
     .configure = configure,
     .run = run,
 };

@@ -12,7 +12,7 @@
 #include <stdbool.h>
 #include <stdint.h>
 
-#include <kho/admin.h>
+#include <internal/api/admin.h>
 
 #define SCHEDULE_PAUSE_MAX_MS 300000u
 

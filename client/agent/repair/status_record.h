@@ -9,7 +9,7 @@
 #ifndef KHO_CLIENT_AGENT_REPAIR_STATUS_RECORD_H
 #define KHO_CLIENT_AGENT_REPAIR_STATUS_RECORD_H
 
-#include <kho/admin.h>
+#include <internal/api/admin.h>
 
 #include "client/object/sweep.h"
 #include "client/ops/health/job_record.h"

@@ -8,7 +8,7 @@ import "context"
 
 // A Receipt is the proof of an erasure.
 type Receipt struct {
-	Bytes    []byte // contains the erased keys; 'kho receipt check' reads it from NAME.receipt
+	Bytes    []byte // contains the erased keys; 'kho receipt verify' reads it from NAME.receipt
 	Complete bool   // no file of any node holds an erased value any more
 }
 

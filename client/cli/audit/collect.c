@@ -1,4 +1,4 @@
-/* collect.c: the command `kho audit collect`, which runs the audit job in the foreground. */
+/* collect.c: the command `kho audit collect`, which runs the audit job once. */
 #include "client/agent/audit/audit_job.h"
 #include "client/cli/common/commands.h"
 #include "client/cli/output/print.h"
@@ -6,7 +6,7 @@
 
 static int collect_run(const struct args *args)
 {
-    struct audit_state state = {.collector.observer = &terminal_observer};
+    struct audit_state state = {.collector = {.once = true, .observer = &terminal_observer}};
     const struct collector *result = &state.collector;
     struct small_text blocks, bytes;
     struct ops_error error;
@@ -22,13 +22,17 @@ static int collect_run(const struct args *args)
     return status != 0 ? report_failure(&error) : EXIT_OK;
 }
 
+static const struct option_spec collect_options[] = {AUDIT_OPTIONS, {NULL, NULL, NULL}};
+
 const struct command command_audit_collect = {
     .words = "audit collect",
     .arguments = "DIR",
-    .summary = "Copy the audit logs of all nodes into an archive.",
-    .details = audit_details,
-    .examples = "kho audit collect /var/lib/kho-audit --certs pki/auditor/main --retention 5y\n"
-                "kho audit collect audit --once --certs pki/auditor/main",
-    .options = audit_options,
+    .summary = "Bring the archive of the audit logs up to date.",
+    .details = "Does the work of 'kho-agent audit', and exits when the archive has everything from "
+               "before this command. It skips an unreadable block only with '--skip-after 0s'. The "
+               "exit code is 3 if a node is unreachable, 5 if the last volume is incomplete, and 8 "
+               "if a chain has ever been broken.",
+    .examples = "kho audit collect audit --certs pki/auditor/main",
+    .options = collect_options,
     .run = collect_run,
 };

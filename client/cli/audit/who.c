@@ -213,8 +213,8 @@ static void result_print(const struct search *search)
  * code. */
 static int target_add(struct search *search, const struct args *args, const char *collection)
 {
-    const char *group = args_text(args, "group");
-    const char *argument = group != NULL ? group : args->words[2];
+    bool group = args_flag(args, "group");
+    const char *argument = args->words[2];
     uint8_t uuid[UUID_SIZE];
     struct input key;
     if (args_flag(args, "html") && strncmp(collection, "kho.", strlen("kho.")) == 0)
@@ -225,19 +225,18 @@ static int target_add(struct search *search, const struct args *args, const char
     int code = input_key(args, argument, &key);
     if (code != EXIT_OK)
         return code;
-    int status =
-        search_add(search, collection, (struct crypto_bytes){key.bytes, key.len}, group != NULL);
+    int status = search_add(search, collection, (struct crypto_bytes){key.bytes, key.len}, group);
     input_fini(&key);
     /* Also search for the UUID as text: the record's key may be the text or the 16 bytes. */
     if (status == 0 && !args_flag(args, "literal") && !args_flag(args, "escaped") &&
         uuid_parse(argument, uuid))
-        status = search_add(search, collection,
-                            (struct crypto_bytes){(const uint8_t *)argument, strlen(argument)},
-                            group != NULL);
+        status =
+            search_add(search, collection,
+                       (struct crypto_bytes){(const uint8_t *)argument, strlen(argument)}, group);
     if (status == -EINVAL)
         return report_error(status,
                             "the collection %s has no separator, so it has no groups; give a KEY "
-                            "instead of --group, or see 'Replace a whole collection' in backup.md",
+                            "without --group, or see 'Replace a whole collection' in backup.md",
                             collection);
     if (status != 0)
         return report_error(status,
@@ -274,9 +273,7 @@ static int search_report(struct search *search, const struct args *args)
     if (args_flag(args, "json"))
         result_print_json(search);
     else if (!search->events && args_flag(args, "html"))
-        citizen_page_print(search,
-                           args_flag(args, "group") ? args_text(args, "group") : args->words[2],
-                           args_flag(args, "group"), language_of(args));
+        citizen_page_print(search, args->words[2], args_flag(args, "group"), language_of(args));
     else
         result_print(search);
     fflush(stdout);
@@ -313,8 +310,6 @@ static int search_command(const struct args *args, bool events)
 
 static int who_run(const struct args *args)
 {
-    if (args_flag(args, "group") == (args->word_count == 3))
-        return report_error(OPS_EUSAGE, "give either a KEY or --group KEY");
     if (args_flag(args, "html") ? args_flag(args, "json") : args_flag(args, "lang"))
         return report_error(OPS_EUSAGE,
                             "--lang needs --html, which cannot be combined with --json");
@@ -335,7 +330,7 @@ static int events_run(const struct args *args)
     }
 
 static const struct option_spec who_options[] = {
-    {"group", "KEY", "Show all keys that equal KEY up to the collection's separator."},
+    {"group", NULL, "Show all keys that equal KEY up to the collection's separator."},
     PERIOD_OPTIONS,
     {"html", NULL, "Write a printable page for the citizen, with times in the local zone."},
     {"lang", "vi|en", "The language of that page (default: vi)."},
@@ -346,7 +341,7 @@ static const struct option_spec who_options[] = {
 
 const struct command command_audit_who = {
     .words = "audit who",
-    .arguments = "DIR COLLECTIONS [KEY]",
+    .arguments = "DIR COLLECTIONS KEY",
     .summary = "Show who has accessed a record, when and why.",
     .details =
         "Searches the archive of 'kho audit collect', and needs neither a cluster nor a "

@@ -1,4 +1,4 @@
-/* backup.c: `kho backup` adds a point per collection to a directory, or checks the points there. */
+/* backup.c: the commands that add points to a directory of backups, verify them and prune them. */
 #include <signal.h>
 
 #include <internal/base/clock.h>
@@ -74,7 +74,7 @@ static int check(const struct args *args, struct upkeep_options *options, struct
         return upkeep_run(options, error);
     ops_detail(
         error,
-        "--prune asks the cluster for the time; if this machine's clock is right, add --own-clock");
+        "pruning asks the cluster for the time; if this machine's clock is right, add --own-clock");
     return rc;
 }
 
@@ -93,17 +93,18 @@ static int backup_command(const struct args *args)
     struct upkeep_options upkeep = {
         .backup = &options, .now_ms = wall_clock_ms(), .removed = removed_cb};
     struct ops_error error;
-    if (!args_long_duration(args, "full-every", &options.full_every_ms) ||
-        !args_period(args, "prune", DAY_S, &upkeep.keep_s))
+    if (!args_period(args, "retention", DAY_S, &upkeep.keep_s))
         return EXIT_USAGE;
+    if (args->command == &command_backup_prune && upkeep.keep_s == 0)
+        return report_error(OPS_EUSAGE, "say what to keep, for example with --retention 30d");
     if (key_options_load(args, &options.keyring, &error) != 0)
         return report_failure(&error);
     output.points = abort_if_null(json_array());
     output.policies = abort_if_null(json_array());
     output.removed = abort_if_null(json_array());
     output.table = TABLE("COLLECTION", ">POINT", "KIND", "STARTED", ">RECORDS", ">SIZE", "KEY");
-    int rc = args_flag(args, "check") || upkeep.keep_s != 0 ? check(args, &upkeep, &error)
-                                                            : back_up(args, &options, &error);
+    int rc = args->command != &command_backup_create ? check(args, &upkeep, &error)
+                                                     : back_up(args, &options, &error);
     if (rc != 0)
         failed_cb(&output, &error);
     if (args_flag(args, "json"))
@@ -119,21 +120,16 @@ static int backup_command(const struct args *args)
     return output.exit_code;
 }
 
-static const struct option_spec backup_options[] = {
-    {"check", NULL, "Verify the files and list the points. This needs no cluster."},
+static const struct option_spec create_options[] = {
     {"full", NULL, "Take a full backup, which starts a new chain."},
-    {"full-every", "TIME", "Take a full backup if the last full one is older than this."},
-    {"prune", "TIME",
-     "Like --check, and remove the chains that no restore to a time since TIME ago needs."},
-    {"own-clock", NULL, "Prune by this machine's clock, without asking the cluster for the time."},
     {"accept-new", NULL,
      "Back up a cluster or a collection that does not continue the backups in DIR."},
     BACKUP_OPTIONS,
     {NULL, NULL, NULL},
 };
 
-const struct command command_backup = {
-    .words = "backup",
+const struct command command_backup_create = {
+    .words = "backup create",
     .arguments = "DIR [NAME...]",
     .summary = "Back up collections to a directory.",
     .details =
@@ -146,9 +142,40 @@ const struct command command_backup = {
         "intact. The files are compressed, and a master key encrypts them. A secured cluster needs "
         "a key or --unencrypted. 'kho-agent "
         "backup' takes backups at an interval.",
-    .examples = "kho backup /srv/backup --key-file backup.keys\n"
-                "kho backup /srv/backup people orders --key-file backup.keys --full-every 7d\n"
-                "kho backup /srv/backup --key-file backup.keys --prune 30d",
-    .options = backup_options,
+    .examples = "kho backup create /srv/backup --key-file backup.keys\n"
+                "kho backup create /srv/backup people orders --key-file backup.keys --full",
+    .options = create_options,
+    .run = backup_command,
+};
+
+static const struct option_spec verify_options[] = {
+    KEY_OPTIONS("Decrypt the backup with"),
+    {NULL, NULL, NULL},
+};
+
+const struct command command_backup_verify = {
+    .words = "backup verify",
+    .arguments = "DIR [NAME...]",
+    .summary = "Check the files of a backup, and list its points.",
+    .details = "The command needs no cluster. The exit code is 5 if a chain is damaged.",
+    .examples = "kho backup verify /srv/backup --key-file backup.keys",
+    .options = verify_options,
+    .run = backup_command,
+};
+
+static const struct option_spec prune_options[] = {
+    {"retention", "TIME",
+     "Keep the points that a restore to any time this long ago needs. Required."},
+    {"own-clock", NULL, "Use this machine's clock, without asking the cluster for the time."},
+    KEY_OPTIONS("Decrypt the backup with"),
+    {NULL, NULL, NULL},
+};
+
+const struct command command_backup_prune = {
+    .words = "backup prune",
+    .arguments = "DIR [NAME...]",
+    .summary = "Verify a backup, and remove its old chains.",
+    .examples = "kho backup prune /srv/backup --key-file backup.keys --retention 30d",
+    .options = prune_options,
     .run = backup_command,
 };

@@ -21,7 +21,7 @@ static bool is_selected(const struct args *args, const struct kho_collection_inf
 static int fence_all(const struct args *args, struct connection *connection,
                      const struct kho_policy *policy)
 {
-    bool undo = args_flag(args, "undo"), json = args_flag(args, "json");
+    bool undo = args->command == &command_cluster_unfence, json = args_flag(args, "json");
     struct ops_error error;
     size_t count = 0;
     for (size_t i = 0; i < args->word_count; i++) {
@@ -73,12 +73,7 @@ static int fence_run(const struct args *args)
     return code;
 }
 
-static const struct option_spec fence_options[] = {
-    {"undo", NULL,
-     "Put the collections back into service. First make sure that no other site has taken over."},
-    YES_OPTION,
-    {NULL, NULL, NULL},
-};
+static const struct option_spec fence_options[] = {YES_OPTION, {NULL, NULL, NULL}};
 
 const struct command command_cluster_fence = {
     .words = "cluster fence",
@@ -89,8 +84,18 @@ const struct command command_cluster_fence = {
                "an admin can still read and erase. Backups, expiry and the sweep stop, and 'kho "
                "status' reports the problem site_fenced. An insecure cluster refuses only "
                "writes.\n\n"
-               "A failback replaces the fenced collections, so it needs no --undo.",
+               "A failback replaces the fenced collections, so it needs no 'kho cluster unfence'.",
     .examples = "kho cluster fence --cluster 10.0.0.1:7700",
+    .options = fence_options,
+    .run = fence_run,
+};
+
+const struct command command_cluster_unfence = {
+    .words = "cluster unfence",
+    .arguments = "[COLLECTION...]",
+    .summary = "Put a fenced site back into service.",
+    .details = "First make sure that no other site has taken over.",
+    .examples = "kho cluster unfence --cluster 10.0.0.1:7700",
     .options = fence_options,
     .run = fence_run,
 };

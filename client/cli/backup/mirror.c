@@ -1,4 +1,4 @@
-/* mirror.c: `kho mirror` runs the mirror job in the foreground, or ends a mirror. */
+/* mirror.c: the commands that bring a mirror up to date, or end it. */
 #include "client/agent/mirror/mirror_job.h"
 #include "client/cli/common/commands.h"
 #include "client/cli/common/connect.h"
@@ -39,7 +39,7 @@ static int promote(struct remote *remote, const struct args *args)
 {
     char *cluster_options = cluster_options_text(args);
     const struct promotion_options options = {.names = mirror_names(args),
-                                              .without_rules = args_flag(args, "without-rules"),
+                                              .without_rules = args_flag(args, "no-rules"),
                                               .accept_grants = args_flag(args, "accept-grants"),
                                               .plan_only = args_flag(args, "plan"),
                                               .cluster_options = cluster_options,
@@ -80,10 +80,12 @@ static int forget(struct remote *remote, const struct args *args)
 
 static int end_mirror(const struct args *args)
 {
-    bool promoting = args_flag(args, "promote");
+    bool promoting = args->command == &command_mirror_promote;
     struct target target;
     struct remote remote;
     struct ops_error error;
+    if (args_flag(args, "accept-grants") && args_flag(args, "no-rules"))
+        return report_error(OPS_EUSAGE, "give either --accept-grants or --no-rules");
     if (promoting && !certs_role_check(args, "certs", ROLES_ADMIN))
         return EXIT_DENIED;
     if (target_from_args(args, &target, &error) != 0) {
@@ -98,57 +100,58 @@ static int end_mirror(const struct args *args)
     return code;
 }
 
-static int mirror_command(const struct args *args)
+static int sync_run(const struct args *args)
 {
-    struct ops_observer observer = terminal_observer;
+    struct mirror_job_state state = {.once = true, .observer = terminal_observer};
     struct ops_error error;
-    bool promoting = args_flag(args, "promote"), forgetting = args_flag(args, "forget");
-    int rules = args_flag(args, "accept-grants") + args_flag(args, "without-rules");
-    if (promoting + forgetting + (args_flag(args, "to") || args_flag(args, "config")) > 1 ||
-        rules > 1 || (!promoting && (args_flag(args, "plan") || rules > 0)))
-        return report_error(OPS_EUSAGE,
-                            "--promote and --forget exclude each other, --to and --config; --plan "
-                            "and either --accept-grants or --without-rules require --promote");
-    if (promoting || forgetting)
-        return end_mirror(args);
-    return job_run(&mirror_job, args, &observer, &error) == 0 ? EXIT_OK : report_failure(&error);
+    return job_run(&mirror_job, args, &state, &error) == 0 ? EXIT_OK : report_failure(&error);
 }
 
-static const struct option_spec mirror_options[] = {
+static const struct option_spec sync_options[] = {
     MIRROR_OPTIONS,
-    {"once", NULL, "Exit when the copies have every write from before this command."},
     {"take-over", NULL,
-     "With --once: replace the target's collections that are not this mirror's copies. They go to "
-     "the trash, and their names keep their grants, except outdated ones."},
-    {"promote", NULL, "Run against the target: end the mirror, and apply the source's policy."},
-    {"plan", NULL, "With --promote: show what would change, and change nothing."},
-    {"accept-grants", NULL,
-     "With --promote: adopt the source's grants and auditors, even those that the target has "
-     "withdrawn (default: keep only those that both clusters have)."},
-    {"without-rules", NULL, "With --promote: keep the target's grants, limits and revocations."},
-    YES_OPTION,
-    {"forget", NULL, "Run against the source: stop showing the lag of a mirror that has ended."},
+     "Replace the target's collections that are not this mirror's copies. They go to the trash, "
+     "and their names keep their grants, except outdated ones."},
     {NULL, NULL, NULL},
 };
 
-const struct command command_mirror = {
-    .words = "mirror",
+const struct command command_mirror_sync = {
+    .words = "mirror sync",
     .arguments = "[COLLECTION...]",
-    .summary = "Keep copies of collections in another cluster.",
-    .details =
-        "Copies the collections, or all of them, to the target cluster, and then follows their "
-        "changes until SIGTERM. A copy gets its name once it is complete. It has the source's "
-        "versions, settings, holds and erasures. Until it is promoted, services cannot write to "
-        "it, "
-        "and nothing in it expires.\n\n"
-        "The mirror stores its position in the target, so it can be killed, and started again on "
-        "any machine. It waits for a cluster that is down. It refuses to run beside another mirror "
-        "of a collection, or to write to one that it did not create or that was promoted. 'kho "
-        "status' shows its lag, which is the span of writes that a failover would lose.\n\n"
-        "--promote needs only the target. It verifies the source's policy, shows its signer, its "
-        "date and the plan, and makes the copies writable in one change of the map.",
-    .examples = "kho mirror --to 10.1.0.1:7700,10.1.0.2:7700\n"
-                "kho mirror people --promote --accept-grants --plan --cluster 10.1.0.1:7700",
-    .options = mirror_options,
-    .run = mirror_command,
+    .summary = "Bring the copies in another cluster up to date.",
+    .details = "Does the work of 'kho-agent mirror', and exits when the copies have every write "
+               "from before this command.",
+    .examples = "kho mirror sync --to 10.1.0.1:7700,10.1.0.2:7700",
+    .options = sync_options,
+    .run = sync_run,
+};
+
+static const struct option_spec promote_options[] = {
+    {"plan", NULL, "Show what would change, and change nothing."},
+    {"accept-grants", NULL,
+     "Adopt the source's grants and auditors, even those that the target has withdrawn (default: "
+     "keep only those that both clusters have)."},
+    {"no-rules", NULL, "Keep the target's grants, limits and revocations."},
+    YES_OPTION,
+    {NULL, NULL, NULL},
+};
+
+const struct command command_mirror_promote = {
+    .words = "mirror promote",
+    .arguments = "[COLLECTION...]",
+    .summary = "End a mirror, and let services write to its copies.",
+    .details = "Run it against the target; it does not need the source. It verifies the source's "
+               "policy, shows its signer, its date and the plan, and makes the copies writable in "
+               "one change of the map.",
+    .examples = "kho mirror promote people --accept-grants --plan --cluster 10.1.0.1:7700",
+    .options = promote_options,
+    .run = end_mirror,
+};
+
+const struct command command_mirror_forget = {
+    .words = "mirror forget",
+    .arguments = "[COLLECTION...]",
+    .summary = "Make a source stop watching a mirror that has ended.",
+    .examples = "kho mirror forget people --cluster 10.0.0.1:7700",
+    .run = end_mirror,
 };

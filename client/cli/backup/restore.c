@@ -123,7 +123,7 @@ static bool options_suit(const struct args *args)
                   {"as", 2, SIZE_MAX, "needs the name of a collection"},
                   {"take-over", 2, 2, "needs the name of a collection, and no keys"},
                   {"group", 3, SIZE_MAX, "needs the name of a collection, and a key"},
-                  {"allow-empty", 1, 1, "is for a whole cluster, so name no collection"}};
+                  {"accept-empty", 1, 1, "is for a whole cluster, so name no collection"}};
     for (size_t i = 0; i < KHO_COUNT_OF(scopes); i++)
         if (args_flag(args, scopes[i].name) &&
             (args->word_count < scopes[i].words_min || args->word_count > scopes[i].words_max))
@@ -154,8 +154,8 @@ static int restore_command(const struct args *args)
                                       .collection = collection,
                                       .name = args_flag(args, "as") ? args_text(args, "as")
                                                                     : collection,
-                                      .without_rules = args_flag(args, "without-rules"),
-                                      .allow_empty = args_flag(args, "allow-empty"),
+                                      .without_rules = args_flag(args, "no-rules"),
+                                      .allow_empty = args_flag(args, "accept-empty"),
                                       .take_over = args_flag(args, "take-over"),
                                       .keys_only = args->word_count > 2,
                                       .proceed = proceed_cb,
@@ -201,9 +201,9 @@ static const struct option_spec restore_options[] = {
     {"group", NULL, "Restore the whole group of each KEY."},
     {"escaped", NULL, "In a KEY, %XX stands for one byte."},
     {"literal", NULL, "Take a KEY that looks like a UUID as text."},
-    {"allow-empty", NULL,
+    {"accept-empty", NULL,
      "Also create the collections that were never backed up, without records."},
-    {"without-rules", NULL,
+    {"no-rules", NULL,
      "Restore no grants, limits or auditors. A backup from another CA or security level needs "
      "this."},
     {"accept-erasures", NULL,

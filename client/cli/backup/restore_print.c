@@ -20,7 +20,8 @@ static const struct wording item_wordings[] = {
     [RESTORE_DROPPED] = {"dropped", "the newest policy no longer has it; name it to restore it", 0},
     [RESTORE_LEDGER] = {"ledger", "the erasures of a collection that has no backup are kept", 0},
     [RESTORE_MISSING] =
-        {"missing", "it had not been backed up; --allow-empty creates a collection without records",
+        {"missing",
+         "it had not been backed up; --accept-empty creates a collection without records",
          OPS_EUNHEALTHY},
     [RESTORE_TAKEN] = {"taken",
                        "another collection has its name; drop that, or name it and add --take-over",

@@ -12,8 +12,7 @@
 static int set_authority_with_etcd(const struct args *args, struct connection *connection,
                                    const char *node)
 {
-    const struct kho_set_authority move = {
-        .struct_size = sizeof move, .node = node, .force = args_flag(args, "force")};
+    const struct kho_set_authority move = {.node = node, .force = args_flag(args, "force")};
     if (move.force)
         report_message(
             "--force: the data of the previous etcd must be permanently lost; if any client still "
@@ -55,7 +54,7 @@ static bool involves_etcd(const struct args *args, struct kho *client, const cha
 
 static int set_authority_run(const struct args *args)
 {
-    bool to_etcd = strcmp(args->words[0], "etcd") == 0 && !args_flag(args, "node");
+    bool to_etcd = strcmp(args->words[0], "etcd") == 0;
     const char *node = to_etcd ? NULL : args->words[0];
     int code;
     if (args_flag(args, "lost") && !args_flag(args, "force"))
@@ -86,7 +85,6 @@ static const struct option_spec set_authority_options[] = {
     {"lost", "NAME,...",
      "With --force: all nodes that are permanently lost. This is needed if too few nodes are left "
      "to commit the change."},
-    {"node", NULL, "Treat the argument as a node's name, even if it is 'etcd'."},
     {NULL, NULL, NULL},
 };
 

@@ -120,7 +120,7 @@ static int create_cluster(const struct args *args, const struct target *target,
                           struct ops_error *error)
 {
     const char *addresses = target->seeds;
-    const char *map = args_text(args, "map") != NULL ? args_text(args, "map") : "kho.map";
+    const char *map = args_text(args, "out") != NULL ? args_text(args, "out") : "kho.map";
     int rc = cluster_initialise(target, plan, map, &terminal_observer, error);
     if (rc < 0)
         return rc;
@@ -183,7 +183,7 @@ static const struct option_spec init_options[] = {
     {"replicas", "R", "Nodes that hold each record (default: 3, or all nodes if there are fewer)."},
     {"partitions", "P",
      "Number of partitions: a power of two that cannot be changed later (default: 4096)."},
-    {"map", "FILE", "File for a copy of the first map (default: kho.map)."},
+    {"out", "FILE", "File for a copy of the first map (default: kho.map)."},
     {"plan", NULL,
      "Show the zones, each node's share of the records and the failures that the cluster would "
      "tolerate. No node is contacted, and nothing is changed."},

@@ -240,14 +240,14 @@ static int save_map(const struct args *args, const char *export_file, const void
 
 static int map_run(const struct args *args)
 {
-    const char *export_file = args_text(args, "export");
+    const char *export_file = args_text(args, "out");
     const void *bytes;
     size_t len;
     int code;
     if (args->word_count > 0 && export_file != NULL)
         return report_error(
             OPS_EUSAGE,
-            "--export saves the map of a running cluster, so it cannot be combined with the file "
+            "--out saves the map of a running cluster, so it cannot be combined with the file "
             "%s",
             args->words[0]);
     if (args->word_count > 0)
@@ -267,8 +267,8 @@ static int map_run(const struct args *args)
 }
 
 static const struct option_spec map_options[] = {
-    {"export", "FILE", "Save a copy of the map to FILE."},
-    {"yes", NULL, "With --export: overwrite an existing FILE without asking."},
+    {"out", "FILE", "Save a copy of the map to FILE."},
+    {"yes", NULL, "With --out: overwrite an existing FILE without asking."},
     {NULL, NULL, NULL},
 };
 
@@ -286,7 +286,7 @@ const struct command command_cluster_map = {
                "A saved copy is only for inspection. The nodes store the map themselves, and every "
                "change builds on the current one, so no command restores a map from a file.",
     .examples = "kho cluster map\n"
-                "kho cluster map --export saved.map\n"
+                "kho cluster map --out saved.map\n"
                 "kho cluster map saved.map",
     .options = map_options,
     .run = map_run,

@@ -3,8 +3,8 @@
 #ifndef KHO_CLIENT_CLI_CLUSTER_MAP_H
 #define KHO_CLIENT_CLI_CLUSTER_MAP_H
 
+#include <internal/api/admin.h>
 #include <jansson.h>
-#include <kho/admin.h>
 
 /* Returns the whole map as an object, which the caller owns. */
 json_t *map_json(const struct kho_map *map);

@@ -99,7 +99,7 @@ static int replace_run(const struct args *args)
     if (rebalance_keeps_name(&wanted) && (wanted.zone != NULL || args_text(args, "weight") != NULL))
         return report_error(
             OPS_EUSAGE, "a node that keeps its name also keeps its zone and weight; change them "
-                        "afterwards with 'kho node set-zone' or 'kho node reweight'");
+                        "afterwards with 'kho node set-zone' or 'kho node set-weight'");
     return parse_weight(args, &wanted.weight) ? run(args, &wanted, "replaced") : EXIT_USAGE;
 }
 
@@ -154,8 +154,7 @@ static int set_all_addresses(const struct args *args)
     json_t *moved = abort_if_null(json_object());
     code = EXIT_OK;
     for (size_t i = 0; i < peers.count && code == EXIT_OK; i++) {
-        const struct kho_node_change wanted = {.struct_size = sizeof wanted,
-                                               .verb = KHO_NODE_SET_ADDRESS,
+        const struct kho_node_change wanted = {.verb = KHO_NODE_SET_ADDRESS,
                                                .name = peers.errors[i].name,
                                                .address = peers.errors[i].found_at};
         if (wanted.address[0] == '\0')
@@ -302,7 +301,7 @@ const struct command command_node_drain = {
     .words = "node drain",
     .arguments = "NAME...",
     .summary = "Move the data of some nodes to the others.",
-    .details = "A drained node can be removed with 'kho node remove'.\n\n" RESUMABLE,
+    .details = "A drained node can be removed with 'kho node rm'.\n\n" RESUMABLE,
     .examples = "kho node drain d --plan\n"
                 "kho node drain d1 d2 --max-rate 200M\n"
                 "kho node drain --machine 10.0.0.4 --force",
@@ -318,8 +317,8 @@ const struct command command_node_undrain = {
     .options = select_options,
     .run = undrain_run,
 };
-const struct command command_node_remove = {
-    .words = "node remove",
+const struct command command_node_rm = {
+    .words = "node rm",
     .arguments = "NAME...",
     .summary = "Remove drained nodes, or cancel a join in progress.",
     .details =
@@ -327,17 +326,17 @@ const struct command command_node_remove = {
         "that. "
         "A node that is unreachable is removed too, but its data directory then keeps every new "
         "receipt open; see 'kho help node destroyed'.",
-    .examples = "kho node remove d",
+    .examples = "kho node rm d",
     .options = leave_options,
     .run = remove_run,
 };
-const struct command command_node_reweight = {
-    .words = "node reweight",
+const struct command command_node_set_weight = {
+    .words = "node set-weight",
     .arguments = "NAME WEIGHT",
     .summary = "Change how much data a node holds.",
     .details =
         "Each node holds data in proportion to its weight, which is 100 by default.\n\n" RESUMABLE,
-    .examples = "kho node reweight d 200",
+    .examples = "kho node set-weight d 200",
     .options = plan_options,
     .run = reweight_run,
 };

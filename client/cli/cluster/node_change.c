@@ -96,7 +96,7 @@ static void interrupted_cb(void *arg)
     ops_progress(&terminal_observer, NULL);
     if (wanted->verb == KHO_NODE_ADD)
         report_message(
-            "interrupted: run the command again, or cancel the change with 'kho node remove %s%s'",
+            "interrupted: run the command again, or cancel the change with 'kho node rm %s%s'",
             name, more);
     else if (wanted->verb == KHO_NODE_DRAIN)
         report_message(

@@ -170,7 +170,7 @@ static int drop_connected(const struct args *args, struct connection *connection
         rc = collection_drop(connection, name, permanently, &error);
     if (rc != 0 && rc != KHO_ENOCOLLECTION)
         return report_failure(&error);
-    if (rc != 0 && !args_flag(args, "if-exists")) {
+    if (rc != 0) {
         report_message("collection '%s' is not in the cluster map", name);
         report_unchanged();
     }
@@ -305,7 +305,6 @@ static const struct option_spec drop_options[] = {
     {"permanent", NULL, "Bypass the trash, and free the disk space at once."},
     {"plan", NULL, "Show what would be dropped, and change nothing."},
     YES_OPTION,
-    {"if-exists", NULL, "Print no message if the collection does not exist."},
     {NULL, NULL, NULL},
 };
 

@@ -24,13 +24,18 @@
     X(command_trash_ls, NULL)                                                                      \
     X(command_trash_empty, NULL)                                                                   \
     X(command_sweep, NULL)                                                                         \
-    X(command_backup, "Backup and mirror")                                                         \
+    X(command_backup_create, "Backup and mirror")                                                  \
+    X(command_backup_verify, NULL)                                                                 \
+    X(command_backup_prune, NULL)                                                                  \
     X(command_restore, NULL)                                                                       \
-    X(command_mirror, NULL)                                                                        \
+    X(command_mirror_sync, NULL)                                                                   \
+    X(command_mirror_promote, NULL)                                                                \
+    X(command_mirror_forget, NULL)                                                                 \
     X(command_cluster_fence, NULL)                                                                 \
+    X(command_cluster_unfence, NULL)                                                               \
     X(command_status, "Health and repair")                                                         \
-    X(command_monitor, NULL)                                                                       \
-    X(command_waive, NULL)                                                                         \
+    X(command_waiver_add, NULL)                                                                    \
+    X(command_waiver_rm, NULL)                                                                     \
     X(command_verify, NULL)                                                                        \
     X(command_repair, NULL)                                                                        \
     X(command_expire, NULL)                                                                        \
@@ -40,18 +45,21 @@
     X(command_cluster_rebalance, NULL)                                                             \
     X(command_cluster_set_replicas, NULL)                                                          \
     X(command_cluster_set_authority, NULL)                                                         \
+    X(command_cluster_accept_loss, NULL)                                                           \
     X(command_node_add, "Nodes")                                                                   \
     X(command_node_ok_to_stop, NULL)                                                               \
     X(command_node_drain, NULL)                                                                    \
     X(command_node_undrain, NULL)                                                                  \
-    X(command_node_remove, NULL)                                                                   \
+    X(command_node_rm, NULL)                                                                       \
     X(command_node_replace, NULL)                                                                  \
     X(command_node_readmit, NULL)                                                                  \
     X(command_node_destroyed, NULL)                                                                \
-    X(command_node_reweight, NULL)                                                                 \
+    X(command_node_set_weight, NULL)                                                               \
     X(command_node_set_zone, NULL)                                                                 \
     X(command_node_set_address, NULL)                                                              \
-    X(command_cert_ca, "Certificates")                                                             \
+    X(command_ca_create, "Certificates")                                                           \
+    X(command_ca_rotate, NULL)                                                                     \
+    X(command_ca_retire, NULL)                                                                     \
     X(command_cert_issue, NULL)                                                                    \
     X(command_cert_show, NULL)                                                                     \
     X(command_cert_revoke, NULL)                                                                   \
@@ -62,7 +70,8 @@
     X(command_auditor_add, NULL)                                                                   \
     X(command_auditor_rm, NULL)                                                                    \
     X(command_auditor_ls, NULL)                                                                    \
-    X(command_limit, NULL)                                                                         \
+    X(command_limit_set, NULL)                                                                     \
+    X(command_limit_ls, NULL)                                                                      \
     X(command_policy_export, NULL)                                                                 \
     X(command_policy_apply, NULL)                                                                  \
     X(command_key_add, "Encryption at rest")                                                       \
@@ -73,9 +82,10 @@
     X(command_audit_who, NULL)                                                                     \
     X(command_audit_events, NULL)                                                                  \
     X(command_erase, "Erasure and holds")                                                          \
-    X(command_receipt_check, NULL)                                                                 \
+    X(command_receipt_verify, NULL)                                                                \
+    X(command_receipt_advance, NULL)                                                               \
     X(command_hold_add, NULL)                                                                      \
-    X(command_hold_list, NULL)                                                                     \
+    X(command_hold_ls, NULL)                                                                       \
     X(command_hold_release, NULL)                                                                  \
     X(command_local_up, "Local test cluster")                                                      \
     X(command_local_down, NULL)                                                                    \

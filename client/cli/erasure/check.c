@@ -1,4 +1,4 @@
-/* check.c: `kho receipt check`, which verifies receipts, and with --online advances the open ones.
+/* check.c: `kho receipt verify`, and `kho receipt advance`, which also advances the open ones.
  *
  * Every file is verified before anything else is done with it. A receipt that is invalid or cannot
  * be advanced does not stop the others, and the exit code is the most serious one. */
@@ -11,7 +11,7 @@
 
 struct check {
     const struct args *args;
-    bool online;                   /* --online or --now is given, and connecting has not failed */
+    bool online;                   /* receipts are advanced, and connecting has not failed */
     struct connection *connection; /* NULL until a valid receipt needs the cluster */
     bool denied_by_drop;           /* the latest KHO_EDENIED was for a dropped collection */
     struct receipt_report report;
@@ -80,8 +80,7 @@ static int check_rollbacks(struct connection *connection)
 
 static int check_files(const struct args *args, const struct receipt_files *files)
 {
-    struct check check = {.args = args,
-                          .online = args_flag(args, "online") || args_flag(args, "now")};
+    struct check check = {.args = args, .online = args->command == &command_receipt_advance};
     int code = EXIT_OK;
     receipt_report_init(&check.report, args);
     for (size_t i = 0; i < files->count; i++)
@@ -95,7 +94,7 @@ static int check_files(const struct args *args, const struct receipt_files *file
     if (code != EXIT_OK || check.report.open == 0)
         return code;
     if (!check.online)
-        report_message("this is the stored state; add --online to ask the nodes again");
+        report_message("this is the stored state; 'kho receipt advance' asks the nodes again");
     print_set_error(OPS_EOPEN, "a receipt is still open");
     return EXIT_OPEN;
 }
@@ -115,27 +114,40 @@ static int check_run(const struct args *args)
     return code;
 }
 
-static const struct option_spec check_options[] = {
-    {"online", NULL, "Ask the nodes for what the open receipts lack, and store the result."},
-    {"now", NULL, "Like --online, and start the nodes' recompactions at once (admins only)."},
+static const struct option_spec verify_options[] = {
     RECEIPT_CA_OPTION,
     {"show-keys", NULL, "List the erased keys and groups."},
     {NULL, NULL, NULL},
 };
 
-const struct command command_receipt_check = {
-    .words = "receipt check",
+const struct command command_receipt_verify = {
+    .words = "receipt verify",
     .arguments = "DIR...",
     .summary = "Verify receipts, and show what open ones wait for.",
-    .details =
-        "Each argument is a directory of receipts, or one receipt. Without --online, the command "
-        "needs only the certificate of the cluster's CA, and changes nothing. With --online it "
-        "needs the right 'erase', and may be repeated at any time.\n\n"
-        "A receipt is complete when every node has signed that none of its files holds an erased "
-        "value. The exit code is 0 if all receipts are complete, 11 if one is open, and 5 if one "
-        "is invalid.",
-    .examples = "kho receipt check receipts --online\n"
-                "kho receipt check receipts --ca ca.pem --show-keys",
-    .options = check_options,
+    .details = "Each argument is a directory of receipts, or one receipt. The command needs only "
+               "the certificate of the cluster's CA, and changes nothing.\n\n"
+               "A receipt is complete when every node has signed that none of its files holds an "
+               "erased value. The exit code is 0 if all receipts are complete, 11 if one is open, "
+               "and 5 if one is invalid.",
+    .examples = "kho receipt verify receipts --ca ca.pem --show-keys",
+    .options = verify_options,
+    .run = check_run,
+};
+
+static const struct option_spec advance_options[] = {
+    {"now", NULL, "Start the nodes' recompactions at once (admins only)."},
+    RECEIPT_CA_OPTION,
+    {"show-keys", NULL, "List the erased keys and groups."},
+    {NULL, NULL, NULL},
+};
+
+const struct command command_receipt_advance = {
+    .words = "receipt advance",
+    .arguments = "DIR...",
+    .summary = "Ask the nodes for what open receipts lack.",
+    .details = "The command stores the new receipts, and reports them as 'kho receipt verify' "
+               "does. It needs the right 'erase', and may be repeated at any time.",
+    .examples = "kho receipt advance receipts",
+    .options = advance_options,
     .run = check_run,
 };

@@ -55,13 +55,14 @@ static int add_key_file(const struct args *args, struct erase *erase, const char
 
 static int add_keys(const struct args *args, struct erase *erase)
 {
-    int code =
-        args_flag(args, "keys") ? add_key_file(args, erase, args_text(args, "keys")) : EXIT_OK;
+    int code = args_flag(args, "keys-from")
+                   ? add_key_file(args, erase, args_text(args, "keys-from"))
+                   : EXIT_OK;
     for (size_t i = 1; i < args->word_count && code == EXIT_OK; i++)
         code = add_key(args, erase, args->words[i]);
     if (code == EXIT_OK && erase->count == 0)
         return report_error(OPS_EUSAGE, "there is nothing to erase; give keys as arguments, or in "
-                                        "a file with --keys");
+                                        "a file with --keys-from");
     return code;
 }
 
@@ -71,7 +72,7 @@ static void print_next_command(const struct args *args, size_t key_count)
     char *options = cluster_options_text(args);
     puts(key_count == 0 ? "No key matched, so no record was deleted."
                         : "If the keys had records, those are deleted.");
-    printf("Follow the erasure with:\n  kho receipt check %s --online%s\n",
+    printf("Follow the erasure with:\n  kho receipt advance %s%s\n",
            shell_word(args_text(args, "receipt")).text, options);
     free(options);
 }
@@ -118,7 +119,7 @@ static int erase_run(const struct args *args)
 static const struct option_spec erase_options[] = {
     {"receipt", "DIR", "Store the receipt in this directory, which may hold others (required)."},
     {"group", NULL, "Each KEY is the name of a group, such as all records of one person."},
-    {"keys", "FILE", "Read keys from FILE, one per line; '-' is standard input."},
+    {"keys-from", "FILE", "Read keys from FILE, one per line; '-' is standard input."},
     {"now", NULL, "Start the nodes' recompactions at once, instead of within a day (admins only)."},
     {"escaped", NULL, "In keys, %XX stands for one byte."},
     {"literal", NULL, "A key in the form of a UUID is only that text."},
@@ -134,7 +135,7 @@ const struct command command_erase = {
         "The records are deleted at once, also in the collection's copies in the trash. A ledger "
         "keeps them out of every later restore, and passes the erasure on to mirrors. Each node "
         "then recompacts the files that may hold their "
-        "values, which starts within a day. 'kho receipt check' shows when all nodes have "
+        "values, which starts within a day. 'kho receipt advance' shows when all nodes have "
         "finished. The command needs a secured cluster and the right 'erase', and works while a "
         "majority of the nodes is up. It refuses records that a legal hold preserves.\n\n"
         "The name of an object also erases its replaced and unfinished uploads. "
@@ -142,7 +143,7 @@ const struct command command_erase = {
         "the form of a UUID erases both that text and its 16 bytes. The command is safe to repeat, "
         "but it then also erases what has been written to the keys since.",
     .examples = "kho erase citizens 001099012345 --group --receipt receipts\n"
-                "kho erase citizens --keys keys.txt --receipt receipts --now",
+                "kho erase citizens --keys-from keys.txt --receipt receipts --now",
     .options = erase_options,
     .run = erase_run,
 };

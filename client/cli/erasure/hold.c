@@ -1,4 +1,4 @@
-/* hold.c: the commands `hold add`, `hold list` and `hold release`. */
+/* hold.c: the commands `hold add`, `hold ls` and `hold release`. */
 #include <stdlib.h>
 #include <string.h>
 
@@ -181,7 +181,7 @@ static int release_selected(const struct args *args, struct connection *connecti
     struct ops_error error;
     if (count == 0)
         return report_error(connection_final_status(connection, KHO_ENOCOLLECTION),
-                            "case '%s' has no such hold; 'kho hold list' shows the holds",
+                            "case '%s' has no such hold; 'kho hold ls' shows the holds",
                             args->words[0]);
     print_holds(args, connection, holds, count);
     if (!confirm(args,
@@ -240,11 +240,11 @@ const struct command command_hold_add = {
     .run = add_run,
 };
 
-const struct command command_hold_list = {
-    .words = "hold list",
+const struct command command_hold_ls = {
+    .words = "hold ls",
     .arguments = "[CASE]",
     .summary = "List the legal holds.",
-    .examples = "kho hold list",
+    .examples = "kho hold ls",
     .run = list_run,
 };
 

@@ -76,7 +76,7 @@ static void print_wait(const struct kho_receipt_node *node)
         print_wrapped(stdout, 0, 4, "  waiting for node %s: a statement is missing; %s", node->name,
                       node->cause == KHO_EDENIED ? "check online with the right 'erase'"
                       : node->cause != 0         ? kho_strerror(node->cause)
-                                                 : "check again with --online");
+                                                 : "run 'kho receipt advance'");
         break;
     case KHO_WAIT_DELETION:
         print_wrapped(stdout, 0, 4,

@@ -1,4 +1,4 @@
-/* receipt_report.h: what `kho erase` and `kho receipt check` print about receipts. */
+/* receipt_report.h: what `kho erase` and `kho receipt verify` print about receipts. */
 #ifndef KHO_CLIENT_CLI_ERASURE_RECEIPT_REPORT_H
 #define KHO_CLIENT_CLI_ERASURE_RECEIPT_REPORT_H
 

@@ -520,7 +520,7 @@ static void print_throttled(const struct snapshot_security *security)
             if (one->who.throttled_ms > 0 && strcmp(limit->service, one->who.name) == 0)
                 PRINT_ROW(lines++ > 0 ? "" : "Throttled",
                           "service %s: its limit has paused it for %s, summed over the nodes; see "
-                          "'kho limit'",
+                          "'kho limit ls'",
                           one->who.name,
                           human_seconds((double)one->who.throttled_ms / 1000, &time));
 }
@@ -591,13 +591,13 @@ static void print_details(const struct snapshot *snapshot)
     }
 }
 
-void snapshot_print(const struct snapshot *snapshot, bool details, bool why)
+void snapshot_print(const struct snapshot *snapshot, bool details)
 {
     print_summary(snapshot, details);
     if (!snapshot->has_map)
         return;
     print_nodes(snapshot);
-    print_rebalance(snapshot, why);
+    print_rebalance(snapshot, details);
     putchar('\n');
     print_correct(snapshot);
     print_complete(snapshot);

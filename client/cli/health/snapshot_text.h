@@ -5,7 +5,7 @@
 #include "client/ops/health/snapshot.h"
 
 /* Prints the snapshot on stdout. `details` adds every problem and the tables of node_table.h, and
- * `why` adds what blocks a rebalance. */
-void snapshot_print(const struct snapshot *snapshot, bool details, bool why);
+ * what blocks a rebalance. */
+void snapshot_print(const struct snapshot *snapshot, bool details);
 
 #endif

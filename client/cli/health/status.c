@@ -42,7 +42,7 @@ static int verdict_status(const struct snapshot *snapshot)
 
 static void print_text(const struct args *args, const struct snapshot *snapshot)
 {
-    snapshot_print(snapshot, args_flag(args, "details"), args_flag(args, "why"));
+    snapshot_print(snapshot, args_flag(args, "details"));
 }
 
 static int show_once(struct observer *observer)
@@ -131,7 +131,6 @@ static const struct option_spec status_options[] = {
     {"details", NULL,
      "Also show each node's address, records, log, compaction, scrub, master key and audit log, "
      "the principals, quotas and legal holds, and the remedy for every lapse."},
-    {"why", NULL, "Explain what blocks a rebalancing: the partition, node, record or error."},
     {"watch", NULL, "Refresh every 2 s. With --json, print one line per refresh."},
     {"no-probe", NULL, "Do not write and read test records (the default for an auditor)."},
     {NULL, NULL, NULL},
@@ -167,12 +166,13 @@ const struct command command_status = {
         "SCRUB AGE\tThe longest time that any segment has gone without a check.\n"
         "CACHE\tThe hit rate of block reads since the node started.\n\n"
         "During a rebalancing, the command also shows how much is left to copy, and how long that "
-        "takes at the rate of the last second. --why identifies a record whose value is lost by "
+        "takes at the rate of the last second. --details says what blocks it, and identifies a "
+        "record whose value is lost by "
         "its collection, time and version, because the key was lost together with the value. "
         "--json adds all statistics of each node.",
     .examples = "kho status\n"
                 "kho status --watch\n"
-                "kho status --details --why\n"
+                "kho status --details\n"
                 "kho status --json --no-probe",
     .options = status_options,
     .run = status_run,

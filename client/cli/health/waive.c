@@ -1,4 +1,4 @@
-/* waive.c: `kho waive`, which stores and deletes the waivers of ops/health/protection.h. */
+/* waive.c: the commands that store and delete the waivers of ops/health/protection.h. */
 #include "client/cli/common/commands.h"
 #include "client/cli/common/connect.h"
 #include "client/cli/output/print.h"
@@ -16,7 +16,7 @@ static bool names(const char *word, const struct protection *protection)
 static int waive(const struct args *args, struct connection *connection,
                  const struct snapshot *snapshot, json_t *done)
 {
-    bool undo = args_flag(args, "undo");
+    bool undo = args->command == &command_waiver_rm;
     if (!snapshot->has_reports)
         return report_error(KHO_EUNAVAILABLE, "cannot read the jobs' reports; see 'kho status'");
     LIST_EACH (one, snapshot->protections) {
@@ -34,7 +34,7 @@ static int waive(const struct args *args, struct connection *connection,
             printf("%s is %s\n", one->key, undo ? "watched again" : "waived");
     }
     if (json_array_size(done) == 0)
-        return report_error(OPS_EUSAGE, "there is no protection '%s'; see 'kho help waive'",
+        return report_error(OPS_EUSAGE, "there is no protection '%s'; see 'kho help waiver add'",
                             args->words[0]);
     if (args_flag(args, "json"))
         print_json_result(json_pack("{s:O}", "protections", done), false);
@@ -60,13 +60,8 @@ static int waive_run(const struct args *args)
     return code;
 }
 
-static const struct option_spec waive_options[] = {
-    {"undo", NULL, "End the waiver."},
-    {NULL, NULL, NULL},
-};
-
-const struct command command_waive = {
-    .words = "waive",
+const struct command command_waiver_add = {
+    .words = "waiver add",
     .arguments = "PROTECTION",
     .summary = "Declare that a backup or another job is not wanted.",
     .details = "'kho status' and the alerts then ignore that the protection has lapsed. The waiver "
@@ -76,8 +71,15 @@ const struct command command_waive = {
                "job/scrub. 'kho status' also names those of single targets, such as backup/to:2, "
                "and of directories, such as directory/1. "
                "The part before the slash names all of that kind that are in use.",
-    .examples = "kho waive backup/sessions\n"
-                "kho waive mirror",
-    .options = waive_options,
+    .examples = "kho waiver add backup/sessions\n"
+                "kho waiver add mirror",
+    .run = waive_run,
+};
+
+const struct command command_waiver_rm = {
+    .words = "waiver rm",
+    .arguments = "PROTECTION",
+    .summary = "End a waiver.",
+    .examples = "kho waiver rm backup/sessions",
     .run = waive_run,
 };

@@ -265,7 +265,7 @@ static int up_run(const struct args *args)
         local.published = true;
         code = local_save(&local, &error) == 0 ? 0 : report_local(&error);
     }
-    const struct local_extras extras = {.etcd = args_flag(args, "etcd"),
+    const struct local_extras extras = {.etcd = args_flag(args, "with-etcd"),
                                         .monitor = args_flag(args, "monitor"),
                                         .gateway = args_flag(args, "s3")};
     if (code == 0 && local_up(&local, extras, &terminal_observer, &error) != 0)
@@ -366,8 +366,9 @@ static const struct option_spec up_options[] = {
     {"publish", NULL,
      "Like --secure, but from now on the nodes start on all IPv4 addresses, as a container's "
      "published ports require. Clients still connect to 127.0.0.1."},
-    {"etcd", NULL, "Also start etcd (Debian package: etcd-server), and make it the map authority."},
-    {"monitor", NULL, "Also start 'kho monitor', and print the URL of its status page."},
+    {"with-etcd", NULL,
+     "Also start etcd (Debian package: etcd-server), and make it the map authority."},
+    {"monitor", NULL, "Also start 'kho-agent monitor', and print the URL of its status page."},
     {"s3", NULL,
      "Also start an S3 gateway on loopback, and print the variables that its clients need."},
     {NULL, NULL, NULL},

@@ -209,10 +209,11 @@ void print_set_limit(const struct kho_limit *limit)
                  (unsigned long long)limit->operations);
     if (limit->bytes != 0)
         snprintf(bytes, sizeof bytes, " --bytes %llu", (unsigned long long)limit->bytes);
-    snprintf(final_report.limit, sizeof final_report.limit,
-             "the nodes may have paused service '%s' for its rate limit ('kho limit %s%s%s'); send "
-             "less, or ask an admin to raise the limit",
-             limit->service, limit->service, operations, bytes);
+    snprintf(
+        final_report.limit, sizeof final_report.limit,
+        "the nodes may have paused service '%s' for its rate limit ('kho limit ls %s%s%s'); send "
+        "less, or ask an admin to raise the limit",
+        limit->service, limit->service, operations, bytes);
 }
 
 /* Returns the saved text about a denial or a rate limit if it can explain `code`, else "". */

@@ -6,9 +6,9 @@
 #include <stddef.h>
 #include <stdio.h>
 
+#include <internal/api/admin.h>
 #include <internal/program/help.h>
 #include <jansson.h>
-#include <kho/admin.h>
 
 #include "client/agent/common/exit_code.h"
 #include "client/agent/common/json.h"

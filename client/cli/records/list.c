@@ -172,11 +172,10 @@ static void list_objects(struct listing *listing, struct connection *connection)
 
 /* --- The command ------------------------------------------------------------------------------ */
 
-/* Parses the key of an option. Returns 0, or an exit code after printing an error. A group is the
+/* Parses a key, if it is given. Returns 0, or an exit code after printing an error. A group is the
  * prefix of longer keys, so a UUID is not converted to its 16 bytes. */
-static int parse_key(const struct args *args, const char *option, struct input *ret_key)
+static int parse_key(const struct args *args, const char *text, struct input *ret_key)
 {
-    const char *text = args_text(args, option);
     if (text != NULL && args_flag(args, "escaped"))
         return input_key(args, text, ret_key);
     *ret_key = (struct input){.bytes = text, .len = text != NULL ? strlen(text) : 0};
@@ -187,11 +186,11 @@ static int parse_key(const struct args *args, const char *option, struct input *
 static int parse_group(struct listing *listing)
 {
     const struct args *args = listing->args;
-    int code = parse_key(args, "group", &listing->group);
+    int code = parse_key(args, args->words[1], &listing->group);
     if (code == 0)
-        code = parse_key(args, "start", &listing->start);
+        code = parse_key(args, args_text(args, "start"), &listing->start);
     if (code == 0)
-        code = parse_key(args, "end", &listing->end);
+        code = parse_key(args, args_text(args, "end"), &listing->end);
     listing->range = (struct kho_range){.start = listing->start.bytes,
                                         .start_len = listing->start.len,
                                         .end = listing->end.bytes,
@@ -216,6 +215,8 @@ static int ls_run(const struct args *args)
         (args_flag(args, "limit") || args_flag(args, "keys") || args_flag(args, "group")))
         return report_error(OPS_EUSAGE,
                             "--group, --limit and --keys need a collection: kho ls COLLECTION");
+    if (args_flag(args, "group") != (args->word_count == 2))
+        return report_error(OPS_EUSAGE, "--group and a KEY need each other");
     bool ordered = args_flag(args, "group") && !args_flag(args, "unordered");
     if (!ordered &&
         (args_flag(args, "start") || args_flag(args, "end") || args_flag(args, "reverse")))
@@ -253,7 +254,7 @@ static int ls_run(const struct args *args)
 }
 
 static const struct option_spec ls_options[] = {
-    {"group", "KEY", "List only the keys that equal KEY up to the collection's separator."},
+    {"group", NULL, "List only the keys that equal KEY up to the collection's separator."},
     {"start", "KEY", "List only the group's keys from KEY on."},
     {"end", "KEY", "List only the group's keys below KEY."},
     {"reverse", NULL, "List the group in descending order."},
@@ -266,7 +267,7 @@ static const struct option_spec ls_options[] = {
 
 const struct command command_ls = {
     .words = "ls",
-    .arguments = "[COLLECTION]",
+    .arguments = "[COLLECTION [KEY]]",
     .summary = "List the records of a collection, or the collections.",
     .details = "Prints each record's length, write time and key, in the order of the key hashes. A "
                "group is listed in key order. A record that was acknowledged before the listing "

@@ -1,57 +1,28 @@
-/* repair.c: `kho repair` makes the replicas equal and clears damage markers. It runs once, as a
- * daemon (agent/repair/), or to accept a loss (accept_loss.c). `kho expire` runs the daemon's
- * other job, the deletion of expired records (ops/repair/expiry.h), once. */
+/* repair.c: `kho repair` makes the replicas equal and clears damage markers, and `kho cluster
+ * accept-loss` does so despite a loss. `kho expire` deletes the expired records. */
 #include <errno.h>
 
 #include "client/agent/repair/repair.h"
 #include "client/cli/common/commands.h"
+#include "client/cli/common/input.h"
 #include "client/cli/output/print.h"
 #include "client/cli/repair/accept_loss.h"
 #include "client/cli/repair/repair_report.h"
 #include "client/ops/repair/expiry.h"
 
-/* Returns true, after printing an error, if an option lacks another that it needs, or conflicts
- * with one. */
-static bool has_option_conflict(const struct args *args)
-{
-    static const struct {
-        const char *option, *required;
-    } dependencies[] = {{"interval", "watch"}, {"auto-replace", "watch"}, {"standby", "watch"},
-                        {"config", "watch"},   {"log-level", "watch"},    {"sweep-grace", "watch"},
-                        {"yes", "accept-loss"}};
-    for (size_t i = 0; i < sizeof dependencies / sizeof dependencies[0]; i++) {
-        if (args_text(args, dependencies[i].option) == NULL ||
-            args_flag(args, dependencies[i].required))
-            continue;
-        report_message("--%s requires --%s", dependencies[i].option, dependencies[i].required);
-        return true;
-    }
-    if (args_flag(args, "watch") && args_flag(args, "accept-loss")) {
-        report_message(
-            "--accept-loss cannot be combined with --watch, because a person must review the loss");
-        return true;
-    }
-    return false;
-}
-
 static int repair_command(const struct args *args)
 {
     struct repair_run run;
     struct kho_repair_options options = {
-        .struct_size = sizeof options,
         .collection = args->word_count > 0 ? args->words[0] : NULL,
     };
     struct ops_error error;
     int code;
-    if (has_option_conflict(args))
-        return EXIT_USAGE;
-    if (args_flag(args, "watch"))
-        return job_run(&repair_job, args, NULL, &error) == 0 ? EXIT_OK : report_failure(&error);
     if (!parse_max_rate(args, &options.bytes_per_second))
         return EXIT_USAGE;
     if (role_check(args, "certs", ROLES_ADMIN, &error) != 0)
         return report_failure(&error);
-    if (args_flag(args, "accept-loss"))
+    if (args->command == &command_cluster_accept_loss)
         return accept_loss_run(args, &options);
     struct connection *connection = connection_open(args, &code);
     if (connection == NULL)
@@ -65,14 +36,7 @@ static int repair_command(const struct args *args)
     return exit_code_for_status(run.status);
 }
 
-static const struct option_spec repair_options[] = {
-    MAX_RATE_OPTION,
-    {"accept-loss", NULL, "List what is or may be lost, and continue with the remaining data."},
-    {"yes", NULL, "With --accept-loss: do not ask for confirmation."},
-    {"watch", NULL, "Repair differences as they appear, until SIGTERM. The options below need it."},
-    REPAIR_JOB_OPTIONS,
-    {NULL, NULL, NULL},
-};
+static const struct option_spec repair_options[] = {MAX_RATE_OPTION, {NULL, NULL, NULL}};
 
 const struct command command_repair = {
     .words = "repair",
@@ -83,13 +47,23 @@ const struct command command_repair = {
         "hold an older one. It then clears the damage markers, with which a node notes that it may "
         "have lost data. It is safe to run at any time, and to repeat. The exit code is 3 if a "
         "replica was unreachable, and 5 if records are lost.\n\n"
-        "--watch runs the repair job in the foreground; see 'kho-agent help repair'.\n\n"
-        "--accept-loss is the last resort if too many replicas were lost at once. It lists what is "
-        "or may be lost, asks for confirmation, and continues with the remaining data.",
+        "'kho-agent repair' repairs differences as they appear.",
     .examples = "kho repair\n"
-                "kho repair notes --max-rate 20M\n"
-                "kho repair --watch --auto-replace 2h --standby 10.0.0.4:7700",
+                "kho repair notes --max-rate 20M",
     .options = repair_options,
+    .run = repair_command,
+};
+
+static const struct option_spec loss_options[] = {MAX_RATE_OPTION, YES_OPTION, {NULL, NULL, NULL}};
+
+const struct command command_cluster_accept_loss = {
+    .words = "cluster accept-loss",
+    .arguments = "[COLLECTION]",
+    .summary = "Continue without the data that no repair can restore.",
+    .details = "This is the last resort if too many replicas were lost at once. The command "
+               "repairs what it can, lists what is or may be lost, and asks for confirmation.",
+    .examples = "kho cluster accept-loss",
+    .options = loss_options,
     .run = repair_command,
 };
 
@@ -123,7 +97,7 @@ static void expire_print(const struct args *args, const struct expiry *expiry)
 static int expire_command(const struct args *args)
 {
     struct expiry expiry = {.only = args->word_count > 0 ? args->words[0] : NULL,
-                            .dry_run = args_flag(args, "dry-run"),
+                            .dry_run = args_flag(args, "plan"),
                             .report = expire_progress};
     struct ops_error error;
     int code;
@@ -153,7 +127,7 @@ static int expire_command(const struct args *args)
 }
 
 static const struct option_spec expire_options[] = {
-    {"dry-run", NULL, "Count the expired records, but delete none."},
+    {"plan", NULL, "Count the expired records, but delete none."},
     {"max-rate", "SIZE",
      "Bytes read per second, or 'unlimited' (default: 64M). Unless it is unlimited, the command "
      "also pauses for most of the time."},
@@ -167,9 +141,9 @@ const struct command command_expire = {
     .details = "A record has expired if its own expiry time has passed, or if it is older than its "
                "collection's retention. The clocks of a majority of the nodes decide. A record "
                "that is written again meanwhile is not deleted. The command is safe to interrupt "
-               "and to repeat. 'kho repair --watch' does the same once per hour.",
+               "and to repeat. 'kho-agent repair' does the same once per hour.",
     .examples = "kho expire\n"
-                "kho expire permits --dry-run",
+                "kho expire permits --plan",
     .options = expire_options,
     .run = expire_command,
 };

@@ -78,12 +78,12 @@ void repair_run_report(const struct repair_run *run)
                      human_count(r->records_lost, &text));
     else if (status != 0)
         report_error(status, "%s", repair_run_describe(status));
-    /* If a node was refused, say how to fix that: --accept-loss works only with all nodes. */
+    /* If a node was refused, say how to fix that: accepting a loss works only with all nodes. */
     if (status != 0 && status != KHO_EUNAVAILABLE && run->remedy.text[0] != '\0')
         report_message("%s", run->remedy.text);
     else if (r->loss_count > 0)
         report_message(
-            "'kho repair --accept-loss' lists what is or may be lost, and offers to continue with "
+            "'kho cluster accept-loss' lists what is or may be lost, and offers to continue with "
             "the remaining data");
 }
 

@@ -54,7 +54,7 @@ static int sweep_run(const struct args *args)
     struct sweep_options options = {.only = args->word_count > 0 ? args->words[0] : NULL,
                                     .grace_ms = SWEEP_GRACE_MS,
                                     .upload_grace_ms = SWEEP_UPLOAD_GRACE_MS,
-                                    .dry_run = args_flag(args, "dry-run"),
+                                    .dry_run = args_flag(args, "plan"),
                                     .proceed = sweep_progress};
     struct sweep sweep = {NULL};
     struct sweep_result result = {0};
@@ -96,7 +96,7 @@ static const struct option_spec sweep_options[] = {
      "Keep what became unused less than this long ago, so that downloads can finish (default: "
      "1h)."},
     {"upload-grace", "TIME", "Abort the uploads that began this long ago (default: 7d)."},
-    {"dry-run", NULL, "Count what would be deleted, but change nothing."},
+    {"plan", NULL, "Count what would be deleted, but change nothing."},
     {"max-rate", "SIZE", "Bytes that the nodes read per second, or 'unlimited' (default: 64M)."},
     {NULL, NULL, NULL},
 };

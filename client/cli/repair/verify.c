@@ -292,8 +292,7 @@ static int verify_run(const struct args *args)
 {
     struct verifying verifying = {.args = args};
     const char *collection = args->word_count > 0 ? args->words[0] : NULL;
-    struct kho_verify_deep_options options = {.struct_size = sizeof options,
-                                              .collection = collection};
+    struct kho_verify_deep_options options = {.collection = collection};
     int code;
     if (args_text(args, "max-rate") != NULL && !args_flag(args, "deep"))
         return report_error(OPS_EUSAGE, "--max-rate requires --deep");

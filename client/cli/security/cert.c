@@ -1,6 +1,6 @@
-/* cert.c: `kho cert ca` and `kho cert issue`.
+/* cert.c: the commands of `kho ca`, and `kho cert issue`.
  *
- * Both check all of their arguments before they write, so a mistake in the last name leaves no
+ * They check all of their arguments before they write, so a mistake in the last name leaves no
  * certificates for the first ones. ca.c does the work. */
 
 #include "client/cli/common/commands.h"
@@ -116,7 +116,7 @@ static int create_ca(const struct args *args, uint32_t lifetime_s)
     struct ops_error error;
     int status = batch_add_list(&batch, KHO_ROLE_ADMIN, args_text(args, "admin"), &error);
     if (status == 0)
-        status = batch_add_list(&batch, KHO_ROLE_NODE, args_text(args, "nodes"), &error);
+        status = batch_add_list(&batch, KHO_ROLE_NODE, args_text(args, "node"), &error);
     if (status == 0)
         status = ca_create(&ca, directory, domain, lifetime_s, &error);
     if (status == 0) {
@@ -141,7 +141,7 @@ static void print_rotation_steps(const struct ca *ca, bool begun)
                "  1. Copy it into the certificate directory of every node and client.\n"
                "  2. Renew each certificate with 'kho cert issue --renew', and install it.\n"
                "  3. Sign the map with a renewed admin certificate: 'kho cluster sign'.\n"
-               "  4. Run 'kho cert ca %s --drop-old'.\n",
+               "  4. Run 'kho ca retire %s'.\n",
                roots, ca->directory);
     else
         printf("%s now has only the current root.\n"
@@ -151,13 +151,7 @@ static void print_rotation_steps(const struct ca *ca, bool begun)
 
 static int rotate_ca(const struct args *args, uint32_t lifetime_s)
 {
-    bool begin = args_flag(args, "rotate");
-    const char *const excluded[] = {"domain", "admin", "nodes", begin ? "drop-old" : "lifetime"};
-    for (size_t i = 0; i < KHO_COUNT_OF(excluded); i++) {
-        if (args_given(args, excluded[i]))
-            return report_error(OPS_EUSAGE, "--%s cannot be used with --%s", excluded[i],
-                                begin ? "rotate" : "drop-old");
-    }
+    bool begin = args->command == &command_ca_rotate;
     struct ca ca;
     struct ops_error error;
     int status = ca_open(&ca, args->words[0], &error);
@@ -179,7 +173,7 @@ static int ca_run(const struct args *args)
     uint32_t lifetime_s = CA_ROOT_LIFETIME_S;
     if (!args_period(args, "lifetime", 1, &lifetime_s))
         return EXIT_USAGE;
-    if (args_flag(args, "rotate") || args_flag(args, "drop-old"))
+    if (args->command != &command_ca_create)
         return rotate_ca(args, lifetime_s);
     return create_ca(args, lifetime_s);
 }
@@ -195,7 +189,7 @@ static bool parse_request(const struct args *args, struct ca_request *ret_reques
     if (ret_request->role == KHO_ROLE_NONE)
         report_message("invalid role '%s': use node, service, monitor, auditor or admin", role);
     else if (!args_given(args, "ca"))
-        report_message("name the CA's directory with --ca; 'kho cert ca' creates one");
+        report_message("name the CA's directory with --ca; 'kho ca create' creates one");
     else if (args->word_count > 2 && (args_given(args, "out") || args_given(args, "csr")))
         report_message("--out and --csr are for one certificate; give one name");
     else
@@ -229,35 +223,54 @@ static int issue_run(const struct args *args)
 static const struct option_spec ca_options[] = {
     {"domain", "NAME", "The domain that all certificates of the cluster share (default: kho)."},
     {"admin", "NAME,...", "Also issue certificates for these admins, valid for a year."},
-    {"nodes", "NAME,...", "Also issue certificates for these nodes, valid for a year."},
+    {"node", "NAME,...", "Also issue certificates for these nodes, valid for a year."},
     {"lifetime", "TIME", "How long the new root certificate is valid (default: 10y)."},
-    {"rotate", NULL, "Add a new root to an existing CA. It issues all further certificates."},
-    {"drop-old", NULL, "End a rotation: remove the old root, and delete its key."},
     {NULL, NULL, NULL},
 };
 
-const struct command command_cert_ca = {
-    .words = "cert ca",
+const struct command command_ca_create = {
+    .words = "ca create",
     .arguments = "DIR",
-    .summary = "Create or rotate a certificate authority (CA).",
+    .summary = "Create a certificate authority (CA).",
     .details =
         "DIR gets the CA's private key in ca-key.pem, its root certificate in ca.pem, and a "
         "certificate directory ROLE/NAME for each admin and node. Copy each of those to the "
         "machine that uses it, and name it there with --certs. Whoever has ca-key.pem controls "
-        "the cluster, so keep it off the nodes, and keep a backup.\n\n"
-        "To replace the CA without downtime, run --rotate, and copy the new ca.pem into every "
-        "certificate directory. Only then renew and install the certificates. Sign the map with a "
-        "renewed admin certificate by running 'kho cluster sign'. Finally run --drop-old, and "
-        "copy ca.pem again. Both options update the certificate directories within DIR.",
-    .examples = "kho cert ca pki --admin lan --nodes a,b,c\n"
-                "kho cert ca pki --rotate\n"
-                "kho cert ca pki --drop-old",
+        "the cluster, so keep it off the nodes, and keep a backup.",
+    .examples = "kho ca create pki --admin lan --node a,b,c",
     .options = ca_options,
     .run = ca_run,
 };
 
+static const struct option_spec rotate_options[] = {
+    {"lifetime", "TIME", "How long the new root certificate is valid (default: 10y)."},
+    {NULL, NULL, NULL},
+};
+
+const struct command command_ca_rotate = {
+    .words = "ca rotate",
+    .arguments = "DIR",
+    .summary = "Add a new root, which issues all further certificates.",
+    .details =
+        "To replace the CA without downtime, copy the new ca.pem into every certificate directory. "
+        "Only then renew and install the certificates. Sign the map with a renewed admin "
+        "certificate by running 'kho cluster sign'. Finally run 'kho ca retire', and copy ca.pem "
+        "again. Both commands update the certificate directories within DIR.",
+    .examples = "kho ca rotate pki",
+    .options = rotate_options,
+    .run = ca_run,
+};
+
+const struct command command_ca_retire = {
+    .words = "ca retire",
+    .arguments = "DIR",
+    .summary = "End a rotation: remove the old root and its key.",
+    .examples = "kho ca retire pki",
+    .run = ca_run,
+};
+
 static const struct option_spec issue_options[] = {
-    {"ca", "DIR", "The directory that 'kho cert ca' has created. Required."},
+    {"ca", "DIR", "The directory that 'kho ca create' has created. Required."},
     {"out", "DIR",
      "The certificate directory to write (default: ROLE/NAME within that of the CA)."},
     {"lifetime", "TIME", "How long the certificate is valid (default: 1y)."},

@@ -251,13 +251,16 @@ static int limit_commit(const struct args *args, struct connection *connection,
     return EXIT_OK;
 }
 
-static int limit_run(const struct args *args)
+static int limit_ls_run(const struct args *args)
+{
+    return list_run(args, false);
+}
+
+static int limit_set_run(const struct args *args)
 {
     struct kho_security_change change = {.action = KHO_SECURITY_LIMIT};
     if (!args_given(args, "ops") && !args_given(args, "bytes"))
-        return list_run(args, false);
-    if (args->word_count == 0)
-        return report_error(OPS_EUSAGE, "--ops and --bytes need the name of a service");
+        return report_error(OPS_EUSAGE, "give a rate with --ops or --bytes");
     if (!parse_service(args->words[0], change.limit.service) ||
         !args_number(args, "ops", 0, UINT32_MAX, &change.limit.operations) ||
         !args_size(args, "bytes", &change.limit.bytes))
@@ -328,16 +331,22 @@ static const struct option_spec limit_options[] = {
     {NULL, NULL, NULL},
 };
 
-const struct command command_limit = {
-    .words = "limit",
-    .arguments = "[SERVICE]",
-    .summary = "Show or set the rate limits of services.",
+const struct command command_limit_set = {
+    .words = "limit set",
+    .arguments = "SERVICE",
+    .summary = "Set the rate limits of a service.",
     .details = "A limit applies on each node, to all connections of the service together. A node "
-               "pauses a service that exceeds it. A rate that is not given keeps its value. "
-               "Without options, the command shows the limits.",
-    .examples = "kho limit tax --ops 5000 --bytes 20M\n"
-                "kho limit tax --ops 0 --bytes 0\n"
-                "kho limit",
+               "pauses a service that exceeds it. A rate that is not given keeps its value.",
+    .examples = "kho limit set tax --ops 5000 --bytes 20M\n"
+                "kho limit set tax --ops 0 --bytes 0",
     .options = limit_options,
-    .run = limit_run,
+    .run = limit_set_run,
+};
+
+const struct command command_limit_ls = {
+    .words = "limit ls",
+    .arguments = "[SERVICE]",
+    .summary = "List the rate limits.",
+    .examples = "kho limit ls",
+    .run = limit_ls_run,
 };

@@ -48,10 +48,9 @@ static int export_command(const struct args *args)
                                      .stream = stdout,
                                      .stream_name = "standard output",
                                      .key_field = args_text(args, "key"),
-                                     .header = args_text(args, "header"),
-                                     .allow_ragged = args_flag(args, "allow-ragged"),
+                                     .header = args_text(args, "columns"),
+                                     .allow_ragged = args_flag(args, "accept-ragged"),
                                      .no_header = args_flag(args, "no-header"),
-                                     .ordered = args_flag(args, "ordered"),
                                      .failed = record_failed_cb,
                                      .arg = &failures,
                                      .observer = &terminal_observer};
@@ -94,14 +93,12 @@ static const struct option_spec export_options[] = {
     {"key", "FIELD",
      "The field with each record's key, which an import will use. Without this option, a JSON "
      "value whose \"id\" is not its key is written together with the key."},
-    {"header", "ROW", "CSV: the header row (default: as imported, or else column1,column2,...)."},
+    {"columns", "ROW", "CSV: the header row (default: as imported, or else column1,column2,...)."},
     {"delimiter", "CHAR",
      "CSV: the delimiter that the stored rows use, if no import has recorded one (default: "
      "comma)."},
-    {"allow-ragged", NULL, "CSV: accept rows with more columns than the header."},
+    {"accept-ragged", NULL, "CSV: accept rows with more columns than the header."},
     {"no-header", NULL, "CSV: write no header row. Import the file with --no-header."},
-    {"ordered", NULL,
-     "Write the records in the order of their key hashes, which is repeatable but slower."},
     BULK_RATE_OPTION,
     {"memory", "SIZE",
      "Memory limit (default: 512M). The export slows down if this is less than 30 bytes times the "
@@ -122,7 +119,7 @@ const struct command command_export = {
                "omitted, and the exit code is 6. A failed or incomplete export never replaces "
                "FILE, but it may leave FILE.part.\n\n"
                "The format 'records' (.kho) holds any key and value, but no versions or settings. "
-               "For a backup, use 'kho backup'.",
+               "For a backup, use 'kho backup create'.",
     .examples = "kho export notes notes.kho\n"
                 "kho export people - --format csv | gzip > people.csv.gz",
     .options = export_options,

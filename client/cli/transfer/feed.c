@@ -244,7 +244,7 @@ static int feed_run(const struct args *args)
     const struct kho_feed_options options = {.headers_only = f.objects ? FEED_LOOK_UP : 0,
                                              .disk_order = 1,
                                              .value_len_max = f.objects ? OBJECT_HEAD_MAX : 0};
-    f.status = kho_feed_open_with(connection->client, f.collection, &f.cursor, &options, &feed);
+    f.status = kho_feed_open(connection->client, f.collection, &f.cursor, &options, &feed);
     code = f.status == 0 ? print_pages(&f, connection, feed, args_flag(args, "follow")) : EXIT_OK;
     ops_progress(&terminal_observer, NULL);
     if (f.status == KHO_ECURSOR && f.file != NULL)

@@ -42,7 +42,7 @@ static void failed_cb(void *arg, const struct ops_error *failure)
 static bool parse_format_options(const struct args *args, struct import_options *options)
 {
     static const char *const csv_options[] = {"delimiter", "header", "no-header", "no-quotes",
-                                              "allow-ragged"};
+                                              "accept-ragged"};
     struct splitter_options *splitter = &options->splitter;
     splitter->source = args->words[1];
     splitter->format = transfer_format(args, splitter->source, &splitter->csv.delimiter);
@@ -50,7 +50,7 @@ static bool parse_format_options(const struct args *args, struct import_options 
     splitter->no_header = args_flag(args, "no-header");
     splitter->force_header = args_flag(args, "header");
     splitter->csv.no_quotes = args_flag(args, "no-quotes");
-    splitter->csv.allow_ragged = args_flag(args, "allow-ragged");
+    splitter->csv.allow_ragged = args_flag(args, "accept-ragged");
     options->encoding = args_text(args, "encoding");
     if (splitter->format == NULL)
         return false;
@@ -179,11 +179,11 @@ static void print_result_json(const struct import_result *result, bool dry_run)
 
 static void print_result(const struct args *args, const struct import_result *result)
 {
-    bool dry_run = args_flag(args, "dry-run");
+    bool dry_run = args_flag(args, "plan");
     struct small_text erased;
     if (result->counts.erased > 0)
         report_message("warning: left out %s erased record%s; to store new records under erased "
-                       "keys, import a file with only those, and add --allow-erased",
+                       "keys, import a file with only those, and add --accept-erased",
                        human_count(result->counts.erased, &erased), plural(result->counts.erased));
     if (args_flag(args, "json")) {
         print_result_json(result, dry_run);
@@ -233,7 +233,7 @@ static int import_into_cluster(const struct args *args, struct import_options *o
                             "%s holds objects, which cannot be imported; use 'kho put', or an S3 "
                             "tool such as 'aws s3 sync'",
                             name);
-    } else if (!args_flag(args, "allow-erased") &&
+    } else if (!args_flag(args, "accept-erased") &&
                load_ledger(connection, name, &importing->ledger, &error) != 0) {
         code = report_failure(&error);
     } else {
@@ -249,7 +249,6 @@ static int import_command(const struct args *args)
 {
     struct importing importing = {.failures = {0}};
     struct import_options options = {.collection = args->words[0],
-                                     .batch = 1000,
                                      .is_erased = is_erased_cb,
                                      .failed = failed_cb,
                                      .arg = &importing,
@@ -259,17 +258,16 @@ static int import_command(const struct args *args)
     if (reserved_check(options.collection, &error) != 0)
         return report_failure(&error);
     if (!args_number(args, "rate", 1, 1000000000, &options.rate) ||
-        !args_number(args, "batch", 1, KHO_BATCH_MAX, &options.batch) ||
         !parse_format_options(args, &options))
         return EXIT_USAGE;
-    options.store_all = args_flag(args, "all");
+    options.store_all = args_flag(args, "no-compare");
     options.replace = args_flag(args, "yes");
     options.drop_expiry = args_flag(args, "no-expiry");
-    options.allow_duplicates = args_flag(args, "allow-duplicates");
+    options.allow_duplicates = args_flag(args, "accept-duplicates");
     if (key_options_load(args, &options.keyring, &error) != 0)
         return report_failure(&error);
     int code = open_source(&options);
-    if (code == 0 && args_flag(args, "dry-run")) {
+    if (code == 0 && args_flag(args, "plan")) {
         code = import_dry_run(&options, &result, &error) == 0 ? EXIT_OK : report_failure(&error);
         print_result(args, &result);
     } else if (code == 0) {
@@ -287,22 +285,22 @@ static const struct option_spec import_options_table[] = {
     {"key", "FIELD",
      "The field that holds the key. In JSON it may be a path such as doc.code. A template such as "
      "'{citizen}/tax/{year}' composes the key from several fields."},
-    {"dry-run", NULL, "Check the whole file and show the first keys, but write nothing."},
-    {"allow-duplicates", NULL, "Accept repeated keys, and keep the last record of each."},
+    {"plan", NULL, "Check the whole file and show the first keys, but write nothing."},
+    {"accept-duplicates", NULL, "Accept repeated keys, and keep the last record of each."},
     {"encoding", "NAME", "For example WINDOWS-1252, or binary (default: UTF-8 or UTF-16)."},
     {"delimiter", "CHAR", "CSV: one character, tab or none (default: detected)."},
     {"header", NULL, "CSV: the first row is the header, even if it looks like a record."},
     {"no-header", NULL, "CSV: the first row is a record, and --key is a column number."},
     {"no-quotes", NULL, "CSV: treat a quote as an ordinary character."},
-    {"allow-ragged", NULL, "CSV: accept rows with more columns than the first."},
+    {"accept-ragged", NULL, "CSV: accept rows with more columns than the first."},
     {"create", NULL, "Create the collection if it does not exist."},
     {"no-expiry", NULL, "Drop the expiry times that a file of the format records has."},
     {"rate", "N", "Import at most N records per second."},
     BULK_RATE_OPTION,
-    {"batch", "N", "Records per call (default: 1000)."},
     {"yes", NULL, "Replace the records that the collection has with a different value."},
-    {"all", NULL, "Store every record, and replace any existing one, without comparing them."},
-    {"allow-erased", NULL, "Also store records whose keys have been erased from the collection."},
+    {"no-compare", NULL,
+     "Store every record, and replace any existing one, without comparing them."},
+    {"accept-erased", NULL, "Also store records whose keys have been erased from the collection."},
     KEY_OPTIONS("Decrypt an encrypted export with"),
     {NULL, NULL, NULL},
 };
@@ -326,7 +324,7 @@ const struct command command_import = {
         "Records that the cluster already has with the same value are skipped, so a second "
         "run resumes an interrupted one. A record with a different value is replaced only with "
         "--yes. The import uses up to 48 bytes of memory per key.",
-    .examples = "kho import people people.csv --key id --dry-run\n"
+    .examples = "kho import people people.csv --key id --plan\n"
                 "kho import people people.csv --key id --create\n"
                 "kho import notes notes.kho",
     .options = import_options_table,

@@ -10,7 +10,7 @@ libkho - client library of the kho replicated record store
 #include <kho/kho.h>       /* asynchronous calls on a libuv loop */
 #include <kho/blocking.h>  /* the same calls without an event loop */
 #include <kho/queue.h>     /* the same calls for other loops and bindings */
-#include <kho/admin.h>     /* inspecting, repairing and changing a cluster */
+#include <kho/object.h>    /* objects of up to 64 GiB */
 
 cc service.c $(pkg-config --cflags --libs kho)
 ```
@@ -26,7 +26,8 @@ when a quorum (2 of 3 by default) has it on stable storage. Every read that
 begins later returns that write or a newer one.
 
 This page is an overview. The headers are the reference: they describe the
-arguments, the ownership of memory and the errors of each call.
+arguments, the ownership of memory and the errors of each call. To manage a
+cluster from a program, run *kho*(1) with _--json_.
 
 ## Clients
 
@@ -42,7 +43,8 @@ three kinds of client.
 
 *kho_blocking_open*(), *kho_blocking_close*()
 	A blocking client has a thread of its own, and any number of threads may call
-	it at once. Its calls have names such as *kho_blocking_put*(). They return 0
+	it at once. *kho_blocking_call*() performs any request, and the common ones
+	have calls such as *kho_blocking_put*(). They return 0
 	only if everything has succeeded. Free their results with
 	*kho_completions_release*().
 

@@ -70,7 +70,7 @@ class Portal:
         """Return the citizen's page. In production, kho-agent keeps the archive up to date."""
         with self.archive_lock:
             with contextlib.suppress(subprocess.CalledProcessError):  # The page states how recent the archive is.
-                trial.run(self.home, "kho audit collect archive --once --dir cluster --certs cluster/pki/auditor/main")
+                trial.run(self.home, "kho audit collect archive --dir cluster --certs cluster/pki/auditor/main")
             return trial.run(self.home, "kho audit who archive citizens,scans --html", "--group", citizen,
                              "--lang", "vi" if language == "vi" else "en")
 

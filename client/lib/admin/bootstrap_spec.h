@@ -3,8 +3,8 @@
 #ifndef KHO_CLIENT_LIB_ADMIN_BOOTSTRAP_SPEC_H
 #define KHO_CLIENT_LIB_ADMIN_BOOTSTRAP_SPEC_H
 
+#include <internal/api/admin.h>
 #include <internal/proto/map.h>
-#include <kho/admin.h>
 
 struct plan {
     /* node_count entries; each node's HELLO supplies its incarnation and shard count later. */

@@ -8,7 +8,7 @@
 /* Returns 0 if each member of `settings` is in range, else KHO_ECOLLECTIONNAME or -EINVAL. */
 int client_collection_check(const struct kho_collection_info *settings);
 /* Creates a collection in `parts`, a draft of `map`. If its name exists, it gets all the settings
- * that can change. Returns 0, or an error of kho_collection_create_with() or kho_collection_set().
+ * that can change. Returns 0, or an error of kho_collection_create() or kho_collection_set().
  */
 int collection_create_or_set(const struct map *map, const struct kho_collection_info *settings,
                              struct map_update_parts *parts);

@@ -1,6 +1,6 @@
 /* dataset.h: edits a draft of the map when a collection gets a name or loses it. It decides which
- * data set the collection belongs to, and where the grants go. kho/admin.h states these rules for
- * the callers of kho_collection_drop() and kho_collection_rename().
+ * data set the collection belongs to, and where the grants go. internal/api/admin.h states these
+ * rules for the callers of kho_collection_drop() and kho_collection_rename().
  *
  * Every `struct map_collection *` points into parts->collections. */
 #ifndef KHO_CLIENT_LIB_ADMIN_DATASET_H

@@ -2,10 +2,9 @@
  * call to the core. async.c delivers the result. */
 #include <errno.h>
 
-#include <kho/admin.h>
+#include <internal/api/admin.h>
 
 #include "client/lib/api/async.h"
-#include "client/lib/api/options.h"
 
 int kho_map_export(struct kho *client, const void **ret_map, size_t *ret_len)
 {
@@ -41,23 +40,12 @@ int kho_status(struct kho *client, uint32_t deadline_ms, kho_status_cb cb, void 
 int kho_health(struct kho *client, const struct kho_health_options *options, uint32_t deadline_ms,
                kho_health_cb cb, void *arg)
 {
-    struct kho_health_options copy = {0};
-    bool valid = options == NULL || options_copy_struct(options, &copy, sizeof copy);
+    static const struct kho_health_options defaults;
     struct submission s =
-        submission_begin(client, valid, (struct callback){.health = cb, .arg = arg});
+        submission_begin(client, true, (struct callback){.health = cb, .arg = arg});
     if (s.error == 0)
-        s.error = client_health(client->core, &copy, deadline_ms, s.callback, os_now(), &s.call);
-    return submission_end(client, &s, NULL);
-}
-
-int kho_digests(struct kho *client, const char *collection, uint32_t deadline_ms, kho_digests_cb cb,
-                void *arg)
-{
-    struct submission s =
-        submission_begin(client, true, (struct callback){.digests = cb, .arg = arg});
-    if (s.error == 0)
-        s.error = client_verify(client->core, CLIENT_DIGESTS, collection, deadline_ms, s.callback,
-                                os_now(), &s.call);
+        s.error = client_health(client->core, options != NULL ? options : &defaults, deadline_ms,
+                                s.callback, os_now(), &s.call);
     return submission_end(client, &s, NULL);
 }
 
@@ -67,46 +55,40 @@ int kho_verify(struct kho *client, const char *collection, uint32_t deadline_ms,
     struct submission s =
         submission_begin(client, true, (struct callback){.verify = cb, .arg = arg});
     if (s.error == 0)
-        s.error = client_verify(client->core, CLIENT_VERIFY, collection, deadline_ms, s.callback,
-                                os_now(), &s.call);
+        s.error =
+            client_verify(client->core, collection, deadline_ms, s.callback, os_now(), &s.call);
     return submission_end(client, &s, NULL);
 }
 
 int kho_verify_deep(struct kho *client, const struct kho_verify_deep_options *options,
                     kho_verify_deep_cb cb, void *arg, kho_call_id *ret_call)
 {
-    struct kho_verify_deep_options copy = {0};
-    bool valid = options == NULL || options_copy_struct(options, &copy, sizeof copy);
+    static const struct kho_verify_deep_options defaults;
     struct submission s =
-        submission_begin(client, valid, (struct callback){.verify_deep = cb, .arg = arg});
+        submission_begin(client, true, (struct callback){.verify_deep = cb, .arg = arg});
     if (s.error == 0)
-        s.error = client_verify_deep(client->core, &copy, s.callback, os_now(), &s.call);
+        s.error = client_verify_deep(client->core, options != NULL ? options : &defaults,
+                                     s.callback, os_now(), &s.call);
     return submission_end(client, &s, ret_call);
 }
 
 int kho_repair(struct kho *client, const struct kho_repair_options *options, kho_repair_cb cb,
                void *arg, kho_call_id *ret_call)
 {
-    struct kho_repair_options copy;
-    if (options != NULL && !options_copy_struct(options, &copy, sizeof copy))
-        return -EINVAL;
     struct submission s =
         submission_begin(client, true, (struct callback){.repair = cb, .arg = arg});
     if (s.error == 0)
-        s.error = client_repair(client->core, options != NULL ? &copy : NULL, s.callback, os_now(),
-                                &s.call);
+        s.error = client_repair(client->core, options, s.callback, os_now(), &s.call);
     return submission_end(client, &s, ret_call);
 }
 
 int kho_audit(struct kho *client, const struct kho_audit_request *request, uint32_t deadline_ms,
               kho_audit_cb cb, void *arg)
 {
-    struct kho_audit_request copy;
-    bool valid = options_copy_struct(request, &copy, sizeof copy);
     struct submission s =
-        submission_begin(client, valid, (struct callback){.audit = cb, .arg = arg});
+        submission_begin(client, request != NULL, (struct callback){.audit = cb, .arg = arg});
     if (s.error == 0)
-        s.error = client_audit(client->core, &copy, deadline_ms, s.callback, os_now(), &s.call);
+        s.error = client_audit(client->core, request, deadline_ms, s.callback, os_now(), &s.call);
     return submission_end(client, &s, NULL);
 }
 
@@ -213,12 +195,10 @@ int kho_rebalance_status(struct kho *client, uint32_t deadline_ms, kho_rebalance
 int kho_node_change(struct kho *client, const struct kho_node_change *change, uint32_t deadline_ms,
                     kho_node_change_cb cb, void *arg)
 {
-    struct kho_node_change copy;
-    bool valid = options_copy_struct(change, &copy, sizeof copy);
     struct submission s =
-        submission_begin(client, valid, (struct callback){.member = cb, .arg = arg});
+        submission_begin(client, change != NULL, (struct callback){.member = cb, .arg = arg});
     if (s.error == 0)
-        s.error = client_change_membership(client->core, &copy, deadline_ms, s.callback, os_now(),
+        s.error = client_change_membership(client->core, change, deadline_ms, s.callback, os_now(),
                                            &s.call);
     return submission_end(client, &s, NULL);
 }
@@ -226,13 +206,11 @@ int kho_node_change(struct kho *client, const struct kho_node_change *change, ui
 int kho_security_change(struct kho *client, const struct kho_security_change *change,
                         uint32_t deadline_ms, kho_done_cb cb, void *arg)
 {
-    struct kho_security_change copy;
-    bool valid = options_copy_struct(change, &copy, sizeof copy);
     struct submission s =
-        submission_begin(client, valid, (struct callback){.done = cb, .arg = arg});
+        submission_begin(client, change != NULL, (struct callback){.done = cb, .arg = arg});
     if (s.error == 0)
-        s.error =
-            client_security_change(client->core, &copy, deadline_ms, s.callback, os_now(), &s.call);
+        s.error = client_security_change(client->core, change, deadline_ms, s.callback, os_now(),
+                                         &s.call);
     return submission_end(client, &s, NULL);
 }
 
@@ -248,12 +226,10 @@ int kho_principals(struct kho *client, uint32_t deadline_ms, kho_principals_cb c
 int kho_set_authority(struct kho *client, const struct kho_set_authority *request,
                       uint32_t deadline_ms, kho_done_cb cb, void *arg)
 {
-    struct kho_set_authority copy;
-    bool valid = options_copy_struct(request, &copy, sizeof copy);
     struct submission s =
-        submission_begin(client, valid, (struct callback){.done = cb, .arg = arg});
+        submission_begin(client, request != NULL, (struct callback){.done = cb, .arg = arg});
     if (s.error == 0)
         s.error =
-            client_set_authority(client->core, &copy, deadline_ms, s.callback, os_now(), &s.call);
+            client_set_authority(client->core, request, deadline_ms, s.callback, os_now(), &s.call);
     return submission_end(client, &s, NULL);
 }

@@ -188,9 +188,6 @@ static void deliver_admin(struct kho *client, const struct client_done *d, struc
     case CLIENT_HEALTH:
         cb.health(client, d->status, d->status == 0 ? &d->health : NULL, cb.arg);
         break;
-    case CLIENT_DIGESTS:
-        cb.digests(client, d->status, d->digests.digests, d->digests.count, cb.arg);
-        break;
     case CLIENT_VERIFY:
         cb.verify(client, d->status, d->verify.results, d->verify.count, cb.arg);
         break;
@@ -588,16 +585,8 @@ size_t kho_peer_errors(struct kho *client, struct kho_peer_error *ret_errors, si
                                 : count;
 }
 
-int kho_collection_create(struct kho *client, const char *name, int separator, unsigned replicas,
+int kho_collection_create(struct kho *client, const struct kho_collection_info *settings,
                           uint32_t deadline_ms, kho_done_cb cb, void *arg)
-{
-    struct kho_collection_info settings = {
-        .name = name, .separator = separator, .replicas = replicas};
-    return kho_collection_create_with(client, &settings, deadline_ms, cb, arg);
-}
-
-int kho_collection_create_with(struct kho *client, const struct kho_collection_info *settings,
-                               uint32_t deadline_ms, kho_done_cb cb, void *arg)
 {
     bool valid = settings != NULL && settings->name != NULL;
     struct submission s =

@@ -2,7 +2,7 @@
 #ifndef KHO_CLIENT_LIB_API_ASYNC_H
 #define KHO_CLIENT_LIB_API_ASYNC_H
 
-#include <kho/admin.h>
+#include <internal/api/admin.h>
 
 #include "client/lib/api/cluster_info.h"
 #include "client/lib/client.h"
@@ -17,7 +17,6 @@ struct callback {
         kho_feed_cb feed;
         kho_status_cb status;
         kho_health_cb health;
-        kho_digests_cb digests;
         kho_verify_cb verify;
         kho_verify_deep_cb verify_deep;
         kho_repair_cb repair;

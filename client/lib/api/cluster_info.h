@@ -3,8 +3,8 @@
 #ifndef KHO_CLIENT_LIB_API_CLUSTER_INFO_H
 #define KHO_CLIENT_LIB_API_CLUSTER_INFO_H
 
+#include <internal/api/client.h>
 #include <internal/proto/map.h>
-#include <kho/kho.h>
 
 /* The public view of a map, with copies of its names. A zeroed struct is an empty cache. */
 struct cluster_info_cache {

@@ -1,8 +1,8 @@
 /* cluster_init.c: kho_cluster_init, which creates a cluster from nodes that have no map yet. */
 #include <errno.h>
 
+#include <internal/api/admin.h>
 #include <internal/proto/wire.h>
-#include <kho/admin.h>
 
 #include "client/lib/api/async.h"
 #include "client/lib/api/options.h"
@@ -43,12 +43,10 @@ int kho_cluster_init(struct uv_loop_s *loop, const struct kho_cluster_plan *plan
                      uint32_t deadline_ms, kho_init_cb cb, void *arg)
 {
     struct client_options options;
-    struct kho_cluster_plan copy;
     struct kho *client;
-    if (loop == NULL || !options_copy_struct(plan, &copy, sizeof copy) || copy.addresses == NULL ||
-        copy.struct_size < offsetof(struct kho_cluster_plan, names))
+    if (loop == NULL || plan == NULL || plan->addresses == NULL)
         return -EINVAL;
-    int error = options_resolve_identity(copy.options, &options);
+    int error = options_resolve_identity(plan->options, &options);
     if (error == 0)
         error = async_create(loop, &options, &client);
     if (error != 0)
@@ -61,8 +59,8 @@ int kho_cluster_init(struct uv_loop_s *loop, const struct kho_cluster_plan *plan
         struct submission s =
             submission_begin(client, true, (struct callback){.init = on_init_done, .arg = result});
         if (s.error == 0)
-            s.error = client_cluster_init(client->core, &copy, deadline_ms, s.callback, os_now(),
-                                          &s.call);
+            s.error =
+                client_cluster_init(client->core, plan, deadline_ms, s.callback, os_now(), &s.call);
         error = submission_end(client, &s, NULL);
     }
     if (error != 0) {

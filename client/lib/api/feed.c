@@ -18,14 +18,7 @@ uint64_t kho_feed_cursor_time_ms(const struct kho_feed_cursor *cursor)
 }
 
 int kho_feed_open(struct kho *client, const char *collection, const struct kho_feed_cursor *from,
-                  struct kho_feed **ret_feed)
-{
-    return kho_feed_open_with(client, collection, from, NULL, ret_feed);
-}
-
-int kho_feed_open_with(struct kho *client, const char *collection,
-                       const struct kho_feed_cursor *from, const struct kho_feed_options *options,
-                       struct kho_feed **ret_feed)
+                  const struct kho_feed_options *options, struct kho_feed **ret_feed)
 {
     if (!async_usable(client))
         return KHO_ECLOSED;

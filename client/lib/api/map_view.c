@@ -1,7 +1,7 @@
 /* map_view.c: the accessors of admin.h for an encoded cluster map. They let programs read a map
  * without depending on its format, which proto/map.h defines. Nothing here allocates memory. */
+#include <internal/api/admin.h>
 #include <internal/proto/map.h>
-#include <kho/admin.h>
 
 _Static_assert(sizeof(struct map) <= sizeof((struct kho_map *)0)->opaque, "the view fits");
 _Static_assert(KHO_REPLICAS_MAX == KHO_MAP_REPLICAS_MAX, "the limits agree");

@@ -386,16 +386,3 @@ int options_resolve_identity(const struct kho_options *options, struct client_op
     }
     return 0;
 }
-
-bool options_copy_struct(const void *from, void *ret, size_t size)
-{
-    size_t known = 0;
-    if (from != NULL)
-        memcpy(&known, from, sizeof known);
-    if (known <= sizeof known)
-        return false;
-    memset(ret, 0, size);
-    memcpy(ret, from, kho_min(known, size));
-    memcpy(ret, &size, sizeof size);
-    return true;
-}

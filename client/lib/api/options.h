@@ -17,9 +17,4 @@ int options_resolve(const struct kho_options *options, struct client_options *re
  * everything else. NULL is allowed. Returns 0 or the first error of kho_options_set. */
 int options_resolve_identity(const struct kho_options *options, struct client_options *ret);
 
-/* Copies a caller's struct, whose first member is its struct_size, into `size` bytes at `ret`. A
- * caller that was compiled against an older header passes a shorter struct, and the members that it
- * lacks become zero. Returns false if `from` is NULL or its struct_size is not set. */
-bool options_copy_struct(const void *from, void *ret, size_t size);
-
 #endif

@@ -2,23 +2,17 @@
  * their input is invalid or memory runs out. */
 #include <errno.h>
 
-#include <kho/admin.h>
+#include <internal/api/admin.h>
 
 #include "client/lib/admin/bootstrap_spec.h"
-#include "client/lib/api/options.h"
 #include "client/lib/placement/domain.h"
 #include "client/lib/placement/targets.h"
 
 int kho_cluster_preview(const struct kho_cluster_plan *plan, void *ret_map, char *ret_message,
                         size_t message_size)
 {
-    struct kho_cluster_plan copy;
     struct plan parsed;
-    if (!options_copy_struct(plan, &copy, sizeof copy)) {
-        snprintf(ret_message, message_size, "the plan is NULL or has an invalid struct_size");
-        return -EINVAL;
-    }
-    int rc = bootstrap_spec_read(&copy, &parsed, ret_message, message_size);
+    int rc = bootstrap_spec_read(plan, &parsed, ret_message, message_size);
     if (rc != 0)
         return rc;
     size_t cells = (size_t)parsed.partitions * parsed.replicas;

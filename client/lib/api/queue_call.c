@@ -1,11 +1,11 @@
-/* queue_call.c: the functions of <kho/queue.h> with which a thread waits for its own request.
+/* queue_call.c: the functions with which a thread waits for its own request.
  *
  * They choose the tag, submit the request as a private one, and reduce its completion to one status
  * and one detail. They use only the queue's public functions. */
 #include <errno.h>
 #include <stdatomic.h>
 
-#include <kho/queue.h>
+#include <internal/api/client.h>
 
 int kho_queue_start(struct kho_queue *queue, const struct kho_request *request, uint64_t *ret_tag)
 {

@@ -7,6 +7,8 @@
 
 #include <uv.h>
 
+#include <internal/api/client.h>
+
 #include "client/lib/api/queue_ticket.h"
 #include "client/lib/base/options.h"
 

@@ -254,8 +254,8 @@ static int scan_open(struct kho_queue *q, const struct kho_request *request,
     open->options.headers_only = (request->flags & KHO_REQUEST_HEADERS_ONLY) != 0;
     open->options.disk_order = (request->flags & KHO_REQUEST_DISK_ORDER) != 0;
     open->options.value_len_max = request->count;
-    int error = feed ? kho_feed_open_with(client, request->collection, &open->cursor,
-                                          &open->options, &open->feed)
+    int error = feed ? kho_feed_open(client, request->collection, &open->cursor, &open->options,
+                                     &open->feed)
                      : kho_scan_open(client, request->collection, request->count, &open->scan);
     if (error != 0) {
         os_release(&q->heap, open);
@@ -273,8 +273,8 @@ static int feed_next(struct kho *client, struct open_scan *open, struct ticket *
 {
     if (open->page_lost && open->feed != NULL) {
         struct kho_feed *again;
-        int error = kho_feed_open_with(client, ticket->request.collection, &open->cursor,
-                                       &open->options, &again);
+        int error = kho_feed_open(client, ticket->request.collection, &open->cursor, &open->options,
+                                  &again);
         if (error != 0)
             return error;
         kho_feed_close(client, open->feed);
@@ -443,8 +443,8 @@ static int ticket_submit_to_core(struct ticket *ticket, struct kho *client, uint
     } else if (request->operation == KHO_OP_COLLECTIONS) {
         s.error = client_map_refresh(client->core, deadline_ms, s.callback, now, &s.call);
     } else if (request->operation == KHO_OP_USAGE) {
-        s.error = client_verify(client->core, CLIENT_VERIFY, request->collection, deadline_ms,
-                                s.callback, now, &s.call);
+        s.error =
+            client_verify(client->core, request->collection, deadline_ms, s.callback, now, &s.call);
     } else {
         struct kho_collection_info settings = {
             .name = request->collection,

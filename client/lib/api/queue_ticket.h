@@ -10,9 +10,9 @@
 #include <pthread.h>
 #include <stdalign.h>
 
+#include <internal/api/client.h>
 #include <internal/base/base.h>
 #include <internal/base/object_access.h>
-#include <kho/queue.h>
 
 /* A ticket has "room" once its cost is reserved within inflight_bytes_max. It then goes through
  * COPYING, ACCEPTED and ENDED. If it must wait, IN_LINE, OFFERED and RESERVED come first. */

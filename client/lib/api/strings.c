@@ -3,8 +3,8 @@
 #include <errno.h>
 #include <string.h>
 
+#include <internal/api/admin.h>
 #include <internal/proto/wire.h>
-#include <kho/admin.h>
 
 const char *kho_version_string(void)
 {

@@ -18,6 +18,7 @@
 #define KHO_CLIENT_LIB_BASE_CONTEXT_H
 
 #include <errno.h>
+#include <internal/api/client.h>
 #include <internal/proto/map.h>
 #include <internal/proto/wire_codec.h>
 

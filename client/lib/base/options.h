@@ -7,8 +7,8 @@
 
 #include <stdint.h>
 
+#include <internal/api/client.h>
 #include <internal/proto/crypto.h>
-#include <kho/options.h>
 
 struct certs;
 

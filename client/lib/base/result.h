@@ -6,9 +6,9 @@
 #ifndef KHO_CLIENT_LIB_BASE_RESULT_H
 #define KHO_CLIENT_LIB_BASE_RESULT_H
 
+#include <internal/api/admin.h>
+#include <internal/api/audit.h>
 #include <internal/proto/map.h>
-#include <kho/admin.h>
-#include <kho/audit.h>
 #include <kho/erasure.h>
 #include <kho/feed.h>
 
@@ -26,7 +26,6 @@ enum client_verb {
     CLIENT_FLUSH,
     CLIENT_OPENED,
     CLIENT_STATUS,
-    CLIENT_DIGESTS,
     CLIENT_VERIFY,
     CLIENT_REPAIR,
     CLIENT_COLLECTION_CREATE,
@@ -84,10 +83,6 @@ struct client_done {
             const struct kho_node_status *nodes;
             size_t count;
         } node_status;
-        struct {
-            const struct kho_digest *digests;
-            size_t count;
-        } digests;
         struct {
             const struct kho_verify_result *results;
             size_t count;

@@ -42,6 +42,7 @@
 #ifndef KHO_CLIENT_LIB_ERASURE_RECEIPT_H
 #define KHO_CLIENT_LIB_ERASURE_RECEIPT_H
 
+#include <internal/api/client.h>
 #include <internal/proto/erasure.h>
 #include <internal/proto/map.h>
 #include <kho/erasure.h>

@@ -2,6 +2,7 @@
 #ifndef KHO_CLIENT_LIB_ERASURE_VERIFY_H
 #define KHO_CLIENT_LIB_ERASURE_VERIFY_H
 
+#include <internal/api/client.h>
 #include <internal/proto/erasure.h>
 #include <kho/erasure.h>
 

@@ -5,6 +5,8 @@
 
 #include <uv.h>
 
+#include <internal/api/client.h>
+
 #include "client/lib/base/etcd_op.h"
 #include "client/lib/base/options.h"
 #include "client/lib/io/os.h"

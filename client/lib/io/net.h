@@ -9,6 +9,8 @@
 
 #include <uv.h>
 
+#include <internal/api/client.h>
+
 #include "client/lib/base/op.h"
 #include "client/lib/io/os.h"
 

@@ -2,8 +2,8 @@
 #ifndef KHO_CLIENT_LIB_IO_OS_H
 #define KHO_CLIENT_LIB_IO_OS_H
 
+#include <internal/api/client.h>
 #include <internal/base/base.h>
-#include <kho/kho.h>
 
 void *os_allocate(const struct kho_heap *heap, size_t size);
 /* Like os_allocate(), but zeroes the memory. Both return NULL if the heap fails. */

@@ -3,8 +3,8 @@
 #ifndef KHO_CLIENT_LIB_PLACEMENT_AVAILABILITY_H
 #define KHO_CLIENT_LIB_PLACEMENT_AVAILABILITY_H
 
+#include <internal/api/admin.h>
 #include <internal/proto/map.h>
-#include <kho/admin.h>
 
 /* What a replica can do. An unreachable replica has none of these bits. */
 enum ability {

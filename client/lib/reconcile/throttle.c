@@ -2,7 +2,7 @@
  */
 #include "client/lib/reconcile/throttle.h"
 
-#include <kho/repair.h>
+#include <internal/api/repair.h>
 
 /* The shares of a shard's time. */
 enum { RESTORE_PERCENT = 67, MOVE_PERCENT = 25 };

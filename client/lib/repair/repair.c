@@ -26,8 +26,8 @@
  * Unreachable nodes are skipped and counted. A newer map from another admin restarts the pass,
  * because listings from an older epoch prove nothing. The call has no deadline, except that the
  * client's default deadline limits the wait for the first map. Cancelling it keeps the progress
- * made, and every single copy is safe (R6). kho/repair.h lists the results. If several errors
- * apply, lost records are reported first, then a refused request, then unreachable nodes. */
+ * made, and every single copy is safe (R6). internal/api/repair.h lists the results. If several
+ * errors apply, lost records are reported first, then a refused request, then unreachable nodes. */
 #include "client/lib/repair/repair.h"
 
 #include "client/lib/repair/purge.h"

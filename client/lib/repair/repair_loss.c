@@ -114,7 +114,7 @@ int repair_record_losses(struct client *client, struct map_update *update,
  * needed a majority there. If the replica refuses the discard (store_discard.c), the record counts
  * as lost until a later pass.
  *
- * If an admin accepts data loss (accept_loss in kho/repair.h), versions that may have been
+ * If an admin accepts data loss (accept_loss in internal/api/repair.h), versions that may have been
  * acknowledged are discarded too, provided that all replicas were listed and none has the value.
  *
  * After a discard, the replica has no version of the key, and answers "unknown" for it. The

@@ -276,9 +276,8 @@ static void denial_add_right(const struct client *client, enum client_verb verb,
 static void denial_add_role(const struct client *client, enum client_verb verb,
                             char text[CLIENT_DENIAL_SIZE])
 {
-    bool observes = verb == CLIENT_STATUS || verb == CLIENT_HEALTH || verb == CLIENT_DIGESTS ||
-                    verb == CLIENT_VERIFY || verb == CLIENT_REBALANCE_STATUS ||
-                    verb == CLIENT_PRINCIPALS;
+    bool observes = verb == CLIENT_STATUS || verb == CLIENT_HEALTH || verb == CLIENT_VERIFY ||
+                    verb == CLIENT_REBALANCE_STATUS || verb == CLIENT_PRINCIPALS;
     /* The nodes deny nothing to an admin or in an insecure cluster, and anyone may get the map. */
     if (client->map.security.level == KHO_SECURITY_OFF || has_role(client, KHO_ROLE_ADMIN) ||
         verb == CLIENT_MAP_REFRESH)

@@ -15,10 +15,10 @@
 #include <stdarg.h>
 #include <unistd.h>
 
+#include <internal/api/audit.h>
 #include <internal/base/clock.h>
 #include <internal/proto/map_signature.h>
 #include <internal/security/credentials.h>
-#include <kho/audit.h>
 
 #include "client/ops/base/memory.h"
 #include "client/ops/base/text.h"
@@ -261,8 +261,7 @@ static void source_ask(struct source *source)
     struct collector *collector = source->collector;
     const struct chain *chain = chain_of(source);
     bool fetches = !collector->finishing && !source->skipping;
-    struct kho_audit_request request = {.struct_size = sizeof request,
-                                        .shard = chain->shard,
+    struct kho_audit_request request = {.shard = chain->shard,
                                         .first = fetches ? source->cursor : 0,
                                         .acknowledged = source->rewound ? 0 : chain->committed};
     memcpy(request.incarnation, chain->incarnation.bytes, sizeof request.incarnation);
@@ -518,7 +517,7 @@ int collector_init(struct collector *collector, struct ops_error *error)
         return 0;
     credentials_unref(collector->credentials);
     if (lock == -EWOULDBLOCK)
-        return ops_fail(error, -EBUSY, "another 'kho audit collect' is writing to %s", dir);
+        return ops_fail(error, -EBUSY, "another collector is writing to %s", dir);
     return ops_fail(error, lock, "cannot use the directory %s: %s", dir, kho_strerror(lock));
 }
 

@@ -92,7 +92,7 @@ int inventory_init(struct inventory *inventory, const char *dir, const struct ke
         catalog_file_close(&file);
     }
     if (rc == 0 && unreadable > 0)
-        ops_warn(observer, "warning: %zu point%s in %s cannot be read; see 'kho backup --check'",
+        ops_warn(observer, "warning: %zu point%s in %s cannot be read; see 'kho backup verify'",
                  unreadable, plural(unreadable), dir);
     return rc;
 }
@@ -214,9 +214,8 @@ int inventory_judge(struct inventory *inventory, struct connection *connection, 
     int rc = choose(inventory, connection, rules_counts(&map).level != KHO_SECURITY_OFF, error);
     /* A cluster that has written the backup has a newer policy of its own. */
     if (rc == KHO_EUNSIGNED && !without_rules && !has_written(inventory, map.cluster, 0)) {
-        ops_detail(error,
-                   "restore into a secured cluster with the backup's CA, or add "
-                   "--without-rules to leave out its grants, limits, auditors and revocations");
+        ops_detail(error, "restore into a secured cluster with the backup's CA, or add "
+                          "--no-rules to leave out its grants, limits, auditors and revocations");
         return rc;
     }
     if (rc != 0 && rc != KHO_EUNSIGNED)

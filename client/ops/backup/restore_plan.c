@@ -327,7 +327,7 @@ static int find_chain(struct restore_plan *plan, struct ops_error *error)
         catalog_find(&plan->inventory.catalog, options->collection, options->point);
     if (last == NULL)
         return ops_fail(error, KHO_ENOCOLLECTION,
-                        "%s holds no %s of %s; 'kho backup %s --check' lists its points",
+                        "%s holds no %s of %s; 'kho backup verify %s' lists its points",
                         options->dir, options->point != 0 ? "such point" : "backup",
                         options->collection, shell_word(options->dir).text);
     int rc = item_set_chain(plan, item_add(plan, options->name), last, error);

@@ -8,7 +8,7 @@
 #ifndef KHO_CLIENT_OPS_BACKUP_SUCCESSION_H
 #define KHO_CLIENT_OPS_BACKUP_SUCCESSION_H
 
-#include <kho/admin.h>
+#include <internal/api/admin.h>
 
 #include "client/ops/backup/catalog.h"
 

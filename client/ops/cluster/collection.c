@@ -29,8 +29,8 @@ int collection_create(struct connection *connection, const struct kho_collection
                       bool if_missing, struct ops_error *error)
 {
     struct waited_status waited = {.done = false};
-    int rc = kho_collection_create_with(connection->client, settings, connection->deadline_ms,
-                                        waited_status_cb, &waited);
+    int rc = kho_collection_create(connection->client, settings, connection->deadline_ms,
+                                   waited_status_cb, &waited);
     rc = connection_await(connection, rc, &waited);
     const struct kho_collection_info *existing = connection_collection(connection, settings->name);
     if (rc == KHO_ECOLLECTIONEXISTS && if_missing && settings->objects && existing != NULL &&

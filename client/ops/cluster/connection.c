@@ -329,8 +329,8 @@ int connection_create_collection(struct connection *connection, const char *coll
                                                      strcmp(collection, HEALTH_COLLECTION) == 0 ||
                                                      strcmp(collection, MIRROR_COLLECTION) == 0};
     struct waited_status waited = {.done = false};
-    int rc = kho_collection_create_with(connection->client, &settings, connection->deadline_ms,
-                                        waited_status_cb, &waited);
+    int rc = kho_collection_create(connection->client, &settings, connection->deadline_ms,
+                                   waited_status_cb, &waited);
     rc = connection_await(connection, rc, &waited);
     return rc == KHO_ECOLLECTIONEXISTS ? 0 : rc;
 }

@@ -5,8 +5,8 @@
 #include <stdbool.h>
 #include <stdint.h>
 
+#include <internal/api/admin.h>
 #include <internal/base/stats.h>
-#include <kho/admin.h>
 #include <kho/queue.h>
 #include <uv.h>
 

@@ -4,7 +4,7 @@
 
 #include <stdbool.h>
 
-#include <kho/admin.h>
+#include <internal/api/admin.h>
 
 enum { HOLD_NAME_SIZE = 65 };
 

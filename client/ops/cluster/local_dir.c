@@ -16,8 +16,8 @@
 #include <sys/stat.h>
 #include <unistd.h>
 
+#include <internal/api/admin.h>
 #include <internal/base/base.h>
-#include <kho/admin.h>
 
 #include "client/ops/base/atomic_file.h"
 #include "client/ops/base/memory.h"

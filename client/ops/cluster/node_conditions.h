@@ -5,8 +5,8 @@
 #include <stdbool.h>
 #include <stdint.h>
 
+#include <internal/api/admin.h>
 #include <internal/base/stats.h>
-#include <kho/admin.h>
 
 /* A way in which a reachable node can be unhealthy; see node/doc/health.md. */
 struct node_condition {

@@ -6,7 +6,7 @@
 #include <stdio.h>
 #include <string.h>
 
-#include <kho/admin.h>
+#include <internal/api/admin.h>
 
 static inline struct kho_map_security rules_counts(const struct kho_map *map)
 {

@@ -5,7 +5,7 @@
 
 #include <stdbool.h>
 
-#include <kho/admin.h>
+#include <internal/api/admin.h>
 
 #include "client/ops/base/observer.h"
 

@@ -59,7 +59,7 @@ static int explain_failure(const struct erase *erase, int status, bool has_recei
     if (has_receipt)
         return ops_fail(erase->error, status,
                         "the keys are deleted, but some statements are missing: %s; continue "
-                        "with 'kho receipt check %s --online'",
+                        "with 'kho receipt advance %s'",
                         kho_strerror(status), shell_word(erase->directory).text);
     switch (status) {
     case KHO_EUNSIGNED:
@@ -212,7 +212,7 @@ static const char *advance_strerror(int status, unsigned flags, const struct kho
         return "its collection has been dropped, so no grant applies any more; ask an admin to "
                "run this command";
     if (status == KHO_EDENIED && (flags & KHO_ERASE_NOW) != 0)
-        return "--now needs an admin's certificate; with the right 'erase', use --online";
+        return "--now needs an admin's certificate; with the right 'erase', omit --now";
     if (status == KHO_ERECEIPT)
         return "too few of the current nodes have signed it, or the ledger lacks its erasure, so "
                "it may be forged; if it is genuine, run the original 'kho erase' again";

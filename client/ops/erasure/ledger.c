@@ -366,7 +366,7 @@ static int ledger_prepare(struct connection *connection, uint64_t dataset, const
         if (tag == dataset && wanted[0] != '\0')
             snprintf(ret_name, KHO_NAME_MAX + 1, "%s", wanted);
         int status =
-            kho_collection_create_with(connection->client, &settings, 0, waited_status_cb, &waited);
+            kho_collection_create(connection->client, &settings, 0, waited_status_cb, &waited);
         status = connection_await(connection, status, &waited);
         if (status != KHO_ECOLLECTIONEXISTS)
             return status;

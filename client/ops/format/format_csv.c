@@ -647,13 +647,13 @@ static int csv_key(struct splitter *s, struct format_record *record)
     if ((size_t)columns > s->csv.columns && !s->csv.allow_ragged)
         return splitter_fail(s, record->line, KHO_EMALFORMED,
                              "the row has %d columns instead of %zu; check its quotes and "
-                             "delimiters, or give --allow-ragged",
+                             "delimiters, or give --accept-ragged",
                              columns, s->csv.columns);
     bool joined = !s->csv.allow_ragged && joins_rows(s, record);
     if (joined && s->csv.delimiter == '\t')
         return splitter_fail(s, record->line, KHO_EMALFORMED,
                              "quotes join several complete rows into the one that begins here; "
-                             "give --no-quotes, or --allow-ragged if it really is one row");
+                             "give --no-quotes, or --accept-ragged if it really is one row");
     if (joined && s->joined_rows++ == 0)
         s->first_joined_line = record->line;
     s->short_rows += (size_t)columns < s->csv.columns;

@@ -113,7 +113,7 @@ static void advise_on_down(const struct snapshot *snapshot, struct finding *prob
         finding_advise(
             problem, "start_or_remove",
             "Bring node {node} back. It holds no partitions, so you can also remove it.");
-        finding_command(problem, "kho node remove %s", node->name);
+        finding_command(problem, "kho node rm %s", node->name);
     } else if (node->local && !hung) {
         finding_advise(problem, "start_local", "Start node {node} of the local cluster.");
         if (strcmp(snapshot->local_dir, LOCAL_DIR) == 0)
@@ -293,11 +293,12 @@ static void add_condition(struct snapshot *snapshot, const struct snapshot_node 
                        "Too many replicas are damaged, so some writes may be lost. To copy the "
                        "surviving records to all replicas, accept the loss. The command first "
                        "repairs what it can, lists the rest and asks.");
-        finding_command(problem, "kho repair --accept-loss");
+        finding_command(problem, "kho cluster accept-loss");
     } else {
-        finding_advise(problem, "repair_node",
-                       "Repair node {node}. If the repair exits with code 5, read 'kho repair "
-                       "exits with code 5' in the runbook before you use --accept-loss.");
+        finding_advise(
+            problem, "repair_node",
+            "Repair node {node}. If the repair exits with code 5, read 'kho repair "
+            "exits with code 5' in the runbook before you run 'kho cluster accept-loss'.");
         finding_command(problem, "kho repair");
     }
 }
@@ -358,7 +359,7 @@ static void add_problems(struct snapshot *snapshot)
                                       ops_format("Node %s blocks the rebalance.", blocker->name));
         problem->cause = 0; /* If the node is down, another problem says why. */
         finding_advise(problem, "explain_rebalance", "Find out what blocks the rebalance.");
-        finding_command(problem, "kho status --why");
+        finding_command(problem, "kho status --details");
     }
     add_shared_machine(snapshot);
 }

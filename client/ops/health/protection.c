@@ -207,19 +207,19 @@ static void advise(struct finding *finding)
     if (protection->kind == PROTECTION_BACKUP && denied) {
         finding_advise(finding, "grant_list",
                        "Let the backup's service list the collection. If it needs no backup, run "
-                       "'kho waive {key}'.");
+                       "'kho waiver add {key}'.");
         finding_command(finding, "kho grant add SERVICE %s list --purpose %s --until 1y",
                         shell_word(protection->subject).text, job);
     } else if (protection->mute) {
         finding_advise(finding, "grant_report",
                        "The job's service may not report. Let it write kho.health. If the job is "
-                       "retired, run 'kho waive {key}'.");
+                       "retired, run 'kho waiver add {key}'.");
         finding_command(finding, "kho grant add SERVICE %s write --purpose %s --until 1y",
                         HEALTH_COLLECTION, job);
     } else if (protection->kind == PROTECTION_ARCHIVE && damaged) {
         finding_advise(finding, "verify_archive",
                        "Ask the auditor to verify the archive, and to keep it as evidence. Once "
-                       "the cause is known, run 'kho waive {key}'.");
+                       "the cause is known, run 'kho waiver add {key}'.");
         finding_command(finding, "kho audit verify DIR");
     } else if (protection->kind == PROTECTION_AUDIT) {
         finding_advise(finding, "start_collector",
@@ -228,7 +228,7 @@ static void advise(struct finding *finding)
     } else {
         finding_advise(finding, "check_job",
                        "On the job's machine, check that it runs and what it covers, and read its "
-                       "log. If you do not want this protection, run 'kho waive {key}'.");
+                       "log. If you do not want this protection, run 'kho waiver add {key}'.");
         finding_command(finding, "systemctl status 'kho-agent@%s*'", job);
     }
 }
@@ -307,7 +307,7 @@ static void judge_failover(struct snapshot *snapshot)
         finding_advise(
             finding, "fence_site",
             "Fence this site, because a failback discards its writes. After a drill, drop the "
-            "promoted copies and restart the mirror instead, or run 'kho mirror --forget'.");
+            "promoted copies and restart the mirror instead, or run 'kho mirror forget'.");
         finding_command(finding, "%s", command);
     }
     if (fenced > 0) {
@@ -318,7 +318,7 @@ static void judge_failover(struct snapshot *snapshot)
         finding->lapse = finding->failover = true;
         finding_advise(finding, "fail_back",
                        "Use the other site, or follow 'Failing back' in the runbook. If no site "
-                       "has taken over, run 'kho cluster fence --undo'.");
+                       "has taken over, run 'kho cluster unfence'.");
     }
     free(command);
 }
@@ -337,7 +337,7 @@ static void judge_directory(struct snapshot *snapshot, const struct protection *
     finding->protection = protection;
     finding_advise(finding, "check_directory",
                    "Mount its volume, or restore its files. To accept the directory as it is then, "
-                   "run 'kho waive {key}'.");
+                   "run 'kho waiver add {key}'.");
 }
 
 void protections_judge(struct snapshot *snapshot, bool audit_blocked)

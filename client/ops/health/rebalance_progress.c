@@ -48,7 +48,7 @@ static void explain(struct snapshot_rebalance *rebalance, const struct snapshot_
         if (node->status != 0)
             snprintf(rebalance->why, size,
                      "is unreachable, and without it records would lack a replica; start it, or "
-                     "cancel the change ('kho node undrain' for a draining node, 'kho node remove' "
+                     "cancel the change ('kho node undrain' for a draining node, 'kho node rm' "
                      "for a joining one, or 'kho cluster set-replicas' with the old count)");
         break;
     case KHO_REBALANCE_RECORD_LOST:

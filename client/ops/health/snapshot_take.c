@@ -77,8 +77,7 @@ static uint32_t deadline_of_records(const struct collector *collector)
 static int query_nodes(struct collector *collector)
 {
     struct connection *connection = collector->connection;
-    const struct kho_health_options options = {.struct_size = sizeof options,
-                                               .patience_ms = collector->options->patience_ms};
+    const struct kho_health_options options = {.patience_ms = collector->options->patience_ms};
     /* Deadlines count from the loop's time, which stands still while the loop does not run. */
     uv_update_time(&connection->loop);
     for (uint64_t until_ms = 0;; connection_sleep(connection, MAP_RETRY_MS)) {
@@ -132,8 +131,7 @@ static int ensure_collection(struct collector *collector)
     const struct kho_collection_info settings = {
         .name = HEALTH_COLLECTION, .separator = -1, .unaudited = 1};
     /* The call waits for every node to get the new map, so it gets less time if one is silent. */
-    int rc =
-        kho_collection_create_with(connection->client, &settings,
+    int rc = kho_collection_create(connection->client, &settings,
                                    collector->node_silent ? deadline_of_query(collector) / 2 + 1
                                                           : deadline_of_optional(collector),
                                    waited_status_cb, &waited);

@@ -228,7 +228,7 @@ static void warn_scrub_overdue(struct snapshot *snapshot)
         warning->lapse = true;
         finding_advise(warning, "check_scrub",
                        "Check the option --scrub-days of node {node}, and the load of its disk. If "
-                       "such a slow scrub is intended, run 'kho waive job/scrub'.");
+                       "such a slow scrub is intended, run 'kho waiver add job/scrub'.");
     }
 }
 
@@ -372,7 +372,7 @@ static void warn_hold_incomplete(struct snapshot *snapshot)
         warning->lapse = true;
         finding_advise(warning, "repeat_hold",
                        "Unless the hold is still being copied, repeat the command that began it.");
-        finding_command(warning, "kho hold list");
+        finding_command(warning, "kho hold ls");
         return;
     }
 }
@@ -409,7 +409,7 @@ static void warn_auditors_removed(struct snapshot *snapshot)
         warning->principal = one;
         finding_advise(warning, "collect_removed",
                        "Raise --audit-max on the nodes. Or list that auditor again, run 'kho audit "
-                       "collect --once' with a certificate in its name, and then remove it.");
+                       "collect' with a certificate in its name, and then remove it.");
         finding_command(warning, "kho auditor add %s", one->who.name);
     }
 }

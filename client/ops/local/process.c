@@ -70,7 +70,7 @@ static const char *program_of(const struct local_node *node)
 {
     if (is_gateway(node))
         return "kho-s3";
-    return is_etcd(node) ? "etcd" : is_monitor(node) ? "kho" : "kho-node";
+    return is_etcd(node) ? "etcd" : is_monitor(node) ? "kho-agent" : "kho-node";
 }
 
 static bool has_word(const char *line, ssize_t len, const char *word)

@@ -54,7 +54,7 @@ int authority_move(struct connection *connection, const struct kho_set_authority
 
 int authority_move_to_etcd(const struct target *target, struct ops_error *error)
 {
-    const struct kho_set_authority to_etcd = {.struct_size = sizeof to_etcd};
+    const struct kho_set_authority to_etcd = {0};
     struct connection *connection = NULL;
     int rc = connection_create(target, &connection, error);
     if (rc == 0)

@@ -100,7 +100,7 @@ static int describe_status(struct rebalance *rebalance, const struct kho_node_ch
         return ops_fail(
             error, rc,
             "some partitions could not be moved, because a required node is unreachable or "
-            "records are damaged; see 'kho status --why', and run the same command to resume");
+            "records are damaged; see 'kho status --details', and run the same command to resume");
     case KHO_EROLLEDBACK:
         if (!sets_address)
             return ops_fail(error, rc, "%s", kho_strerror(rc));
@@ -144,7 +144,7 @@ static int describe_status(struct rebalance *rebalance, const struct kho_node_ch
                 "lost, see 'kho help cluster set-authority'",
                 name);
         ops_fail(error, rc,
-                 "a required node is unreachable; see 'kho status --why', and run the same "
+                 "a required node is unreachable; see 'kho status --details', and run the same "
                  "command to resume when it is back");
         if (wanted->force)
             ops_detail(error, "if the lost nodes had a majority of some records' replicas, accept "
@@ -248,7 +248,7 @@ static bool describe_rebuild_failure(const struct rebalance *rebalance,
     else if (rc == KHO_EOVERLAP || rc == KHO_EDAMAGED)
         ops_fail(error, rc,
                  "node %s is replaced, but the other replicas cannot restore all its records; "
-                 "'kho repair --accept-loss' lists what is or may be lost",
+                 "'kho cluster accept-loss' lists what is or may be lost",
                  name);
     return rc == KHO_EOVERLAP || rc == KHO_EDAMAGED;
 }

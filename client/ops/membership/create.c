@@ -31,7 +31,6 @@ static int complete_plan(const struct target *target, struct kho_cluster_plan *p
 {
     const struct target identity = {.certs = target_certs(target), .purpose = target->purpose};
     int rc = target_options(&identity, ret_options, error);
-    plan->struct_size = sizeof *plan;
     plan->addresses = target->seeds;
     plan->options = rc == 0 ? *ret_options : NULL;
     return rc;
@@ -80,7 +79,7 @@ static void init_cb(int status, const char *message, const void *map, size_t map
     if (rc != 0)
         ops_warn(creation->observer,
                  "the cluster was created, but its map could not be saved to %s: %s; save it with "
-                 "'kho cluster map --export FILE'",
+                 "'kho cluster map --out FILE'",
                  creation->map_file, kho_strerror(rc));
 }
 

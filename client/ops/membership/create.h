@@ -2,7 +2,7 @@
 #ifndef KHO_CLIENT_OPS_MEMBERSHIP_CREATE_H
 #define KHO_CLIENT_OPS_MEMBERSHIP_CREATE_H
 
-#include <kho/admin.h>
+#include <internal/api/admin.h>
 
 #include "client/ops/base/observer.h"
 #include "client/ops/cluster/target.h"

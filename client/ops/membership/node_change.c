@@ -83,7 +83,7 @@ static int check_repeated_add(const struct connection *connection,
     if (other_weight)
         ops_detail(
             &differences,
-            "node %s is already in the map, but its weight is %u, not %u; 'kho node reweight %s "
+            "node %s is already in the map, but its weight is %u, not %u; 'kho node set-weight %s "
             "%u' changes it",
             name, node.weight, wanted->weight, name, wanted->weight);
     char *rest = differences.details;
@@ -153,7 +153,6 @@ int node_change_run(struct rebalance *rebalance, struct kho_node_change wanted,
 {
     struct connection *connection = rebalance->connection;
     bool keeps_name = rebalance_keeps_name(&wanted);
-    wanted.struct_size = sizeof wanted;
     if (wanted.verb == KHO_NODE_REMOVE && wanted.next != NULL)
         return remove_each(rebalance, &wanted, error);
     if (wanted.verb == KHO_NODE_SET_ADDRESS || wanted.verb == KHO_NODE_SET_AUTHORITY || keeps_name)

@@ -26,7 +26,7 @@ static int query(const struct stop_check *check, struct snapshot **ret_snapshot)
         name_list_add(&stopping, check->names[i]);
     if (check->unproven != NULL)
         name_list_add(&stopping, check->unproven);
-    const struct kho_health_options options = {.struct_size = sizeof options, .stopping = stopping};
+    const struct kho_health_options options = {.stopping = stopping};
     int rc = survey_nodes(check->connection, &options, ret_snapshot);
     free(stopping);
     return rc;

@@ -105,7 +105,7 @@ static int select_tracks(struct mirror *mirror, bool *copies_selected)
 
 /* Notes the result of a step for the collection `name`, or for all if that is NULL. It announces a
  * failure unless that equals the previous one. Returns true if the failure is not worth waiting
- * for. With --once a user is waiting, so that is the case sooner. */
+ * for. With `once` a user is waiting, so that is the case sooner. */
 static bool note_result(struct mirror *mirror, struct failure *failure, const char *name,
                         int status)
 {
@@ -177,7 +177,7 @@ static void report_target(struct mirror *mirror)
     mirror->target_due_s = copy_now_s() + HEALTH_JOB_REFRESH_MS / 1000.0;
 }
 
-/* Returns 0 once a --once mirror has caught up, or the error that ends the mirror. */
+/* Returns 0 once a mirror with `once` has caught up, or the error that ends the mirror. */
 static int follow(struct mirror *mirror)
 {
     struct failure failure = {0};

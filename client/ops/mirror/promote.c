@@ -101,9 +101,8 @@ static int choose_policy(struct promotion *promotion, struct kho_policy *ret_pol
                           copy->name, maps[i].refusal);
     }
     if (rc == KHO_EUNSIGNED)
-        ops_detail(error,
-                   "--without-rules promotes without the source's grants, limits, auditors and "
-                   "revocations, for example if the source has another CA");
+        ops_detail(error, "--no-rules promotes without the source's grants, limits, auditors and "
+                          "revocations, for example if the source has another CA");
     promotion->origin = maps[chosen];
     promotion->origin.bytes = NULL;
     for (size_t i = 0; i < promotion->copy_count; i++)

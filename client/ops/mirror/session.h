@@ -47,7 +47,7 @@ struct track {
     struct mirror_claim claim;
     char name[COLLECTION_NAME_SIZE]; /* the collection's latest name in the source */
     bool holding;                    /* the stored state names this process as its holder */
-    bool ended;                      /* with --once: it has caught up, or has failed for good */
+    bool ended;                      /* with `once`: it has caught up, or has failed for good */
     bool promoted; /* the target has promoted its copy of the source's collection */
     struct failure failure;
     uint64_t maps_serial;   /* mirror->maps_serial when the target last matched the source */

@@ -79,7 +79,7 @@ static int check_rights(struct track *track, const struct view *view)
                 "was only a drill";
     else if (!track->mirror->options->take_over)
         cause = "the target's collection is not a mirror of this cluster; rename it, or replace it "
-                "with --once --take-over";
+                "with 'kho mirror sync --take-over'";
     else if (view->source->state != KHO_COLLECTION_LIVE)
         cause = "the source is itself a mirror's copy; check --cluster and --to, or promote it";
     else if (view->source->fenced)

@@ -57,8 +57,8 @@ static int lock(struct ca *ca, const char *directory, struct ops_error *error)
                       .lock_fd = open(directory, O_RDONLY | O_DIRECTORY | O_CLOEXEC)};
     if (ca->lock_fd < 0)
         return ops_fail(error, -errno,
-                        "cannot open the CA directory %s: %s; 'kho cert ca' creates one", directory,
-                        strerror(errno));
+                        "cannot open the CA directory %s: %s; 'kho ca create' creates one",
+                        directory, strerror(errno));
     (void)flock(ca->lock_fd, LOCK_EX);
     return 0;
 }
@@ -123,7 +123,7 @@ int ca_create(struct ca *ca, const char *directory, const char *domain, uint32_t
     if (cert_file_exists(directory, CA_KEY))
         status = ops_fail(error, -EEXIST,
                           "%s already has a CA; use it with 'kho cert issue', or replace it with "
-                          "'kho cert ca --rotate'",
+                          "'kho ca rotate'",
                           directory);
     else if (cert_file_exists(directory, CREDENTIALS_CAS))
         status =
@@ -151,7 +151,7 @@ static int read_ca(struct ca *ca, struct ops_error *error)
     struct cert_path key, roots;
     if (!cert_file_exists(ca->directory, CA_KEY))
         return ops_fail(error, -ENOENT,
-                        "%s has no " CA_KEY "; name a directory that 'kho cert ca' has made",
+                        "%s has no " CA_KEY "; name a directory that 'kho ca create' has made",
                         ca->directory);
     int status = cert_file_read_key(cert_path(ca->directory, CA_KEY, &key), &ca->issuer.key, error);
     if (status == 0)
@@ -166,7 +166,7 @@ static int read_ca(struct ca *ca, struct ops_error *error)
         !x509_root_domain(ca->issuer.certificate, ca->domain) || issuer_position(ca) < 0)
         return ops_fail(
             error, KHO_ECERTFILES,
-            "%s is not the key of a root in %s that 'kho cert ca' has made; restore both "
+            "%s is not the key of a root in %s that 'kho ca create' has made; restore both "
             "files from a backup",
             key.text, roots.text);
     return 0;
@@ -359,8 +359,7 @@ int ca_check(const struct ca *ca, const struct ca_request *request, struct ops_e
         return status;
     if (expiry_s(ca->issuer.certificate) < now_s())
         return ops_fail(error, KHO_ECERTEXPIRED,
-                        "the CA in %s has expired; replace it with 'kho cert ca --rotate'",
-                        ca->directory);
+                        "the CA in %s has expired; replace it with 'kho ca rotate'", ca->directory);
     if (request->public_key != NULL && signature_size(request->public_key) == 0)
         return ops_fail(error, KHO_ECERTFILES,
                         "the request's type of key is not supported; use " SIGNATURE_KEY_TYPES);
@@ -478,7 +477,7 @@ int ca_issue(const struct ca *ca, const struct ca_request *request,
     if (status == 0 && root_expiry_s < ret_issued->principal.not_after_s)
         ops_warn(observer,
                  "warning: the CA expires at %s, and the certificate of %s stops working "
-                 "then; replace the CA with 'kho cert ca --rotate'",
+                 "then; replace the CA with 'kho ca rotate'",
                  clock_time(root_expiry_s * 1000, true, &when), request->name);
     return status;
 }
@@ -536,7 +535,7 @@ int ca_rotate(struct ca *ca, uint32_t lifetime_s, const struct ops_observer *obs
     else
         ops_warn(observer,
                  "a rotation has already begun, so no further root is created; end it with "
-                 "--drop-old");
+                 "'kho ca retire'");
     return status != 0 ? status : visit_parties(ca, write_roots, error);
 }
 

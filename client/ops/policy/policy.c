@@ -101,7 +101,6 @@ int policy_commit(struct connection *connection, struct kho_security_change chan
         !rules_has_auditor(&map, change.auditor))
         return ops_fail(error, KHO_ENOTFOUND, "auditor %s is not listed; see 'kho auditor ls'",
                         change.auditor);
-    change.struct_size = sizeof change;
     int rc = kho_security_change(connection->client, &change, connection->deadline_ms,
                                  waited_status_cb, &waited);
     if (rc == 0)

@@ -22,7 +22,7 @@
 
 #include <internal/base/base.h>
 
-#include <kho/audit.h>
+#include <internal/api/audit.h>
 #include <kho/feed.h>
 
 #include "client/object/head.h"
@@ -236,7 +236,7 @@ static int part_open(struct expiry *expiry, const struct kho_collection_info *se
     kho_feed_cursor_init(KHO_FEED_FROM_START, expiry->position.part, expiry->parts, &start);
     kho_set_actor(client, KHO_ACTOR_EXPIRY);
     int status = settings->objects || expiry->parts > 1
-                     ? kho_feed_open_with(client, expiry->name, &start, &options, &expiry->feed)
+                     ? kho_feed_open(client, expiry->name, &start, &options, &expiry->feed)
                      : kho_scan_open(client, expiry->name, SCAN_MEMORY_MAX, &expiry->scan);
     kho_set_actor(client, NULL);
     return status;

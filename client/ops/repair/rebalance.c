@@ -1,7 +1,7 @@
 /* rebalance.c: see rebalance.h. Partitions move in rounds. A round is a map that gives some
  * partitions new replicas, followed by a repair that copies their records. The map of the change
  * itself starts the first round. Further rounds follow until nothing is left to move (see
- * kho/admin.h). */
+ * internal/api/admin.h). */
 #include "client/ops/repair/rebalance.h"
 
 #include <string.h>
@@ -43,8 +43,7 @@ static int copy_round(struct rebalance *rebalance)
 {
     if (rebalance->stop)
         return KHO_ECANCELED;
-    const struct kho_repair_options options = {.struct_size = sizeof options,
-                                               .bytes_per_second = rebalance->max_rate};
+    const struct kho_repair_options options = {.bytes_per_second = rebalance->max_rate};
     int rc =
         kho_repair(rebalance->connection->client, &options, repair_cb, rebalance, &rebalance->call);
     if (rc != 0)
@@ -59,8 +58,7 @@ static int copy_round(struct rebalance *rebalance)
     return rc != 0 ? rc : KHO_EREBALANCING;
 }
 
-static const struct kho_node_change next_round = {.struct_size = sizeof next_round,
-                                                  .verb = KHO_NODE_REBALANCE};
+static const struct kho_node_change next_round = {.verb = KHO_NODE_REBALANCE};
 
 /* Runs rounds until no partition is left to move. */
 static int run_rounds(struct rebalance *rebalance)
@@ -132,8 +130,7 @@ int rebalance_run(struct rebalance *rebalance, const struct kho_node_change *wan
     if (rc == 0 && !wanted->plan)
         rc = run_rounds(rebalance);
     if (rc == 0 && wanted->verb == KHO_NODE_REPLACE && !wanted->plan) {
-        const struct kho_node_change removal = {
-            .struct_size = sizeof removal, .verb = KHO_NODE_REMOVE, .name = wanted->name};
+        const struct kho_node_change removal = {.verb = KHO_NODE_REMOVE, .name = wanted->name};
         rc = commit_change(rebalance, &removal);
     }
     rebalance->unchanged = already_in_map && rebalance->change.epoch == epoch;

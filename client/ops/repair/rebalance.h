@@ -35,7 +35,7 @@ int rebalance_commit(struct rebalance *rebalance, const struct kho_node_change *
 int rebalance_run(struct rebalance *rebalance, const struct kho_node_change *wanted);
 
 /* Estimates how long a node with `shards` shards takes to copy `bytes` under load, which is at the
- * reserved rate (kho/repair.h). `max_rate` is as in struct rebalance. */
+ * reserved rate (internal/api/repair.h). `max_rate` is as in struct rebalance. */
 double rebalance_seconds(double bytes, unsigned shards, bool restores, uint64_t max_rate);
 /* Returns true if the change replaces a node with one of the same name. */
 bool rebalance_keeps_name(const struct kho_node_change *wanted);

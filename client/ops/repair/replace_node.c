@@ -51,8 +51,7 @@ static int replace_with_standby(struct rebalance *rebalance, const char *name, c
     while (may_try_next(rebalance, rc) && address_list_next(&list)) {
         char standby[KHO_ADDRESS_SIZE];
         snprintf(standby, sizeof standby, "%.*s", (int)list.len, list.item);
-        const struct kho_node_change wanted = {.struct_size = sizeof wanted,
-                                               .verb = KHO_NODE_REPLACE,
+        const struct kho_node_change wanted = {.verb = KHO_NODE_REPLACE,
                                                .name = name,
                                                .replacement = ret_new_name,
                                                .address = standby};
@@ -83,8 +82,7 @@ int replace_node(struct rebalance *rebalance, const char *name, const char *stan
         rc = KHO_ENOTAUTHORITY;
     if (rc != 0)
         return rc;
-    const struct kho_node_change removal = {
-        .struct_size = sizeof removal, .verb = KHO_NODE_REMOVE, .name = name};
+    const struct kho_node_change removal = {.verb = KHO_NODE_REMOVE, .name = name};
     /* A node that holds no data, or was only joining, can be removed directly. */
     ret_new_name[0] = '\0';
     if (rebalance_commit(rebalance, &removal) == 0)
@@ -95,8 +93,7 @@ int replace_node(struct rebalance *rebalance, const char *name, const char *stan
             return rc;
     }
     ret_new_name[0] = '\0';
-    const struct kho_node_change drain = {
-        .struct_size = sizeof drain, .verb = KHO_NODE_DRAIN, .name = name};
+    const struct kho_node_change drain = {.verb = KHO_NODE_DRAIN, .name = name};
     rc = rebalance_run(rebalance, &drain);
     return rc == 0 ? rebalance_run(rebalance, &removal) : rc;
 }

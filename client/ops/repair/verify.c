@@ -12,19 +12,19 @@ static int await(struct verify_run *run, int started)
     return rc;
 }
 
-static void digests_cb(struct kho *client, int status, const struct kho_digest *digests,
-                       size_t count, void *arg)
+static void estimate_cb(struct kho *client, int status, const struct kho_verify_result *results,
+                        size_t count, void *arg)
 {
     struct verify_run *run = arg;
     waited_status_cb(client, status, &run->waited);
     for (size_t i = 0; status == 0 && i < count; i++)
-        run->records_expected += digests[i].records;
+        run->records_expected += results[i].copies;
 }
 
 void verify_run_estimate(struct verify_run *run, const char *collection)
 {
-    await(run, kho_digests(run->connection->client, collection, run->connection->deadline_ms,
-                           digests_cb, run));
+    await(run, kho_verify(run->connection->client, collection, run->connection->deadline_ms,
+                          estimate_cb, run));
 }
 
 static void deep_cb(struct kho *client, int status, const struct kho_verify_deep_result *result,

@@ -109,7 +109,7 @@ int csv_layout_load(struct connection *connection, const char *collection,
         return 0;
     return ops_fail(error, rc,
                     "cannot read the CSV header of %s from the collection " LAYOUT_COLLECTION
-                    ": %s; --header ROW supplies the header instead",
+                    ": %s; --columns ROW supplies the header instead",
                     collection,
                     rc == KHO_EDENIED ? "access is denied; ask an admin to grant read on it"
                                       : kho_strerror(rc));
@@ -170,7 +170,7 @@ void csv_layout_save(struct connection *connection, const char *collection,
             observer,
             "warning: the records were imported, but the CSV header of %s could not be saved in "
             "the collection " LAYOUT_COLLECTION
-            ": %s; run the import again later, or export with --header",
+            ": %s; run the import again later, or export with --columns",
             collection, rc == KHO_EDENIED ? denial_remedy(connection) : kho_strerror(rc));
     free(old.header);
 }

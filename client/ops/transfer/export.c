@@ -13,7 +13,7 @@
 #include "client/ops/base/memory.h"
 #include "client/ops/format/format_json_text.h"
 
-enum { PAGE_RECORDS = 2000, FILE_BUFFER = 256 << 10 /* holds a typical page of records */ };
+enum { FILE_BUFFER = 256 << 10 /* holds a typical page of records */ };
 
 struct exporting {
     const struct export_options *options;
@@ -21,8 +21,7 @@ struct exporting {
     struct splitter validator; /* parses each value as an import would, to check it */
     struct csv_layout layout;  /* what to write for csv and tsv */
     FILE *out;
-    struct kho_scan *scan;    /* NULL if a listing is used instead */
-    struct kho_cursor cursor; /* where the listing continues */
+    struct kho_scan *scan;
     struct export_counts counts;
     bool header_due; /* the CSV header has yet to be written */
     struct waited_status page;
@@ -181,23 +180,6 @@ static void page_cb(struct kho *client, int status, const struct kho_result *res
     ops_progress(ex->options->observer, &progress);
 }
 
-static void listed_cb(struct kho *client, int status, const struct kho_result *results,
-                      size_t count, const struct kho_cursor *next, int done, void *arg)
-{
-    struct exporting *ex = arg;
-    ex->cursor = *next;
-    page_cb(client, status, results, count, done, arg);
-}
-
-static int request_page(struct exporting *ex, const struct connection *connection)
-{
-    if (ex->scan != NULL)
-        return kho_scan_next(connection->client, ex->scan, connection->deadline_ms, page_cb, ex,
-                             NULL);
-    return kho_list(connection->client, ex->options->collection, &ex->cursor, PAGE_RECORDS,
-                    KHO_LIST_WITH_VALUES, connection->deadline_ms, listed_cb, ex, NULL);
-}
-
 static bool is_complete(const struct exporting *ex)
 {
     return ex->status == 0 && ex->counts.invalid + ex->counts.failed == 0;
@@ -207,11 +189,11 @@ static bool is_complete(const struct exporting *ex)
  * or the error of a page or a write. */
 static int export_pages(struct exporting *ex, struct connection *connection)
 {
-    if (!ex->options->ordered)
-        ex->status = kho_scan_open(connection->client, ex->options->collection, ex->options->memory,
-                                   &ex->scan);
+    ex->status =
+        kho_scan_open(connection->client, ex->options->collection, ex->options->memory, &ex->scan);
     while (ex->status == 0 && !ex->end && ex->write_error == 0) {
-        int rc = request_page(ex, connection);
+        int rc =
+            kho_scan_next(connection->client, ex->scan, connection->deadline_ms, page_cb, ex, NULL);
         ex->status = connection_await(connection, rc, &ex->page);
         if (ex->out == ex->options->stream && ex->write_error == 0 && fflush(ex->out) != 0)
             ex->write_error = -errno;
@@ -311,8 +293,8 @@ static int parse_header(struct exporting *ex, const char *key_field, struct ops_
     splitter_end(&s);
     int rc = splitter_next(&s, &none);
     if (rc != 0)
-        rc =
-            ops_fail(error, OPS_EUSAGE, "%s", rc < 0 ? s.message : "--header must be a single row");
+        rc = ops_fail(error, OPS_EUSAGE, "%s",
+                      rc < 0 ? s.message : "--columns must be a single row");
     layout->dialect.columns = s.csv.columns;
     layout->dialect.trim_key = s.csv.trim_key;
     if (rc == 0 && key_field != NULL &&
@@ -369,7 +351,7 @@ static int prepare_csv(struct exporting *ex, struct connection *connection,
         ops_warn(
             ex->options->observer,
             "warning: %s was imported from files with different columns, so the header of the last "
-            "file may be wrong for older rows; check them, and give --header ROW or --no-header",
+            "file may be wrong for older rows; check them, and give --columns ROW or --no-header",
             collection);
     return 0;
 }

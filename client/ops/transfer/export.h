@@ -15,7 +15,6 @@ struct export_options {
     const char *header;    /* csv: replaces the header row that an import has stored; may be NULL */
     uint8_t delimiter;     /* csv: the delimiter of the stored rows, or 0 */
     bool allow_ragged, no_header; /* these apply only to csv */
-    bool ordered;                 /* use a listing, whose order is repeatable, instead of a scan */
     uint64_t memory;              /* the memory limit of the scan; 0 for the default */
     struct keyring keyring;       /* if it is not empty, the output is encrypted */
     /* Is called for each omitted record. failure->status is OPS_EFAILED if the format cannot hold

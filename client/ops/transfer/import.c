@@ -35,7 +35,7 @@
 #include "client/ops/transfer/import_batch.h"
 #include "client/ops/transfer/key_set.h"
 
-enum { BATCHES_MIN = 8, THROTTLE_MS = 10 };
+enum { BATCH_RECORDS = 1000, BATCHES_MIN = 8, THROTTLE_MS = 10 };
 
 struct import {
     struct connection *connection;
@@ -304,7 +304,7 @@ static bool rate_allows_record(struct import *im)
 
 static size_t batch_capacity(const struct import *im)
 {
-    uint64_t capacity = im->options->batch;
+    uint64_t capacity = BATCH_RECORDS;
     uint64_t records_per_20ms = im->options->rate / 50;
     if (im->options->rate > 0 && capacity > records_per_20ms)
         capacity = records_per_20ms > 0 ? records_per_20ms : 1;
@@ -639,7 +639,7 @@ static int report_and_destroy(struct import *im, struct import_result *ret_resul
         ops_warn(
             im->options->observer,
             "%s: only the last record of each key is kept, which drops %s of them; choose a unique "
-            "key with --key, or accept this with --allow-duplicates",
+            "key with --key, or accept this with --accept-duplicates",
             s->options.source, human_count(im->counts.repeated, &count));
     if (error->status == 0 && im->counts.records == 0 && im->reader.offset > 0 &&
         !splitter_saw_end_marker(s))

@@ -16,7 +16,6 @@ struct import_options {
     struct keyring keyring; /* if it is not empty, the file must be encrypted */
     int fd;                 /* the input; borrowed */
     uint64_t rate;          /* records per second; 0: unlimited */
-    uint64_t batch;         /* records per call */
     bool store_all;         /* write every record, without checking whether it is already stored */
     bool replace;     /* replace stored records that differ, instead of stopping at the first */
     bool drop_expiry; /* store the records without their expiry times */

@@ -33,6 +33,8 @@ struct api {
     atomic_bool has_large[1024]; /* a large record was seen in a collection; indexed by its id */
 };
 
+/* Makes a client fetch the newest map that is reachable. Returns 0 or an error code. */
+int api_refresh_map(struct kho_blocking *client, uint32_t deadline_ms);
 /* Prepares the private members, once the clients are set. */
 void api_init(struct api *api);
 /* Checks the request's headers, and chooses where its body goes (protocol/body.h). It may call

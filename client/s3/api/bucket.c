@@ -30,9 +30,10 @@ bool bucket_list(struct call *call)
     const char *after = call_parameter(call, "continuation-token");
     unsigned max = BUCKETS_PER_PAGE_MAX;
     struct kho_completion granted;
-    (void)kho_blocking_collections(call->api->client, MAP_REFRESH_MS, NULL);
+    (void)api_refresh_map(call->api->client, MAP_REFRESH_MS);
+    const struct kho_request lookup = {.operation = KHO_OP_COLLECTIONS_GRANTED};
     if (!call_number(call, "max-buckets", max, &max) ||
-        !call_check(call, kho_blocking_collections_granted(call->api->client, NULL, &granted)))
+        !call_check(call, kho_blocking_call(call->api->client, &lookup, &granted)))
         return false;
     const char **names = s3_allocate(call->request, granted.count * sizeof *names);
     size_t count = 0;
@@ -100,14 +101,15 @@ bool bucket_create(struct call *call)
         return s3_fail(request, S3_NOT_IMPLEMENTED);
     int status = bucket_find(call, request->bucket, true, &call->bucket);
     if (status == KHO_ENOCOLLECTION) {
-        const struct kho_collection_info settings = {
-            .name = request->bucket, .separator = -1, .objects = 1};
+        const struct kho_request creation = {.operation = KHO_OP_COLLECTION_CREATE,
+                                             .flags = KHO_REQUEST_OBJECTS,
+                                             .collection = request->bucket};
         if (!call_permit(call, S3_CHANGE, request->bucket))
             return false;
         if (!name_valid(request->bucket))
             return s3_fail_with(request, S3_INVALID_BUCKET_NAME,
                                 "Use 3 to 63 of a-z, 0-9, '.' and '-', and not the prefix 'kho.'.");
-        status = kho_blocking_collection_create_with(call->api->client, &settings, 0);
+        status = kho_blocking_call(call->api->client, &creation, NULL);
         if (status == 0 || status == KHO_ECOLLECTIONEXISTS)
             status = bucket_find(call, request->bucket, false, &call->bucket);
     }
@@ -150,7 +152,7 @@ static int delete_through_trash(struct api *api, struct connection *connection,
     int status = collection_drop(connection, bucket->name, false, &error);
     if (status != 0)
         return kho_error_is_retryable(status) ? KHO_EINDOUBT : status;
-    status = kho_blocking_collections(api->client, 0, NULL);
+    status = api_refresh_map(api->client, 0);
     if (status == 0)
         status = check_empty(trashed);
     const struct rename back = {.from = trash_name, .to = bucket->name};

@@ -146,9 +146,12 @@ int bucket_find(struct call *call, const char *name, bool fresh, struct bucket *
 {
     struct kho_blocking *client = call->api->client;
     struct kho_completion listing;
-    int refreshed = fresh ? kho_blocking_collections(client, MAP_REFRESH_MS, &listing) : 0;
+    const struct kho_request refresh = {.operation = KHO_OP_COLLECTIONS,
+                                        .deadline_ms = MAP_REFRESH_MS};
+    int refreshed = fresh ? kho_blocking_call(client, &refresh, &listing) : 0;
     bool exists = fresh && bucket_take(&listing, name, ret_bucket);
-    int status = kho_blocking_collections_granted(client, name, &listing);
+    const struct kho_request lookup = {.operation = KHO_OP_COLLECTIONS_GRANTED, .collection = name};
+    int status = kho_blocking_call(client, &lookup, &listing);
     if (status != 0)
         return status;
     ret_bucket->granted = bucket_take(&listing, name, ret_bucket);

@@ -17,8 +17,10 @@ enum {
 static bool client_knows(struct kho_blocking *client, const struct bucket *bucket)
 {
     struct kho_completion found;
-    bool knows = kho_blocking_collections_granted(client, bucket->name, &found) == 0 &&
-                 found.count == 1 && found.collections->id == bucket->info.id &&
+    const struct kho_request lookup = {.operation = KHO_OP_COLLECTIONS_GRANTED,
+                                       .collection = bucket->name};
+    bool knows = kho_blocking_call(client, &lookup, &found) == 0 && found.count == 1 &&
+                 found.collections->id == bucket->info.id &&
                  found.collections->state == bucket->info.state && !found.collections->fenced;
     kho_completions_release(&found, 1);
     return knows;
@@ -36,7 +38,7 @@ void transfer_choose_client(struct call *call, struct bucket *bucket, uint64_t l
     if (client_knows(client, bucket))
         bucket->store.queue = kho_blocking_queue(client);
     else
-        (void)kho_blocking_collections(client, MAP_REFRESH_MS, NULL); /* for the next transfer */
+        (void)api_refresh_map(client, MAP_REFRESH_MS); /* for the next transfer */
 }
 
 bool transfer_reserve(struct call *call, struct bucket *bucket, uint64_t len)

@@ -169,19 +169,21 @@ static bool table_outdated(const struct key_slot *slot)
 /* Returns 0, an error of the feed or the table, or KHO_ECURSOR if the table is no longer wanted. */
 static int catch_up(struct key_slot *slot)
 {
-    const struct kho_feed_options options = {.headers_only = 1,
-                                             .value_len_max = slot->objects ? OBJECT_HEAD_MAX : 0};
-    struct kho_blocking_feed *feed = NULL;
+    static _Atomic uint64_t feeds_opened;
+    struct kho_blocking *client = slot->tables->client;
+    const struct kho_request feed = {.operation = KHO_OP_FEED,
+                                     .flags = KHO_REQUEST_HEADERS_ONLY,
+                                     .collection = slot->name,
+                                     .count = slot->objects ? OBJECT_HEAD_MAX : 0,
+                                     .scan = ++feeds_opened,
+                                     .feed_cursor = &slot->cursor};
     int error = slot->table == NULL ? table_open(slot) : 0;
-    if (error == 0)
-        error = kho_blocking_feed_open_with(slot->tables->client, slot->name, &slot->cursor,
-                                            &options, &feed);
     for (bool done = false; error == 0 && !done;) {
         struct kho_completion page = {0};
         if (slot->discard || slot->tables->stopping)
             error = slot->discard ? KHO_ECURSOR : KHO_ECLOSED;
         else
-            error = kho_blocking_feed_next(feed, 0, &page);
+            error = kho_blocking_call(client, &feed, &page);
         done = page.done;
         if (error == 0)
             error = table_store(slot, &page);
@@ -189,7 +191,7 @@ static int catch_up(struct key_slot *slot)
             error = 0; /* on a slow link, only the same feed continues where it was */
         kho_completions_release(&page, 1);
     }
-    kho_blocking_feed_close(feed);
+    kho_queue_scan_close(kho_blocking_queue(client), feed.scan);
     return error;
 }
 

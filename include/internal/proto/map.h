@@ -108,12 +108,12 @@
 #ifndef KHO_INTERNAL_PROTO_MAP_H
 #define KHO_INTERNAL_PROTO_MAP_H
 
+#include <internal/api/admin.h>
 #include <internal/base/base.h>
 #include <internal/base/hash.h>
 #include <internal/proto/key.h>
 #include <internal/proto/map_security.h>
 #include <internal/proto/version.h>
-#include <kho/admin.h>
 #include <kho/error.h>
 #include <stdio.h>
 

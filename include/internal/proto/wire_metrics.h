@@ -3,8 +3,8 @@
 #ifndef KHO_INTERNAL_PROTO_WIRE_METRICS_H
 #define KHO_INTERNAL_PROTO_WIRE_METRICS_H
 
+#include <internal/api/admin.h>
 #include <internal/proto/wire.h>
-#include <kho/admin.h>
 
 /* The groups in which requests are counted, in their order in STATUS. Add only at the end. */
 enum wire_operation {

@@ -18,14 +18,14 @@ typedef int single_call(struct kho_blocking *client, const char *collection,
 static const struct verb {
     const char *name, *batch_name;
     enum kho_operation operation;
-    single_call *call;
+    single_call *call; /* NULL if only a batch has the operation */
     bool has_key, has_value, writes, has_options;
 } verbs[] = {
     {"put", "put_batch", KHO_OP_PUT, kho_blocking_put, true, true, true, false},
-    {"append", "append_batch", KHO_OP_APPEND, kho_blocking_append, false, true, true, false},
+    {"append", "append_batch", KHO_OP_APPEND, NULL, false, true, true, false},
     {"delete", "delete_batch", KHO_OP_DEL, kho_blocking_del, true, false, true, false},
     {"get", "get_batch", KHO_OP_GET, kho_blocking_get, true, false, false, false},
-    {"stat", "stat_batch", KHO_OP_STAT, kho_blocking_stat, true, false, false, false},
+    {"stat", "stat_batch", KHO_OP_STAT, NULL, true, false, false, false},
     {"put_if", "put_if_batch", KHO_OP_PUT, kho_blocking_put, true, true, true, true},
     {"delete_if", "delete_if_batch", KHO_OP_DEL, kho_blocking_del, true, true, true, true},
 };
@@ -239,21 +239,30 @@ static void run_actor(void)
     print_final(kho_blocking_set_actor(read_bytes(&len)), NULL);
 }
 
+static int call(struct kho_request request, struct kho_completion *ret)
+{
+    request.deadline_ms = deadline_ms;
+    return kho_blocking_call(client, &request, ret);
+}
+
 static void run_flush(void)
 {
-    int status = kho_blocking_flush(client, deadline_ms);
+    int status = call((struct kho_request){.operation = KHO_OP_FLUSH}, NULL);
     print_final(status, kho_blocking_detail());
 }
 
 static void run_create(void)
 {
-    struct kho_collection_info settings = {.name = read_collection()};
-    settings.separator = (int)read_number();
+    struct kho_request settings = {.operation = KHO_OP_COLLECTION_CREATE,
+                                   .collection = read_collection()};
+    int separator = (int)read_number();
+    const char byte = (char)separator;
+    settings.separator = separator >= 0 ? &byte : NULL;
     settings.replicas = (unsigned)read_number();
     settings.expiry = (int)read_number();
     settings.retention_s = (uint32_t)read_number();
     settings.keep_deletes_s = (uint32_t)read_number();
-    int status = kho_blocking_collection_create_with(client, &settings, deadline_ms);
+    int status = call(settings, NULL);
     print_final(status, kho_blocking_detail());
 }
 
@@ -262,7 +271,10 @@ static void run_single(const struct verb *verb)
     struct kho_completion completion;
     const char *collection = read_collection();
     struct kho_item item = read_item(verb);
-    int status = verb->call(client, collection, &item, deadline_ms, &completion);
+    int status = verb->call != NULL
+                     ? verb->call(client, collection, &item, deadline_ms, &completion)
+                     : kho_blocking_batch(client, verb->operation, collection, &item, 1,
+                                          deadline_ms, &completion);
     print_single(verb, status, kho_blocking_detail(), &completion);
 }
 
@@ -315,47 +327,45 @@ static void run_resolve(void)
     item.value = read_bytes(&item.value_len);
     read_exactly(token.bytes, sizeof token.bytes);
     item.token = &token;
-    int status =
-        kho_blocking_resolve(client, verb->operation, collection, &item, deadline_ms, &completion);
+    const struct kho_request request = {.operation = (int)verb->operation,
+                                        .flags = KHO_REQUEST_RESOLVE,
+                                        .collection = collection,
+                                        .items = &item,
+                                        .count = 1};
+    int status = call(request, &completion);
     print_single(verb, status, kho_blocking_detail(), &completion);
 }
 
 static void run_list(void)
 {
-    const char *collection = read_collection();
-    size_t limit = (size_t)read_number();
-    unsigned flags = strcmp(read_word(), "values") == 0 ? KHO_LIST_WITH_VALUES : 0;
-    size_t group_len = 0;
-    const char *group = unread != NULL ? read_bytes(&group_len) : NULL;
-    const char *order = group != NULL ? read_word() : "hash";
-    struct kho_range range = {.reverse = strcmp(order, "descending") == 0};
+    struct kho_item keys[4] = {0}, *after = &keys[3]; /* as for KHO_OP_LIST_GROUP */
+    struct kho_request request = {.operation = KHO_OP_LIST, .collection = read_collection()};
+    request.count = (size_t)read_number();
+    request.flags = strcmp(read_word(), "values") == 0 ? KHO_REQUEST_WITH_VALUES : 0;
     size_t left = SIZE_MAX;
-    if (group != NULL) {
-        range.start = read_bytes(&range.start_len);
-        range.end = read_bytes(&range.end_len);
-        range.after = read_bytes(&range.after_len);
+    if (unread != NULL) {
+        request.operation = KHO_OP_LIST_GROUP;
+        request.items = keys;
+        keys[0].key = read_bytes(&keys[0].key_len);
+        const char *order = read_word();
+        request.flags |= strcmp(order, "hash") != 0 ? KHO_REQUEST_ORDERED : 0;
+        request.flags |= strcmp(order, "descending") == 0 ? KHO_REQUEST_REVERSE : 0;
+        for (struct kho_item *bound = &keys[1]; bound <= after; bound++)
+            bound->key = read_bytes(&bound->key_len);
         left = (size_t)read_number();
         left = left > 0 ? left : SIZE_MAX;
     }
-    bool ordered = strcmp(order, "hash") != 0;
-    uint8_t after[KHO_KEY_MAX];
-    struct kho_cursor cursor = {0};
+    uint8_t last[KHO_KEY_MAX];
     int status = 0;
     for (bool done = false; status >= 0 && !done;) {
         struct kho_completion page;
-        limit = limit < left ? limit : left;
-        if (group == NULL)
-            status =
-                kho_blocking_list(client, collection, &cursor, limit, flags, deadline_ms, &page);
-        else
-            status = kho_blocking_list_group(client, collection, group, group_len,
-                                             ordered ? &range : NULL, &cursor, limit, flags,
-                                             deadline_ms, &page);
-        if (ordered && page.count > 0) {
-            range.after_len = page.records[page.count - 1].key_len;
-            range.after = memcpy(after, page.records[page.count - 1].key, range.after_len);
+        request.count = request.count < left ? request.count : left;
+        status = call(request, &page);
+        if ((request.flags & KHO_REQUEST_ORDERED) != 0 && page.count > 0) {
+            after->key_len = page.records[page.count - 1].key_len;
+            after->key = memcpy(last, page.records[page.count - 1].key, after->key_len);
         }
-        cursor = page.next;
+        request.cursor = page.next;
         left -= page.count;
         done = page.done || left == 0;
         print_records(&page, false);
@@ -365,16 +375,17 @@ static void run_list(void)
 
 static void run_scan(void)
 {
-    struct kho_blocking_scan *scan = NULL;
-    int status = kho_blocking_scan_open(client, read_collection(), 0, &scan);
+    const struct kho_request scan = {
+        .operation = KHO_OP_SCAN, .collection = read_collection(), .scan = 1};
+    int status = 0;
     for (bool done = false; status >= 0 && !done;) {
         struct kho_completion page;
-        status = kho_blocking_scan_next(scan, deadline_ms, &page);
+        status = call(scan, &page);
         done = page.done;
         print_records(&page, false);
     }
     print_final(status, kho_blocking_detail());
-    kho_blocking_scan_close(scan);
+    kho_queue_scan_close(kho_blocking_queue(client), scan.scan);
 }
 
 /* Reads a cursor, or the three fields that make one. Returns 0 or -EINVAL. */
@@ -393,15 +404,15 @@ static int read_feed_start(struct kho_feed_cursor *ret_cursor)
 
 static void run_feed(void)
 {
-    struct kho_blocking_feed *feed = NULL;
     struct kho_feed_cursor cursor;
-    const char *collection = read_collection();
+    const struct kho_request feed = {.operation = KHO_OP_FEED,
+                                     .collection = read_collection(),
+                                     .scan = 1,
+                                     .feed_cursor = &cursor};
     int status = read_feed_start(&cursor);
-    if (status == 0)
-        status = kho_blocking_feed_open(client, collection, &cursor, &feed);
     for (bool caught_up = false; status >= 0 && !caught_up;) {
         struct kho_completion page;
-        status = kho_blocking_feed_next(feed, deadline_ms, &page);
+        status = call(feed, &page);
         if (status >= 0)
             cursor = *page.feed_cursor;
         caught_up = page.done;
@@ -413,7 +424,7 @@ static void run_feed(void)
         putchar('\n');
     }
     print_final(status, kho_blocking_detail());
-    kho_blocking_feed_close(feed);
+    kho_queue_scan_close(kho_blocking_queue(client), feed.scan);
 }
 
 /* Prints the whole response to a call that returns a receipt, and releases the completion. */
@@ -428,7 +439,7 @@ static void print_receipt(int status, struct kho_completion *completion)
     kho_completions_release(completion, 1);
 }
 
-static void erase_items(struct kho_erasure erasure)
+static void erase_items(struct kho_request erasure)
 {
     static struct kho_item items[KHO_RECEIPT_KEYS_MAX + 1];
     struct kho_completion completion;
@@ -436,17 +447,18 @@ static void erase_items(struct kho_erasure erasure)
         require(erasure.count <= KHO_RECEIPT_KEYS_MAX, "fewer keys");
         items[erasure.count].key = read_bytes(&items[erasure.count].key_len);
     }
-    print_receipt(kho_blocking_erase(client, &erasure, deadline_ms, &completion), &completion);
+    print_receipt(call(erasure, &completion), &completion);
 }
 
 static void run_erase(void)
 {
-    erase_items((struct kho_erasure){.collection = read_collection()});
+    erase_items((struct kho_request){.operation = KHO_OP_ERASE, .collection = read_collection()});
 }
 
 static void run_erase_groups(void)
 {
-    struct kho_erasure erasure = {.collection = read_collection(), .flags = KHO_ERASE_GROUPS};
+    struct kho_request erasure = {.collection = read_collection(),
+                                  .operation = KHO_OP_ERASE_GROUPS};
     erasure.part = (uint16_t)read_number();
     erasure.parts = (uint16_t)read_number();
     erase_items(erasure);
@@ -455,16 +467,18 @@ static void run_erase_groups(void)
 static void run_advance(void)
 {
     struct kho_completion completion;
-    size_t len;
-    const char *bytes = read_bytes(&len);
-    int status = kho_blocking_receipt_advance(client, bytes, len, deadline_ms, &completion);
+    struct kho_item receipt = {0};
+    receipt.value = read_bytes(&receipt.value_len);
+    const struct kho_request request = {
+        .operation = KHO_OP_RECEIPT_ADVANCE, .items = &receipt, .count = 1};
+    int status = call(request, &completion);
     print_receipt(status, &completion);
 }
 
 static void run_collections(void)
 {
     struct kho_completion completion;
-    int status = kho_blocking_collections(client, deadline_ms, &completion);
+    int status = call((struct kho_request){.operation = KHO_OP_COLLECTIONS}, &completion);
     for (size_t i = 0; i < completion.count; i++) {
         const struct kho_collection_info *collection = &completion.collections[i];
         fputs("collection", stdout);
@@ -479,7 +493,7 @@ static void run_collections(void)
 static void run_counters(void)
 {
     struct kho_completion completion;
-    int status = kho_blocking_counters(client, &completion);
+    int status = call((struct kho_request){.operation = KHO_OP_COUNTERS}, &completion);
     for (size_t i = 0; i < completion.count; i++)
         printf("counter %s %" PRIu64 "\n", completion.counters[i].name,
                completion.counters[i].value);

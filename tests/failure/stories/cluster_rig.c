@@ -210,10 +210,10 @@ int cluster_rig_flush(struct cluster_rig *t)
     struct call_result a = {0};
     return cluster_rig_wait(t, &a, submit_flush(&a, t->client, 20000), "a flush");
 }
-int cluster_rig_compare(struct cluster_rig *t, enum client_verb verb)
+int cluster_rig_compare(struct cluster_rig *t)
 {
     struct call_result a = {0};
-    return cluster_rig_wait(t, &a, submit_verify(&a, t->client, verb, NULL, 20000), "a comparison");
+    return cluster_rig_wait(t, &a, submit_verify(&a, t->client, NULL, 20000), "a comparison");
 }
 int cluster_rig_repair(struct cluster_rig *t)
 {
@@ -235,8 +235,7 @@ int cluster_rig_grant(struct cluster_rig *t, const char *service, uint32_t colle
                       uint32_t rights)
 {
     struct call_result a = {0};
-    struct kho_security_change change = {.struct_size = sizeof change,
-                                         .action = KHO_SECURITY_GRANT,
+    struct kho_security_change change = {.action = KHO_SECURITY_GRANT,
                                          .grant = {.purpose = "test",
                                                    .collection = collection,
                                                    .rights = rights,
@@ -410,7 +409,7 @@ void cluster_rig_end(struct cluster_rig *t)
     }
     if (rc != 0)
         failure_violation("a repair failed after the failure ended: %d", rc);
-    if (cluster_rig_compare(t, CLIENT_VERIFY) != 0)
+    if (cluster_rig_compare(t) != 0)
         failure_violation("a comparison failed after the failure ended");
     /* Restart all nodes and check again, so that the data comes from the disks alone. */
     for (unsigned i = 0; i < t->cluster->options.nodes; i++)

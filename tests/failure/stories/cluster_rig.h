@@ -53,7 +53,7 @@ void cluster_rig_list(struct cluster_rig *t, bool must);
 /* Waits for one call to finish. `rc` is the result of submitting it, and `what` is its name. */
 int cluster_rig_wait(struct cluster_rig *t, struct call_result *a, int rc, const char *what);
 int cluster_rig_flush(struct cluster_rig *t);
-int cluster_rig_compare(struct cluster_rig *t, enum client_verb verb);
+int cluster_rig_compare(struct cluster_rig *t);
 int cluster_rig_repair(struct cluster_rig *t);
 int cluster_rig_push(struct cluster_rig *t);
 int cluster_rig_create(struct cluster_rig *t, const char *name);

@@ -154,8 +154,7 @@ void story_cluster_admin(void)
     failure_begin();
     cluster_rig_status(t);
     cluster_rig_principals(t);
-    cluster_rig_compare(t, CLIENT_DIGESTS);
-    cluster_rig_compare(t, CLIENT_VERIFY);
+    cluster_rig_compare(t);
     cluster_rig_create(t, "more");
     cluster_rig_push(t);
     /* The second node loses its data directory, and repair copies the first node's data to it. */
@@ -174,7 +173,7 @@ void story_cluster_admin(void)
     cluster_rig_repair(t);
     cluster_rig_repair(t);
     cluster_rig_read_one(t, large, false);
-    cluster_rig_compare(t, CLIENT_VERIFY);
+    cluster_rig_compare(t);
     if (rc != 0 && rc != -EALREADY) {
         failure_end();
         cluster_rig_restart_node(t, 0, true, true);
@@ -219,7 +218,7 @@ void story_cluster_damage(void)
     cluster_rig_read_one(t, middle, false);
     for (uint32_t i = 0; i < 3; i++)
         cluster_rig_read_one(t, many + i, false);
-    cluster_rig_compare(t, CLIENT_VERIFY);
+    cluster_rig_compare(t);
     cluster_rig_repair(t);
     cluster_rig_repair(t);
     cluster_rig_read_one(t, large, false);

@@ -24,7 +24,6 @@ struct scene {
 };
 
 static const struct kho_cluster_plan plan_of_three = {
-    .struct_size = sizeof plan_of_three,
     .addresses = "10.0.0.1:7001,host-b:7002,[fd00::3]:7003",
     .names = "north,mid,south",
     .zones = "z1,z2,z3",

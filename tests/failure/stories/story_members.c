@@ -12,7 +12,6 @@ enum { JOINS = 4, LEAVES = 1, NEXT_AUTHORITY = 2 };
 static int change(struct cluster_rig *t, struct kho_node_change change)
 {
     struct call_result a = {0};
-    change.struct_size = sizeof change;
     return cluster_rig_wait(t, &a, submit_node_change(&a, t->client, &change, 20000),
                             "a membership change");
 }

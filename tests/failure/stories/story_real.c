@@ -9,7 +9,7 @@
 
 #include <arpa/inet.h>
 #include <errno.h>
-#include <kho/admin.h>
+#include <internal/api/admin.h>
 #include <kho/blocking.h>
 #include <netinet/in.h>
 #include <signal.h>
@@ -119,8 +119,7 @@ static void made(int status, const char *message, const void *map, size_t map_le
 
 static int cluster_make(const struct real *r, uint32_t deadline_ms)
 {
-    struct kho_cluster_plan plan = {
-        .struct_size = sizeof plan, .addresses = r->address, .partitions = 16};
+    struct kho_cluster_plan plan = {.addresses = r->address, .partitions = 16};
     struct made m = {0};
     uv_loop_t loop;
     if (uv_loop_init(&loop) != 0)
@@ -206,13 +205,13 @@ static void get(const struct real *r, struct kho_blocking *client, int i, uint32
  * have returned each acknowledged record once. */
 static void scan(const struct real *r, struct kho_blocking *client, uint32_t deadline_ms)
 {
-    struct kho_blocking_scan *pages = NULL;
+    const struct kho_request pages = {
+        .operation = KHO_OP_SCAN, .deadline_ms = deadline_ms, .collection = "real", .scan = 1};
     int seen[RECORDS] = {0};
     bool done = false;
-    failure_check_status(kho_blocking_scan_open(client, "real", 0, &pages), "opening a scan");
-    for (int failures = 0; pages != NULL && !done && failures < 2;) {
+    for (int failures = 0; !done && failures < 2;) {
         struct kho_completion page;
-        int status = kho_blocking_scan_next(pages, deadline_ms, &page);
+        int status = kho_blocking_call(client, &pages, &page);
         failure_check_status(kho_min(status, 0), "a scan");
         failures += status < 0;
         for (size_t i = 0; i < page.count; i++)
@@ -220,7 +219,7 @@ static void scan(const struct real *r, struct kho_blocking *client, uint32_t dea
         done = page.done;
         kho_completions_release(&page, 1);
     }
-    kho_blocking_scan_close(pages);
+    kho_queue_scan_close(kho_blocking_queue(client), pages.scan);
     for (int i = 0; done && i < RECORDS; i++)
         if (r->acked[i] && seen[i] != 1)
             failure_violation("a scan returned record %d %d times", i, seen[i]);
@@ -230,18 +229,18 @@ static void scan(const struct real *r, struct kho_blocking *client, uint32_t dea
  * catches up, it must have delivered the record. */
 static void follow(struct kho_blocking *client, uint32_t deadline_ms, bool must)
 {
-    const struct kho_collection_info settings = {.name = "fed", .separator = -1};
     const struct kho_item item = {.key = "k", .key_len = 1, .value = "v", .value_len = 1};
-    struct kho_blocking_feed *feed = NULL;
+    const struct kho_request feed = {
+        .operation = KHO_OP_FEED, .deadline_ms = deadline_ms, .collection = "fed", .scan = 2};
     size_t delivered = 0;
     bool done = false;
-    failure_check_status(kho_blocking_collection_create_with(client, &settings, deadline_ms),
-                         "creating a collection");
-    if (kho_blocking_put(client, "fed", &item, deadline_ms, NULL) == 0)
-        failure_check_status(kho_blocking_feed_open(client, "fed", NULL, &feed), "opening a feed");
-    for (int failures = 0; feed != NULL && !done && failures < 2;) {
+    const struct kho_request creation = {
+        .operation = KHO_OP_COLLECTION_CREATE, .collection = "fed", .deadline_ms = deadline_ms};
+    failure_check_status(kho_blocking_call(client, &creation, NULL), "creating a collection");
+    bool stored = kho_blocking_put(client, "fed", &item, deadline_ms, NULL) == 0;
+    for (int failures = 0; stored && !done && failures < 2;) {
         struct kho_completion page;
-        int status = kho_blocking_feed_next(feed, deadline_ms, &page);
+        int status = kho_blocking_call(client, &feed, &page);
         failure_check_status(status, "a feed");
         if ((status == 0) != (page.feed_cursor != NULL))
             failure_violation("a page of a feed ended with %d, and its cursor disagrees", status);
@@ -250,7 +249,7 @@ static void follow(struct kho_blocking *client, uint32_t deadline_ms, bool must)
         done = page.done;
         kho_completions_release(&page, 1);
     }
-    kho_blocking_feed_close(feed);
+    kho_queue_scan_close(kho_blocking_queue(client), feed.scan);
     if (done ? delivered != 1 : must)
         failure_violation("a feed delivered %zu of 1 records", delivered);
 }
@@ -292,8 +291,14 @@ static void list_group(struct kho_blocking *client, const struct kho_result *rec
                        uint32_t deadline_ms, bool must)
 {
     struct kho_completion group;
-    int rc = kho_blocking_list_group(client, "real", record->key, record->key_len,
-                                     &(struct kho_range){0}, NULL, 100, 0, deadline_ms, &group);
+    const struct kho_item keys[4] = {{.key = record->key, .key_len = record->key_len}};
+    const struct kho_request request = {.operation = KHO_OP_LIST_GROUP,
+                                        .flags = KHO_REQUEST_ORDERED,
+                                        .deadline_ms = deadline_ms,
+                                        .collection = "real",
+                                        .items = keys,
+                                        .count = 100};
+    int rc = kho_blocking_call(client, &request, &group);
     failure_check_status(rc < 0 ? rc : 0, "a list of a group");
     if (must && (rc != 0 || group.count != 1 || !group.done))
         failure_violation("a group of one record is listed with %zu records: %d", group.count, rc);
@@ -318,7 +323,9 @@ static void use(struct real *r, uint32_t deadline_ms, bool must)
         failure_violation("cannot open a client after the failure ended: %d", rc);
     if (rc != 0)
         return;
-    rc = kho_blocking_collection_create(client, "real", -1, 0, deadline_ms);
+    const struct kho_request creation = {
+        .operation = KHO_OP_COLLECTION_CREATE, .collection = "real", .deadline_ms = deadline_ms};
+    rc = kho_blocking_call(client, &creation, NULL);
     failure_check_status(rc, "a collection create");
     if (rc != 0 && rc != KHO_ECOLLECTIONEXISTS && must)
         failure_violation("cannot create a collection after the failure ended: %d", rc);
@@ -333,7 +340,13 @@ static void use(struct real *r, uint32_t deadline_ms, bool must)
     }
     for (int i = 0; i < RECORDS && (must || r->acked[i]); i++)
         get(r, client, i, deadline_ms, must);
-    rc = kho_blocking_list(client, "real", &from, 100, KHO_LIST_WITH_VALUES, deadline_ms, &results);
+    const struct kho_request listing = {.operation = KHO_OP_LIST,
+                                        .collection = "real",
+                                        .cursor = from,
+                                        .count = 100,
+                                        .flags = KHO_REQUEST_WITH_VALUES,
+                                        .deadline_ms = deadline_ms};
+    rc = kho_blocking_call(client, &listing, &results);
     failure_check_status(rc < 0 ? rc : 0, "a list");
     if (rc == 0 && results.count > 0)
         list_group(client, &results.records[0], deadline_ms, must);
@@ -341,10 +354,13 @@ static void use(struct real *r, uint32_t deadline_ms, bool must)
     scan(r, client, deadline_ms);
     if (r->acked[0])
         follow(client, deadline_ms, must);
-    failure_check_status(kho_blocking_collections(client, deadline_ms, NULL),
-                         "listing collections");
-    failure_check_status(kho_blocking_counters(client, NULL), "reading the counters");
-    failure_check_status(kho_blocking_flush(client, deadline_ms), "a flush");
+    const struct kho_request refresh = {.operation = KHO_OP_COLLECTIONS,
+                                        .deadline_ms = deadline_ms};
+    failure_check_status(kho_blocking_call(client, &refresh, NULL), "listing collections");
+    const struct kho_request reading = {.operation = KHO_OP_COUNTERS};
+    failure_check_status(kho_blocking_call(client, &reading, NULL), "reading the counters");
+    const struct kho_request flush = {.operation = KHO_OP_FLUSH, .deadline_ms = deadline_ms};
+    failure_check_status(kho_blocking_call(client, &flush, NULL), "a flush");
     kho_blocking_close(client);
 }
 

@@ -87,8 +87,7 @@ static void test_rebalance(void **state)
     options.nodes = 4;
     options.partitions = 1;
     struct story *s = story_begin(&options, 1);
-    struct kho_node_change drain = {.struct_size = sizeof drain,
-                                    .verb = KHO_NODE_DRAIN,
+    struct kho_node_change drain = {.verb = KHO_NODE_DRAIN,
                                     .name = s->nodes[cluster_map_replica(&options, 0, 1)].name};
     expect_done(s, &call, submit_node_change(&call, s->admin, &drain, 10000));
     assert_int_not_equal(append(s).writer, KHO_WRITER_UNPREPARED);

@@ -554,8 +554,7 @@ static void test_both_placements(void **state)
     struct call_result result = {0};
     struct proof in_old = {0}, in_new = {0};
     begin();
-    struct kho_node_change change = {
-        .struct_size = sizeof change, .verb = KHO_NODE_DRAIN, .name = replicas[0]->name};
+    struct kho_node_change change = {.verb = KHO_NODE_DRAIN, .name = replicas[0]->name};
     assert_int_equal(submit_node_change(&result, s->client, &change, 10000), 0);
     assert_true(call_result_wait(&result, s->client, 60 * SIM_S));
     assert_int_equal(result.status, 0);

@@ -20,7 +20,7 @@ static void test_one_node_ahead(void **state)
     begin();
     push_map(N2, 3);
     expect(CLIENT_PUT, 0);
-    story_finish(s, &call, submit_verify(&call, s->admin, CLIENT_VERIFY, NULL, 50));
+    story_finish(s, &call, submit_verify(&call, s->admin, NULL, 50));
     expect_epoch(s->admin, 3);
     expect_epoch(s->client, 1);
     sim_client_crash(s->admin);

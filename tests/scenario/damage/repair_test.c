@@ -324,7 +324,7 @@ static void test_overlapping_damage_markers(void **state)
     assert_true(repaired.markers_found > 0);
     assert_int_equal(repaired.records_copied, 0);
     struct call_result a = {0};
-    story_await(s, &a, submit_verify(&a, s->admin, CLIENT_VERIFY, "records", 30000));
+    story_await(s, &a, submit_verify(&a, s->admin, "records", 30000));
     assert_int_equal(a.status, 0);
     assert_int_equal(a.verify[0].partitions_damaged, s->cluster->options.partitions);
     call_result_fini(&a);

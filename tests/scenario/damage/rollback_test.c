@@ -72,7 +72,7 @@ static int status_of(struct story *s, struct call_result *result)
 static int accept_loss(struct story *s)
 {
     struct call_result result = {0};
-    const struct kho_repair_options options = {.struct_size = sizeof options, .accept_loss = 1};
+    const struct kho_repair_options options = {.accept_loss = 1};
     assert_int_equal(submit_repair_with(&result, admin_of(s), &options), 0);
     return status_of(s, &result);
 }

@@ -95,8 +95,7 @@ static void test_drained(void **state)
 {
     (void)state;
     struct story *s = begin(3, 83);
-    const struct kho_node_change drain = {
-        .struct_size = sizeof drain, .verb = KHO_NODE_DRAIN, .name = "n1"};
+    const struct kho_node_change drain = {.verb = KHO_NODE_DRAIN, .name = "n1"};
     struct kho_repair_result repaired;
     struct kho_loss loss;
     struct call_result a = {0};

@@ -102,8 +102,7 @@ static struct story *begin(uint64_t seed, uint8_t replicas)
 static void drain(struct story *s, const char *name)
 {
     struct call_result a = {0};
-    struct kho_node_change change = {
-        .struct_size = sizeof change, .verb = KHO_NODE_DRAIN, .name = name};
+    struct kho_node_change change = {.verb = KHO_NODE_DRAIN, .name = name};
     assert_int_equal(finish(s, &a, submit_node_change(&a, s->admin, &change, 10000)).status, 0);
     story_run_ms(s, 1000);
 }
@@ -406,8 +405,7 @@ static void test_unknown_node(void **state)
 static void test_map_changes(void **state)
 {
     struct call_result waiting = {0}, a = {0};
-    struct kho_node_change change = {
-        .struct_size = sizeof change, .verb = KHO_NODE_REMOVE, .name = "n3"};
+    struct kho_node_change change = {.verb = KHO_NODE_REMOVE, .name = "n3"};
     (void)state;
     struct story *s = begin(8, 3);
     drain(s, "n3");

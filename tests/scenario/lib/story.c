@@ -242,7 +242,7 @@ int story_repair(struct story *s, struct kho_repair_result *ret_result)
 void story_expect_verified(struct story *s)
 {
     struct call_result a = {0};
-    story_await(s, &a, submit_verify(&a, s->admin, CLIENT_VERIFY, NULL, 30000));
+    story_await(s, &a, submit_verify(&a, s->admin, NULL, 30000));
     assert_int_equal(a.status, 0);
     for (size_t i = 0; i < a.count; i++) {
         assert_int_equal(a.verify[i].partitions_differing, 0);
@@ -360,7 +360,6 @@ int story_readmit(struct story *s, const char *node)
 int story_change(struct story *s, struct kho_node_change change)
 {
     struct call_result call = {0};
-    change.struct_size = sizeof change;
     return story_finish(s, &call, submit_node_change(&call, s->admin, &change, 0));
 }
 

@@ -323,8 +323,7 @@ static void test_change_with_outdated_map(void **state)
     story_fill(s, "a", 3);
     for (unsigned i = 0; i < 2; i++) {
         struct call_result a = {0};
-        struct kho_node_change change = {
-            .struct_size = sizeof change, .verb = KHO_NODE_SET, .name = "n1", .weight = 2 - i};
+        struct kho_node_change change = {.verb = KHO_NODE_SET, .name = "n1", .weight = 2 - i};
         struct map_node node;
         assert_int_equal(client_map(s->admin->client)->epoch, 1);
         assert_int_equal(submit_node_change(&a, clients[i], &change, 10000), 0);

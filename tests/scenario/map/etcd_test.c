@@ -156,8 +156,7 @@ static void test_remove_with_lost_response(void **state)
     (void)state;
     struct story *s = begin(4, 3);
     struct sim_client *admin = s->admin, *other = story_add_admin(s);
-    struct kho_node_change change = {
-        .struct_size = sizeof change, .verb = KHO_NODE_DRAIN, .name = "n3"};
+    struct kho_node_change change = {.verb = KHO_NODE_DRAIN, .name = "n3"};
     struct call_result a = {0};
     assert_int_equal(set_authority(admin, NULL), 0);
     assert_int_equal(wait_status(admin, &a, submit_node_change(&a, admin, &change, 10000)), 0);

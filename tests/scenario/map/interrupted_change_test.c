@@ -267,8 +267,7 @@ static void test_undrained_meanwhile(void **state)
 static uint32_t undrain(struct story *s, const char *name)
 {
     struct call_result a = {0};
-    struct kho_node_change wanted = {
-        .struct_size = sizeof wanted, .verb = KHO_NODE_UNDRAIN, .name = name};
+    struct kho_node_change wanted = {.verb = KHO_NODE_UNDRAIN, .name = name};
     story_await(s, &a, submit_node_change(&a, s->admin, &wanted, 10000));
     assert_int_equal(a.status, 0);
     assert_int_equal(partitions_rebalancing(s), 0);
@@ -548,10 +547,8 @@ static void test_two_forced_authorities(void **state)
         story_run_ms(s, 3000);
         for (uint32_t i = 0; i < 2; i++) {
             map_node(client_map(s->admin->client), (authority + 1 + i) % 3, &nodes[i]);
-            const struct kho_node_change wanted = {.struct_size = sizeof wanted,
-                                                   .verb = KHO_NODE_SET_AUTHORITY,
-                                                   .name = nodes[i].name,
-                                                   .force = true};
+            const struct kho_node_change wanted = {
+                .verb = KHO_NODE_SET_AUTHORITY, .name = nodes[i].name, .force = true};
             assert_int_equal(submit_node_change(&calls[i], clients[i], &wanted, 20000), 0);
         }
         for (uint32_t i = 0; i < 2; i++)

@@ -169,7 +169,7 @@ static void test_uncommitted_map(void **state)
 
 static int collect_submit(struct story *s, unsigned node, struct call_result *result)
 {
-    struct kho_audit_request request = {.struct_size = sizeof request, .first = 1};
+    struct kho_audit_request request = {.first = 1};
     memcpy(request.incarnation, s->nodes[node].incarnation.bytes, sizeof request.incarnation);
     return submit_audit(result, s->client, &request, 5000);
 }
@@ -269,8 +269,7 @@ static void test_old_authority_returns(void **state)
     (void)state;
     struct story *s = begin(3, false);
     struct call_result a = {0};
-    struct kho_node_change change = {
-        .struct_size = sizeof change, .verb = KHO_NODE_SET_AUTHORITY, .name = "n1", .force = 1};
+    struct kho_node_change change = {.verb = KHO_NODE_SET_AUTHORITY, .name = "n1", .force = 1};
     create_reaches_only(s, 0);
     node_kill(&s->nodes[0]);
     admin_restart(s);

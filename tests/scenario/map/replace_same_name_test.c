@@ -30,8 +30,7 @@ static void change_submit(struct story *s, struct call_result *result, enum kho_
 {
     char address[32];
     snprintf(address, sizeof address, "n%u:%u", machine, VNET_PORT + machine);
-    const struct kho_node_change change = {.struct_size = sizeof change,
-                                           .verb = verb,
+    const struct kho_node_change change = {.verb = verb,
                                            .name = s->nodes[node].name,
                                            .replacement = s->nodes[node].name,
                                            .address = address};
@@ -109,10 +108,8 @@ static void test_authority_at_a_new_address(void **state)
     story_run_ms(s, 3000);
     assert_int_equal(change(s, KHO_NODE_REPLACE, lost, 3), KHO_EAUTHORITYUNREACHABLE);
     assert_int_equal(map_of(s)->epoch, epoch);
-    const struct kho_node_change force = {.struct_size = sizeof force,
-                                          .verb = KHO_NODE_SET_AUTHORITY,
-                                          .name = s->nodes[(lost + 1) % 3].name,
-                                          .force = 1};
+    const struct kho_node_change force = {
+        .verb = KHO_NODE_SET_AUTHORITY, .name = s->nodes[(lost + 1) % 3].name, .force = 1};
     assert_int_equal(
         story_finish(s, &result, submit_node_change(&result, s->admin, &force, DEADLINE_MS)), 0);
     assert_int_equal(change(s, KHO_NODE_REPLACE, lost, 3), 0);

@@ -220,7 +220,7 @@ static void test_new_node_misses_its_first_map(void **state)
         char address[32];
         snprintf(address, sizeof address, "n3:%u", VNET_PORT + 3u);
         const struct kho_node_change wanted = {
-            .struct_size = sizeof wanted, .verb = KHO_NODE_ADD, .name = "n3", .address = address};
+            .verb = KHO_NODE_ADD, .name = "n3", .address = address};
         uint64_t epoch = map_of(s)->epoch, end_ns = s->sim.now_ns + SIM_S;
         assert_int_equal(submit_node_change(&add, s->admin, &wanted, 10000), 0);
         while (shard_map(s->nodes[0].shards[0].shard)->epoch == epoch && s->sim.now_ns < end_ns)

@@ -583,8 +583,7 @@ static void test_outdated_clock_report(void **state)
     struct story *s = begin_with(enforcing(), 54);
     struct sim_client *admin = second_client(s, &other);
     s->nodes[1].skew_ms = s->nodes[2].skew_ms = 365 * DAY_MS;
-    assert_int_equal(wait_status(admin, &r, submit_verify(&r, admin, CLIENT_VERIFY, NULL, 10000)),
-                     0);
+    assert_int_equal(wait_status(admin, &r, submit_verify(&r, admin, NULL, 10000)), 0);
     s->nodes[1].skew_ms = s->nodes[2].skew_ms = 0;
     story_run_ms(s, 3000);
     assert_int_equal(create(admin, "new"), 0);

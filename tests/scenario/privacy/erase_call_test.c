@@ -542,8 +542,7 @@ static void a_receipt_without_a_majority_is_not_returned(void **state)
 static int change_node(enum kho_node_verb verb, const uint8_t *erased)
 {
     struct call_result result = {0};
-    struct kho_node_change change = {
-        .struct_size = sizeof change, .verb = verb, .name = s->nodes[3].name};
+    struct kho_node_change change = {.verb = verb, .name = s->nodes[3].name};
     if (erased != NULL)
         memcpy(change.erased, erased, sizeof change.erased);
     if (verb == KHO_NODE_REBALANCE)

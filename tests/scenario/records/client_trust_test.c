@@ -186,7 +186,7 @@ static void test_client_renews(void **state)
     struct story *s = begin(6);
     struct call_result r = {0};
     fake_crypto_init(&other, KHO_ROLE_ADMIN, "admin", 1);
-    assert_int_equal(submit_verify(&r, s->client, CLIENT_VERIFY, "records", 0), 0);
+    assert_int_equal(submit_verify(&r, s->client, "records", 0), 0);
     s->client->crypto = &other.crypto;
     client_set_crypto(s->client->client, &other.crypto);
     assert_int_equal(wait_status(s->client, &r, 0), 0);

@@ -242,8 +242,7 @@ static void test_rebalance_begins(void **state)
     struct story *s = begin_filled(4, 1, 3);
     struct consumer *c = consumer_in_scan(s);
     snprintf(address, sizeof address, "n3:%u", VNET_PORT + 3u);
-    struct kho_node_change change = {
-        .struct_size = sizeof change, .verb = KHO_NODE_ADD, .name = "n3", .address = address};
+    struct kho_node_change change = {.verb = KHO_NODE_ADD, .name = "n3", .address = address};
     assert_int_equal(submit_node_change(&call, s->admin, &change, 0), 0);
     assert_int_equal(finish(s->client, &call), 0);
     assert_int_equal(catch_up(c), 0);

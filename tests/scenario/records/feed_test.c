@@ -412,8 +412,7 @@ static void test_both_placements(void **state)
     struct story *s = story_begin(&options, 12);
     put_many(s, 0, 40, "one", 3);
     snprintf(address, sizeof address, "n3:%u", VNET_PORT + 3u);
-    struct kho_node_change change = {
-        .struct_size = sizeof change, .verb = KHO_NODE_ADD, .name = "n3", .address = address};
+    struct kho_node_change change = {.verb = KHO_NODE_ADD, .name = "n3", .address = address};
     assert_int_equal(submit_node_change(&call, s->admin, &change, 0), 0);
     assert_int_equal(finish(s->client, &call), 0);
     struct consumer *c = consumer(s);

@@ -169,8 +169,7 @@ static void end(void)
 static void drain(const struct node *node)
 {
     struct call_result call = {0};
-    struct kho_node_change change = {
-        .struct_size = sizeof change, .verb = KHO_NODE_DRAIN, .name = node->name};
+    struct kho_node_change change = {.verb = KHO_NODE_DRAIN, .name = node->name};
     assert_int_equal(submit_node_change(&call, s->client, &change, DEADLINE_MS), 0);
     assert_true(call_result_wait(&call, s->client, 60 * SIM_S));
     assert_int_equal(call.status, 0);

@@ -41,10 +41,6 @@ void call_result_fini(struct call_result *result)
         }
         if (result->verify != NULL)
             free((void *)(uintptr_t)result->verify[i].collection);
-        if (result->digests != NULL) {
-            free((void *)(uintptr_t)result->digests[i].collection);
-            free((void *)(uintptr_t)result->digests[i].node);
-        }
         if (result->nodes != NULL) {
             free((void *)(uintptr_t)result->nodes[i].name);
             free((void *)(uintptr_t)result->nodes[i].stats);
@@ -58,7 +54,6 @@ void call_result_fini(struct call_result *result)
     free(result->checks);
     free(result->conflicts);
     free(result->receipt);
-    free(result->digests);
     free(result->principals);
     free(result->nodes);
     free((void *)(uintptr_t)result->audit.blocks);
@@ -145,15 +140,6 @@ static void copy_completion(struct call_result *result, const struct client_done
         result->checks = alloc_array(result->count, sizeof *result->checks);
         for (size_t i = 0; i < result->count; i++)
             result->checks[i] = done->verify_deep.checks[i];
-        break;
-    case CLIENT_DIGESTS:
-        result->count = done->digests.count;
-        result->digests = alloc_array(result->count, sizeof *result->digests);
-        for (size_t i = 0; i < result->count; i++) {
-            result->digests[i] = done->digests.digests[i];
-            result->digests[i].collection = copy_string(result->digests[i].collection);
-            result->digests[i].node = copy_string(result->digests[i].node);
-        }
         break;
     case CLIENT_STATUS:
         result->count = done->node_status.count;
@@ -436,12 +422,12 @@ int submit_feed(struct call_result *result, struct sim_client *sim_client, struc
                                           sim_client_now(sim_client), &result->call));
 }
 
-int submit_verify(struct call_result *result, struct sim_client *sim_client, enum client_verb verb,
-                  const char *collection, uint32_t deadline_ms)
+int submit_verify(struct call_result *result, struct sim_client *sim_client, const char *collection,
+                  uint32_t deadline_ms)
 {
-    call_result_reset(result, sim_client, verb);
+    call_result_reset(result, sim_client, CLIENT_VERIFY);
     return finish_submit(result, sim_client,
-                         client_verify(sim_client->client, verb, collection, deadline_ms, result,
+                         client_verify(sim_client->client, collection, deadline_ms, result,
                                        sim_client_now(sim_client), &result->call));
 }
 
@@ -558,7 +544,7 @@ int submit_node_change(struct call_result *result, struct sim_client *sim_client
 int submit_set_authority(struct call_result *result, struct sim_client *sim_client,
                          const char *authority, uint32_t deadline_ms)
 {
-    const struct kho_set_authority wanted = {.struct_size = sizeof wanted, .node = authority};
+    const struct kho_set_authority wanted = {.node = authority};
     call_result_reset(result, sim_client, CLIENT_SET_AUTHORITY);
     return finish_submit(result, sim_client,
                          client_set_authority(sim_client->client, &wanted, deadline_ms, result,

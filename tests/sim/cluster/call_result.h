@@ -24,7 +24,6 @@ struct call_result {
     struct kho_feed_cursor feed_cursor;
     int list_done;                    /* for a feed: it has caught up */
     struct kho_verify_result *verify; /* `count` entries; names are copies */
-    struct kho_digest *digests;
     struct kho_principal *principals;
     struct kho_replica_check *checks;     /* `count` entries */
     struct kho_verify_deep_result deep;   /* its pointers are not valid */
@@ -65,8 +64,8 @@ int submit_scan(struct call_result *result, struct sim_client *sim_client, struc
                 uint32_t deadline_ms);
 int submit_feed(struct call_result *result, struct sim_client *sim_client, struct kho_feed *feed,
                 uint32_t deadline_ms);
-int submit_verify(struct call_result *result, struct sim_client *sim_client, enum client_verb verb,
-                  const char *collection, uint32_t deadline_ms);
+int submit_verify(struct call_result *result, struct sim_client *sim_client, const char *collection,
+                  uint32_t deadline_ms);
 int submit_verify_deep(struct call_result *result, struct sim_client *sim_client,
                        const struct kho_verify_deep_options *options);
 int submit_status(struct call_result *result, struct sim_client *sim_client, uint32_t deadline_ms);

@@ -82,8 +82,7 @@ static void visit_next(void *owner, uint64_t arg)
     a->due &= ~(1u << a->slot);
     a->incarnation = w->cluster->nodes[a->slot / NODE_SHARDS_MAX].incarnation;
     a->generation = w->cluster->nodes[a->slot / NODE_SHARDS_MAX].generation;
-    struct kho_audit_request request = {.struct_size = sizeof request,
-                                        .shard = a->slot % NODE_SHARDS_MAX};
+    struct kho_audit_request request = {.shard = a->slot % NODE_SHARDS_MAX};
     memcpy(request.incarnation, a->incarnation.bytes, sizeof request.incarnation);
     request.first = audit_check_next(w, &a->incarnation, request.shard);
     request.acknowledged = request.first - 1;

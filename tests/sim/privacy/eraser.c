@@ -334,8 +334,7 @@ static void receipt_advance(struct eraser *e, struct receipt_state *state, bool 
 
 static void lost_declare_destroyed(struct eraser *e, const struct kho_receipt_node *lost)
 {
-    struct kho_security_change change = {.struct_size = sizeof change,
-                                         .action = KHO_SECURITY_DESTROYED};
+    struct kho_security_change change = {.action = KHO_SECURITY_DESTROYED};
     struct kho_id incarnation;
     sim_trace(e->w->sim, "eraser: declares a data directory destroyed");
     memcpy(change.incarnation, lost->incarnation, sizeof change.incarnation);
@@ -386,7 +385,6 @@ static void hold_advance(struct eraser *e, const struct map *map)
                                        ERASER_HOLD, &held_item, 1, deadline_ms(e)));
     } else if (map_granted(&map->security, SPY_SERVICE, 0, hold.id, 0) == 0) {
         const struct kho_security_change change = {
-            .struct_size = sizeof change,
             .action = KHO_SECURITY_GRANT,
             .grant = {SPY_SERVICE, SPY_PURPOSE, hold.id, KHO_RIGHTS_ALL, FAKE_FOREVER_S}};
         call_started(e, submit_security_change(call_prepare(e, ACTION_MAP_CHANGE), e->admin,

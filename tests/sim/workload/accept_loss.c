@@ -69,7 +69,7 @@ static void readmit_if_needed(struct workload *w, struct sim_client *sim_client,
 
 static void accept_loss(struct workload *w, struct sim_client *sim_client)
 {
-    const struct kho_repair_options options = {.struct_size = sizeof options, .accept_loss = 1};
+    const struct kho_repair_options options = {.accept_loss = 1};
     int status = KHO_EUNAVAILABLE;
     for (int tries = 0; tries < TRIES && status != 0 && !w->sim->failed; tries++) {
         struct call_result result = {0};

@@ -1,4 +1,4 @@
-/* accept_loss.h: makes an admin accept a data loss (`kho repair --accept-loss`), and checks that
+/* accept_loss.h: makes an admin accept a data loss (`kho cluster accept-loss`), and checks that
  * the cluster is healthy afterwards. */
 #ifndef KHO_TESTS_SIM_WORKLOAD_ACCEPT_LOSS_H
 #define KHO_TESTS_SIM_WORKLOAD_ACCEPT_LOSS_H

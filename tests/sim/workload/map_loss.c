@@ -50,7 +50,6 @@ static void change_run(struct map_loss *loss, enum map_loss_change kind, bool ki
     struct workload *w = loss->w;
     struct sim_client *admin = &w->cluster->clients[cluster_client_add(w->cluster)];
     struct kho_node_change change = {
-        .struct_size = sizeof change,
         .verb = KHO_NODE_SET_AUTHORITY,
         .name = loss->members[member_other_than(loss, loss->authority)]->name,
         .force = kind == LOSS_FORCED_AUTHORITY};

@@ -259,7 +259,7 @@ static bool some_replica_lags_in_purging(struct workload *w, struct sim_client *
     bool differ = false, lags = false;
     if (w->sim->failed || map == NULL || map->watermark == 0)
         return false;
-    if (submit_verify(&result, sim_client, CLIENT_VERIFY, NULL, 30000) != 0 ||
+    if (submit_verify(&result, sim_client, NULL, 30000) != 0 ||
         !call_result_wait(&result, sim_client, 60 * SIM_S))
         sim_fail(w->sim, "verify does not complete");
     for (size_t i = 0; i < result.count; i++)
@@ -285,7 +285,7 @@ void verdict_verify(struct workload *w, struct sim_client *sim_client)
     struct call_result result = {0};
     if (w->sim->failed)
         return;
-    int rc = submit_verify(&result, sim_client, CLIENT_VERIFY, NULL, 30000);
+    int rc = submit_verify(&result, sim_client, NULL, 30000);
     if (rc != 0 || !call_result_wait(&result, sim_client, 60 * SIM_S) || result.status != 0)
         sim_fail(w->sim, "verify fails (submit returned %d, status %d)", rc, result.status);
     for (size_t i = 0; i < result.count && !w->sim->failed; i++)
@@ -301,7 +301,7 @@ bool verdict_needs_repair(struct workload *w, struct sim_client *sim_client)
 {
     struct call_result result = {0};
     bool needs_repair = false;
-    int rc = submit_verify(&result, sim_client, CLIENT_VERIFY, NULL, 30000);
+    int rc = submit_verify(&result, sim_client, NULL, 30000);
     if (rc != 0 || !call_result_wait(&result, sim_client, 60 * SIM_S))
         sim_fail(w->sim, "verify does not complete (submit returned %d)", rc);
     for (size_t i = 0; i < result.count; i++)

@@ -169,7 +169,7 @@ def test_refused_certificate_has_an_exit_code_that_allows_a_restart(words):
 def test_auditors_clock_alone_does_not_expire_the_archive(clusters):
     members = [clusters.member(name) for name in "abc"]
     clusters.of(members)
-    collect = (AGENT, "audit", "archive", "--once", "--retention", "1d", "--cluster", members[0].address,
+    collect = (KHO, "audit", "collect", "archive", "--retention", "1d", "--cluster", members[0].address,
                "--certs", issue("auditor", "main"))
     for days in 0, 2, 4:
         run(*collect, environment=shifted_clock(days))
@@ -194,7 +194,7 @@ def test_audit_job_notices_a_deleted_volume(cluster):
     job.wait_for("the event in a new volume", lambda: second.exists() and b"afterwards" in second.read_bytes())
     job.stop()
     max(first.parent.glob("*.log")).unlink()
-    cluster.kho("audit", "collect", path("kho-audit"), "--once", "--certs", certs, expect=5)
+    cluster.kho("audit", "collect", path("kho-audit"), "--certs", certs, expect=5)
 
 
 def test_running_job_does_not_adopt_a_certificate_with_another_role(cluster):

@@ -28,7 +28,7 @@ def warnings(cluster):
 @pytest.mark.guard
 def test_backups_on_an_unmounted_or_rolled_back_volume(cluster):
     def back_up(directory="backup"):
-        cluster.kho("backup", path(directory), "--unencrypted", "--certs", cluster.service)
+        cluster.kho("backup", "create", path(directory), "--unencrypted", "--certs", cluster.service)
         return warnings(cluster)
 
     assert back_up() == back_up("second") == {}
@@ -42,7 +42,7 @@ def test_backups_on_an_unmounted_or_rolled_back_volume(cluster):
     os.rename(path("volume"), path("backup"))
     for _ in range(2):
         assert "has lost files" in back_up()["directory/1"], "new points do not hide a rollback"
-    cluster.kho("waive", "directory/1")
+    cluster.kho("waiver", "add", "directory/1")
     assert back_up() == {}
     os.unlink(max(glob.glob(path("backup", "records.*"))))
     assert back_up(), "a waiver covers only one loss"
@@ -50,7 +50,7 @@ def test_backups_on_an_unmounted_or_rolled_back_volume(cluster):
 
 def test_an_audit_archive_that_is_cleaned_or_new(cluster):
     def collect(directory):
-        cluster.kho("audit", "collect", path(directory), "--once", "--certs", auditor, expect=None)
+        cluster.kho("audit", "collect", path(directory), "--certs", auditor, expect=None)
         return warnings(cluster)
 
     auditor = issue("auditor", "main")
@@ -66,7 +66,7 @@ def test_an_audit_archive_that_is_cleaned_or_new(cluster):
 def test_a_removed_receipt(cluster):
     os.mkdir(path("receipts"))
     open(path("receipts", "old.receipt"), "w").close()
-    Program(AGENT, "receipts", path("receipts"), "--every", "1s", "--cluster", cluster.cluster,
+    Program(AGENT, "receipts", path("receipts"), "--interval", "1s", "--cluster", cluster.cluster,
             "--certs", cluster.service)
     wait_for("the report", lambda: cluster.kho("get", "kho.health", "directory/1", expect=None).code == 0)
     assert warnings(cluster) == {}
@@ -82,7 +82,7 @@ def test_commands_by_root_leave_their_files_to_the_job(cluster):
         os.chown(path(name), job_user, job_user)
     cluster.kho("auditor", "add", "main")
     cluster.kho("erase", "records", "k", "--receipt", path("receipts"))
-    cluster.kho("backup", path("backup"), "--unencrypted")
-    cluster.kho("audit", "collect", path("archive"), "--once", "--certs", issue("auditor", "main"))
+    cluster.kho("backup", "create", path("backup"), "--unencrypted")
+    cluster.kho("audit", "collect", path("archive"), "--certs", issue("auditor", "main"))
     for name in directories:
         assert {os.stat(file).st_uid for file in glob.glob(path(name, "*"))} == {job_user}, name

@@ -35,7 +35,7 @@ def cluster(clock, clusters):
 def fill(cluster, collection, count, size):
     lines = "".join(json.dumps({"id": "k%d" % number, "text": os.urandom(size // 2).hex()}) + "\n"
                     for number in range(count))
-    cluster.kho("import", collection, "-", "--format", "jsonl", "--key", "id", "--all", stdin=lines.encode(),
+    cluster.kho("import", collection, "-", "--format", "jsonl", "--key", "id", "--no-compare", stdin=lines.encode(),
                 within=PATIENCE)
 
 
@@ -60,9 +60,9 @@ def size(file):
 def test_backup_continues_a_point(clock, cluster):
     fill(cluster, "records", 400, 100000)
     run(KHO, "key", "add", path("keys"))
-    backup = ("backup", path("backup"), "--key-file", path("keys"))
+    backup = (path("backup"), "--key-file", path("keys"))
     part, piece = path("backup", "records.000001.full.part"), path("backup", "records.000001.piece.%d")
-    slow = start(cluster, "slow", *backup, "--max-rate", "1M")
+    slow = start(cluster, "slow", "backup", *backup, "--max-rate", "1M")
     wait_for("some records", lambda: size(part) > 10 ** 6, PATIENCE)
     slow.stop()
     slow.start()
@@ -70,10 +70,10 @@ def test_backup_continues_a_point(clock, cluster):
     clock.step(HOUR)
     wait_for("the hourly piece", lambda: size(piece % 1), PATIENCE)
     slow.kill()
-    restore = ("restore", *backup[1:], "records", "--as", "copy", "--yes")
+    restore = ("restore", *backup, "records", "--as", "copy", "--yes")
     assert cluster.kho(*restore, expect=None).code != 0, "pieces alone are not a point"
 
-    fast = start(cluster, "fast", *backup)
+    fast = start(cluster, "fast", "backup", *backup)
     first_event(fast, "backups_checked")
     fast.stop()
     assert size(piece % 0) and size(piece % 1)
@@ -82,26 +82,26 @@ def test_backup_continues_a_point(clock, cluster):
     check_equal(records(cluster, "copy"), records(cluster, "records"), "the point has every record")
 
     os.rename(piece % 1, path("aside"))
-    refused(cluster.kho(*backup, "--check", "--json", expect=5), "EDAMAGED", "piece.1, which is missing")
+    refused(cluster.kho("backup", "verify", *backup, "--json", expect=5), "EDAMAGED", "piece.1, which is missing")
     os.link(piece % 0, piece % 1)
-    refused(cluster.kho(*backup, "--check", "--json", expect=5), "EDAMAGED", "does not belong")
+    refused(cluster.kho("backup", "verify", *backup, "--json", expect=5), "EDAMAGED", "does not belong")
     os.rename(path("aside"), piece % 1)
-    cluster.kho(*backup, "records", "--full", within=PATIENCE)
+    cluster.kho("backup", "create", *backup, "records", "--full", within=PATIENCE)
     clock.step(48 * HOUR)
-    cluster.kho(*backup, "--prune", "1d")
+    cluster.kho("backup", "prune", *backup, "--retention", "1d")
     assert glob.glob(path("backup", "records.000001.*")) == []
 
 
 def test_check_of_the_backups_continues(cluster):
     """A pipe in place of a point blocks the check. Damage shows which files are read after that."""
     fill(cluster, "records", 10, 1000)
-    backup = ("backup", path("backup"), "--unencrypted")
+    backup = (path("backup"), "--unencrypted")
     for _ in range(3):
-        cluster.kho(*backup, "--full")
+        cluster.kho("backup", "create", *backup, "--full")
     first, second = (path("backup", "records.00000%d.full" % number) for number in (1, 2))
     os.rename(second, path("aside"))
     os.mkfifo(second)
-    job = start(cluster, "backup", *backup)
+    job = start(cluster, "backup", "backup", *backup)
     wait_for("the check of the policy and the first point", lambda: size(path("backup", "checking")) > 17, PATIENCE)
     job.kill()
     os.rename(path("aside"), second)
@@ -119,13 +119,13 @@ def test_check_of_the_backups_continues(cluster):
 
 def test_old_chains_go_although_the_job_starts_before_the_nodes(clock, clusters):
     cluster = clusters.loopback(options=("--busy-poll-us", "0"))
-    backup = ("backup", path("backup"), "--unencrypted")
+    backup = (path("backup"), "--unencrypted")
     for _ in range(2):
-        cluster.kho(*backup, "--full")
+        cluster.kho("backup", "create", *backup, "--full")
     for node in cluster:
         node.stop()
     clock.step(31 * 24 * HOUR)
-    job = start(cluster, "backup", *backup, "--certs", cluster.service)
+    job = start(cluster, "backup", "backup", *backup, "--certs", cluster.service)
     first_event(job, "backups_behind")
     for node in cluster:
         node.start()
@@ -175,7 +175,7 @@ def test_sweep_continues_a_pass(clock, cluster):
 
     wait_for("a position", has_advanced, PATIENCE)
     slow.stop()
-    left = cluster.kho("sweep", "--dry-run", "--json", "--max-rate", "unlimited").json()
+    left = cluster.kho("sweep", "--plan", "--json", "--max-rate", "unlimited").json()
     fast = start(cluster, "fast", "repair")
     resumed = first_event(fast, "sweep_ended")
     assert resumed["records"] < left["records"] and resumed["deleted"] == left["deleted"]
@@ -195,7 +195,7 @@ def test_mirror_continues_a_hold(clusters, cluster):
     wait_for("a part of the hold", lambda: spare.status()["b"]["stats"]["value_bytes"] > 6 * 10 ** 6, PATIENCE)
     slow.stop()
     before = read()
-    cluster.kho("mirror", "--to", spare.cluster, "--once", within=PATIENCE)
+    cluster.kho("mirror", "sync", "--to", spare.cluster, within=PATIENCE)
     assert read() - before < 190
     check_equal(records(spare, hold), records(cluster, hold), "the hold is complete")
 
@@ -211,7 +211,7 @@ def test_check_of_the_archive_continues(clock, cluster):
     for _ in range(3):
         clock.step(25 * HOUR)
         cluster.kho("put", "records", "k", "v")
-        cluster.kho("audit", "collect", *options, "--once")
+        cluster.kho("audit", "collect", *options)
     os.truncate(path("audit", "0000000001.log"), 10)
     job = start(cluster, "audit", "audit", *options)
     first_event(job, "verification_failed")
@@ -224,7 +224,7 @@ def test_receipts_advance_although_no_round_ends(cluster):
     cluster.kho("erase", "records", "k", "--receipt", path("receipts"), expect=None)
     receipt, = glob.glob(path("receipts", "*.receipt"))
     os.link(receipt, path("copy"))
-    wait_for("the rewrite", lambda: cluster.kho("receipt", "check", path("copy"), "--now", expect=None).code == 0,
+    wait_for("the rewrite", lambda: cluster.kho("receipt", "advance", path("copy"), "--now", expect=None).code == 0,
              PATIENCE)
     os.mkfifo(path("receipts", "1970.receipt"))
     first_event(start(cluster, "job", "receipts", path("receipts")), "receipt_completed")

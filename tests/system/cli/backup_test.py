@@ -26,7 +26,7 @@ FULL, SECOND = "people.000001.full", "people.000002.incremental"
 
 def back_up(cluster, *args):
     """Returns the new points by collection."""
-    return {point["collection"]: point for point in cluster.kho("backup", PLAIN, DIR, "--json", *args).json()["points"]}
+    return {point["collection"]: point for point in cluster.kho("backup", "create", PLAIN, DIR, "--json", *args).json()["points"]}
 
 
 def files():
@@ -77,8 +77,8 @@ def history(cluster, settings):
 
 
 def test_each_point_is_listed_and_restores_records_versions_and_settings(cluster, history):
-    assert len(run(KHO, "backup", DIR, "--check", "--json").json()["points"]) == 5, \
-        "--check needs no cluster"
+    assert len(run(KHO, "backup", "verify", DIR, "--json").json()["points"]) == 5, \
+        "verifying needs no cluster"
     assert {job["collection"]: job["point"] for job in jobs(cluster)["backups"]} == {"people": 3, "logs": 2}, \
         "kho status has the latest points"
     assert "2 of 2 collections" in cluster.kho("status", expect=None).text, "kho status shows the backups"
@@ -99,9 +99,9 @@ def test_existing_collection_and_damaged_chain_are_refused_and_change_nothing(cl
     refused(cluster.kho("restore", DIR, "people", "--point", "1", "--json", expect=6),
             "ECOLLECTIONEXISTS", "--take-over")
     refused(cluster.kho("restore", DIR, "people", "--point", "9", "--json", expect=7), "ENOCOLLECTION", "no such point")
-    refused(cluster.kho("backup", PLAIN, DIR, "nobody", "--json", expect=7), "ENOCOLLECTION", "nobody")
+    refused(cluster.kho("backup", "create", PLAIN, DIR, "nobody", "--json", expect=7), "ENOCOLLECTION", "nobody")
     for _ in range(2):
-        cluster.kho("backup", PLAIN, path("other"), "people")
+        cluster.kho("backup", "create", PLAIN, path("other"), "people")
 
     bad = path("bad")
     for name, damage, code, word in (
@@ -113,10 +113,10 @@ def test_existing_collection_and_damaged_chain_are_refused_and_change_nothing(cl
         shutil.rmtree(bad, ignore_errors=True)
         shutil.copytree(path(DIR), bad)
         damage(os.path.join(bad, name))
-        refused(run(KHO, "backup", bad, "--check", "--json", expect=5), code, word)
+        refused(run(KHO, "backup", "verify", bad, "--json", expect=5), code, word)
         refused(cluster.kho("restore", bad, "people", "--take-over", "--yes", "--json", expect=5), code, word)
-    refused(cluster.kho("backup", PLAIN, bad, "people", "--json", expect=5), "EDAMAGED", "--full")
-    assert cluster.kho("backup", PLAIN, bad, "people", "--full", "--json").json()["points"][0]["full"], \
+    refused(cluster.kho("backup", "create", PLAIN, bad, "people", "--json", expect=5), "EDAMAGED", "--full")
+    assert cluster.kho("backup", "create", PLAIN, bad, "people", "--full", "--json").json()["points"][0]["full"], \
         "--full starts a new chain"
     assert collections(cluster) == before, "no collection was created or renamed"
     check_equal(records(cluster, "people"), history[2], "people is unchanged")
@@ -124,24 +124,23 @@ def test_existing_collection_and_damaged_chain_are_refused_and_change_nothing(cl
 
 def test_full_disk_kill_and_concurrent_backup_leave_the_chain_intact(cluster, history):
     intact = files()
-    refused(run("sh", "-c", 'ulimit -f 64; exec "$@"', "sh", KHO, "--dir", cluster.dir, "backup", DIR, PLAIN,
+    refused(run("sh", "-c", 'ulimit -f 64; exec "$@"', "sh", KHO, "--dir", cluster.dir, "backup", "create", DIR, PLAIN,
                 "people", "--full", "--json", expect=6), "EFBIG", "intact")
     assert files() == intact, "the failed backup has left nothing"
     # The backup cannot get its records while two nodes are paused.
     paused = [cluster.pid(name) for name in "bc"]
     for pid in paused:
         os.kill(pid, signal.SIGSTOP)
-    stuck = cluster.kho_background("backup", PLAIN, DIR, "people", "--deadline", "60s")
+    stuck = cluster.kho_background("backup", "create", PLAIN, DIR, "people", "--deadline", "60s")
     wait_for("the partial file", lambda: "people.000004.incremental.part" in files())
-    refused(cluster.kho("backup", PLAIN, DIR, "logs", "--json", expect=6), "EBUSY", "another backup")
+    refused(cluster.kho("backup", "create", PLAIN, DIR, "logs", "--json", expect=6), "EBUSY", "another backup")
     stuck.process.kill()
     stuck.wait(expect=-signal.SIGKILL)
     for pid in paused:
         os.kill(pid, signal.SIGCONT)
-    assert back_up(cluster, "people", "--full-every", "1ms")["people"]["full"], \
-        "--full-every starts a new chain"
+    assert back_up(cluster, "people", "--full")["people"]["full"], "--full starts a new chain"
     assert files().keys() - intact.keys() == {"people.000004.full"}, "the partial file is gone: %s" % files()
-    run(KHO, "backup", DIR, "--check")
+    run(KHO, "backup", "verify", DIR)
     cluster.kho("restore", DIR, "people", "--point", "2", "--as", "point2")
     check_equal(records(cluster, "point2"), history[1], "an earlier point still restores")
 
@@ -164,18 +163,18 @@ def test_backup_starts_a_new_chain_after_a_restore_or_a_refused_cursor(cluster, 
         header = last.read(200) + old.read(248)[200:]  # with the cursor of the replaced collection
         last.seek(0)
         last.write(header + struct.pack("<Q", xxh3(header, len(header))))
-    assert "no longer known" in cluster.kho("backup", PLAIN, DIR, "people").text, \
+    assert "no longer known" in cluster.kho("backup", "create", PLAIN, DIR, "people").text, \
         "the backup says why it is a full one"
     cluster.kho("restore", DIR, "people", "--as", "point6")
     check_equal(records(cluster, "point6"), history[1], "the new chain equals the source")
-    run(KHO, "backup", DIR, "--check")
+    run(KHO, "backup", "verify", DIR)
 
 
 def test_backup_and_restore_do_not_wait_for_a_node_that_is_down(cluster):
     cluster.kho("collection", "create", "people")
     load(cluster, "people", range(100), "first")
     cluster.kill("c")
-    cluster.kho("backup", PLAIN, DIR, "--deadline", "10m", within=30)
+    cluster.kho("backup", "create", PLAIN, DIR, "--deadline", "10m", within=30)
     cluster.kho("restore", DIR, "people", "--as", "copy", "--deadline", "10m", within=30)
     check_equal(records(cluster, "copy"), records(cluster, "people"), "the copy is complete")
 
@@ -183,7 +182,7 @@ def test_backup_and_restore_do_not_wait_for_a_node_that_is_down(cluster):
 def test_job_backs_up_what_is_due_and_outlasts_failures(cluster):
     def configure(every):
         with open(path("backup.conf"), "w", encoding="utf-8") as conf:
-            conf.write("cluster = %s\ncerts = %s\narguments = %s people logs later\nunencrypted = yes\nevery = %s\n" % (
+            conf.write("cluster = %s\ncerts = %s\narguments = %s people logs later\nunencrypted = yes\ninterval = %s\n" % (
                 cluster.seeds(), cluster.admin, path(DIR), every))
 
     def wait_for_point(name):
@@ -218,6 +217,16 @@ def test_backup_needs_a_key_and_omits_the_trash(cluster):
     for name in "people", "drafts":
         cluster.kho("collection", "create", name)
     cluster.kho("collection", "drop", "drafts", "--yes")
-    refused(cluster.kho("backup", DIR, "--json", expect=2), "EUSAGE", "--key-file", "--unencrypted")
+    refused(cluster.kho("backup", "create", DIR, "--json", expect=2), "EUSAGE", "--key-file", "--unencrypted")
     assert set(back_up(cluster)) == {"people"}
     assert files().keys() == {"people.000001.full", "kho.policy.000001.full", "lock", "lock-rules", "tally"}
+
+
+def test_job_starts_a_new_chain_when_the_last_one_is_old(clusters):
+    cluster = clusters.local("people")
+    back_up(cluster)
+    cluster.kho("put", "people", "k", "v")
+    job = cluster.agent("backup", DIR, PLAIN, "--interval", "1s", "--full-every", "1s")
+    wait_for("a second full point", lambda: sum(
+        name.startswith("people.") and name.endswith(".full") for name in os.listdir(path(DIR))) > 1)
+    job.stop()

@@ -45,7 +45,7 @@ def cluster(clusters):
 def test_two_replicas_have_conditional_writes(clusters):
     even = [clusters.member(name).start() for name in "xy"]
     kho = (KHO, "--cluster", even[0].address)
-    run(KHO, "cluster", "init", "--replicas", "2", "--map", path("map"), *[member.address for member in even])
+    run(KHO, "cluster", "init", "--replicas", "2", "--out", path("map"), *[member.address for member in even])
     run(*kho, "collection", "create", "pairs")
     for code in 0, 9:
         run(*kho, "put", "pairs", "k", "v", "--if-absent", expect=code)
@@ -143,7 +143,7 @@ def test_records_expire_by_the_settings_of_the_collection_that_holds_them(cluste
 
     say("kho expire")
     wait_for("a record has expired",
-             lambda: cluster.kho("expire", "permits", "--dry-run", "--json").json()["expired"] == 1)
+             lambda: cluster.kho("expire", "permits", "--plan", "--json").json()["expired"] == 1)
     assert "soon" in keys(cluster, "permits"), "an expired record stays until it is deleted"
     counts = cluster.kho("expire", "permits", "--json").json()
     assert [counts[name] for name in ("collections", "records", "deleted")] == [1, 6, 1], str(counts)
@@ -154,9 +154,9 @@ def test_records_expire_by_the_settings_of_the_collection_that_holds_them(cluste
     say("the repair daemon applies a retention, and reports it")
     cluster.kho("collection", "set", "permits", "--retention", "1s", "--expiry", "off", "--yes")
     wait_for("the records are older than the retention",
-             lambda: cluster.kho("expire", "permits", "--dry-run", "--json").json()["expired"] == 5)
+             lambda: cluster.kho("expire", "permits", "--plan", "--json").json()["expired"] == 5)
     repair_job(cluster)  # The first status creates the collection for the daemon's job record.
-    daemon = cluster.kho_background("repair", "--watch", "--json")
+    daemon = cluster.agent("repair", "--json")
     wait_for("the status shows the pass",
              lambda: repair_job(cluster).get("records_expired") == 6)
     assert repair_job(cluster)["expiry_failures"] == 0, "no pass has failed"

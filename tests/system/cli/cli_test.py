@@ -14,7 +14,7 @@ from pathlib import Path
 
 import pytest
 
-from harness import KHO, STATUS, path, run, say, wait_for
+from harness import AGENT, KHO, ROOT, STATUS, path, run, say, wait_for
 
 UUID = "3f2b8c1e-9a47-0d65-b1c0-5e7a92d4f803"
 LOOKALIKE = UUID.replace("-", "%2D", 1)
@@ -45,9 +45,6 @@ def largest_value(cluster):
     (("get", "c", "k", "--deadline", "soon"), "500ms or 10s"),
     (("get", "c", "k", "--deadline"), "needs a value"),
     (("get", "c", "k", "--deadline", "5"), "'5' has no unit; write for example 5s or 5m"),
-    (("repair", "--watch", "--auto-replace", "30"), "no unit; write for example 30s or 30m"),
-    (("repair", "--watch", "--auto-replace", "29s"), "at least 30 s"),
-    (("repair", "--watch", "--interval", "100ms", "--auto-replace", "5s"), "at least 6.0 s"),
     (("collection", "drop", "c", "--yes", "--cluster", ""), "--cluster is empty"),
     (("get", "c", "k", "--dir="), "--dir is empty"),
     (("get", "c", "k", "--etcd", ""), "--etcd is empty"),
@@ -60,8 +57,11 @@ def largest_value(cluster):
     (("help", "put", "get"), "'put' has no subcommand 'get'"),
     (("help", "collection", "frob"), "kho collection create"),
     (("ls", "--limit", "1"), "kho ls COLLECTION"),
+    (("ls", "c", "k"), "--group"),
+    (("backup", "dir"), "kho backup create"),
+    (("backup", "prune", "dir"), "--retention"),
+    (("limit", "set", "tax"), "--ops or --bytes"),
     (("status", "--etcd", "ftp://foo", "--cluster", "127.0.0.1:1"), "http://HOST:PORT"),
-    (("repair", "--watch", "--auto-replace", "1m", "--standby", "foo:"), "address 'foo:'"),
     (("import", "c", "x.bin"), "--format"),
     (("import", "c", "-", "--format", "xml"), "one of deb822"),
     (("get", "c"), "too few arguments: kho get COLLECTION KEY [FILE]"),
@@ -76,6 +76,18 @@ def test_usage_error_names_the_remedy_without_a_cluster(args, text):
     result = run(KHO, *args, expect=2)
     assert text in result.text, "'%s' is missing: %s" % (text, result)
     assert not result.out, "errors go to stderr only: %s" % result
+
+
+@pytest.mark.quick
+@pytest.mark.parametrize("args, text", [
+    (("--auto-replace", "30"), "no unit; write for example 30s or 30m"),
+    (("--auto-replace", "29s"), "at least 30 s"),
+    (("--interval", "100ms", "--auto-replace", "5s"), "at least 6.0 s"),
+    (("--auto-replace", "1m", "--standby", "foo:"), "address 'foo:'"),
+])
+def test_usage_error_of_the_repair_job_names_the_remedy(args, text):
+    result = run(AGENT, "repair", *args, expect=2)
+    assert text in result.text and not result.out, "'%s' is on stderr: %s" % (text, result)
 
 
 @pytest.mark.quick
@@ -120,7 +132,8 @@ def test_every_help_fits_in_80_columns_and_has_an_example():
     assert ("Exit codes" in overview and "1  no such record or grant" in overview and
             "7  no such collection or node" in overview), "help lists the exit codes"
     commands = re.findall(r"^  ([a-z-]+(?: [a-z-]+)?)(?:  |$)", overview.split("\nOther:")[0], re.M)
-    assert len(commands) == 77, "help lists all commands: %s" % commands
+    assert len(commands) == Path(ROOT, "client/cli/common/commands.h").read_text().count("X(command_"), \
+        "help lists all commands: %s" % commands
     for topic in ["commands", "options", "collection", "trash", "cluster", "node", "cert", "local"] + commands:
         text = run(KHO, "help", *topic.split()).out.decode()
         assert max(map(len, text.splitlines())) <= 80, "the help fits in 80 columns: %s" % text
@@ -240,7 +253,7 @@ def test_uuid_stands_for_16_bytes_unless_it_is_literal_or_only_the_text_key_exis
 
 @pytest.mark.quick
 def test_text_that_is_not_utf8_is_escaped_in_json(cluster):
-    saved = cluster.kho("cluster", "map", "--export", path(os.fsdecode(b"\xff.map")), "--json").json()
+    saved = cluster.kho("cluster", "map", "--out", path(os.fsdecode(b"\xff.map")), "--json").json()
     assert saved["code"] == "OK" and saved["map"].endswith("%FF.map"), "the saved map: %s" % saved
 
     result = run(KHO, os.fsdecode(b"frobnicate\xff"), "--json", expect=2)
@@ -250,7 +263,7 @@ def test_text_that_is_not_utf8_is_escaped_in_json(cluster):
 
 def test_cluster_init_validates_the_etcd_url_first_and_reports_a_failed_move(clusters):
     member = clusters.member("single").start()
-    init = (KHO, "cluster", "init", member.address, "--map", path("single.map"), "--deadline", "3s")
+    init = (KHO, "cluster", "init", member.address, "--out", path("single.map"), "--deadline", "3s")
     result = run(*init, "--etcd", "ftp://garbage", expect=2)
     assert "invalid endpoint" in result.text and not os.path.exists(path("single.map")), \
         "no cluster is created: %s" % result
@@ -389,7 +402,7 @@ def test_cluster_map_is_printed_and_exported(cluster):
     assert ([node["name"] for node in report["nodes"]] == ["a", "b", "c"] and
             len(report["partitions"]) == 4096 and all(len(set(row)) == 3 for row in report["partitions"])), \
         "the map as JSON names the replicas of each partition"
-    cluster.kho("cluster", "map", "--export", path("copy"))
+    cluster.kho("cluster", "map", "--out", path("copy"))
     assert run(KHO, "cluster", "map", path("copy")).out.decode() == text, \
         "the exported map prints the same text"
     Path(path("value")).write_bytes(bytes(range(256)) * 5)
@@ -397,7 +410,7 @@ def test_cluster_map_is_printed_and_exported(cluster):
         "a file that is not a map is rejected"
     assert "No such file" in run(KHO, "cluster", "map", path("nowhere"), expect=6).text, \
         "a missing file is reported"
-    run(KHO, "cluster", "map", path("copy"), "--export", path("other"), expect=2)
+    run(KHO, "cluster", "map", path("copy"), "--out", path("other"), expect=2)
 
 
 @pytest.mark.quick
@@ -425,7 +438,6 @@ def test_dropping_a_collection_needs_confirmation(cluster):
         "the collection no longer exists"
     assert "nothing to do" in cluster.kho("collection", "drop", "old", "--yes").text, \
         "dropping it again does nothing"
-    cluster.kho("collection", "drop", "old", "--yes", "--if-exists")
     cluster.kho("collection", "create", "old")
     cluster.kho("get", "old", "k", expect=1)
     assert cluster.kho("collection", "drop", "old", "--yes", "--json").json()["records"] == 0, \
@@ -530,7 +542,7 @@ def test_interrupted_change_explains_how_to_resume_it(clusters):
     stopped = [cluster.pid("b"), cluster.pid("c")]
     for pid in stopped:
         os.kill(pid, signal.SIGSTOP)
-    process = subprocess.Popen([KHO, "--dir", cluster.dir, "node", "reweight", "a", "50"],
+    process = subprocess.Popen([KHO, "--dir", cluster.dir, "node", "set-weight", "a", "50"],
                                stdout=subprocess.PIPE, stderr=subprocess.PIPE)
     wait_for("the command is running", lambda: catches_interrupt(process))
     process.send_signal(signal.SIGINT)
@@ -538,7 +550,7 @@ def test_interrupted_change_explains_how_to_resume_it(clusters):
     assert b"interrupted: run the command again" in text and process.returncode == -signal.SIGINT, "%s" % text
     for pid in stopped:
         os.kill(pid, signal.SIGCONT)
-    cluster.kho("node", "reweight", "a", "100")
+    cluster.kho("node", "set-weight", "a", "100")
     cluster.kho("repair")
 
 

@@ -6,7 +6,7 @@ import shutil
 
 import pytest
 
-from harness import KHO, ROOT, Program, path, run
+from harness import AGENT, KHO, ROOT, Program, path, run
 
 
 def write(name, text):
@@ -100,7 +100,7 @@ def test_shipped_file_names_no_cluster(shipped):
 @pytest.mark.quick
 def test_repair_daemon_keeps_the_other_sources_when_it_merges_its_own_file(seed):
     for environment in (dict(KHO_CONFIG=write("seed.conf", "cluster = %s\n" % seed)), dict(KHO_CLUSTER=seed)):
-        daemon = Program(KHO, "repair", "--watch", "--json", "--config", write("repair.conf", ""),
+        daemon = Program(AGENT, "repair", "--json", "--config", write("repair.conf", ""),
                          environment=environment)
         assert any(b'"watching"' in line for line in daemon.process.stdout), \
             "the daemon finds the cluster through %s" % environment

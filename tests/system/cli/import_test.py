@@ -183,13 +183,11 @@ def test_corrupt_or_truncated_records_file_is_imported_only_up_to_the_damage(clu
 
 
 @pytest.mark.quick
-def test_export_uses_disk_order_unless_it_is_ordered(cluster, notes):
-    ordered = split_records(cluster.kho("export", "notes", "--format", "records", "--ordered").out)
+def test_export_uses_disk_order_and_works_with_little_memory(cluster, notes):
     little = split_records(cluster.kho("export", "notes", "--format", "records", "--memory", "64K").out)
-    assert sorted(ordered) == sorted(little) == sorted(split_records(notes)), "the same records"
-    assert len(ordered) == 5000 and ordered != split_records(notes), "disk order differs from listing order"
+    assert len(little) == 5000 and sorted(little) == sorted(split_records(notes)), "the same records"
     sizes = [int(line.split()[0]) for line in cluster.kho("ls", "notes").out.splitlines()]
-    assert [int(record.split()[1]) for record in ordered] == sizes, "--ordered uses the order of ls"
+    assert [int(record.split()[1]) for record in split_records(notes)] != sizes, "disk order differs from that of ls"
     assert "--memory" in cluster.kho("export", "notes", path("notes.kho"), "--memory", "much", expect=2).text, \
         "an invalid --memory is reported"
 
@@ -197,8 +195,8 @@ def test_export_uses_disk_order_unless_it_is_ordered(cluster, notes):
 @pytest.mark.quick
 def test_csv_has_an_optional_header_and_any_key_column(cluster):
     counts(cluster, "columns", write("rows.csv", FILES["rows.csv"][0]), "--create")
-    header = cluster.kho("export", "columns", "--format", "csv", "--header", "id,name").out
-    assert header.startswith(b"id,name\n"), "--header"
+    header = cluster.kho("export", "columns", "--format", "csv", "--columns", "id,name").out
+    assert header.startswith(b"id,name\n"), "--columns"
     bare = cluster.kho("export", "columns", "--format", "csv", "--no-header").out
     got = counts(cluster, "csv3", "-", "--format", "csv", "--no-header", "--create", "--key", "2", stdin=bare)
     assert got["stored"] == 2 and "say \"so\"" in values(cluster, "csv3"), "--no-header --key 2: %s" % got
@@ -216,10 +214,10 @@ def test_last_record_of_a_key_wins_in_a_file_a_stream_and_a_second_run(cluster):
     got = counts(cluster, "double", double, "--create", expect=6)
     assert (got["stored"], got["repeated"]) == (7, 4993), "a file: %s" % got
     assert values(cluster, "double") == want, "each key has its last value"
-    got = counts(cluster, "double", double, "--allow-duplicates")
+    got = counts(cluster, "double", double, "--accept-duplicates")
     assert (got["stored"], got["skipped"], got["repeated"]) == (0, 7, 4993), \
         "a second run stores nothing: %s" % got
-    got = counts(cluster, "stream", "-", "--format", "jsonl", "--create", "--batch", "10", stdin=lines,
+    got = counts(cluster, "stream", "-", "--format", "jsonl", "--create", stdin=lines,
                  expect=6)
     assert got["repeated"] == 4993 and values(cluster, "stream") == want, "a stream: %s" % got
 
@@ -235,11 +233,11 @@ def test_template_composes_the_keys_of_an_import_and_an_export(cluster):
 
 
 def test_existing_records_after_many_new_ones_are_skipped_or_stop_the_import(cluster):
-    counts(cluster, "late", write("old.jsonl", b'{"id":2998}\n{"id":2999,"old":1}\n'), "--create")
-    late = write("late.jsonl", b"".join(b'{"id":%d}\n' % n for n in range(3000)))
-    got = counts(cluster, "late", late, "--batch", "100", expect=2)
-    assert (got["stored"], got["skipped"], got["failed"]) == (2998, 1, 1)
-    assert cluster.kho("get", "late", "2999").out == b'{"id":2999,"old":1}'
+    counts(cluster, "late", write("old.jsonl", b'{"id":29998}\n{"id":29999,"old":1}\n'), "--create")
+    late = write("late.jsonl", b"".join(b'{"id":%d}\n' % n for n in range(30000)))
+    got = counts(cluster, "late", late, expect=2)
+    assert (got["stored"], got["skipped"], got["failed"]) == (29998, 1, 1)
+    assert cluster.kho("get", "late", "29999").out == b'{"id":29999,"old":1}'
 
 
 @pytest.mark.quick
@@ -325,7 +323,7 @@ def test_progress_is_shown_only_on_a_terminal(cluster, numbers):
     assert process.wait() == 0
     assert b"records" in shown and b"/s" in shown and b"\r" in shown and b"left" in shown, \
         "progress: %s" % shown
-    assert cluster.kho("import", "limited", numbers, "--all").err == b"", "no progress is written to a pipe"
+    assert cluster.kho("import", "limited", numbers, "--no-compare").err == b"", "no progress is written to a pipe"
 
 
 @pytest.mark.quick

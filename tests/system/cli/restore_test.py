@@ -28,7 +28,7 @@ class Single:
         self.ca = ca
         self.node = clusters.member(name, secure=ca is not None, certs=ca and ca.issue("node", name)).start()
         run(KHO, "cluster", "init", self.node.address, "--names", name, "--partitions", "64",
-            "--map", path(name + ".map"), *self.certs("admin/lan"))
+            "--out", path(name + ".map"), *self.certs("admin/lan"))
 
     def certs(self, who):
         return ("--certs", os.path.join(self.ca.dir, who)) if self.ca else ()
@@ -49,7 +49,7 @@ class Single:
         load(self, name, range(count), "first")
 
     def back_up(self, *args, **options):
-        return self.kho("backup", DIR, *KEY, "--json", *args, who="service/backup", **options)
+        return self.kho("backup", "create", DIR, *KEY, "--json", *args, who="service/backup", **options)
 
     def restore(self, *args, **options):
         """Returns the action for each collection or key."""
@@ -137,16 +137,16 @@ def test_runbook_restores_records_a_collection_and_a_lost_cluster(clusters):
         return site.kho("get", "people", key, certs="pki/service/tax").out
 
     site = Site(clusters)
-    site.follow("kho cert ca pki --admin lan --nodes a,b,c; kho key add backup.keys\n"
+    site.follow("kho ca create pki --admin lan --node a,b,c; kho key add backup.keys\n"
                 "kho cert issue service tax --ca pki; kho cert issue service backup --ca pki", certs=None)
     site.start_secured()
-    site.follow("""kho cluster init 10.0.0.1:7700 10.0.0.2:7700 10.0.0.3:7700 --map first.map; kho status
+    site.follow("""kho cluster init 10.0.0.1:7700 10.0.0.2:7700 10.0.0.3:7700 --out first.map; kho status
         kho collection create people --separator /
         kho grant add tax people write --purpose assessment --until 1y
         kho grant add backup people list --purpose backup --until 1y
         kho grant add backup kho.health write --purpose backup --until 1y
         kho put people 001099012345/name Lan; kho put people 2/name Minh""")
-    backup = "backup", DIR, *KEY
+    backup = "backup", "create", DIR, *KEY
     site.kho(*backup, certs="pki/service/backup")
 
     site.follow("kho put people 001099012345/name wrong; kho del people 2/name")
@@ -178,7 +178,7 @@ def test_every_setting_and_rule_survives(clusters, ca):
     source.grant("tax", "people", "read")
     source.kho("status", expect=None)
     source.grant("backup", "kho.health", "write")
-    source.kho("limit", "tax", "--ops", "500")
+    source.kho("limit", "set", "tax", "--ops", "500")
     source.kho("auditor", "add", "main")
     exported = source.kho("policy", "export").out.decode()
     sections = {block.splitlines()[0]: dict(line.split(" = ") for line in block.splitlines()[1:] if " = " in line)
@@ -186,7 +186,7 @@ def test_every_setting_and_rule_survives(clusters, ca):
     plain, people = sections["[collection plain]"], sections["[collection people]"]
     assert len(plain) >= 8 and all(people[word] != plain[word] for word in plain), \
         "the test changes every setting that the policy has"
-    source.kho("backup", DIR, *KEY)
+    source.kho("backup", "create", DIR, *KEY)
 
     nodes = [clusters.member(name, certs=source.issue("node", name)).start() for name in "def"]
     admin = "--certs", source.admin
@@ -266,7 +266,7 @@ def test_dropped_renamed_and_unsaved_collections(old, new):
     target = new()
     assert target.restore(expect=8) == {"people": "copy", "sales": "copy", "drafts": "dropped", "cache": "missing"}
     assert collections(target).keys() - {"kho.health"} == {"people", "sales"} and target.reads("sales") == 0
-    assert target.restore("--allow-empty")["cache"] == "empty" and target.reads("cache") == 1
+    assert target.restore("--accept-empty")["cache"] == "empty" and target.reads("cache") == 1
     target.restore("drafts")
     assert len(records(target, "drafts")) == 10 and target.reads("drafts") == 10, "its grants were dropped"
 
@@ -324,7 +324,7 @@ def interrupt(cluster, words, journal, how=signal.SIGKILL):
 def add_bulk(cluster, tag):
     """Writes 7 MB of records that do not compress, and returns their number."""
     lines = "".join(json.dumps({"id": "k/%d" % number, tag: os.urandom(256).hex()}) + "\n" for number in range(24576))
-    cluster.kho("import", "people", "-", "--format", "jsonl", "--key", "id", "--all", "--yes", stdin=lines.encode())
+    cluster.kho("import", "people", "-", "--format", "jsonl", "--key", "id", "--no-compare", "--yes", stdin=lines.encode())
     return 24576
 
 
@@ -387,9 +387,9 @@ def test_backups_continue_after_a_failover_and_keep_what_was_not_mirrored(old, n
     old.create("logs")
     old.back_up()
     spare = new()
-    old.kho("mirror", "people", "--to", spare.node.address, "--to-certs", path("pki/admin/lan"), "--once")
+    old.kho("mirror", "sync", "people", "--to", spare.node.address, "--to-certs", path("pki/admin/lan"))
     refused(spare.back_up(expect=6), "EFOREIGN", "another cluster")
-    spare.kho("mirror", "people", "--promote", "--accept-grants", "--yes")
+    spare.kho("mirror", "promote", "people", "--accept-grants", "--yes")
     spare.kho("put", "people", "later", "value")
     spare.kho("grant", "rm", "tax", "people")
     assert [point["point"] for point in spare.back_up().json()["points"]] == [2]
@@ -402,12 +402,12 @@ def test_backups_continue_after_a_failover_and_keep_what_was_not_mirrored(old, n
 
 def test_site_that_returns_after_a_failover_does_not_become_the_latest_backup(old, new):
     def mirror(source, target):
-        source.kho("mirror", "--to", target.node.address, "--to-certs", path("pki/admin/lan"), "--once", "--take-over")
+        source.kho("mirror", "sync", "--to", target.node.address, "--to-certs", path("pki/admin/lan"), "--take-over")
 
     old.back_up()
     spare = new()
     mirror(old, spare)
-    spare.kho("mirror", "--promote", "--accept-grants", "--yes")
+    spare.kho("mirror", "promote", "--accept-grants", "--yes")
     spare.back_up()
     saved = points()
     old.grant("police", "people", "read")
@@ -417,7 +417,7 @@ def test_site_that_returns_after_a_failover_does_not_become_the_latest_backup(ol
     assert points() == saved
 
     say("after failing back, the roles are exchanged")
-    old.kho("mirror", "--promote", "--yes")
+    old.kho("mirror", "promote", "--yes")
     assert [point["point"] for point in old.back_up().json()["points"]] == [3]
     refused(spare.back_up(expect=6), "EFOREIGN", "people", "another cluster")
 
@@ -459,7 +459,7 @@ def test_planted_erasures_need_confirmation(old, new):
     forger = new()
     forger.restore()
     erase(forger, "k/2", "k/3", "k/unused")
-    forger.kho("backup", "forged", *KEY)
+    forger.kho("backup", "create", "forged", *KEY)
     for file in glob.glob(path(DIR, "kho.erased.*")):
         os.remove(file)
     for file in glob.glob(path("forged", "kho.erased.*")):
@@ -540,7 +540,7 @@ def test_restored_ledger_of_a_dropped_collection_checks_an_import_under_its_name
     if history == "backed_up":
         old.back_up()
     old.kho("collection", "drop", "people", "--yes", *["--permanent"] * history.startswith("deleted"))
-    old.kho("backup", DIR, *KEY)
+    old.kho("backup", "create", DIR, *KEY)
     target = new()
     target.restore()
     target.create("people", count=3)
@@ -599,7 +599,7 @@ def test_policy_that_was_forged_with_a_revoked_key_is_ignored(old, new):
     forger = new()
     for command in (("collection", "create", "people"), ("auditor", "add", "thief"),
                     ("grant", "add", "thief", "people", "list", "--purpose", "theft", "--until", "1y"),
-                    ("backup", DIR, *KEY, "--accept-new")):
+                    ("backup", "create", DIR, *KEY, "--accept-new")):
         forger.kho(*command, who="admin/minh")
 
     target = new()
@@ -647,9 +647,9 @@ def test_rules_are_not_dropped_silently(old, new):
     for target in new(other), new(None):
         for words in (), ("people",), ("people", "--as", "copy"):
             refused(target.kho("restore", DIR, *words, *KEY, "--yes", "--json", expect=None), "EUNSIGNED",
-                    "--without-rules")
+                    "--no-rules")
         assert not collections(target)
-        assert target.restore("--without-rules") == {"people": "copy"}
+        assert target.restore("--no-rules") == {"people": "copy"}
         policy = target.policy()
         assert "retention = 5y" in policy and "grant =" not in policy
         assert ("audit = on" in policy) == (target.ca is not None), "an unverified policy cannot turn the log off"
@@ -726,7 +726,7 @@ def test_job_copies_rules_at_once_and_writes_nothing_while_idle(old, new):
 def test_job_copies_an_erasure_during_a_long_backup(old):
     erase(old, "k/1")
     old.kho("put", "people", "large", "-", stdin=os.urandom(8 << 20))
-    job = Program(AGENT, *old.words("backup", DIR, *KEY, "--every", "12s", "--max-rate", "128K",
+    job = Program(AGENT, *old.words("backup", DIR, *KEY, "--interval", "12s", "--max-rate", "128K",
                                     who="service/backup"))
     wait_for("the backup to begin", lambda: os.path.exists(path(DIR, "people.000001.full.part")))
     erase(old, "k/2")
@@ -752,7 +752,7 @@ def test_job_clears_a_reported_failure_that_is_over(old):
         return json.loads(old.kho("get", "kho.health", "backup/people").out)["code"]
 
     old.back_up()
-    old.kho("backup", "/proc/nowhere", *KEY, who="service/backup", expect=6)
+    old.kho("backup", "create", "/proc/nowhere", *KEY, who="service/backup", expect=6)
     assert code() == "ENOENT"
     job = Program(AGENT, *old.words("backup", DIR, *KEY, who="service/backup"))
     wait_for("the report", lambda: code() == "")
@@ -764,7 +764,7 @@ def test_a_slow_clock_restores_no_erased_record(old, new):
     erase(old, "k/1")
     old.back_up()
     target = new()
-    target.restore("people", "--point", "1", "--without-rules", environment=shifted(-1800))
+    target.restore("people", "--point", "1", "--no-rules", environment=shifted(-1800))
     assert [target.reads("people", key, who="admin/lan") for key in ("k/1", "k/2")] == [1, 0]
 
 
@@ -772,12 +772,12 @@ def test_one_wrong_clock_prunes_no_recent_point(old):
     old.back_up()
     old.back_up("--full", environment=shifted(-1800))
     before = points()
-    run(KHO, "backup", DIR, *KEY, "--own-clock", "--prune", "1d", environment=shifted(86400 - 900))
+    run(KHO, "backup", "prune", DIR, *KEY, "--own-clock", "--retention", "1d", environment=shifted(86400 - 900))
     assert points() == before, "a slow clock has dated the second chain"
-    old.back_up("--prune", "1d", environment=shifted(3 * 86400))
+    old.kho("backup", "prune", DIR, *KEY, "--retention", "1d", who="service/backup", environment=shifted(3 * 86400))
     assert points() == before, "the command's clock is fast"
 
-    job = Program(AGENT, *old.words("backup", DIR, *KEY, "--keep", "1d", who="service/backup"),
+    job = Program(AGENT, *old.words("backup", DIR, *KEY, "--retention", "1d", who="service/backup"),
                   environment=dict(os.environ, **shifted(3 * 86400)))
     wait_for("the check", lambda: os.path.exists(path(DIR, "checked")))
     job.stop()
@@ -787,7 +787,7 @@ def test_one_wrong_clock_prunes_no_recent_point(old):
 def test_pruning_keeps_what_exists_nowhere_else(old, new):
     def prune(**options):
         before = points()
-        run(KHO, "backup", DIR, *KEY, "--own-clock", "--prune", "30d", **options)
+        run(KHO, "backup", "prune", DIR, *KEY, "--own-clock", "--retention", "30d", **options)
         return {name.split(".")[0] + name[name.index(".0000", -20):] for name in before - points()}
 
     erase(old, "k/1")
@@ -818,7 +818,7 @@ def test_pruning_keeps_what_exists_nowhere_else(old, new):
 
 def test_pruning_removes_what_has_long_been_dropped_or_released(old, new):
     def prune(days):
-        run(KHO, "backup", DIR, *KEY, "--own-clock", "--prune", "30d", environment=shifted(days * 86400))
+        run(KHO, "backup", "prune", DIR, *KEY, "--own-clock", "--retention", "30d", environment=shifted(days * 86400))
         return {name.split(".")[1 if name.startswith("kho.") else 0] for name in points()}
 
     for name in "drafts", "notes", "unrestored":
@@ -829,12 +829,12 @@ def test_pruning_removes_what_has_long_been_dropped_or_released(old, new):
     target = new()
     for name in "people", "drafts", "notes":
         target.restore(name)
-    target.kho("backup", DIR, *KEY)
+    target.kho("backup", "create", DIR, *KEY)
     target.kho("hold", "release", "case", "--yes")
     target.kho("collection", "drop", "drafts", "--yes")
     target.kho("trash", "empty", "--yes")
     target.kho("collection", "drop", "notes", "--yes")
-    target.kho("backup", DIR, *KEY)
+    target.kho("backup", "create", DIR, *KEY)
     kept = {"policy", "erased", "people", "notes", "unrestored"}
     assert prune(20) == kept | {"drafts", "hold"}
     assert prune(40) == kept == prune(40)

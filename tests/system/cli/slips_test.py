@@ -70,7 +70,7 @@ def test_an_import_replaces_a_different_record_only_if_asked(cluster):
 
 def test_a_file_is_overwritten_only_if_asked(cluster):
     file = pathlib.Path(path("file.kho"))
-    for args in ("export", "records"), ("cluster", "map", "--export"), ("debug", "bundle"):
+    for args in ("export", "records"), ("cluster", "map", "--out"), ("debug", "bundle"):
         file.write_text("precious")
         refused(cluster, "the existing file file.kho (8 B) would be overwritten", *args, "file.kho")
         assert file.read_bytes() == b"precious"

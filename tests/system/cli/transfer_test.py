@@ -55,15 +55,15 @@ def without_contents(parameter):
 
 
 def test_dry_run_needs_no_cluster_shows_the_first_keys_and_finds_duplicates(numbers):
-    got = run(KHO, "import", "c", numbers, "--key", "id", "--dry-run", "--json").json()
+    got = run(KHO, "import", "c", numbers, "--key", "id", "--plan", "--json").json()
     assert (got["keys"], got["records"], got["stored"], got["delimiter"], got["header"]) == (
         ["%03d" % n for n in range(10)], 12, 0, ";", "name;id")
-    result = run(KHO, "import", "c", write("twice.csv", b"id,name\na,1\na,2\n"), "--dry-run", expect=6)
+    result = run(KHO, "import", "c", write("twice.csv", b"id,name\na,1\na,2\n"), "--plan", expect=6)
     assert result.out == (
         b"delimiter ',', key in column 1, header: id,name\nLINE  KEY\n   2  a\n   3  a\n"
         b"dry run: 2 records, 1 repeated, 0 failed; nothing was written\n")
     assert "twice.csv:3: duplicate key 'a'" in result.text, "the duplicate is named: %s" % result
-    assert run(KHO, "import", "c", write("names.csv", b"name\nAn Le\n"), "--dry-run").out == (
+    assert run(KHO, "import", "c", write("names.csv", b"name\nAn Le\n"), "--plan").out == (
         b"one column, header: name\nLINE  KEY\n   2  An Le\n"
         b"dry run: 1 record, 0 repeated, 0 failed; nothing was written\n")
 
@@ -74,13 +74,13 @@ def test_dry_run_needs_no_cluster_shows_the_first_keys_and_finds_duplicates(numb
     ("reply.json", b'{"id":"r","data":[{"id":1},{"id":2}]}', "the whole file is one record"),
 ], ids=without_contents)
 def test_dry_run_notes_suspicious_contents(name, content, text):
-    result = run(KHO, "import", "c", write(name, content), "--dry-run")
+    result = run(KHO, "import", "c", write(name, content), "--plan")
     assert text in result.text, "'%s' is missing: %s" % (text, result)
 
 
 def test_dry_run_creates_nothing(cluster, numbers):
     before = collections(cluster)
-    cluster.kho("import", "refused", numbers, "--key", "id", "--create", "--dry-run")
+    cluster.kho("import", "refused", numbers, "--key", "id", "--create", "--plan")
     assert collections(cluster) == before
 
 
@@ -130,7 +130,7 @@ def test_compressed_utf16_keeps_its_header_delimiter_and_key_column_across_round
     assert result.out == b"sep=|\na|b\n001|x\n"
     assert "different columns" in result.text, \
         "the export warns that its header may not fit all records: %s" % result
-    assert cluster.kho("export", "again", "--format", "csv", "--header", "c|d").err == b""
+    assert cluster.kho("export", "again", "--format", "csv", "--columns", "c|d").err == b""
     assert "not compressed" in cluster.kho("export", "again", path("a.csv.gz"), expect=2).text, "no gzip"
 
 
@@ -186,7 +186,7 @@ def test_export_that_cannot_write_keeps_the_existing_file(cluster):
     cluster.kho("put", "unwritten", "a b", ELEMENT)
     write("good.kho", b"yesterday")
     write("good.csv", b"yesterday")
-    for args in (("export", "unwritten"), ("cluster", "map", "--export")):
+    for args in (("export", "unwritten"), ("cluster", "map", "--out")):
         result = subprocess.run([KHO, "--dir", cluster.dir, *args, path("good.kho"), "--yes"], check=False,
                                 capture_output=True, preexec_fn=limit_file_size)
         assert (result.returncode, read("good.kho")) == (6, b"yesterday")

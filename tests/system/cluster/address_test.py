@@ -95,7 +95,7 @@ def form_cluster(clusters, host_of_c="127.0.0.1"):
              for name, host in zip("abc", ("127.0.0.1", "127.0.0.1", host_of_c))]
     a, b, c = nodes
     result = run(KHO, "cluster", "init", a.address + ",", b.address + ", " + c.address, "--names",
-                 "a, b, c", "--map", path("map"), "--partitions", "16", "--json")
+                 "a, b, c", "--out", path("map"), "--partitions", "16", "--json")
     assert result.json()["addresses"] == ",".join(node.address for node in nodes), str(result)
     kho(nodes, "collection", "create", "t")
     kho(nodes, "grant", "add", "application", "t", "write", "--purpose", "test", "--until", "1y")
@@ -233,6 +233,6 @@ def test_a_name_that_resolves_only_to_loopback_causes_a_warning(external_address
     e = clusters.member("e", "%s:%d" % (host, free_ports(1)[0])).start()
     warning = "warning: %s resolves only to loopback" % host
     assert warning in kho(nodes, "node", "add", "e", e.address, "--plan").text, "add warns"
-    result = run(KHO, "cluster", "init", d.address, e.address, "--map", path("other-map"),
+    result = run(KHO, "cluster", "init", d.address, e.address, "--out", path("other-map"),
                  "--names", "d,e", "--partitions", "16")
     assert result.text.count(warning) == 1, "init warns: %s" % result

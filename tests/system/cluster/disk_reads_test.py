@@ -72,13 +72,13 @@ def measure(cluster, *args):
 def bulk_reads(cluster, collection, key):
     """Returns the bulk reads that the audit log shows for a key."""
     cluster.kho("auditor", "add", "inspector")
-    cluster.kho("audit", "collect", "audit", "--once", "--certs", issue("auditor", "inspector"), within=300)
+    cluster.kho("audit", "collect", "audit", "--certs", issue("auditor", "inspector"), within=300)
     return run(KHO, "audit", "who", "audit", collection, key, "--json", expect=None).json()["bulk"]
 
 
 def test_every_copy_reads_about_as_much_as_an_export(main, spare, count):
-    commands = [("backup", "backup", "people", "--unencrypted", *job(main, "backup")),
-                ("mirror", "people", *to(spare), "--once", *job(main, "mirror")),
+    commands = [("backup", "create", "backup", "people", "--unencrypted", *job(main, "backup")),
+                ("mirror", "sync", "people", *to(spare), *job(main, "mirror")),
                 ("feed", "people", "--cursor", "cursor", *job(main, "search")),
                 ("hold", "add", "case-1", "people")]
     export = measure(main, "export", "people", "people.kho")[1]
@@ -93,9 +93,9 @@ def test_every_copy_reads_about_as_much_as_an_export(main, spare, count):
 
     expected = records(main, "people")
     assert sorted(json.loads(line)["key"] for line in results["feed"].out.splitlines()) == sorted(expected)
-    assert [hold["records"] for hold in main.kho("hold", "list", "--json").json()["holds"]] == [count]
+    assert [hold["records"] for hold in main.kho("hold", "ls", "--json").json()["holds"]] == [count]
     check_equal(records(spare, "people"), expected, "the mirror's copy equals the source")
-    spare.kho("restore", "backup", "people", "--as", "restored", "--without-rules", "--yes", within=300)
+    spare.kho("restore", "backup", "people", "--as", "restored", "--no-rules", "--yes", within=300)
     check_equal(records(spare, "restored"), expected, "the restored backup equals the source")
 
     assert {"backup", "mirror", "search"} <= {row["service"] for row in bulk_reads(main, "people", "%012d" % 7)}
@@ -107,7 +107,7 @@ def test_a_first_copy_does_not_begin_again_when_the_target_is_away(main, spare, 
 
     export = measure(main, "export", "people", "people.kho")[1]
     before = bytes_read(main)
-    mirror = Program(KHO, "--cluster", main.cluster, "mirror", "people", *to(spare), "--once",
+    mirror = Program(KHO, "--cluster", main.cluster, "mirror", "sync", "people", *to(spare),
                      *job(main, "mirror"))
     wait_for("the copy has begun", lambda: copied() > count // 4, 120)
     mirror.process.send_signal(signal.SIGSTOP)
@@ -128,9 +128,9 @@ def test_objects_stay_whole_if_their_heads_come_from_a_scan(clusters):
     objects = {"object-%d" % i: os.urandom(100 if i else 20000) for i in range(24)}
     for name, data in objects.items():
         main.kho("put", "scans", name, "-", stdin=data)
-    main.kho("backup", "backup", "scans", "--unencrypted")
+    main.kho("backup", "create", "backup", "scans", "--unencrypted")
     assert ["scanned" in row["actions"] for row in bulk_reads(main, "scans", "object-7")] == [True]
-    main.kho("mirror", "scans", *to(spare), "--once")
-    spare.kho("restore", "backup", "scans", "--as", "restored", "--without-rules", "--yes")
+    main.kho("mirror", "sync", "scans", *to(spare))
+    spare.kho("restore", "backup", "scans", "--as", "restored", "--no-rules", "--yes")
     for copy in "scans", "restored":
         assert {name: spare.kho("get", copy, name).out for name in objects} == objects

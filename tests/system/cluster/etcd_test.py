@@ -77,7 +77,7 @@ def etcd():
 def test_a_local_cluster_starts_and_removes_its_own_etcd():
     directory = path("local")
     add_cleanup(lambda: subprocess.run([KHO, "--dir", directory, "local", "down", "--destroy", "--yes"]))
-    run(KHO, "--dir", directory, "local", "up", "--nodes", "1", "--etcd")
+    run(KHO, "--dir", directory, "local", "up", "--nodes", "1", "--with-etcd")
     run(KHO, "--dir", directory, "collection", "create", "local")
     report = run(KHO, "--dir", directory, *STATUS, "--json").json()
     assert in_etcd(report), "the local etcd is the map authority: %s" % report
@@ -88,7 +88,7 @@ def test_a_local_cluster_starts_and_removes_its_own_etcd():
 def test_a_new_cluster_can_use_etcd_from_the_start(clusters, etcd):
     node = clusters.member("first").start()
     target = ("--cluster", node.address, "--etcd", etcd.urls)
-    run(KHO, "--etcd", etcd.urls, "cluster", "init", "--map", path("map-first"),
+    run(KHO, "--etcd", etcd.urls, "cluster", "init", "--out", path("map-first"),
         node.address)
     run(KHO, *target, "collection", "create", "begun")
     report = run(KHO, *target, *STATUS, "--json").json()
@@ -212,7 +212,7 @@ def test_the_cluster_serves_whatever_happens_to_etcd(clusters, etcd, settings):
     assert "d" in members.status(), "node d is in the map"
     story.wait_for_progress(load)
     kho("node", "drain", "d", within=120)
-    kho("node", "remove", "d")
+    kho("node", "rm", "d")
     assert "d" not in members.status(), "node d is no longer in the map"
     a = members.members[0]
     a.kill()

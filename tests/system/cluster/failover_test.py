@@ -20,7 +20,7 @@ from members import free_ports
 # has None.
 SETTINGS = {"objects": None, "replicas": "2", "separator": "/", "retention": "5y", "expiry": "on", "keep-deletes": "9d",
             "quota": "20G", "audit": "off", "compression": "zstd"}
-FAIL_OVER = "mirror", "--promote", "--accept-grants", "--yes"
+FAIL_OVER = "mirror", "promote", "--accept-grants", "--yes"
 
 
 def site(clusters, names, **options):
@@ -68,12 +68,12 @@ def spare(clusters):
 
 
 def as_mirror(source, target, certs):
-    return ("mirror", "--cluster", source.cluster, "--certs", certs["mirror"], "--to", target.cluster,
+    return ("--cluster", source.cluster, "--certs", certs["mirror"], "--to", target.cluster,
             "--to-certs", os.environ["KHO_CERTS"])
 
 
 def mirror_once(source, target, certs, *options):
-    source.kho(*as_mirror(source, target, certs), "--once", *options)
+    source.kho("mirror", "sync", *as_mirror(source, target, certs), *options)
 
 
 def policy(cluster):
@@ -108,7 +108,7 @@ class Runbook:
     """Runs the runbook's commands at a terminal, and confirms. It stands in for systemd."""
 
     def __init__(self, main, spare, certs):
-        self.agent_args, self.agent = as_mirror(main, spare, certs), None
+        self.agent_args, self.agent = ("mirror", *as_mirror(main, spare, certs)), None
         self.environment = {"PATH": BIN + os.pathsep + os.environ["PATH"], "MAIN": main.cluster,
                             "SPARE": spare.cluster}
 
@@ -145,7 +145,7 @@ def test_the_runbook_fails_over_and_back(main, spare, certs):
     main.kho("put", "orders", "last", "mirrored")
     wait_for("the changes", lambda: "last" in (records(spare, "orders") or ()) and holds(spare) == ["case-main"]
              and "2/name" not in records(spare, "people") and
-             "revo" in spare.kho("mirror", "--promote", "--plan").text, 60)
+             "revo" in spare.kho("mirror", "promote", "--plan").text, 60)
     fence, stop, _, promote = runbook.commands("Failing over to the mirror")
     runbook.run(stop)
     main.kho("put", "people", "lost/name", "never mirrored")
@@ -209,7 +209,7 @@ def test_a_failback_brings_back_no_grant_that_either_site_has_withdrawn(main, sp
     spare.grant("police", "people", "read")
 
     mirror_once(spare, main, {"mirror": os.environ["KHO_CERTS"]} if party == "admin" else certs, "--take-over")
-    text = main.kho("mirror", "--promote", "--yes").text
+    text = main.kho("mirror", "promote", "--yes").text
     assert sorted(re.findall(r"grant to (\w+) on people", text)) == ["police", "registry", "tax"]
     assert access(main) == {"registry": "OK", "tax": "EDENIED", "customs": "EDENIED", "police": "EDENIED"}
     assert code_of(main, certs["registry"], "put", "people", "7/name", "new") == "EDENIED"
@@ -233,7 +233,7 @@ def readers(cluster, certs, collection="people"):
             if code_of(cluster, certs[name], "get", collection, "1/name") == "OK"]
 
 
-@pytest.mark.parametrize("rules", [(), ("--without-rules",)], ids=["rules", "without-rules"])
+@pytest.mark.parametrize("rules", [(), ("--no-rules",)], ids=["rules", "no-rules"])
 def test_a_take_over_repeats_the_withdrawals_of_the_promoted_site(main, spare, certs, rules):
     """The name keeps its grants, so the outdated ones would give access to the new records."""
     hold = main.kho("hold", "add", "case", "people", "--json").json()["copy"]
@@ -248,11 +248,11 @@ def test_a_take_over_repeats_the_withdrawals_of_the_promoted_site(main, spare, c
     spare.grant("registry", "people", "list", "2099-01-01")
     spare.kho("grant", "add", "registry", "people", "read", "--purpose", "census", "--until", "2098-01-01")
 
-    text = spare.kho(*as_mirror(spare, main, certs), "--once", "--take-over", "--json").text
+    text = spare.kho("mirror", "sync", *as_mirror(spare, main, certs), "--take-over", "--json").text
     assert (readers(main, certs), readers(main, certs, hold)) == (["police", "registry", "tax"], ["tax"])
     assert sorted(re.findall(r"grant to (\w+) on (\S+)", text)) == [
         ("customs", "people"), ("police", hold), ("registry", "people"), ("registry", "people")]
-    assert "not adopted" not in main.kho("mirror", "--promote", "--yes", *rules).text
+    assert "not adopted" not in main.kho("mirror", "promote", "--yes", *rules).text
     assert (readers(main, certs), readers(main, certs, hold)) == (["police", "registry", "tax"], ["tax"])
     assert code_of(main, certs["registry"], "put", "people", "7/name", "new") == "EDENIED"
     assert [line.split("until=")[1] for line in policy(main) if "census" in line] == ["2098-01-01"]
@@ -274,7 +274,7 @@ def test_a_failback_keeps_what_was_withdrawn_on_the_copy_after_the_take_over(mai
     spare.grant("customs", "people", "write")
     mirror_once(spare, main, certs)
 
-    text = main.kho("mirror", "--promote", "--yes", "--json").text
+    text = main.kho("mirror", "promote", "--yes", "--json").text
     assert readers(main, certs) == ["customs", "registry"]
     assert sorted(re.findall(r"grant to (\w+) on people", text)) == ["customs", "police", "registry", "tax"]
     assert [code_of(main, certs[name], "put", "people", "7/name", "new") for name in ("customs", "registry")] == [
@@ -283,9 +283,9 @@ def test_a_failback_keeps_what_was_withdrawn_on_the_copy_after_the_take_over(mai
 
 def test_a_promotion_that_would_lock_out_every_service_is_refused(main, spare, certs):
     mirror_once(main, spare, certs)
-    assert not_adopted(spare.kho("mirror", "--promote", "--plan", "--json")) == EVERY_SERVICE
-    assert "adopt all with --accept-grants" in spare.kho("mirror", "--promote", "--yes", expect=2).text
-    spare.kho(*FAIL_OVER, "--without-rules", expect=2)
+    assert not_adopted(spare.kho("mirror", "promote", "--plan", "--json")) == EVERY_SERVICE
+    assert "adopt all with --accept-grants" in spare.kho("mirror", "promote", "--yes", expect=2).text
+    spare.kho(*FAIL_OVER, "--no-rules", expect=2)
     assert collections(spare)["people"]["state"] == "mirrored"
     spare.kho(*FAIL_OVER)
     assert readers(spare, certs) == ["customs", "police", "registry", "tax"]
@@ -318,7 +318,7 @@ def test_dropping_a_copy_that_has_taken_over_undoes_no_withdrawal(main, spare, c
     for options in [], ["--permanent"], []:
         main.kho("collection", "drop", "people", "--yes", *options)
         mirror_once(spare, main, certs)
-    assert not_adopted(main.kho("mirror", "--promote", "--yes", "--json")) == EVERY_SERVICE
+    assert not_adopted(main.kho("mirror", "promote", "--yes", "--json")) == EVERY_SERVICE
     assert readers(main, certs) == []
 
 
@@ -336,8 +336,8 @@ def test_a_new_copy_gets_only_the_grants_that_the_admin_adds(main, spare, certs,
     mirror_once(spare, main, certs, "people")
     main.grant("registry", "people", "list,write")
     spare.grant("visitor", "people", "read")
-    spare.kho(*as_mirror(spare, main, certs), "people", "--once")
-    assert not_adopted(main.kho("mirror", "--promote", "--yes", "--json")) == [
+    spare.kho("mirror", "sync", *as_mirror(spare, main, certs), "people")
+    assert not_adopted(main.kho("mirror", "promote", "--yes", "--json")) == [
         "customs", "dpo", "mirror", "police", "tax", "visitor"]
     assert code_of(main, issue("service", "visitor"), "get", "people", "1/name") == "EDENIED"
     assert readers(main, certs) == ["registry"]
@@ -362,7 +362,7 @@ def test_an_older_entry_of_the_trash_does_not_stand_in_for_the_copy(main, spare,
     assert readers(main, certs) == ["customs", "registry", "tax"]
     main.kho("collection", "drop", "people", "--permanent", "--yes")
     mirror_once(spare, main, certs)
-    assert not_adopted(main.kho("mirror", "--promote", "--yes", "--json")) == EVERY_SERVICE
+    assert not_adopted(main.kho("mirror", "promote", "--yes", "--json")) == EVERY_SERVICE
     assert readers(main, certs) == []
 
 
@@ -375,13 +375,13 @@ def test_dropping_the_outdated_collection_before_a_failback_undoes_no_withdrawal
     spare.kho(*FAIL_OVER)
     main.kho("collection", "drop", "people", "--yes", *options)
     mirror_once(spare, main, {"mirror": os.environ["KHO_CERTS"]} if party == "admin" else certs, "--take-over")
-    assert not_adopted(main.kho("mirror", "--promote", "--yes", "--json")) == EVERY_SERVICE
+    assert not_adopted(main.kho("mirror", "promote", "--yes", "--json")) == EVERY_SERVICE
     assert readers(main, certs) == []
 
 
 def fail_over_and_back(main, spare, certs):
     fail_over_and_take_over(main, spare, certs)
-    main.kho("mirror", "--promote", "--yes")
+    main.kho("mirror", "promote", "--yes")
     mirror_once(main, spare, certs, "--take-over")
 
 
@@ -397,7 +397,7 @@ def test_a_failback_without_a_take_over_undoes_no_withdrawal(main, spare, certs,
     main.kho("collection", "drop", "people", "--yes", *options)
     mirror_once(spare, main, {"mirror": os.environ["KHO_CERTS"]} if party == "admin" else certs, "people")
     main.grant("registry", "people", "read")
-    assert not_adopted(main.kho("mirror", "--promote", "--yes", "--json")) == EVERY_SERVICE
+    assert not_adopted(main.kho("mirror", "promote", "--yes", "--json")) == EVERY_SERVICE
     assert readers(main, certs) == ["registry"]
 
 
@@ -413,7 +413,7 @@ def test_the_copy_after_a_drill_adopts_every_grant(main, spare, certs, party, op
 
 
 def test_a_first_mirror_adopts_every_grant_after_a_trial_restore(main, spare, certs):
-    main.kho("backup", "backup", "--unencrypted")
+    main.kho("backup", "create", "backup", "--unencrypted")
     spare.kho("restore", "backup", "people", "--yes")
     spare.kho("collection", "drop", "people", "--yes")
     main.grant("visitor", "people", "read")
@@ -446,7 +446,7 @@ def test_a_failback_takes_no_grant_from_the_targets_trash(main, spare, certs, la
     fail_over(main, spare, certs)
     drop_twice(main, latest, *options)
     mirror_once(spare, main, certs, "--take-over")
-    assert not_adopted(main.kho("mirror", "--promote", "--yes", "--json")) == EVERY_SERVICE
+    assert not_adopted(main.kho("mirror", "promote", "--yes", "--json")) == EVERY_SERVICE
     assert readers(main, certs) == []
 
 
@@ -454,7 +454,7 @@ def test_a_copy_in_the_trash_follows_the_sources_latest_drop(main, spare, certs)
     fail_over_and_take_over(main, spare, certs)
     drop_twice(spare, "newer")
     mirror_once(spare, main, certs)
-    main.kho("mirror", "--promote", "--yes")
+    main.kho("mirror", "promote", "--yes")
     main.kho("collection", "undrop", "people")
     assert readers(main, certs) == ["customs", "registry", "tax"]
 
@@ -471,7 +471,7 @@ def test_no_forged_record_makes_a_failback_adopt_a_grant(main, spare, certs):
     for key, value in forged.items():
         commands += "put %s %s %s\n" % (b"kho.mirror".hex(), key.encode().hex(), value.hex())
     Program(os.path.join(BIN, "conformance_driver")).wait(stdin=commands.encode())
-    assert not_adopted(main.kho("mirror", "--promote", "--yes", "--json")) == ["police", "tax"]
+    assert not_adopted(main.kho("mirror", "promote", "--yes", "--json")) == ["police", "tax"]
     assert readers(main, certs) == ["customs", "registry"]
 
 
@@ -492,7 +492,7 @@ def test_a_failback_keeps_no_auditor_or_health_grant_that_either_site_has_remove
         cluster.kho("auditor", "rm", name)
         cluster.kho("grant", "rm", name, "kho.health")
     mirror_once(spare, main, certs, "--take-over")
-    result = main.kho("mirror", "--promote", "--yes", "--json")
+    result = main.kho("mirror", "promote", "--yes", "--json")
     assert cluster_wide(main) == (["customs"], ["customs", "mirror"])
     assert not_adopted(result, "kho.health") == ["police"] and "kho auditor add police" in result.text
 
@@ -526,7 +526,7 @@ def test_the_commands_of_a_promotion_can_be_pasted_and_reach_the_target(main, sp
     mirror_once(spare, main, certs, "--take-over")
     time.sleep(max(0, ended - time.time()))
     before = policy(spare)
-    result = main.kho("mirror", "--promote", "--yes")
+    result = main.kho("mirror", "promote", "--yes")
     assert cluster_wide(main) == ([], ["mirror"])
     assert paste(result, spare) == ["auditor add far", "auditor add near", "grant add backup", "grant add tax"]
     assert cluster_wide(main) == (["far", "near"], ["backup", "mirror"]) and policy(spare) == before
@@ -547,7 +547,7 @@ def test_an_active_target_keeps_its_auditors_and_its_jobs_reports(main, spare, c
     mirror_once(main, spare, certs)
     spare.grant("tax", "people", "read")
     before = policy(spare)
-    result = spare.kho("mirror", "people", "--promote", "--yes", *options)
+    result = spare.kho("mirror", "promote", "people", "--yes", *options)
     own = [line for line in before if re.search("resident|backup|mirror purpose=test", line)]
     assert len(own) == 3 and set(own) <= set(policy(spare))
     assert [words for words in paste(result, main) if " rm " in words] == ["auditor rm resident", "grant rm backup"]
@@ -571,7 +571,7 @@ def test_an_undrop_in_the_target_brings_back_no_grant_that_the_source_has_withdr
     mirror_once(spare, main, certs)
     spare.kho("grant", "rm", "police", "people")
     mirror_once(spare, main, certs)
-    main.kho("mirror", "--promote", "--yes")
+    main.kho("mirror", "promote", "--yes")
     main.kho("collection", "undrop", "people")
     assert readers(main, certs) == ["customs", "registry"]
     assert code_of(main, certs["registry"], "put", "people", "7/name", "new") == "EDENIED"
@@ -585,7 +585,7 @@ def test_a_withdrawal_stays_on_a_hold_that_has_outlived_its_collection(main, spa
     main.kho("grant", "rm", "police", hold)
     spare.kho("collection", "drop", "people", "--yes")
     mirror_once(spare, main, certs)
-    text = main.kho("mirror", "--promote", "--yes", "--json").text
+    text = main.kho("mirror", "promote", "--yes", "--json").text
     assert re.findall(r"grant to (\w+) on (\S+)", text) == [("police", hold)]
     assert readers(main, certs, hold) == ["tax"]
 
@@ -599,7 +599,7 @@ def test_list_and_write_narrow_each_other_to_read(main, spare, certs):
     main.grant("police", "people", "write")
     mirror_once(spare, main, certs, "--take-over")
     assert readers(main, certs) == ["customs", "police", "registry", "tax"]
-    main.kho("mirror", "--promote", "--yes")
+    main.kho("mirror", "promote", "--yes")
     assert readers(main, certs) == ["customs", "police", "registry", "tax"]
     assert code_of(main, certs["police"], "ls", "people") == "EDENIED"
     assert code_of(main, certs["police"], "put", "people", "7/name", "new") == "EDENIED"
@@ -616,7 +616,7 @@ def test_the_whole_policy_survives_a_mirror_and_a_promotion(main, spare, certs):
         main.grant("mirror", name, "list")
     mirror_once(main, spare, certs)
     main.kho("collection", "set", "late", *sum(arguments.values(), ()), "--yes")
-    main.kho("limit", "tax", "--ops", "500")
+    main.kho("limit", "set", "tax", "--ops", "500")
     main.kho("auditor", "add", "inspector")
     main.kho("cert", "revoke", certs["police"])
     main.grant("customs", main.kho("hold", "add", "case", "people", "--json").json()["copy"], "read")
@@ -628,7 +628,7 @@ def test_the_whole_policy_survives_a_mirror_and_a_promotion(main, spare, certs):
         assert collections(spare)[name] == {**collections(main)[name], "state": "mirrored",
                                             "id": collections(spare)[name]["id"]}
 
-    spare.kho("mirror", "--promote", "--accept-grants", expect=2)
+    spare.kho("mirror", "promote", "--accept-grants", expect=2)
     epoch = spare.kho("cluster", "map", "--json").json()["epoch"]
     result = spare.kho(*FAIL_OVER, "--json").json()
     assert result["signer"] == "tester" and len(result["collections"]) == 4
@@ -643,7 +643,7 @@ def test_a_mirror_never_puts_objects_in_the_place_of_records(main, spare, certs)
 
     create("--objects")
     spare.kho("collection", "create", "files")
-    result = main.kho(*as_mirror(main, spare, certs), "--once", "--take-over", "--yes", expect=None)
+    result = main.kho("mirror", "sync", *as_mirror(main, spare, certs), "--take-over", expect=None)
     assert result.code != 0 and "objects cannot replace records" in result.text
     spare.kho("collection", "drop", "files", "--yes")
     mirror_once(main, spare, certs)
@@ -660,17 +660,17 @@ def test_a_mirror_never_puts_objects_in_the_place_of_records(main, spare, certs)
 def test_a_promotion_leaves_alone_what_the_target_hosts(main, spare, certs):
     spare.kho("collection", "create", "local")
     spare.grant("tax", "local", "write")
-    spare.kho("limit", "tax", "--ops", "900")
-    spare.kho("limit", "visitor", "--ops", "800")
+    spare.kho("limit", "set", "tax", "--ops", "900")
+    spare.kho("limit", "set", "visitor", "--ops", "800")
     spare.kho("auditor", "add", "resident")
     spare.kho("cert", "revoke", certs["police"])
-    main.kho("limit", "tax", "--ops", "5")
-    main.kho("limit", "customs", "--ops", "700")
+    main.kho("limit", "set", "tax", "--ops", "5")
+    main.kho("limit", "set", "customs", "--ops", "700")
     before = policy(spare)
     mirror_once(main, spare, certs)
     spare.kho(*FAIL_OVER, "people")
     assert set(before) <= set(policy(spare))
-    assert {limit["service"]: limit["operations"] for limit in spare.kho("limit", "--json").json()["limits"]} == {
+    assert {limit["service"]: limit["operations"] for limit in spare.kho("limit", "ls", "--json").json()["limits"]} == {
         "tax": 900, "visitor": 800, "customs": 700}
     assert {name: row["state"] for name, row in collections(spare).items() if "kho." not in name} == {
         "local": "live", "people": "live", "orders": "mirrored"}
@@ -694,7 +694,7 @@ def test_the_copy_keeps_its_grants_until_the_source_withdraws_them(main, spare, 
 
 def test_a_withdrawal_arrives_although_the_previous_signer_is_revoked(main, spare, certs):
     minh = issue("admin", "minh")
-    main.kho("limit", "tax", "--ops", "500", "--certs", minh)
+    main.kho("limit", "set", "tax", "--ops", "500", "--certs", minh)
     mirror_once(main, spare, certs)
     spare.grant("tax", "people", "read")
     main.kho("cert", "revoke", minh)
@@ -717,12 +717,12 @@ def test_a_withdrawal_reaches_the_copy_of_a_hold(main, spare, certs):
 
 def test_a_promotion_names_the_collections_that_have_no_copy(main, spare, certs):
     mirror_once(main, spare, certs, "people")
-    assert "orders has no complete copy" in spare.kho("mirror", "--promote", "--plan").text
-    assert "no complete copy" not in spare.kho("mirror", "people", "--promote", "--plan").text
+    assert "orders has no complete copy" in spare.kho("mirror", "promote", "--plan").text
+    assert "no complete copy" not in spare.kho("mirror", "promote", "people", "--plan").text
 
 
 def test_the_mirror_follows_a_restore_in_its_source(main, spare, certs):
-    main.kho("backup", "backup", "--unencrypted")
+    main.kho("backup", "create", "backup", "--unencrypted")
     main.kho("hold", "add", "case", "people", "1/name")
     erase(main, certs, "2")
     main.kho("put", "people", "3/name", "wrong")
@@ -804,7 +804,7 @@ def test_erasures_reach_a_copy_in_both_sites_and_a_dropped_one_fails_no_mirror(m
     main.kho("put", "next", "7/name", "marker-7")
     main.kho("collection", "rename", "next", "people", "--take-over")
     main.kho("collection", "undrop", "people", "--as", "people-old")
-    main.kho(*as_mirror(main, spare, certs), "--once", expect=10)
+    main.kho("mirror", "sync", *as_mirror(main, spare, certs), expect=10)
     main.kho("collection", "drop", "people-old", "--yes")
     mirror_once(main, spare, certs)
     main.kho("collection", "undrop", "people-old")
@@ -816,7 +816,7 @@ def test_erasures_reach_a_copy_in_both_sites_and_a_dropped_one_fails_no_mirror(m
         assert set(records(cluster, "people-old")) == {"%d/name" % number for number in range(3, 7)}
     main.kho("erase", "people-old", "3/name", "--receipt", "receipts-old")
     main.kho("grant", "rm", "mirror", "people-old")
-    refused(main.kho(*as_mirror(main, spare, certs), "--once", "--json", expect=10), "EDENIED",
+    refused(main.kho("mirror", "sync", *as_mirror(main, spare, certs), "--json", expect=10), "EDENIED",
             "drop people-old if it is a temporary copy")
     main.kho("collection", "drop", "people-old", "--yes")
     for _ in range(2):
@@ -825,7 +825,7 @@ def test_erasures_reach_a_copy_in_both_sites_and_a_dropped_one_fails_no_mirror(m
 
 def test_a_missing_grant_of_the_mirror_is_named(main, spare, certs):
     main.kho("grant", "rm", "mirror", "people")
-    refused(main.kho(*as_mirror(main, spare, certs), "--once", "--json", expect=10), "EDENIED",
+    refused(main.kho("mirror", "sync", *as_mirror(main, spare, certs), "--json", expect=10), "EDENIED",
             "lacks the right 'list' on the collection 'people'")
 
 
@@ -834,8 +834,8 @@ def test_a_hold_that_the_mirror_cannot_read_is_reported(main, spare, certs):
     main.grant("mirror", "people", "list")
     mirror_once(main, spare, certs)
     main.kho("hold", "add", "unread", "people")
-    refused(main.kho(*as_mirror(main, spare, certs), "--once", "--json", expect=10), "EDENIED", "purpose")
-    assert "was not copied completely" in spare.kho("mirror", "--promote", "--plan").text
+    refused(main.kho("mirror", "sync", *as_mirror(main, spare, certs), "--json", expect=10), "EDENIED", "purpose")
+    assert "was not copied completely" in spare.kho("mirror", "promote", "--plan").text
 
 
 def test_the_mirror_erases_its_copy_and_keeps_later_writes(main, spare, certs):

@@ -22,8 +22,8 @@ def test_the_old_site_is_reported_and_fenced_until_the_failback(main, spare, cer
     assert "no live collection" in spare.kho(*FENCE, expect=None).text
     spare.kho(*FAIL_OVER)
     main.kho("put", "people", "lost/name", "lost")
-    main.kho("waive", "mirror")
-    assert "kho cluster fence" in Program(AGENT, *as_mirror(main, spare, certs)).wait(expect=6).text
+    main.kho("waiver", "add", "mirror")
+    assert "kho cluster fence" in Program(AGENT, "mirror", *as_mirror(main, spare, certs)).wait(expect=6).text
     assert (findings(snapshot(main)), findings(snapshot(spare))) == (["site_outdated"], [])
 
     follow_status(main, "fence_site", "--yes")
@@ -33,14 +33,14 @@ def test_the_old_site_is_reported_and_fenced_until_the_failback(main, spare, cer
     assert code_of(main, certs["dpo"], "erase", "people", "1/name", "--receipt", "x") == "EDENIED"
     assert "is fenced" in main.kho("put", "people", "1/name", "by an admin", expect=None).text
     assert main.kho("get", "people", "1/name").out == b"marker-1"
-    assert "people was not backed up" in main.kho("backup", "backups", "--unencrypted", expect=None).text
+    assert "people was not backed up" in main.kho("backup", "create", "backups", "--unencrypted", expect=None).text
 
-    say("a failback loses no write, and needs no --undo")
+    say("a failback loses no write, and needs no unfencing")
     mirror_once(spare, main, certs, "--take-over")
     spare.kho("put", "people", "last/name", "last")
     spare.kho(*FENCE)
     mirror_once(spare, main, certs)
-    main.kho("mirror", "--promote", "--yes")
+    main.kho("mirror", "promote", "--yes")
     assert records(main, "people") == records(spare, "people")
     assert (service_codes(main, certs), service_codes(spare, certs)) == ({"OK"}, {"EDENIED"})
     mirror_once(main, spare, certs, "--take-over")
@@ -53,7 +53,7 @@ def test_the_old_site_is_reported_and_fenced_until_the_failback(main, spare, cer
 def test_only_undo_lifts_a_fence(main, certs):
     with open(path("policy.conf"), "wb") as file:
         file.write(main.kho("policy", "export").out)
-    main.kho("backup", "backups", "--unencrypted")
+    main.kho("backup", "create", "backups", "--unencrypted")
     main.kho("cluster", "fence", expect=2)
     assert main.kho(*FENCE, "people", "--json").json()["collections"] == ["people"]
     main.kho("policy", "apply", "policy.conf")
@@ -64,14 +64,14 @@ def test_only_undo_lifts_a_fence(main, certs):
         node.kill()
         node.start()
     assert (service_codes(main, certs), service_codes(main, certs, "orders")) == ({"EDENIED"}, {"OK"})
-    main.kho(*FENCE, "--undo")
+    main.kho("cluster", "unfence", "--yes")
     assert service_codes(main, certs) == {"OK"}
 
 
 def test_the_end_of_a_drill_ends_the_report(main, spare, certs):
     mirror_once(main, spare, certs)
     spare.kho(*FAIL_OVER, "people")
-    main.kho(*as_mirror(main, spare, certs), "--once", expect=6)
+    main.kho("mirror", "sync", *as_mirror(main, spare, certs), expect=6)
     assert snapshot(main)["next"]["command"] == "kho cluster fence people"
     spare.kho("collection", "drop", "people", "--yes")
     mirror_once(main, spare, certs)

@@ -80,22 +80,22 @@ def check_alerts(metrics, report):
 
 @pytest.mark.guard
 def test_collection_without_a_backup_is_degraded_until_it_is_waived(cluster):
-    cluster.kho("backup", path("backup"), "--unencrypted")
+    cluster.kho("backup", "create", path("backup"), "--unencrypted")
     cluster.kho("collection", "create", "cache")
     cluster.kho(*PATIENT)  # An empty collection has nothing to lose.
     cluster.kho("put", "cache", "k", "v")
     text = " ".join(cluster.kho(*PATIENT, expect=8).text.split())
     assert "The backup of cache has never been reported." in text, text
     assert findings(snapshot(cluster, "--certs", issue("auditor", "main"))) == ["backup_lapsed backup/cache"]
-    waive = shlex.split(re.search(r"'kho (waive \S+)'", text)[1])
+    waive = shlex.split(re.search(r"'kho (waiver add \S+)'", text)[1])
     cluster.kho(*waive, "--certs", cluster.service, expect=10)
-    cluster.kho("waive", "backup/cash", expect=2)
+    cluster.kho("waiver", "add", "backup/cash", expect=2)
     assert cluster.kho(*waive, "--json").json()["protections"] == ["backup/cache"]
     assert "Waived    backup/cache" in cluster.kho(*PATIENT).text
-    cluster.kho(*waive, "--undo")
+    cluster.kho("waiver", "rm", "backup/cache")
     cluster.kho(*PATIENT, expect=8)
     cluster.kho(*waive)
-    cluster.kho("backup", path("backup"), "--unencrypted")
+    cluster.kho("backup", "create", path("backup"), "--unencrypted")
     assert snapshot(cluster)["jobs"]["waived"] == [], "a success ends the waiver"
 
 
@@ -113,7 +113,7 @@ def test_status_page_and_alerts_show_every_dead_job(clusters, cluster):
     spare.kho("collection", "drop", "records", "--permanent", "--yes")
     os.mkdir(path("receipts"))
     cluster.kho("auditor", "add", "main")
-    jobs = [job(cluster, "backup", path("backup"), "--unencrypted", "--check-every", "1d"),
+    jobs = [job(cluster, "backup", path("backup"), "--unencrypted", "--verify-every", "1d"),
             job(cluster, "mirror", "records", "--to", spare.cluster), job(cluster, "repair"),
             job(cluster, "audit", path("audit"), "--verify-every", "1d", "--certs", issue("auditor", "main")),
             job(cluster, "receipts", path("receipts"))]
@@ -133,7 +133,7 @@ def test_status_page_and_alerts_show_every_dead_job(clusters, cluster):
     assert all(problem["lapse"] and problem["remedy"] for problem in report["problems"])
     assert findings(status_later(spare, 8)) == ["mirror_lapsed mirror/records"], "the target shows it too"
     port, = free_ports(1)
-    monitor = Program(KHO, "monitor", "--cluster", cluster.cluster, "--listen", "127.0.0.1:%d" % port,
+    monitor = Program(AGENT, "monitor", "--cluster", cluster.cluster, "--listen", "127.0.0.1:%d" % port,
                       "--no-probe", "--certs", issue("monitor", "watcher"), environment=days_later(10))
     wait_for("the same findings on the page", lambda: findings(
         json.loads(fetch(port, "/status.json")).get("snapshot") or {"problems": []}) == lapses, 60)
@@ -142,7 +142,7 @@ def test_status_page_and_alerts_show_every_dead_job(clusters, cluster):
 
     say("the jobs are retired")
     for word in "backup", "mirror", "audit", "archive", "job/repair", "job/receipts":
-        cluster.kho("waive", word)
+        cluster.kho("waiver", "add", word)
     status_later(cluster, 0)
 
 
@@ -160,22 +160,22 @@ def test_collection_that_the_mirror_leaves_out_gets_a_warning(clusters, cluster)
     for one in cluster, spare:
         one.kho("collection", "create", "permits")
         one.kho("put", "permits", "k", "v")
-    cluster.kho("mirror", "records", "--to", spare.cluster, "--once")
+    cluster.kho("mirror", "sync", "records", "--to", spare.cluster)
     assert findings(snapshot(cluster), "warnings") == ["mirror_lapsed mirror/permits", "no_auditor"]
     assert findings(snapshot(spare), "warnings") == ["no_auditor"]
-    cluster.kho("waive", "mirror/permits")
+    cluster.kho("waiver", "add", "mirror/permits")
     assert findings(snapshot(cluster), "warnings") == ["no_auditor"]
 
 
 def test_working_backup_does_not_hide_another(cluster):
     def start(name, every):
-        return job(cluster, "backup", path(name), "--unencrypted", "--every", every, "--check-every", every)
+        return job(cluster, "backup", path(name), "--unencrypted", "--interval", every, "--verify-every", every)
 
     for number, name, every in (1, "daily", "1d"), (2, "monthly", "30d"):
         backup = start(name, every)
         await_report(cluster, "backup/check:%d" % number)
         backup.stop()
-    cluster.kho("waive", "job/ledgers")
+    cluster.kho("waiver", "add", "job/ledgers")
     report = status_later(cluster, 8)
     assert [finding for finding in findings(report) if "repair" not in finding] == [
         "backup_lapsed backup/to:1", "check_lapsed backup/check:1"]
@@ -190,7 +190,7 @@ def back_up_once(cluster, directory, certs, every="1ms"):
                 for number in (1, 2, 3, 4, "more")]
 
     before = reports()
-    backup = job(cluster, "backup", directory, "--unencrypted", "--every", every, "--certs", certs)
+    backup = job(cluster, "backup", directory, "--unencrypted", "--interval", every, "--certs", certs)
     wait_for("the report about " + directory, lambda: reports() != before, 60)
     backup.stop()
     return [finding.split()[1] for finding in findings(snapshot(cluster)) if "backup/to:" in finding]
@@ -216,13 +216,13 @@ def test_fifth_backup_target_hides_no_other(cluster, archiver):
     assert targets_later() == numbered + ["backup/to:more"]
 
     say("the fifth target takes the number of a retired one")
-    cluster.kho("waive", "backup/to:2")
+    cluster.kho("waiver", "add", "backup/to:2")
     assert back_up_once(cluster, directories[4], archiver) == []
     assert targets_later() == numbered
 
     say("one waiver covers all further targets")
     assert back_up_once(cluster, directories[1], archiver) == ["backup/to:more"]
-    cluster.kho("waive", "backup/to:more")
+    cluster.kho("waiver", "add", "backup/to:more")
     assert back_up_once(cluster, directories[5], archiver) == []
 
 
@@ -239,7 +239,7 @@ def test_waiver_of_a_target_does_not_cover_a_failure_after_a_success(cluster, ar
     for _ in range(2):
         cluster.kho("grant", "rm", "archiver", "records")
         assert back_up_once(cluster, path("backup"), archiver) == ["backup/to:2"]
-        cluster.kho("waive", "backup/to:2")
+        cluster.kho("waiver", "add", "backup/to:2")
         assert back_up_once(cluster, path("backup"), archiver) == []
         cluster.kho("grant", "add", "archiver", "records", "list", "--purpose", "backup", "--until", "1y")
         assert back_up_once(cluster, path("backup"), archiver) == []
@@ -250,10 +250,10 @@ def test_waiver_of_the_holds_does_not_cover_a_failure_after_a_success(cluster, a
     cluster.kho("grant", "rm", "archiver", "records")
     cluster.grant("archiver", "records", "list")  # Only the purpose 'backup' opens the holds.
     for number in range(2):
-        cluster.kho("backup", path("denied%d" % number), "--unencrypted", "--certs", archiver, expect=None)
+        cluster.kho("backup", "create", path("denied%d" % number), "--unencrypted", "--certs", archiver, expect=None)
         assert findings(snapshot(cluster)) == ["holds_lapsed job/holds"]
-        cluster.kho("waive", "job/holds")
-        cluster.kho("backup", path("backup"), "--unencrypted")
+        cluster.kho("waiver", "add", "job/holds")
+        cluster.kho("backup", "create", path("backup"), "--unencrypted")
 
 
 def test_backup_target_does_not_depend_on_the_spelling_of_its_directory(cluster):
@@ -277,12 +277,12 @@ def test_working_mirror_does_not_hide_another(clusters, cluster):
         "The mirror to the cluster %s has failed with ECOLLECTIONEXISTS." % snapshot(targets[0])["cluster"])
     for mirror in mirrors:
         mirror.stop()
-    cluster.kho("mirror", "--forget")
+    cluster.kho("mirror", "forget")
     assert findings(snapshot(cluster)) == [], "no target outlasts the mirrors"
 
 
 def test_backup_job_reports_a_damaged_backup(cluster):
-    cluster.kho("backup", path("backup"), "--unencrypted")
+    cluster.kho("backup", "create", path("backup"), "--unencrypted")
     with open(path("backup", "records.000001.full"), "r+b") as file:
         file.truncate(os.path.getsize(file.name) - 8)
     backup = job(cluster, "backup", path("backup"), "--unencrypted")
@@ -321,10 +321,10 @@ def test_waiver_of_an_archive_outlasts_a_restart_but_not_a_success(cluster):
         return findings(snapshot(cluster))
 
     cluster.kho("auditor", "add", "main")
-    run(AGENT, "audit", path("audit"), "--once", "--certs", auditor, "--cluster", cluster.cluster)
+    run(KHO, "audit", "collect", path("audit"), "--certs", auditor, "--cluster", cluster.cluster)
     for _ in range(2):
         assert collect("--ca", path("missing")) == ["archive_lapsed archive/main"]
-        cluster.kho("waive", "archive/main")
+        cluster.kho("waiver", "add", "archive/main")
         assert collect("--ca", path("missing")) == []
         assert collect() == []
 
@@ -334,18 +334,18 @@ def test_receipts_job_completes_a_receipt_and_reports_an_invalid_one(cluster):
     cluster.grant("privacy", "records", "erase")
     cluster.grant("privacy", "kho.health", "write")
     cluster.kho("erase", "records", "k", "--receipt", path("receipts"), "--certs", privacy, expect=None)
-    check = ("receipt", "check", path("receipts"))
+    check = ("receipt", "verify", path("receipts"))
     cluster.kho(*check, expect=11)
     shutil.copytree(path("receipts"), path("copy"))
-    cluster.kho("receipt", "check", path("copy"), "--now", expect=None)  # This starts the recompaction.
-    receipts = job(cluster, "receipts", path("receipts"), "--every", "200ms", "--certs", privacy)
+    cluster.kho("receipt", "advance", path("copy"), "--now", expect=None)  # This starts the recompaction.
+    receipts = job(cluster, "receipts", path("receipts"), "--interval", "200ms", "--certs", privacy)
     wait_for("a complete receipt", lambda: cluster.kho(*check, expect=None).code == 0, 60)
     await_report(cluster, "job/receipts")
     await_problems(cluster)
     with open(path("receipts", "forged.receipt"), "wb") as file:
         file.write(b"forged")
     await_problems(cluster, "receipts_lapsed job/receipts")
-    cluster.kho("waive", "job/receipts")
+    cluster.kho("waiver", "add", "job/receipts")
     os.rename(path("receipts", "forged.receipt"), path("forged"))
     wait_for("the end of the waiver", lambda: snapshot(cluster)["jobs"]["waived"] == [], 60)
     os.rename(path("forged"), path("receipts", "forged.receipt"))

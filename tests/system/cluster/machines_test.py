@@ -110,7 +110,7 @@ def test_server_is_added_and_the_one_with_the_authority_is_lost(clusters):
     assert "same command with --force" in cluster.kho(*drain, expect=None, within=60).text
     assert cluster.kho(*drain, "--force", "--plan").json()["replicas"] == 48
     assert cluster.kho(*drain, "--force", within=120).json()["rounds"] == 1
-    cluster.kho("node", "remove", "--machine", "srv-a", within=60)
+    cluster.kho("node", "rm", "--machine", "srv-a", within=60)
     assert held(cluster) == dict.fromkeys(("b1", "b2", "c1", "c2", "d1", "d2"), 32)
     story.wait_for_progress(load, 50)
     story.verify(with_each_node_down=False)
@@ -124,7 +124,7 @@ def test_drain_of_one_dead_disk_names_the_other(clusters):
     assert "'kho node drain d2'" in cluster.kho("node", "drain", "d1", *UNLIMITED, expect=3, within=60).text
     assert "no node D2" in cluster.kho("node", "drain", "d1", "D2", expect=None).text
     cluster.kho("node", "drain", "d1", "d2", *UNLIMITED, within=60)
-    cluster.kho("node", "remove", "d1", "d2", within=60)
+    cluster.kho("node", "rm", "d1", "d2", within=60)
     assert held(cluster) == {"a1": 64, "b1": 64, "c1": 64}
     assert cluster.kho("get", "records", "key").out == b"value"
 
@@ -141,7 +141,7 @@ def test_dead_server_with_most_nodes_is_drained(clusters, names):
     drain = ("node", "drain", "--machine", "srv-a", *UNLIMITED)
     assert "same command with --force" in cluster.kho(*drain, "--deadline", "3s", expect=None, within=60).text
     cluster.kho(*drain, "--force", within=120)
-    cluster.kho("node", "remove", "--machine", "srv-a", "--force", within=60)
+    cluster.kho("node", "rm", "--machine", "srv-a", "--force", within=60)
     assert held(cluster) == {"b1": 64, "c1": 64, "d1": 64}
     assert [cluster.kho("get", "records", key).out for key in ("key", "later")] == [b"value"] * 2
     cluster.kho("verify")

@@ -93,7 +93,7 @@ def test_no_record_is_lost_while_the_membership_changes(clusters, settings):
         story.wait_for_progress(load, 50)
         # Two admins make different changes at the same time. Both changes complete eventually.
         other = admin(members, "node", "add", e.name, e.address)
-        run_until_success(members, "node", "reweight", d.name, "50")
+        run_until_success(members, "node", "set-weight", d.name, "50")
         other.communicate()
         run_until_success(members, "node", "add", e.name, e.address)
         members.members.append(e)
@@ -130,17 +130,17 @@ def test_no_record_is_lost_while_the_membership_changes(clusters, settings):
         for _ in range(2):
             leaving = random.choice([m for m in members.members if m.name != "a"])
             before = {name: node["stats"]["records"] for name, node in members.status().items()}
-            result = members.kho("node", "remove", leaving.name, expect=None)
+            result = members.kho("node", "rm", leaving.name, expect=None)
             assert result.code != 0 and "drain" in result.text, \
                 "a node that holds data cannot be removed: %s" % result
             interrupted(members, story, "node", "drain", leaving.name)
             story.fired("drain")
             assert members.status()[leaving.name]["stats"]["records"] == 0, \
                 "the drained node holds no records; before the drain: %s" % before
-            planned = members.kho("node", "remove", leaving.name, "--plan")
+            planned = members.kho("node", "rm", leaving.name, "--plan")
             assert "nothing would be moved" in planned.text and leaving.name in names(members), \
                 "a plan changes nothing: %s" % planned
-            result = run_until_success(members, "node", "remove", leaving.name)
+            result = run_until_success(members, "node", "rm", leaving.name)
             assert "export KHO_CLUSTER=" in result.text and leaving.address not in result.text, \
                 "the removed node was a seed, so a new seed list is printed: %s" % result
             story.fired("remove")

@@ -14,7 +14,7 @@ from copies import check_equal, collections, delete, jobs, load, records, refuse
 from harness import AGENT, Program, say, wait_for
 import copies
 
-PROMOTE = "--promote", "--without-rules", "--yes"
+PROMOTE = "--no-rules", "--yes"
 
 
 @pytest.fixture
@@ -52,7 +52,7 @@ def to(cluster):
 
 
 def start_mirror(main, spare, *args):
-    return main.kho_background("mirror", "people", *to(spare), *args)
+    return main.agent("mirror", "people", *to(spare), *args)
 
 
 def kill(program):
@@ -68,11 +68,11 @@ def wait_until_equal(main, spare, what):
 
 
 def test_the_source_itself_and_a_foreign_collection_are_refused(main, spare):
-    refused(main.kho("mirror", "people", *to(main), "--json", expect=2), "EUSAGE", "another cluster")
+    refused(main.agent("mirror", "people", *to(main), "--json").wait(expect=2), "EUSAGE", "another cluster")
     spare.kho("collection", "create", "people")
-    refused(main.kho("mirror", "people", *to(spare), "--json", expect=6),
+    refused(main.agent("mirror", "people", *to(spare), "--json").wait(expect=6),
             "ECOLLECTIONEXISTS", "not a mirror")
-    refused(spare.kho("mirror", "people", "--promote", "--json", expect=7),
+    refused(spare.kho("mirror", "promote", "people", "--json", expect=7),
             "ENOCOLLECTION", "no complete mirror")
     assert records(spare, "people") == {} and list(collections(spare)) == ["people"], \
         "the target is unchanged"
@@ -115,7 +115,7 @@ def test_the_mirror_waits_for_a_target_that_is_down(main, spare, mirror):
 
 def test_a_second_mirror_and_a_promotion_are_refused_while_the_mirror_runs(main, spare, mirror):
     second = start_mirror(main, spare, "--json")
-    promotion = spare.kho_background("mirror", "people", "--promote", "--json")
+    promotion = spare.agent("mirror", "promote", "people", "--json")
     refused(second.wait(expect=6), "EBUSY", "another mirror is running")
     refused(promotion.wait(expect=6), "EBUSY", "stop it first")
     assert mirror.running()
@@ -151,9 +151,9 @@ def test_takeover_failover_and_failback(main, spare, mirror):
     say("a mirror that has hung is replaced, and stops when it wakes")
     mirror.process.send_signal(signal.SIGSTOP)
     load(main, "people", range(5), "meanwhile")
-    main.kho("mirror", "people", *to(spare), "--once", "--deadline", "1s")
+    main.kho("mirror", "sync", "people", *to(spare), "--deadline", "1s")
     mirrored = records(main, "people")
-    check_equal(records(spare, "people"), mirrored, "--once has caught up")
+    check_equal(records(spare, "people"), mirrored, "the mirror has caught up")
     mirror.process.send_signal(signal.SIGCONT)
     assert "taken over" in mirror.wait(expect=6).text, "the old mirror says why it stops"
 
@@ -161,34 +161,34 @@ def test_takeover_failover_and_failback(main, spare, mirror):
     main.kho("put", "people", "unmirrored", "lost")
     source_settings = copies.settings(main, "people")
     main.kill(*main.names)
-    refused(spare.kho("mirror", "--promote", "--yes", "--json", expect=None), "EUNSIGNED", "--without-rules")
-    spare.kho("mirror", "people", *PROMOTE)
+    refused(spare.kho("mirror", "promote", "--yes", "--json", expect=None), "EUNSIGNED", "--no-rules")
+    spare.kho("mirror", "promote", "people", *PROMOTE)
     assert copies.settings(spare, "people") == source_settings, \
         "the promoted copy has the source's settings"
     assert jobs(spare)["mirrors"] == [], "the target no longer reports a lag"
     spare.kho("put", "people", "k/100", "changed", "--if-version", mirrored["k/100"][3])
     delete(spare, "people", range(101, 110))
     main.start(*main.names)
-    for options in (), ("--once", "--take-over"):
-        refused(main.kho("mirror", "people", *to(spare), *options, "--json", expect=6),
-                "ECOLLECTIONEXISTS", "was promoted")
+    refused(start_mirror(main, spare, "--json").wait(expect=6), "ECOLLECTIONEXISTS", "was promoted")
+    refused(main.kho("mirror", "sync", "people", *to(spare), "--take-over", "--json", expect=6),
+            "ECOLLECTIONEXISTS", "was promoted")
 
     say("failback: the old source is replaced, and keeps its unmirrored write in the trash")
     old = "kho.trash.%d" % collections(main)["people"]["id"]
-    spare.kho("mirror", "people", *to(main), "--once", "--take-over")
-    mirror = spare.kho_background("mirror", "people", *to(main))
+    spare.kho("mirror", "sync", "people", *to(main), "--take-over")
+    mirror = spare.agent("mirror", "people", *to(main))
     load(spare, "people", range(400, 420), "last")
     wait_for("the last writes arrive", lambda: "k/419" in records(main, "people"))
     mirror.stop()
-    spare.kho("mirror", "people", *to(main), "--once")
-    main.kho("mirror", "people", *PROMOTE)
+    spare.kho("mirror", "sync", "people", *to(main))
+    main.kho("mirror", "promote", "people", *PROMOTE)
     check_equal(records(main, "people"), records(spare, "people"), "the main site has all records")
     assert copies.settings(main, "people") == source_settings, "the main site has its settings back"
     assert main.kho("get", old, "unmirrored").out == b"lost", "the unmirrored write can be recovered"
-    spare.kho("mirror", "people", "--forget")
+    spare.kho("mirror", "forget", "people")
     assert jobs(spare)["mirrors"] == [], "the spare site no longer reports a lag"
     main.kho("put", "people", "home", "again")
-    main.kho("mirror", "people", *to(spare), "--once", "--take-over")
+    main.kho("mirror", "sync", "people", *to(spare), "--take-over")
     check_equal(records(spare, "people"), records(main, "people"), "the spare site is a mirror again")
 
 
@@ -200,7 +200,7 @@ def test_one_mirror_follows_new_renamed_dropped_and_returning_collections(main, 
                 records(spare, name) == records(main, name) for name in names)
         wait_for("the copies %s" % (names,), equal, 60)
 
-    mirror = main.kho_background("mirror", *to(spare))
+    mirror = main.agent("mirror", *to(spare))
     main.kho("collection", "create", "orders")
     load(main, "orders", range(7), "order")
     wait_for_copies("people", "orders")
@@ -210,19 +210,19 @@ def test_one_mirror_follows_new_renamed_dropped_and_returning_collections(main, 
     mirror.stop()
     for old, new in ("people", "swapping"), ("orders", "people"), ("swapping", "orders"):
         main.kho("collection", "rename", old, new)
-    main.kho("mirror", *to(spare), "--once")
+    main.kho("mirror", "sync", *to(spare))
     wait_for_copies("people", "orders")
     assert collections(spare)["people"]["id"] == ids["orders"]
 
     say("a mirror of one name keeps following its collection")
-    main.kho("mirror", "people", *to(spare), "--once")
+    main.kho("mirror", "sync", "people", *to(spare))
     main.kho("collection", "rename", "people", "sales")
     load(main, "sales", range(5, 9), "renamed")
-    main.kho("mirror", "people", *to(spare), "--once")
+    main.kho("mirror", "sync", "people", *to(spare))
     wait_for_copies("sales", "orders")
 
     say("a drop moves the copy to the trash, and an undrop brings a copy back")
-    mirror = main.kho_background("mirror", *to(spare))
+    mirror = main.agent("mirror", *to(spare))
     main.kho("collection", "drop", "sales", "--yes")
     wait_for_copies("orders")
     assert len(records(spare, "kho.trash.%d" % ids["orders"])) == 9
@@ -232,11 +232,11 @@ def test_one_mirror_follows_new_renamed_dropped_and_returning_collections(main, 
 
 
 def test_a_reinstalled_source_neither_drops_nor_replaces_the_copies(clusters, main, spare):
-    main.kho("mirror", *to(spare), "--once")
+    main.kho("mirror", "sync", *to(spare))
     empty = clusters.local(None, "empty")
-    empty.kho("mirror", *to(spare), "--once")
+    empty.kho("mirror", "sync", *to(spare))
     empty.kho("collection", "create", "people")
-    refused(empty.kho("mirror", *to(spare), "--once", "--json", expect=6), "ECOLLECTIONEXISTS", "not a mirror")
+    refused(empty.kho("mirror", "sync", *to(spare), "--json", expect=6), "ECOLLECTIONEXISTS", "not a mirror")
     check_equal(records(spare, "people"), records(main, "people"), "the copy is unchanged")
 
 
@@ -244,7 +244,7 @@ def test_a_collection_that_fails_does_not_hold_up_the_others(main, spare):
     main.kho("collection", "create", "secret")
     main.grant("mirror", "people", "list")
     main.kho("collection", "set", "people", "--quota", "1K", "--yes")
-    result = main.kho("mirror", "secret", "people", *to(spare), "--once", "--json",
+    result = main.kho("mirror", "sync", "secret", "people", *to(spare), "--json",
                       "--certs", main.issue("service", "mirror"), expect=10)
     refused(result, "EDENIED", "secret")
     check_equal(records(spare, "people"), records(main, "people"), "a copy may exceed its quota")
@@ -265,9 +265,9 @@ def test_many_shards_get_joined_pages_from_a_mirror_and_a_hold(main, clusters):
     wide = clusters.local(None, "wide", shards=12)
     for tag in "in disk order", "in a later round":
         lines = "".join('{"id":%d,"tag":"%s"}\n' % (number, tag) for number in range(20000))
-        main.kho("import", "people", "-", "--format", "jsonl", "--all", stdin=lines.encode())
+        main.kho("import", "people", "-", "--format", "jsonl", "--no-compare", stdin=lines.encode())
         main.kho("del", "people", str(len(tag)))
-        main.kho("mirror", "people", *to(wide), "--once", within=120)
+        main.kho("mirror", "sync", "people", *to(wide), within=120)
         check_equal(records(wide, "people"), records(main, "people"), "the copy equals the source")
     wide.kho("import", "own", "-", "--format", "jsonl", "--create", stdin=lines.encode())
     assert wide.kho("hold", "add", "case", "own", "--json", within=120).json()["records"] == 20000

@@ -38,7 +38,7 @@ def main(clusters):
 
 
 def back_up(cluster):
-    return cluster.kho("backup", "backups", "scans", *KEY, "--certs", cluster.service)
+    return cluster.kho("backup", "create", "backups", "scans", *KEY, "--certs", cluster.service)
 
 
 def restore(cluster, *words, **options):
@@ -184,7 +184,7 @@ def test_a_mirror_deletes_replaced_chunks_and_copies_others_once(main, clusters)
     spare.raw = connect(spare)
 
     def mirror():
-        main.kho("mirror", "scans", *to(spare), "--once", "--certs", main.service)
+        main.kho("mirror", "sync", "scans", *to(spare), "--certs", main.service)
         spare.raw.collections()
         return {record.key: record.version for page in spare.raw.list("scans") for record in page}
 
@@ -220,7 +220,7 @@ def test_a_promoted_mirror_is_whole_and_fails_back(main, clusters):
         spare.raw.collections()
         return [spare.raw.stat("scans", name).version for name in SIZES]
 
-    main.kho("mirror", "scans", *to(spare), "--once")
+    main.kho("mirror", "sync", "scans", *to(spare))
     with churn(main):
         for _ in range(3):
             before = versions()
@@ -229,7 +229,7 @@ def test_a_promoted_mirror_is_whole_and_fails_back(main, clusters):
             mirror.process.kill()
             mirror.wait(expect=-signal.SIGKILL)
             assert_whole(found(spare, "scans")[0], "the copy of a killed mirror")
-    spare.kho("mirror", "scans", "--promote", "--without-rules", "--yes")
+    spare.kho("mirror", "promote", "scans", "--no-rules", "--yes")
     spare.kho(*SWEEP)
     objects, garbage = found(spare, "scans")
     assert_whole(objects, "the promoted copy")
@@ -238,7 +238,7 @@ def test_a_promoted_mirror_is_whole_and_fails_back(main, clusters):
     say("the former source follows the promoted copy")
     spare.admit("scans")
     store(Gateway(spare).s3, "scans", "1/multipart", "promoted", MULTIPART)
-    spare.kho("mirror", "scans", *to(main), "--once", "--take-over")
+    spare.kho("mirror", "sync", "scans", *to(main), "--take-over")
     assert found(main, "scans") == ({**objects, "1/multipart": "promoted"}, set())
 
 
@@ -246,7 +246,7 @@ def test_a_mirror_finds_the_new_head_if_the_chunks_are_swept_while_it_copies(mai
     """The mirror is suspended once it has stored the first chunks of a large object."""
     spare = clusters.local(None, "spare")
     spare.raw = connect(spare)
-    main.kho("mirror", "scans", *to(spare), "--once")
+    main.kho("mirror", "sync", "scans", *to(spare))
     spare.raw.collections()
     store(main.s3, "scans", "1/chunked", "large", 60 << 20)
 
@@ -254,7 +254,7 @@ def test_a_mirror_finds_the_new_head_if_the_chunks_are_swept_while_it_copies(mai
         return {record.key for page in spare.raw.list("scans") for record in page}
 
     before = keys()
-    mirror = main.kho_background("mirror", "scans", *to(spare), "--once")
+    mirror = main.kho_background("mirror", "sync", "scans", *to(spare))
     wait_for("a new chunk", lambda: keys() - before)
     mirror.process.send_signal(signal.SIGSTOP)
     assert found(spare, "scans")[0] == FIRST

@@ -77,7 +77,7 @@ def test_every_change_warns_if_it_leaves_a_node_overloaded(clusters, members, in
     for change, nodes in ((("node", "add", "f", new, "--zone", "z"), []),
                           (("node", "add", "f", new, "--zone", "x"), ["e"]),
                           (("node", "replace", "e", "f", new), ["f"]),
-                          (("node", "reweight", "e", "200"), []),
+                          (("node", "set-weight", "e", "200"), []),
                           (("node", "set-zone", "a", "z"), ["b"]),
                           (("node", "drain", "e"), []), (("cluster", "rebalance"), ["e"])):
         assert overloaded(kho(members, *change, "--plan")) == nodes, \

@@ -1,4 +1,4 @@
-"""`kho status --why` reports the progress of a rebalance and what blocks it.
+"""`kho status --details` reports the progress of a rebalance and what blocks it.
 
 The cases are: a throttled rebalance; the map authority is down; a second node is down; a node is
 damaged; the value of a record is lost on all its replicas.
@@ -41,7 +41,7 @@ def members(clusters):
 def why(members):
     """Returns the text and the JSON output. The two commands run concurrently, because each takes
     two samples one second apart. The text is joined into one line, because kho wraps it."""
-    args = (KHO, "--cluster", members.cluster, "status", "--why", "--no-probe", "--deadline", "1s")
+    args = (KHO, "--cluster", members.cluster, "status", "--details", "--no-probe", "--deadline", "1s")
     both = Program(*args), Program(*args, "--json")
     text, report = [program.wait(expect=None) for program in both]
     return " ".join(text.text.split()), report.json().get("rebalancing", {})

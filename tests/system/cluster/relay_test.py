@@ -37,7 +37,7 @@ def test_a_change_whose_result_is_in_the_map_says_so(members):
     _, b, c = members
     members.kho("collection", "create", "older")
     epoch = members.status()["a"]["epoch"]
-    for args in (("node", "remove", "x"), ("node", "undrain", "b"), ("node", "reweight", "b", "100"),
+    for args in (("node", "rm", "x"), ("node", "undrain", "b"), ("node", "set-weight", "b", "100"),
                  ("cluster", "set-authority", "a"), ("node", "set-address", "b", b.address),
                  ("cluster", "rebalance"), ("node", "add", "c", c.address),
                  ("node", "replace", "x", "c", c.address),
@@ -109,7 +109,7 @@ def test_a_node_that_missed_a_change_serves_after_the_map_authority_dies(members
     wait_for("c has the map", lambda: members.status()["c"]["epoch"] == epoch + 1)
 
     say("without the authority a command does not claim that a node is unknown")
-    result = members.kho("node", "remove", "x", expect=3)
+    result = members.kho("node", "rm", "x", expect=3)
     assert "not in the cluster map" not in result.text, "%s" % result
 
     say("a majority's map does prove that a collection exists")

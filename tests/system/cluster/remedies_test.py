@@ -72,7 +72,7 @@ def check_restored(members, name):
 
 def test_every_command_that_misses_a_wiped_node_names_the_same_remedy(members, nodes):
     wipe(nodes["b"])
-    for args in (("verify",), ("verify", "--deep"), ("repair", "--accept-loss")):
+    for args in (("verify",), ("verify", "--deep"), ("cluster", "accept-loss")):
         result = fails(members, *args)
         assert suggested(result)[0] == ["node", "readmit", "b"], "it names the node: %s" % result
     result = fails(members, "repair", "--json")
@@ -101,7 +101,7 @@ def test_the_remedy_for_an_empty_readmitted_node_is_a_repair(members, nodes):
 def test_every_node_in_turn_is_replaced_under_its_name(clusters, members, nodes):
     say("the map authority is replaced under its name and at its address")
     wipe(nodes["a"])
-    assert suggested(fails(members, "node", "reweight", "b", "50"))[0] == ["node", "readmit", "a"], \
+    assert suggested(fails(members, "node", "set-weight", "b", "50"))[0] == ["node", "readmit", "a"], \
         "another change names the authority as its obstacle"
     replace = ("node", "replace", "a", "a", nodes["a"].address)
     plan = members.kho(*replace, "--plan", "--json").json()
@@ -213,7 +213,7 @@ def test_status_raises_a_quota_and_adds_an_auditor(members):
 
 def test_status_gives_the_backup_its_missing_grants(clusters):
     members = clusters.loopback("a")
-    backup = ("backup", path("backup"), "--unencrypted", "--certs", issue("service", "copier"))
+    backup = ("backup", "create", path("backup"), "--unencrypted", "--certs", issue("service", "copier"))
     members.kho("put", "records", "k", "v")
     members.kho("grant", "add", "copier", "records", "list", "--purpose", "backup", "--until", "1y")
     members.kho(*backup)
@@ -235,7 +235,7 @@ def test_status_names_a_removed_auditor_and_frees_its_entries(clusters):
     keys = ["%012d" % number for number in range(2000)]
 
     def collect(name):
-        members.kho("audit", "collect", path(name), "--once", "--certs", issue("auditor", name))
+        members.kho("audit", "collect", path(name), "--certs", issue("auditor", name))
     members.kho("auditor", "add", "main")
     members.kho("auditor", "add", "mian")
     wait_for("a full log", lambda: "audit" in members.kho("stat", "records", *keys, expect=None).err.decode(),

@@ -11,7 +11,7 @@ import time
 
 import pytest
 
-from harness import KHO, path, say, start_subprocess, wait_for
+from harness import AGENT, path, say, start_subprocess, wait_for
 from history import Story
 
 pytestmark = pytest.mark.unsanitized
@@ -26,7 +26,7 @@ class Daemon:
         self.log_path = path("daemon%d.log" % next(self.numbers))
         with open(self.log_path, "wb") as log:
             self.process = start_subprocess(
-                [KHO, "--dir", cluster.dir, "repair", "--watch", "--json", *options],
+                [AGENT, "--dir", cluster.dir, "repair", "--json", *options],
                 stdin=subprocess.DEVNULL, stdout=log, stderr=subprocess.STDOUT, cwd=path())
 
     def lines(self):
@@ -162,7 +162,7 @@ def test_expiry_finishes_while_services_write_the_collection(clusters):
     story = Story("expiry", members, 1, "")
     load = story.load(rate=5000)
     story.wait_for_progress(load, lines=5000)
-    wait_for("the records have expired", lambda: members.kho("expire", "--dry-run", "--json").json()["expired"] == 20)
+    wait_for("the records have expired", lambda: members.kho("expire", "--plan", "--json").json()["expired"] == 20)
     counts = members.kho("expire", "--json").json()
     assert counts["deleted"] == 20 < counts["records"] and counts["failed"] == 0, str(counts)
     story.wait_for_progress(load)

@@ -10,7 +10,7 @@ import time
 
 import pytest
 
-from harness import KHO, path, run, say, start_subprocess, wait_for
+from harness import AGENT, KHO, path, run, say, start_subprocess, wait_for
 
 pytestmark = pytest.mark.unsanitized
 
@@ -22,7 +22,7 @@ class Daemon:
         self.log_path = path(name)
         with open(self.log_path, "wb") as log:
             self.process = start_subprocess(
-                [KHO, "--cluster", target.cluster, "repair", "--watch", "--json", "--max-rate",
+                [AGENT, "--cluster", target.cluster, "repair", "--json", "--max-rate",
                  max_rate, "--interval", "1s", "--auto-replace", "%ds" % REPLACE_AFTER_SECONDS,
                  "--standby", ",".join(standby.address for standby in standbys)],
                 stdin=subprocess.DEVNULL, stdout=log, stderr=subprocess.STDOUT, cwd=path())
@@ -116,7 +116,7 @@ def test_a_removed_node_works_as_a_seed_although_its_map_is_outdated(clusters):
     cluster.kho("node", "add", "y", fresh[1].address)
     cluster.kho("collection", "create", "later")
     cluster.kho("put", "later", "k", "v")
-    for args in (("node", "reweight", "y", "50"), ("verify", "later"), ("repair", "later"),
+    for args in (("node", "set-weight", "y", "50"), ("verify", "later"), ("repair", "later"),
                  ("ls", "later", "--keys"), ("export", "later", "--format", "lines"),
                  ("import", "later", path("map"), "--format", "lines", "--encoding", "binary"),
                  ("collection", "drop", "later", "--yes")):

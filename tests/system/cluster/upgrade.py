@@ -65,7 +65,7 @@ def test_a_rolling_upgrade_fails_no_operation(clusters, settings):
                                      for name, version in versions.items()))
         kho("status", program=old_kho)
 
-    run(old_kho, "cluster", "init", "--map", path("map"), *cluster.split(","))
+    run(old_kho, "cluster", "init", "--out", path("map"), *cluster.split(","))
     old_version = kho("status", "--json", program=old_kho).json()["nodes"][0]["version"]
     new_version = run(KHO, "version", "--json").json()["version"]
     loads = {}
@@ -73,7 +73,7 @@ def test_a_rolling_upgrade_fails_no_operation(clusters, settings):
         kho("collection", "create", collection, program=old_kho)
         loads[collection] = Program(os.path.join(directory, "system_load"), "--cluster", cluster,
                                     "--collection", collection, "--threads", "2")
-    daemon = Program(old_kho, "--cluster", cluster, "repair", "--watch")
+    daemon = Program(old_kho + "-agent", "--cluster", cluster, "repair")
     wait_for_load()
     check_versions()
 

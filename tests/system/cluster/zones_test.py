@@ -19,7 +19,7 @@ import time
 
 import pytest
 
-from harness import KHO, STATUS, path, say, start_subprocess
+from harness import AGENT, KHO, STATUS, path, say, start_subprocess
 from history import Load, Story
 import network
 
@@ -54,7 +54,7 @@ class Site:
         """Starts a command on an admin machine. Copying is not throttled, because on a busy machine the
         throttle would keep yielding to the clients."""
         copies = args[0] == "repair" or args[:2] in [("node", verb) for verb in (
-            "drain", "undrain", "replace", "reweight")]
+            "drain", "undrain", "replace", "set-weight")]
         if copies and "--max-rate" not in args:
             args += ("--max-rate", "unlimited")
         return start_subprocess([*self.machines[machine].prefix, KHO, "--cluster", self.members.cluster,
@@ -71,8 +71,8 @@ class Site:
             self.story.fired("kill_daemon")
         with open(path("daemon-" + machine), "ab") as log:
             self.daemons[machine] = start_subprocess(
-                [*self.machines[machine].prefix, KHO, "--cluster", self.members.cluster, "repair",
-                 "--watch", "--interval", "1s", "--max-rate", "unlimited"],
+                [*self.machines[machine].prefix, AGENT, "--cluster", self.members.cluster, "repair",
+                 "--interval", "1s", "--max-rate", "unlimited"],
                 stdin=subprocess.DEVNULL, stdout=log, stderr=log)
 
     def run_until_success(self, machine, *args):
@@ -84,7 +84,7 @@ class Site:
             text = process.communicate(timeout=60)[0].decode()
             if process.returncode == 0:
                 return
-            why = "" if time.monotonic() < end else self.members.kho(*STATUS, "--why", expect=None).text
+            why = "" if time.monotonic() < end else self.members.kho(*STATUS, "--details", expect=None).text
             assert time.monotonic() < end, "%s succeeds: %s\n%s" % (args, text, why)
             time.sleep(0.1)
 
@@ -178,7 +178,7 @@ class Site:
     def two_admins(self):
         first, second = random.sample(self.members.members, 2)
         say("two admins work on %s and %s at once" % (first.name, second.name))
-        changes = [("node", "reweight", first.name, str(random.randrange(50, 200))),
+        changes = [("node", "set-weight", first.name, str(random.randrange(50, 200))),
                    random.choice((("node", "drain", second.name),
                                   ("collection", "create", "t%d" % self.node_count)))]
         both = [self.admin(machine, *args) for machine, args in zip("mn", changes)]
@@ -187,9 +187,9 @@ class Site:
         for process, machine, args in zip(both, "nm", changes):
             if process.returncode != 0:
                 self.run_until_success(machine, *args)
-        self.interrupted("node", "reweight", first.name, "100")
+        self.interrupted("node", "set-weight", first.name, "100")
         self.interrupted("node", "undrain", second.name)
-        self.make_change("collection", "drop", "t%d" % self.node_count, "--yes", "--if-exists")
+        self.make_change("collection", "drop", "t%d" % self.node_count, "--yes")
         self.story.fired("two_admins")
 
     def check_zones(self):
@@ -218,9 +218,9 @@ class Site:
         self.make_change("cluster", "set-authority", new.name)
         self.make_change("collection", "create", "s%d" % self.node_count, "--if-missing")
         self.make_change("cluster", "set-authority", self.members.members[0].name)
-        self.make_change("collection", "drop", "s%d" % self.node_count, "--yes", "--if-exists")
+        self.make_change("collection", "drop", "s%d" % self.node_count, "--yes")
         self.interrupted("node", "drain", new.name)
-        self.make_change("node", "remove", new.name)
+        self.make_change("node", "rm", new.name)
         self.members.members.remove(new)
         del self.zone_of[new.name]
         self.update_seeds()

@@ -26,10 +26,10 @@ def cluster(clusters):
 
 
 def accept_loss_on_terminal(cluster, reply):
-    """Runs `kho repair --accept-loss` on a terminal and types `reply`. Returns the exit code and
+    """Runs `kho cluster accept-loss` on a terminal and types `reply`. Returns the exit code and
     the output."""
     master, terminal = pty.openpty()
-    process = start_subprocess([KHO, "--dir", cluster.dir, "repair", "--accept-loss"],
+    process = start_subprocess([KHO, "--dir", cluster.dir, "cluster", "accept-loss"],
                                stdin=terminal,
                                stdout=subprocess.PIPE, stderr=subprocess.STDOUT)
     os.write(master, reply.encode() + b"\n")
@@ -40,7 +40,7 @@ def accept_loss_on_terminal(cluster, reply):
 
 
 def test_no_confirmation_is_needed_without_a_loss(cluster):
-    result = cluster.kho("repair", "--accept-loss", "--json")
+    result = cluster.kho("cluster", "accept-loss", "--json")
     assert "accepted" not in result.json(), "there is nothing to accept: %s" % result
 
 
@@ -53,10 +53,10 @@ def test_a_loss_is_accepted_only_if_an_admin_confirms(cluster):
         cluster.kho("local", "start", name, expect=None)
         cluster.kho("node", "readmit", name)
     result = cluster.kho("repair", expect=5, within=200)
-    assert "--accept-loss" in result.text, "the error names the remedy: %s" % result
+    assert "accept-loss" in result.text, "the error names the remedy: %s" % result
 
     say("the loss is not accepted without confirmation")
-    result = cluster.kho("repair", "--accept-loss", "--json", expect=5, within=200)
+    result = cluster.kho("cluster", "accept-loss", "--json", expect=5, within=200)
     report = result.json()
     assert not report["accepted"] and len(report["losses"]) == 4096, \
         "the affected partitions are listed: %s" % report["code"]

@@ -26,7 +26,7 @@ def follow(cluster, nodes, step):
     assert step["message"] in printed and (step["command"] or "") in printed, printed
     if step["command"] is not None:
         words = step["command"].split()[1:]
-        cluster.kho(*words, *(["--yes"] if "--accept-loss" in words else []), within=120)
+        cluster.kho(*words, *(["--yes"] if "accept-loss" in words else []), within=120)
         return
     assert step["advice"] == "start_all" and "kho-node init" in step["message"], printed
     member = nodes[step["node"]]

@@ -30,20 +30,20 @@ def test_a_rolled_back_node_is_refused_and_its_salvage_revives_no_erased_record(
     copy_directory(cluster.members[2])
     cluster.kho("erase", "single", *["lines:%d" % number for number in range(31, 61)], "--receipt", "receipts", "--now")
     wait_for("a complete receipt",
-             lambda: cluster.kho("receipt", "check", "receipts", "--online", expect=None).code == 0)
-    cluster.kho("receipt", "check", "receipts", "--online")
+             lambda: cluster.kho("receipt", "advance", "receipts", expect=None).code == 0)
+    cluster.kho("receipt", "advance", "receipts")
     cluster.kho("repair")
     run_on_the_copy(cluster.members[2])
 
     say("the node is refused")
-    assert "--accept-loss" in cluster.kho("repair", expect=5).text
+    assert "accept-loss" in cluster.kho("repair", expect=5).text
     problems = cluster.kho(*STATUS, "--json", expect=None).json()["problems"]
     assert [(one["code"], one["node"]) for one in problems] == [("node_rolled_back", "c")]
-    result = cluster.kho("receipt", "check", "receipts", "--online", expect=None)
+    result = cluster.kho("receipt", "advance", "receipts", expect=None)
     assert result.code != 0 and "node c runs on a snapshot" in result.text, result
 
     say("the salvage keeps the node's records, except for the erased ones")
-    cluster.kho("repair", "--accept-loss", "--yes")
+    cluster.kho("cluster", "accept-loss", "--yes")
     cluster.kho(*STATUS)
     cluster.kho("export", "single", path("out.txt"))
     with open(path("out.txt")) as file:

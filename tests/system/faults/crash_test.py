@@ -105,7 +105,7 @@ def test_acknowledged_puts_survive_if_all_nodes_die_at_once(io_engine, cluster):
             try:
                 wait_for("the writers make progress", lambda: len(acknowledged) > before + 10)
                 # A concurrent import keeps commits in flight all the time.
-                importing = Import(cluster, "--all", "--deadline", "4s", tag=b"round %d" % round_number)
+                importing = Import(cluster, "--no-compare", "--deadline", "4s", tag=b"round %d" % round_number)
                 time.sleep(2)
                 cluster.kill("a", "b", "c")
             finally:

@@ -13,7 +13,7 @@ import time
 import pytest
 
 from copies import check_equal, load, records
-from harness import BIN, KHO, Program, path, start_subprocess, wait_for
+from harness import AGENT, BIN, KHO, Program, path, start_subprocess, wait_for
 
 SLOW_S = 5  # Beyond LOGICAL_LEAD_MIN_MS, the logical clocks would correct the difference (R15).
 COUNTER_TIME_BITS = 20
@@ -35,7 +35,7 @@ def source(clusters):
 def load_large(source):
     """Writes records that fit into one page of a feed. A quarter of them is more than a pipe holds."""
     lines = "".join(json.dumps({"id": "k/%d" % number, "text": "x" * 8000}) + "\n" for number in range(200))
-    source.kho("import", "people", "-", "--format", "jsonl", "--key", "id", "--all", stdin=lines.encode())
+    source.kho("import", "people", "-", "--format", "jsonl", "--key", "id", "--no-compare", stdin=lines.encode())
 
 
 def start_feed(source, *options):
@@ -89,8 +89,8 @@ def test_mirror_that_is_killed_in_its_first_round(source, clusters):
     target = clusters.local(None, "target")
     target.kho = functools.partial(target.kho, "--certs", target.admin)  # KHO_CERTS is the source's
     load(source, "people", range(20000), "first")
-    command = KHO, "--cluster", source.cluster, "mirror", "people", "--to", target.seeds(), "--to-certs", target.admin
-    mirror = Program(*command)
+    options = "--cluster", source.cluster, "people", "--to", target.seeds(), "--to-certs", target.admin
+    mirror = Program(AGENT, "mirror", *options)
 
     def staging_name():
         text = target.kho("cluster", "map", "--json").text
@@ -103,5 +103,5 @@ def test_mirror_that_is_killed_in_its_first_round(source, clusters):
     mirror.wait(expect=-signal.SIGKILL)
     check_fence_is_lowered(target.kho("get", "kho.mirror", "state/" + staging.split(".")[-1]).json()["cursor"])
     delete_and_wait(source, [json.loads(line)["key"] for line in copied])
-    Program(*command, "--once").wait()
+    Program(KHO, "mirror", "sync", *options).wait()
     check_equal(records(target, "people"), records(source, "people"), "the copy equals the source")

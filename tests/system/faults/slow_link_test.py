@@ -43,14 +43,14 @@ def remote(clusters):
 def test_export_feed_verification_and_import_finish(remote):
     assert len(remote.afar("feed", "records").out.splitlines()) == 2, "the feed has both records"
     remote.afar("verify", "records", "--deep")
-    remote.afar("export", "records", "ordered.kho", "--ordered")
+    remote.afar("export", "records", "listed.kho", "--memory", "1")  # With so little, the scan uses a listing.
     remote.afar("export", "records", "records.kho")
     remote.afar("import", "copy", "records.kho", "--create")
     assert remote.kho("get", "copy", "scan").out == SCAN
 
 
 def test_backup_and_restore_finish(remote):
-    remote.afar("backup", "backup", "--unencrypted")
+    remote.afar("backup", "create", "backup", "--unencrypted")
     remote.afar("restore", "backup", "records", "--as", "restored", "--yes")
     assert remote.kho("get", "restored", "scan").out == SCAN
 
@@ -77,7 +77,7 @@ def test_hold_finishes(remote):
 def test_mirror_finishes(clusters, remote):
     spare = clusters.of([clusters.member(name, "10.77.0.254:%d" % port)
                          for name, port in zip("def", free_ports(3))], "other")
-    remote.afar("mirror", "records", "--to", spare.cluster, "--once")
+    remote.afar("mirror", "sync", "records", "--to", spare.cluster)
     assert spare.kho("get", "records", "scan").out == SCAN
 
 

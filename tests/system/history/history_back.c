@@ -115,8 +115,13 @@ static int list_all(struct caller *caller, struct keys *keys, uint64_t *ret_list
     int tries = 0;
     for (int done = 0; !done;) {
         struct kho_completion results;
-        int error = kho_blocking_list(caller->client, caller->collection, &cursor, PAGE,
-                                      KHO_LIST_WITH_VALUES, DEADLINE_MS, &results);
+        const struct kho_request listing = {.operation = KHO_OP_LIST,
+                                            .collection = caller->collection,
+                                            .cursor = cursor,
+                                            .count = PAGE,
+                                            .flags = KHO_REQUEST_WITH_VALUES,
+                                            .deadline_ms = DEADLINE_MS};
+        int error = kho_blocking_call(caller->client, &listing, &results);
         if (error < 0) {
             kho_completions_release(&results, 1);
             if (++tries > TRIES)

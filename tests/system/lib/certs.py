@@ -14,12 +14,12 @@ from harness import KHO, path, run
 
 
 class CA:
-    """A CA that `kho cert ca` creates in the test's directory."""
+    """A CA that `kho ca create` creates in the test's directory."""
 
     def __init__(self, directory="pki", domain="kho", lifetime="10y"):
         self.dir = path(directory)
         self.roots = os.path.join(self.dir, "ca.pem")
-        run(KHO, "cert", "ca", self.dir, "--domain", domain, "--lifetime", lifetime)
+        run(KHO, "ca", "create", self.dir, "--domain", domain, "--lifetime", lifetime)
 
     def issue(self, role, name, lifetime="1y", out=None):
         """Issues or renews a certificate with a new key, and returns its directory."""
@@ -30,10 +30,10 @@ class CA:
         return result.json()["issued"][0]["directory"]
 
     def rotate(self):
-        run(KHO, "cert", "ca", self.dir, "--rotate")
+        run(KHO, "ca", "rotate", self.dir)
 
     def drop_old(self):
-        run(KHO, "cert", "ca", self.dir, "--drop-old")
+        run(KHO, "ca", "retire", self.dir)
 
 
 class ExternalCA:

@@ -10,7 +10,7 @@ def load(cluster, name, numbers, tag):
     """Writes one record per number. Its value contains `tag`."""
     lines = "".join(json.dumps({"id": "k/%d" % number, "tag": tag, "text": "x" * (number % 200)}) + "\n"
                     for number in numbers)
-    cluster.kho("import", name, "-", "--format", "jsonl", "--key", "id", "--all", stdin=lines.encode())
+    cluster.kho("import", name, "-", "--format", "jsonl", "--key", "id", "--no-compare", stdin=lines.encode())
 
 
 def delete(cluster, name, numbers):

@@ -354,6 +354,9 @@ class Cluster(Access):
     def kho_background(self, *args):
         return Program(KHO, "--dir", self.dir, *args)
 
+    def agent(self, *args):
+        return Program(AGENT, "--dir", self.dir, *args)
+
     def issue(self, role, name, lifetime="1y"):
         """Issues or renews a certificate of a secured cluster, and returns its directory."""
         run(KHO, "cert", "issue", role, name, "--ca", self.ca, "--lifetime", lifetime,

@@ -190,7 +190,7 @@ static void append(struct worker *w)
 {
     struct kho_completion stored;
     struct kho_item item = {.value = "an event", .value_len = 8};
-    int error = kho_blocking_append(w->client, w->collection, &item, 0, &stored);
+    int error = kho_blocking_batch(w->client, KHO_OP_APPEND, w->collection, &item, 1, 0, &stored);
     if (error != 0) {
         report_failure(w, "append", "", error);
     } else {
@@ -205,22 +205,25 @@ static void append(struct worker *w)
 /* Scans the collection. Threads with an even number stop after the first page. */
 static void scan(struct worker *w)
 {
-    struct kho_blocking_scan *pages = NULL;
-    int status = kho_blocking_scan_open(w->client, w->collection, 0, &pages);
+    const struct kho_request pages = {
+        .operation = KHO_OP_SCAN, .collection = w->collection, .scan = (uintptr_t)w};
+    int status = 0;
     for (bool done = false; status == 0 && !done;) {
         struct kho_completion page;
-        status = kho_blocking_scan_next(pages, 0, &page);
+        status = kho_blocking_call(w->client, &pages, &page);
         done = page.done || w->number % 2 == 0;
         kho_completions_release(&page, 1);
     }
-    kho_blocking_scan_close(pages);
+    kho_queue_scan_close(kho_blocking_queue(w->client), pages.scan);
     if (status != 0)
         report_failure(w, "scan", "", status < 0 ? status : KHO_EDAMAGED);
 }
 
 static void list(struct worker *w)
 {
-    int status = kho_blocking_list(w->client, w->collection, NULL, 50, 0, 0, NULL);
+    const struct kho_request listing = {
+        .operation = KHO_OP_LIST, .collection = w->collection, .count = 50};
+    int status = kho_blocking_call(w->client, &listing, NULL);
     if (status < 0)
         report_failure(w, "list", "", status);
 }

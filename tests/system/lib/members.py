@@ -107,7 +107,7 @@ class Members(harness.Access):
         for member in members:
             member.start()
         run(*self.prefix, KHO, "cluster", "init", "--names",
-            ",".join(member.name for member in members), "--map", path("map"),
+            ",".join(member.name for member in members), "--out", path("map"),
             *(("--zones", ",".join(zones)) if zones else ()),
             *(("--partitions", str(partitions)) if partitions else ()),
             *[member.address for member in members])

@@ -88,7 +88,8 @@ int main(int argc, char **argv)
             printf("%s%zu", failed++ > 0 ? "," : "", i);
     puts("]");
     fflush(stdout);
+    const struct kho_request flush = {.operation = KHO_OP_FLUSH, .deadline_ms = FLUSH_MS};
     /* Closing the client would wait until the deadline for a replica whose disk hangs. */
-    (void)kho_blocking_flush(client, FLUSH_MS);
+    (void)kho_blocking_call(client, &flush, NULL);
     _exit(0);
 }

@@ -9,6 +9,7 @@
 #include <stdatomic.h>
 #include <unistd.h>
 
+#include <internal/api/client.h>
 #include <internal/base/base.h>
 #include <kho/blocking.h>
 
@@ -76,15 +77,15 @@ static void scan_fill(struct kho_blocking *client)
 static void story_scan(struct kho_blocking *client)
 {
     static bool seen[SCAN_RECORDS];
-    struct kho_blocking_scan *scan;
+    struct kho_request scan = {.operation = KHO_OP_SCAN, .collection = collection, .scan = 1};
     size_t records = 0, failures = 0;
     bool suspended = true;
     scan_fill(client);
-    CHECK(kho_blocking_scan_open(client, collection, 0, &scan) == 0);
     for (bool done = false; !done;) {
         struct kho_completion page;
         nodes_signal(suspended ? SIGSTOP : SIGCONT);
-        int status = kho_blocking_scan_next(scan, suspended ? 100 : 0, &page);
+        scan.deadline_ms = suspended ? 100 : 0;
+        int status = kho_blocking_call(client, &scan, &page);
         CHECK(status == 0 || (suspended && kho_error_is_retryable(status) && page.count == 0));
         for (size_t i = 0; i < page.count; i++, records++) {
             const struct kho_result *record = &page.records[i];
@@ -100,7 +101,7 @@ static void story_scan(struct kho_blocking *client)
         kho_completions_release(&page, 1);
     }
     nodes_signal(SIGCONT);
-    kho_blocking_scan_close(scan);
+    kho_queue_scan_close(kho_blocking_queue(client), scan.scan);
     printf("%zu records, %zu failed pages\n", records, failures);
     CHECK(records == SCAN_RECORDS);
     CHECK(failures >= 2); /* so at least one was in the middle of the scan */
@@ -209,7 +210,7 @@ static void story_cancel(struct kho_blocking *client, struct kho_options *option
         if (outcome == KHO_IN_DOUBT)
             verdict = kho_blocking_put(client, collection, &retry, 0, NULL);
         CHECK(verdict == 0 || verdict == KHO_ENOTAPPLIED);
-        int status = kho_blocking_stat(client, collection, &item, 0, NULL);
+        int status = kho_blocking_batch(client, KHO_OP_STAT, collection, &item, 1, 0, NULL);
         CHECK(status == (verdict == 0 ? 0 : KHO_ENOTFOUND));
         applied += outcome == KHO_APPLIED;
         in_doubt += outcome == KHO_IN_DOUBT;
@@ -221,12 +222,14 @@ static void story_cancel(struct kho_blocking *client, struct kho_options *option
 /* Creates the story's collection with a quota that no story reaches, and checks that it is set. */
 static void create_collection(struct kho_blocking *client)
 {
-    const struct kho_collection_info settings = {
-        .name = collection, .separator = -1, .quota_bytes = UINT64_C(1) << 40};
+    const struct kho_request settings = {.operation = KHO_OP_COLLECTION_CREATE,
+                                         .collection = collection,
+                                         .quota_bytes = UINT64_C(1) << 40};
     struct kho_completion listed;
     uint64_t quota_bytes = 0;
-    CHECK(kho_blocking_collection_create_with(client, &settings, 0) == 0);
-    CHECK(kho_blocking_collections(client, 0, &listed) == 0);
+    CHECK(kho_blocking_call(client, &settings, NULL) == 0);
+    const struct kho_request refresh = {.operation = KHO_OP_COLLECTIONS};
+    CHECK(kho_blocking_call(client, &refresh, &listed) == 0);
     for (size_t i = 0; i < listed.count; i++)
         if (strcmp(listed.collections[i].name, collection) == 0)
             quota_bytes = listed.collections[i].quota_bytes;

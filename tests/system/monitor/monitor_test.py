@@ -1,4 +1,4 @@
-"""A real Prometheus scrapes `kho monitor` while nodes hang and die, and clients misbehave. The
+"""A real Prometheus scrapes `kho-agent monitor` while nodes hang and die, and clients misbehave. The
 shipped alert rules and dashboard are checked against it."""
 
 import contextlib
@@ -14,7 +14,7 @@ import urllib.parse
 
 import pytest
 
-from harness import KHO, ROOT, Program, add_cleanup, connect, path, receive, run, say, wait_for
+from harness import AGENT, ROOT, Program, add_cleanup, connect, path, receive, run, say, wait_for
 from members import free_ports
 
 WAIT = 120
@@ -98,7 +98,7 @@ def start_prometheus(prometheus_port, instances):
 
 def start_monitor(cluster, port, **environment):
     configure(interval="200ms", deadline="2s")
-    return Program(KHO, "--dir", cluster.dir, "monitor", "--listen", "127.0.0.1:%d" % port, "--json",
+    return Program(AGENT, "--dir", cluster.dir, "monitor", "--listen", "127.0.0.1:%d" % port, "--json",
                    "--config", path("monitor.conf"), environment=environment)
 
 
@@ -140,7 +140,7 @@ def test_alerts_pass_their_test_cases():
 @pytest.mark.quick
 @pytest.mark.guard
 def test_address_that_other_machines_can_reach_needs_insecure():
-    result = run(KHO, "monitor", "--cluster", "127.0.0.1:1", "--listen", "0.0.0.0:0", expect=2)
+    result = run(AGENT, "monitor", "--cluster", "127.0.0.1:1", "--listen", "0.0.0.0:0", expect=2)
     assert "--insecure" in result.text, "the option is named: %s" % result
 
 
@@ -156,7 +156,7 @@ def test_local_cluster_starts_and_stops_a_monitor(cluster):
         assert response.text == source("client/agent/monitor/page/" + name), name + " is served unchanged"
         assert ("default-src 'none'" in response.getheader("Content-Security-Policy") and
                 response.getheader("X-Content-Type-Options") == "nosniff"), "the security headers are set"
-    result = run(KHO, "--dir", cluster.dir, "monitor", "--listen", "127.0.0.1:%d" % local_port, expect=6)
+    result = run(AGENT, "--dir", cluster.dir, "monitor", "--listen", "127.0.0.1:%d" % local_port, expect=6)
     assert "stop the process that uses the port" in result.text, "a busy port is explained: %s" % result
     cluster.kho("local", "down")
     assert request(local_port, "/") is None, "kho local down stops the monitor"
@@ -250,7 +250,7 @@ def test_prometheus_feeds_the_dashboard_and_fires_the_alerts(clusters):
 
     say("every query of the dashboard returns data, and no alert fires")
     secured = clusters.local(None, "secured", service=False)  # Only a secured cluster has certificates.
-    secured_monitor = secured.kho_background("monitor", "--listen", instances["secured"])
+    secured_monitor = secured.agent("monitor", "--listen", instances["secured"])
     for panel in json.loads(source("client/dist/grafana-dashboard.json"))["panels"]:
         for target in panel["targets"] if panel["type"] != "row" else []:
             job = "secured" if re.search("kho_certificate_|_lost_", target["expr"]) else "kho"

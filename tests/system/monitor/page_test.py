@@ -349,7 +349,7 @@ def test_page_shows_a_lapse_with_its_remedy(browser, server):
     show(browser, server, status, "?lang=en")
     expect(browser, "body", "DEGRADED", lapse["message"], "A remedy.")
     show(browser, server, status, "?lang=vi")
-    expect(browser, "body", "backup/people đã thất bại", "kho waive backup/people")
+    expect(browser, "body", "backup/people đã thất bại", "kho waiver add backup/people")
 
 
 def test_browser_chooses_the_language_unless_the_address_does(browser, server):

@@ -24,7 +24,7 @@ import pytest
 
 from browser import DESKTOP, Browser
 from disks import disk, enter_mount_namespace, fill_disk, freeze
-from harness import BIN, KHO, Program, flip_bit, path, say, wait_for
+from harness import AGENT, BIN, KHO, Program, flip_bit, path, say, wait_for
 from members import free_ports
 
 pytestmark = pytest.mark.unsanitized
@@ -43,7 +43,7 @@ def create(clusters, generator, **special):
     cluster.map = path("saved-map")
     # The values are incompressible, so they can be found on disk.
     cluster.values = generator.randbytes(PARTITIONS * VALUE_BYTES)
-    cluster.kho("cluster", "map", "--export", cluster.map, "--yes")
+    cluster.kho("cluster", "map", "--out", cluster.map, "--yes")
     assert every_partition(cluster, "put", "old").wait(stdin=cluster.values).json() == [], "all are stored"
     cluster.repair()
     return cluster
@@ -209,7 +209,7 @@ def site(clusters, opts):
             "KHO_CLOCK_SHIFT": path("clock"),
             "ASAN_OPTIONS": os.environ.get("ASAN_OPTIONS", "") + ":verify_asan_link_order=0"}})
     port = free_ports(1)[0]
-    monitor = Program(KHO, "--cluster", members.cluster, "monitor", "--listen", "127.0.0.1:%d" % port,
+    monitor = Program(AGENT, "--cluster", members.cluster, "monitor", "--listen", "127.0.0.1:%d" % port,
                       "--interval", "1s")
     wait_for("the monitor listens", lambda: fetch(port, "/health")[0], 60)
     browser.open("http://127.0.0.1:%d/?lang=en" % port)

@@ -40,7 +40,7 @@ def marker(person, generation):
 def write_people(cluster, people, generation=1):
     rows = ({"id": str(person), "mark": marker(person, generation).decode(),
              "note": random.Random(person).randbytes(130).hex()} for person in people)
-    cluster.kho("import", "people", "-", "--format", "jsonl", "--key", "id", "--all",
+    cluster.kho("import", "people", "-", "--format", "jsonl", "--key", "id", "--no-compare",
                 stdin="".join(json.dumps(row) + "\n" for row in rows).encode())
 
 
@@ -92,7 +92,7 @@ def export_reads(cluster):
 def erase(cluster, person):
     as_service(cluster, "erase", "people", str(person), "--receipt", path("receipts"))
     wait_for("a complete receipt", lambda: cluster.kho(
-        "receipt", "check", path("receipts"), "--online", "--now", expect=None).code == 0, 120)
+        "receipt", "advance", path("receipts"), "--now", expect=None).code == 0, 120)
 
 
 def on_disk(decoders):

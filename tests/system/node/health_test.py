@@ -11,7 +11,7 @@ import subprocess
 
 import pytest
 
-from harness import BIN, KHO, STATUS, Node, add_cleanup, fail, path, say, start_subprocess, wait_for
+from harness import AGENT, BIN, STATUS, Node, add_cleanup, fail, path, say, start_subprocess, wait_for
 
 IGNORED = (signal.SIGHUP, signal.SIGUSR1, signal.SIGUSR2, signal.SIGALRM)
 SILENT = (signal.SIGPIPE, signal.SIGXFSZ)
@@ -51,7 +51,7 @@ def shard_thread(node):
 
 def start_daemon(members):
     with open(path("daemon.log"), "wb") as output:
-        return start_subprocess([KHO, "--cluster", members.cluster, "repair", "--watch", "--json"],
+        return start_subprocess([AGENT, "--cluster", members.cluster, "repair", "--json"],
                                 stdin=subprocess.DEVNULL, stdout=output)
 
 

@@ -33,8 +33,8 @@ def limits(cluster):
 def add_keys(cluster, name, count, **options):
     """Imports `count` new keys as the service. They start with `name`."""
     pathlib.Path(path(name)).write_bytes(b"x\n" * count)
-    return cluster.kho("import", "records", name, "--format", "lines", "--all", "--json", "--certs",
-                       cluster.service, "--allow-erased", within=300, **options).json()
+    return cluster.kho("import", "records", name, "--format", "lines", "--no-compare", "--json", "--certs",
+                       cluster.service, "--accept-erased", within=300, **options).json()
 
 
 def succeeds(cluster, *args):
@@ -199,7 +199,7 @@ def test_backlog_does_not_take_the_reserve_and_the_admin_and_the_auditor_can_wor
     assert "audit_backlog" in seen and stats(cluster)["audit_dropped_blocks"] == 0 and free(directory) > 4 * MIB
     assert cluster.kho("get", "records", "lan", "--certs", os.environ["KHO_CERTS"]).out == b"v"
     cluster.kho("collection", "drop", "junk", "--permanent", "--yes")
-    cluster.kho("audit", "collect", "archive", "--once", "--certs", auditor)
+    cluster.kho("audit", "collect", "archive", "--certs", auditor)
     wait_for("the service to read again", lambda: succeeds(cluster, "get", "records", "lan"))
 
 

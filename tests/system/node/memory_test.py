@@ -159,7 +159,7 @@ def fill(node):
     with open(path("keys"), "w") as file:
         for number in range(3000000):
             file.write("%d\n" % number)
-    result = kho(node, "import", "records", path("keys"), "--format", "lines", "--all", "--json",
+    result = kho(node, "import", "records", path("keys"), "--format", "lines", "--no-compare", "--json",
                  expect=6, within=200)
     assert "memory limit" in result.text, "new keys are refused as full: %s" % result
     assert "memory full: it rejects new keys" in kho(node, *STATUS, expect=3).text, \

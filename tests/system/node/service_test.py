@@ -8,7 +8,7 @@ import subprocess
 
 import pytest
 
-from harness import BIN, KHO, Manager, path, run, start_subprocess, wait_for
+from harness import AGENT, BIN, Manager, path, run, start_subprocess, wait_for
 
 
 def write(name, text):
@@ -84,7 +84,7 @@ def test_node_reloads_its_configuration(members, node, manager):
 
 
 def test_repair_daemon_needs_its_configuration_file():
-    missing = run(KHO, "repair", "--watch", "--config", path("repair.conf"), expect=2)
+    missing = run(AGENT, "repair", "--config", path("repair.conf"), expect=2)
     assert "repair.conf: No such file" in missing.text, "a missing file is an error: %s" % missing
 
 
@@ -93,7 +93,7 @@ def test_repair_daemon_reloads_its_configuration(members):
     write("repair.conf", "# a comment\njson = yes\ninterval = 7s\n")
     write("kho.conf", "cluster = %s\n" % members.cluster)
     with open(path("daemon.log"), "wb") as output:
-        daemon = start_subprocess([KHO, "repair", "--watch", "--config", path("repair.conf")],
+        daemon = start_subprocess([AGENT, "repair", "--config", path("repair.conf")],
                                   stdin=subprocess.DEVNULL, stdout=output,
                                   env=dict(os.environ, KHO_CONFIG=path("kho.conf"),
                                            **daemon_manager.environment))

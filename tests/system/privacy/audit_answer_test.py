@@ -43,7 +43,7 @@ def test_each_call_is_one_line(site):
     service(site, "outsider", "get", "people", KEY, expect=10)
     service(site, "civil", "export", "people", path("all.kho"), "--actor", "export")
     service(site, "civil", "ls", "people", "--actor", "ls")
-    service(site, "civil", "backup", path("backups"), "people", "--unencrypted", "--actor", "backup")
+    service(site, "civil", "backup", "create", path("backups"), "people", "--unencrypted", "--actor", "backup")
     site.kho("expire")
     site.kho("verify", "--deep")
     service(site, "civil", "erase", "people", "--group", CITIZEN, "--actor", "Hoa", "--receipt", "receipts")

@@ -17,7 +17,7 @@ import pytest
 
 from certs import tls_context
 from guide import Client, Site, blocks, hexed
-from harness import BIN, KHO, Program, connect, hello, path, receive, run, say, wait_for
+from harness import AGENT, BIN, KHO, Program, connect, hello, path, receive, run, say, wait_for
 
 pytestmark = pytest.mark.guard
 
@@ -33,7 +33,7 @@ class Replica:
     """Sends requests about one key to one node, as a service that ignores the quorum protocol."""
 
     def __init__(self, site, node, service, key=KEY.encode(), collection=None):
-        site.kho("cluster", "map", "--export", path("current.map"), "--yes")
+        site.kho("cluster", "map", "--out", path("current.map"), "--yes")
         with open(path("current.map"), "rb") as file:
             self.map = file.read()
         os.remove(path("current.map"))
@@ -72,7 +72,7 @@ class Replica:
 
 
 def collect(site, archive="audit", **options):
-    return site.kho("audit", "collect", archive, "--once", certs=AUDITOR, **options)
+    return site.kho("audit", "collect", archive, certs=AUDITOR, **options)
 
 
 def verify(archive="audit", **options):
@@ -88,7 +88,7 @@ def summary(answer):
 
 
 def collector(site, certs=AUDITOR):
-    return Program(KHO, "--cluster", site.seeds, "audit", "collect", "audit", "--certs", certs)
+    return Program(AGENT, "--cluster", site.seeds, "audit", "audit", "--certs", certs)
 
 
 @pytest.fixture
@@ -109,7 +109,7 @@ def site(clusters):
 
 
 def test_only_an_auditor_collects(site):
-    site.kho("audit", "collect", "stolen", "--once", expect=10)
+    site.kho("audit", "collect", "stolen", expect=10)
     assert not os.path.exists(path("stolen")), "an admin gets no archive"
 
 
@@ -131,7 +131,7 @@ def test_the_archive_forgets_times_from_a_clock_that_was_ahead(site):
     assert verify()["complete_until_ms"] == 0, "a verification does not believe the time"
 
     say("the clock is corrected while the collector runs and a node is away")
-    running = Program(KHO, "--cluster", site.seeds, "audit", "collect", "audit", "--certs", AUDITOR,
+    running = Program(AGENT, "--cluster", site.seeds, "audit", "audit", "--certs", AUDITOR,
                       environment=shifted(3600))
     site.kho("put", "people", KEY, VALUE, certs="pki/service/civil")
     wait_for("the collector to archive the put", lambda: summary(who()))
@@ -160,7 +160,7 @@ def test_each_access_appears_once_even_if_it_goes_to_one_replica(site):
     site.kho("put", "people", "001099099999/id", "Binh", certs="pki/service/civil")
     site.kho("ls", "people", "--group", "001099012345", certs="pki/service/civil")
     wait_for("the collector to archive the listing", lambda: "listed" in [row[2] for row in summary(who())])
-    assert "another 'kho audit collect'" in collect(site, expect=6).text, "the archive is locked"
+    assert "another collector" in collect(site, expect=6).text, "the archive is locked"
     running.process.kill()
     running.wait(expect=-9)
     collect(site)
@@ -318,7 +318,7 @@ def test_lost_and_unreadable_parts_of_a_log_are_reported_as_gaps(site):
     site.nodes[2].start()
     assert "--skip-after" in collect(site, expect=5).text, "one run does not give the block up"
     assert "hole" not in [gap["kind"] for gap in verify(expect=8)["gaps"]], "nothing was skipped"
-    running = Program(KHO, "--cluster", site.seeds, "audit", "collect", "audit", "--certs", AUDITOR,
+    running = Program(AGENT, "--cluster", site.seeds, "audit", "audit", "--certs", AUDITOR,
                       "--skip-after", "1s")
     wait_for("the hole", lambda: ("c", "hole") in [(gap["node"], gap["kind"]) for gap in who()["gaps"]])
     running.stop()

@@ -28,7 +28,7 @@ def follow(heading, cluster, certs, **options):
 
 def complete(cluster, directory):
     wait_for("complete receipts in " + directory,
-             lambda: cluster.kho("receipt", "check", directory, "--now", expect=None).code == 0)
+             lambda: cluster.kho("receipt", "advance", directory, "--now", expect=None).code == 0)
 
 
 def on_disk(cluster):
@@ -43,7 +43,7 @@ def service(cluster, name, rights):
 
 
 def ledger_of(cluster):
-    cluster.kho("cluster", "map", "--export", "map")
+    cluster.kho("cluster", "map", "--out", "map")
     with open(path("map"), "rb") as file:
         name, = re.findall(rb"kho\.erased\.[0-9a-f]{16}", file.read())
     return name.decode()
@@ -71,10 +71,10 @@ def test_one_receipt_covers_the_collection_and_its_predecessor(main):
     assert "excludes: legal holds, other clusters, and backup files" in text, "the limits are stated: " + text
     main.kho("put", "citizens", "001099012345/tax", "marker-new")
     text = main.kho("erase", "citizens", "2/name", "--receipt", "receipts", *OFFICER).text
-    assert re.search(r"--online .*--certs pki/service/dpo", text), "the next command is complete: " + text
+    assert re.search(r"kho receipt advance .*--certs pki/service/dpo", text), "the next command is complete: " + text
     assert re.search(r"written before .* UTC", text), "the time names its zone: " + text
-    text = main.kho("receipt", "check", "receipts", "--now", *OFFICER, expect=10).text
-    assert "use --online" in text, "the officer learns what to do instead of --now: " + text
+    text = main.kho("receipt", "advance", "receipts", "--now", *OFFICER, expect=10).text
+    assert "omit --now" in text, "the officer learns what to do instead of --now: " + text
     complete(main, "receipts")
     follow("Follow a receipt until it is complete", main, "pki/service/dpo")
     assert "001099012345/tax" in follow("Verify a receipt offline", main, "none").text, "the keys are shown"
@@ -111,7 +111,7 @@ def test_import_leaves_out_erased_keys_unless_it_is_told_otherwise(main):
     main.kho("erase", "citizens", "001099012345", "2", "--group", "--receipt", "receipts", *OFFICER)
     assert "left out 2 erased records" in imported(*loader), "the importer is told"
     assert set(records(main, "citizens")) == {"3/name", "4/name"}, "no erased key is back"
-    assert "warning" not in imported("--allow-erased", *loader), "the option is a decision"
+    assert "warning" not in imported("--accept-erased", *loader), "the option is a decision"
     assert len(records(main, "citizens")) == 4, "new records can be imported"
     assert "may bring back erased records" in imported(*blind), "an importer without `list` is warned"
 
@@ -136,11 +136,11 @@ def test_dropped_collection_is_erased_under_its_name_and_is_unverified_once_it_i
     assert len(records(main, "citizens")) == 3, "the erased record stays away"
 
     main.kho("collection", "drop", "citizens", "--permanent", "--yes")
-    text = main.kho("receipt", "check", "receipts", "--online", *OFFICER, expect=10).text
+    text = main.kho("receipt", "advance", "receipts", *OFFICER, expect=10).text
     assert "ask an admin" in text and "grant add" not in text, "the officer gets a remedy that works: " + text
-    receipt, = main.kho("receipt", "check", "receipts", "--online", "--json", expect=None).json()["receipts"]
+    receipt, = main.kho("receipt", "advance", "receipts", "--json", expect=None).json()["receipts"]
     assert (receipt["collection"], receipt["claimed_name"]) == (None, "citizens"), "no name: %s" % receipt
-    text = main.kho("receipt", "check", "receipts", expect=None).text
+    text = main.kho("receipt", "verify", "receipts", expect=None).text
     assert "in 'citizens'" not in text and "cannot be verified" in text, "the name is only a claim: " + text
 
 

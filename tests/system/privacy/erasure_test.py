@@ -13,7 +13,7 @@ import pytest
 
 from copies import check_equal, records, refused
 from decoder import Decoder
-from harness import KHO, Program, path, run, say, wait_for
+from harness import AGENT, KHO, Program, path, run, say, wait_for
 
 pytestmark = [pytest.mark.unsanitized, pytest.mark.guard]
 
@@ -37,7 +37,7 @@ def marker(person, field, generation):
 def write(cluster, generation):
     rows = [{"id": "%d/%s" % (person, field), "text": marker(person, field, generation) * repeats}
             for person in PEOPLE for field, repeats in FIELDS.items()]
-    cluster.kho("import", "citizens", "-", "--format", "jsonl", "--key", "id", "--all",
+    cluster.kho("import", "citizens", "-", "--format", "jsonl", "--key", "id", "--no-compare",
                 stdin="".join(json.dumps(row) + "\n" for row in rows).encode())
 
 
@@ -60,7 +60,7 @@ def add_node(clusters, cluster,name):
 
 def waits(cluster, *args):
     """Advances the receipts, and returns what they wait for, by node."""
-    result = cluster.kho("receipt", "check", "receipts", "--online", "--json", *args, expect=None)
+    result = cluster.kho("receipt", "advance", "receipts", "--json", *args, expect=None)
     waiting = {node["name"]: node["waiting_for"] for receipt in result.json()["receipts"]
                for node in receipt["nodes"] if node["waiting_for"] != "nothing"}
     assert result.code == (OPEN if waiting else 0), "the exit code matches the state: %s" % result
@@ -77,7 +77,7 @@ def after_recompactions(cluster):
 @pytest.fixture
 def cluster(clusters):
     """Three encrypted nodes. The service dpo may only erase in the collection `citizens`."""
-    run(KHO, "cert", "ca", "pki", "--admin", "lan", "--nodes", "a,b,c,d,e")
+    run(KHO, "ca", "create", "pki", "--admin", "lan", "--node", "a,b,c,d,e")
     run(KHO, "cert", "issue", "service", "dpo", "--ca", "pki")
     cluster = clusters.of([new_node(clusters, name) for name in "abc"], "filler",
                           prefix=("env", "KHO_CERTS=pki/admin/lan"), partitions=16)
@@ -104,7 +104,7 @@ def test_receipt_completes_only_when_no_file_holds_an_erased_value(clusters, clu
     expected = {key: row for key, row in records(cluster, "citizens").items() if key[:3] not in ERASED}
 
     say("a missing right stops the erasure before it deletes")
-    erase = ("erase", "citizens", "--keys", "-", "--group", "--receipt", "receipts", "--json", *OFFICER)
+    erase = ("erase", "citizens", "--keys-from", "-", "--group", "--receipt", "receipts", "--json", *OFFICER)
     groups = "\r\n".join(ERASED).encode()
     refused(cluster.kho(*erase, "--now", stdin=groups, expect=10), "EDENIED", "role admin")
     refused(cluster.kho("erase", "filler", "x", "--receipt", "receipts", "--json", *OFFICER, expect=10),
@@ -134,20 +134,20 @@ def test_receipt_completes_only_when_no_file_holds_an_erased_value(clusters, clu
     cluster.kho("verify", "--deep")
 
     say("it is verified with the CA's certificate alone, and an edit or another CA makes it invalid")
-    offline = (KHO, "receipt", "check", "--ca", "pki/ca.pem")
+    offline = (KHO, "receipt", "verify", "--ca", "pki/ca.pem")
     text = run(*offline, "receipts", "--show-keys").text
     assert ": complete" in text and "123/photo" in text, "the receipt lists its keys: " + text
     with open(glob.glob(path("receipts", "*"))[0], "rb") as file, open(path("edited"), "wb") as edited:
         edited.write(file.read().replace(b"123/photo", b"123/phone"))
     refused(run(*offline, "edited", "receipts", "--json", expect=INVALID), "ERECEIPT", "other keys")
-    run(KHO, "cert", "ca", "other", "--admin", "local")
-    refused(run(KHO, "receipt", "check", "receipts", "--ca", "other/ca.pem", "--json", expect=INVALID),
+    run(KHO, "ca", "create", "other", "--admin", "local")
+    refused(run(KHO, "receipt", "verify", "receipts", "--ca", "other/ca.pem", "--json", expect=INVALID),
             "ERECEIPT", "not signed by an admin")
 
     say("a node is erased before it is removed")
     cluster.kho("node", "drain", "d", "--max-rate", "1G")
     assert on_disk(cluster, "d"), "a drained node still has records"
-    removal = cluster.kho("node", "remove", "d").text
+    removal = cluster.kho("node", "rm", "d").text
     assert not on_disk(cluster, "d"), "the removed node has no record"
     assert "audit log" in removal and "destroyed" not in removal, "only its log is missed: " + removal
 
@@ -161,19 +161,19 @@ def test_node_is_not_removed_before_its_audit_log_is_collected(clusters, cluster
     write(cluster, 1)
     cluster.kho("auditor", "rm", "former")  # The blocks that are kept for it do not count.
     cluster.kho("node", "drain", "d", "e", "--max-rate", "1G")
-    refused(cluster.kho("node", "remove", "d", "--json", expect=UNAVAILABLE), "EAUDIT",
+    refused(cluster.kho("node", "rm", "d", "--json", expect=UNAVAILABLE), "EAUDIT",
             "node d is not removed, because its audit log has not been collected")
     assert set(cluster.status()) == set("abcde") and on_disk(cluster, "d"), "nothing has changed"
 
     say("one collection is enough, although the removal itself is logged")
-    collect = "audit", "collect", "audit", "--certs", "pki/auditor/main"
-    cluster.kho(*collect, "--once")
-    cluster.kho("node", "remove", "d")
+    archive = "audit", "--certs", "pki/auditor/main"
+    cluster.kho("audit", "collect", *archive)
+    cluster.kho("node", "rm", "d")
     assert set(cluster.status()) == set("abce") and not on_disk(cluster, "d")
 
     say("a running collector gets the whole log")
-    collector = Program(KHO, "--cluster", cluster.cluster, *collect)
-    removal = cluster.kho("node", "remove", "e").text
+    collector = Program(AGENT, "--cluster", cluster.cluster, "audit", *archive)
+    removal = cluster.kho("node", "rm", "e").text
     collector.stop()
     assert set(cluster.status()) == set("abc") and "audit log" not in removal, removal
 
@@ -183,9 +183,9 @@ def test_lost_data_directory_keeps_receipts_open_until_it_is_destroyed(clusters,
     e = add_node(clusters, cluster,"e")
     cluster.kho("node", "drain", "e", "--max-rate", "1G")
     e.kill()
-    assert "kho node destroyed e" in cluster.kho("node", "remove", "e").text, "the removal warns"
+    assert "kho node destroyed e" in cluster.kho("node", "rm", "e").text, "the removal warns"
     many = ["%d/name" % person for person in range(1000, 5097)]
-    cluster.kho("import", "citizens", "-", "--format", "jsonl", "--key", "id", "--all",
+    cluster.kho("import", "citizens", "-", "--format", "jsonl", "--key", "id", "--no-compare",
                 stdin="".join('{"id": "9/%d"}\n' % number for number in range(3100)).encode())
     parts = cluster.kho("erase", "citizens", "9", "--group", "--receipt", "receipts",
                         "--json").json()["receipts"]

@@ -16,7 +16,7 @@ AUDIT_WINDOW = 0.1
 def test_status_does_not_wait_for_a_frozen_audit_log(io_engine, clusters):
     enter_mount_namespace()
     mount = disk("a", 200 << 20)
-    run(KHO, "cert", "ca", "pki", "--admin", "lan", "--nodes", "a,b,c")
+    run(KHO, "ca", "create", "pki", "--admin", "lan", "--node", "a,b,c")
     nodes = [clusters.member(name, certs=path("pki", "node", name), options=("--reserve", "0"),
                              data=os.path.join(mount, "data") if name == "a" else None) for name in "abc"]
     cluster = clusters.of(nodes, prefix=("env", "KHO_CERTS=pki/admin/lan"), partitions=16)

@@ -28,7 +28,7 @@ def add(cluster, *args):
 
 def holds(cluster):
     return [(row["case"], row["collection"], row["complete"], row["records"])
-            for row in cluster.kho("hold", "list", "--json").json()["holds"]]
+            for row in cluster.kho("hold", "ls", "--json").json()["holds"]]
 
 
 def status(cluster):

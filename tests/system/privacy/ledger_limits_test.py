@@ -70,7 +70,7 @@ def test_an_erasure_works_with_a_full_index(clusters):
     cluster = small(clusters)
     cluster.kho("put", "people", "lan", "value")
     pathlib.Path(path("keys")).write_text("".join("%d\n" % number for number in range(3000000)))
-    full = cluster.kho("import", "people", "keys", "--format", "lines", "--all", expect=6, within=300)
+    full = cluster.kho("import", "people", "keys", "--format", "lines", "--no-compare", expect=6, within=300)
     assert "memory limit" in full.text
     keys = ["absent-%d" % number for number in range(4000)]
     receipt, = erase(cluster, "lan", *keys, "--json", "--deadline", "60s").json()["receipts"]
@@ -115,7 +115,7 @@ def test_a_node_that_misses_a_take_over_erases_its_values_later(clusters):
     for key in "1", "2":
         cluster.kho("put", "older", key, "marker-" + key)
     cluster.kho("erase", "people", "1", "--receipt", "receipts")
-    wait_for("the receipt", lambda: cluster.kho("receipt", "check", "receipts", "--now", expect=None).code == 0)
+    wait_for("the receipt", lambda: cluster.kho("receipt", "advance", "receipts", "--now", expect=None).code == 0)
     # The later request names no collection of the data set, but must not skip this sealed segment.
     cluster.kho("collection", "create", "filler")
     for key in "12345":

@@ -45,7 +45,7 @@ def erase(cluster, *words, **options):
 
 
 def complete(cluster):
-    wait_for("complete receipts", lambda: cluster.kho("receipt", "check", "receipts", "--now", expect=None).code == 0, 90)
+    wait_for("complete receipts", lambda: cluster.kho("receipt", "advance", "receipts", "--now", expect=None).code == 0, 90)
 
 
 def on_disk(cluster):
@@ -89,7 +89,7 @@ def test_a_bucket_with_the_default_separator_has_no_groups(main):
     main.kho("collection", "create", "flat", "--objects")
     main.kho("put", "flat", "1/scan", "value")
     main.grant("dpo", "flat", "erase")
-    main.kho("audit", "collect", "audit", "--once", "--certs", main.issue("auditor", "main"))
+    main.kho("audit", "collect", "audit", "--certs", main.issue("auditor", "main"))
     for words in (("erase", "flat", "--receipt", "receipts"), ("hold", "add", "case", "flat"),
                   ("audit", "who", "audit", "flat")):
         assert "has no separator" in main.kho(*words, "--group", "1", expect=2).text
@@ -106,7 +106,7 @@ def test_a_binding_erases_in_parts_and_leaves_no_hole(main):
         with open(path("%d.receipt" % part), "wb") as file:
             file.write(receipt.data)
     assert found(main) == (OTHERS, set())
-    wait_for("complete receipts", lambda: main.kho("receipt", "check", *glob.glob(path("*.receipt")), "--now",
+    wait_for("complete receipts", lambda: main.kho("receipt", "advance", *glob.glob(path("*.receipt")), "--now",
                                                    expect=None).code == 0, 90)
     assert on_disk(main) == set(OTHERS.values())
 
@@ -171,7 +171,7 @@ def test_a_slow_upload_stores_nothing_after_its_erasure(main):
 def test_the_restore_of_an_object_stops_at_its_erasure(main):
     store(main.s3, "scans", "3/large", "large", 60 << 20)
     run(KHO, "key", "add", "backup.keys")
-    main.kho("backup", "backups", *KEY)
+    main.kho("backup", "create", "backups", *KEY)
     main.s3.delete_object(Bucket="scans", Key="3/large")
     main.kho(*SWEEP)
 
@@ -190,9 +190,9 @@ def test_the_restore_of_an_object_stops_at_its_erasure(main):
 def test_erased_chunks_return_with_no_restore_undrop_or_mirror(main, clusters):
     spare = clusters.local(None, "spare")
     spare.raw = connect(spare)
-    mirror = "mirror", "scans", "--to", spare.seeds(), "--to-certs", spare.admin, "--once"
+    mirror = "mirror", "sync", "scans", "--to", spare.seeds(), "--to-certs", spare.admin
     run(KHO, "key", "add", "backup.keys")
-    main.kho("backup", "backups", *KEY)
+    main.kho("backup", "create", "backups", *KEY)
     main.kho(*mirror)
 
     say("the erasure lists none of the chunks that the backup and the mirror have")
@@ -213,7 +213,7 @@ def test_erased_chunks_return_with_no_restore_undrop_or_mirror(main, clusters):
 def test_an_erasure_reaches_the_trash_and_a_mirror(main, clusters):
     spare = clusters.local(None, "spare")
     spare.raw = connect(spare)
-    mirror = "mirror", "scans", "--to", spare.seeds(), "--to-certs", spare.admin, "--once"
+    mirror = "mirror", "sync", "scans", "--to", spare.seeds(), "--to-certs", spare.admin
     main.kho(*mirror)
     erase(main, "1/scan")
     main.kho(*mirror)
@@ -284,8 +284,8 @@ def test_a_transfer_is_one_line_of_the_audit_log(main):
     upload = main.raw.get("scans", "4/a")
     metadata, = struct.unpack_from("<H", upload, 98)
     connect(main, readers["spy"]).get("scans", b"4/a/\xff" + upload[72:88] + upload[100 + metadata:110 + metadata] + bytes(4))
-    main.kho("backup", "backups", "scans", "--unencrypted", "--certs", readers["saver"])
-    main.kho("audit", "collect", "audit", "--once", "--certs", main.issue("auditor", "main"))
+    main.kho("backup", "create", "backups", "scans", "--unencrypted", "--certs", readers["saver"])
+    main.kho("audit", "collect", "audit", "--certs", main.issue("auditor", "main"))
 
     def line(action, service=main.SERVICE, upload_only=False):
         return service, action, 1, upload_only, False

@@ -40,7 +40,7 @@ def visible(file):
 
 
 def back_up(cluster, *args):
-    return cluster.kho("backup", DIR, "people", "--json", *args).json()["points"][0]
+    return cluster.kho("backup", "create", DIR, "people", "--json", *args).json()["points"][0]
 
 
 @pytest.fixture
@@ -91,7 +91,7 @@ def test_wrong_keys_and_plain_or_changed_files_are_refused(cluster, chain):
                 first_key)
         assert "--key-file" in cluster.kho("import", "x", EXPORT, "--create", *key, expect=6).text, \
             "the remedy is named"
-    refused(cluster.kho("backup", DIR, "people", "--unencrypted", "--json", expect=6), "EWRONGKEY", first_key)
+    refused(cluster.kho("backup", "create", DIR, "people", "--unencrypted", "--json", expect=6), "EWRONGKEY", first_key)
     refused(cluster.kho("restore", DIR, "people", "--point", "1", "--as", "x", "--json", *KEY, expect=5),
             "ECHECKSUM", "not encrypted")
     shutil.copytree(path(DIR), path("bad"))
@@ -111,7 +111,7 @@ def test_wrong_keys_and_plain_or_changed_files_are_refused(cluster, chain):
 
 def test_restore_makes_no_core_dump_and_refuses_a_plain_point_that_appears_after_its_check(cluster, chain):
     before = collections(cluster).keys()
-    cluster.kho("backup", path("swapped"), "people", *KEY)
+    cluster.kho("backup", "create", path("swapped"), "people", *KEY)
     nodes = cluster.local_status().values()
     for node in nodes:
         os.kill(node["pid"], signal.SIGSTOP)
@@ -141,9 +141,9 @@ def test_ledger_keeps_erased_records_out_of_old_and_new_chains(cluster, chain):
     run(KHO, "key", "add", KEYS)
     point = back_up(cluster, *KEY)
     assert point["full"] and point["key"] != first_key, "the new chain has the new key: %s" % point
-    listed = run(KHO, "backup", DIR, "--check", "--json", *KEY).json()["points"]
+    listed = run(KHO, "backup", "verify", DIR, "--json", *KEY).json()["points"]
     assert [entry["key"] for entry in listed] == [None, first_key, first_key, point["key"]], \
-        "--check shows the keys"
+        "verifying shows the keys"
 
     say("the ledger keeps erased records out of a restore")
     cluster.kho("del", "people", "citizen2/b")  # The backups still have it.
@@ -151,7 +151,7 @@ def test_ledger_keeps_erased_records_out_of_old_and_new_chains(cluster, chain):
     cluster.kho("erase", "people", "citizen2", "--group", "--receipt", RECEIPTS)
     cluster.kho("erase", "restored", "citizen4/a", "--receipt", RECEIPTS)
     cluster.kho("put", "people", "citizen3/a", "registered again")
-    cluster.kho("backup", DIR, *KEY)
+    cluster.kho("backup", "create", DIR, *KEY)
     result = cluster.kho("restore", DIR, "people", "--point", "3", "--as", "old", "--json", *KEY)
     left = {key: row
             for key,

@@ -84,7 +84,7 @@ def search(name, *key_options):
 @pytest.fixture(autouse=True)
 def input_files(sandbox):
     enter_mount_namespace()
-    run(KHO, "cert", "ca", path("pki"), "--admin", "root", "--nodes", "a")
+    run(KHO, "ca", "create", path("pki"), "--admin", "root", "--node", "a")
     run(KHO, "key", "add", path("master-key"))
     with open(path("people.jsonl"), "w", encoding="utf-8") as people:
         people.writelines(json.dumps({"id": key, "note": value}) + "\n" for key, value in records.items())

@@ -141,7 +141,7 @@ def test_audit_log_has_the_signed_actor_beside_the_key(gateway):
     assert fetch("GET", url, {"x-amz-kho-actor": "Lan"}).status == 403
 
     def accesses():
-        gateway.cluster.kho("audit", "collect", path("audit"), "--once", "--certs", auditor)
+        gateway.cluster.kho("audit", "collect", path("audit"), "--certs", auditor)
         rows = run(KHO, "audit", "who", path("audit"), "scans", "audited", "--json").json()["accesses"]
         return {(row["actor"], row["action"]) for row in rows}
 

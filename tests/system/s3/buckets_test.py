@@ -127,7 +127,7 @@ def test_audit_log_names_the_access_key(cluster):
         gateway.s3.put_object(Bucket=bucket, Key="k", Body=bytes(4096))
         gateway.client("minh").get_object(Bucket=bucket, Key="k")["Body"].read()
     gateway.s3.head_object(Bucket="records", Key="k")
-    cluster.kho("audit", "collect", "audit", "--once", "--certs", auditor)
+    cluster.kho("audit", "collect", "audit", "--certs", auditor)
     for bucket, more in ("records", [(cluster.SERVICE, ACCESS_KEY, "looked_up")]), ("scans", []):
         accesses = run(KHO, "audit", "who", "audit", bucket, "k", "--json").json()["accesses"]
         assert [(row["service"], row["actor"], row["action"]) for row in accesses] == [
@@ -150,7 +150,7 @@ def test_audit_log_names_who_has_listed(cluster):
         gateway.s3.list_objects_v2(Bucket=bucket, Prefix="none")
         page = gateway.client("minh").list_objects_v2(Bucket=bucket, Delimiter="/", MaxKeys=2)
         assert ([entry["Key"] for entry in page["Contents"]], page["CommonPrefixes"]) == (["a"], [{"Prefix": "b/"}])
-    cluster.kho("audit", "collect", "audit", "--once", "--certs", auditor)
+    cluster.kho("audit", "collect", "audit", "--certs", auditor)
 
     def actions(bucket, key):
         accesses = run(KHO, "audit", "who", "audit", bucket, key, "--json").json()["accesses"]
@@ -191,7 +191,7 @@ def test_buckets_are_found_while_the_map_authority_hangs(cluster, gateway):
 def test_even_an_admin_cannot_change_a_mirror(clusters):
     source, target = clusters.local(directory="source"), clusters.local(None, "target")
     source.kho("put", "records", "k", "v")
-    source.kho("mirror", "records", "--to", target.seeds(), "--to-certs", target.admin, "--once")
+    source.kho("mirror", "sync", "records", "--to", target.seeds(), "--to-certs", target.admin)
     s3 = Gateway(target, certs=target.admin).s3
     for call in s3.put_object, s3.delete_object:
         assert error_of(call, Bucket="records", Key="k") == DENIED

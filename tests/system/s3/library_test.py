@@ -275,7 +275,7 @@ def test_listing_uploads_does_not_read_the_bucket(site):
 
 def actions(site, collection, name):
     archive = os.path.join(site.gateway.dir, "audit")
-    site.kho("audit", "collect", archive, "--once", "--certs", site.auditor)
+    site.kho("audit", "collect", archive, "--certs", site.auditor)
     answer = site.kho("audit", "who", archive, collection, name, "--json").json()
     return {(row["actor"], action) for section in ("accesses", "bulk", "maintenance") for row in answer[section]
             for action in row["actions"]}

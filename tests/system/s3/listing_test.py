@@ -150,7 +150,7 @@ def test_listing_reads_no_record(cluster):
     auditor = cluster.issue("auditor", "main")
 
     def actions():
-        cluster.kho("audit", "collect", "audit", "--once", "--certs", auditor)
+        cluster.kho("audit", "collect", "audit", "--certs", auditor)
         answer = run(KHO, "audit", "who", "audit", "records", "citizen", "--json", expect=None).json()
         return {(section, action) for section in ("accesses", "bulk") for access in answer[section]
                 if access["service"] == "indexer" for action in access["actions"]}
@@ -272,7 +272,7 @@ def test_table_ends_with_the_grant_or_the_bucket(cluster, gateway):
 def test_replaced_bucket(cluster, gateway):
     """After a restore or a take-over, the next listing has only the keys of the new collection."""
     cluster.kho("put", "records", "backed up", "value")
-    cluster.kho("backup", "backups", "records", "--unencrypted")
+    cluster.kho("backup", "create", "backups", "records", "--unencrypted")
     cluster.kho("put", "records", "later", "value")
     assert listed(gateway) == ["backed up", "later"]
     cluster.kho("restore", "backups", "records", "--take-over", "--yes")
@@ -288,7 +288,7 @@ def test_mirror_and_promotion(clusters, cluster, gateway):
     """A gateway that moves to the mirror's cluster does not trust its table. It then follows the copy,
     whose writes have old versions, through the promotion."""
     spare = clusters.local(None, "spare")
-    mirror = "mirror", "records", "--to", spare.seeds(), "--to-certs", spare.admin, "--once"
+    mirror = "mirror", "sync", "records", "--to", spare.seeds(), "--to-certs", spare.admin
     cluster.kho("put", "records", "mirrored", "value")
     cluster.kho(*mirror)
     cluster.kho("put", "records", "late", "value")
@@ -299,7 +299,7 @@ def test_mirror_and_promotion(clusters, cluster, gateway):
     cluster.kho("del", "records", "mirrored")
     cluster.kho(*mirror)
     assert listed(moved) == ["late"]
-    spare.kho("mirror", "records", "--promote", "--without-rules", "--yes")
+    spare.kho("mirror", "promote", "records", "--no-rules", "--yes")
     moved.s3.put_object(Bucket="records", Key="promoted", Body=b"value")
     assert listed(moved) == ["late", "promoted"]
 

@@ -152,7 +152,7 @@ def test_audit_log_names_the_access_key_of_each_request(cluster, gateway):
     gateway.s3.get_object(Bucket="records", Key="audited")
 
     def accesses():
-        cluster.kho("audit", "collect", path("audit"), "--once", "--certs", auditor)
+        cluster.kho("audit", "collect", path("audit"), "--certs", auditor)
         rows = run(KHO, "audit", "who", path("audit"), "records", "audited", "--json").json()["accesses"]
         return {(row["service"], row["actor"], row["action"]) for row in rows}
 

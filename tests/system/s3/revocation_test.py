@@ -100,8 +100,8 @@ def test_a_revocation_stops_a_copy_and_a_batch_of_deletes(cluster, gateway, requ
     keys = ["batch-%d" % number for number in range(300)]
     for key in keys:
         gateway.s3.put_object(Bucket="records", Key=key, Body=b"x")
-    cluster.kho("limit", cluster.SERVICE, "--ops", "20", "--bytes", "1M")
-    request.addfinalizer(lambda: cluster.kho("limit", cluster.SERVICE, "--ops", "0", "--bytes", "0"))
+    cluster.kho("limit", "set", cluster.SERVICE, "--ops", "20", "--bytes", "1M")
+    request.addfinalizer(lambda: cluster.kho("limit", "set", cluster.SERVICE, "--ops", "0", "--bytes", "0"))
     batch = begin(gateway, Request("POST", "/records?delete=").head(), b"<Delete>%s</Delete>" % b"".join(
         b"<Object><Key>%s</Key><Size>1</Size></Object>" % key.encode() for key in keys))
     batch.sendall(b"0\r\n\r\n")

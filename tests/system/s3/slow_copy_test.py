@@ -21,7 +21,7 @@ def cluster(clusters):
     cluster.kho("collection", "create", "files", "--objects")
     cluster.admit("files")
     cluster.kho("put", "files", "source", "-", stdin=DATA)
-    cluster.kho("limit", cluster.SERVICE, "--bytes", "3M")
+    cluster.kho("limit", "set", cluster.SERVICE, "--bytes", "3M")
     return cluster
 
 

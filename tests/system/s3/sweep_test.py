@@ -98,7 +98,7 @@ def test_no_garbage_remains(clusters, away):
     say("the default grace periods keep everything")
     result = site.sweep()
     assert (result["deleted"], result["waiting"], result["waiting_bytes"]) == (0, 4, 3 * MIB + 20000)
-    assert site.sweep(*NOW, "--upload-grace", "0s", "--dry-run")["uploads_aborted"] == 2
+    assert site.sweep(*NOW, "--upload-grace", "0s", "--plan")["uploads_aborted"] == 2
 
     say("an unfinished upload survives a sweep")
     result = site.sweep("scans", *NOW)
@@ -141,7 +141,7 @@ def test_the_repair_daemon_sweeps_and_reports(clusters):
     site.put("scan", MIB)
     site.put("scan", 2 * MIB)
     site.kho("status", expect=None)  # This creates the collection for the daemon's job record.
-    daemon = site.cluster.kho_background("repair", "--watch", "--sweep-grace", "1s", "--json")
+    daemon = site.cluster.agent("repair", "--grace", "1s", "--json")
 
     def reported(member):
         return (jobs(site.cluster)["repair"] or {}).get(member)
@@ -196,7 +196,7 @@ def test_objects_and_records_never_replace_each_other(clusters):
     say("a restored point keeps its kind, although the name has passed to the other one")
     backup = path("backups"), "--unencrypted"
     cluster.kho("put", "notes", "key", "value")
-    cluster.kho("backup", *backup)
+    cluster.kho("backup", "create", *backup)
     cluster.kho("collection", "drop", "notes", "--yes")
     cluster.kho("collection", "create", "notes", "--objects")
     refused(cluster.kho("restore", backup[0], "notes", "--take-over", "--yes", "--json", expect=None), "EMEDIUMTYPE")

@@ -45,7 +45,7 @@ def capture_session(cluster):
 
 def forge_map(cluster, keep_signature):
     """Returns the current map, and a successor without collections (include/internal/proto/map.h)."""
-    cluster.kho("cluster", "map", "--export", path("current.map"), "--yes")
+    cluster.kho("cluster", "map", "--out", path("current.map"), "--yes")
     with open(path("current.map"), "rb") as file:
         current = file.read()
     os.remove(path("current.map"))

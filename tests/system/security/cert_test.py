@@ -21,7 +21,7 @@ ISSUE = "issue", "--ca", "pki"
 
 
 def cert(*args, expect=0):
-    return run(KHO, "cert", *args, "--json", expect=expect).json()
+    return run(KHO, *([] if args[0] == "ca" else ["cert"]), *args, "--json", expect=expect).json()
 
 
 def read(name):
@@ -62,7 +62,7 @@ def made(sandbox):
     """Creates a CA in `pki`, and returns the command's output."""
     umask = os.umask(0)  # The modes must not depend on the umask.
     add_cleanup(lambda: os.umask(umask))
-    return cert("ca", "pki", "--domain", "dc.example", "--admin", "lan", "--nodes", "a,b,c")
+    return cert("ca", "create", "pki", "--domain", "dc.example", "--admin", "lan", "--node", "a,b,c")
 
 
 def test_one_command_creates_the_ca_and_the_directories_of_its_parties(made):
@@ -87,12 +87,12 @@ def test_one_command_creates_the_ca_and_the_directories_of_its_parties(made):
 
 
 @pytest.mark.parametrize("code, words, args", [
-    ("EEXIST", "already has a CA", ("ca", "pki")),
-    ("EEXIST", "already has a ca.pem", ("ca", "pki/node/a")),
-    ("EUSAGE", "invalid domain", ("ca", "other", "--domain", "a/admin")),
-    ("EUSAGE", "invalid name ''", ("ca", "other", "--nodes", "a,")),
-    ("EUSAGE", "given twice", ("ca", "other", "--nodes", "a,b,a")),
-    ("EUSAGE", "cannot be used with", ("ca", "pki", "--rotate", "--drop-old")),
+    ("EEXIST", "already has a CA", ("ca", "create", "pki")),
+    ("EEXIST", "already has a ca.pem", ("ca", "create", "pki/node/a")),
+    ("EUSAGE", "invalid domain", ("ca", "create", "other", "--domain", "a/admin")),
+    ("EUSAGE", "invalid name ''", ("ca", "create", "other", "--node", "a,")),
+    ("EUSAGE", "given twice", ("ca", "create", "other", "--node", "a,b,a")),
+    ("EUSAGE", "unknown option", ("ca", "retire", "pki", "--lifetime", "1y")),
     ("EUSAGE", "invalid role", (*ISSUE, "none", "x")),
     ("EUSAGE", "invalid name", (*ISSUE, "service", "good", "../x")),
     ("EUSAGE", "give one name", (*ISSUE, "service", "x", "y", "--out", "x")),
@@ -155,14 +155,14 @@ def test_each_directory_is_usable_at_every_step_of_a_ca_rotation():
     cert(*ISSUE, "service", "tax", "--csr", "tax.csr", "--out", "tax")
     old_key = read("pki/ca-key.pem")
     for _ in range(2):
-        assert cert("ca", "pki", "--rotate")["roots"] == 2, "a repeated --rotate adds no third root"
+        assert cert("ca", "rotate", "pki")["roots"] == 2, "a repeated rotation adds no third root"
     assert len(shown("pki/node/b")) == 3 and read("pki/ca-key.old.pem") == old_key, \
         "the node trusts both roots, and the old key is kept"
     cert(*ISSUE, "node", "a", "b", "c", "--renew")
-    refused("EBUSY", "pki/admin/lan is from the old root", "ca", "pki", "--drop-old")
+    refused("EBUSY", "pki/admin/lan is from the old root", "ca", "retire", "pki")
     cert(*ISSUE, "admin", "lan", "--renew")
     for _ in range(2):
-        cert("ca", "pki", "--drop-old")
+        cert("ca", "retire", "pki")
         assert [old["subject"] for old in shown("pki/ca.old.pem")] == [root["subject"]], \
             "the old root is kept, because an admin may need it to sign the map again"
     node, new_root = shown("pki/node/b")
@@ -180,7 +180,7 @@ def test_certificates_and_cas_expire():
     wait_for("both have expired", lambda: {
         shown(name)[0]["state"] for name in (brief.roots, expiring + "/cert.pem")} == {"expired"})
     refused("ECERTEXPIRED", "expired at", "show", expiring)
-    refused("ECERTEXPIRED", "--rotate", "issue", "admin", "y", "--ca", brief.dir)
+    refused("ECERTEXPIRED", "kho ca rotate", "issue", "admin", "y", "--ca", brief.dir)
     brief.rotate()
     brief.issue("admin", "x")
     brief.drop_old()

@@ -10,7 +10,7 @@ import time
 import pytest
 
 from certs import CA, trust
-from harness import BIN, KHO, Node, Program, add_cleanup, path, run, wait_for
+from harness import AGENT, BIN, KHO, Node, Program, add_cleanup, path, run, wait_for
 
 pytestmark = pytest.mark.guard
 
@@ -134,16 +134,16 @@ def test_paused_service_is_told_of_its_limit_and_the_admin_sees_the_pause(member
     kho(members, admin, "grant", "add", "tax", "plain", "read", "--purpose", "census", "--until", "1d")
     result = kho(members, tax, "put", "plain", "k", "v", "--purpose", "census", expect=10)
     assert "add tax plain read,write --purpose census" in result.text, "no right is lost: %s" % result
-    kho(members, admin, "limit", "tax", "--ops", "1", "--bytes", "2")
+    kho(members, admin, "limit", "set", "tax", "--ops", "1", "--bytes", "2")
     limit = "service 'tax' has a limit of 1 operation and 2 bytes per second"
     kho(members, tax, "get", "plain", "k", "--deadline", "500ms", expect=None)  # This starts the pauses.
     result = kho(members, tax, "get", "plain", "k", "--json", "--deadline", "700ms", expect=3)
     assert limit in result.json()["detail"], "the record's detail names the limit: %s" % result
     result = kho(members, tax, "ls", "plain", "--deadline", "700ms", expect=3)
-    assert "kho limit tax --ops 1 --bytes 2" in result.text, "the command names the limit: %s" % result
+    assert "kho limit set tax --ops 1 --bytes 2" in result.text, "the command names the limit: %s" % result
     text = " ".join(kho(members, admin, "status", expect=None).text.split())
     assert "Throttled service tax" in text and " denied" in text, text
-    kho(members, admin, "limit", "tax", "--ops", "0", "--bytes", "0")
+    kho(members, admin, "limit", "set", "tax", "--ops", "0", "--bytes", "0")
 
 
 def test_open_client_uses_a_new_grant_at_once_and_is_told_when_it_has_expired(members, admin, tax, driver):
@@ -205,7 +205,7 @@ def test_client_under_load_moves_to_a_new_certificate_and_ca_without_a_failure(m
 def test_daemon_reloads_on_sighup_and_keeps_its_certificate_if_the_files_are_invalid(members, ca):
     seed = members.members[0].address
     worker = ca.issue("admin", "worker")
-    daemon = Program(KHO, "repair", "--watch", "--json", "--cluster", seed,
+    daemon = Program(AGENT, "repair", "--json", "--cluster", seed,
                      environment={"KHO_CERTS": worker})
     await_event(daemon, "watching")
     daemon.process.send_signal(signal.SIGHUP)

@@ -51,7 +51,7 @@ def test_guide_works_with_kho_cert(site):
     site.kho("grant", "add", "customs", "people", "read", "--purpose", "test", "--until", "1d")
     assert site.kho("get", *RECORD, certs="customs").out == b"An", "the agency's own key works"
     site.follow(*blocks("security.md", "Limit a service"))
-    assert site.kho("limit", "--json").json()["limits"][0]["operations"] == 5000, "the limit is set"
+    assert site.kho("limit", "ls", "--json").json()["limits"][0]["operations"] == 5000, "the limit is set"
 
 
 def test_guide_works_with_an_external_ca(site):

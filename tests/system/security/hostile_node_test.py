@@ -14,7 +14,7 @@ import threading
 import pytest
 
 from certs import CA, secured, tls_context
-from harness import BIN, KHO, STATUS, Node, Program, add_cleanup, connect, receive, run
+from harness import AGENT, BIN, KHO, STATUS, Node, Program, add_cleanup, connect, receive, run
 
 pytestmark = pytest.mark.guard
 
@@ -109,7 +109,7 @@ def hostile(admin, liar):
 
 def test_name_of_the_lease_holder_cannot_write_to_the_log_of_the_repair_daemon(liar, hostile):
     liar.lies = {LEASE: lambda body: struct.pack("<B3xI40s", 0, 15000, HOSTILE_TEXT)}
-    daemon = Program(*hostile, "repair", "--watch")
+    daemon = Program(AGENT, *hostile[1:], "repair")
     line = next(line for line in daemon.process.stderr if b"standing by" in line)
     assert is_plain(line) and b"holds the repair lease" in line, "the name is escaped: %r" % line
     daemon.stop()
@@ -131,7 +131,7 @@ def test_mirror_drops_no_collection_that_a_forged_state_names(ca, admin, hostile
     honest = cluster_of(admin, start(ca, "b"))
     run(*honest, "collection", "create", "people")
     run(*hostile, "collection", "create", "taxes")
-    mirror = (*honest, "mirror", "people", "--to", hostile[2], "--once", "--json")
+    mirror = (*honest, "mirror", "sync", "people", "--to", hostile[2], "--json")
     run(*mirror)
     key, = (row["key"] for row in map(json.loads, run(*hostile, "ls", "kho.mirror", "--json").out.splitlines())
             if row["key"].startswith("state/"))

@@ -128,7 +128,7 @@ def test_a_withdrawal_outlasts_a_rename_and_a_restore(site):
     site.main.kho("collection", "rename", "people", "citizens")
     refusal = "since the last run: auditor ops; citizens grant dpo purpose=work."
     assert refusal in site.apply("citizens", start_over=True, expect=1)
-    site.main.kho("backup", path("backup"), "--unencrypted")
+    site.main.kho("backup", "create", path("backup"), "--unencrypted")
     site.main = site.new_cluster("restored")
     site.main.kho("collection", "drop", "records", "--permanent", "--yes")
     site.main.kho("restore", path("backup"), "--yes")

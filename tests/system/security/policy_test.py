@@ -9,7 +9,7 @@ import time
 import pytest
 
 from certs import CA, secured
-from harness import KHO, NODE, Node, Program, path, run, say, wait_for
+from harness import AGENT, KHO, NODE, Node, Program, path, run, say, wait_for
 
 pytestmark = pytest.mark.guard
 
@@ -98,11 +98,11 @@ def test_grants_and_limits_are_added_replaced_listed_and_removed(nodes, seeds):
     for mistake in ("tax", "people", "--purpose", "audit"), ("taxx", "people"):
         text = said(seeds, "grant", "rm", *mistake, expect=1)
         assert "not found" in text and "tax has a grant on 'people' for the purpose 'assess" in text, text
-    assert "no service has a limit" in said(seeds, "limit"), "an empty list is explained"
-    assert "only to services" in said(seeds, "limit", "lan", "--ops", "0"), "an admin has no limit"
-    kho(seeds, "limit", "tax", "--ops", "500")
-    kho(seeds, "limit", "tax", "--bytes", "1M")
-    assert kho(seeds, "limit")["limits"] == [{"service": "tax", "operations": 500, "bytes": 1 << 20}], "limit"
+    assert "no service has a limit" in said(seeds, "limit", "ls"), "an empty list is explained"
+    assert "only to services" in said(seeds, "limit", "set", "lan", "--ops", "0"), "an admin has no limit"
+    kho(seeds, "limit", "set", "tax", "--ops", "500")
+    kho(seeds, "limit", "set", "tax", "--bytes", "1M")
+    assert kho(seeds, "limit", "ls")["limits"] == [{"service": "tax", "operations": 500, "bytes": 1 << 20}], "limit"
     text = run(KHO, "cluster", "map", "--cluster", seeds, "--certs", LAN).text
     assert "security is enforced" in text and "assessment" in text and "audit" not in text, text
     assert "grant of tax on 'people' for 'audit' removed" in nodes[1].log(), "the node logs the change"
@@ -148,7 +148,7 @@ def test_repair_daemon_signs_the_map_after_its_certificate_has_been_renewed(ca, 
     nodes[2].end()
     older = ca.issue("admin", "repair", lifetime="1h")
     kho(seeds, "cluster", "sign", certs=older)
-    daemon = Program(KHO, "repair", "--watch", "--cluster", seeds, "--json", "--certs",
+    daemon = Program(AGENT, "repair", "--cluster", seeds, "--json", "--certs",
                      ca.issue("admin", "repair"))
     wait_for("a second signer", lambda: nodes[0].log().count("another certificate has signed") == 2)
     daemon.stop()
@@ -158,7 +158,7 @@ def test_insecure_cluster_cannot_be_secured(ca):
     seeds = address(Node("solo").start())
     run(KHO, "cluster", "init", seeds, "--names", "solo", "--partitions", "16")
     run(KHO, "collection", "create", "people", "--cluster", seeds)
-    for command in (*GRANT, "1d"), ("limit", "tax", "--ops", "1"), ("cert", "revoke", TAX), ("cluster", "sign"):
+    for command in (*GRANT, "1d"), ("limit", "set", "tax", "--ops", "1"), ("cert", "revoke", TAX), ("cluster", "sign"):
         text = run(KHO, *command, "--cluster", seeds, expect=10).text
         assert "not secured" in text and "kho cluster init" in text, text
     assert kho(seeds, "cluster", "sign", expect=10)["code"] == "ENOTLS"

@@ -12,7 +12,7 @@ import ssl
 import pytest
 
 from certs import web_certificate
-from harness import KHO, connect, path, run, say, wait_for
+from harness import AGENT, KHO, connect, path, run, say, wait_for
 from members import free_ports
 
 pytestmark = pytest.mark.guard
@@ -36,8 +36,8 @@ def watcher(cluster):
     return cluster.issue("monitor", "watcher")
 
 
-def refused(cluster, certs, args, *phrases):
-    result = cluster.kho(*args, "--certs", certs, expect=DENIED)
+def refused(cluster, certs, args, *phrases, program=KHO):
+    result = run(program, "--dir", cluster.dir, *args, "--certs", certs, expect=DENIED)
     assert all(phrase in result.text for phrase in phrases), "%s is in: %s" % (phrases, result)
 
 
@@ -64,8 +64,8 @@ def start_https_monitor(cluster, watcher):
     """Returns the monitor, its port, and a context that trusts it."""
     first, (port,) = web_certificate("first"), free_ports(1)
     https = "--https-cert", path("web.pem"), "--https-key", path("web.key")
-    cluster.kho("monitor", *https[:2], expect=2)
-    monitor = cluster.kho_background("monitor", "--certs", watcher, "--listen", "127.0.0.1:%d" % port,
+    cluster.agent("monitor", *https[:2]).wait(expect=2)
+    monitor = cluster.agent("monitor", "--certs", watcher, "--listen", "127.0.0.1:%d" % port,
                                      "--interval", "100ms", "--json", *https)
     wait_for("the monitor serves", lambda: fetch(port, "/health", first))
     return monitor, port, first
@@ -91,10 +91,12 @@ def metrics(cluster, watcher):
 
 
 def test_program_that_needs_another_role_says_which(cluster, tax, watcher):
-    for command in ("status",), ("monitor",), ("node", "ok-to-stop", "a"):
+    for command in ("status",), ("node", "ok-to-stop", "a"):
         refused(cluster, tax, command, "a monitor, an auditor or an admin", "service tax")
-    for command in ("repair",), ("repair", "--watch"), ("expire",), ("sweep",), ("restore", path("b"), "records"):
+    for command in ("repair",), ("cluster", "accept-loss"), ("expire",), ("sweep",), ("restore", path("b"), "records"):
         refused(cluster, watcher, command, "certificate of an admin", "monitor watcher")
+    refused(cluster, tax, ["monitor"], "a monitor, an auditor or an admin", "service tax", program=AGENT)
+    refused(cluster, watcher, ["repair"], "certificate of an admin", "monitor watcher", program=AGENT)
     result = run(KHO, "--cluster", cluster.seeds(), "status", "--json", expect=DENIED)
     assert result.json()["next"]["advice"] == "check_certificate", "plaintext is explained: %s" % result
 
@@ -129,15 +131,15 @@ def test_records_are_imported_and_copied_with_the_least_rights(clusters, cluster
     assert "warning" not in cluster.kho(*import_csv, stdin=CSV).text, "the header is saved"
     cluster.grant("police", "records", "list", until="3d")
     export = "export", "records", "-", "--format", "csv"
-    for options, rows in (("--header", "id,name"), CSV.split()), (("--no-header",), CSV.split()[1:]):
+    for options, rows in (("--columns", "id,name"), CSV.split()), (("--no-header",), CSV.split()[1:]):
         exported = cluster.kho(*export, *options, "--certs", police).out
         assert sorted(exported.split()) == sorted(rows), "the saved header is not needed: %s" % exported
-    refused(cluster, police, export, "kho.imports", "read on it", "--header")
+    refused(cluster, police, export, "kho.imports", "read on it", "--columns")
     cluster.grant("police", "kho.imports", "read")
     exported = cluster.kho("export", "records", "-", "--format", "csv", "--certs", police).out
     assert sorted(exported.split()) == sorted(CSV.split()), "the export is complete: %s" % exported
-    refused(cluster, police, ("backup", path("denied"), "other", "--unencrypted"), "other")
-    backup = "backup", path("backup"), "records", "--unencrypted", "--certs", police
+    refused(cluster, police, ("backup", "create", path("denied"), "other", "--unencrypted"), "other")
+    backup = "backup", "create", path("backup"), "records", "--unencrypted", "--certs", police
     assert "grant write on it" in cluster.kho(*backup).text, "the report needs a grant"
     cluster.grant("police", "kho.health", "write")
     cluster.kho(*backup)
@@ -148,14 +150,14 @@ def test_records_are_imported_and_copied_with_the_least_rights(clusters, cluster
     cluster.stop("c")
     cluster.kho("put", "restored", "3", "3,Hoa")
     cluster.start("c")
-    daemon = cluster.kho_background("repair", "--watch")
+    daemon = cluster.agent("repair")
     wait_for("the daemon repairs", lambda: cluster.kho("verify", "restored", expect=None).code == 0)
     daemon.stop()
     assert cluster.kho("get", "restored", "1").out == b"1,Lan", "the record is restored"
 
     say("a mirror reads as a service, and writes to a cluster with another CA as its admin")
     target = clusters.local(None, "target", service=False)
-    mirror = "mirror", "records", "--to", target.seeds(), "--once"
+    mirror = "mirror", "sync", "records", "--to", target.seeds()
     refused(cluster, police, mirror, "certificate of an admin")
     cluster.kho(*mirror, "--certs", police, "--to-certs", target.admin)
     assert target.kho("get", "records", "2").out == b"2,Minh", "the record is mirrored"

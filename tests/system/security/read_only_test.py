@@ -29,6 +29,6 @@ def test_service_that_may_only_list_finishes_missed_writes(clusters):
 
     assert cluster.kho("get", "people", "large", *certs).out == LARGE, "the large value is read"
     cluster.kho("get", "people", "deleted", *certs, expect=1)
-    cluster.kho("backup", path("backup"), "people", "--unencrypted", *certs)
+    cluster.kho("backup", "create", path("backup"), "people", "--unencrypted", *certs)
     result = cluster.kho("ls", "people", *certs)
     assert b"listed" in result.out and b"deleted" not in result.out, "the listing is new: %s" % result

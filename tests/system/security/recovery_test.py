@@ -62,7 +62,7 @@ def site(clusters):
     with open(path("clock"), "wb") as file:
         file.write(bytes(8))
     site = Site(clusters)
-    run(KHO, "cert", "ca", "pki", "--admin", "lan,spare", "--nodes", "a,b,c")
+    run(KHO, "ca", "create", "pki", "--admin", "lan,spare", "--node", "a,b,c")
     site.start_secured()
     run(KHO, "cluster", "init", *site.addresses, "--partitions", "16", "--certs", "pki/admin/lan")
     site.follow(blocks("security.md", "Give a service access")[0])

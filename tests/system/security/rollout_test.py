@@ -8,7 +8,7 @@ import threading
 import pytest
 
 from guide import Client, Site, blocks, hexed, install, install_roots, installed
-from harness import KHO, Program, add_cleanup, path, run, say, wait_for
+from harness import AGENT, KHO, Program, add_cleanup, path, run, say, wait_for
 
 pytestmark = [pytest.mark.unsanitized, pytest.mark.guard]
 
@@ -64,13 +64,13 @@ def install_all():
 
 def test_certificates_are_renewed_and_the_ca_is_rotated_without_a_failed_operation(clusters):
     site = Site(clusters)
-    run(KHO, "cert", "ca", "pki", "--admin", "lan,repair", "--nodes", "a,b,c")
+    run(KHO, "ca", "create", "pki", "--admin", "lan,repair", "--node", "a,b,c")
     site.start_secured()
     run(KHO, "cluster", "init", *site.addresses, "--partitions", "16", "--certs", "pki/admin/lan")
     site.follow(blocks("security.md", "Give a service access")[0])
     install("service", "registry", "tax")
     install("admin", "repair")
-    daemon = Program(KHO, "repair", "--watch", "--cluster", site.seeds, "--certs", installed("admin", "repair"))
+    daemon = Program(AGENT, "repair", "--cluster", site.seeds, "--certs", installed("admin", "repair"))
     registry = Writer(site.seeds, "registry", {})
     registry.await_progress()
     tax = Reader(site.seeds, "tax", registry.acknowledged)

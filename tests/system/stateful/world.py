@@ -62,7 +62,7 @@ class Cluster:
         self.seeds = ",".join(addresses)
         self.returned = None  # the address of a node that has just returned, and may have an old map
         add_cleanup(self.disconnect, before_processes=True)
-        run(KHO, "cluster", "init", *addresses, "--partitions", "64", "--map", label + "map",
+        run(KHO, "cluster", "init", *addresses, "--partitions", "64", "--out", label + "map",
             "--certs", self.certs[ADMIN])
 
     def kho(self, *args, party=ADMIN, seeds=None, **options):
@@ -352,7 +352,7 @@ class World:
                             *(["--take-over"] if name in self.model.main.collections else []))
 
     def back_up(self):
-        words, party = ("backup", "backups", *self.key), self.job("backup")
+        words, party = ("backup", "create", "backups", *self.key), self.job("backup")
         if self.model.backup_is_refused():
             same("the backup of an outdated collection", self.command(*words, party=party), REFUSED)
             words += ("--accept-new",)
@@ -377,12 +377,12 @@ class World:
         self.spare = self.spare or Cluster(self.clusters, self.authority, "second-")
         for name in self.model.outdated():
             self.command("collection", "drop", name, "--yes", site=self.spare)
-        return self.command("mirror", "--to", self.spare.seeds, "--to-certs", self.authority.certs[ADMIN], "--once",
+        return self.command("mirror", "sync", "--to", self.spare.seeds, "--to-certs", self.authority.certs[ADMIN],
                             *(["--take-over"] if self.model.mirror_takes_over() else []), party=self.job("mirror"))
 
     def promote(self):
         self.main, self.spare = self.spare, self.main
-        words = "mirror", "--promote", "--yes"
+        words = "mirror", "promote", "--yes"
         if self.model.promotion_is_refused():
             same("the promotion without any grant", self.command(*words), USAGE)
             words += ("--accept-grants",)

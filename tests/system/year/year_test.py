@@ -196,7 +196,7 @@ class Services:
 
     def write(self, collection, keys):
         rows = {key: {"id": key, "text": self.random.randbytes(150).hex()} for key in keys}
-        self.call("import", collection, "-", "--format", "jsonl", "--key", "id", "--all",
+        self.call("import", collection, "-", "--format", "jsonl", "--key", "id", "--no-compare",
                   stdin="".join(json.dumps(row) + "\n" for row in rows.values()).encode())
         return rows
 
@@ -273,7 +273,7 @@ def test_a_year(clusters, settings):
         site.settle(lambda: site.due_work(morning - 1))
 
     say("every job has done its work")
-    site.settle(lambda: site.main.kho("receipt", "check", path("receipts"), expect=None).code and ["open receipts"])
+    site.settle(lambda: site.main.kho("receipt", "verify", path("receipts"), expect=None).code and ["open receipts"])
     assert len(glob.glob(path("receipts", "*.receipt"))) == sum(day % 30 in ERASURE_DAYS for day in range(days))
     site.settle(lambda: site.status(site.spare)["problems"])
     with urllib.request.urlopen("http://%s/metrics" % site.monitor, timeout=60) as page:

@@ -19,7 +19,7 @@ const ADVICE = {
   other_cluster: "Các nút ở những địa chỉ này thuộc một cụm khác. Nếu cụm đã được tạo lại, hãy " +
     "khởi động lại hoặc nạp lại trình giám sát để chuyển sang cụm mới.",
   repair_node: "Sửa chữa nút {node}. Nếu lệnh kết thúc với mã 5, hãy đọc mục 'kho repair exits " +
-    "with code 5' trong sổ tay vận hành trước khi dùng --accept-loss.",
+    "with code 5' trong sổ tay vận hành trước khi chạy 'kho cluster accept-loss'.",
   repair_map: "Chạy sửa chữa để gửi sơ đồ cụm hiện hành tới nút {node}.",
   set_address: "Nếu máy này kết nối tới nút {node} qua NAT, cổng chuyển tiếp hoặc đường hầm, " +
     "đừng thay đổi gì vì mọi máy khách khác sẽ mất kết nối; hãy chạy kho trong mạng của các nút. " +
@@ -51,7 +51,7 @@ const ADVICE = {
   grow_zone: "Thêm nút vào vùng của nút {node}.",
   finish_upgrade: "Nâng cấp nốt các nút còn lại, lần lượt từng nút.",
   check_scrub: "Kiểm tra tùy chọn --scrub-days và tải ổ đĩa của nút {node}. Nếu chủ ý rà soát " +
-    "chậm như vậy, hãy chạy 'kho waive job/scrub'.",
+    "chậm như vậy, hãy chạy 'kho waiver add job/scrub'.",
   check_purge: "Kiểm tra rằng việc sửa chữa thành công, và không nút nào đặt --scrub-days 0 hoặc " +
     "--compact-rate 0.",
   raise_repair_rate: "Tăng --max-rate của dịch vụ sửa chữa.",
@@ -97,25 +97,25 @@ const ADVICE = {
   check_client: "Nguyên nhân nằm ở máy này nên các nút có thể vẫn hoạt động. Kiểm tra định " +
     "tuyến, địa chỉ và giới hạn số tệp mở của máy.",
   grant_list: "Cấp quyền list bộ dữ liệu cho dịch vụ sao lưu. Nếu không cần sao lưu, hãy chạy " +
-    "'kho waive {key}'.",
+    "'kho waiver add {key}'.",
   grant_report: "Dịch vụ của tác vụ không có quyền báo cáo. Hãy cấp quyền ghi kho.health. Nếu " +
-    "tác vụ đã ngừng hẳn, hãy chạy 'kho waive {key}'.",
+    "tác vụ đã ngừng hẳn, hãy chạy 'kho waiver add {key}'.",
   check_directory: "Gắn ổ đĩa hoặc khôi phục các tệp của thư mục. Để chấp nhận hiện trạng, chạy " +
-    "'kho waive {key}'.",
+    "'kho waiver add {key}'.",
   verify_archive: "Đề nghị kiểm toán viên xác minh kho lưu trữ và giữ lại làm bằng chứng. Khi đã" +
-    " rõ nguyên nhân, hãy chạy 'kho waive {key}'.",
+    " rõ nguyên nhân, hãy chạy 'kho waiver add {key}'.",
   start_collector: "Đề nghị kiểm toán viên chạy 'kho-agent audit'. Nếu không, nhật ký của các " +
     "nút sẽ đầy, và khi đó việc gỡ kiểm toán viên chỉ giải phóng chỗ sau 30 ngày.",
   check_job: "Trên máy của tác vụ, kiểm tra tác vụ có chạy không, phạm vi và nhật ký của nó. Nếu" +
-    " không cần biện pháp bảo vệ này, hãy chạy 'kho waive {key}'.",
+    " không cần biện pháp bảo vệ này, hãy chạy 'kho waiver add {key}'.",
   collect_removed: "Tăng --audit-max trên các nút. Hoặc đăng ký lại kiểm toán viên đó, chạy 'kho" +
-    " audit collect --once' bằng chứng thư số mang tên đó, rồi gỡ đăng ký.",
+    " audit collect' bằng chứng thư số mang tên đó, rồi gỡ đăng ký.",
   repeat_restore: "Nếu việc khôi phục đã dừng, hãy chạy lại lệnh. Để hủy, hãy xóa các bộ dữ liệu" +
     " đang nạp dở.",
   fence_site: "Hãy cô lập trung tâm này vì dữ liệu ghi vào đây sẽ bị bỏ khi chuyển về. Nếu chỉ " +
-    "diễn tập, hãy xóa các bản sao đã tiếp quản rồi chạy lại mirror, hoặc 'kho mirror --forget'.",
+    "diễn tập, hãy xóa các bản sao đã tiếp quản rồi chạy lại mirror, hoặc 'kho mirror forget'.",
   fail_back: "Dùng trung tâm kia, hoặc làm theo mục 'Failing back' trong sổ tay vận hành. Nếu " +
-    "chưa có trung tâm nào tiếp quản, hãy chạy 'kho cluster fence --undo'.",
+    "chưa có trung tâm nào tiếp quản, hãy chạy 'kho cluster unfence'.",
   run_expiry: "Xóa ngay các bản ghi hết hạn, hoặc xem vì sao thất bại. Dịch vụ thử lại mỗi giờ.",
   run_sweep: "Chạy dọn dẹp ngay để xem đối tượng và nguyên nhân.",
 };

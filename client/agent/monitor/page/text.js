@@ -20,8 +20,8 @@ const TEXT = {
   "stale.old": ["This data is stale", "Dữ liệu này đã cũ"],
   "stale.age": ["The figures below are from {time}, {age} ago.",
     "Số liệu bên dưới được ghi nhận lúc {time}, cách đây {age}."],
-  "stale.next": ["Check that kho monitor is running, or query the cluster directly.",
-    "Hãy kiểm tra kho monitor có đang chạy không, hoặc truy vấn trực tiếp cụm."],
+  "stale.next": ["Check that kho-agent monitor is running, or query the cluster directly.",
+    "Hãy kiểm tra kho-agent monitor có đang chạy không, hoặc truy vấn trực tiếp cụm."],
 
   "health.healthy": ["Healthy", "Ổn định"],
   "health.degraded": ["Degraded", "Suy giảm"],

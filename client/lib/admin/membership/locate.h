@@ -2,6 +2,8 @@
 #ifndef KHO_CLIENT_LIB_ADMIN_MEMBERSHIP_LOCATE_H
 #define KHO_CLIENT_LIB_ADMIN_MEMBERSHIP_LOCATE_H
 
+#include <internal/api/client.h>
+
 #include "client/lib/base/result.h"
 
 int client_locate(struct client *client, const char *addresses, uint32_t deadline_ms, void *context,

@@ -1,5 +1,5 @@
-/* audit.h: the call that fetches blocks of a shard's audit log. include/kho/audit.h has its
- * contract. */
+/* audit.h: the call that fetches blocks of a shard's audit log. include/internal/api/audit.h has
+ * its contract. */
 #ifndef KHO_CLIENT_LIB_ADMIN_SECURITY_AUDIT_H
 #define KHO_CLIENT_LIB_ADMIN_SECURITY_AUDIT_H
 

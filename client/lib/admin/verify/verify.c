@@ -1,15 +1,13 @@
-/* verify.c: implements CLIENT_DIGESTS and CLIENT_VERIFY, which report and compare what the replicas
- * hold.
+/* verify.c: implements CLIENT_VERIFY, which compares what the replicas hold.
  *
- * Both calls collect the digests of every node (digests.c). DIGESTS sums them per node and
- * collection. VERIFY compares them among the replicas of each partition: an equal count and sum
- * mean the same set of (key hash, version) pairs. Writes in flight make replicas differ briefly,
- * and such differences are reported too.
+ * The call collects the digests of every node (digests.c), and compares them among the replicas of
+ * each partition: an equal count and sum mean the same set of (key hash, version) pairs. Writes in
+ * flight make replicas differ briefly, and such differences are reported too.
  *
- * A node that cannot be queried gets an error status in DIGESTS, and its partitions count as
- * `unreached` in VERIFY. If a node does not have the current map yet, the call queries it again for
- * up to client->unavailable_after_ns. The call fails only if there is no map, memory runs out, the
- * collection does not exist, or the deadline passes. */
+ * The partitions of a node that cannot be queried count as `unreached`. If a node does not have the
+ * current map yet, the call queries it again for up to client->unavailable_after_ns. The call fails
+ * only if there is no map, memory runs out, the collection does not exist, or the deadline passes.
+ */
 #include "client/lib/admin/verify/verify.h"
 
 #include "client/lib/admin/admin_call.h"
@@ -30,8 +28,6 @@ struct verify {
     struct digest_set digest_set;
     /* The names are copied, because the map may be replaced before the caller reads the result. */
     char (*collections)[KHO_NAME_MAX + 1];
-    char (*nodes)[33];
-    struct kho_digest *digests;
     struct kho_verify_result *results;
 };
 
@@ -55,74 +51,6 @@ static void verify_collection_range(const struct client *client, const struct ve
     KHO_ASSERT(index >= 0);
     *ret_first = (uint32_t)index;
     *ret_end = verify->all_collections ? client->map.collection_count : (uint32_t)index + 1;
-}
-
-/* Copies the names that the results point to. Returns false if memory runs out. */
-static bool verify_copy_names(struct client *client, struct verify *verify)
-{
-    const struct map *map = &client->map;
-    verify->collections =
-        client_allocate(client, (map->collection_count + 1u) * sizeof *verify->collections);
-    verify->nodes = client_allocate(client, map->node_count * sizeof *verify->nodes);
-    if (verify->collections == NULL || verify->nodes == NULL)
-        return false;
-    for (uint32_t i = 0; i < map->collection_count; i++) {
-        struct map_collection collection;
-        map_collection(map, i, &collection);
-        memcpy(verify->collections[i], collection.name, sizeof *verify->collections);
-    }
-    for (uint32_t i = 0; i < map->node_count; i++) {
-        struct map_node node;
-        map_node(map, i, &node);
-        memcpy(verify->nodes[i], node.name, sizeof *verify->nodes);
-    }
-    return true;
-}
-
-/* --- Digests ---------------------------------------------------------------------------------- */
-
-static void verify_sum_digests(const struct digest_set *digest_set, uint32_t node,
-                               uint32_t collection, struct kho_digest *digest)
-{
-    const struct digest_set_node *n = &digest_set->nodes[node];
-    unsigned __int128 sum = 0;
-    digest->status = n->status;
-    for (size_t i = 0; i < n->count; i++) {
-        const struct wire_digest_entry *entry = &n->entries[i];
-        if (entry->collection != collection)
-            continue;
-        digest->records += entry->count;
-        digest->bytes += entry->bytes;
-        sum += (unsigned __int128)entry->sum_high << 64 | entry->sum_low;
-    }
-    for (uint32_t p = 0; p < digest_set->partitions; p++)
-        digest->damaged_partitions += n->status == 0 && digest_set_damaged(digest_set, node, p);
-    kho_store64(digest->sum, (uint64_t)sum);
-    kho_store64(digest->sum + 8, (uint64_t)(sum >> 64));
-}
-
-static int verify_digests(struct client *client, struct verify *verify)
-{
-    const struct map *map = &client->map;
-    uint32_t first, past;
-    verify_collection_range(client, verify, &first, &past);
-    size_t count = (size_t)(past - first) * map->node_count;
-    verify->digests = client_allocate_zeroed(client, (count + 1) * sizeof *verify->digests);
-    if (verify->digests == NULL)
-        return -ENOMEM;
-    struct kho_digest *digest = verify->digests;
-    for (uint32_t c = first; c < past; c++) {
-        struct map_collection collection;
-        map_collection(map, c, &collection);
-        for (uint32_t i = 0; i < map->node_count; i++, digest++) {
-            digest->collection = verify->collections[c];
-            digest->node = verify->nodes[i];
-            verify_sum_digests(&verify->digest_set, i, collection.id, digest);
-        }
-    }
-    verify->base.call.done.digests.digests = verify->digests;
-    verify->base.call.done.digests.count = count;
-    return 0;
 }
 
 /* --- Verify ----------------------------------------------------------------------------------- */
@@ -155,6 +83,7 @@ static void verify_partition(const struct client *client, const struct verify *v
             differing |= previous->count != entry->count || previous->sum_low != entry->sum_low ||
                          previous->sum_high != entry->sum_high;
         previous = entry;
+        result->copies += entry->count;
         records = kho_max(records, entry->count);
         bytes = kho_max(bytes, entry->bytes);
     }
@@ -172,13 +101,16 @@ static int verify_replicas(struct client *client, struct verify *verify)
     uint32_t first, past;
     verify_collection_range(client, verify, &first, &past);
     verify->results = client_allocate_zeroed(client, (past - first + 1u) * sizeof *verify->results);
-    if (verify->results == NULL)
+    verify->collections =
+        client_allocate(client, (past - first + 1u) * sizeof *verify->collections);
+    if (verify->results == NULL || verify->collections == NULL)
         return -ENOMEM;
     for (uint32_t c = first; c < past; c++) {
         struct kho_verify_result *result = &verify->results[c - first];
         struct map_collection collection;
         map_collection(map, c, &collection);
-        result->collection = verify->collections[c];
+        result->collection =
+            memcpy(verify->collections[c - first], collection.name, sizeof *verify->collections);
         for (uint32_t partition = 0; partition < map->partitions; partition++)
             verify_partition(client, verify, &collection, partition, result);
     }
@@ -224,11 +156,8 @@ static void verify_digests_ready(struct client *client, struct digest_set *diges
         verify_restart(client, verify, now.mono_ns + VERIFY_BEHIND_PAUSE_NS);
         return;
     }
-    if (status == 0 && !verify_copy_names(client, verify))
-        status = -ENOMEM;
     if (status == 0)
-        status = verify->base.call.done.verb == CLIENT_DIGESTS ? verify_digests(client, verify)
-                                                               : verify_replicas(client, verify);
+        status = verify_replicas(client, verify);
     admin_call_end(client, &verify->base, status, now);
 }
 
@@ -263,8 +192,6 @@ static void verify_free_result(struct client *client, struct admin_call *base)
 {
     struct verify *verify = verify_of(base);
     client_release(client, verify->collections);
-    client_release(client, verify->nodes);
-    client_release(client, verify->digests);
     client_release(client, verify->results);
 }
 
@@ -274,11 +201,9 @@ static const struct admin_kind verify_kind = {
     .free_result = verify_free_result,
 };
 
-int client_verify(struct client *client, enum client_verb verb, const char *collection,
-                  uint32_t deadline_ms, void *context, struct kho_now now, kho_call_id *ret_call)
+int client_verify(struct client *client, const char *collection, uint32_t deadline_ms,
+                  void *context, struct kho_now now, kho_call_id *ret_call)
 {
-    if (verb != CLIENT_DIGESTS && verb != CLIENT_VERIFY)
-        return -EINVAL;
     if (collection != NULL && !key_name_valid(collection, strlen(collection)))
         return KHO_ECOLLECTIONNAME;
     struct verify *verify = client_allocate_zeroed(client, sizeof *verify);
@@ -287,6 +212,6 @@ int client_verify(struct client *client, enum client_verb verb, const char *coll
     verify->all_collections = collection == NULL;
     if (collection != NULL)
         memcpy(verify->name, collection, strlen(collection) + 1);
-    return admin_call_submit(client, &verify->base, &verify_kind, verb, deadline_ms, context, now,
-                             ret_call);
+    return admin_call_submit(client, &verify->base, &verify_kind, CLIENT_VERIFY, deadline_ms,
+                             context, now, ret_call);
 }

@@ -3,7 +3,7 @@
 #ifndef KHO_CLIENT_OPS_AUDIT_ARCHIVE_ACCESS_H
 #define KHO_CLIENT_OPS_AUDIT_ARCHIVE_ACCESS_H
 
-#include <kho/audit.h>
+#include <internal/api/audit.h>
 
 #include "client/ops/audit/archive/format.h"
 #include "client/ops/base/escape.h"

@@ -21,8 +21,8 @@
 #include <errno.h>
 #include <search.h>
 
+#include <internal/api/admin.h>
 #include <internal/proto/wire.h>
-#include <kho/admin.h>
 
 #include "client/ops/audit/archive/files.h"
 #include "client/ops/audit/archive/sort.h"

@@ -13,7 +13,7 @@
         created: "{{ renewing is defined or members | length > 0 }}"
 
     - name: Create the CA
-      command: kho cert ca {{ pki | quote }}
+      command: kho ca create {{ pki | quote }}
       when: (pki ~ '/ca.pem') is not exists
 
     - name: Issue the admin's certificate

@@ -13,7 +13,7 @@
           certs = {{ kho_pki | default('pki') }}/admin/{{ kho_admin }}
 
     - name: Create the cluster
-      command: "{{ kho }} cluster init {{ init_arguments }} --map {{ cluster_dir | quote }}/kho.map"
+      command: "{{ kho }} cluster init {{ init_arguments }} --out {{ cluster_dir | quote }}/kho.map"
       when: members | length == 0
 
     # The command also resumes a join that was interrupted.

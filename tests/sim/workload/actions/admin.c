@@ -180,7 +180,6 @@ static void collection_drop(struct workload *w, struct sim_client *sim_client, c
         struct map_collection collection;
         map_collection(map, (uint32_t)index, &collection);
         const struct kho_security_change grant = {
-            .struct_size = sizeof grant,
             .action = KHO_SECURITY_GRANT,
             .grant = {SPY_SERVICE, SPY_PURPOSE, collection.id, KHO_RIGHT_LIST, FAKE_FOREVER_S}};
         admin_call = admin_call_make(w);

@@ -168,7 +168,6 @@ static struct kho_security_change disturbance_begin(struct grants *g)
 static int change_submit(struct grants *g, struct sim_client *admin,
                          struct kho_security_change change, uint32_t deadline_ms)
 {
-    change.struct_size = sizeof change;
     sim_trace(g->w->sim, "admin: client %u makes security change %d (%s, collection %u, rights %u)",
               admin->index, (int)change.action, change.grant.service, change.grant.collection,
               change.grant.rights);

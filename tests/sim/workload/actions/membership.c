@@ -60,7 +60,7 @@ static int find_partition_with_shared_zone(const struct workload *w)
 
 bool membership_rebalance_if_needed(struct workload *w, struct sim_client *sim_client)
 {
-    const struct kho_node_change next = {.struct_size = sizeof next, .verb = KHO_NODE_REBALANCE};
+    const struct kho_node_change next = {.verb = KHO_NODE_REBALANCE};
     struct call_result result = {0};
     /* A replacement takes over the partitions of the old node, whichever machine it is on. */
     bool due =
@@ -201,8 +201,7 @@ static enum kho_node_verb pick_verb(struct workload *w, const struct candidates 
 static struct kho_node_change pick_change(struct workload *w, const struct map *map)
 {
     struct candidates candidates = pick_candidates(w, map);
-    struct kho_node_change change = {.struct_size = sizeof change,
-                                     .verb = KHO_NODE_SET,
+    struct kho_node_change change = {.verb = KHO_NODE_SET,
                                      .name = candidates.member->name,
                                      .weight = (unsigned)rng_between(&w->admin_rng, 1, 3)};
     bool drainable = candidates.active_count > kho_max(map->width, w->plan.replicas_goal);
@@ -245,8 +244,7 @@ static bool change_replica_count(struct workload *w, struct sim_client *sim_clie
         return false;
     if (rng_below(&w->admin_rng, cancels ? 4 : 2) != 0)
         return false;
-    const struct kho_node_change change = {.struct_size = sizeof change,
-                                           .verb = KHO_NODE_SET_REPLICAS,
+    const struct kho_node_change change = {.verb = KHO_NODE_SET_REPLICAS,
                                            .replicas = cancels ? map->previous_width
                                                                : w->plan.replicas_goal};
     sim_trace(w->sim, "admin: client %u sets %u replicas", sim_client->index, change.replicas);
@@ -287,7 +285,7 @@ void admin_random_membership_change(struct workload *w)
         return;
     }
     struct kho_node_change change = pick_change(w, map);
-    /* `kho node remove` refuses to remove a node whose audit log a listed auditor lacks. */
+    /* `kho node rm` refuses to remove a node whose audit log a listed auditor lacks. */
     if (change.verb == KHO_NODE_REMOVE && w->plan.lists_auditor &&
         w->sim->now_ns < w->auditor_back_ns)
         return;

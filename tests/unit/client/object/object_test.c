@@ -9,11 +9,11 @@
 
 #include <cmocka.h>
 
+#include <internal/api/repair.h>
 #include <internal/base/clock.h>
 #include <internal/base/object_summary.h>
 #include <internal/proto/key.h>
 #include <kho/object.h>
-#include <kho/repair.h>
 
 #include "client/object/sweep.h"
 #include "client/object/upload.h"

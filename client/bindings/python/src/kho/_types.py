@@ -94,7 +94,7 @@ class Receipt:
 
     Attributes:
         data: The bytes to store, which contain the erased keys. In a file
-            NAME.receipt, 'kho receipt check' accepts them.
+            NAME.receipt, 'kho receipt verify' accepts them.
         complete: Whether no file of any node holds an erased value any more.
     """
 

@@ -168,7 +168,6 @@ static int run(struct fixture *s, const struct kho_cluster_plan *plan, const cha
 }
 
 static const struct kho_cluster_plan plan_of_three = {
-    .struct_size = sizeof plan_of_three,
     .addresses = "10.0.0.1:7001,host-b:7002,[fd00::3]:7003",
     .partitions = 64,
 };
@@ -367,7 +366,6 @@ static void test_plans(void **state)
     };
     for (size_t i = 0; i < KHO_COUNT_OF(plans); i++) {
         struct kho_cluster_plan plan = {
-            .struct_size = sizeof plan,
             .addresses = plans[i].addresses,
             .names = plans[i].names,
             .zones = plans[i].zones,

@@ -22,7 +22,7 @@
 #include <unistd.h>
 #include <uv.h>
 
-#include <kho/admin.h>
+#include <internal/api/admin.h>
 #include <kho/blocking.h>
 
 /* A socket that is bound but does not listen, so that its address refuses connections. */
@@ -193,14 +193,11 @@ static void options_refused(void **state)
     assert_int_equal(kho_blocking_open(NULL, &blocking), -ENOMEM);
     assert_null(client);
     assert_null(blocking);
-    /* A shorter struct, from a program built with an older header, is accepted. A size of 0 is
-     * not. */
+    /* A call needs no callback. */
     options = options_of(nowhere, 100);
     assert_int_equal(kho_open(&loop, options, NULL, NULL, &client), 0);
     kho_options_destroy(options);
-    struct kho_repair_options repair = {.struct_size = 0};
-    assert_int_equal(kho_repair(client, &repair, NULL, NULL, NULL), -EINVAL);
-    repair.struct_size = offsetof(struct kho_repair_options, settle_ms);
+    struct kho_repair_options repair = {0};
     assert_int_equal(kho_repair(client, &repair, NULL, NULL, NULL), 0);
     kho_close(client, NULL, NULL);
     while (uv_run(&loop, UV_RUN_DEFAULT) != 0)
@@ -351,7 +348,8 @@ static void cancel_and_close(void **state)
     assert_int_equal(seen.status, KHO_ECANCELED);
     kho_cancel(client, call);
     assert_int_equal(kho_status(client, 100, NULL, NULL), 0);
-    assert_int_equal(kho_collection_create(client, "c", -1, 0, 100, on_done, NULL), 0);
+    const struct kho_collection_info settings = {.name = "c", .separator = -1};
+    assert_int_equal(kho_collection_create(client, &settings, 100, on_done, NULL), 0);
     kho_close(client, on_closed, NULL);
     assert_int_equal(kho_put(client, "c", &item, 1, 0, on_records, NULL, NULL), KHO_ECLOSED);
     uv_run(&loop, UV_RUN_DEFAULT);
@@ -397,7 +395,7 @@ static void on_init(int status, const char *message, const void *map, size_t map
 /* Creating a cluster from unreachable nodes fails with a message. */
 static void init_fails(void **state)
 {
-    struct kho_cluster_plan plan = {.struct_size = sizeof plan, .addresses = nowhere};
+    struct kho_cluster_plan plan = {.addresses = nowhere};
     uv_loop_t loop;
     (void)state;
     init_status = 0;

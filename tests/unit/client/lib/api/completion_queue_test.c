@@ -1,4 +1,5 @@
 /* completion_queue_test.c: tests how <kho/queue.h> submits, completes, cancels and closes. */
+#include <internal/api/client.h>
 #include <internal/proto/key.h>
 
 #include "tests/unit/client/lib/api/queue_fixture.h"

@@ -7,8 +7,8 @@
 
 #include <cmocka.h>
 
+#include <internal/api/admin.h>
 #include <internal/proto/map.h>
-#include <kho/admin.h>
 
 #define LONG_HOST "a-host-name-that-does-not-fit-in-the-entry-of-its-node.storage.example.org"
 

@@ -8,8 +8,8 @@
 #include <errno.h>
 #include <string.h>
 
+#include <internal/api/client.h>
 #include <internal/base/base.h>
-#include <kho/kho.h>
 
 #include "client/lib/api/options.h"
 

@@ -10,8 +10,8 @@
 
 #include <cmocka.h>
 
+#include <internal/api/admin.h>
 #include <internal/proto/map.h>
-#include <kho/admin.h>
 
 /* Allocation number `fail_at` fails, unless that is 0. */
 static uint32_t allocations, fail_at;
@@ -36,8 +36,7 @@ static void test_cluster_preview(void **state)
 {
     (void)state;
     static uint8_t bytes[KHO_MAP_SIZE_MAX];
-    const struct kho_cluster_plan plan = {
-        .struct_size = sizeof plan, .addresses = "a:1,b:1,c:1,d:1", .partitions = 16};
+    const struct kho_cluster_plan plan = {.addresses = "a:1,b:1,c:1,d:1", .partitions = 16};
     for (uint32_t n = 1;; n++) {
         char message[200] = "";
         struct map map;

@@ -21,8 +21,8 @@
 #include <sys/wait.h>
 #include <unistd.h>
 
+#include <internal/api/client.h>
 #include <internal/base/base.h>
-#include <kho/queue.h>
 
 /* The queue has room for 100,000 bytes: two requests with a MEDIUM value, or one that is LARGE. */
 enum { SMALL = 10, MEDIUM = 40000, LARGE = 90000, OVERSIZED = 200000 };

@@ -166,8 +166,7 @@ static int create(struct fake_cluster *cluster, const char *name)
 
 static int set_authority(struct fake_cluster *cluster, const char *authority, int force)
 {
-    struct kho_set_authority wanted = {
-        .struct_size = sizeof wanted, .node = authority, .force = force};
+    struct kho_set_authority wanted = {.node = authority, .force = force};
     struct fake_done done = {0};
     assert_int_equal(client_set_authority(cluster->client, &wanted, 0, &done, cluster->now, NULL),
                      0);
@@ -498,7 +497,7 @@ static void test_set_authority_interrupted(void **state)
     (void)state;
     struct fake_cluster *cluster = etcd_open(false);
     struct fake_done transfer = {0};
-    struct kho_set_authority wanted = {.struct_size = sizeof wanted};
+    struct kho_set_authority wanted = {0};
     kho_call_id call;
     assert_int_equal(
         client_set_authority(cluster->client, &wanted, 60000, &transfer, cluster->now, &call), 0);
@@ -609,7 +608,7 @@ static void test_memory(void **state)
     bool failed = true;
     for (uint64_t n = 1; failed; n += 1 + n / 20) {
         struct fake_cluster *cluster = etcd_open(false);
-        struct kho_set_authority wanted = {.struct_size = sizeof wanted};
+        struct kho_set_authority wanted = {0};
         struct fake_done moved = {0}, made = {0};
         uint64_t from = cluster->allocations;
         cluster->fail_at = from + n;

@@ -173,10 +173,8 @@ static void test_authority_changes_address(void **state)
     (void)state;
     struct fake_cluster *cluster = fake_open();
     struct fake_done done = {0};
-    struct kho_node_change change = {.struct_size = sizeof change,
-                                     .verb = KHO_NODE_SET_ADDRESS,
-                                     .name = "a",
-                                     .address = "node-a:7100"};
+    struct kho_node_change change = {
+        .verb = KHO_NODE_SET_ADDRESS, .name = "a", .address = "node-a:7100"};
     struct map_node authority;
     fake_call(cluster, CLIENT_GET, "k", NULL);
     cluster->nodes[0].port = 7100;

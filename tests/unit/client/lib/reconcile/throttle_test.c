@@ -2,7 +2,7 @@
 #include "client/lib/reconcile/throttle.h"
 #include "tests/lib/unit.h"
 
-#include <kho/repair.h>
+#include <internal/api/repair.h>
 
 enum { MS = 1000000, MIB = 1 << 20, SECONDS = 20, STEPS = 8 };
 

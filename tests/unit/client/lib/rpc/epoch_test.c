@@ -54,7 +54,7 @@ static void test_nodes_caught_up(void **state)
     fake_run(cluster, 100, NULL);
     struct fake_done verify = {0};
     fake_node_map(cluster, 0, 2);
-    client_verify(cluster->client, CLIENT_VERIFY, NULL, 0, &verify, cluster->now, NULL);
+    client_verify(cluster->client, NULL, 0, &verify, cluster->now, NULL);
     fake_run(cluster, 10, NULL);
     assert_int_equal(client_map(cluster->client)->epoch, 2);
     assert_int_equal(fake_call(cluster, CLIENT_GET, "k", NULL).first.status, 0);

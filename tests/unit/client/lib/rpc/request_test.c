@@ -131,7 +131,7 @@ static void test_new_map(void **state)
     send_request(cluster, &waits_exempt, WIRE_STATUS, 2, 0);
     fake_node_map(cluster, 0, 2);
     struct fake_done verify = {0}; /* verification adopts the newest map immediately */
-    client_verify(cluster->client, CLIENT_VERIFY, NULL, 0, &verify, cluster->now, NULL);
+    client_verify(cluster->client, NULL, 0, &verify, cluster->now, NULL);
     session_fetch_map(cluster->client, session_of_node(cluster, 0), cluster->now);
     fake_run(cluster, 50, NULL);
     assert_int_equal(client_map(cluster->client)->epoch, 2);
@@ -443,7 +443,7 @@ static void test_refusal_retires_its_session(void **state)
     cluster->nodes[1].incarnation.bytes[5] ^= 1;
     for (int i = 0; i < FAKE_NODES; i++)
         fake_node_map(cluster, i, 2);
-    client_verify(cluster->client, CLIENT_VERIFY, NULL, 0, &verify, cluster->now, NULL);
+    client_verify(cluster->client, NULL, 0, &verify, cluster->now, NULL);
     refuse(cluster, session, session->inflights[tracked.request.inflight_index].id, KHO_EEPOCHOLD,
            2, cluster->nodes[1].map, cluster->nodes[1].map_len);
     assert_int_equal(client_map(cluster->client)->epoch, 2);

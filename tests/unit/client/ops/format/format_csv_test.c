@@ -48,10 +48,10 @@ static void test_csv_unclear(void **state)
            "--no-header to store it, or --header to skip it|");
     expect(&format_csv, NULL, "a,b\n1,x2,y\n3\n4,z\n",
            "!f:2: the row has 3 columns instead of 2; check its quotes and delimiters, or give "
-           "--allow-ragged|3@3=3|4@4=4,z|");
+           "--accept-ragged|3@3=3|4@4=4,z|");
     expect(&format_tsv, NULL, "a\tb\n1\t\"x\n2\ty\"\n",
            "!f:2: quotes join several complete rows into the one that begins here; give "
-           "--no-quotes, or --allow-ragged if it really is one row|");
+           "--no-quotes, or --accept-ragged if it really is one row|");
     struct splitter_options options = {.format = &format_csv, .source = "f", .csv.delimiter = ';'};
     expect_with(&options, "a,b\n1,x\n", 8,
                 "!f:1: the first row does not contain the delimiter ';', but it contains ','; give "

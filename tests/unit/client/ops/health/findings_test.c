@@ -82,7 +82,7 @@ static void test_rebalance(void **state)
     snapshot = healthy();
     snapshot->rebalance =
         (struct snapshot_rebalance){.measured = true, .blocked_node = snapshot_node(snapshot, "b")};
-    expect(snapshot, "degraded", "rebalance_blocked", "kho status --why");
+    expect(snapshot, "degraded", "rebalance_blocked", "kho status --details");
 }
 
 /* A remedy that changes the map is not suggested while the map authority is down. */
@@ -122,7 +122,7 @@ static void test_advice_for_down(void **state)
     snapshot_node(draining, "b")->role = snapshot_node(drained, "b")->role = "draining";
     snapshot_node(drained, "b")->health.partitions = 0;
     expect_advice(draining, "start_or_replace", "kho node replace b b HOST:PORT");
-    expect_advice(drained, "start_or_remove", "kho node remove b");
+    expect_advice(drained, "start_or_remove", "kho node rm b");
     struct snapshot *remote = with_down("b", -ECONNREFUSED), *local = with_down("b", -ECONNREFUSED);
     remote->availability.partitions_unreadable = local->availability.partitions_unreadable = 1;
     remote->local_dir = strdup("trial"); /* but b was started by hand */
@@ -152,7 +152,7 @@ static void test_advice_details(void **state)
     snapshot = with_stat(healthy(), "b", STAT_damage_markers, 1);
     problems_conclude(snapshot);
     assert_string_equal(snapshot->next->advice.command, "kho repair");
-    assert_non_null(strstr(snapshot->next->advice.text, "--accept-loss"));
+    assert_non_null(strstr(snapshot->next->advice.text, "kho cluster accept-loss"));
     snapshot_destroy(snapshot);
 }
 

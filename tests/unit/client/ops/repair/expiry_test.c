@@ -7,7 +7,7 @@
 
 #include <internal/base/base.h>
 
-#include <kho/audit.h>
+#include <internal/api/audit.h>
 
 enum { NOW_S = 1000, RETENTION_S = 100, PAGES = 2 };
 

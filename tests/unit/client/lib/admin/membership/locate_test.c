@@ -27,10 +27,8 @@ static void locate(struct fake_cluster *cluster, const char *addresses)
 static int move(struct fake_cluster *cluster, const char *name, const char *address)
 {
     struct fake_done done = {0};
-    struct kho_node_change change = {.struct_size = sizeof change,
-                                     .verb = KHO_NODE_SET_ADDRESS,
-                                     .name = name,
-                                     .address = address};
+    struct kho_node_change change = {
+        .verb = KHO_NODE_SET_ADDRESS, .name = name, .address = address};
     int status = client_change_membership(cluster->client, &change, 0, &done, cluster->now, NULL);
     if (status != 0)
         return status;

@@ -3,7 +3,7 @@ package kho;
 /**
  * The proof of an erasure.
  *
- * @param bytes what to store. It contains the erased keys. In a file, {@code kho receipt check}
+ * @param bytes what to store. It contains the erased keys. In a file, {@code kho receipt verify}
  *     accepts it.
  * @param isComplete whether no file of any node holds an erased value any more
  */

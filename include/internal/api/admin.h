@@ -2,17 +2,13 @@
  * It includes repair.h, which has the calls that verify and repair replicas.
  *
  * These calls take a client that kho_open created, and the rules at the top of kho.h apply to them.
- * If a struct has the member `struct_size`, set that to the size of the struct. */
-#ifndef KHO_ADMIN_H
-#define KHO_ADMIN_H
+ */
+#ifndef KHO_INTERNAL_API_ADMIN_H
+#define KHO_INTERNAL_API_ADMIN_H
 
-#include <kho/kho.h>
-#include <kho/repair.h>
+#include <internal/api/client.h>
+#include <internal/api/repair.h>
 #include <kho/security.h>
-
-#ifdef __cplusplus
-extern "C" {
-#endif
 
 /* --- The cluster map -------------------------------------------------------------------------- */
 
@@ -272,7 +268,6 @@ struct kho_health_report {
 };
 
 struct kho_health_options {
-    size_t struct_size;
     const char *stopping; /* names of nodes that the caller intends to stop, as "a,b", or NULL */
     /* Once the nodes that have responded are enough to serve every partition, the call waits only
      * this long for the others, and then reports them with KHO_EDEADLINE. If it is 0, the call
@@ -425,7 +420,6 @@ enum kho_node_verb {
     KHO_NODE_SET_REPLICAS
 };
 struct kho_node_change {
-    size_t struct_size;
     enum kho_node_verb verb;
     const char *name;        /* up to 32 of a-z, 0-9 and '-' */
     const char *replacement; /* for REPLACE: the name of the new node */
@@ -560,12 +554,11 @@ enum kho_security_action {
     KHO_SECURITY_DESTROYED,
     /* Commits `policy` if the current map still has the hash `map_hash` (kho_cluster). Otherwise
      * the call ends with KHO_ECHANGED, possibly after its own change was committed, and the caller
-     * compares the policy with the new map. It can also fail like kho_collection_create_with and
+     * compares the policy with the new map. It can also fail like kho_collection_create and
      * kho_collection_set. An insecure cluster accepts a policy that has only collections. */
     KHO_SECURITY_POLICY
 };
 struct kho_security_change {
-    size_t struct_size;
     enum kho_security_action action;
     struct kho_grant grant;
     struct kho_limit limit;
@@ -625,7 +618,6 @@ KHO_API int kho_principals(struct kho *client, uint32_t deadline_ms, kho_princip
 /* --- The map authority ------------------------------------------------------------------------ */
 
 struct kho_set_authority {
-    size_t struct_size;
     /* The name of the node that takes over from etcd. If it is NULL, the authority becomes the etcd
      * cluster that the client option `etcd` names. */
     const char *node;
@@ -696,7 +688,6 @@ KHO_API int kho_rebalance_status(struct kho *client, uint32_t deadline_ms,
 
 /* Describes a new cluster, which is built from running nodes that have no map yet. */
 struct kho_cluster_plan {
-    size_t struct_size;
     const char *addresses; /* "HOST:PORT,..."; the first node becomes the map authority */
     const char *names;     /* one name per node, as "a,b,c"; NULL selects a, b, c and so on */
     const char *zones;     /* one zone per node; NULL puts each node in a zone of its own */
@@ -733,9 +724,5 @@ KHO_API int kho_cluster_preview(const struct kho_cluster_plan *plan, void *ret_m
  * number of nodes that accept records. */
 KHO_API int kho_node_shares(const struct kho_map_node *nodes, uint32_t count, unsigned replicas,
                             double *ret_shares);
-
-#ifdef __cplusplus
-}
-#endif
 
 #endif

@@ -1,41 +1,20 @@
 /* repair.h: compares the replicas of a cluster, and repairs them. admin.h includes this header.
  *
  * These calls take a client that kho_open created, and the rules at the top of kho.h apply to them.
- * If a struct has the member `struct_size`, set that to the size of the struct. */
-#ifndef KHO_REPAIR_H
-#define KHO_REPAIR_H
+ */
+#ifndef KHO_INTERNAL_API_REPAIR_H
+#define KHO_INTERNAL_API_REPAIR_H
 
 #include <kho/kho.h>
 
-#ifdef __cplusplus
-extern "C" {
-#endif
-
 /* --- Verification ----------------------------------------------------------------------------- */
-
-/* The digest of one collection on one node. Equal digests mean equal sets of (key hash, version).
- * `records` includes tombstones. */
-struct kho_digest {
-    const char *collection;
-    const char *node;
-    int status; /* 0, or the reason why the node could not be queried */
-    uint64_t records;
-    uint64_t bytes;
-    uint8_t sum[16];
-    uint64_t damaged_partitions; /* partitions that have a damage marker */
-};
-typedef void (*kho_digests_cb)(struct kho *client, int status, const struct kho_digest *digests,
-                               size_t count, void *arg);
-/* Fetches each node's digest of `collection`, or of all collections if it is NULL. An unreachable
- * node is reported in the status of its entries. An unknown name gives KHO_ENOCOLLECTION. */
-KHO_API int kho_digests(struct kho *client, const char *collection, uint32_t deadline_ms,
-                        kho_digests_cb cb, void *arg);
 
 /* The result of comparing all replicas of one collection, partition by partition. */
 struct kho_verify_result {
     const char *collection;
     uint64_t records; /* the sum, over all partitions, of the largest count among the replicas */
     uint64_t bytes;
+    uint64_t copies;     /* the records of all reachable replicas together */
     uint32_t partitions; /* partitions that hold records */
     uint32_t partitions_differing;
     uint32_t partitions_unreached; /* partitions with a replica that could not be queried */
@@ -86,7 +65,6 @@ typedef void (*kho_verify_deep_cb)(struct kho *client, int status,
                                    const struct kho_verify_deep_result *result, int done,
                                    void *arg);
 struct kho_verify_deep_options {
-    size_t struct_size;
     const char *collection; /* NULL for all collections */
     /* The maximum total read rate. 0 selects 64 MiB per second; see also KHO_RATE_UNLIMITED. */
     uint64_t bytes_per_second;
@@ -163,7 +141,6 @@ typedef void (*kho_repair_cb)(struct kho *client, int status,
 #define KHO_RATE_RESTORE (4u << 20)
 #define KHO_RATE_MOVE    (1u << 20)
 struct kho_repair_options {
-    size_t struct_size;
     const char *collection; /* NULL for all collections */
     /* The maximum copy rate; 0 selects KHO_RATE_DEFAULT. On a shard that serves applications, the
      * repair works two thirds of the time to restore redundancy, and a quarter for a planned move.
@@ -233,9 +210,5 @@ typedef void (*kho_lease_cb)(struct kho *client, int status, const struct kho_le
  * 0 or KHO_EUNAVAILABLE (no node responds). */
 KHO_API int kho_lease(struct kho *client, const char *name, uint32_t ttl_ms, uint32_t deadline_ms,
                       kho_lease_cb cb, void *arg);
-
-#ifdef __cplusplus
-}
-#endif
 
 #endif

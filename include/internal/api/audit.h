@@ -2,16 +2,12 @@
  *
  * Each shard of each node has its own chain of signed blocks. This call only transports them. The
  * caller must verify the signatures and the chain, as `kho audit collect` does. The format of a
- * block is described in include/internal/proto/audit.h of kho's source. The rules of kho.h for
+ * block is described in include/internal/proto/audit.h. The rules of kho.h for
  * asynchronous calls apply. */
-#ifndef KHO_AUDIT_H
-#define KHO_AUDIT_H
+#ifndef KHO_INTERNAL_API_AUDIT_H
+#define KHO_INTERNAL_API_AUDIT_H
 
 #include <kho/kho.h>
-
-#ifdef __cplusplus
-extern "C" {
-#endif
 
 /* The actor (kho_set_actor) of an expiry pass. An admin's scan with this actor counts as
  * maintenance, and not as a bulk read. */
@@ -20,7 +16,6 @@ extern "C" {
 #define KHO_ACTOR_SWEEP "kho sweep"
 
 struct kho_audit_request {
-    size_t struct_size;      /* sizeof this struct, which the caller sets */
     uint8_t incarnation[16]; /* selects the node; see struct kho_map_node */
     uint32_t shard;
     /* The sequence of the first block to return. If the shard no longer has that block, it starts
@@ -56,9 +51,5 @@ typedef void (*kho_audit_cb)(struct kho *client, int status, const struct kho_au
  * The call itself returns 0, -EINVAL, -ENOMEM or KHO_ECLOSED. */
 KHO_API int kho_audit(struct kho *client, const struct kho_audit_request *request,
                       uint32_t deadline_ms, kho_audit_cb cb, void *arg);
-
-#ifdef __cplusplus
-}
-#endif
 
 #endif
