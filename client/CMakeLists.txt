@@ -4,7 +4,7 @@ kho_sources(KHO_CLIENT_DRIVER lib/api lib/io)
 kho_sources(KHO_CLIENT_CORE lib)
 list(REMOVE_ITEM KHO_CLIENT_CORE ${KHO_CLIENT_DRIVER})
 
-add_library(kho_client_core STATIC ${KHO_CLIENT_CORE})
+add_library(kho_client_core STATIC ${KHO_CLIENT_CORE} ${PROJECT_SOURCE_DIR}/include/internal/base/release.c)
 set_target_properties(kho_client_core PROPERTIES C_VISIBILITY_PRESET hidden LINKER_LANGUAGE C)
 target_link_libraries(kho_client_core PRIVATE kho_flags PUBLIC PkgConfig::LZ4 PkgConfig::XXHASH)
 
@@ -70,7 +70,8 @@ foreach(layer object ops http agent)
 endforeach()
 target_sources(kho_object PRIVATE "$<FILTER:$<TARGET_OBJECTS:kho_streams>,EXCLUDE,/handle[.]c>")
 add_dependencies(kho_object kho_streams)
-target_sources(kho_ops PRIVATE ${PROJECT_SOURCE_DIR}/include/internal/proto/map_changes.c)
+target_sources(kho_ops PRIVATE ${PROJECT_SOURCE_DIR}/include/internal/proto/map_changes.c
+  ${PROJECT_SOURCE_DIR}/include/internal/base/release.c)
 
 # The files of the monitor's status page are compiled into the programs.
 file(GLOB KHO_PAGE CONFIGURE_DEPENDS agent/monitor/page/*.html agent/monitor/page/*.css agent/monitor/page/*.js)

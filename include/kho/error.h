@@ -72,7 +72,7 @@ enum kho_error_class {
     X(EMALFORMED, -1012, OTHER, "the message or data is malformed")                                \
     X(ECHECKSUM, -1013, DAMAGED, "the data is corrupt: it does not match its checksum")            \
     X(EVERSION, -1014, MISCONFIGURED,                                                              \
-      "the peer or file has another format version than this program; use the same version of "    \
+      "the peer or file has another format version than this program; use the later version of "   \
       "kho on both sides")                                                                         \
     X(ECLUSTER, -1015, MISCONFIGURED, "the node belongs to another cluster; check its address")    \
     X(EINCARNATION, -1016, MISCONFIGURED,                                                          \
@@ -272,7 +272,10 @@ enum kho_error_class {
     X(ENOUPLOAD, -1126, CONFLICT, "the upload was completed, aborted or erased; begin a new one")  \
     X(EFORKED, -1140, INVALID,                                                                     \
       "this process was forked after the client was opened; open a new client in each child "      \
-      "process")
+      "process")                                                                                   \
+    X(EFEATURE, -1150, MISCONFIGURED,                                                              \
+      "a feature of a later version of kho is needed; upgrade the program, library or node that "  \
+      "lacks it")
 
 enum kho_error {
 #define KHO_ERROR_ENUM(name, code, error_class, sentence) KHO_##name = (code),

@@ -9,7 +9,7 @@
  * record's replicas (2 of 3 by default). Every read that begins later returns that write or a newer
  * one. No option weakens this. It assumes that disks keep what they have synced
  * (node/doc/durability.md), and that keys do not collide (KHO_ECOLLISION). GLOSSARY.md defines the
- * terms, and INVARIANTS.md the rules R1 to R16.
+ * terms, and INVARIANTS.md the rules R1 to R17.
  *
  * A client (struct kho) is asynchronous and runs on the caller's libuv loop. All calls must be made
  * on the loop's thread, and all callbacks run there. No call blocks.
@@ -95,8 +95,8 @@ enum kho_condition {
      * if that is higher than the key's current version. Such writes may be repeated in any order.
      * Do not mix them with other writes to the same collection. */
     KHO_IF_NEWER = 3,
-    /* For writing a value back unchanged. Like KHO_IF_VERSION, but the record gets only the next
-     * higher version. It thus keeps its age for the retention and for the ledger of erasures. */
+    /* For writing a value or a tombstone back unchanged. Like KHO_IF_VERSION, but it gets only the
+     * next higher version, and thus keeps its age for the retention, the ledger and an undo. */
     KHO_IF_VERSION_KEEP_AGE = 4
 };
 
@@ -405,6 +405,9 @@ struct kho_collection_info {
     uint32_t keep_deletes_s; /* how long a feed cursor stays valid; 0 for the minimum, one day */
     int expiry;              /* 1 if items may set expires_s */
     enum kho_compression compression;
+    /* 1 if it needs a feature of a later version of this library. All calls on it then fail with
+     * KHO_EFEATURE, and so does creating a collection with these settings. */
+    int unsupported;
     /* Puts fail with KHO_EQUOTA once the records take about this size. Each record counts
      * uncompressed and once, however many replicas it has. Tombstones have a separate limit
      * (client/doc/access.md). 0 means no quota. */
@@ -425,6 +428,7 @@ struct kho_collection_info {
      * take-over of the name. A collection shares it with its predecessors in the trash, its holds
      * and its ledgers. To begin a new data set, create a collection with 0. */
     uint64_t dataset;
+    uint64_t reserved[4]; /* must be zero */
 };
 
 struct kho_cluster_info {
@@ -438,6 +442,7 @@ struct kho_cluster_info {
     size_t collection_count;
     const struct kho_collection_info *collections;
     int in_etcd; /* 1 if etcd commits map changes, 0 if the node named by `authority` does */
+    uint64_t reserved[4];
 };
 
 /* Describes the client's cluster map. The pointers in *ret_info are valid until the next callback

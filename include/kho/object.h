@@ -47,7 +47,8 @@ struct kho_object_request {
     uint64_t reserved[4];
 };
 
-/* The properties of an object. They belong to the handle, and are valid until its next call. */
+/* The properties of an object. They belong to the handle, and are valid until its next call. Later
+ * releases may append members. */
 struct kho_object_info {
     const char *name;
     const char *etag;            /* as in S3, without quotes; metadata does not affect it */

@@ -128,7 +128,8 @@ enum kho_request_flag {
     KHO_REQUEST_RESOLVE = 512
 };
 
-/* A request. Zero it, then set what applies. The queue copies everything that it points to. */
+/* A request. Zero it, then set what applies. The queue copies everything that it points to.
+ * A later release may read further members behind these, but only if a new flag announces them. */
 struct kho_request {
     uint64_t tag;         /* a nonzero id, unique until its completion has been taken */
     int operation;        /* enum kho_operation */

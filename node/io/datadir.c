@@ -6,7 +6,7 @@
  * probes O_DIRECT and its alignment with a temporary file, and lists the files.
  *
  * DIR/node is a text file with these lines in this order, each terminated by "\n":
- *      kho-node 6                   format version
+ *      kho-node 7                   format version
  *      incarnation <32 hex digits>  random, unique to this directory, not zero
  *      shards <n>                   1 to 256
  *      segment-bytes <n>            32 MiB to 256 MiB, a multiple of 1 MiB
@@ -23,6 +23,7 @@
 #include <fcntl.h>
 #include <internal/base/hash.h>
 #include <internal/program/logger.h>
+#include <internal/proto/map.h>
 #include <sys/file.h>
 #include <sys/stat.h>
 #include <sys/statfs.h>
@@ -189,8 +190,7 @@ static int identity_read(const char *path, int dir_fd, struct identity *ret, cha
     if (identity_has_other_format(text, &format)) {
         snprintf(error, DATADIR_ERROR_MAX,
                  "%s/%s: the data directory has format version %llu, but this kho-node reads only "
-                 "version %d. Nothing was changed. Run the kho-node that created it, and move the "
-                 "records to a new cluster with 'kho export' and 'kho import'",
+                 "version %d. Nothing was changed. Run the kho-node that created it",
                  path, DATADIR_IDENTITY, (unsigned long long)format, DATADIR_FORMAT);
         return -EBADMSG;
     }
@@ -638,6 +638,23 @@ static int datadir_list(const char *path, struct shard_dir *shard, bool inspecti
     return result;
 }
 
+/* Returns the feature level that the shard's map needs. It is 0 if the map cannot be read, which is
+ * left for recovery to report. */
+static unsigned shard_feature_level(const struct shard_dir *shard)
+{
+    struct map map = {0};
+    int fd = openat(shard->fd, file_kind_name(FILE_MAP), O_RDONLY | O_CLOEXEC | O_NOFOLLOW);
+    if (fd < 0)
+        return 0;
+    uint8_t *bytes = malloc(KHO_MAP_SIZE_MAX);
+    ssize_t len = bytes != NULL ? read(fd, bytes, KHO_MAP_SIZE_MAX) : 0;
+    if (len >= (ssize_t)KHO_MAP_HEADER)
+        (void)map_decode(bytes, kho_min((size_t)len, kho_load32(bytes + 76)), &map);
+    free(bytes);
+    close(fd);
+    return map.additions.feature_level;
+}
+
 static int shard_open(const char *path, struct datadir *datadir, uint32_t number, bool inspecting,
                       char *error)
 {
@@ -657,6 +674,13 @@ static int shard_open(const char *path, struct datadir *datadir, uint32_t number
                        "directory with 'kho-node init' and add it to the cluster with 'kho node "
                        "readmit'");
         return -code;
+    }
+    if (inspecting && shard_feature_level(shard) > this_release.feature_level) {
+        snprintf(error, DATADIR_ERROR_MAX,
+                 "%s/%s uses a feature that kho-node %s lacks. Nothing was changed. Install the "
+                 "version that the other nodes run",
+                 path, shard->name, this_release.version);
+        return -EBADMSG;
     }
     if (inspecting)
         return datadir_list(path, shard, true, error);

@@ -10,8 +10,8 @@
 
 #include "node/base/op.h"
 
-/* The format version of the directory. It rises if the format of any file in it changes. */
-enum { DATADIR_FORMAT = 6 };
+/* The format version of the directory. Its files change only by features (base/feature.h). */
+enum { DATADIR_FORMAT = 7 };
 
 enum { DATADIR_ERROR_MAX = 1024, DATADIR_NAME_MAX = 40, DATADIR_SHARDS_MAX = 256 };
 #define DATADIR_IDENTITY "node"
@@ -55,7 +55,8 @@ int datadir_init(const char *path, const struct identity *identity, char *error)
  * another process has the lock, and -EBADMSG that the identity is invalid. Warnings are logged. */
 int datadir_open(const char *path, struct datadir *ret_datadir, char *error);
 /* Like datadir_open(), but it changes nothing and takes no lock, so a node may be running. It
- * neither checks nor probes the shards' file systems, and it warns of unknown files. */
+ * neither checks nor probes the shards' file systems, and it warns of unknown files. It also
+ * returns -EBADMSG if a shard's map has a feature that this node lacks. */
 int datadir_inspect(const char *path, struct datadir *ret_datadir, char *error);
 void datadir_close(struct datadir *datadir);
 /* Returns the pid of the node that has locked the directory, or 0. It does not touch the lock. */

@@ -113,6 +113,7 @@ void server_hello(const struct server *server, struct wire_hello_node *ret_hello
     const struct map *map = store_map(store);
     struct wire_hello_node hello = {
         .protocol = KHO_PROTOCOL,
+        .feature_level = this_release.feature_level,
         .shard_count = options->shard_count,
         .incarnation = options->incarnation,
         .boot = options->boot,
@@ -196,6 +197,8 @@ void server_accepted(struct server *server, int32_t handle, const struct wire_he
     conn_open(conn, shared, handle, hello->flags, account, &response);
     conn->admin = admin;
     conn->purpose = hello->purpose;
+    conn->release = hello->release;
+    conn->feature_level = hello->feature_level;
     if (peer->role != KHO_ROLE_NONE)
         conn_arm_sweep(conn);
     if (response.status == 0 && access_permits(conn, KHO_ALL, ACCESS_REPORT))

@@ -25,6 +25,7 @@ fuzz              full   each fuzzer for three seconds
 tidy              full   clang-tidy
 portable          full   builds with Make, without the node, and for arm64
 upgrade           full   the steps of a rolling upgrade, between equal builds
+upgrade           full   an upgrade to an imaginary next release and back, under load
 packages          full   the packages, the wheel, the jar, and the installation guide under systemd
 image             full   the container image under podman, with and without its seccomp profile
 deployment        full   the Ansible playbooks, on servers with systemd and under load'
@@ -212,6 +213,11 @@ stage_portable() {
 stage_upgrade() {
     build_release
     tests/upgrade "$release/bin" "$release/bin"
+}
+
+stage_upgrade() {
+    build_release
+    tests/upgrade "$release"
 }
 
 stage_packages() {

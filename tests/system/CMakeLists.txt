@@ -42,3 +42,17 @@ foreach(name clock_shift shard_hang volatile_disk)
   add_library(${name} SHARED lib/preload/${name}.c)
   target_link_libraries(${name} PRIVATE kho_flags_plain)
 endforeach()
+
+# The programs of an imaginary next release (upgrade/next/next.h), which only tests/upgrade builds.
+# libkho.a hides its internal symbols, so the clients link its objects instead.
+add_executable(next-kho-node EXCLUDE_FROM_ALL ${PROJECT_SOURCE_DIR}/node/daemon/main.c
+  upgrade/next/release.c upgrade/next/node.c)
+target_link_libraries(next-kho-node PRIVATE kho_flags kho_node_driver)
+foreach(name state_map_adopt manifest_encode manifest_decode manifest_key_id handle_principals
+    handle_write handle_read)
+  target_link_options(next-kho-node PRIVATE LINKER:--wrap=${name})
+endforeach()
+add_executable(next-kho EXCLUDE_FROM_ALL ${PROJECT_SOURCE_DIR}/client/cli/main.c
+  upgrade/next/release.c upgrade/next/client.c $<TARGET_OBJECTS:kho_driver> $<TARGET_OBJECTS:kho_streams>)
+target_link_libraries(next-kho PRIVATE kho_flags kho_commands kho_client_core)
+target_link_options(next-kho PRIVATE LINKER:--wrap=map_draft_encode LINKER:--wrap=request_send)

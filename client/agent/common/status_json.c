@@ -114,6 +114,9 @@ static json_t *principal_json(const struct snapshot_principal *principal)
     const struct kho_principal *who = &principal->who;
     json_t *json = json_pack("{s:s, s:s, s:b}", "role", kho_role_name(who->role), "name", who->name,
                              "is_signer", who->is_signer);
+    struct release_text version;
+    if (who->release != 0)
+        add(json, "version", text(release_format(who->release, &version)));
     ADD_COUNT(json, who, connections);
     ADD_COUNT(json, who, denials);
     ADD_COUNT(json, who, throttled_ms);

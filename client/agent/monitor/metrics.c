@@ -396,6 +396,10 @@ static void add_principal(struct scope scope, const struct snapshot_principal *p
         "The principal's denials that the nodes remember.");
     add_real(scope, "kho_principal_recent_throttled_seconds", (double)who->throttled_ms / MILLI,
              "The time for which the nodes remember that its limit has paused the principal.");
+    struct release_text version;
+    if (who->release != 0)
+        add(label(scope, "version", release_format(who->release, &version)), "kho_principal_info",
+            1, "The version of the oldest library among the principal's connections.");
 }
 
 static void add_security(struct scope scope, const struct snapshot_security *security)

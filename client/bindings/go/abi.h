@@ -162,6 +162,7 @@ struct abi_collection_info {
     uint8_t state;
     uint8_t objects;
     uint64_t dataset;
+    uint64_t reserved[4];
 };
 
 struct abi_counter {

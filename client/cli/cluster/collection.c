@@ -109,6 +109,8 @@ static const char *const state_names[] = {[KHO_COLLECTION_LIVE] = "live",
 
 static const char *state_name(const struct kho_collection_info *info)
 {
+    if (info->unsupported)
+        return "unsupported";
     return info->fenced && info->state == KHO_COLLECTION_LIVE ? "fenced" : state_names[info->state];
 }
 
@@ -161,7 +163,7 @@ static struct optional_columns collection_table_init(struct table *table,
         const struct kho_collection_info *one = &info->collections[i];
         if (!is_listed(one, all))
             continue;
-        shown.state |= one->state != KHO_COLLECTION_LIVE || one->fenced;
+        shown.state |= one->state != KHO_COLLECTION_LIVE || one->fenced || one->unsupported;
         shown.objects |= one->objects != 0;
         shown.quota |= one->quota_bytes != 0;
         shown.audit |= one->unaudited != 0;

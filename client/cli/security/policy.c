@@ -22,6 +22,12 @@ static int export_run(const struct args *args)
     struct connection *connection = connection_open_admin(args, &code);
     if (connection == NULL)
         return code;
+    const struct kho_map map = policy_map(connection);
+    if (!features_known(&map.additions)) {
+        connection_close(connection);
+        return report_error(KHO_EFEATURE, "the policy would be incomplete: %s",
+                            ops_strerror(KHO_EFEATURE));
+    }
     if (connection->refresh_error != 0)
         report_message("the policy may be outdated: %s", ops_strerror(connection->refresh_error));
     struct kho_policy policy = policy_of_cluster(connection);

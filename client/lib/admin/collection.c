@@ -274,13 +274,16 @@ int client_collection_check(const struct kho_collection_info *settings)
 {
     if (!name_valid(settings->name))
         return KHO_ECOLLECTIONNAME;
+    if (settings->unsupported != 0)
+        return KHO_EFEATURE;
     if (settings->separator < -1 || settings->separator > 255 ||
         settings->replicas > KHO_MAP_REPLICAS_MAX || (unsigned)settings->expiry > 1 ||
         (unsigned)settings->unaudited > 1 || settings->objects > 1 ||
         (settings->objects && settings->separator == 255) ||
         (unsigned)settings->compression > KHO_COMPRESSION_ZSTD ||
         settings->kind > KHO_COLLECTION_LEDGER || settings->state > KHO_COLLECTION_MIRRORED ||
-        settings->state == KHO_COLLECTION_TRASHED)
+        settings->state == KHO_COLLECTION_TRASHED ||
+        !reserved_is_zero(settings->reserved, KHO_COUNT_OF(settings->reserved)))
         return -EINVAL;
     return 0;
 }

@@ -157,6 +157,12 @@ static void status_frame(struct client *client, struct request *request,
     struct status_node *node = &status->nodes[query->node];
     uint64_t *stats = node->stats;
     (void)now;
+    /* A node that lacks a feature refuses our map, so it must not count as a working replica. */
+    status->results[query->node].feature_level = request->session->hello.feature_level;
+    if (request->session->hello.feature_level < client->map.additions.feature_level) {
+        status->results[query->node].status = KHO_EFEATURE;
+        return;
+    }
     status_metrics_add(&node->metrics, header->count, body, len);
     for (uint32_t i = 0; i < header->count && i < STAT_COUNT && len >= WIRE_STAT_VALUE; i++) {
         uint64_t value = query->stats[i] = kho_load64(body);

@@ -3,6 +3,8 @@
 #include <internal/api/admin.h>
 #include <internal/proto/map.h>
 
+#include "client/lib/erasure/hold_case.h"
+
 _Static_assert(sizeof(struct map) <= sizeof((struct kho_map *)0)->opaque, "the view fits");
 _Static_assert(KHO_REPLICAS_MAX == KHO_MAP_REPLICAS_MAX, "the limits agree");
 _Static_assert((int)KHO_STATE_JOINING == MAP_NODE_JOINING && (int)KHO_STATE_UP == MAP_NODE_UP &&
@@ -33,7 +35,8 @@ int kho_map_decode(const void *bytes, size_t len, struct kho_map *ret_map)
                                 .node_count = view.node_count,
                                 .collection_count = view.collection_count,
                                 .authority = view.authority,
-                                .in_etcd = map_in_etcd(&view)};
+                                .in_etcd = map_in_etcd(&view),
+                                .additions = view.additions};
     memcpy(ret_map->cluster, view.cluster.bytes, sizeof ret_map->cluster);
     memcpy(ret_map->opaque, &view, sizeof view);
     return 0;
@@ -60,7 +63,7 @@ void kho_map_node(const struct kho_map *map, uint32_t index, struct kho_map_node
 
 void kho_hold_case(const char *name, char ret_case[65])
 {
-    const struct map_hold_case id = map_hold_case(name);
+    const struct hold_case id = hold_case(name);
     memcpy(ret_case, id.text, strlen(id.text) + 1);
 }
 

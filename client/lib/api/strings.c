@@ -4,11 +4,12 @@
 #include <string.h>
 
 #include <internal/api/admin.h>
+#include <internal/base/release.h>
 #include <internal/proto/wire.h>
 
 const char *kho_version_string(void)
 {
-    return KHO_VERSION;
+    return this_release.version;
 }
 
 const char *kho_strerror(int code)

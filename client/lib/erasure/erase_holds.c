@@ -7,6 +7,7 @@
  *
  * A shard that fails, or that may have lost a record, does not count towards a quorum. */
 #include "client/lib/erasure/erasure_call.h"
+#include "client/lib/erasure/hold_case.h"
 
 #include "client/lib/base/quorum.h"
 #include "client/lib/rpc/routing.h"
@@ -114,7 +115,7 @@ static void refuse(struct erasure_call *call, const struct search *search, size_
     snprintf(call->refusal, sizeof call->refusal,
              "the legal hold of case '%s' preserves %s '%s'; leave it out, or wait until an admin "
              "has released the hold",
-             map_hold_case(search->hold.name).text,
+             hold_case(search->hold.name).text,
              search->by_group ? "records of the group" : "the record", shown);
     call->base.call.done.refusal = call->refusal;
     call->error = KHO_EHELD;

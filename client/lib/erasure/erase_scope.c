@@ -131,6 +131,20 @@ bool erasure_covers_dataset(const struct map *map, const struct erasure_call *ca
     return true;
 }
 
+bool erasure_is_supported(const struct map *map, const struct receipt_claim *claim)
+{
+    struct map_collection named, other;
+    if (!map_find_collection(map, claim->scheme.collection, &named))
+        return claim->copy_count == 0 || !map_collection_unsupported(map, FEATURE_ANYWHERE);
+    for (uint32_t i = 0; i < map->collection_count && !features_known(&map->additions); i++) {
+        map_collection(map, i, &other);
+        if (lineage_reaches(named.dataset, other.dataset) &&
+            map_collection_unsupported(map, other.id))
+            return false;
+    }
+    return true;
+}
+
 bool erasure_ledger_governs(const struct map *map, const struct receipt_claim *claim, uint32_t id)
 {
     struct map_collection ledger, collection;

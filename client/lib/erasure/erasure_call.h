@@ -112,6 +112,9 @@ int erasure_resolve(const struct map *map, struct erasure_call *call);
 /* Returns true if the receipt covers every collection that a new erasure would cover in `map`, and
  * none of them has come into use since erasure_resolve(). */
 bool erasure_covers_dataset(const struct map *map, const struct erasure_call *call);
+/* Returns false if the claim's collection, or one of its copies, holds or ledgers, needs a feature
+ * that this program lacks. */
+bool erasure_is_supported(const struct map *map, const struct receipt_claim *claim);
 /* Returns true if the claim's ledger applies to the collection `id` in `map`. */
 bool erasure_ledger_governs(const struct map *map, const struct receipt_claim *claim, uint32_t id);
 

@@ -351,7 +351,7 @@ static void kv_call_follow_name(struct client *client, struct kv_call *call,
 /* Handles a call whose collection name is missing from the current map (`successor` is NULL), or
  * now has another id. A write in flight was meant for the old collection, so it ends. A read
  * restarts in the collection that now has the name. kv_call_may_follow_name() has the exact rule.
- */
+ * A call also ends here if its collection now needs a feature that this library lacks. */
 static void kv_call_lost_collection(struct client *client, struct kv_call *call,
                                     const struct map_collection *successor, struct kho_now now)
 {
@@ -362,6 +362,8 @@ static void kv_call_lost_collection(struct client *client, struct kv_call *call,
     for (uint32_t i = 0; i < call->count; i++) {
         if (successor == NULL)
             key_op_abort(client, &call->key_ops[i], KHO_ENOCOLLECTION);
+        else if (map_collection_unsupported(&client->map, successor->id))
+            key_op_abort(client, &call->key_ops[i], KHO_EFEATURE);
         else if (!kv_call_may_follow_name(client, &call->key_ops[i]))
             key_op_abort(client, &call->key_ops[i], KHO_ECOLLECTIONGONE);
     }
@@ -374,6 +376,7 @@ static void kv_call_restart(struct client *client, struct kv_call *call, struct 
     struct map_collection collection;
     bool found = kv_call_find(client, call, &collection);
     if (!found || collection.id != call->collection ||
+        map_collection_unsupported(&client->map, collection.id) ||
         items_copy_is_late(client, call, &collection)) {
         kv_call_lost_collection(client, call, found ? &collection : NULL, now);
         return;

@@ -34,6 +34,7 @@ static void draft_unpack(const struct map *map, struct map_update_parts *to, str
         .since = since,
         .previous = map->previous,
         .previous_count = map->previous_count,
+        .additions = map->additions,
     };
     for (uint32_t i = 0; i < map->node_count; i++)
         map_node(map, i, &to->nodes[i]);
@@ -176,6 +177,22 @@ int map_draft_create(struct client *client, struct map_update *update,
     return rc;
 }
 
+/* Returns true if this program has all features that it needs to turn `map` into `next`. */
+static bool draft_is_supported(const struct map *map, const struct map *next)
+{
+    for (size_t i = 0; i < map->collection_count; i++) {
+        const uint8_t *entry = map->collections + i * KHO_MAP_COLLECTION;
+        uint32_t id = kho_load32(entry + 64);
+        if (!map_collection_unsupported(map, id))
+            continue;
+        int index = map_collection_by_id(next, id);
+        if (index < 0 || memcmp(entry, next->collections + (size_t)index * KHO_MAP_COLLECTION,
+                                KHO_MAP_COLLECTION) != 0)
+            return false;
+    }
+    return !features_lacking(&map->additions, FEATURE_ADMINS, FEATURE_ANYWHERE);
+}
+
 int map_draft_encode(struct client *client, struct map_update *update,
                      struct map_update_parts *parts, struct kho_now now)
 {
@@ -202,6 +219,8 @@ int map_draft_encode(struct client *client, struct map_update *update,
         rc = signing_sign(client, update->body + WIRE_MAP_PUSH_HEADER, size, now);
     if (rc == 0)
         rc = map_decode(update->body + WIRE_MAP_PUSH_HEADER, size, &map);
+    if (rc == 0 && !draft_is_supported(&client->map, &map))
+        rc = KHO_EFEATURE;
     if (rc == 0)
         update->hash = map.hash;
     return rc;

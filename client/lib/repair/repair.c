@@ -267,9 +267,21 @@ static uint64_t repair_placement_hash(const struct client *client)
                                 XXH3_64bits_withSeed(map->nodes, nodes, map->previous_width));
 }
 
+/* Ends the repair and returns true if this program lacks a feature that it needs. It cannot skip a
+ * collection, because damage markers, rebalances and purges cover all of them. */
+static bool repair_end_if_unsupported(struct client *client, struct repair *repair)
+{
+    if (!features_lacking(&client->map.additions, FEATURE_USERS | FEATURE_ADMINS, FEATURE_ANYWHERE))
+        return false;
+    repair_end(client, repair, KHO_EFEATURE);
+    return true;
+}
+
 /* Starts a comparison under the current map. */
 static void repair_compare(struct client *client, struct repair *repair, struct kho_now now)
 {
+    if (repair_end_if_unsupported(client, repair))
+        return;
     if (repair->placement_hash != repair_placement_hash(client)) {
         repair->placement_hash = repair_placement_hash(client);
         memset(repair->moved, 0, (repair->partitions + 7) / 8);
@@ -365,6 +377,8 @@ static uint64_t repair_discarded_count(const struct repair *repair)
 
 static void repair_begin_work(struct client *client, struct repair *repair, struct kho_now now)
 {
+    if (repair_end_if_unsupported(client, repair))
+        return;
     repair_set_phase(repair, REPAIR_WORK);
     if (repair->units == NULL)
         repair->units = client_allocate_zeroed(client, REPAIR_UNITS * sizeof *repair->units);

@@ -293,7 +293,10 @@ static void session_closed(struct client *client, struct session *session, struc
 
 static void session_hello_send(struct client *client, struct session *session, struct kho_now now)
 {
-    struct wire_hello_client hello = {.protocol = KHO_PROTOCOL, .shard = session->shard};
+    struct wire_hello_client hello = {.protocol = KHO_PROTOCOL,
+                                      .feature_level = this_release.feature_level,
+                                      .release = release_number(this_release.version),
+                                      .shard = session->shard};
     /* A connection to a seed is flagged as an admin connection. It is brief, and an admin tool
      * needs one to get the map before it can make any call. */
     bool admin = session->endpoint->seed || session_serves_admin(client);

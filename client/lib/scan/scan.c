@@ -132,6 +132,8 @@ static int scan_follow_name(const struct client *client, struct kho_scan *scan)
         map_find_collection(&client->map, scan->part.collection, &collection) &&
         collection.state == KHO_COLLECTION_TRASHED)
         return index < 0 ? KHO_ENOCOLLECTION : KHO_ECOLLECTIONGONE;
+    if (map_collection_unsupported(&client->map, scan->part.collection))
+        return KHO_EFEATURE;
     if (index < 0)
         return 0;
     map_collection(&client->map, (uint32_t)index, &collection);
@@ -140,6 +142,8 @@ static int scan_follow_name(const struct client *client, struct kho_scan *scan)
     scan->part.collection = collection.id;
     scan->keys = map_key_scheme(&client->map, collection.id);
     scan->replicas = collection.replicas;
+    if (map_collection_unsupported(&client->map, collection.id))
+        return KHO_EFEATURE;
     return collection.objects && scan->part.label.refuses_objects ? KHO_EOBJECTS : 0;
 }
 

@@ -209,6 +209,13 @@ static int choose(struct inventory *inventory, struct connection *connection, bo
 int inventory_judge(struct inventory *inventory, struct connection *connection, bool without_rules,
                     struct ops_error *error)
 {
+    for (size_t i = 0; i < inventory->source_count; i++) {
+        struct kho_map saved;
+        if (kho_map_decode(inventory->sources[i].bytes, inventory->sources[i].len, &saved) == 0 &&
+            !features_known(&saved.additions))
+            return ops_fail(error, KHO_EFEATURE, "cannot use the backup: %s",
+                            ops_strerror(KHO_EFEATURE));
+    }
     const struct kho_map map = policy_map(connection);
     add_head(inventory, map.cluster, policy_of_cluster(connection), NULL);
     int rc = choose(inventory, connection, rules_counts(&map).level != KHO_SECURITY_OFF, error);

@@ -197,7 +197,10 @@ static void advise_on_rollback(const struct snapshot *snapshot, struct finding *
 static void advise_on_error(const struct snapshot *snapshot, struct finding *problem)
 {
     (void)snapshot;
-    finding_advise(problem, "check_node", "Check the address and the log of node {node}.");
+    if (problem->node->status == KHO_EFEATURE)
+        finding_advise(problem, "finish_upgrade", "Upgrade node {node}.");
+    else
+        finding_advise(problem, "check_node", "Check the address and the log of node {node}.");
 }
 
 /* --- Problems --------------------------------------------------------------------------------- */

@@ -43,6 +43,7 @@ struct snapshot_node {
     char incarnation[33];
     char key_id[9]; /* the start of its master key's id in hex, or "" */
     uint64_t epoch;
+    uint16_t feature_level;
     bool map_conflict;
     uint64_t stats[STAT_COUNT];
     bool has_metrics;

@@ -36,6 +36,7 @@ static void copy_node(struct snapshot_node *node, const struct kho_node_status *
     }
     hex_encode(from->incarnation, sizeof from->incarnation, node->incarnation);
     node->epoch = from->epoch;
+    node->feature_level = from->feature_level;
     node->map_conflict = from->map_conflict;
     memcpy(node->stats, from->stats, sizeof node->stats);
     if (node->stats[STAT_encrypted] > 0)

@@ -214,6 +214,30 @@ static void warn_versions_mixed(struct snapshot *snapshot)
     }
 }
 
+/* Names the connected clients whose library is older than every node that has responded. */
+static void warn_libraries_old(struct snapshot *snapshot)
+{
+    uint32_t oldest = UINT32_MAX;
+    char *names = NULL;
+    LIST_EACH (node, snapshot->nodes)
+        if (node->has_metrics)
+            oldest = (uint32_t)kho_min(oldest, release_number(node->metrics.version));
+    LIST_EACH (one, snapshot->security.principals) {
+        struct release_text version;
+        if (one->who.release == 0 || one->who.release >= oldest || oldest == UINT32_MAX)
+            continue;
+        char *before = names;
+        names = ops_format("%s%s %s %s (%s)", before != NULL ? before : "",
+                           before != NULL ? "," : "", kho_role_name(one->who.role), one->who.name,
+                           release_format(one->who.release, &version));
+        free(before);
+    }
+    if (names != NULL)
+        finding_warn(snapshot, "libraries_old", NULL,
+                     ops_format("These clients are older than the nodes:%s.", names));
+    free(names);
+}
+
 static void warn_scrub_overdue(struct snapshot *snapshot)
 {
     LIST_EACH (node, snapshot->nodes) {
@@ -507,4 +531,5 @@ void warnings_add(struct snapshot *snapshot)
     warn_privacy(snapshot);
     warn_zones_unequal(snapshot);
     warn_version_lead(snapshot);
+    warn_libraries_old(snapshot);
 }

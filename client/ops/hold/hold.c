@@ -261,6 +261,7 @@ static int create_copy(struct adding *adding, const char *prefix)
                                                  .objects = adding->source.objects,
                                                  .keep_deletes_s = adding->source.keep_deletes_s,
                                                  .compression = adding->source.compression,
+                                                 .unsupported = adding->source.unsupported,
                                                  .kind = KHO_COLLECTION_HOLD,
                                                  .state = KHO_COLLECTION_FILLING,
                                                  .dataset = adding->source.dataset};

@@ -73,6 +73,8 @@ static int side_fetch(struct mirror *mirror, struct side *side)
             (rc = kho_map_decode(map, len, &view)) != 0 ||
             (rc = remote_epoch(&side->remote, &epoch)) != 0)
             return rc;
+        if (features_lacking(&view.additions, FEATURE_ADMINS, FEATURE_ANYWHERE))
+            return KHO_EFEATURE;
         if (epoch != view.epoch)
             continue;
         side_install(mirror, side, map, len);

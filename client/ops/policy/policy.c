@@ -91,7 +91,8 @@ int policy_commit(struct connection *connection, struct kho_security_change chan
                                           [KHO_SECURITY_REMOVE_AUDITOR] = "remove the auditor",
                                           [KHO_SECURITY_DESTROYED] =
                                               "declare the data directory destroyed",
-                                          [KHO_SECURITY_POLICY] = "apply the policy"};
+                                          [KHO_SECURITY_POLICY] = "apply the policy",
+                                          [KHO_SECURITY_FEATURE] = "turn the feature on"};
     struct waited_status waited = {.done = false};
     struct kho_map map = policy_map(connection);
     KHO_ASSERT(change.action < KHO_COUNT_OF(actions) && actions[change.action] != NULL);

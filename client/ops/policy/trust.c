@@ -147,6 +147,10 @@ int policy_choose(struct connection *connection, struct policy_source *sources, 
         continue;
     size_t chosen = 0;
     rc = choose_newest(candidates, count, &chosen, error);
+    if (rc == 0 &&
+        features_lacking(&candidates[chosen].map.additions, FEATURE_ADMINS, FEATURE_ANYWHERE))
+        rc =
+            ops_fail(error, KHO_EFEATURE, "cannot read the policy: %s", ops_strerror(KHO_EFEATURE));
     if (rc == 0) {
         rc = policy_from_map(sources[chosen].bytes, sources[chosen].len, ret_policy);
         KHO_ASSERT(rc == 0);

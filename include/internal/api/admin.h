@@ -8,6 +8,7 @@
 
 #include <internal/api/client.h>
 #include <internal/api/repair.h>
+#include <internal/base/feature.h>
 #include <kho/security.h>
 
 /* --- The cluster map -------------------------------------------------------------------------- */
@@ -37,9 +38,10 @@ struct kho_map {
     unsigned replicas;
     uint32_t node_count;
     uint32_t collection_count;
-    uint32_t authority;  /* index of the node that commits map changes, unless in_etcd is set */
-    int in_etcd;         /* 1 if etcd commits map changes */
-    uint64_t opaque[40]; /* private to the library */
+    uint32_t authority; /* index of the node that commits map changes, unless in_etcd is set */
+    int in_etcd;        /* 1 if etcd commits map changes */
+    struct additions additions; /* the features that are on */
+    uint64_t opaque[40];        /* private to the library */
 };
 
 enum kho_node_state {
@@ -174,7 +176,10 @@ struct kho_node_status {
     const char *address;
     uint16_t port;
     const char *zone;
-    int status; /* 0, or the reason why the node could not be queried */
+    /* 0, the reason why the node could not be queried, or KHO_EFEATURE if it lacks a feature that
+     * is on. */
+    int status;
+    uint16_t feature_level;
     uint8_t incarnation[16];
     uint64_t epoch; /* the epoch of the node's map */
     /* The node's state in the client's map: "member", "joining", "draining" or "out". */
@@ -486,6 +491,7 @@ typedef void (*kho_node_change_cb)(struct kho *client, int status,
  * - KHO_EADDRESS: the address cannot work from other machines.
  * - -EADDRINUSE: another node of the map has the address.
  * - KHO_ECLUSTER: the node at the address belongs to another cluster.
+ * - KHO_EFEATURE: that node, or this program, lacks a feature that is on.
  * - KHO_EINCARNATION: for SET_ADDRESS, the data directory at the address has held other data.
  * - KHO_EAUTHORITYUNREACHABLE: the authority node does not respond.
  * - KHO_ETOOLARGE: the new map would exceed KHO_MAP_SIZE_MAX. */
@@ -556,7 +562,10 @@ enum kho_security_action {
      * the call ends with KHO_ECHANGED, possibly after its own change was committed, and the caller
      * compares the policy with the new map. It can also fail like kho_collection_create and
      * kho_collection_set. An insecure cluster accepts a policy that has only collections. */
-    KHO_SECURITY_POLICY
+    KHO_SECURITY_POLICY,
+    /* Turns `feature` on, also in an insecure cluster. Ends with KHO_EFEATURE if a node lacks it,
+     * and with KHO_EUNAVAILABLE if one does not respond. */
+    KHO_SECURITY_FEATURE
 };
 struct kho_security_change {
     enum kho_security_action action;
@@ -572,6 +581,7 @@ struct kho_security_change {
     uint8_t incarnation[16];
     const struct kho_policy *policy; /* borrowed, with its arrays, until the call ends */
     uint64_t map_hash;
+    uint16_t feature; /* the number of a feature of this release */
 };
 /* Commits one change of the map; `change` is copied. It ends with 0 when a majority of the nodes
  * has the new map, or if the map already contains the change. KHO_SECURITY_SIGN and
@@ -606,6 +616,9 @@ struct kho_principal {
     /* 1 for an auditor that the map no longer lists, but for which a shard keeps entries that take
      * a quarter of its audit log (R13). */
     int fills_audit_log;
+    /* The oldest library among its connections (base/release.h). Both are 0 without any. */
+    uint32_t release;
+    uint16_t feature_level;
 };
 typedef void (*kho_principals_cb)(struct kho *client, int status,
                                   const struct kho_principal *principals, size_t count, void *arg);

@@ -5,8 +5,8 @@
  * Header (144 bytes)
  *   off len field
  *     0   4 magic "khoM"
- *     4   2 format       13
- *     6   2 reserved
+ *     4   2 format       14
+ *     6   2 additions_len  the bytes of the additions
  *     8  16 cluster      a random id, chosen at creation; never zero
  *    24   8 epoch        1 at creation, incremented by each change; below 2^32
  *    32  16 hash         XXH3-128, canonical order (big-endian, high half first), of all that
@@ -103,13 +103,14 @@
  * row. That row is the partition's previous row if it has one, and otherwise its table row.
  *
  * Then come the hosts, in the order of the nodes and without terminators. Each is a host name or an
- * IP address of 1 to 253 characters. Last, with flags bit 5, comes the section that map_security.h
- * describes. */
+ * IP address of 1 to 253 characters. The additions (base/feature.h) follow, which are the only way
+ * to extend a map. Last, with flags bit 5, comes the section that map_security.h describes. */
 #ifndef KHO_INTERNAL_PROTO_MAP_H
 #define KHO_INTERNAL_PROTO_MAP_H
 
 #include <internal/api/admin.h>
 #include <internal/base/base.h>
+#include <internal/base/feature.h>
 #include <internal/base/hash.h>
 #include <internal/proto/key.h>
 #include <internal/proto/map_security.h>
@@ -118,7 +119,7 @@
 #include <stdio.h>
 
 #define KHO_MAP_MAGIC           0x4D6F686Bu /* "khoM" */
-#define KHO_MAP_FORMAT          13u
+#define KHO_MAP_FORMAT          14u
 #define KHO_MAP_FLAG_SIGNED     32u
 #define KHO_MAP_HEADER          144u
 #define KHO_MAP_NODE            128u
@@ -194,6 +195,7 @@ struct map {
     const uint8_t *previous; /* the previous placement: previous_count rows of map_row_size() */
     uint32_t previous_count;
     uint32_t partitions_rebalancing; /* those with a previous row, or all while R is being raised */
+    struct additions additions;
     struct map_security security;
 };
 
@@ -427,9 +429,14 @@ static inline bool map_collection_is_sealed(const struct map_collection *c)
 {
     return c->kind == KHO_COLLECTION_HOLD && c->state == KHO_COLLECTION_LIVE;
 }
+/* Returns true if this program lacks a feature that the users of the collection `id` need. */
+static inline bool map_collection_unsupported(const struct map *m, uint32_t id)
+{
+    return features_lacking(&m->additions, FEATURE_USERS, id);
+}
 /* Converts a collection to its public form, which borrows `name`. */
-static inline struct kho_collection_info map_collection_info(const struct map_collection *c,
-                                                             const char *name)
+static inline struct kho_collection_info
+map_collection_info(const struct map *m, const struct map_collection *c, const char *name)
 {
     return (struct kho_collection_info){
         .name = name,
@@ -445,6 +452,7 @@ static inline struct kho_collection_info map_collection_info(const struct map_co
         .state = c->state,
         .objects = c->objects,
         .fenced = c->fenced,
+        .unsupported = map_collection_unsupported(m, c->id),
         .dataset = c->dataset,
         .compression = c->zstd ? KHO_COMPRESSION_ZSTD : KHO_COMPRESSION_LZ4};
 }
@@ -454,22 +462,6 @@ static inline bool map_collection_is_erasable(const struct map_collection *c)
 {
     return c->kind == KHO_COLLECTION_ORDINARY ||
            (c->kind == KHO_COLLECTION_HOLD && c->state == KHO_COLLECTION_TRASHED);
-}
-struct map_hold_case {
-    char text[KHO_NAME_MAX + 1];
-};
-/* Returns the id of the case in a hold's name, or the whole name if it has another form. */
-static inline struct map_hold_case map_hold_case(const char *name)
-{
-    struct map_hold_case id;
-    const char *tag = NULL;
-    if (strncmp(name, KHO_HOLD_PREFIX, strlen(KHO_HOLD_PREFIX)) == 0) {
-        name += strlen(KHO_HOLD_PREFIX);
-        tag = strrchr(name, '.');
-    }
-    int len = (int)(tag != NULL ? (size_t)(tag - name) : strlen(name));
-    snprintf(id.text, sizeof id.text, "%.*s", len, name);
-    return id;
 }
 /* These return the index of the collection with this id or name, or -1. */
 static inline int map_collection_by_id(const struct map *m, uint32_t id)
@@ -670,17 +662,19 @@ static inline int map_check_previous(const struct map *m)
     }
     return 0;
 }
-/* Decodes the hosts and the security section, which start at `offset` and end the map. */
+/* Decodes the hosts, the additions and the security section, which start at `offset`. */
 static inline int map_decode_variable(struct map *m, size_t offset)
 {
-    uint16_t flags = kho_load16(m->bytes + 70);
+    uint16_t flags = kho_load16(m->bytes + 70), added = kho_load16(m->bytes + 6);
     if (offset <= m->length) {
         m->hosts = m->bytes + offset;
-        offset += map_hosts_size(m, m->node_count);
+        offset += map_hosts_size(m, m->node_count) + added;
     }
     bool is_signed = (flags & KHO_MAP_FLAG_SIGNED) != 0;
     if (is_signed ? offset > m->length : offset != m->length)
         return KHO_EMALFORMED;
+    if (!additions_decode(m->bytes + offset - added, added, &m->additions))
+        return KHO_EMAP;
     return is_signed ? map_security_decode(m->bytes + offset, m->length - offset, &m->security) : 0;
 }
 /* Validates `length` bytes and creates a view of them. Returns 0, KHO_EMALFORMED (not a map, or
@@ -783,6 +777,7 @@ struct map_parts {
     const uint8_t *previous;
     uint32_t previous_count;
     uint32_t term, last_id;
+    struct additions additions;
     struct map_security security;
 };
 
@@ -797,7 +792,7 @@ static inline size_t map_size(const struct map_parts *parts)
 {
     return KHO_MAP_HEADER + map_parts_hosts_size(parts) + (size_t)parts->node_count * KHO_MAP_NODE +
            (size_t)parts->collection_count * KHO_MAP_COLLECTION +
-           (size_t)parts->partitions * parts->width * 6 +
+           (size_t)parts->partitions * parts->width * 6 + parts->additions.len +
            parts->previous_count * map_row_size(parts->width) + map_security_size(&parts->security);
 }
 /* Writes map_size() bytes, including the hash, to `to`. The caller validates the result with
@@ -813,6 +808,9 @@ static inline void map_encode(const struct map_parts *parts, uint8_t *to)
         map_security_encode(&parts->security, to + security_offset);
     }
     kho_store16(to + 4, KHO_MAP_FORMAT);
+    kho_store16(to + 6, parts->additions.len);
+    uint8_t *additions = to + security_offset - parts->additions.len;
+    map_put_bytes(additions, parts->additions.bytes, parts->additions.len);
     memcpy(to + 8, parts->cluster.bytes, 16);
     kho_store64(to + 24, parts->epoch);
     kho_store64(to + 48, parts->seed);
@@ -834,7 +832,7 @@ static inline void map_encode(const struct map_parts *parts, uint8_t *to)
     kho_store32(to + 124, parts->term);
     kho_store64(to + 128, parts->witnessed_ms);
     kho_store64(to + 136, parts->configured_ms);
-    uint8_t *p = to + KHO_MAP_HEADER, *hosts = to + security_offset - map_parts_hosts_size(parts);
+    uint8_t *p = to + KHO_MAP_HEADER, *hosts = additions - map_parts_hosts_size(parts);
     uint32_t host_end = 0;
     for (uint32_t i = 0; i < parts->node_count; i++, p += KHO_MAP_NODE) {
         const struct map_node *n = &parts->nodes[i];

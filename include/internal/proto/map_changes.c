@@ -309,9 +309,17 @@ static void privacy_compare(struct changes *changes)
     auditors_compare(changes, &after->security, &before->security, "added");
 }
 
+static void features_compare(struct changes *changes)
+{
+    const struct additions *old = &changes->before->additions, *all = &changes->after->additions;
+    if (old->len != all->len || memcmp(old->bytes, all->bytes, all->len) != 0)
+        add(changes, "features changed, and nodes need the feature level %u", all->feature_level);
+}
+
 static void maps_compare(struct changes *changes)
 {
     privacy_compare(changes);
+    features_compare(changes);
     nodes_compare(changes);
     authority_compare(changes);
     rebalancing_compare(changes);

@@ -16,7 +16,7 @@
  *     0  32 service      the name in a service's certificate, NUL-padded
  *    32  48 purpose      printable ASCII without spaces, NUL-padded, not empty
  *    80   4 collection   the id of a collection of the map
- *    84   4 rights       KHO_RIGHT_*, at least one
+ *    84   4 rights       KHO_RIGHT_*, at least one. An unknown bit is kept, and allows nothing
  *    88   8 until_s      the grant ends at this time, in seconds since 1970
  *
  * Limits (limit_count entries of 48 bytes). Each is a rate per node, or 0 for none.
@@ -210,9 +210,8 @@ static inline bool map_security_entries_valid(const struct map_security *s)
 {
     for (uint32_t i = 0; i < s->grant_count; i++) {
         const uint8_t *p = s->grants + (size_t)i * MAP_GRANT;
-        uint32_t rights = kho_load32(p + 84);
         if (!map_name_valid(p) || p[32] == 0 || !map_padded_text_valid(p + 32, KHO_PURPOSE_MAX) ||
-            rights == 0 || (rights & ~KHO_RIGHTS_ALL) != 0)
+            kho_load32(p + 84) == 0)
             return false;
     }
     for (uint32_t i = 0; i < s->limit_count; i++)
@@ -299,7 +298,7 @@ static inline uint32_t map_granted(const struct map_security *s, const char *ser
         if (strcmp(grant.service, service) != 0 || grant.until_s <= time_s ||
             (purpose != 0 && purpose != purpose_id(grant.purpose, strlen(grant.purpose))))
             continue;
-        rights |= grant.rights;
+        rights |= grant.rights & KHO_RIGHTS_ALL;
     }
     return (rights & (KHO_RIGHT_LIST | KHO_RIGHT_WRITE)) != 0 ? rights | KHO_RIGHT_READ : rights;
 }

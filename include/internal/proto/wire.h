@@ -11,8 +11,12 @@
  * request.
  *
  * All integers are little-endian. Reserved fields are sent as 0. A node rejects a frame with a
- * nonzero reserved field, but ignores the reserved fields of HELLO and of a map. Hashes are
+ * nonzero reserved field, but ignores the reserved fields of a map. Hashes are
  * unseeded unless a seed is named. See GLOSSARY.md for terms, and INVARIANTS.md for R1 to R16.
+ *
+ * The protocol grows by features (base/feature.h), and keeps its number. Without a feature, a node
+ * may add only flags of HELLO, statistics, operations, kinds of damage markers, roles in PRINCIPALS
+ * and error codes. An unknown error is not a vote, and leaves a write in doubt.
  *
  * client/doc/protocol-limits.md gives the limit of every number in these messages, and
  * tests/unit/include/internal/proto/wire_vectors.txt has examples of their bytes.
@@ -20,11 +24,12 @@
  * HELLO from the client (64 bytes)
  *   off len field
  *     0   4 magic "khoH"
- *     4   2 protocol     8. A node refuses any other version with KHO_EVERSION
- *     6   2 reserved
+ *     4   2 protocol     9. A node refuses any other version with KHO_EVERSION
+ *     6   2 feature_level  of the client
  *     8  16 cluster      zero if the client does not know it yet
  *    24   4 shard
- *    28   4 flags        KHO_CLIENT_*
+ *    28   1 flags        KHO_CLIENT_*
+ *    29   3 release      the patch, minor and major number of the library's version
  *    32   8 epoch        of the client's map
  *    40   8 purpose      purpose_id() of all requests on this connection, or 0 if none is stated
  *    48   4 known_epoch  the epoch that this shard last reported to the client, or 0
@@ -33,7 +38,7 @@
  *
  * HELLO from the node (128 bytes)
  *     0   4 magic "khoH"
- *     4   2 protocol     8
+ *     4   2 protocol     9
  *     6   2 flags        KHO_HELLO_*
  *     8   4 status       0, or a code of error.h, after which the node closes the connection
  *    12   4 shard_count
@@ -45,7 +50,7 @@
  *    80   8 durable      the shard's durable sequence
  *    88   8 wall_ms      the node's time in milliseconds since 1970
  *    96   6 machine      the id of the node's machine (machine_id()), or 0 if it is unknown
- *   102   2 reserved
+ *   102   2 feature_level  of the node
  *   104  16 key_id       the id of the node key (crypto.h), or zero if the node has none
  *   120   8 XXH3-64 of the 120 bytes before
  *
@@ -314,9 +319,11 @@
  * role 0. If a principal uses several certificates, the period is that of the one which expires
  * first. `denials` includes refused connections. An entry with `fills_audit_log` 1 names a removed
  * auditor whose blocks take a quarter of the shard's audit log, and has no other figures.
+ * `feature_level` and `release` are the lowest in the HELLOs of its connections, or 0 without any.
  *   request   empty
- *   response  { name 32, role 1, fills_audit_log 1, reserved 2, connections 4, not_before_s 8,
- *             not_after_s 8, denials 8, throttled_ms 8 } x count, over one or more frames
+ *   response  { name 32, role 1, fills_audit_log 1, feature_level 2, connections 4, not_before_s 8,
+ *             not_after_s 8, denials 8, throttled_ms 8, release 4 } x count, over one or more
+ * frames
  *
  * AUDIT returns durable blocks of the shard's audit log (audit.h), in order
  * and from the sequence `first`, or from the oldest if that one is gone. A response has at most
@@ -397,7 +404,7 @@
 #include <kho/limits.h>
 #include <kho/security.h>
 
-#define KHO_PROTOCOL               8u
+#define KHO_PROTOCOL               9u
 #define KHO_HELLO_MAGIC            0x486F686Bu /* "khoH" */
 #define KHO_HELLO_CLIENT_SIZE      64u
 #define KHO_HELLO_NODE_SIZE        128u
@@ -525,7 +532,8 @@ enum wire_marker_kind {
 #define KHO_CLOCK_SKEW_UNKNOWN INT64_MIN
 
 struct wire_hello_client {
-    uint16_t protocol;
+    uint16_t protocol, feature_level;
+    uint32_t release; /* see release_number() */
     struct kho_id cluster;
     uint32_t shard;
     uint32_t flags;
@@ -535,7 +543,7 @@ struct wire_hello_client {
 };
 
 struct wire_hello_node {
-    uint16_t protocol;
+    uint16_t protocol, feature_level;
     uint16_t flags;
     int32_t status;
     uint32_t shard_count;
@@ -605,7 +613,7 @@ enum {
     WIRE_TOMBSTONES_REQUEST = 16,
     WIRE_TOMBSTONES_RESPONSE = 40,
     WIRE_PURGE_REQUEST = 16,
-    WIRE_PRINCIPAL_ENTRY = 72,
+    WIRE_PRINCIPAL_ENTRY = 76,
     WIRE_AUDIT_REQUEST = 16,
     WIRE_AUDIT_HEADER = 16,
     WIRE_STAT_VALUE = 8,
@@ -670,7 +678,8 @@ struct wire_principal {
     char name[KHO_PRINCIPAL_NAME_MAX + 1];
     uint8_t role; /* enum kho_role */
     bool fills_audit_log;
-    uint32_t connections;
+    uint16_t feature_level;
+    uint32_t connections, release;
     uint64_t not_before_s, not_after_s;
     uint64_t denials, throttled_ms;
 };

@@ -25,9 +25,10 @@ static inline void wire_hello_client_encode(const struct wire_hello_client *h, u
     memset(to, 0, KHO_HELLO_CLIENT_SIZE);
     kho_store32(to, KHO_HELLO_MAGIC);
     kho_store16(to + 4, h->protocol);
+    kho_store16(to + 6, h->feature_level);
     memcpy(to + 8, h->cluster.bytes, 16);
     kho_store32(to + 24, h->shard);
-    kho_store32(to + 28, h->flags);
+    kho_store32(to + 28, h->release << 8 | (uint8_t)h->flags);
     kho_store64(to + 32, h->epoch);
     kho_store64(to + 40, h->purpose);
     kho_store32(to + 48, h->known_epoch);
@@ -42,8 +43,10 @@ static inline int wire_hello_client_decode(const uint8_t *from, struct wire_hell
         return KHO_EMALFORMED;
     struct wire_hello_client h = {
         .protocol = kho_load16(from + 4),
+        .feature_level = kho_load16(from + 6),
         .shard = kho_load32(from + 24),
-        .flags = kho_load32(from + 28),
+        .flags = from[28],
+        .release = kho_load32(from + 28) >> 8,
         .epoch = kho_load64(from + 32),
         .purpose = kho_load64(from + 40),
         .known_epoch = kho_load32(from + 48),
@@ -71,6 +74,7 @@ static inline void wire_hello_node_encode(const struct wire_hello_node *h, uint8
     kho_store64(to + 80, h->durable);
     kho_store64(to + 88, h->wall_ms);
     kho_store64(to + 96, h->machine);
+    kho_store16(to + 102, h->feature_level);
     memcpy(to + 104, h->key_id.bytes, 16);
     kho_store64(to + 120, XXH3_64bits(to, 120));
 }
@@ -88,6 +92,7 @@ static inline int wire_hello_node_decode(const uint8_t *from, struct wire_hello_
         .durable = kho_load64(from + 80),
         .wall_ms = kho_load64(from + 88),
         .machine = kho_load64(from + 94) >> 16,
+        .feature_level = kho_load16(from + 102),
     };
     memcpy(h.cluster.bytes, from + 16, 16);
     memcpy(h.incarnation.bytes, from + 32, 16);
@@ -670,22 +675,26 @@ static inline void wire_principal_encode(const struct wire_principal *e, uint8_t
     memcpy(to, e->name, strlen(e->name));
     to[32] = e->role;
     to[33] = e->fills_audit_log;
+    kho_store16(to + 34, e->feature_level);
     kho_store32(to + 36, e->connections);
     kho_store64(to + 40, e->not_before_s);
     kho_store64(to + 48, e->not_after_s);
     kho_store64(to + 56, e->denials);
     kho_store64(to + 64, e->throttled_ms);
+    kho_store32(to + 72, e->release);
 }
 /* Decodes a PRINCIPALS entry. Returns false if the role is unknown or the name invalid for it. */
 static inline bool wire_principal_decode(const uint8_t *from, struct wire_principal *ret)
 {
     struct wire_principal e = {.role = from[32],
                                .fills_audit_log = from[33] != 0,
+                               .feature_level = kho_load16(from + 34),
                                .connections = kho_load32(from + 36),
                                .not_before_s = kho_load64(from + 40),
                                .not_after_s = kho_load64(from + 48),
                                .denials = kho_load64(from + 56),
-                               .throttled_ms = kho_load64(from + 64)};
+                               .throttled_ms = kho_load64(from + 64),
+                               .release = kho_load32(from + 72)};
     memcpy(e.name, from, KHO_PRINCIPAL_NAME_MAX);
     size_t len = strlen(e.name);
     if (e.role >= KHO_ROLES || (e.role == KHO_ROLE_NONE ? len > 0 : !key_name_valid(e.name, len)))

@@ -69,9 +69,8 @@ void handle_status_stats(const struct server *server, uint64_t *stats)
 
 static void status_encode_metrics(const struct server *server, uint8_t *to)
 {
-    _Static_assert(sizeof KHO_VERSION <= WIRE_VERSION_MAX + 1, "the version must fit in STATUS");
-    struct wire_metrics metrics = {.version = KHO_VERSION,
-                                   .commit_latency = *store_commit_latency(server->store)};
+    struct wire_metrics metrics = {.commit_latency = *store_commit_latency(server->store)};
+    snprintf(metrics.version, sizeof metrics.version, "%s", this_release.version);
     memcpy(metrics.operations, server->metrics.operations, sizeof metrics.operations);
     wire_metrics_encode(&metrics, to);
 }

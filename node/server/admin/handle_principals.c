@@ -42,6 +42,8 @@ static void principal_write(struct conn *conn, uint64_t request, const struct ac
 {
     struct wire_principal entry = {.role = account->principal.role,
                                    .connections = account->connections,
+                                   .release = account->release,
+                                   .feature_level = account->feature_level,
                                    .not_before_s = account->principal.not_before_s,
                                    .not_after_s = account->principal.not_after_s,
                                    .denials = account->denials,
@@ -50,16 +52,27 @@ static void principal_write(struct conn *conn, uint64_t request, const struct ac
     entry_write(conn, request, &entry);
 }
 
-/* Makes each connected account show the certificate that expires first among its connections. */
-static void select_certificates(struct conn_shared *shared)
+/* Makes each connected account show the certificate that expires first among its connections, and
+ * their oldest library. */
+static void summarise_connections(struct conn_shared *shared)
 {
-    for (uint32_t i = 0; i < shared->accounts.count; i++)
-        if (shared->accounts.table[i].connections > 0)
-            shared->accounts.table[i].principal.not_after_s = UINT64_MAX;
+    for (uint32_t i = 0; i < shared->accounts.count; i++) {
+        struct account *account = &shared->accounts.table[i];
+        bool connected = account->connections > 0;
+        account->release = connected ? UINT32_MAX : 0;
+        account->feature_level = connected ? UINT16_MAX : 0;
+        if (connected)
+            account->principal.not_after_s = UINT64_MAX;
+    }
     QUEUE_FOREACH (link, &shared->lru) {
         const struct conn *conn = KHO_CONTAINER_OF(link, struct conn, lru_link);
-        if (conn->admitted && conn->peer.not_after_s <= conn->account->principal.not_after_s)
-            conn->account->principal = conn->peer;
+        struct account *account = conn->account;
+        if (!conn->admitted)
+            continue;
+        if (conn->peer.not_after_s <= account->principal.not_after_s)
+            account->principal = conn->peer;
+        account->release = (uint32_t)kho_min(account->release, conn->release);
+        account->feature_level = (uint16_t)kho_min(account->feature_level, conn->feature_level);
     }
 }
 
@@ -73,7 +86,7 @@ enum frame_result handle_principals(struct conn *conn, const struct wire_header 
         return FRAME_MALFORMED;
     if (crypto != NULL)
         principal_write(conn, header->request, &(struct account){.principal = crypto->self});
-    select_certificates(shared);
+    summarise_connections(shared);
     for (uint32_t i = 0; i < shared->accounts.count; i++) {
         const struct account *account = &shared->accounts.table[i];
         /* A refused client with a node's certificate must not be mistaken for that node. */

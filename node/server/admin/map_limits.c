@@ -159,6 +159,9 @@ static const char *fields_refusal(const struct map *current, const struct map *n
         reason = legal_hold_refusal(current, next, trust);
     if (reason != NULL || current == NULL)
         return reason;
+    /* Only the map keeps an older node away from the files that a feature has changed. */
+    if (next->additions.feature_level < current->additions.feature_level)
+        return "it turns a feature off, which 'kho feature enable' must turn on again";
     if (is_fork(current, next))
         return "its authority has returned to a snapshot, and must be reinitialised";
     if ((next->epoch == current->epoch + 1 || trust == MAP_PROPOSED) &&

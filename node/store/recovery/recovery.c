@@ -98,7 +98,7 @@ static int fail_start_file(const struct recovery *recovery, const char *name, in
     bool damaged = error == KHO_EMALFORMED || error == KHO_ECHECKSUM || error == KHO_EMAP;
     snprintf(what, sizeof what, "the file '%s' %s", name,
              damaged ? "is damaged" : "cannot be read");
-    if (error == KHO_EVERSION)
+    if (error == KHO_EVERSION || error == KHO_EFEATURE)
         remedy = "run the version of kho-node that wrote it";
     else if (error > -1000 && error != -EIO && error != -ENOENT && error != -ENODATA)
         remedy = RESOURCE_REMEDY;

@@ -93,7 +93,8 @@ int map_install_start(struct map_install *map_install, const uint8_t *bytes, siz
     int error = state_map_copy(shared, bytes, length, &map_install->map);
     if (error != 0) {
         map_install->map = (struct map){0};
-        return error == -ENOMEM || error == KHO_EVERSION ? error : KHO_EMAP;
+        return error == -ENOMEM || error == KHO_EVERSION || error == KHO_EFEATURE ? error
+                                                                                  : KHO_EMAP;
     }
     if (shared->map.bytes == NULL && !manifest_has_segments(&shared->manifest) &&
         shared->manifest.map_epoch == 0)

@@ -14,6 +14,8 @@ int state_map_copy(struct store_state *shared, const uint8_t *bytes, size_t leng
         return -ENOMEM;
     memcpy(copy, bytes, length);
     int error = map_decode(copy, length, ret_map);
+    if (error == 0 && !features_known(&ret_map->additions))
+        error = KHO_EFEATURE;
     if (error != 0)
         env_release(shared->env, copy, length);
     return error;

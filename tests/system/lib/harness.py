@@ -454,7 +454,7 @@ def flip_bit(files, needle):
 _xxhash = None
 
 
-def hello(shard=0, protocol=8):
+def hello(shard=0, protocol=9):
     """Returns the 64 bytes of a client's HELLO (include/internal/proto/wire.h)."""
     global _xxhash
     if _xxhash is None:

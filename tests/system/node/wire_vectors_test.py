@@ -63,7 +63,7 @@ class Description:
 WIRE, RECORD, MAP = (Description(name) for name in ("wire.h", "record.h", "map.h"))
 CLUSTER, INCARNATION, BOOT = (bytes(range(first, first + 16)) for first in (0x10, 0x20, 0x30))
 WALL_MS = 1700000000000
-PROTOCOL = (4, 2, "protocol", 8)
+PROTOCOL = (4, 2, "protocol", 9)
 
 
 def hello(size, *fields):
@@ -149,7 +149,7 @@ def cluster_map():
     MAP.says("for each partition `width` x { since 4 }")
     rest = node + collection + bytes(4) + (1).to_bytes(4, "little") + (4).to_bytes(4, "little") + b"127.0.0.1"
     data = MAP.pack(
-        144, (0, 4, 'magic "khoM"', b"khoM"), (4, 2, "format", 13),
+        144, (0, 4, 'magic "khoM"', b"khoM"), (4, 2, "format", 14),
         (8, 16, "cluster", CLUSTER), (24, 8, "epoch", 7), (48, 8, "seed", 77),
         (56, 4, "partitions", 2),
         (60, 1, "R", 1), (63, 1, "width", 1),
@@ -185,13 +185,14 @@ def test_descriptions_give_the_golden_vectors(golden):
     map_fields = ((24, 8, "epoch", 7), (32, 8, "map_hash", map_hash))
     built = {
         "hello_client": hello(64, PROTOCOL, (8, 16, "cluster", CLUSTER), (24, 4, "shard", 1),
-                              (32, 8, "epoch", 7)),
+                              (6, 2, "feature_level", 5), (29, 3, "release", 0x010203), (32, 8, "epoch", 7)),
         "hello_node": hello(128, PROTOCOL, (6, 2, "flags", 4), (8, 4, "status", 0),
                             (12, 4, "shard_count", 2), (16, 16, "cluster", CLUSTER),
                             (32, 16, "incarnation", INCARNATION), (48, 16, "boot", BOOT),
                             (64, 8, "epoch", 7),
                             (72, 8, "map_hash", map_hash), (80, 8, "durable", 42),
-                            (88, 8, "wall_ms", WALL_MS), (96, 6, "machine", 0x464544434241)),
+                            (88, 8, "wall_ms", WALL_MS), (96, 6, "machine", 0x464544434241),
+                            (102, 2, "feature_level", 6)),
         "map": cluster_map(),
         "record": record(b"key", b"value"),
         "tombstone": record(b"key", None),

@@ -69,7 +69,7 @@ def search(name, *key_options):
     assert not certs or len(audit.replace(b"\0", b"")) > RECORDS * 16, "the audit log has entries"
     run("sync", "--file-system", mount)
     image = used_blocks(path("image-" + name))
-    assert b"kho-node 6\nincarnation" in image, "the image has the node's files"
+    assert b"kho-node 7\nincarnation" in image, "the image has the node's files"
     master_key = read(path("master-key")).strip()
     return {kind: sum(item in content for item in items) for kind, content, items in (
         ("keys", image, [key.encode() for key in records]),

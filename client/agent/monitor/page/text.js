@@ -119,6 +119,8 @@ const TEXT = {
     "Các vùng không đều nhau nên nút {node} phải chứa nhiều dữ liệu hơn."],
   "warning.versions_mixed": ["The nodes run different versions.",
     "Các nút đang chạy phiên bản khác nhau."],
+  "warning.libraries_old": ["Some clients are older than the nodes; 'kho status' names them.",
+    "Một số ứng dụng dùng thư viện cũ hơn các nút; xem danh sách bằng 'kho status'."],
   "warning.replicas_differ": ["Some replicas differ, and no repair daemon is working.",
     "Một số bản sao lệch nhau và dịch vụ sửa chữa không hoạt động."],
   "warning.witness_overdue": ["A node's return to a recent snapshot might go unnoticed.",

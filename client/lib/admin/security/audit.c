@@ -58,6 +58,8 @@ static int frame_add(struct client *client, struct audit_call *call, uint32_t co
                      const uint8_t *body, size_t len)
 {
     size_t at = WIRE_AUDIT_HEADER;
+    if (features_lacking(&client->map.additions, FEATURE_AUDITORS, FEATURE_ANYWHERE))
+        return KHO_EFEATURE;
     if (len < at)
         return KHO_EMALFORMED;
     for (uint32_t i = 0; i < count; i++) {

@@ -1,4 +1,4 @@
-/* change.c: implements CLIENT_SECURITY_CHANGE, which edits the security section of the map.
+/* change.c: implements CLIENT_SECURITY_CHANGE, which edits the map's rules and features.
  *
  * The call waits for a map, then commits the edited map and pushes it to all nodes. signing.c signs
  * it, as it does for every other change. The call can fail like any map update (map_update.c), and
@@ -153,14 +153,37 @@ static int security_revoke(const struct client *client, const struct kho_revocat
                        KHO_FINGERPRINT_SIZE);
 }
 
+/* Turns a feature on if every node supports it. If one is downgraded before it gets the map, it
+ * refuses that map, and is out of service until it is upgraded again. */
+static int security_feature(struct client *client, uint16_t feature, struct map_update_parts *parts,
+                            struct kho_now now)
+{
+    int status = 0;
+    if (feature_is_on(&client->map.additions, feature))
+        return -EALREADY;
+    for (uint32_t i = 0; i < client->map.node_count; i++) {
+        const struct session *session = routing_session(client, i, 0, now);
+        if (session == NULL || !session_serving(session))
+            status = KHO_EUNAVAILABLE;
+        else if (session->hello.feature_level < feature)
+            return KHO_EFEATURE;
+    }
+    const struct addition on = {.feature = feature,
+                                .required_of = this_release.features[feature - 1].required_of};
+    return additions_append(&parts->parts.additions, on, parts->additions) ? status : KHO_ETOOLARGE;
+}
+
 static int security_edit(struct client *client, struct map_update *change,
                          struct map_update_parts *parts)
 {
     const struct kho_security_change *wanted = &security_of(change->owner)->wanted;
     struct map_security *s = &parts->parts.security;
-    if (s->level == KHO_SECURITY_OFF && wanted->action != KHO_SECURITY_POLICY)
+    if (s->level == KHO_SECURITY_OFF && wanted->action != KHO_SECURITY_POLICY &&
+        wanted->action != KHO_SECURITY_FEATURE)
         return KHO_EUNSIGNED;
     switch (wanted->action) {
+    case KHO_SECURITY_FEATURE:
+        return security_feature(client, wanted->feature, parts, change->now);
     case KHO_SECURITY_POLICY:
         if (client->map.hash != wanted->map_hash)
             return KHO_ECHANGED;
@@ -241,6 +264,8 @@ static bool security_change_valid(const struct kho_security_change *change)
         return kho_principal_name_valid(change->auditor);
     case KHO_SECURITY_POLICY:
         return change->policy != NULL;
+    case KHO_SECURITY_FEATURE:
+        return change->feature >= 1 && change->feature <= this_release.feature_level;
     case KHO_SECURITY_SIGN:
     case KHO_SECURITY_RENEW:
     case KHO_SECURITY_DESTROYED:

@@ -62,7 +62,8 @@ static bool setting_add(struct maps *maps, const struct map_collection *collecti
 bool maps_add(struct maps *maps, const struct map *map)
 {
     size_t before = maps->key_count + maps->collection_count;
-    bool changed = false;
+    bool changed = map->additions.len != maps->additions_len;
+    maps->additions_len = map->additions.len;
     for (uint32_t i = 0; i < map->node_count; i++) {
         struct map_node node;
         map_node(map, i, &node);
@@ -121,6 +122,8 @@ int maps_load(struct maps *maps, struct crypto_bytes file, const struct checkpoi
         int status = map_check_signature(crypto, &map, &head->cluster);
         if (status == -ENOMEM || (crypto != NULL && maps_hash_add(crypto, &map, hash) != 0))
             return -ENOMEM;
+        if (status == 0 && features_lacking(&map.additions, FEATURE_AUDITORS, FEATURE_ANYWHERE))
+            status = KHO_EFEATURE;
         if (status == 0)
             maps_add(maps, &map);
         else

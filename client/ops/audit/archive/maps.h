@@ -34,6 +34,7 @@ struct maps {
     size_t collection_count;
     struct unaudited_period *unaudited;
     size_t unaudited_count;
+    uint16_t additions_len; /* of the latest map; the archive must show which features are on */
 };
 
 /* Adds the keys, the names and the audit settings of a map. Returns true if one of them is new. */

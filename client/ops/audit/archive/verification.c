@@ -260,15 +260,17 @@ static int maps_verify(struct replay *replay)
 {
     struct verification *result = replay->result;
     int status = archive_read_maps(result->dir, &result->head, result->crypto, &replay->maps);
+    if (status == -ENOMEM || status == KHO_EFEATURE)
+        return status;
     if (status == KHO_ECHECKSUM)
         change_add(result, "maps", "its contents differ from those that the auditor has signed");
     else if (status == KHO_EUNSIGNED)
         change_add(result, "maps",
                    "no admin with a trusted certificate has signed one of the "
                    "maps; if a CA has been retired, add it to the trusted CAs");
-    else if (status != 0 && status != -ENOMEM)
+    else if (status != 0)
         change_add(result, "maps", "it cannot be read (%s)", kho_strerror(status));
-    return status == -ENOMEM ? status : 0;
+    return 0;
 }
 
 int verification_run(struct verification *verification)

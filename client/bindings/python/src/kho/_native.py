@@ -67,6 +67,7 @@ struct kho_collection_info {
     uint8_t state;
     uint8_t objects;
     uint64_t dataset;
+    uint64_t reserved[4];
 };
 
 struct kho_counter {

@@ -32,6 +32,52 @@ static void test_refusals(void **state)
     fake_destroy(cluster);
 }
 
+/* The error of a later release is no acknowledgement, and does not prove a refusal either. */
+static void test_unknown_error(void **state)
+{
+    (void)state;
+    struct fake_cluster *cluster = fake_open();
+    for (int i = 0; i < FAKE_NODES; i++) {
+        const char key[] = {(char)('a' + i), '\0'};
+        cluster->nodes[i].write_status = -1999;
+        assert_int_equal(fake_call(cluster, CLIENT_PUT, key, "v").first.outcome,
+                         i == 0 ? KHO_APPLIED : KHO_IN_DOUBT);
+    }
+    fake_destroy(cluster);
+}
+
+/* Gives the nodes a map in which the collection 1 needs a feature of a later release. */
+static void require_feature(struct fake_cluster *cluster)
+{
+    static uint8_t buffer[UINT16_MAX];
+    struct additions all = {0};
+    const struct addition one = {
+        .feature = UINT16_MAX, .required_of = FEATURE_USERS, .collection = 1};
+    assert_true(additions_append(&all, one, buffer));
+    for (struct fake_node *node = cluster->nodes; node < cluster->nodes + FAKE_NODES; node++) {
+        node->map = realloc(node->map, node->map_len + all.len);
+        assert_non_null(node->map);
+        memcpy(node->map + node->map_len, all.bytes, all.len);
+        node->map_len += all.len;
+        kho_store16(node->map + 6, all.len);
+        kho_store64(node->map + 24, kho_load64(node->map + 24) + 1);
+        kho_store32(node->map + 76, (uint32_t)node->map_len);
+        memcpy(node->map + 32, map_hash(node->map, node->map_len).bytes, 16);
+    }
+}
+
+/* A call ends if it learns that its collection needs an unknown feature, and so do later calls. */
+static void test_feature_during_call(void **state)
+{
+    (void)state;
+    struct fake_cluster *cluster = fake_open_connected();
+    require_feature(cluster);
+    assert_int_equal(fake_call(cluster, CLIENT_PUT, "new", "v").first.status, KHO_EFEATURE);
+    assert_int_equal(fake_call(cluster, CLIENT_GET, "new", NULL).first.status, KHO_EFEATURE);
+    assert_int_equal(fake_holders(cluster, "new", "v"), 0);
+    fake_destroy(cluster);
+}
+
 /* An append whose counter is below the purge watermark of every replica gets a new version above it
  * (R7). */
 static void test_stale_gets_new_version(void **state)
@@ -136,6 +182,8 @@ int main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(test_refusals),
+        cmocka_unit_test(test_unknown_error),
+        cmocka_unit_test(test_feature_during_call),
         cmocka_unit_test(test_stale_gets_new_version),
         cmocka_unit_test(test_versions_never_meet_after_doubt),
         cmocka_unit_test(test_reasons),

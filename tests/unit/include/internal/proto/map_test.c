@@ -415,6 +415,37 @@ static void test_long_hosts(void **state)
     free(made.bytes);
 }
 
+/* A map keeps unknown additions, which stop only those of whom they are required. */
+static void test_additions(void **state)
+{
+    (void)state;
+    static uint8_t buffer[UINT16_MAX];
+    const uint16_t next = this_release.feature_level + 1;
+    const struct addition additions[] = {{next + 1, FEATURE_AUDITORS, 0, 0, NULL},
+                                         {next, 0x8000, 1, 0, NULL},
+                                         {next, FEATURE_USERS, 2, 3, (const uint8_t *)"new"}};
+    struct made made;
+    struct map m = {0};
+    make_parts(&made);
+    struct additions *all = &made.parts.additions;
+    for (size_t i = 0; i < KHO_COUNT_OF(additions); i++)
+        assert_true(additions_append(all, additions[i], buffer));
+    assert_false(
+        additions_append(all, (struct addition){1, 0, 0, UINT16_MAX - 42, buffer}, buffer));
+    assert_int_equal(encode_and_decode(&made, &m), 0);
+    assert_memory_equal(made.bytes + made.length - 11, "\1\0\2\0\0\0\3\0new", 11);
+    assert_int_equal(m.additions.feature_level, next + 1);
+    assert_true(feature_is_on(&m.additions, next) && !feature_is_on(&m.additions, next + 2u));
+    assert_true(!map_collection_unsupported(&m, 1) && map_collection_unsupported(&m, 2));
+    assert_true(features_lacking(&m.additions, FEATURE_AUDITORS, 1));
+    assert_false(features_lacking(&m.additions, FEATURE_ADMINS, FEATURE_ANYWHERE));
+    while (--all->len > 2 * ADDITION_HEADER)
+        assert_int_equal(encode_and_decode(&made, &m), KHO_EMAP);
+    kho_store16(buffer, 0);
+    assert_int_equal(encode_and_decode(&made, &m), KHO_EMAP);
+    free(made.bytes);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -428,6 +459,7 @@ int main(void)
         cmocka_unit_test(test_previous_rules),
         cmocka_unit_test(test_watermark),
         cmocka_unit_test(test_long_hosts),
+        cmocka_unit_test(test_additions),
     };
     return cmocka_run_group_tests_name("map", tests, NULL, NULL);
 }

@@ -66,8 +66,12 @@ static void hellos(void **state)
 {
     (void)state;
     uint8_t bytes[KHO_HELLO_NODE_SIZE];
-    struct wire_hello_client client = {
-        .protocol = KHO_PROTOCOL, .cluster = id_from(0x10), .shard = 1, .epoch = 7};
+    struct wire_hello_client client = {.protocol = KHO_PROTOCOL,
+                                       .cluster = id_from(0x10),
+                                       .shard = 1,
+                                       .epoch = 7,
+                                       .feature_level = 5,
+                                       .release = release_number("1.2.3")};
     struct wire_hello_node node = {.protocol = KHO_PROTOCOL,
                                    .flags = KHO_HELLO_DAMAGED,
                                    .shard_count = 2,
@@ -78,6 +82,7 @@ static void hellos(void **state)
                                    .map_hash = golden_map_hash(),
                                    .durable = 42,
                                    .machine = 0x464544434241,
+                                   .feature_level = 6,
                                    .wall_ms = WALL_MS};
     wire_hello_client_encode(&client, bytes);
     expect_vector("hello_client", bytes, KHO_HELLO_CLIENT_SIZE);

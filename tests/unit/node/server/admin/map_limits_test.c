@@ -166,9 +166,24 @@ static void replica_count_needs_a_rebalance(void **state)
     }
 }
 
+/* A map may turn a feature on, but not off. */
+static void test_features(void **state)
+{
+    (void)state;
+    static uint8_t buffer[UINT16_MAX];
+    struct draft off, on;
+    draft_init(&off, 5);
+    draft_init(&on, 6);
+    assert_true(additions_append(&on.parts.additions, (struct addition){.feature = 1}, buffer));
+    assert_int_equal(push(&off, &on, MAP_PROPOSED), 0);
+    off.parts.epoch = 9;
+    assert_int_equal(push(&on, &off, MAP_COMMITTED), KHO_EMAPLIMIT);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
+        cmocka_unit_test(test_features),
         cmocka_unit_test(epochs_cannot_be_exhausted),
         cmocka_unit_test(every_node_can_catch_up),
         cmocka_unit_test(purge_watermark_is_bounded),

@@ -96,7 +96,7 @@ final class Libkho {
     static final class CCollectionInfo {
         static final int NAME = 0, REPLICAS = 12, SEPARATOR = 16, RETENTION_S = 20;
         static final int KEEP_DELETES_S = 24, EXPIRY = 28, QUOTA_BYTES = 40, UNAUDITED = 48;
-        static final int COMPRESSION = 32, KIND = 52, STATE = 53, OBJECTS = 54, SIZE = 64;
+        static final int COMPRESSION = 32, KIND = 52, STATE = 53, OBJECTS = 54, SIZE = 96;
         static final int KIND_ORDINARY = 0, STATE_LIVE = 0, STATE_MIRRORED = 3;
     }
 
