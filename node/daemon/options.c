@@ -168,13 +168,7 @@ static const struct spec run_specs[] = {
       "Shortest time between two recompactions of a shard's data for erasures, up to 48h. Default: "
       "24h."},
      KIND_DURATION, FILE_RELOADED, FIELD(erasure_period_ms), 0, 2 * DAY_MS},
-    {{"empty-commit-ms", "N",
-      "After N ms without a write, append an empty commit to the log. It lets recovery tell "
-      "corruption of the last write from a torn write. 1 to 60000. Default: 50."},
-     KIND_NUMBER, FILE_AT_START, FIELD(empty_commit_ms), 1, 60000},
-    {{"commits", "N", "Concurrent log writes per shard, 1 to 16. Default: 4."},
-     KIND_NUMBER, FILE_AT_START, FIELD(commits), 1, 16},
-    {{"io-engine", "ENGINE",
+        {{"io-engine", "ENGINE",
       "uring, posix or auto. posix needs no io_uring, and is equally durable but slower. auto "
       "uses it, with a warning, only if the kernel refuses io_uring. Default: auto."},
      KIND_ENGINE, FILE_AT_START, FIELD(io_engine), IO_ENGINE_AUTO, IO_ENGINE_POSIX},
@@ -437,8 +431,6 @@ void options_shard(const struct options *options, uint32_t shards, struct shard_
     ret_shard->memory_max =
         memory - kho_min(memory, tls_memory(options, ret_shard->connections_max));
     ret_shard->files_max = (uint32_t)kho_min((uint64_t)sysconf(_SC_OPEN_MAX) / shards, UINT32_MAX);
-    ret_shard->commits_max = (uint32_t)options->commits;
-    ret_shard->empty_commit_ms = (uint32_t)options->empty_commit_ms;
     ret_shard->reserve_bytes = tuning.reserve_bytes;
     ret_shard->compact_rate = tuning.compact_rate;
     ret_shard->recluster_rate = tuning.recluster_rate;
@@ -513,8 +505,6 @@ static void run_defaults(struct options *options)
                                 .scrub_days = shard.scrub_ms / DAY_MS,
                                 .audit_bytes_max = 4 * GIB,
                                 .erasure_period_ms = shard.erasure_period_ms,
-                                .empty_commit_ms = shard.empty_commit_ms,
-                                .commits = shard.commits_max,
                                 .busy_poll_us = 50,
                                 .log_level = LEVEL_INFO};
 }

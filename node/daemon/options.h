@@ -30,8 +30,6 @@ struct options {
     uint64_t scrub_days;
     uint64_t audit_bytes_max;
     uint64_t erasure_period_ms;
-    uint64_t empty_commit_ms;
-    uint64_t commits;
     uint64_t io_engine; /* enum io_engine_kind */
     uint64_t busy_poll_us;
     uint64_t log_level;  /* enum log_level */

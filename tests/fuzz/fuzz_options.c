@@ -102,9 +102,9 @@ size_t fuzz_seed(unsigned n, uint8_t *to, size_t max)
     static const char *const seeds[] = {
         "d\n--memory\n1G\n--shards=2\n--listen\n[::1]:7700\n--insecure\n--log-level=warning\n",
         "--data=x\n%\n[node]\nmemory = 512M\nlisten = 127.0.0.1:0\ninsecure = yes\nshards = 2\n",
-        "d\n%\n# a comment\nconnections = 12 ; why\nscrub-days = 0\nbusy-poll-us=0\ncommits: 3\n",
+        "d\n%\n# a comment\nconnections = 12 ; why\nscrub-days = 0\nbusy-poll-us=0\nshards: 3\n",
         "d\n--segment-size=64M\n--json\n",
-        "--reserve=1T\n--compact-rate\n64KiB\n--empty-commit-ms=7\n--commits=2\nd\n",
+        "--reserve=1T\n--compact-rate\n64KiB\n--scrub-days=7\n--shards=2\nd\n",
         "-h\n",
         "d\n%\n[other]\nx=y\n",
     };

@@ -262,7 +262,8 @@ static void run_create(void)
     settings.expiry = (int)read_number();
     settings.retention_s = (uint32_t)read_number();
     settings.keep_deletes_s = (uint32_t)read_number();
-    int status = call(settings, NULL);
+    /* A request cannot express a separator that is no byte. */
+    int status = separator < -1 || separator > UINT8_MAX ? -EINVAL : call(settings, NULL);
     print_final(status, kho_blocking_detail());
 }
 

@@ -51,8 +51,7 @@ static int node_call(const char *const *words, int count)
 static void node_start(struct real *r, bool fails)
 {
     const char *run[] = {"kho-node", "run",           r->dir, "--listen",  r->address, "--memory",
-                         "128M",     "--connections", "16",   "--reserve", "0",        "--commits",
-                         "2"};
+                         "128M",     "--connections", "16",   "--reserve", "0"};
     r->node = fork();
     KHO_ASSERT(r->node >= 0);
     if (r->node > 0)
@@ -286,7 +285,7 @@ static void fill_line(void)
         failure_violation("%d requests have no completion", owed);
 }
 
-/* The collection has no separator, so the group of a record is that record alone. */
+/* No key contains the separator, so the group of a record is that record alone. */
 static void list_group(struct kho_blocking *client, const struct kho_result *record,
                        uint32_t deadline_ms, bool must)
 {
@@ -323,8 +322,10 @@ static void use(struct real *r, uint32_t deadline_ms, bool must)
         failure_violation("cannot open a client after the failure ended: %d", rc);
     if (rc != 0)
         return;
-    const struct kho_request creation = {
-        .operation = KHO_OP_COLLECTION_CREATE, .collection = "real", .deadline_ms = deadline_ms};
+    const struct kho_request creation = {.operation = KHO_OP_COLLECTION_CREATE,
+                                         .collection = "real",
+                                         .separator = "/",
+                                         .deadline_ms = deadline_ms};
     rc = kho_blocking_call(client, &creation, NULL);
     failure_check_status(rc, "a collection create");
     if (rc != 0 && rc != KHO_ECOLLECTIONEXISTS && must)

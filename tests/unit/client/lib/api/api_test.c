@@ -348,7 +348,9 @@ static void cancel_and_close(void **state)
     assert_int_equal(seen.status, KHO_ECANCELED);
     kho_cancel(client, call);
     assert_int_equal(kho_status(client, 100, NULL, NULL), 0);
-    const struct kho_collection_info settings = {.name = "c", .separator = -1};
+    struct kho_collection_info settings = {.name = "c", .separator = 256};
+    assert_int_equal(kho_collection_create(client, &settings, 100, on_done, NULL), -EINVAL);
+    settings.separator = -1;
     assert_int_equal(kho_collection_create(client, &settings, 100, on_done, NULL), 0);
     kho_close(client, on_closed, NULL);
     assert_int_equal(kho_put(client, "c", &item, 1, 0, on_records, NULL, NULL), KHO_ECLOSED);
