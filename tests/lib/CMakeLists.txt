@@ -16,5 +16,6 @@ add_test(NAME layering.rules COMMAND ${CMAKE_CURRENT_SOURCE_DIR}/layering-test $
 add_test(NAME option-names COMMAND ${CMAKE_CURRENT_SOURCE_DIR}/option-names)
 add_test(NAME grammar COMMAND ${CMAKE_CURRENT_SOURCE_DIR}/grammar ${PROJECT_BINARY_DIR})
 add_test(NAME invariants COMMAND ${CMAKE_CURRENT_SOURCE_DIR}/invariants)
-set_tests_properties(layering layering.rules option-names grammar invariants
+add_test(NAME version COMMAND ${CMAKE_CURRENT_SOURCE_DIR}/version ${PROJECT_BINARY_DIR} ${PROJECT_VERSION})
+set_tests_properties(layering layering.rules option-names grammar invariants version
   PROPERTIES LABELS layering TIMEOUT 120)

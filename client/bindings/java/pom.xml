@@ -5,7 +5,8 @@
 
   <groupId>kho</groupId>
   <artifactId>kho-client</artifactId>
-  <version>0.1.0</version>
+  <!-- client/dist/build-clients puts kho's version here. -->
+  <version>0.0.0</version>
   <name>kho client</name>
   <description>The Java client of kho, a replicated key-value store.</description>
   <licenses>
