@@ -1,19 +1,21 @@
-"""The Python example in the project's README works as it is shown."""
+"""The examples in the project's README work as they are shown."""
 
 import os
 import re
+import shutil
 
 import pytest
 
-from harness import ROOT, run
+import readme
+from harness import BIN, KHO, ROOT, add_cleanup, path, run
 
 
 @pytest.mark.quick
 @pytest.mark.unsanitized
 def test_python_example_prints_the_value_that_it_has_stored(bindings, clusters):
     bindings.build("python")
-    with open(f"{ROOT}/README.md", encoding="utf-8") as readme:
-        block = re.search(r"^```python\n(.*?)^```$", readme.read(), re.M | re.S)
+    with open(f"{ROOT}/README.md", encoding="utf-8") as file:
+        block = re.search(r"^```python\n(.*?)^```$", file.read(), re.M | re.S)
     assert block, "README.md has a Python example"
     cluster = clusters.local("notes", secure=False)  # The example names no certificates.
     example, count = re.subn(r'"[\w.-]+:\d+(,[\w.-]+:\d+)*"', f'"{cluster.seeds()}"', block[1])
@@ -21,3 +23,13 @@ def test_python_example_prints_the_value_that_it_has_stored(bindings, clusters):
 
     result = run(os.environ["KHO_BINDINGS_BUILD"] + "/python/venv/bin/python", "-c", example)
     assert result.text == "xin chào\n"
+
+
+@pytest.mark.unsanitized
+def test_every_snippet_works_in_its_order(has_own_network):
+    if not has_own_network or not shutil.which("aws"):
+        pytest.skip("the snippets need awscli, and a network namespace for their fixed port")
+    script = readme.prepare(path("tree"), BIN, BIN + "/../lib")
+    add_cleanup(lambda: run(KHO, "local", "down", "--dir", path("tree/kho-local"), expect=None))
+    readme.check_output(run("bash", "-c", script).text)
+    assert not os.path.exists(path("tree/kho-local"))

@@ -119,6 +119,6 @@ name, and *kho_error_is_retryable*() tells whether a retry may succeed.
 
 *kho*(1), *kho-node*(8)
 
-The Debian package installs a tutorial and the other guides in
+The Debian package installs the guides in
 _/usr/share/doc/libkho-dev/client/doc_, and example programs in
 _/usr/share/doc/libkho-dev/client/examples_.

@@ -16,7 +16,8 @@ from mkdocs.structure.files import File
 from mkdocs.structure.toc import get_toc
 
 ROOT = pathlib.Path(__file__).resolve().parents[3]
-GUIDES = ("*.md", "bench/*.md", "client/doc/*.md", "client/bindings/*/*.md", "node/doc/*.md", "tests/*.md")
+INDEX = "GUIDES.md"
+GUIDES = ("*.md", "bench/*.md", "client/doc/*.md", "client/bindings/**/README.md", "node/doc/*.md", "tests/**/README.md")
 # Other files get the suffix .txt, so that browsers show them.
 DISPLAYED = (".md", ".html", ".json", ".png", ".svg")
 PARSER = MarkdownIt("commonmark").enable("table")
@@ -61,33 +62,26 @@ def exists(target):
     return not target.startswith(("/", "../")) and (ROOT / target).is_file()
 
 
-def section(directory):
-    """Returns a directory's README.md, and the pages below the directory that it links to."""
-    index = directory + "README.md"
-    linked = [target for _, _, target, _ in links(index)
-              if target.startswith(directory) and target.endswith(".md") and exists(target)]
-    return list(dict.fromkeys([index, *linked]))
-
-
-def expand_menu(menu):
-    """Replaces each directory in the menu with its pages, and returns all pages of the menu."""
-    pages = []
-    for entry in menu:
-        (title, path), = entry.items()
-        if path.endswith("/"):
-            entry[title] = section(path)
-            pages += entry[title]
-        else:
-            pages.append(path)
+def add_index_to_menu(menu):
+    """Adds a section for each heading of the index, with the pages that it links to, and returns all pages."""
+    pages = {page for entry in menu for page in entry.values()}
+    targets = {id(token): target for token, _, target, _ in links(INDEX) if target.endswith(".md") and exists(target)}
+    tokens, section = parse(INDEX), None
+    for opening, inline in zip(tokens, tokens[1:]):
+        if opening.type == "heading_open" and opening.tag == "h2":
+            menu.append({inline.content: (section := [])})
+        elif section is not None:
+            section += [targets[id(child)] for child in inline.children or () if id(child) in targets]
+            pages.update(section)
     return pages
 
 
 def on_files(files, config):
     """Adds the pages, and the files that they link to."""
-    pages = set(expand_menu(config["nav"]))
+    pages = add_index_to_menu(config["nav"])
     guides = {str(path.relative_to(ROOT)) for pattern in GUIDES for path in ROOT.glob(pattern)}
     for page in sorted(guides - pages):
-        log.warning(f"{page} is not in the menu; link to it from its README.md, or add it to mkdocs.yml")
+        log.warning(f"{page} is not in the menu; link to it from {INDEX}")
     linked = {target for page in pages for _, _, target, _ in links(page) if exists(target)}
     for path in sorted(pages | linked):
         name = path if path.endswith(DISPLAYED) else path + ".txt"

@@ -8,17 +8,7 @@ theme:
   name: material
   font: false # The theme would load its fonts from another server.
 
-# A directory stands for its README.md, and the pages below it in the order in which that links to them.
+# hooks.py adds a section for each heading of GUIDES.md.
 nav:
   - Overview: README.md
-  - For developers: client/doc/
-  - Python, Go and Java: client/bindings/
-  - For admins: node/doc/
-  - Security: SECURITY.md
-  - Benchmarks: bench/README.md
-  - Architecture: ARCHITECTURE.md
-  - Invariants: INVARIANTS.md
-  - Glossary: GLOSSARY.md
-  - Contributing: CONTRIBUTING.md
-  - Tests: tests/
-  - Changelog: CHANGELOG.md
+  - Guides by task: GUIDES.md

@@ -18,7 +18,8 @@ GUIDES = os.path.join(os.path.dirname(__file__), "../../../node/doc")
 def blocks(page, heading):
     """Returns the indented blocks under a heading, in their order."""
     with open(os.path.join(GUIDES, page), encoding="utf-8") as file:
-        parts = re.split(r"^#+ (.*)\n", file.read(), flags=re.M)
+        unfenced = re.sub(r"^```.*?^```$", "", file.read(), flags=re.M | re.S)
+    parts = re.split(r"^#+ (.*)\n", unfenced, flags=re.M)
     text = dict(zip(parts[1::2], parts[2::2]))[heading]
     return [textwrap.dedent(block) for block in re.findall(r"(?<=\n\n)(?: {4,}.*\n)+", "\n" + text)]
 
