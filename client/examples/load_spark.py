@@ -17,6 +17,14 @@ SEPARATOR = "/"
 BATCH = 65536
 
 
+def refuse_erasures(client, collection):
+    """Fail if the load could bring back an erased record."""
+    ledgers = {info.name: info.ledgers for info in client.collections()}
+    for ledger in ledgers.get(collection, ()):
+        if any(record for page in client.list(ledger) for record in page):
+            raise RuntimeError(f"{collection} has erasures; use 'kho import'")
+
+
 def store(collection, rows):
     """Store a part. After an error, Spark repeats the task.
 
@@ -29,6 +37,7 @@ def store(collection, rows):
     # A bulk client times out only if it makes no progress.
     with kho.connect(bulk_rate="unlimited") as client:
         while batch := list(itertools.islice(items, BATCH)):
+            refuse_erasures(client, collection)
             try:
                 client.put_batch(collection, batch)
             except kho.BatchError as error:

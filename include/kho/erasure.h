@@ -171,10 +171,11 @@ KHO_API int kho_erase(struct kho *client, const struct kho_erasure *erasure, uin
  * groups. The call deletes those that are older than the erasure, provided that the ledger has that
  * erasure. `flags` is 0 or KHO_ERASE_NOW, and the bytes are copied.
  *
- * It needs KHO_RIGHT_ERASE. An auditor can advance a receipt that waits only for recompactions. The
- * call can return KHO_ERECEIPT. The status can be one of kho_erase, KHO_ECLUSTER (the receipt is
- * from another cluster) or KHO_ERECEIPT (it is invalid, too few of the current nodes have signed
- * it, or the ledger lacks it). */
+ * It needs KHO_RIGHT_ERASE. If the receipt waits only for recompactions, an auditor can advance it
+ * too, and so can a service that may write kho.health for the purpose "receipts". The call can
+ * return KHO_ERECEIPT. The status can be one of kho_erase, KHO_ECLUSTER (the receipt is from
+ * another cluster) or KHO_ERECEIPT (it is invalid, too few of the current nodes have signed it, or
+ * the ledger lacks it). */
 KHO_API int kho_receipt_advance(struct kho *client, const void *bytes, size_t len, unsigned flags,
                                 uint32_t deadline_ms, kho_receipt_cb cb, void *arg,
                                 kho_call_id *ret_call);

@@ -407,7 +407,10 @@ struct kho_collection_info {
     enum kho_compression compression;
     /* 1 if it needs a feature of a later version of this library. All calls on it then fail with
      * KHO_EFEATURE, and so does creating a collection with these settings. */
-    int unsupported;
+    uint16_t unsupported;
+    /* 1 if a restore has distrusted its erasures, and no admin has reopened it since. Services can
+     * then only erase it, back it up and mirror it. */
+    uint16_t quarantined;
     /* Puts fail with KHO_EQUOTA once the records take about this size. Each record counts
      * uncompressed and once, however many replicas it has. Tombstones have a separate limit
      * (client/doc/access.md). 0 means no quota. */

@@ -258,22 +258,33 @@ void access_apply_map(struct server *server)
 
 /* --- Rights ----------------------------------------------------------------------------------- */
 
+/* Returns the rights to read that a service has for the purpose `job`, unless `purpose` is the id
+ * of another one. */
+static uint32_t rights_of_job(const struct conn *conn, const struct map *map, uint32_t collection,
+                              uint64_t purpose, const char *job, uint64_t now_s)
+{
+    uint64_t id = purpose_id(job, strlen(job));
+    uint32_t possible = purpose == 0 || purpose == id ? KHO_RIGHT_READ | KHO_RIGHT_LIST : 0u;
+    return possible & map_granted(&map->security, conn->peer.name, id, collection, now_s);
+}
+
 /* Returns the rights that a service's grants name on a collection, whatever its state. Unless
- * `purpose` is 0, only the grants with that purpose_id() count. A fenced collection gives only a
- * mirror's right to list, so the rights that derive from its other grants end too (R12.6). */
+ * `purpose` is 0, only the grants with that purpose_id() count. A fence or a quarantine suspends
+ * most grants, so the rights that derive from those end too (R12.6). */
 static uint32_t rights_granted(const struct conn *conn, const struct map *map, uint32_t collection,
                                uint64_t purpose, uint64_t now_s)
 {
-    struct map_collection settings;
-    uint32_t possible = KHO_RIGHTS_ALL;
-    if (map_find_collection(map, collection, &settings) && settings.fenced) {
-        uint64_t mirror = purpose_id(KHO_PURPOSE_MIRROR, strlen(KHO_PURPOSE_MIRROR));
-        possible = purpose == 0 || purpose == mirror ? KHO_RIGHT_READ | KHO_RIGHT_LIST : 0u;
-        purpose = mirror;
-    }
-    return possible & map_granted(&map->security, conn->peer.name,
-                                  KHO_MUTATION(purpose_ignored) ? 0 : purpose, collection,
-                                  KHO_MUTATION(grant_never_ends) ? 0 : now_s);
+    struct map_collection settings = {0};
+    if (map_find_collection(map, collection, &settings) && settings.fenced)
+        return rights_of_job(conn, map, collection, purpose, KHO_PURPOSE_MIRROR, now_s);
+    uint32_t rights =
+        map_granted(&map->security, conn->peer.name, KHO_MUTATION(purpose_ignored) ? 0 : purpose,
+                    collection, KHO_MUTATION(grant_never_ends) ? 0 : now_s);
+    if (!settings.quarantined)
+        return rights;
+    return (rights & KHO_RIGHT_ERASE) |
+           rights_of_job(conn, map, collection, purpose, KHO_PURPOSE_BACKUP, now_s) |
+           rights_of_job(conn, map, collection, purpose, KHO_PURPOSE_MIRROR, now_s);
 }
 
 /* Returns a service's rights on the current collection of a data set. If there is none, the
@@ -404,6 +415,20 @@ static uint32_t rights_on(struct conn *conn, uint32_t collection)
     return cache->rights[slot];
 }
 
+/* Returns true for the service of the receipts job, which needs no right on any records. */
+static bool completes_receipts(const struct conn *conn, const struct map *map)
+{
+    uint64_t id = purpose_id(KHO_PURPOSE_RECEIPTS, strlen(KHO_PURPOSE_RECEIPTS));
+    int index = map_collection_by_name(map, HEALTH_COLLECTION);
+    struct map_collection health;
+    if (index < 0 || conn->peer.role != KHO_ROLE_SERVICE ||
+        (conn->purpose != 0 && conn->purpose != id))
+        return false;
+    map_collection(map, (uint32_t)index, &health);
+    uint32_t rights = rights_granted(conn, map, health.id, id, conn->shared->now.wall_ms / 1000);
+    return (rights & KHO_RIGHT_WRITE) != 0;
+}
+
 /* Returns true if a secured node allows the access. */
 static bool entitled(struct conn *conn, uint32_t collection, enum access_kind kind)
 {
@@ -420,6 +445,8 @@ static bool entitled(struct conn *conn, uint32_t collection, enum access_kind ki
     if (kind == ACCESS_DIGEST && map != NULL && map_find_collection(map, collection, &settings) &&
         settings.objects)
         rights |= KHO_RIGHT_WRITE;
+    if (kind == ACCESS_PROGRESS && map != NULL && completes_receipts(conn, map))
+        return true;
     return rights != 0 && (rights_on(conn, collection) & rights) != 0;
 }
 

@@ -18,6 +18,15 @@
 /* The nodes have 72 hours for an erasure, so a receipt should be complete a day after that. */
 enum { EVERY_MS = 3600 * 1000, RETRY_MS = 60000, OVERDUE_MS = 96 * 3600 * 1000 };
 
+/* Returns true if a node has refused a new boundary or a deletion, which need the right `erase`. */
+static bool needs_officer(const struct kho_receipt *receipt)
+{
+    for (size_t i = 0; i < receipt->node_count; i++)
+        if (receipt->nodes[i].cause == KHO_EDENIED)
+            return true;
+    return false;
+}
+
 static int advance(struct connection *connection, const struct receipt_file *file,
                    struct ops_error *error)
 {
@@ -28,6 +37,10 @@ static int advance(struct connection *connection, const struct receipt_file *fil
     rc = erase_advance(connection, file, 0, &call, error);
     if (call.updated && call.receipt->state == KHO_RECEIPT_COMPLETE)
         logger_event(LEVEL_INFO, "receipt_completed", 0, NULL, "%s is complete", file->path);
+    else if (rc == 0 && call.updated && needs_officer(call.receipt))
+        rc = ops_fail(error, KHO_EDENIED,
+                      "%s waits for an officer with the right 'erase' to run 'kho receipt advance'",
+                      file->path);
     else if (rc == 0 && file->receipt->time_ms + OVERDUE_MS < wall_clock_ms())
         rc = ops_fail(error, OPS_EOPEN, "%s is still open after 4 days; see 'kho receipt verify'",
                       file->path);
@@ -86,8 +99,8 @@ static int run(struct job *job, struct ops_error *error)
                          HEALTH_COLLECTION,
                          reported == KHO_EDENIED ? "ask an admin for the right 'write' on it"
                                                  : kho_strerror(reported));
-        job_sleep(job,
-                  status != 0 && status != OPS_EOPEN ? kho_min(*every_ms, RETRY_MS) : *every_ms);
+        bool retries = status != 0 && status != OPS_EOPEN && status != KHO_EDENIED;
+        job_sleep(job, retries ? kho_min(*every_ms, RETRY_MS) : *every_ms);
     }
     connection_close(connection);
     return rc == KHO_ECANCELED ? 0 : rc;
@@ -99,7 +112,7 @@ static bool configure(struct job *job, const struct args *args)
     *every_ms = EVERY_MS;
     return args_long_duration(args, "interval", every_ms) &&
            (args_flag(args, "certs") ||
-            args_fail(args, "give the certificate of a service that may erase with --certs"));
+            args_fail(args, "give the certificate of the job's service with --certs"));
 }
 
 static const struct option_spec job_options[] = {
@@ -114,9 +127,10 @@ const struct job_type receipts_job = {
                 .arguments = "DIR",
                 .summary = "Complete the open receipts of erasures in a directory.",
                 .details = "Does what 'kho receipt advance DIR' does. It needs the right "
-                           "'erase' on the receipts' collections, and 'write' on kho.health. 'kho "
-                           "status' shows if a receipt is invalid, or still open after 4 days.",
-                .examples = "kho-agent receipts /var/lib/kho-receipts --certs pki/service/privacy",
+                           "'write' on kho.health for the purpose 'receipts', and no other. 'kho "
+                           "status' shows if a receipt is invalid, is still open after 4 days, or "
+                           "waits for an officer with the right 'erase'.",
+                .examples = "kho-agent receipts /var/lib/kho-receipts --certs pki/service/receipts",
                 .options = job_options},
     .state_size = sizeof(uint64_t),
     .configure = configure,

@@ -48,9 +48,14 @@ static bool is_confirmed(const struct args *args, const struct restore_plan *pla
     for (size_t i = 0; i < plan->item_count; i++)
         if (plan->items[i].at_stake > 0 && !args_flag(args, "accept-erasures"))
             return args_fail(args,
-                             "the backup's erasures cover records that %s still has; add "
+                             "erasures cover live records of %s; add "
                              "--accept-erasures only if receipts explain them",
                              plan->items[i].name);
+    if (plan->trusted != NULL && !confirm(args,
+                                          "the records that were erased after point %u would "
+                                          "return, and services would be locked out of %s at once",
+                                          plan->trusted->number, plan->items[0].name))
+        return false;
     if (plan->options->take_over && plan->items[0].replaced[0] != '\0' && !args_flag(args, "yes") &&
         !confirm_take_over(args, plan))
         return false;
@@ -122,12 +127,16 @@ static bool options_suit(const struct args *args)
     } scopes[] = {{"point", 2, SIZE_MAX, "needs the name of a collection"},
                   {"as", 2, SIZE_MAX, "needs the name of a collection"},
                   {"take-over", 2, 2, "needs the name of a collection, and no keys"},
+                  {"distrust-erasures-after", 2, 2, "needs the name of a collection, and no keys"},
                   {"group", 3, SIZE_MAX, "needs the name of a collection, and a key"},
                   {"accept-empty", 1, 1, "is for a whole cluster, so name no collection"}};
     for (size_t i = 0; i < KHO_COUNT_OF(scopes); i++)
         if (args_flag(args, scopes[i].name) &&
             (args->word_count < scopes[i].words_min || args->word_count > scopes[i].words_max))
             return args_fail(args, "--%s %s", scopes[i].name, scopes[i].purpose);
+    if (args_flag(args, "distrust-erasures-after") && args_flag(args, "as"))
+        return args_fail(
+            args, "a copy shares its original's erasures, so it cannot distrust them; omit --as");
     return true;
 }
 
@@ -166,6 +175,12 @@ static int restore_command(const struct args *args)
         !args_number(args, "point", 1, UINT32_MAX, &number))
         return EXIT_USAGE;
     options.point = (uint32_t)number;
+    number = 0;
+    if (!args_number(args, "distrust-erasures-after", 1, UINT32_MAX, &number))
+        return EXIT_USAGE;
+    options.trusted_point = (uint32_t)number;
+    if (options.point == 0 && options.at_ms == 0)
+        options.point = options.trusted_point;
     if ((collection != NULL && remote_check_name(options.name, &error) != 0) ||
         role_check(args, "certs", ROLES_ADMIN, &error) != 0 ||
         key_options_load(args, &options.keyring, &error) != 0)
@@ -206,8 +221,10 @@ static const struct option_spec restore_options[] = {
     {"no-rules", NULL,
      "Restore no grants, limits or auditors. A backup from another CA or security level needs "
      "this."},
-    {"accept-erasures", NULL,
-     "Proceed even if the backup's erasures cover records that the cluster still has."},
+    {"accept-erasures", NULL, "Proceed even if erasures cover records that were never deleted."},
+    {"distrust-erasures-after", "N",
+     "After the theft of a key: keep only the erasures that were saved by point N, which is also "
+     "the default of --point. Services are locked out until 'kho collection reopen'."},
     {"plan", NULL, "Show what the restore would do, and change nothing."},
     YES_OPTION,
     BULK_RATE_OPTION,

@@ -104,17 +104,26 @@ void restore_print_plan(FILE *out, const struct restore_plan *plan, const struct
         print_item(out, plan, &plan->items[i]);
     for (size_t i = 0; i < keys->count; i++)
         print_key(out, &keys->keys[i]);
+    if (plan->trusted != NULL)
+        fprintf(out,
+                "A new data set begins, which keeps the erasures of %s keys and groups.\n"
+                "Repeat every genuine erasure since %s, and then run 'kho collection reopen %s'.\n",
+                human_count(plan->items[0].ledger.count, &count),
+                plan->trusted_ms != 0 ? zoned_time(plan->trusted_ms, &date)
+                                      : "the collection was created",
+                plan->items[0].name);
     for (size_t i = 0; i < plan->item_count; i++)
         if (plan->items[i].at_stake > 0)
-            fprintf(out,
-                    "The backup has erasures that this cluster lacks. They cover %s record%s in %s "
-                    "or its trash.\n"
-                    "This or a later restore or undrop would erase those records permanently.\n"
-                    "Either the erasures ran on another cluster, or somebody has tampered with the "
-                    "backup.\n"
-                    "To keep the records, restore the collection under an unused name with --as.\n",
-                    human_count(plan->items[i].at_stake, &count), plural(plan->items[i].at_stake),
-                    plan->items[i].name);
+            fprintf(
+                out,
+                "Erasures cover %s record%s in %s, its trash or its latest backup, but have not "
+                "deleted them.\n"
+                "This or a later restore or undrop would erase those records permanently.\n"
+                "The erasures ran on another cluster, or somebody has tampered with the ledger.\n"
+                "To keep the records, use --distrust-erasures-after, or restore a copy with "
+                "--as.\n",
+                human_count(plan->items[i].at_stake, &count), plural(plan->items[i].at_stake),
+                plan->items[i].name);
 }
 
 void restore_print_result(const struct restore_plan *plan, const struct restore_keys *keys)
@@ -168,6 +177,9 @@ json_t *restore_json(const struct restore_plan *plan, const struct restore_keys 
     struct small_text time;
     if (plan->options->at_ms != 0)
         json_object_set_new(json, "at", json_string(zoned_time(plan->options->at_ms, &time)));
+    if (plan->trusted != NULL)
+        json_object_set_new(json, "repeat_erasures_since_ms",
+                            json_integer((json_int_t)plan->trusted_ms));
     return json;
 }
 

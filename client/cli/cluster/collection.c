@@ -111,6 +111,8 @@ static const char *state_name(const struct kho_collection_info *info)
 {
     if (info->unsupported)
         return "unsupported";
+    if (info->quarantined && info->state == KHO_COLLECTION_LIVE)
+        return "quarantined";
     return info->fenced && info->state == KHO_COLLECTION_LIVE ? "fenced" : state_names[info->state];
 }
 
@@ -163,7 +165,8 @@ static struct optional_columns collection_table_init(struct table *table,
         const struct kho_collection_info *one = &info->collections[i];
         if (!is_listed(one, all))
             continue;
-        shown.state |= one->state != KHO_COLLECTION_LIVE || one->fenced || one->unsupported;
+        shown.state |= one->state != KHO_COLLECTION_LIVE || one->fenced || one->unsupported ||
+                       one->quarantined;
         shown.objects |= one->objects != 0;
         shown.quota |= one->quota_bytes != 0;
         shown.audit |= one->unaudited != 0;

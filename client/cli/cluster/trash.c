@@ -272,14 +272,38 @@ static int empty_command(const struct args *args)
     return run_connected(args, true, empty_connected);
 }
 
+/* --- Quarantine ------------------------------------------------------------------------------- */
+
+static int reopen_connected(const struct args *args, struct connection *connection)
+{
+    const struct kho_collection_info settings = {.name = args->words[0]};
+    const struct kho_collection_info *found = connection_collection(connection, settings.name);
+    bool changes = found != NULL && found->quarantined;
+    struct ops_error error;
+    if (changes && !confirm(args,
+                            "you declare that all genuine erasures in '%s' were repeated, and "
+                            "services can then read it",
+                            settings.name))
+        return EXIT_USAGE;
+    if (collection_set(connection, &settings, KHO_SET_QUARANTINED, &error) != 0)
+        return report_failure(&error);
+    print_json_result(json_pack("{s:s, s:b}", "collection", settings.name, "changed", changes),
+                      false);
+    return EXIT_OK;
+}
+
+static int reopen_command(const struct args *args)
+{
+    return run_connected(args, true, reopen_connected);
+}
+
 /* --- The commands ----------------------------------------------------------------------------- */
 
 static const struct option_spec undrop_options[] = {
     {"as", "NEW", "Bring the collection back under this name."},
     {"take-over", NULL,
      "If a collection has the name, move it to the trash. The name keeps its grants and settings."},
-    {"accept-erasures", NULL,
-     "Proceed even if the incoming collection's erasures cover records that the name has."},
+    {"accept-erasures", NULL, "Proceed even if erasures cover records that the cluster still has."},
     YES_OPTION,
     {NULL, NULL, NULL},
 };
@@ -299,6 +323,19 @@ const struct command command_collection_rename = {
                 "kho collection rename notes-v2 notes --take-over",
     .options = undrop_options + 1, /* all but --as */
     .run = rename_command,
+};
+
+const struct command command_collection_reopen = {
+    .words = "collection reopen",
+    .arguments = "NAME",
+    .summary = "Confirm that erasures were repeated, and end a quarantine.",
+    .details =
+        "After 'kho restore --distrust-erasures-after', services can only erase, back up and "
+        "mirror the collection. Repeat the genuine erasures first. The audit log records "
+        "who has confirmed that.",
+    .examples = "kho collection reopen people",
+    .options = (const struct option_spec[]){YES_OPTION, {NULL, NULL, NULL}},
+    .run = reopen_command,
 };
 
 static const struct option_spec drop_options[] = {

@@ -21,6 +21,7 @@
     X(command_collection_rename, NULL)                                                             \
     X(command_collection_drop, NULL)                                                               \
     X(command_collection_undrop, NULL)                                                             \
+    X(command_collection_reopen, NULL)                                                             \
     X(command_trash_ls, NULL)                                                                      \
     X(command_trash_empty, NULL)                                                                   \
     X(command_sweep, NULL)                                                                         \

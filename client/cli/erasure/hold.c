@@ -227,7 +227,8 @@ const struct command command_hold_add = {
     .summary = "Preserve a copy of records for a legal case.",
     .details =
         "The command copies the records, or all records if no key is given, into a collection "
-        "that nobody can change, and in which nothing expires. Until the hold is released, those "
+        "that no service can change, and in which nothing expires. Until the hold is released, "
+        "those "
         "records cannot be erased. The source stays writable, and the hold does not cover later "
         "writes. Reading the copy needs a grant on it, or the right 'list' on the source for the "
         "purpose 'backup' or 'mirror'.\n\n"

@@ -12,6 +12,9 @@
 #include "client/cli/repair/repair_report.h"
 #include "client/ops/cluster/reserved.h"
 #include "client/ops/cluster/topology.h"
+#include "client/ops/copy/collection_name.h"
+#include "client/ops/erasure/ledger.h"
+#include "client/ops/policy/document.h"
 #include "client/ops/repair/verify.h"
 
 #include <internal/base/address.h>
@@ -154,7 +157,39 @@ struct verifying {
     const struct verify_run *deep; /* the results of --deep, or NULL without it */
     struct waited_status waited;
     int exit;
+    json_t *suppressed; /* per collection, the number of live records that its ledger suppresses */
 };
+
+/* Looks for live records that a restore would leave out. Returns an exit code. */
+static int check_ledgers(struct verifying *verifying, struct connection *connection)
+{
+    struct kho_policy policy = policy_of_cluster(connection);
+    struct ops_error error;
+    struct small_text text;
+    int code = EXIT_OK;
+    for (size_t i = 0; i < policy.collection_count; i++) {
+        const struct kho_collection_info *one = &policy.collections[i];
+        struct ledger ledger = {0};
+        uint64_t count = 0;
+        if (one->kind != KHO_COLLECTION_ORDINARY || one->state != KHO_COLLECTION_LIVE ||
+            !collection_names_select(verifying->args->words, one->name) ||
+            ledger_find(connection, one->dataset, 0) == NULL)
+            continue;
+        if (ledger_load(&ledger, connection, one->dataset, &error) != 0 ||
+            ledger_count_suppressed(&ledger, connection, one->name, &count, &error) != 0)
+            code = more_serious_exit_code(code, report_failure(&error));
+        ledger_fini(&ledger);
+        if (count == 0)
+            continue;
+        json_object_set_new(verifying->suppressed, one->name, json_integer((json_int_t)count));
+        code =
+            report_error(KHO_EDAMAGED,
+                         "the ledger of erasures suppresses %s live record%s of %s; " LEDGER_ADVICE,
+                         human_count(count, &text), plural(count), one->name);
+    }
+    policy_fini(&policy);
+    return code;
+}
 
 static int exit_of_result(const struct kho_verify_result *result)
 {
@@ -238,7 +273,8 @@ static void report_results(struct kho *client, struct verifying *verifying, int 
         for (size_t i = 0; i < count; i++)
             json_array_append_new(list, verify_json(&results[i]));
         bool equal = code == EXIT_OK && (deep == NULL || deep->found.conflicts_found == 0);
-        json_t *json = abort_if_null(json_pack("{s:b, s:o}", "equal", equal, "collections", list));
+        json_t *json = abort_if_null(json_pack("{s:b, s:o, s:O}", "equal", equal, "collections",
+                                               list, "suppressed", verifying->suppressed));
         print_json_result(add_reads_json(verifying, json), true);
     } else {
         if (count > 0)
@@ -315,6 +351,11 @@ static int verify_run(const struct args *args)
     connection_off_interrupt(connection);
     if (rc == KHO_ECANCELED)
         end_interrupted(&verifying);
+    /* A monitor or an auditor may compare digests, but may not list keys. */
+    bool lists = role_check(args, "certs", ROLES_ADMIN | 1u << KHO_ROLE_SERVICE,
+                            &(struct ops_error){0}) == 0;
+    verifying.suppressed = abort_if_null(json_object());
+    code = rc == 0 && lists ? check_ledgers(&verifying, connection) : EXIT_OK;
     if (rc == 0)
         rc = kho_verify(connection->client, collection, connection->deadline_ms, verify_cb,
                         &verifying);
@@ -325,7 +366,8 @@ static int verify_run(const struct args *args)
         verifying.exit = report_error(rc, "%s", kho_strerror(rc));
     connection_close(connection);
     verify_run_fini(&reads);
-    return verifying.exit;
+    json_decref(verifying.suppressed);
+    return more_serious_exit_code(code, verifying.exit);
 }
 
 static const struct option_spec verify_options[] = {
@@ -347,7 +389,10 @@ const struct command command_verify = {
                "Nor do they show different values under one version, which a faulty or malicious "
                "writer can store. --deep names each such key, its version and two of its nodes. "
                "A put of the key heals it.\n\n"
-               "The exit code is 5 if replicas differ or are damaged, and 3 if one is unreachable.",
+               "If a collection has erasures, its keys are listed too, to find live records that a "
+               "restore would leave out. A monitor or an auditor skips that.\n\n"
+               "The exit code is 5 if there are such records, or if replicas differ or are "
+               "damaged, and 3 if one is unreachable.",
     .examples = "kho verify\n"
                 "kho verify notes --json\n"
                 "kho verify --deep --max-rate 200M",

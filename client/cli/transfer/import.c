@@ -197,18 +197,18 @@ static void print_result(const struct args *args, const struct import_result *re
         print_counts(&result->counts);
 }
 
-/* Reads the ledgers of the collection. Returns 0 or an error. An importer without the right `list`
- * only gets a warning. */
+/* Reads the ledgers of the collection. Returns 0 or an error. */
 static int load_ledger(struct connection *connection, const char *name, struct ledger *ledger,
                        struct ops_error *error)
 {
     uint64_t dataset = ledger_dataset_of(connection, name);
     int rc = dataset != 0 ? ledger_load(ledger, connection, dataset, error) : 0;
     if (rc == KHO_EDENIED)
-        report_message("warning: this import may bring back erased records, because reading the "
-                       "ledger of erasures needs the right 'list' on '%s'",
-                       name);
-    return rc == KHO_EDENIED ? 0 : rc;
+        ops_detail(error,
+                   "nothing was imported, because erased records could return; ask an admin for "
+                   "the right 'list' on '%s', or add --accept-erased if all records are new",
+                   name);
+    return rc;
 }
 
 /* Connects to the cluster, imports the file and prints the result. Returns an exit code. */

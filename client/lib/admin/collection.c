@@ -128,6 +128,10 @@ static int settings_apply(struct map_update_parts *parts, struct map_collection 
         collection->dataset = settings->dataset;
         return before.dataset != settings->dataset ? 0 : -EALREADY;
     }
+    if (which == KHO_SET_SUCCESSOR)
+        return dataset_supersede(parts, before.dataset, settings->dataset);
+    if (which == KHO_SET_QUARANTINED)
+        return dataset_quarantine(parts, before.dataset, settings->quarantined);
     if (which == KHO_SET_FENCED) {
         if (!map_collection_is_current(&before))
             return -EPERM;
@@ -222,7 +226,8 @@ static void collection_start(struct client *client, struct admin_call *base, str
         admin_call_retry(client, base, now.mono_ns + COLLECTION_POLL_NS);
         return;
     }
-    collection->change.discards_records = base->call.done.verb == CLIENT_COLLECTION_DROP;
+    collection->change.discards_records =
+        base->call.done.verb == CLIENT_COLLECTION_DROP || collection->which == KHO_SET_SUCCESSOR;
     admin_call_prepare_change(base, &collection->change, collection->edit,
                               admin_call_end_with_change);
     int rc = map_update_start(client, &collection->change, now);
@@ -298,6 +303,7 @@ static struct map_collection settings_convert(const struct kho_collection_info *
         .separator = settings->separator >= 0 ? (uint16_t)settings->separator : default_separator,
         .quota_bytes = settings->quota_bytes,
         .unaudited = settings->unaudited != 0,
+        .quarantined = settings->quarantined != 0 && settings->kind == KHO_COLLECTION_ORDINARY,
         .kind = settings->kind,
         .state = settings->state,
         .dataset = settings->dataset,
@@ -348,7 +354,8 @@ int client_collection_set(struct client *client, const struct kho_collection_inf
         releases ? &(struct kho_collection_info){.name = settings->name} : settings);
     if (status != 0)
         return status;
-    if (which > SETTINGS_ALL && which != KHO_SET_DATASET && which != KHO_SET_FENCED)
+    if (which > SETTINGS_ALL && which != KHO_SET_DATASET && which != KHO_SET_FENCED &&
+        which != KHO_SET_QUARANTINED && which != KHO_SET_SUCCESSOR)
         return -EINVAL;
     struct collection *collection = collection_new(client, settings->name, collection_edit_set);
     if (collection != NULL) {

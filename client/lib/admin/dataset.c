@@ -94,6 +94,7 @@ int dataset_add(struct map_update_parts *parts, const struct map_collection *set
         return KHO_ETOOLARGE;
     if (predecessor == NULL || collection->kind != KHO_COLLECTION_ORDINARY)
         return 0;
+    collection->quarantined |= predecessor->quarantined;
     if (settings->dataset == 0)
         collection->dataset = predecessor->dataset;
     dataset_relabel(parts, predecessor->dataset, collection->dataset);
@@ -130,6 +131,7 @@ static void rules_inherit(struct map_update_parts *parts, struct map_collection 
     collection->replicas = own.replicas;
     collection->separator = own.separator;
     collection->inherited = true;
+    collection->quarantined |= own.quarantined;
     if (holder->state != KHO_COLLECTION_MIRRORED)
         collection->state = own.state;
     else
@@ -209,6 +211,35 @@ void dataset_rename(struct map_update_parts *parts, struct map_collection *colle
     collection->former_name[0] = '\0';
     collection->trashed_s = 0;
     collection->was_mirrored = false;
+}
+
+int dataset_quarantine(struct map_update_parts *parts, uint64_t dataset, bool quarantined)
+{
+    bool changed = false;
+    for (uint32_t i = 0; i < parts->parts.collection_count; i++) {
+        struct map_collection *one = &parts->collections[i];
+        if (one->dataset != dataset || one->kind != KHO_COLLECTION_ORDINARY)
+            continue;
+        changed |= one->quarantined != quarantined;
+        one->quarantined = quarantined;
+    }
+    return changed ? 0 : -EALREADY;
+}
+
+int dataset_supersede(struct map_update_parts *parts, uint64_t dataset, uint64_t successor)
+{
+    uint16_t kept = 0;
+    if (!lineage_supersedes(successor, dataset))
+        return successor == dataset ? -EALREADY : KHO_ECHANGED;
+    for (uint32_t i = 0; i < parts->parts.collection_count; i++) {
+        const struct map_collection one = parts->collections[i];
+        if (one.kind != KHO_COLLECTION_LEDGER || !lineage_supersedes(successor, one.dataset))
+            parts->collections[kept++] = one;
+    }
+    parts->parts.collection_count = kept;
+    dataset_relabel(parts, dataset, successor);
+    (void)dataset_quarantine(parts, successor, true);
+    return 0;
 }
 
 void dataset_end_mirroring(struct map_update_parts *parts)

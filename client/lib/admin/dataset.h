@@ -19,6 +19,12 @@ int dataset_add(struct map_update_parts *parts, const struct map_collection *set
  * that has the name now, or NULL. The caller drops it afterwards. */
 void dataset_rename(struct map_update_parts *parts, struct map_collection *collection,
                     const char *name, const struct map_collection *holder, bool take_over);
+/* Sets or lifts the quarantine of a data set's ordinary collections. Returns 0 or -EALREADY. */
+int dataset_quarantine(struct map_update_parts *parts, uint64_t dataset, bool quarantined);
+/* Moves a data set's collections, holds and copies to `successor`, quarantines that, and removes
+ * the superseded ledgers. That invalidates all pointers to collections. Returns 0, -EALREADY, or
+ * KHO_ECHANGED if `successor` does not supersede the data set. */
+int dataset_supersede(struct map_update_parts *parts, uint64_t dataset, uint64_t successor);
 /* Call this when a mirror's copy has become LIVE. If it was the last, the copies in the trash count
  * as promoted too. Otherwise their later promotion would apply the source's outdated policy. */
 void dataset_end_mirroring(struct map_update_parts *parts);

@@ -262,6 +262,13 @@ static void denial_add_right(const struct client *client, enum client_verb verb,
                    collection.name);
         return;
     }
+    if (collection.quarantined && verb != CLIENT_ERASE) {
+        denial_add(text,
+                   " cannot use the collection '%s', which is quarantined after a restore; wait "
+                   "until an admin has run 'kho collection reopen'",
+                   collection.name);
+        return;
+    }
     denial_add(text, " lacks the right '");
     denial_add_rights(text, needs[verb].right);
     denial_add(text, "' on the collection '%s'", collection.name);

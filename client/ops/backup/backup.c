@@ -26,6 +26,7 @@
 #include "client/ops/base/directory.h"
 #include "client/ops/base/memory.h"
 #include "client/ops/cluster/reserved.h"
+#include "client/ops/cluster/trash.h"
 #include "client/ops/copy/copy.h"
 #include "client/ops/copy/pages.h"
 #include "client/ops/policy/entries.h"
@@ -450,7 +451,8 @@ static int back_up_kind(struct backup *backup, enum kho_collection_kind kind,
         /* A ledger outlives its collection, and no service can be granted access to it then. A job
          * stops trying once the collection has also left the trash. */
         bool orphaned = kind == KHO_COLLECTION_LEDGER &&
-                        policy_current(&backup->policy, collection->dataset) == NULL;
+                        dataset_find(backup->policy.collections, backup->policy.collection_count,
+                                     collection->dataset, false) == NULL;
         if (orphaned && backup->options->every_ms != 0 &&
             policy_trashed(&backup->policy, collection->dataset) == NULL)
             continue;

@@ -11,6 +11,7 @@
 #include <internal/base/hash.h>
 #include <internal/base/lineage.h>
 
+#include "client/object/key.h"
 #include "client/ops/base/memory.h"
 #include "client/ops/base/text.h"
 #include "client/ops/cluster/reserved.h"
@@ -122,7 +123,7 @@ const struct catalog_entry *inventory_latest_before(const struct inventory *inve
     size_t found = 0;
     for (size_t i = 0; i < inventory->catalog.count; i++) {
         const struct point *point = &inventory->points[i].header;
-        if (point->dataset != dataset || point->kind != KHO_COLLECTION_ORDINARY ||
+        if (!lineage_same_line(point->dataset, dataset) || point->kind != KHO_COLLECTION_ORDINARY ||
             (before_ms != 0 && point->ended_ms >= before_ms))
             continue;
         /* The numbers order the points of one name, even if a clock has jumped. */
@@ -144,7 +145,8 @@ static bool has_written(const struct inventory *inventory, const uint8_t *cluste
     for (size_t i = 0; i < inventory->catalog.count; i++) {
         const struct point *point = &inventory->points[i].header;
         if (memcmp(point->cluster, cluster, sizeof point->cluster) == 0 &&
-            (dataset == 0 || (point->dataset == dataset && point->kind != KHO_COLLECTION_LEDGER)))
+            (dataset == 0 ||
+             (lineage_same_line(point->dataset, dataset) && point->kind != KHO_COLLECTION_LEDGER)))
             return true;
     }
     return false;
@@ -245,7 +247,7 @@ static bool has_dataset(const struct kho_policy *policy, uint64_t dataset)
     bool restoring = policy_collection(policy, RESTORE_JOURNAL) != NULL;
     for (size_t i = 0; i < policy->collection_count; i++) {
         const struct kho_collection_info *one = &policy->collections[i];
-        if (one->dataset == dataset &&
+        if (lineage_same_line(one->dataset, dataset) &&
             (collection_in_use(one) ? one->kind == KHO_COLLECTION_ORDINARY
                                     : one->state == KHO_COLLECTION_TRASHED && !restoring))
             return true;
@@ -280,6 +282,35 @@ const struct inventory_head *inventory_decider(const struct inventory *inventory
     return NULL;
 }
 
+uint64_t inventory_current(const struct inventory *inventory, uint64_t dataset)
+{
+    for (size_t h = 0; h < inventory->head_count; h++) {
+        const struct kho_policy *policy = &inventory->heads[h].policy;
+        const struct kho_collection_info *member = policy_member(policy, dataset);
+        if (member != NULL)
+            return member->dataset;
+        /* A copy that has left the trash must stay within reach of its original's erasures. */
+        for (size_t i = 0; i < policy->collection_count; i++) {
+            uint64_t copy = lineage_copy_id(policy->collections[i].dataset, dataset);
+            if (lineage_same_line(copy, dataset))
+                return copy;
+        }
+    }
+    return dataset;
+}
+
+uint64_t inventory_last_of_line(const struct inventory *inventory, uint64_t dataset)
+{
+    for (size_t i = 0; i < inventory->catalog.count; i++)
+        if (lineage_supersedes(inventory->points[i].header.dataset, dataset))
+            dataset = inventory->points[i].header.dataset;
+    for (size_t h = 0; h < inventory->head_count; h++)
+        for (size_t i = 0; i < inventory->heads[h].policy.collection_count; i++)
+            if (lineage_supersedes(inventory->heads[h].policy.collections[i].dataset, dataset))
+                dataset = inventory->heads[h].policy.collections[i].dataset;
+    return dataset;
+}
+
 /* --- The ledgers ------------------------------------------------------------------------------ */
 
 /* Returns true if the points from `first` to `last` may be those of a ledger of the data set. A
@@ -291,7 +322,9 @@ static bool is_ledger_of(const struct inventory *inventory, const struct catalog
     for (const struct catalog_entry *entry = first; entry <= last; entry++) {
         const struct point *point = &inventory_point(inventory, entry)->header;
         readable |= point->id != 0;
-        matches |= point->kind == KHO_COLLECTION_LEDGER && lineage_reaches(point->dataset, dataset);
+        matches |=
+            point->kind == KHO_COLLECTION_LEDGER && (lineage_reaches(point->dataset, dataset) ||
+                                                     lineage_same_line(point->dataset, dataset));
     }
     return readable ? matches
                     : strncmp(first->collection, LEDGER_PREFIX, strlen(LEDGER_PREFIX)) == 0;
@@ -327,6 +360,20 @@ void inventory_name_ledger(const struct inventory *inventory, uint64_t dataset,
     }
 }
 
+/* Returns true if an admin has distrusted the ledger whose latest point is `last`. The ledger of a
+ * copy moves to a new data set too, but stays in the map. */
+static bool is_distrusted(const struct inventory *inventory, const struct point *last)
+{
+    for (size_t h = 0; h < inventory->head_count; h++) {
+        const struct kho_policy *policy = &inventory->heads[h].policy;
+        const struct kho_collection_info *member = policy_member(policy, last->dataset);
+        if (member != NULL)
+            return lineage_supersedes(member->dataset, last->dataset) &&
+                   policy_collection(policy, last->collection) == NULL;
+    }
+    return false;
+}
+
 int inventory_load_ledger(const struct inventory *inventory, uint64_t dataset,
                           struct ledger *ledger, struct ops_error *error)
 {
@@ -337,7 +384,8 @@ int inventory_load_ledger(const struct inventory *inventory, uint64_t dataset,
     for (const struct catalog_entry *first = catalog->entries, *last;
          rc == 0 && first < catalog->entries + catalog->count; first = last + 1) {
         last = catalog_find(catalog, first->collection, 0);
-        if (!is_ledger_of(inventory, first, last, dataset))
+        if (!is_ledger_of(inventory, first, last, dataset) ||
+            is_distrusted(inventory, &inventory_point(inventory, last)->header))
             continue;
         found = true;
         rc = load_points(inventory, first, last, ledger, error);
@@ -352,4 +400,82 @@ int inventory_load_ledger(const struct inventory *inventory, uint64_t dataset,
                      one->name);
     }
     return rc;
+}
+
+int inventory_load_ledger_until(const struct inventory *inventory, uint64_t dataset,
+                                const struct point *until, struct ledger *ledger,
+                                uint64_t *saved_ms, struct ops_error *error)
+{
+    const struct catalog *catalog = &inventory->catalog;
+    int rc = 0;
+    for (const struct catalog_entry *first = catalog->entries, *last, *end;
+         rc == 0 && first < catalog->entries + catalog->count; first = last + 1) {
+        last = catalog_find(catalog, first->collection, 0);
+        if (!is_ledger_of(inventory, first, last, dataset) ||
+            lineage_supersedes(until->dataset, inventory_point(inventory, last)->header.dataset))
+            continue;
+        for (end = first; end <= last; end++) {
+            uint64_t started_ms = inventory_point(inventory, end)->header.started_ms;
+            if (started_ms > until->started_ms)
+                break;
+            *saved_ms = kho_max(*saved_ms, started_ms);
+        }
+        if (end > first)
+            rc = load_points(inventory, first, end - 1, ledger, error);
+    }
+    return rc;
+}
+
+/* The search of a chain for records that are live although `ledger` suppresses them. */
+struct search {
+    bool objects; /* only heads count, because a chain has no deletions of chunks */
+    struct ledger ledger;
+    struct ledger latest;     /* has the highest version of each key that has an entry */
+    struct kho_result *found; /* the suppressed values, which own their keys */
+    size_t found_count;
+};
+
+static bool search_cb(void *arg, const struct point_block *block)
+{
+    struct search *search = arg;
+    for (const struct kho_result *one = block->records; one < block->records + block->count;
+         one++) {
+        if ((search->objects && !object_key_is_head(one->key, one->key_len)) ||
+            !ledger_suppresses(&search->ledger, one->key, one->key_len, (struct kho_version){0}))
+            continue;
+        ledger_add_object(&search->latest, one->key, one->key_len, one->version);
+        if (!one->deleted &&
+            ledger_suppresses(&search->ledger, one->key, one->key_len, one->version))
+            *ARRAY_PUSH(search->found, search->found_count) =
+                (struct kho_result){.key = ops_copy(one->key, one->key_len),
+                                    .key_len = one->key_len,
+                                    .version = one->version};
+    }
+    return true;
+}
+
+uint64_t inventory_count_at_stake(const struct inventory *inventory, uint64_t dataset, bool objects)
+{
+    const struct catalog_entry *last = inventory_latest(inventory, dataset);
+    struct search search = {.objects = objects};
+    struct point_chain chain;
+    struct ops_error ignored; /* damage in the latest chain must not block the restore of another */
+    uint64_t count = 0, saved_ms = 0;
+    bool complete =
+        last != NULL && catalog_chain(&inventory->catalog, last, &chain, &ignored) == 0 &&
+        chain.point.dataset == dataset &&
+        inventory_load_ledger_until(inventory, dataset, &chain.point, &search.ledger, &saved_ms,
+                                    &ignored) == 0 &&
+        search.ledger.count > 0 &&
+        catalog_read_chain(&chain, search_cb, &search, inventory->observer, &ignored) == 0;
+    for (size_t i = 0; i < search.found_count; i++) {
+        const struct kho_result *one = &search.found[i];
+        count +=
+            complete && !ledger_suppresses(&search.latest, one->key, one->key_len, one->version);
+        free((void *)one->key);
+    }
+    free(search.found);
+    ledger_fini(&search.latest);
+    ledger_fini(&search.ledger);
+    return count;
 }

@@ -51,6 +51,12 @@ int inventory_judge(struct inventory *inventory, struct connection *connection, 
  * cluster has had the data set. A cluster that has never had it has not dropped it either. */
 const struct inventory_head *inventory_decider(const struct inventory *inventory, uint64_t dataset);
 
+/* Returns the data set that continues the line of `dataset` (lineage.h), according to the newest
+ * head that knows it. A backup alone thus never makes a cluster distrust its own ledger. */
+uint64_t inventory_current(const struct inventory *inventory, uint64_t dataset);
+/* Returns the last data set of that line which any point or head has. */
+uint64_t inventory_last_of_line(const struct inventory *inventory, uint64_t dataset);
+
 /* Returns the latest point of an ordinary collection of the data set, under any name, or NULL. */
 const struct catalog_entry *inventory_latest(const struct inventory *inventory, uint64_t dataset);
 /* Does the same among the points that ended before a time. The time 0 allows all. */
@@ -60,6 +66,17 @@ const struct catalog_entry *inventory_latest_before(const struct inventory *inve
  */
 int inventory_load_ledger(const struct inventory *inventory, uint64_t dataset,
                           struct ledger *ledger, struct ops_error *error);
+/* Does the same with the ledgers as they were saved when the point `until` began. The directory's
+ * own times decide that, because a thief chooses the versions of forged entries. It raises
+ * *saved_ms to the start of the latest point that it reads. */
+int inventory_load_ledger_until(const struct inventory *inventory, uint64_t dataset,
+                                const struct point *until, struct ledger *ledger,
+                                uint64_t *saved_ms, struct ops_error *error);
+/* Counts the records that the data set's latest point has, although entries that suppress them were
+ * saved before it. A genuine erasure would have deleted them. It reads the point's chain if there
+ * are any entries, and returns 0 if that fails. */
+uint64_t inventory_count_at_stake(const struct inventory *inventory, uint64_t dataset,
+                                  bool objects);
 /* Calls ledger_name_after() with the latest policy that has the data set. */
 void inventory_name_ledger(const struct inventory *inventory, uint64_t dataset,
                            struct ledger *ledger);

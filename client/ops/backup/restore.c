@@ -10,7 +10,10 @@
  * earlier point. Otherwise it discards the copy. */
 #include "client/ops/backup/restore.h"
 
+#include <internal/base/lineage.h>
+
 #include "client/ops/backup/fill.h"
+#include "client/ops/cluster/collection.h"
 #include "client/ops/cluster/reserved.h"
 #include "client/ops/copy/copy.h"
 
@@ -62,7 +65,9 @@ static int take_leftover(struct restore_plan *plan, struct restore_item *item,
     int rc = remote_find(&plan->remote, name, &now);
     if (rc != 0 || now.id != leftover->id || now.state != KHO_COLLECTION_FILLING)
         return fail(item, rc != 0 ? rc : KHO_ECHANGED, error);
-    if (item->action != RESTORE_COPY || now.separator != item->settings.separator)
+    /* An earlier copy may lack records that only distrusted entries suppress. */
+    if (item->action != RESTORE_COPY || plan->trusted != NULL ||
+        now.separator != item->settings.separator)
         return fail(item, remote_drop(&plan->remote, name), error);
     rc = strcmp(name, item->filled) != 0 ? remote_rename(&plan->remote, name, item->filled, false)
                                          : 0;
@@ -93,6 +98,18 @@ static int commit_policy(struct restore_plan *plan, struct ops_error *error)
     remote_refresh(&plan->remote);
     return changed ? policy_apply(connection, &plan->wanted, 0, error)
                    : policy_plan_apply(&plan->policy, connection, error);
+}
+
+/* Begins a data set that has only the trusted entries (R14.15). They are stored first, so that no
+ * interruption loses them. From here on, the restore is an ordinary one. */
+static int supersede(struct restore_plan *plan, struct restore_item *item, struct ops_error *error)
+{
+    const struct kho_collection_info successor = {
+        .name = item->filled,
+        .dataset = inventory_last_of_line(&plan->inventory, item->settings.dataset) + LINEAGE_STEP};
+    int rc = ledger_store(&item->ledger, plan->remote.connection, successor.dataset, error);
+    return rc == 0 ? collection_set(plan->remote.connection, &successor, KHO_SET_SUCCESSOR, error)
+                   : rc;
 }
 
 /* Finds the id and the data set that the item's collection has got, and stores its ledger. The
@@ -136,10 +153,11 @@ static int apply_later_erasures(struct restore_plan *plan, struct restore_item *
         item->settings.kind != KHO_COLLECTION_ORDINARY)
         return 0;
     remote_refresh(&plan->remote);
-    int rc = ledger_load(&item->ledger, connection, item->chain.point.dataset, error);
+    uint64_t source = inventory_current(&plan->inventory, item->chain.point.dataset);
+    int rc = ledger_load(&item->ledger, connection, source, error);
     const struct kho_collection_info *holder = connection_collection(connection, item->name);
     uint64_t dataset = holder != NULL ? holder->dataset : item->settings.dataset;
-    if (rc == 0 && dataset != item->chain.point.dataset)
+    if (rc == 0 && dataset != source)
         rc = ledger_load(&item->ledger, connection, dataset, error);
     bool has_new = ledger_has_new(&item->ledger);
     if (rc == 0 && has_new)
@@ -239,6 +257,8 @@ int restore_run(struct restore_plan *plan, struct ops_error *error)
     if (rc != 0)
         return rc;
     rc = commit_policy(plan, error);
+    if (rc == 0 && plan->trusted != NULL)
+        rc = supersede(plan, &plan->items[0], error);
     if (rc == 0)
         rc = for_each_item(plan, adopt, error);
     if (rc == 0)

@@ -197,6 +197,7 @@ static int plan_listed(struct restore_plan *plan, const struct inventory_head *h
         return 0;
     item = item != NULL ? item : item_add(plan, listed->name);
     item->settings = *listed;
+    item->settings.dataset = inventory_current(&plan->inventory, listed->dataset);
     item->settings.id = existing != NULL ? existing->id : 0;
     if (existing != NULL && (collection_in_use(existing) || !(resumes || is_hold)))
         item->action = is_hold ? RESTORE_EXISTS : RESTORE_TAKEN;
@@ -263,11 +264,11 @@ static void plan_unlisted(struct restore_plan *plan)
                        entry != inventory_latest(inventory, point->dataset);
         for (size_t k = 0; !covered && k < plan->item_count; k++)
             covered = plan->items[k].settings.kind == KHO_COLLECTION_ORDINARY &&
-                      plan->items[k].chain.point.dataset == point->dataset;
+                      lineage_same_line(plan->items[k].chain.point.dataset, point->dataset);
         if (covered)
             continue;
         struct restore_item *item = item_add(plan, point->collection);
-        item->settings.dataset = point->dataset;
+        item->settings.dataset = inventory_current(inventory, point->dataset);
         item->action =
             policy_current(target, point->dataset) != NULL ? RESTORE_EXISTS : RESTORE_DROPPED;
     }
@@ -284,11 +285,11 @@ static void plan_ledgers(struct restore_plan *plan)
                            catalog_find(&inventory->catalog, point->collection, 0);
         for (size_t k = 0; !covered && k < plan->item_count; k++)
             covered = plan->items[k].settings.kind == KHO_COLLECTION_ORDINARY &&
-                      plan->items[k].settings.dataset == point->dataset;
+                      lineage_same_line(plan->items[k].settings.dataset, point->dataset);
         if (covered || inventory_latest(inventory, point->dataset) != NULL)
             continue;
         struct restore_item *item = item_add(plan, point->collection);
-        item->settings.dataset = point->dataset;
+        item->settings.dataset = inventory_current(inventory, point->dataset);
         item->action = RESTORE_LEDGER;
     }
 }
@@ -356,7 +357,8 @@ static int check_name(const struct restore_plan *plan, struct ops_error *error)
     /* The admin confirms every take-over, so its warning is enough. */
     if (strcmp(options->name, options->collection) != 0 && !options->keys_only &&
         (existing == NULL || options->take_over) &&
-        ledger_check_name(plan->remote.connection, plan->items[0].chain.point.dataset,
+        ledger_check_name(plan->remote.connection,
+                          inventory_current(&plan->inventory, plan->items[0].chain.point.dataset),
                           options->name, options->observer, error) < 0)
         return error->status;
     if (options->keys_only)
@@ -398,7 +400,7 @@ static int plan_collection(struct restore_plan *plan, struct ops_error *error)
     /* The name's rules are those of the data set that has had the name last. */
     const struct catalog_entry *last = catalog_find(&inventory->catalog, options->collection, 0);
     uint64_t dataset = inventory_point(inventory, last)->header.dataset;
-    dataset = dataset != 0 ? dataset : item->chain.point.dataset;
+    dataset = inventory_current(inventory, dataset != 0 ? dataset : item->chain.point.dataset);
     const struct inventory_head *head = inventory_decider(inventory, dataset);
     const struct kho_collection_info *listed = NULL;
     if (head != NULL && (listed = policy_current(&head->policy, dataset)) == NULL)
@@ -436,7 +438,8 @@ static int plan_collection(struct restore_plan *plan, struct ops_error *error)
         policy_copy_grants(&plan->wanted, item->filled, &head->policy, listed->name);
     for (size_t i = 0; adopts && rc == 0 && i < head->policy.collection_count; i++) {
         const struct kho_collection_info *one = &head->policy.collections[i];
-        if (one->dataset == dataset && one->kind == KHO_COLLECTION_HOLD && collection_in_use(one))
+        if (lineage_same_line(one->dataset, dataset) && one->kind == KHO_COLLECTION_HOLD &&
+            collection_in_use(one))
             rc = plan_listed(plan, head, one, error);
     }
     if (adopts)
@@ -464,7 +467,7 @@ static void note_related(const struct inventory *inventory, const struct point *
         const struct point *other = &inventory->points[i].header;
         if (strcmp(other->collection, point->collection) == 0 ||
             point_same_collection(other, point))
-            note_dataset(datasets, count, other->dataset);
+            note_dataset(datasets, count, inventory_current(inventory, other->dataset));
     }
     for (size_t h = 0; h < inventory->head_count; h++) {
         const struct inventory_head *head = &inventory->heads[h];
@@ -473,6 +476,87 @@ static void note_related(const struct inventory *inventory, const struct point *
                 memcmp(head->cluster, point->cluster, sizeof head->cluster) == 0)
                 note_dataset(datasets, count, head->policy.collections[i].dataset);
     }
+}
+
+/* Finds the point after which erasures are distrusted. */
+static int find_trusted(struct restore_plan *plan, struct ops_error *error)
+{
+    const struct restore_options *options = plan->options;
+    const struct kho_policy *target = &target_head(plan)->policy;
+    const struct catalog_entry *entry =
+        catalog_find(&plan->inventory.catalog, options->collection, options->trusted_point);
+    if (entry == NULL || inventory_point(&plan->inventory, entry)->header.id == 0)
+        return ops_fail(error, KHO_ENOCOLLECTION,
+                        "%s holds no readable point %u of %s; see 'kho backup verify'",
+                        options->dir, options->trusted_point, options->collection);
+    plan->trusted = &inventory_point(&plan->inventory, entry)->header;
+    for (size_t i = 0; i < target->collection_count; i++)
+        if (target->collections[i].kind == KHO_COLLECTION_ORDINARY &&
+            lineage_is_copy(plan->items[0].settings.dataset, target->collections[i].dataset))
+            return ops_fail(error, OPS_EUSAGE,
+                            "%s is a copy of %s, whose erasures must still reach it; restore the "
+                            "original instead",
+                            options->name, target->collections[i].name);
+    return 0;
+}
+
+static int load_saved(struct restore_plan *plan, struct restore_item *item, uint64_t dataset,
+                      struct ops_error *error)
+{
+    if (plan->trusted == NULL)
+        return inventory_load_ledger(&plan->inventory, dataset, &item->ledger, error);
+    return inventory_load_ledger_until(&plan->inventory, dataset, plan->trusted, &item->ledger,
+                                       &plan->trusted_ms, error);
+}
+
+/* Adds the data set's records to item->at_stake, if the restore adds or applies any entry. */
+static int count_at_stake(struct restore_plan *plan, struct restore_item *item, uint64_t dataset,
+                          struct ops_error *error)
+{
+    struct connection *connection = plan->remote.connection;
+    int adds = ledger_adds_to(&item->ledger, connection, dataset, error);
+    if (adds < 0 || (adds == 0 && !restore_creates(item)))
+        return adds;
+    int rc = ledger_count_at_stake(&item->ledger, connection, dataset, &item->at_stake, error);
+    if (rc == 0 || adds > 0)
+        return rc;
+    /* The damage that prevents a listing may be the reason for the restore. */
+    ops_warn(plan->options->observer, "warning: forged erasures may go unnoticed: %s",
+             error->message);
+    return 0;
+}
+
+/* Entries are unsigned, so the admin must know what they would do to live records. */
+static int judge_ledger(struct restore_plan *plan, struct restore_item *item,
+                        struct ops_error *error)
+{
+    const struct inventory *inventory = &plan->inventory;
+    struct connection *connection = plan->remote.connection;
+    uint64_t own = item->settings.dataset, left_out = 0;
+    uint64_t named = restore_creates(item) ? ledger_dataset_of(connection, item->name) : 0;
+    int rc = own != 0 ? count_at_stake(plan, item, own, error) : 0;
+    if (rc == 0 && named != 0 && named != own)
+        rc = count_at_stake(plan, item, named, error);
+    if (rc != 0 || item->action != RESTORE_COPY || plan->trusted != NULL)
+        return rc;
+    uint64_t source = inventory_current(inventory, item->chain.point.dataset);
+    const struct kho_collection_info *original = policy_current(&target_head(plan)->policy, source);
+    if (original == NULL && item->at_stake == 0)
+        item->at_stake = inventory_count_at_stake(inventory, source, item->settings.objects);
+    /* A copy beside its original destroys nothing, so a warning is enough. */
+    if (original != NULL && source != own && source != named)
+        (void)ledger_count_suppressed(&item->ledger, connection, original->name, &left_out, error);
+    if (left_out > 0)
+        ops_warn(plan->options->observer,
+                 "warning: the ledger keeps %" PRIu64
+                 " live record%s out of the copy; " LEDGER_ADVICE,
+                 left_out, plural(left_out));
+    if (inventory_last_of_line(inventory, source) != source)
+        ops_warn(plan->options->observer,
+                 "warning: an admin has distrusted erasures of %s that this cluster still applies; "
+                 "see --distrust-erasures-after",
+                 item->name);
+    return 0;
 }
 
 /* Loads the ledgers of each data set that the item's records or its name have belonged to. */
@@ -490,14 +574,15 @@ static int load_ledgers(struct restore_plan *plan, struct restore_item *item,
     }
     int rc = 0;
     for (size_t i = 0; rc == 0 && i < count; i++) {
-        rc = ledger_load(&item->ledger, connection, datasets[i], error);
+        if (plan->trusted == NULL || !lineage_same_family(datasets[i], item->settings.dataset))
+            rc = ledger_load(&item->ledger, connection, datasets[i], error);
         if (rc == 0)
-            rc = inventory_load_ledger(inventory, datasets[i], &item->ledger, error);
+            rc = load_saved(plan, item, datasets[i], error);
         /* If this machine's clock is slow, it must not make the restore ignore recent erasures. */
         if (rc == 0 && item->ledger.refused > 0 && item->ledger.date_ms == 0) {
             item->ledger.date_ms = kho_max(connection_date_ms(connection), wall_clock_ms());
             item->ledger.refused = 0;
-            rc = inventory_load_ledger(inventory, datasets[i], &item->ledger, error);
+            rc = load_saved(plan, item, datasets[i], error);
         }
     }
     if (item->action == RESTORE_DROPPED || item->action == RESTORE_LEDGER ||
@@ -508,15 +593,8 @@ static int load_ledgers(struct restore_plan *plan, struct restore_item *item,
                  "warning: %zu entries in the ledger of %s are invalid or dated in the future, and "
                  "are ignored; check the clocks",
                  item->ledger.refused, item->name);
-    /* Entries are unsigned, so the admin must know what they would do to the target's records. */
-    uint64_t own = item->settings.dataset;
-    uint64_t named = restore_creates(item) ? ledger_dataset_of(connection, item->name) : 0;
-    if (rc == 0 && own != 0)
-        rc = ledger_count_at_stake(&item->ledger, connection, own, &item->at_stake, error);
-    if (rc == 0 && named != 0 && named != own)
-        rc = ledger_count_at_stake(&item->ledger, connection, named, &item->at_stake, error);
     free(datasets);
-    return rc;
+    return rc == 0 ? judge_ledger(plan, item, error) : rc;
 }
 
 int restore_plan_init(struct restore_plan *plan, const struct target *target,
@@ -538,6 +616,8 @@ int restore_plan_init(struct restore_plan *plan, const struct target *target,
         rc = check_name(plan, error);
     if (rc == 0)
         rc = whole ? plan_cluster(plan, error) : plan_collection(plan, error);
+    if (rc == 0 && options->trusted_point != 0)
+        rc = find_trusted(plan, error);
     for (size_t i = 0; rc == 0 && i < plan->item_count; i++)
         if (plan->items[i].settings.kind == KHO_COLLECTION_ORDINARY)
             rc = load_ledgers(plan, &plan->items[i], error);

@@ -24,7 +24,8 @@ struct restore_options {
     uint32_t point;   /* 0 for the latest */
     const char *name; /* the name that it gets; see remote_check_name() */
     bool take_over;   /* move a collection that has the name to the trash, instead of failing */
-    bool keys_only;   /* the collection exists, and gets single records (restore_keys.h) */
+    uint32_t trusted_point; /* if not 0, the erasures after this point are distrusted (R14.15) */
+    bool keys_only;         /* the collection exists, and gets single records (restore_keys.h) */
     /* Returns false to cancel. Only restore_run() calls it, between blocks. */
     bool (*proceed)(void);
     const struct ops_observer *observer;
@@ -61,8 +62,9 @@ struct restore_item {
     struct point_chain chain;       /* `last` is NULL if it has no backup */
     struct restore_position copied; /* what the journal has */
     struct ledger ledger;           /* the union of its ledgers; empty for a hold */
-    uint64_t at_stake;              /* the target's records that adopting `ledger` would suppress */
-    uint64_t records, erased;       /* the results: the changes written, and those left out */
+    uint64_t
+        at_stake; /* the records that `ledger` suppresses, although no erasure has deleted them */
+    uint64_t records, erased; /* the results: the changes written, and those left out */
 };
 
 struct restore_plan {
@@ -73,6 +75,9 @@ struct restore_plan {
     size_t item_count;
     struct kho_policy wanted;  /* what the restore adds to the target's policy */
     struct policy_plan policy; /* the resulting changes */
+    /* Set if the options have a `trusted_point`. */
+    const struct point *trusted; /* its header */
+    uint64_t trusted_ms;         /* all erasures before this time are kept */
     bool adopts_rules; /* `wanted` has grants, limits, auditors or revocations that are new */
 };
 

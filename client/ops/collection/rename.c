@@ -64,26 +64,30 @@ int rename_check(struct connection *connection, const struct rename *rename,
                : 0;
 }
 
-/* Fails if the ledgers of the first data set would add erasures of records to the second. */
+/* Fails if the switch would erase records that no erasure has deleted: those of the first data set
+ * under its own ledgers, or those of the second under the ledgers of both. */
 static int check_erasures(struct ledger *ledger, struct connection *connection,
                           const uint64_t datasets[2], const struct rename *rename,
                           struct ops_error *error)
 {
+    size_t distinct = datasets[1] != 0 && datasets[1] != datasets[0] ? 2 : 1;
     uint64_t at_stake = 0;
     struct small_text count;
-    if (rename->accept_erasures || datasets[1] == 0 || datasets[1] == datasets[0])
-        return 0;
-    int rc = ledger_load(ledger, connection, datasets[0], error);
-    if (rc == 0)
-        rc = ledger_count_at_stake(ledger, connection, datasets[1], &at_stake, error);
-    if (rc != 0 || at_stake == 0)
-        return rc;
-    return ops_fail(error, OPS_EUSAGE,
-                    "'%s' has erasures that '%s' lacks, and they would permanently erase %s "
-                    "record%s of '%s' or its trash; they may come from a backup that somebody has "
-                    "tampered with, so add --accept-erasures only if receipts explain them",
-                    rename->from, rename->to, human_count(at_stake, &count), plural(at_stake),
-                    rename->to);
+    for (size_t i = 0; i < distinct && !rename->accept_erasures; i++) {
+        int rc = ledger_load(ledger, connection, datasets[i], error);
+        if (rc == 0)
+            rc = ledger_count_at_stake(ledger, connection, datasets[i], &at_stake, error);
+        if (rc != 0)
+            return rc;
+        if (at_stake > 0)
+            return ops_fail(
+                error, OPS_EUSAGE,
+                "the ledger would permanently erase %s record%s of '%s' or its trash, which no "
+                "erasure has deleted, so this needs --accept-erasures; " LEDGER_ADVICE,
+                human_count(at_stake, &count), plural(at_stake),
+                i == 0 ? rename->from : rename->to);
+    }
+    return 0;
 }
 
 /* Adds the entries of both data sets to the ledger, and applies it to the collection `name`. */

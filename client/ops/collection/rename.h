@@ -23,9 +23,8 @@ int rename_check(struct connection *connection, const struct rename *rename,
  * the collection comes from the trash or succeeds another, the erased records are first removed
  * from it. Returns 0, or an error of libkho.
  *
- * The collection brings its ledgers along, whose entries may come from a backup. If they cover
- * records of the name's data set, the call fails with OPS_EUSAGE unless `accept_erasures` is set.
- */
+ * The collection brings its ledgers along. Any entry may be forged, so if one covers a record that
+ * its data set still has, the call fails with OPS_EUSAGE unless `accept_erasures` is set. */
 int rename_run(struct connection *connection, const struct rename *rename, struct ops_error *error);
 
 #endif

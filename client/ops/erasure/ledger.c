@@ -401,6 +401,60 @@ int ledger_store(const struct ledger *ledger, struct connection *connection, uin
     return status;
 }
 
+/* --- Counting --------------------------------------------------------------------------------- */
+
+int ledger_adds_to(const struct ledger *ledger, struct connection *connection, uint64_t dataset,
+                   struct ops_error *error)
+{
+    struct ledger stored = {0};
+    bool adds = false;
+    int status = ledger->count > 0 ? ledger_load(&stored, connection, dataset, error) : 0;
+    for (size_t i = 0; i < ledger->capacity; i++)
+        adds |=
+            slot_is_used(&ledger->slots[i]) && !ledger_implies(&stored, &ledger->slots[i].entry);
+    ledger_fini(&stored);
+    return status != 0 ? status : adds;
+}
+
+struct counting {
+    const struct ledger *ledger;
+    uint64_t count;
+};
+
+static void counting_visit(void *arg, const struct kho_result *record)
+{
+    struct counting *counting = arg;
+    counting->count +=
+        ledger_suppresses(counting->ledger, record->key, record->key_len, record->version);
+}
+
+int ledger_count_suppressed(const struct ledger *ledger, struct connection *connection,
+                            const char *name, uint64_t *count, struct ops_error *error)
+{
+    struct counting counting = {.ledger = ledger};
+    const struct listing listing = {.visit = counting_visit, .arg = &counting};
+    int status = ledger->count > 0 ? list_all(connection, name, listing, NULL) : 0;
+    *count += counting.count;
+    return status == 0
+               ? 0
+               : ops_fail(error, status, "cannot list '%s': %s", name, ops_strerror(status));
+}
+
+int ledger_count_at_stake(const struct ledger *ledger, struct connection *connection,
+                          uint64_t dataset, uint64_t *count, struct ops_error *error)
+{
+    struct kho_policy policy = policy_of_cluster(connection);
+    int status = 0;
+    for (size_t i = 0; status == 0 && i < policy.collection_count; i++) {
+        const struct kho_collection_info *one = &policy.collections[i];
+        if (lineage_reaches(dataset, one->dataset) && one->kind == KHO_COLLECTION_ORDINARY &&
+            one->state != KHO_COLLECTION_FILLING)
+            status = ledger_count_suppressed(ledger, connection, one->name, count, error);
+    }
+    policy_fini(&policy);
+    return status;
+}
+
 /* --- Applying --------------------------------------------------------------------------------- */
 
 struct applying {
@@ -424,32 +478,6 @@ static void applying_visit(void *arg, const struct kho_result *record)
     struct applying *applying = arg;
     if (ledger_suppresses(applying->ledger, record->key, record->key_len, record->version))
         applying_add(applying, record->key, record->key_len);
-}
-
-int ledger_count_at_stake(struct ledger *ledger, struct connection *connection, uint64_t dataset,
-                          uint64_t *count, struct ops_error *error)
-{
-    struct ledger stored = {0};
-    struct applying found = {.ledger = ledger};
-    const struct listing listing = {.visit = applying_visit, .arg = &found};
-    bool adds = false;
-    int status = ledger->count > 0 ? ledger_load(&stored, connection, dataset, error) : 0;
-    for (size_t i = 0; i < ledger->capacity; i++)
-        adds |=
-            slot_is_used(&ledger->slots[i]) && !ledger_implies(&stored, &ledger->slots[i].entry);
-    struct kho_policy policy = policy_of_cluster(connection);
-    for (size_t i = 0; status == 0 && adds && i < policy.collection_count; i++) {
-        const struct kho_collection_info *one = &policy.collections[i];
-        if (lineage_reaches(dataset, one->dataset) && one->kind == KHO_COLLECTION_ORDINARY &&
-            one->state != KHO_COLLECTION_FILLING &&
-            (status = list_all(connection, one->name, listing, NULL)) != 0)
-            ops_fail(error, status, "cannot list '%s': %s", one->name, ops_strerror(status));
-    }
-    *count += found.keys.count;
-    policy_fini(&policy);
-    items_fini(&found.keys);
-    ledger_fini(&stored);
-    return status;
 }
 
 static int applying_receipt(int status, const struct kho_receipt *receipt, void *arg)
@@ -501,6 +529,7 @@ static int applying_run(struct applying *applying, struct connection *connection
                         uint64_t *erased, struct ops_error *error)
 {
     struct listing listing = {.visit = applying_visit, .arg = applying, .progress.what = "ledger"};
+    size_t noted = applying->keys.count;
     int status = list ? list_all(connection, name, listing, observer) : 0;
     /* A kill could come between the deletes and the recompaction, so first tell ledger_catch_up().
      */
@@ -515,7 +544,7 @@ static int applying_run(struct applying *applying, struct connection *connection
         status = status != 0 ? status : stored;
     }
     if (status == 0 && erased != NULL)
-        *erased += applying->keys.count;
+        *erased += applying->keys.count - noted;
     items_fini(&applying->keys);
     if (status != 0)
         return ops_fail(error, status, "cannot apply the ledger of erasures to '%s': %s", name,

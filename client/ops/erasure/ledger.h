@@ -13,6 +13,10 @@
 
 #include "client/ops/cluster/connection.h"
 
+/* The end of a message about live records that a ledger suppresses. */
+#define LEDGER_ADVICE                                                                              \
+    "unless receipts explain that, follow 'An eraser's key is stolen' in the runbook"
+
 /* A zeroed struct is empty. */
 struct ledger {
     size_t count;   /* the number of distinct keys and groups */
@@ -69,10 +73,18 @@ void ledger_name_after(struct ledger *ledger, const void *map, size_t len, uint6
  * erases nothing. It needs an admin. */
 int ledger_store(const struct ledger *ledger, struct connection *connection, uint64_t dataset,
                  struct ops_error *error);
-/* If ledger_store() would add an entry to the data set, adds to *count its records, in use or in
- * the trash, that the ledger suppresses. Otherwise it lists no records. It needs an admin. */
-int ledger_count_at_stake(struct ledger *ledger, struct connection *connection, uint64_t dataset,
-                          uint64_t *count, struct ops_error *error);
+/* Returns 1 if ledger_store() would add an entry to the data set, else 0 or an error. */
+int ledger_adds_to(const struct ledger *ledger, struct connection *connection, uint64_t dataset,
+                   struct ops_error *error);
+/* Adds to *count the records of the collection `name` that the ledger suppresses. An erasure
+ * deletes before it writes its entries, so there are none unless an entry is forged or comes from
+ * another cluster. It lists all keys, unless the ledger is empty. */
+int ledger_count_suppressed(const struct ledger *ledger, struct connection *connection,
+                            const char *name, uint64_t *count, struct ops_error *error);
+/* Does the same for the data set's collections and copies, in use or in the trash. It needs an
+ * admin. */
+int ledger_count_at_stake(const struct ledger *ledger, struct connection *connection,
+                          uint64_t dataset, uint64_t *count, struct ops_error *error);
 
 /* Erases the records of the ordinary collection `name` that the ledger suppresses: it deletes them
  * with KHO_IF_NEWER, and makes the nodes recompact their files. The same records are erased in the
@@ -103,7 +115,8 @@ bool ledger_has_new(const struct ledger *ledger);
  * values that copied deletions have already hidden. Call it after a round of the source's feed that
  * began after the entries were added. The noted deletions then normally supply all keys, so that no
  * listing is needed. It contacts no node if there is no new entry. If a node has not accepted the
- * recompaction, the entries stay new, and the next call asks again. */
+ * recompaction, the entries stay new, and the next call asks again. *erased counts only
+ * the records that no noted deletion explains. */
 int ledger_apply_new(struct ledger *ledger, struct connection *connection, const char *name,
                      const struct ops_observer *observer, uint64_t *erased,
                      struct ops_error *error);

@@ -198,6 +198,12 @@ static enum severity severity_of_missing(const struct snapshot *snapshot,
     }
 }
 
+static bool awaits_officer(const struct protection *protection)
+{
+    return protection->kind == PROTECTION_RECEIPTS &&
+           strcmp(protection->report.code, status_code_name(KHO_EDENIED)) == 0;
+}
+
 static void advise(struct finding *finding)
 {
     const struct protection *protection = finding->protection;
@@ -210,6 +216,11 @@ static void advise(struct finding *finding)
                        "'kho waiver add {key}'.");
         finding_command(finding, "kho grant add SERVICE %s list --purpose %s --until 1y",
                         shell_word(protection->subject).text, job);
+    } else if (awaits_officer(protection)) {
+        finding_advise(finding, "advance_receipts",
+                       "Ask the officer to advance the receipts. If the job's log says that access "
+                       "is denied, give its grant the purpose 'receipts'.");
+        finding_command(finding, "kho receipt advance DIR");
     } else if (protection->mute) {
         finding_advise(finding, "grant_report",
                        "The job's service may not report. Let it write kho.health. If the job is "
@@ -248,6 +259,8 @@ static void judge(struct snapshot *snapshot, const struct protection *protection
     else if (report->failed_at_ms != 0 && protection->subject == health_targets[HEALTH_TARGETS_MAX])
         state = ops_format("is not watched, because %d other targets are; waive a retired one",
                            HEALTH_TARGETS_MAX);
+    else if (awaits_officer(protection))
+        state = ops_format("waits for an officer with the right 'erase'");
     else if (report->failed_at_ms != 0)
         state = ops_format("has failed with %.24s", report->code);
     else if (overdue)
@@ -323,6 +336,17 @@ static void judge_failover(struct snapshot *snapshot)
     free(command);
 }
 
+static void judge_quarantine(struct snapshot *snapshot, const char *name)
+{
+    struct finding *finding = finding_warn(
+        snapshot, "collection_quarantined", NULL,
+        ops_format("Services cannot use %s, because a restore has distrusted its erasures.", name));
+    finding->lapse = true;
+    finding_advise(finding, "reopen_collection",
+                   "Finish the restore, repeat the genuine erasures, and then confirm that.");
+    finding_command(finding, "kho collection reopen %s", shell_word(name).text);
+}
+
 static void judge_directory(struct snapshot *snapshot, const struct protection *protection)
 {
     const struct run_record *report = &protection->report;
@@ -358,6 +382,9 @@ void protections_judge(struct snapshot *snapshot, bool audit_blocked)
     LIST_EACH (collection, snapshot->collections)
         reliance.retention |= collection->expires;
     judge_failover(snapshot);
+    LIST_EACH (collection, snapshot->collections)
+        if (collection->quarantined && collection->state == KHO_COLLECTION_LIVE)
+            judge_quarantine(snapshot, collection->name);
     LIST_EACH (one, snapshot->protections) {
         bool part_of_backup = one->kind >= PROTECTION_LEDGERS && one->kind <= PROTECTION_CHECK;
         /* The other reports say everything about the only target of its kind. */

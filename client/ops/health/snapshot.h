@@ -55,7 +55,7 @@ struct snapshot_collection {
     char name[SNAPSHOT_NAME_SIZE];
     unsigned replicas;
     uint8_t state; /* enum kho_collection_state */
-    bool unaudited, fenced;
+    bool unaudited, fenced, quarantined;
     bool expires;                 /* it has a retention, or allows expiry times */
     uint64_t quota_bytes;         /* 0 for none */
     uint64_t shard_quota_percent; /* 0 unless a node reports this collection as its fullest */

@@ -100,6 +100,7 @@ static void copy_settings(struct snapshot *snapshot, const struct kho_cluster_in
         collection->replicas = from->replicas;
         collection->state = from->state;
         collection->fenced = from->fenced;
+        collection->quarantined = from->quarantined;
         collection->expires = from->retention_s > 0 || from->expiry;
         collection->unaudited = from->unaudited;
         collection->quota_bytes = from->quota_bytes;

@@ -14,6 +14,7 @@
 #include <unistd.h>
 
 #include <internal/base/base.h>
+#include <internal/base/lineage.h>
 #include <jansson.h>
 
 #include "client/ops/base/escape.h"
@@ -84,8 +85,8 @@ static int call_on_record(const struct mirror_claim *claim, const char *record,
 {
     char key[32];
     item.key = key;
-    item.key_len =
-        (size_t)snprintf(key, sizeof key, "%s/%016llx", record, (unsigned long long)claim->dataset);
+    item.key_len = (size_t)snprintf(key, sizeof key, "%s/%016llx", record,
+                                    (unsigned long long)lineage_line(claim->dataset));
     const struct kho_request request = {
         .operation = (int)operation, .collection = MIRROR_COLLECTION, .items = &item, .count = 1};
     return remote_call(claim->holder->target, request, ret_completion);
@@ -256,7 +257,7 @@ struct kho_collection_info mirror_settings(const struct kho_collection_info *sou
 const char *mirror_staging_name(uint64_t dataset, char ret_name[COLLECTION_NAME_SIZE])
 {
     snprintf(ret_name, COLLECTION_NAME_SIZE, MIRROR_COLLECTION ".%016llx",
-             (unsigned long long)dataset);
+             (unsigned long long)lineage_line(dataset));
     return ret_name;
 }
 

@@ -8,8 +8,10 @@
 #include "client/ops/mirror/protection.h"
 
 #include <internal/base/clock.h>
+#include <internal/base/lineage.h>
 
 #include "client/ops/base/memory.h"
+#include "client/ops/cluster/collection.h"
 #include "client/ops/cluster/trash.h"
 #include "client/ops/copy/copy.h"
 #include "client/ops/policy/plan.h"
@@ -64,7 +66,8 @@ static const struct kho_grant *find_grant(const struct side *side,
         return model != NULL ? policy_grant(&side->policy, model->name, grant) : NULL;
     for (uint32_t i = 0; i < map.collection_count; i++) {
         kho_map_collection(&map, i, &one);
-        if (one.dataset == of->dataset && one.kind == of->kind && one.trashed_s >= latest.trashed_s)
+        if (lineage_same_line(one.dataset, of->dataset) && one.kind == of->kind &&
+            one.trashed_s >= latest.trashed_s)
             latest = one;
     }
     return policy_grant(&side->policy, latest.name, grant);
@@ -241,6 +244,53 @@ int protection_copy_hold(struct track *track)
 
 /* --- Erasures --------------------------------------------------------------------------------- */
 
+/* Changes the data set of the target's collection `own` to match the source's `model`. */
+static int set_like(struct mirror *mirror, const struct kho_collection_info *own,
+                    const struct kho_collection_info *model, unsigned which)
+{
+    const struct kho_collection_info settings = {
+        .name = own->name, .dataset = model->dataset, .quarantined = model->quarantined};
+    return session_changed(mirror, collection_set(session_target(mirror), &settings, which, NULL));
+}
+
+int protection_match_dataset(struct track *track)
+{
+    struct mirror *mirror = track->mirror;
+    const struct kho_collection_info *model =
+        policy_member(&mirror->source.policy, track->claim.dataset);
+    const struct kho_collection_info *own =
+        policy_member(&mirror->target.policy, track->claim.dataset);
+    if (model == NULL)
+        return 0;
+    if (own != NULL && lineage_supersedes(model->dataset, own->dataset)) {
+        /* The copy lacks what the distrusted entries have suppressed, so it starts again. */
+        track->claim.state.cursor = (struct kho_feed_cursor){{0}};
+        track->cursor_lost = true;
+        int rc = session_save(track);
+        return rc == 0 ? set_like(mirror, own, model, KHO_SET_SUCCESSOR) : rc;
+    }
+    if (model->dataset == track->claim.dataset)
+        return 0;
+    track->claim.dataset = model->dataset;
+    ledger_fini(&track->ledger);
+    for (size_t i = 0; i < track->ledger_count; i++)
+        track->ledger_cursors[i] = (struct kho_feed_cursor){{0}};
+    track->ledger_read_s = 0;
+    return protection_load_ledgers(track, model->dataset);
+}
+
+int protection_match_quarantine(struct track *track)
+{
+    struct mirror *mirror = track->mirror;
+    const struct kho_collection_info *model =
+        policy_member(&mirror->source.policy, track->claim.dataset);
+    const struct kho_collection_info *own =
+        policy_member(&mirror->target.policy, track->claim.dataset);
+    bool differs = model != NULL && own != NULL && model->dataset == own->dataset &&
+                   model->kind == own->kind && model->quarantined != own->quarantined;
+    return differs ? set_like(mirror, own, model, KHO_SET_QUARANTINED) : 0;
+}
+
 int protection_load_ledgers(struct track *track, uint64_t dataset)
 {
     return ledger_load(&track->ledger, session_target(track->mirror), dataset,
@@ -315,7 +365,12 @@ int protection_erase(struct track *track, const char *name)
     struct mirror *mirror = track->mirror;
     const struct ops_observer observer = {.progress = heartbeat_cb, .arg = mirror};
     struct connection *connection = session_target(mirror);
-    int rc = ledger_apply_new(&track->ledger, connection, name, &observer, NULL, mirror->error);
+    uint64_t undeleted = 0;
+    int rc =
+        ledger_apply_new(&track->ledger, connection, name, &observer, &undeleted, mirror->error);
+    /* A copy in the trash gets no deletions. */
+    if (track->records.from_id != 0)
+        session_warn_suppressed(mirror, track->name, undeleted);
     /* A replaced collection can have erased keys that the copy never had. */
     if (rc == 0)
         rc = ledger_apply_to_copies(&track->ledger, connection, track->claim.dataset, &observer,

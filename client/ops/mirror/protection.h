@@ -13,6 +13,10 @@ int protection_match_holds(struct track *track);
 /* Copies some pages of that hold, and seals it when it is complete. */
 int protection_copy_hold(struct track *track);
 
+/* If the source has begun a new data set by distrusting erasures, does the same in the target. */
+int protection_match_dataset(struct track *track);
+/* Gives the target the source's quarantine. Call it once the copy has caught up. */
+int protection_match_quarantine(struct track *track);
 /* Adds the target's ledgers of a data set to track->ledger. */
 int protection_load_ledgers(struct track *track, uint64_t dataset);
 /* Adds the new entries of the source's ledgers to track->ledger, and stores them in the target. */

@@ -34,6 +34,15 @@ void session_announce(const struct track *track, enum mirror_event_kind kind)
     options->event(options->arg, &(struct mirror_event){.kind = kind, .collection = track->name});
 }
 
+void session_warn_suppressed(const struct mirror *mirror, const char *name, uint64_t count)
+{
+    if (count > 0)
+        ops_warn(mirror->options->observer,
+                 "warning: the ledger keeps %llu record%s of %s out of the copy, although no "
+                 "deletion has arrived; run 'kho verify' in the source",
+                 (unsigned long long)count, plural(count), name);
+}
+
 int session_fail(struct mirror *mirror, const struct side *side, int status)
 {
     return status >= 0 ? status
@@ -310,6 +319,7 @@ int stream_write(struct mirror *mirror, const struct stream *stream, const struc
             records[copy.count++] = *one;
         mirror->progress.bytes += one->value_len;
     }
+    session_warn_suppressed(mirror, stream->from, read->count - copy.count);
     copy_start(&copy);
     while (!copy_poll(&copy, POLL_MS))
         if (session_heartbeat(mirror) != 0 && mirror->stopped != 0)

@@ -86,6 +86,9 @@ struct mirror {
 };
 
 void session_announce(const struct track *track, enum mirror_event_kind kind);
+/* Warns that the ledger keeps `count` records of the source's collection out of the copy, unless
+ * that is 0. */
+void session_warn_suppressed(const struct mirror *mirror, const char *name, uint64_t count);
 /* Returns `status`. If that is an error, it describes it as a failure in the cluster `side`. */
 int session_fail(struct mirror *mirror, const struct side *side, int status);
 

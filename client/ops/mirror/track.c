@@ -60,6 +60,17 @@ static struct view view_take(struct track *track)
 
 /* --- Whose collection it is ------------------------------------------------------------------- */
 
+/* Returns true if the source's entries would erase records that the target has recovered. */
+static bool source_is_superseded(const struct track *track)
+{
+    const struct kho_collection_info *model =
+        policy_member(&track->mirror->source.policy, track->claim.dataset);
+    const struct kho_collection_info *own =
+        policy_member(&track->mirror->target.policy, track->claim.dataset);
+    return model != NULL && own != NULL && own->kind != KHO_COLLECTION_LEDGER &&
+           lineage_supersedes(own->dataset, model->dataset);
+}
+
 /* Fails unless the mirror may write to or replace the target's collections in `view`. If the
  * copy was promoted, it tells the source, which cannot learn that in any other way. */
 static int check_rights(struct track *track, const struct view *view)
@@ -71,6 +82,10 @@ static int check_rights(struct track *track, const struct view *view)
                       follows_source(track) && state->source_id == view->source->id;
     if (track->promoted)
         session_report(track, true);
+    if (!track->promoted && source_is_superseded(track))
+        return ops_fail(track->mirror->error, KHO_ECOLLECTIONEXISTS,
+                        "the target has distrusted erasures that the source still applies; run "
+                        "'kho restore --distrust-erasures-after' in the source too");
     if (view->owned || (view->current == NULL && view->named == NULL))
         return 0;
     if (view->source == NULL || track->promoted)
@@ -269,6 +284,8 @@ static int match_once(struct track *track)
     state->source_epoch = mirror->source.epoch;
     struct view view = view_take(track);
     int rc = check_rights(track, &view);
+    if (rc == 0)
+        rc = protection_match_dataset(track);
     if (rc != 0)
         return rc;
     if (!view.owned)
@@ -391,6 +408,9 @@ int track_step(struct track *track)
     int rc = match(track);
     if (rc == 0)
         rc = track->records.from_id != 0 ? follow(track) : follow_trash(track);
+    int matched = rc > 0 ? protection_match_quarantine(track) : 0;
+    if (matched != 0)
+        rc = matched == SESSION_AGAIN ? 0 : matched;
     if (rc >= 0 && track->hold.from_id != 0 && (rc = protection_copy_hold(track)) > 0)
         rc = 0;
     /* After an error, streams may be closed, and the next comparison of the maps reopens them. */

@@ -4,6 +4,7 @@
 #include <stdio.h>
 #include <stdlib.h>
 
+#include <internal/base/lineage.h>
 #include <internal/proto/map.h>
 
 #include "client/ops/base/memory.h"
@@ -75,16 +76,30 @@ struct kho_collection_info *policy_collection(const struct kho_policy *policy, c
     return NULL;
 }
 
+const struct kho_collection_info *policy_member(const struct kho_policy *policy, uint64_t dataset)
+{
+    const struct kho_collection_info *found = NULL;
+    for (size_t i = 0; i < policy->collection_count; i++) {
+        const struct kho_collection_info *one = &policy->collections[i];
+        if (lineage_same_line(one->dataset, dataset) && (found == NULL || one->kind < found->kind))
+            found = one;
+    }
+    return found;
+}
+
 const struct kho_collection_info *policy_current(const struct kho_policy *policy, uint64_t dataset)
 {
-    return dataset_find(policy->collections, policy->collection_count, dataset, false);
+    const struct kho_collection_info *member = policy_member(policy, dataset);
+    if (member == NULL)
+        return NULL;
+    return dataset_find(policy->collections, policy->collection_count, member->dataset, false);
 }
 
 const struct kho_collection_info *policy_trashed(const struct kho_policy *policy, uint64_t dataset)
 {
     for (size_t i = policy->collection_count; i-- > 0;) {
         const struct kho_collection_info *one = &policy->collections[i];
-        if (one->dataset == dataset && one->kind == KHO_COLLECTION_ORDINARY &&
+        if (lineage_same_line(one->dataset, dataset) && one->kind == KHO_COLLECTION_ORDINARY &&
             one->state == KHO_COLLECTION_TRASHED)
             return one;
     }

@@ -23,6 +23,10 @@ static inline bool collection_in_use(const struct kho_collection_info *collectio
 
 /* Returns the collection with this name, or NULL. */
 struct kho_collection_info *policy_collection(const struct kho_policy *policy, const char *name);
+/* The next three functions accept any data set of the same line (lineage.h).
+ * This one returns any collection of the data set, but a ledger only if there is no other, or NULL.
+ */
+const struct kho_collection_info *policy_member(const struct kho_policy *policy, uint64_t dataset);
 /* Returns the ordinary collection of a data set that is LIVE or MIRRORED, or NULL. */
 const struct kho_collection_info *policy_current(const struct kho_policy *policy, uint64_t dataset);
 /* Returns the data set's newest ordinary collection in the trash, or NULL. */

@@ -405,7 +405,8 @@ bool policy_is_of_map(const void *map, size_t len, const struct kho_policy *poli
                 own.collection_count == policy->collection_count;
     for (size_t i = 0; same && i < own.collection_count; i++)
         same = own.collections[i].id == policy->collections[i].id &&
-               own.collections[i].dataset == policy->collections[i].dataset;
+               own.collections[i].dataset == policy->collections[i].dataset &&
+               own.collections[i].quarantined == policy->collections[i].quarantined;
     policy_fini(&own);
     return same;
 }

@@ -345,6 +345,8 @@ KHO_API int kho_collection_rename(struct kho *client, const char *name, const ch
 /* A service that may list a collection for one of these purposes may also list its holds. */
 #define KHO_PURPOSE_BACKUP "backup"
 #define KHO_PURPOSE_MIRROR "mirror"
+/* A service that may write kho.health for this purpose may ask for the progress of any erasure. */
+#define KHO_PURPOSE_RECEIPTS "receipts"
 /* Gets the id of the case from a hold's name. A name of another form counts as the id itself. */
 KHO_API void kho_hold_case(const char *name, char ret_case[65]);
 
@@ -357,7 +359,12 @@ enum kho_collection_setting {
     KHO_SET_COMPRESSION = 32, /* compression */
     KHO_SET_STATE = 64,       /* state, which can be KHO_COLLECTION_TRASHED only for a hold */
     KHO_SET_DATASET = 128,    /* dataset; only of a hold or the trash, and without another flag */
-    KHO_SET_FENCED = 256      /* fenced; only of a collection in use, and without another flag */
+    KHO_SET_FENCED = 256,     /* fenced; only of a collection in use, and without another flag */
+    /* These two change the collection's whole data set, and allow no other flag. */
+    KHO_SET_QUARANTINED = 512, /* quarantined */
+    /* dataset, which must supersede the present one. This deletes the present ledgers, and
+     * quarantines the collections (R14.15). */
+    KHO_SET_SUCCESSOR = 1024
 };
 
 /* Changes the collection named settings->name. `which` is a bitwise OR of KHO_SET_* flags, and

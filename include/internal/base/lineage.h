@@ -7,7 +7,11 @@
  *   bits 15-0   tag     an even number that distinguishes the copies of one family
  *
  * Every other data set has a random odd id (map_default_dataset()), and is the root of a family.
- * Two roots share a family with a probability of 2^-32. */
+ * Two roots share a family with a probability of 2^-32.
+ *
+ * A restore that distrusts erasures begins a data set that *supersedes* the present one (R14.15).
+ * Its id differs only in bits 63-48, which count upward and wrap around. Such data sets form a
+ * *line*. They are of different families, so no erasure of one applies to another. */
 #ifndef KHO_INTERNAL_BASE_LINEAGE_H
 #define KHO_INTERNAL_BASE_LINEAGE_H
 
@@ -45,6 +49,24 @@ static inline bool lineage_is_copy(uint64_t dataset, uint64_t original)
 static inline bool lineage_reaches(uint64_t erased, uint64_t dataset)
 {
     return dataset == erased || lineage_is_copy(dataset, erased);
+}
+
+#define LINEAGE_STEP (UINT64_C(1) << 48) /* the distance between two successive ids of a line */
+
+/* Returns the bits that all data sets of a line share. */
+static inline uint64_t lineage_line(uint64_t dataset)
+{
+    return dataset % LINEAGE_STEP;
+}
+
+static inline bool lineage_same_line(uint64_t a, uint64_t b)
+{
+    return lineage_line(a) == lineage_line(b);
+}
+
+static inline bool lineage_supersedes(uint64_t later, uint64_t earlier)
+{
+    return lineage_same_line(later, earlier) && later != earlier && later - earlier <= INT64_MAX;
 }
 
 #endif

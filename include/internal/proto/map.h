@@ -84,7 +84,8 @@
  *   122   1 inherited    1 if its records began as a copy, or it has taken over a name; else 0
  *   123   1 was_mirrored 1 if it is in the trash, and was MIRRORED before; else 0
  *   124   1 fenced       1 if it is out of service because of a failover (R12); else 0
- *   125   3 reserved     0
+ *   125   1 quarantined  1 if erasures must be repeated before services use it (R14.15); else 0
+ *   126   2 reserved     0
  *
  * The placement table follows: for each partition `width` x { node 2 }. The nodes of a partition
  * are distinct, and the first R are its replicas. The epochs come next:
@@ -165,7 +166,7 @@ struct map_collection {
     uint64_t dataset; /* decoding replaces a stored 0 with map_default_dataset() */
     uint64_t trashed_s;
     uint8_t kind, state;
-    bool objects, inherited, was_mirrored, fenced;
+    bool objects, inherited, was_mirrored, fenced, quarantined;
     uint64_t quota_bytes;
     bool unaudited, zstd;
     uint32_t retention_s, keep_deletes_s, loss_epoch;
@@ -408,6 +409,7 @@ static inline void map_collection(const struct map *m, uint32_t index, struct ma
     ret->inherited = p[122] != 0;
     ret->was_mirrored = p[123] != 0;
     ret->fenced = p[124] != 0;
+    ret->quarantined = p[125] != 0;
     ret->quota_bytes = kho_load64(p + 96);
     ret->unaudited = p[93] != 0 && ret->kind != KHO_COLLECTION_HOLD;
     ret->zstd = p[95] != 0;
@@ -453,6 +455,7 @@ map_collection_info(const struct map *m, const struct map_collection *c, const c
         .objects = c->objects,
         .fenced = c->fenced,
         .unsupported = map_collection_unsupported(m, c->id),
+        .quarantined = c->quarantined,
         .dataset = c->dataset,
         .compression = c->zstd ? KHO_COMPRESSION_ZSTD : KHO_COMPRESSION_LZ4};
 }
@@ -870,6 +873,7 @@ static inline void map_encode(const struct map_parts *parts, uint8_t *to)
         p[122] = c->inherited;
         p[123] = c->was_mirrored;
         p[124] = c->fenced;
+        p[125] = c->quarantined;
         kho_store32(p + 80, c->retention_s);
         kho_store32(p + 84, c->keep_deletes_s);
         kho_store32(p + 88, c->loss_epoch);

@@ -7,6 +7,7 @@
 #include <stdarg.h>
 
 #include <internal/base/address.h>
+#include <internal/base/lineage.h>
 #include <internal/proto/audit_directory.h>
 
 /* The room that is kept for "; and N more changes". */
@@ -120,6 +121,11 @@ static void collections_compare(struct changes *changes)
         if (old.fenced != collection.fenced)
             add(changes, "collection '%s' is %s fenced", collection.name,
                 collection.fenced ? "now" : "no longer");
+        if (collection.quarantined && lineage_supersedes(collection.dataset, old.dataset))
+            add(changes, "erasures of '%s' distrusted", collection.name);
+        else if (old.quarantined != collection.quarantined)
+            add(changes, "collection '%s' %s", collection.name,
+                collection.quarantined ? "quarantined" : "reopened");
         if (old.zstd != collection.zstd)
             add(changes, "compression of '%s' set to %s", collection.name,
                 collection.zstd ? "zstd" : "lz4");

@@ -332,13 +332,13 @@ def test_waiver_of_an_archive_outlasts_a_restart_but_not_a_success(cluster):
 def test_receipts_job_completes_a_receipt_and_reports_an_invalid_one(cluster):
     privacy = issue("service", "privacy")
     cluster.grant("privacy", "records", "erase")
-    cluster.grant("privacy", "kho.health", "write")
+    cluster.kho("grant", "add", "receipts", "kho.health", "write", "--purpose", "receipts", "--until", "1d")
     cluster.kho("erase", "records", "k", "--receipt", path("receipts"), "--certs", privacy, expect=None)
     check = ("receipt", "verify", path("receipts"))
     cluster.kho(*check, expect=11)
     shutil.copytree(path("receipts"), path("copy"))
     cluster.kho("receipt", "advance", path("copy"), "--now", expect=None)  # This starts the recompaction.
-    receipts = job(cluster, "receipts", path("receipts"), "--interval", "200ms", "--certs", privacy)
+    receipts = job(cluster, "receipts", path("receipts"), "--interval", "200ms", "--certs", issue("service", "receipts"))
     wait_for("a complete receipt", lambda: cluster.kho(*check, expect=None).code == 0, 60)
     await_report(cluster, "job/receipts")
     await_problems(cluster)

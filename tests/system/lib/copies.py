@@ -1,6 +1,8 @@
 """Helpers for the tests of backup and mirror: they change a collection, and compare its copies."""
 
+import hashlib
 import json
+import struct
 import re
 
 from harness import check
@@ -52,3 +54,11 @@ def refused(result, code, *words):
 
 def jobs(cluster):
     return cluster.kho("status", "--no-probe", "--deadline", "10s", "--json", expect=None).json()["jobs"]
+
+
+def forge_entry(client, name, key, version, objects=False):
+    """Writes an entry that suppresses `version` into a collection's ledger, and deletes nothing (proto/erasure.h)."""
+    separator = struct.pack("<H", 0x100 if objects else 0xFFFF)
+    subject = hashlib.sha256(b"kho erased" + separator + key.encode()).digest()
+    ledger = next(info.ledgers[0] for info in client.collections() if info.name == name)
+    client.put(ledger, subject + separator + struct.pack("<QI", version.counter, version.writer + 1), b"")

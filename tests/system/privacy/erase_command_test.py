@@ -104,16 +104,16 @@ def test_take_over_erases_older_values_and_keeps_a_new_registration(main):
 def test_import_leaves_out_erased_keys_unless_it_is_told_otherwise(main):
     rows = "".join(json.dumps({"id": key}) + "\n" for key in ("001099012345/new", "2/name", "4/name")).encode()
 
-    def imported(*args):
-        return main.kho("import", "citizens", "-", "--format", "jsonl", *args, stdin=rows).text
+    def imported(*args, **options):
+        return main.kho("import", "citizens", "-", "--format", "jsonl", *args, stdin=rows, **options).text
 
     loader, blind = service(main, "loader", "write,list"), service(main, "blind", "write")
     main.kho("erase", "citizens", "001099012345", "2", "--group", "--receipt", "receipts", *OFFICER)
+    assert "the right 'list'" in imported(*blind, expect=10), "an importer without `list` is refused"
     assert "left out 2 erased records" in imported(*loader), "the importer is told"
     assert set(records(main, "citizens")) == {"3/name", "4/name"}, "no erased key is back"
     assert "warning" not in imported("--accept-erased", *loader), "the option is a decision"
     assert len(records(main, "citizens")) == 4, "new records can be imported"
-    assert "may bring back erased records" in imported(*blind), "an importer without `list` is warned"
 
 
 def test_ordinary_commands_refuse_the_ledger_and_a_new_feed_omits_erased_keys(main):

@@ -110,6 +110,22 @@ def test_objects_stay_whole_and_erased_through_all_copies(clusters, authority):
         ("1/b", "2/a", "2/b"), "first")
 
 
+@pytest.mark.parametrize("name", ("people", "orders"))
+def test_recovered_records_survive_all_copies_after_the_theft_of_an_erasers_key(clusters, authority, name):
+    main = play(clusters, authority, parse(
+        "back_up; erase dpo @ 2/b; back_up; mirror; forge dpo @ 1/a; erase dpo @ 1/b; erase dpo @ 2/a; back_up; mirror;"
+        "distrust @ 2; mirror; erase dpo @ 2/a; reopen @; take_over @ 1; back_up; mirror; promote; mirror; lose;"
+        "restore @ 1".replace("@", name))).main
+    assert set(main.collections[name].records) == {"1/a", "1/b"}
+
+
+def test_a_quarantine_survives_a_failback_and_a_total_loss(clusters, authority):
+    main = play(clusters, authority, parse(
+        "hold case people 2; back_up; forge dpo people 1/a; mirror; promote; distrust people 1; mirror; promote;"
+        "undrop people; take_over people 1; back_up; lose; restore_cluster; erase dpo people 2")).main
+    assert (len(main.collections["people"].records), main.quarantined) == (4, {"people"})
+
+
 # Each of these sequences has once failed.
 REGRESSIONS = {
     "an open client lists and scans a restored collection": "back_up; lose; restore_cluster",

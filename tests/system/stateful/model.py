@@ -55,6 +55,7 @@ class Collection:
     mirrored: bool = False
     identity: int = 0  # the step that has created this collection
     source: tuple = None  # for a mirror's copy, the identities of its source's site and collection
+    trusted: set = None  # for a backup point, the entries of the ledger that were saved by then
 
     def repeat_withdrawals(self, before, now):
         """Narrows each grant that the source of this copy has removed or narrowed."""
@@ -91,6 +92,8 @@ class Site:
     released: dict = field(default_factory=dict)  # the holds in the trash, by case
     ledger: set = field(default_factory=set)  # of (name, subject, step)
     revoked: set = field(default_factory=set)
+    generations: dict = field(default_factory=dict)  # per name, how many data sets its own has superseded
+    quarantined: set = field(default_factory=set)  # of names
     down: str = None  # the node that is stopped
     followed: dict = field(default_factory=dict)  # per name, the source of its latest copy
     offered: "Site" = None  # the source's policy, which waits for the promotion
@@ -106,6 +109,20 @@ class Site:
     def has_had(self, name):
         return self.ruler(name) is not None
 
+    def generation(self, name):
+        """Returns None if the site has nothing of the name's data set."""
+        holds = *self.holds.values(), *self.released.values()
+        known = self.has_had(name) or self.entries(name) or any(hold.name == name for hold in holds)
+        return self.generations.get(name, 0) if known else None
+
+    def entries(self, name):
+        return {entry for entry in self.ledger if entry[0] == name}
+
+    def at_stake(self, name):
+        """Tells whether the ledger suppresses a record that no erasure has deleted."""
+        return any(self.without_erased(name, collection.records) != collection.records
+                   for collection in (*self.collections.values(), *self.trash) if collection.name == name)
+
     def rights(self, party, collection):
         """Returns what a party may do with a collection or a hold."""
         if party in self.revoked:
@@ -114,6 +131,8 @@ class Site:
         if party in (ADMIN, OTHER_ADMIN):
             return {"read", "list"} if is_hold else {"read", "list", "write", "erase"}
         rights = implied(collection.grants.get(party, ""))
+        if collection.name in self.quarantined and not is_hold:
+            rights &= {"erase"}
         return rights & {"read", "list"} if is_hold or collection.mirrored else rights
 
     def serves(self, job):
@@ -127,11 +146,12 @@ class Site:
                 if not any(erased == name and covers(subject, key) and record.written < step
                            for erased, subject, step in self.ledger)}
 
-    def apply_ledger(self, name):
+    def apply_ledger(self, name, subject="all"):
         """Erases from every copy that is not a hold."""
         for collection in *self.collections.values(), *self.trash, *self.released.values():
             if collection.name == name:
-                collection.records = self.without_erased(name, collection.records)
+                collection.records = self.without_erased(name, collection.records) | {
+                    key: record for key, record in collection.records.items() if not covers(subject, key)}
 
     def install(self, incoming):
         """Gives a collection its name. A collection that has the name goes to the trash, and the name
@@ -155,8 +175,14 @@ class Backups:
     writers: dict = field(default_factory=dict)  # per name, the identity of the site that wrote the latest point
     policy: Site = None  # the newest, with the records of its holds
     policies: dict = field(default_factory=dict)  # per name, the newest whose cluster has had it or its holds
-    ledger: set = field(default_factory=set)
+    ledgers: dict = field(default_factory=dict)  # the entries per name and generation
+    generations: dict = field(default_factory=dict)  # per name, that of the newest policy
     revoked: set = field(default_factory=set)
+
+    def entries(self, name, generation):
+        """Returns the entries that this generation of the data set has not distrusted."""
+        return {entry for (of, number), entries in self.ledgers.items() if of == name and number >= generation
+                for entry in entries}
 
 
 class Model:
@@ -164,6 +190,7 @@ class Model:
 
     def __init__(self):
         self.now = 0
+        self.held, self.forged = set(), set()  # each (name, key) that has ever had a hold, or a forged entry
         self.main, self.spare, self.backups = Site(), Site(identity=-1), Backups()
         for name in NAMES:
             records = {key: Record("first", 0) for key in KEYS}
@@ -201,7 +228,13 @@ class Model:
                for hold in self.main.holds.values() for key in hold.records):
             return "EHELD"
         self.main.ledger.add((name, subject, self.now))
-        self.main.apply_ledger(name)
+        self.main.apply_ledger(name, subject)
+        return "OK"
+
+    def forge(self, party, name, key):
+        """A stolen key writes an entry that is dated just after the record, and deletes nothing."""
+        self.main.ledger.add((name, key, self.main.collections[name].records[key].written + 0.5))
+        self.forged.add((name, key))
         return "OK"
 
     def expire(self):
@@ -240,6 +273,7 @@ class Model:
     def hold(self, case, name, subject):
         records = self.main.collections[name].records
         self.main.holds[case] = Collection(name, {key: records[key] for key in records if covers(subject, key)})
+        self.held |= {(name, key) for key in self.main.holds[case].records}
         return 0
 
     def release(self, case):
@@ -258,6 +292,10 @@ class Model:
         entry = self.main.trashed(name)[-1]
         self.main.trash = [other for other in self.main.trash if other is not entry]
         entry.mirrored, entry.source = False, None
+        erased = entry.records.keys() - self.main.without_erased(name, entry.records).keys()
+        for other in self.main.trashed(name):
+            other.records = self.main.without_erased(name, other.records) | {
+                key: record for key, record in other.records.items() if key not in erased}
         self.main.install(entry)
         return self.main.withdrawal() if takes_over else 0
 
@@ -278,14 +316,28 @@ class Model:
             holds = *self.main.holds.values(), *self.main.released.values()
             if self.main.has_had(name) or any(hold.name == name for hold in holds):
                 self.backups.policies[name] = self.backups.policy
-        self.backups.ledger |= self.main.ledger
+        for name in NAMES:
+            self._save_ledger(name)
         self.backups.revoked |= self.main.revoked
         return 0
+
+    def _save_ledger(self, name):
+        backups, generation = self.backups, self.main.generation(name)
+        if generation is not None:
+            backups.generations[name] = generation
+            backups.ledgers.setdefault((name, generation), set()).update(self.main.entries(name))
+        if name in self.main.collections:
+            backups.points[name][-1].trusted = backups.entries(name, generation)
+
+    def _adopt_generation(self, name):
+        if self.main.generation(name) is None:
+            self.main.generations[name] = self.backups.generations.get(name, 0)
+        return self.main.generations.get(name, 0)
 
     def _adopt_erasures(self, name):
         """Stores the backup's ledger. The runbook says to repeat an erasure that a collection in use
         has missed, so that collection keeps its records until it is replaced."""
-        self.main.ledger |= {entry for entry in self.backups.ledger if entry[0] == name}
+        self.main.ledger |= self.backups.entries(name, self._adopt_generation(name))
 
     def _adopt_revocations(self):
         """Returns whether that has withdrawn access."""
@@ -294,22 +346,27 @@ class Model:
         return is_new
 
     def _adopt_holds(self, name):
+        self._adopt_generation(name)
         for case, hold in self.backups.policies[name].holds.items():
             if hold.name == name and case not in self.main.holds and case not in self.main.released:
                 self.main.holds[case] = deepcopy(hold)
 
-    def _restore(self, name, point):
+    def _restore(self, name, point, generation=None):
         site, policy = self.main, self.backups.policies[name]
         saved = self.backups.points[name][-1 if point == "latest" else int(point) - 1]
         incoming = Collection(name, dict(saved.records), identity=self.now)
         if not site.has_had(name):
             incoming.settings = dict((policy.ruler(name) or saved).settings)
             incoming.grants = dict(policy.collections[name].grants) if name in policy.collections else {}
+            site.quarantined |= policy.quarantined & {name}
             self._adopt_holds(name)
         elif name not in site.collections:
             dropped = site.ruler(name)
             incoming.settings, incoming.grants, dropped.grants = dict(dropped.settings), dropped.grants, {}
-        self._adopt_erasures(name)
+        if generation:
+            site.generations[name] = generation
+        else:
+            self._adopt_erasures(name)
         site.install(incoming)
         site.apply_ledger(name)
 
@@ -323,6 +380,19 @@ class Model:
         self._restore(name, point)
         self._adopt_revocations()
         return self.main.withdrawal()
+
+    def distrust(self, name, point):
+        """Restores a point, and keeps only the erasures that were saved by then."""
+        site, takes_over = self.main, name in self.main.collections
+        generation = 1 + max(site.generations.get(name, 0), *(number for of, number in self.backups.ledgers if of == name))
+        site.ledger = site.ledger - site.entries(name) | self.backups.points[name][int(point) - 1].trusted
+        self._restore(name, point, generation)
+        site.quarantined.add(name)
+        return site.withdrawal() if self._adopt_revocations() or takes_over else 0
+
+    def reopen(self, name):
+        self.main.quarantined.remove(name)
+        return 0
 
     def restore_keys(self, name, point, subject):
         self._adopt_erasures(name)
@@ -364,8 +434,30 @@ class Model:
     def mirror_takes_over(self):
         return not all(self._follows(collection) for collection in self.spare.collections.values())
 
+    def can_mirror(self, name):
+        """A superseded source is refused. The model does not cover a recovery that only the trash shows."""
+        ours, theirs = self.main.generation(name), self.spare.generation(name)
+        if None in (ours, theirs):
+            return True
+        if name in self.main.collections:
+            return ours >= theirs
+        return ours == theirs and name not in self.spare.quarantined
+
+    def _mirror_generation(self, name):
+        main, spare = self.main, self.spare
+        if main.generation(name) is None:
+            return
+        if spare.generation(name) != main.generation(name):
+            spare.ledger -= spare.entries(name)
+            if name in spare.collections and self._follows(spare.collections[name]):
+                spare.collections[name].source = main.identity, None  # The copy starts again.
+        spare.generations[name] = main.generation(name)
+        spare.quarantined = spare.quarantined - {name} | main.quarantined & {name}
+
     def mirror(self):
         main, spare = self.main, self.spare
+        for name in NAMES:
+            self._mirror_generation(name)
         spare.ledger |= main.ledger
         for name in [name for name in spare.collections if name not in main.collections or name in self.outdated()]:
             spare.trash.append(spare.collections.pop(name))

@@ -7,7 +7,7 @@ model.Model and a method in world.World.
 
 from itertools import product
 
-from model import ADMIN, GROUPS, KEYS, OBJECTS, OTHER_ADMIN, SERVICES, SHORT_RETENTION, Model, covers
+from model import ADMIN, GROUPS, KEYS, NAMES, OBJECTS, OTHER_ADMIN, SERVICES, SHORT_RETENTION, Model, covers
 
 VALUES = {"retention": (SHORT_RETENTION, "5y", "off"), "quota": ("20G", "off"), "keep-deletes": ("9d", "1d"),
           "expiry": ("on", "off"), "audit": ("off", "on"), "compression": ("zstd", "lz4")}
@@ -55,6 +55,12 @@ def choices(model):
         "delete": (2, writes),
         "erase": (7, [(party, name, subject) for name in known for party in callers(main, known[name], "erase")
                       for subject in subjects]),
+        # The model does not cover forged entries for the records of a released hold.
+        "forge": (3, [(party, name, key) for name in live for party in SERVICES for key in live[name].records
+                      if "erase" in main.rights(party, live[name]) and (name, key) not in model.held]),
+        "distrust": (5 if model.forged else 1, [(name, str(number + 1)) for name, saved in backups.points.items()
+                                                for number in range(len(saved))]),
+        "reopen": (12, [(name,) for name in live if name in main.quarantined]),
         "expire": (5 if is_short else 1, [()] if live else []),
         "sweep": (3, [()] if OBJECTS in live else []),
         "grant": (3, [*product(SERVICES, live, RIGHTS), *product(SERVICES, main.holds, ("read", "list", "write"))]),
@@ -67,9 +73,10 @@ def choices(model):
                     if value != live[name].settings[setting]]),
         "hold": (4, [("case-%d" % (model.now + 1), name, subject) for name in live
                      for subject in (*KEYS, *GROUPS, "all")
-                     if any(covers(subject, key) for key in live[name].records)]),
+                     if any(covers(subject, key) for key in live[name].records) and
+                     not any(of == name and covers(subject, key) for of, key in model.forged)]),
         "release": (3, [(case,) for case in main.holds]),
-        "drop": (2, [(name,) for name in live]),
+        "drop": (2, [(name,) for name in live if name not in main.quarantined]),
         "undrop": (4, [(name,) for name in known if main.trashed(name)]),
         "back_up": (9 if unsaved else 3, [()] if live else []),
         "restore": (6, [(name, point) for name, point in points if name not in live]),
@@ -77,7 +84,7 @@ def choices(model):
         "restore_keys": (4, [(name, point, subject) for name, point in points if name in live
                              for subject in KEYS + GROUPS * 2]),
         "restore_cluster": (14 if is_lost else 1, [()] if can_restore else []),
-        "mirror": (7 if unmirrored else 2, [()] if live else []),
+        "mirror": (7 if unmirrored else 2, [()] if live and all(map(model.can_mirror, NAMES)) else []),
         "promote": (10 if is_lost else 4, [()] if can_promote else []),
         "stop": (2, [(role, node) for role in ("main", "main", "spare") for node in STOPPABLE
                      if sites[role].collections and not sites[role].down]),

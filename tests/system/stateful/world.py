@@ -13,6 +13,7 @@ import time
 
 import raw_objects
 from certs import CA
+from copies import forge_entry
 from harness import BIN, KHO, ROOT, Sandbox, add_cleanup, check, path, run, say
 from members import free_ports
 from model import (ADMIN, GRANTS, GROUPS, JOBS, KEYS, NAMES, OBJECTS, OTHER_ADMIN, PARTIAL, SERVICES,
@@ -310,6 +311,12 @@ class World:
         return self.main.call(
             party, lambda client: (client.erase_groups if subject in GROUPS else client.erase)(name, [subject]))
 
+    def forge(self, party, name, key):
+        outcome = self.main.call(party, lambda client: forge_entry(
+            client, name, key, self.main.client(ADMIN).stat(name, key).version, objects=name == OBJECTS))
+        check(name in self.main.kho("verify", name, "--json", expect=None).json()["suppressed"], "verify reports it")
+        return outcome
+
     def expire(self):
         """A record's age counts from its version, which each restart can put up to 10 s ahead (R8.3)."""
         newest = max((record.version.counter >> 20 for site, model in
@@ -348,8 +355,16 @@ class World:
         return self.command("collection", "drop", name, "--yes")
 
     def undrop(self, name):
-        return self.command("collection", "undrop", name, "--yes",
-                            *(["--take-over"] if name in self.model.main.collections else []))
+        words = "collection", "undrop", name, "--yes", *(["--take-over"] if name in self.model.main.collections else [])
+        # The model does not know the unused chunks that an entry may suppress.
+        accepts = self.refuses_to_erase(name, *words) or name == OBJECTS
+        return self.command(*words, *(["--accept-erasures"] if accepts else []))
+
+    def refuses_to_erase(self, name, *words):
+        """Checks that the command is refused if records are at stake, and tells whether they are."""
+        if at_stake := self.model.main.at_stake(name):
+            same("the command that would erase live records", self.command(*words), USAGE)
+        return at_stake
 
     def back_up(self):
         words, party = ("backup", "create", "backups", *self.key), self.job("backup")
@@ -363,7 +378,14 @@ class World:
                             *(() if point == "latest" else ("--point", point)))
 
     def take_over(self, name, point):
+        self.refuses_to_erase(name, "restore", "backups", name, "--take-over", "--yes", *self.key)
         return self.restore(name, point, "--take-over")
+
+    def distrust(self, name, point):
+        return self.restore(name, point, "--take-over", "--distrust-erasures-after", point)
+
+    def reopen(self, name):
+        return self.command("collection", "reopen", name, "--yes")
 
     def restore_keys(self, name, point, subject):
         outcome = self.restore(name, point, *selection(subject))

@@ -106,6 +106,9 @@ const ADVICE = {
     " rõ nguyên nhân, hãy chạy 'kho waiver add {key}'.",
   start_collector: "Đề nghị kiểm toán viên chạy 'kho-agent audit'. Nếu không, nhật ký của các " +
     "nút sẽ đầy, và khi đó việc gỡ kiểm toán viên chỉ giải phóng chỗ sau 30 ngày.",
+  advance_receipts: "Đề nghị cán bộ có quyền erase cập nhật các biên nhận. Nếu nhật ký của tác vụ " +
+    "báo bị từ chối truy cập, hãy cấp quyền cho nó với mục đích 'receipts'.",
+  reopen_collection: "Hoàn tất khôi phục, thực hiện lại các yêu cầu xóa hợp lệ, rồi xác nhận.",
   check_job: "Trên máy của tác vụ, kiểm tra tác vụ có chạy không, phạm vi và nhật ký của nó. Nếu" +
     " không cần biện pháp bảo vệ này, hãy chạy 'kho waiver add {key}'.",
   collect_removed: "Tăng --audit-max trên các nút. Hoặc đăng ký lại kiểm toán viên đó, chạy 'kho" +

@@ -169,6 +169,8 @@ const TEXT = {
     "Một trung tâm khác đã tiếp quản, nhưng các dịch vụ vẫn dùng được trung tâm này."],
   "warning.site_fenced": ["Collections are fenced because of a failover.",
     "Các bộ dữ liệu đã bị cô lập do chuyển sang trung tâm dự phòng."],
+  "warning.collection_quarantined": ["A collection waits until its genuine erasures are repeated.",
+    "Một bộ dữ liệu đang chờ thực hiện lại các yêu cầu xóa hợp lệ."],
   "warning.restore_incomplete": ["A restore is incomplete.", "Việc khôi phục chưa hoàn tất."],
   "warning.expiry_failing": ["Expired records are not being deleted.",
     "Các bản ghi hết hạn không được xóa."],

@@ -431,6 +431,17 @@ class CreateCollection(Command):
             super().fail(error)
 
 
+def _ledgers(completion: CData, dataset: int) -> tuple[str, ...]:
+    """Name a data set's ledgers. A copy, whose id is even, gets its family's."""
+    shift = 0 if dataset % 2 else 32
+    return tuple(
+        from_c_string(info.name)
+        for info in completion.collections[0:completion.count]
+        if info.kind == native.COLLECTION_LEDGER
+        and info.dataset >> shift == dataset >> shift
+    )
+
+
 class ListCollections(_GeneralCall[list[Collection]]):
     def _decode(self, completion: CData) -> list[Collection]:
         return [
@@ -445,6 +456,7 @@ class ListCollections(_GeneralCall[list[Collection]]):
                 not info.unaudited,
                 "lz4" if info.compression == native.COMPRESSION_LZ4 else "zstd",
                 bool(info.objects),
+                _ledgers(completion, info.dataset),
             )
             for info in completion.collections[0:completion.count]
             if info.kind == native.COLLECTION_ORDINARY

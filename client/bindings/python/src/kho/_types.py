@@ -134,6 +134,7 @@ class Collection:
     audit: bool
     compression: Compression
     objects: bool = False
+    ledgers: tuple[str, ...] = ()  # the collections that record its erasures
 
 
 @dataclass(slots=True)

@@ -1,0 +1,182 @@
+"""No service's key destroys records permanently, no loader brings erased ones back, and the receipts
+job needs no right to erase."""
+
+import glob
+import os
+import runpy
+import sys
+from unittest import mock
+
+import pytest
+
+from copies import forge_entry, records
+from guide import blocks
+from harness import AGENT, BIN, KHO, ROOT, Program, path, run, wait_for
+
+pytestmark = pytest.mark.unsanitized
+
+KEY = "--key-file", "backup.keys"
+KEYS = {"1/name", "2/name", "3/name", "4/name"}
+RESTORE = "restore", "backup", "people", *KEY
+
+
+@pytest.fixture
+def kho(monkeypatch):
+    pytest.importorskip("cffi", reason="the Python binding requires cffi")
+    monkeypatch.syspath_prepend(f"{ROOT}/client/bindings/python/src")
+    monkeypatch.setenv("KHO_LIBRARY", f"{BIN}/../lib/libkho.so.1")
+    return __import__("kho")
+
+
+@pytest.fixture
+def cluster(clusters):
+    cluster = clusters.local(None, service=False)
+    os.symlink(cluster.ca, path("pki"))
+    run(KHO, "key", "add", KEY[1])
+    cluster.kho("collection", "create", "people", "--separator", "/")
+    for service, rights in ("dpo", "erase"), ("officer", "erase"), ("tax", "list,write"):
+        cluster.kho("cert", "issue", "service", service, "--ca", "pki")
+        cluster.grant(service, "people", rights)
+    for key in KEYS:
+        cluster.kho("put", "people", key, "value")
+    return cluster
+
+
+def certs(service):
+    return "--certs", path("pki/service", service)
+
+
+def erase(cluster, *words):
+    return cluster.kho("erase", "people", *words, "--receipt", "receipts", *certs("officer"))
+
+
+def back_up(cluster):
+    cluster.kho("backup", "create", "backup", *KEY)
+
+
+def forge(kho, cluster, key):
+    with (kho.connect(cluster.seeds(), certs=cluster.admin) as admin,
+          kho.connect(cluster.seeds(), certs=certs("dpo")[1]) as thief):
+        forge_entry(thief, "people", key, admin.stat("people", key).version)
+
+
+def problems(cluster):
+    return {problem["code"]: problem["message"]
+            for problem in cluster.kho("status", "--json", expect=None).json()["problems"]}
+
+
+def test_no_command_drops_the_records_under_a_forged_entry_silently(kho, cluster):
+    back_up(cluster)
+    erase(cluster, "4/name")
+    assert cluster.kho("verify", "--json").json()["suppressed"] == {}, "a genuine erasure is no finding"
+    forge(kho, cluster, "1/name")
+    back_up(cluster)
+    assert cluster.kho("verify", "--json", expect=5).json()["suppressed"] == {"people": 1}
+    assert "1 record in people" in cluster.kho(*RESTORE, "--point", "1", "--take-over", "--yes", expect=2).text
+    assert "was erased" in cluster.kho(*RESTORE, "1/name", expect=1).text
+    assert "1 live record" in cluster.kho(*RESTORE, "--as", "copy").text
+    cluster.kho("collection", "rename", "copy", "people", "--take-over", "--yes", expect=2)
+    assert "1/name" in records(cluster, "people")
+    cluster.kho("collection", "drop", "people", "--yes")
+    assert "--accept-erasures" in cluster.kho("collection", "undrop", "people", expect=2).text
+    cluster.kho("trash", "empty", "people", "--yes")
+    assert "1 record in people" in cluster.kho(*RESTORE, "--yes", expect=2).text, "the backup alone shows it"
+
+
+def test_the_runbook_recovers_the_records_and_keeps_the_genuine_erasures(kho, cluster):
+    def follow(commands, **options):
+        commands = commands.replace("/srv/backup", "backup").replace(" 12 ", " 2 ")
+        return run("bash", "-ec", commands, **options, environment={
+            "PATH": BIN + os.pathsep + os.environ["PATH"], "KHO_CLUSTER": cluster.seeds(), "KHO_CERTS": cluster.admin})
+
+    recover, reopen = (block.strip() for block in blocks("runbook.md", "An eraser's key is stolen"))
+    back_up(cluster)
+    erase(cluster, "4/name")
+    cluster.kho(*RESTORE, "--as", "copy")
+    back_up(cluster)
+    forge(kho, cluster, "1/name")
+    erase(cluster, "3/name")
+    back_up(cluster)
+    assert "would return" in follow(recover, expect=2).text
+    follow(recover + " --yes")
+    assert records(cluster, "people").keys() == KEYS - {"4/name"}
+    assert "quarantined" in cluster.kho("get", "people", "3/name", *certs("tax"), expect=10).text
+    assert "collection_quarantined" in problems(cluster)
+    erase(cluster, "3/name")
+    follow(reopen, expect=2)
+    follow(reopen + " --yes")
+    cluster.kho("get", "people", "1/name", *certs("tax"))
+
+    erase(cluster, "2/name")
+    cluster.kho(*RESTORE, "--point", "1", "--take-over", "--yes")
+    assert records(cluster, "people").keys() == records(cluster, "copy").keys() == {"1/name"}
+    cluster.kho("collection", "drop", "copy", "--permanent", "--yes")
+    cluster.kho("restore", "backup", "copy", *KEY)
+    assert records(cluster, "copy").keys() == {"1/name"}, "the new ledger applies to an old copy"
+
+    cluster.kho("audit", "collect", "archive", "--certs", cluster.issue("auditor", "court"))
+    events = cluster.kho("audit", "events", "archive").text
+    assert "erasures of 'people' distrusted" in events and "collection 'people' reopened" in events
+
+
+def test_a_running_mirror_follows_a_recovery_and_a_superseded_source_is_refused(kho, cluster, clusters):
+    spare = clusters.local(None, "spare", service=False)
+    to = "--to", spare.seeds(), "--to-certs", spare.admin
+    distrust = *RESTORE, "--take-over", "--distrust-erasures-after", "1", "--yes"
+    back_up(cluster)
+    forge(kho, cluster, "1/name")
+    assert "1 record of people out of the copy" in cluster.kho("mirror", "sync", *to).text
+    mirror = Program(AGENT, "mirror", *to, "--cluster", cluster.seeds(), "--certs", cluster.admin)
+    cluster.kho("put", "people", "5/name", "value")
+    wait_for("the mirror", lambda: spare.kho("get", "people", "5/name", expect=None).code == 0)
+    cluster.kho(*distrust)
+    wait_for("the recovered record", lambda: spare.kho("get", "people", "1/name", expect=None).code == 0)
+    mirror.stop()
+
+    spare.kho("mirror", "promote", "--no-rules", "--yes")
+    spare.kho(*distrust, "--no-rules")
+    cluster.kho(*RESTORE, "--take-over", "--yes")
+    assert "the target has distrusted" in cluster.kho("mirror", "sync", *to, "--take-over", expect=None).text
+
+
+@pytest.mark.parametrize("words", (["1/name"], ["1", "--group"]))
+def test_a_receipt_that_needs_a_boundary_waits_for_the_officer(cluster, words):
+    problems(cluster)  # This creates kho.health.
+    cluster.kho("cert", "issue", "service", "job", "--ca", "pki")
+    cluster.kho("grant", "add", "job", "kho.health", "write", "--purpose", "receipts", "--until", "1d")
+    cluster.kho("erase", "people", "2/name", "--receipt", "receipts", *certs("job"), expect=10)
+    cluster.stop("c")
+    erase(cluster, *words)
+    cluster.start("c")
+    cluster.kho("repair")
+    job = AGENT, "receipts", "receipts", "--cluster", cluster.seeds(), *certs("job")
+    first = Program(*job)
+    wait_for("the status", lambda: "waits for an officer" in problems(cluster).get("receipts_lapsed", ""))
+    first.stop()
+    cluster.kho("receipt", "advance", "receipts", *certs("officer"), expect=None)
+    Program(*job)
+    wait_for("the end of the problem", lambda: "receipts_lapsed" not in problems(cluster))
+
+
+def test_a_node_that_has_just_restarted_gets_the_deletion_without_a_repair(cluster):
+    for key in sorted(KEYS):
+        cluster.kho("put", "people", key, "value")
+        cluster.kill("c")
+        cluster.start("c")
+        erase(cluster, key)
+    assert len(glob.glob(path("receipts", "*.receipt"))) == len(KEYS)
+    wait_for("complete receipts", lambda: cluster.kho("receipt", "advance", "receipts", "--now", expect=None).code == 0)
+
+
+def test_a_task_of_the_spark_loader_refuses_a_collection_with_erasures(kho, cluster, monkeypatch):
+    for module in "pyspark", "pyspark.sql":
+        monkeypatch.setitem(sys.modules, module, mock.Mock())
+    monkeypatch.setenv("KHO_CLUSTER", cluster.seeds())
+    monkeypatch.setenv("KHO_CERTS", certs("tax")[1])
+    store = runpy.run_path(f"{ROOT}/client/examples/load_spark.py")["store"]
+    store("people", [("5/name", "value")])
+    assert "5/name" in records(cluster, "people")
+    erase(cluster, "5/name")
+    with pytest.raises(RuntimeError, match="has erasures"):
+        store("people", [("5/name", "value")])
+    assert records(cluster, "people").keys() == KEYS
