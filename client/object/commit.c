@@ -68,6 +68,25 @@ int marker_delete(struct object_store *store, struct object_name name, const str
                                &(struct kho_item){.key = key.bytes, .key_len = key.len}, NULL);
 }
 
+int chunk_copy(struct object_store *store, const struct object_key_fields *chunk,
+               const struct kho_result *record, const struct kho_id *upload, uint64_t *copied)
+{
+    struct object_key key;
+    object_key_chunk(chunk->name, store->separator, upload,
+                     &(struct object_run){.part = chunk->part, .id = chunk->run}, chunk->index,
+                     &key);
+    const struct kho_item item = {.key = key.bytes,
+                                  .key_len = key.len,
+                                  .value = record->value,
+                                  .value_len = record->value_len,
+                                  .condition = KHO_IF_ABSENT};
+    int status = marker_check(store, chunk->name, upload); /* an erasure deletes it */
+    if (status == 0)
+        status = object_record_write(store, KHO_OP_PUT, &item, NULL);
+    *copied += status == 0 ? record->value_len : 0;
+    return status == KHO_ECHANGED ? 0 : status;
+}
+
 /* --- Heads ------------------------------------------------------------------------------------ */
 
 /* Step 2: gives `item` the condition that the head is still as it is now. */
@@ -132,6 +151,8 @@ int head_commit(struct object_store *store, struct object_name name, const struc
         status = head != NULL ? head_put(store, item, head, &written)
                               : object_record_write(store, KHO_OP_DEL, &item, NULL);
     } while (status == KHO_ECHANGED);
+    if (status == 0 && head != NULL && options->ret_version != NULL)
+        *options->ret_version = written.version;
     return status == 0 && has_runs ? upload_confirm(store, &head->upload, &item, written.version)
                                    : status;
 }

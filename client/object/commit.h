@@ -1,5 +1,5 @@
-/* commit.h: the steps on upload markers and heads that all writers share. Only this directory and
- * the restore of single objects use them. tests/model/objects.c checks the protocol.
+/* commit.h: the steps on upload markers and heads that all writers share. Only this directory, the
+ * restore of single objects and the undo use them. tests/model/objects.c checks the protocol.
  *
  * 1. Write the upload marker, and only then the chunks.
  * 2. Read the head, and check the caller's condition.
@@ -25,6 +25,10 @@ int marker_create(struct object_store *store, struct object_name name, bool mult
 /* Returns 0 if the marker exists, KHO_ENOUPLOAD if it does not, or another error. */
 int marker_check(struct object_store *store, struct object_name name, const struct kho_id *upload);
 int marker_delete(struct object_store *store, struct object_name name, const struct kho_id *upload);
+/* Writes the saved `record` of a chunk to a new upload, and adds its length to *copied unless the
+ * upload has it already. Returns like marker_check(). */
+int chunk_copy(struct object_store *store, const struct object_key_fields *chunk,
+               const struct kho_result *record, const struct kho_id *upload, uint64_t *copied);
 
 /* Puts the encoded `head` under the key, and with the condition and expiry, that `item` has. */
 int head_put(struct object_store *store, struct kho_item item, const struct object_head *head,

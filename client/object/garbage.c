@@ -100,7 +100,7 @@ static int current_read(struct collector *collector, struct object_name name, st
 }
 
 /* Step 3. The head keeps its age, because this cluster may have missed an erasure that must still
- * reach it. */
+ * reach it. So does a tombstone, which an undo would otherwise take for a later write (R17). */
 static int current_touch(struct collector *collector, const struct current *current)
 {
     const struct kho_result *record = current->completion.records;
@@ -113,9 +113,9 @@ static int current_touch(struct collector *collector, const struct current *curr
         status = object_record_read(&collector->store, KHO_OP_GET, item.key, item.key_len, &whole);
         record = whole.records;
     }
-    item.condition = current->exists ? KHO_IF_VERSION_KEEP_AGE : KHO_IF_ABSENT;
+    item.version = current->version;
+    item.condition = item.version.counter != 0 ? KHO_IF_VERSION_KEEP_AGE : KHO_IF_ABSENT;
     if (status == 0 && current->exists) {
-        item.version = current->version;
         item.value = record->value;
         item.value_len = record->value_len;
         item.expires_s = record->expires_s;

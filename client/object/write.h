@@ -27,6 +27,7 @@ struct object_write_options {
     struct object_condition condition;
     uint32_t expires_s; /* as in struct kho_item */
     bool md5_by_caller; /* the caller passes the MD5 to the commit, so the writer computes none */
+    struct kho_version *ret_version; /* receives the version of the new head; NULL is allowed */
 };
 
 struct object_writer;

@@ -1,7 +1,5 @@
 /* restore.c: `kho restore` brings back a whole cluster, one collection or single records. */
-#include <internal/base/clock.h>
-#include <internal/program/signals.h>
-
+#include "client/ops/backup/restore.h"
 #include "client/agent/common/key_options.h"
 #include "client/cli/backup/restore_print.h"
 #include "client/cli/common/commands.h"
@@ -9,21 +7,8 @@
 #include "client/cli/common/input.h"
 #include "client/cli/output/print.h"
 #include "client/cli/output/progress.h"
-#include "client/ops/backup/restore.h"
 #include "client/ops/cluster/collection.h"
-
-/* Returns false once SIGINT or SIGTERM has arrived. The first call installs the signal handlers,
- * because nothing needs cleaning up before then. Repeating a signal ends the process at once. */
-static bool proceed_cb(void)
-{
-    static bool catching;
-    if (!catching) {
-        signals_catch(SIGINT, (int)SA_RESETHAND | SA_RESTART);
-        signals_catch(SIGTERM, (int)SA_RESETHAND | SA_RESTART);
-    }
-    catching = true;
-    return !signals_stop_requested();
-}
+#include <internal/base/clock.h>
 
 static bool confirm_take_over(const struct args *args, const struct restore_plan *plan)
 {
@@ -167,7 +152,7 @@ static int restore_command(const struct args *args)
                                       .allow_empty = args_flag(args, "accept-empty"),
                                       .take_over = args_flag(args, "take-over"),
                                       .keys_only = args->word_count > 2,
-                                      .proceed = proceed_cb,
+                                      .proceed = proceed_until_signal,
                                       .observer = &terminal_observer};
     struct ops_error error;
     uint64_t number = 0;

@@ -29,6 +29,7 @@
     X(command_backup_verify, NULL)                                                                 \
     X(command_backup_prune, NULL)                                                                  \
     X(command_restore, NULL)                                                                       \
+    X(command_undo, NULL)                                                                          \
     X(command_mirror_sync, NULL)                                                                   \
     X(command_mirror_promote, NULL)                                                                \
     X(command_mirror_forget, NULL)                                                                 \

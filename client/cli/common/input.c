@@ -14,6 +14,7 @@
 #include <internal/base/base.h>
 #include <internal/base/clock.h>
 #include <internal/base/units.h>
+#include <internal/program/signals.h>
 
 #include "client/cli/output/print.h"
 #include "client/ops/cluster/reserved.h"
@@ -214,4 +215,15 @@ bool confirm_overwrite(const struct args *args, const char *path)
     return stat(path, &file) != 0 || !S_ISREG(file.st_mode) || file.st_size == 0 ||
            confirm(args, "the existing file %s (%s) would be overwritten", path,
                    human_bytes((uint64_t)file.st_size, &size));
+}
+
+bool proceed_until_signal(void)
+{
+    static bool catching;
+    if (!catching) {
+        signals_catch(SIGINT, (int)SA_RESETHAND | SA_RESTART);
+        signals_catch(SIGTERM, (int)SA_RESETHAND | SA_RESTART);
+    }
+    catching = true;
+    return !signals_stop_requested();
 }

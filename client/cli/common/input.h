@@ -52,6 +52,10 @@ bool confirm(const struct args *args, const char *format, ...)
 /* Calls confirm() if `path` is a regular file that is not empty, and otherwise returns true. */
 bool confirm_overwrite(const struct args *args, const char *path);
 
+/* Returns false once SIGINT or SIGTERM has arrived. The first call installs the signal handlers,
+ * because nothing needs cleaning up before then. Repeating a signal ends the process at once. */
+bool proceed_until_signal(void);
+
 #define YES_OPTION                                                                                 \
     {                                                                                              \
         "yes", NULL, "Do not ask for confirmation. Required if standard input is not a terminal."  \

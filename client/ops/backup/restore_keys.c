@@ -243,21 +243,7 @@ static bool upload_cb(void *arg, const struct point_block *block)
             !object_head_names(&key->head, &chunk))
             continue;
         KHO_ASSERT(key->action <= KEY_OVERWRITE && !key->committed);
-        struct object_key renamed;
-        object_key_chunk(chunk.name, keys->store.separator, &key->upload,
-                         &(struct object_run){.part = chunk.part, .id = chunk.run}, chunk.index,
-                         &renamed);
-        /* The chain may have a chunk several times, and the condition makes it count only once. */
-        const struct kho_item item = {.key = renamed.bytes,
-                                      .key_len = renamed.len,
-                                      .value = one->value,
-                                      .value_len = one->value_len,
-                                      .condition = KHO_IF_ABSENT};
-        int rc = marker_check(&keys->store, chunk.name, &key->upload); /* an erasure deletes it */
-        if (rc == 0)
-            rc = object_record_write(&keys->store, KHO_OP_PUT, &item, NULL);
-        key->uploaded += rc == 0 ? one->value_len : 0;
-        key->upload_status = rc == KHO_ECHANGED ? 0 : rc;
+        key->upload_status = chunk_copy(&keys->store, &chunk, one, &key->upload, &key->uploaded);
     }
     return true;
 }

@@ -111,6 +111,10 @@ static void test_keep_age(void **state)
     struct kho_version gone =
         expect_applied(write_item(s, 0, item_if(NULL, KHO_IF_VERSION, three)));
     expect_changed(write_item(s, 0, item_if("x", KHO_IF_VERSION_KEEP_AGE, gone)), no_version);
+    expect_changed(write_item(s, 0, item_if(NULL, KHO_IF_VERSION, gone)), no_version);
+    expect_version(expect_applied(write_item(s, 0, item_if(NULL, KHO_IF_VERSION_KEEP_AGE, gone))),
+                   (struct kho_version){gone.counter, gone.writer + 1});
+    expect_changed(write_item(s, 0, item_if(NULL, KHO_IF_VERSION_KEEP_AGE, gone)), no_version);
     expect_get(s, 0, ALL_NODES, NULL);
     story_end(s);
 }

@@ -229,6 +229,15 @@ def wait_for(what, condition, within=30):
     fail("timed out after %d s waiting for: %s" % (within, what))
 
 
+def moment():
+    """Returns a time for --at or --since. The pauses keep it apart from the versions of the writes before and
+    after it, and from the cursor of a later backup."""
+    time.sleep(0.05)
+    seconds, ms = divmod(int(time.time() * 1000), 1000)
+    time.sleep(0.3)
+    return time.strftime("%Y-%m-%dT%H:%M:%S", time.gmtime(seconds)) + ".%03dZ" % ms
+
+
 class Manager:
     """Receives the notifications of a service, as systemd does."""
 

@@ -49,8 +49,10 @@ static bool writer_condition_met(const struct key_op *key_op, struct version ori
     struct key_condition condition = key_op_requirement(key_op);
     int order = version_compare(origin, condition.version);
     switch (condition.kind) {
-    case KHO_IF_VERSION:
-        return order == 0 && state == WIRE_PRESENT;
+    case KHO_IF_VERSION: /* only a delete that keeps its age may name a tombstone */
+        return order == 0 &&
+               (state == WIRE_PRESENT || (key_op->call->verb == CLIENT_DEL &&
+                                          !version_is_zero(key_op_condition(key_op).previous)));
     case KHO_IF_ABSENT:
         return state == WIRE_ABSENT || state == WIRE_TOMBSTONE;
     case KHO_IF_NEWER:

@@ -106,7 +106,9 @@ static struct kho_result write_perform(const struct kho_request *request,
         return verdicts[item->token->bytes[0]];
     if ((item->condition == KHO_IF_ABSENT && record->value != NULL) ||
         ((item->condition == KHO_IF_VERSION || item->condition == KHO_IF_VERSION_KEEP_AGE) &&
-         (record->value == NULL || record->counter != item->version.counter)))
+         ((record->value == NULL &&
+           (item->condition == KHO_IF_VERSION || request->operation != KHO_OP_DEL)) ||
+          record->counter != item->version.counter)))
         return (struct kho_result){.status = KHO_ECHANGED, .outcome = KHO_NOT_APPLIED};
     if (fault != FAULT_DOUBT_LOST) {
         free(record->value);

@@ -1,0 +1,220 @@
+/* writes.c: see writes.h.
+ *
+ * The volumes are read from the last one backwards, up to one that began before the period. A
+ * shard's log has a gap before a block with flaws, and after the time up to which it is collected.
+ * A note that the collection's auditing was turned off or on makes the whole period a gap. */
+#include "client/ops/audit/archive/writes.h"
+
+#include <unistd.h>
+
+#include <internal/base/clock.h>
+#include <internal/proto/wire.h>
+
+#include "client/ops/audit/archive/access.h"
+#include "client/ops/audit/archive/chain.h"
+#include "client/ops/audit/archive/files.h"
+#include "client/ops/base/memory.h"
+#include "client/ops/cluster/topology.h"
+
+enum { COLLECTOR_WAIT_MS = 10000, COLLECTOR_POLL_US = 200000 };
+
+/* The earliest gap of a zone, or of a node that counts as a zone of its own. */
+struct zone_gap {
+    char *name;
+    uint64_t from_ms;
+};
+
+/* --- Gaps ------------------------------------------------------------------------------------- */
+
+static void gaps_clear(struct writes *writes)
+{
+    while (writes->gap_count > 0)
+        free(writes->gaps[--writes->gap_count].name);
+    free(writes->gaps);
+    writes->gaps = NULL;
+    writes->gapless_ms = writes->complete_ms = UINT64_MAX;
+}
+
+static void gap_add(struct writes *writes, const char *node, struct period gap)
+{
+    struct kho_map_node found;
+    if (gap.until_ms < writes->period.from_ms)
+        return;
+    bool zoned = topology_find(writes->client, node, &found) && found.zone[0] != '\0' &&
+                 topology_zone_count(writes->client) >= writes->collection->replicas;
+    char *name = zoned ? ops_format("zone %s", found.zone) : ops_format("node %s", node);
+    size_t at = 0;
+    while (at < writes->gap_count && strcmp(writes->gaps[at].name, name) != 0)
+        at++;
+    if (at == writes->gap_count)
+        *ARRAY_PUSH(writes->gaps, writes->gap_count) = (struct zone_gap){name, UINT64_MAX};
+    else
+        free(name);
+
+    /* The gaps stay sorted by time, so the one that completes a quorum has a known index. */
+    const struct zone_gap moved = {writes->gaps[at].name,
+                                   kho_min(writes->gaps[at].from_ms, gap.from_ms)};
+    for (; at > 0 && writes->gaps[at - 1].from_ms > moved.from_ms; at--)
+        writes->gaps[at] = writes->gaps[at - 1];
+    writes->gaps[at] = moved;
+    size_t minority = writes->collection->replicas / 2;
+    writes->gapless_ms = writes->gaps[0].from_ms;
+    if (writes->gap_count > minority)
+        writes->complete_ms = writes->gaps[minority].from_ms;
+}
+
+/* Reads the head again, and starts the gaps with the entries that were not collected. */
+static int head_read(struct writes *writes)
+{
+    writes_fini(writes);
+    writes->head = (struct checkpoint){0};
+    int rc = archive_read_head(writes->dir, NULL, &writes->head, NULL);
+    for (uint32_t i = 0; i < writes->head.chain_count; i++) {
+        const struct chain *chain = &writes->head.chains[i];
+        uint64_t seen_ms = kho_max(chain->time_ms, chain->collected_ms);
+        gap_add(writes, chain->node,
+                (struct period){chain->collected_ms, chain->departed ? seen_ms : UINT64_MAX});
+    }
+    return rc;
+}
+
+int writes_open(struct writes *writes, const uint8_t cluster[16], struct ops_error *error)
+{
+    struct maps maps = {0};
+    int rc;
+    while ((rc = head_read(writes)) == 0 && writes->complete_ms <= writes->period.until_ms &&
+           wall_clock_ms() < writes->period.until_ms + COLLECTOR_WAIT_MS)
+        usleep(COLLECTOR_POLL_US);
+    if (rc == 0)
+        rc = archive_read_maps(writes->dir, &writes->head, NULL, &maps);
+    for (size_t i = 0; i < maps.collection_count; i++)
+        if (maps.collections[i].scheme.collection == writes->collection->id)
+            writes->scheme = maps.collections[i].scheme;
+    maps_fini(&maps);
+    if (rc != 0)
+        return ops_fail(error, rc, "cannot read the audit archive %s: %s; see 'kho audit verify'",
+                        writes->dir, kho_strerror(rc));
+    if (writes->scheme.collection == 0 ||
+        memcmp(writes->head.cluster.bytes, cluster, sizeof writes->head.cluster.bytes) != 0)
+        return ops_fail(error, OPS_EFOREIGN,
+                        "the audit archive %s does not know this cluster's collection %s; name "
+                        "the right archive, or bring it up to date",
+                        writes->dir, writes->collection->name);
+    return 0;
+}
+
+void writes_fini(struct writes *writes)
+{
+    gaps_clear(writes);
+    checkpoint_fini(&writes->head);
+}
+
+/* --- Entries ---------------------------------------------------------------------------------- */
+
+static struct key_tag tag_of(uint32_t partition, struct key_fingerprint fingerprint)
+{
+    return (struct key_tag){fingerprint.high, (uint64_t)partition << 8 | fingerprint.low};
+}
+
+struct key_tag writes_key_tag(const struct writes *writes, const void *key, size_t key_len)
+{
+    struct key_hash hash;
+    uint32_t partition = key_locate(&writes->scheme, key, key_len, &hash);
+    return tag_of(partition, key_fingerprint(hash));
+}
+
+static bool actor_is(const struct audit_entry *entry, const char *text)
+{
+    return kho_bytes_equal(entry->actor, entry->actor_len, text, strlen(text));
+}
+
+/* `write` has the entry's time and client. */
+static void entry_read(const struct audit_entry *entry, struct logged_write write,
+                       logged_write_fn visit, void *arg)
+{
+    write.deletes = entry->action == AUDIT_ACTION_DELETE;
+    write.by_sweep = actor_is(entry, KHO_ACTOR_SWEEP);
+    write.by_expiry = actor_is(entry, KHO_ACTOR_EXPIRY);
+    for (uint32_t at = 0; at < entry->body_len; at += audit_key_stride(entry->action)) {
+        const struct audit_key key = audit_key_decode(entry->body + at);
+        const uint8_t *ballot = entry->body + at + AUDIT_KEY_SIZE;
+        write.key = tag_of(key.partition, key.fingerprint);
+        write.ballot = (struct kho_version){kho_load64(ballot), kho_load32(ballot + 8)};
+        write.kind = entry->action == AUDIT_ACTION_COPY ? LOGGED_REWRITE : LOGGED_NEW;
+        if ((entry->flags & AUDIT_ENTRY_AGAIN) != 0) /* a rewrite has an odd writer id (R8) */
+            write.kind = write.ballot.writer % 2 == 1 ? LOGGED_REWRITE : LOGGED_OLD_ORIGIN;
+        if (key.outcome == AUDIT_OK)
+            visit(&write, arg);
+    }
+}
+
+static void item_read(struct writes *writes, const struct item *item, logged_write_fn visit,
+                      void *arg)
+{
+    const uint8_t *clients[AUDIT_BLOCK_MAX / AUDIT_CLIENT_SIZE];
+    const struct gap gap = gap_of(&writes->head, item);
+    struct audit_entry entry;
+    uint32_t offset = AUDIT_HEADER, client_count = 0;
+    if (item->flaws != 0)
+        gap_add(writes, gap.node, (struct period){gap.from_ms, gap.until_ms});
+    while ((item->flaws & FLAW_FORGED) == 0 &&
+           audit_entry_next(item->block, &item->header, &offset, &entry) > 0) {
+        struct logged_write write = {.time_ms = item_time_ms(item, entry.after_ms)};
+        if (entry.kind == AUDIT_CLIENT)
+            clients[client_count++] = entry.body;
+        if (entry.collection != writes->collection->id)
+            continue;
+        if (entry.action == AUDIT_ACTION_NOTE && write.time_ms <= writes->period.until_ms)
+            gap_add(writes, gap.node, (struct period){0, write.time_ms});
+        if (entry.kind != AUDIT_KEYS || !action_stores(entry.action) ||
+            (entry.flags & (AUDIT_ENTRY_CHUNK | AUDIT_ENTRY_UPLOAD)) != 0)
+            continue;
+        if (entry.client < client_count)
+            audit_client_decode(clients[entry.client], &write.client);
+        entry_read(&entry, write, visit, arg);
+    }
+}
+
+/* --- Volumes ---------------------------------------------------------------------------------- */
+
+/* Returns false if the volume's index shows that all its entries are later than the period. */
+static bool volume_is_wanted(const struct writes *writes, uint32_t number)
+{
+    struct crypto_bytes index;
+    struct period period;
+    struct path path;
+    size_t len;
+    (void)file_map(index_path(writes->dir, number, &path), UINT64_MAX, &index);
+    bool wanted = !index_open(index, number, &len, &period) ||
+                  period.from_ms <= writes->period.until_ms + KHO_CLOCK_SKEW_MAX_MS;
+    file_unmap(&index);
+    return wanted;
+}
+
+void writes_read(struct writes *writes, logged_write_fn visit, void *arg)
+{
+    const struct checkpoint *head = &writes->head;
+    struct checkpoint end = *head; /* the one that has ended the volume; its chains are not used */
+    bool intact = head->expired_ms < writes->period.from_ms;
+    for (uint32_t number = head->volume;
+         intact && number >= head->first_volume &&
+         end.time_ms + KHO_CLOCK_SKEW_MAX_MS >= writes->period.from_ms;
+         number--) {
+        struct crypto_bytes volume;
+        struct checkpoint start = {0};
+        struct item item;
+        intact = archive_map_volume(writes->dir, head, NULL, number, &volume) == 0 &&
+                 volume.len == end.length && checkpoint_decode(volume, &start) == 0;
+        size_t offset =
+            intact && volume_is_wanted(writes, number) ? checkpoint_size(volume) : volume.len;
+        for (; offset < volume.len && item_decode(volume, offset, &item);
+             offset += item_size(&item))
+            item_read(writes, &item, visit, arg);
+        intact &= offset == volume.len;
+        end = start;
+        checkpoint_fini(&start);
+        file_unmap(&volume);
+    }
+    if (!intact)
+        writes->gapless_ms = writes->complete_ms = 0;
+}

@@ -1,0 +1,65 @@
+/* writes.h: reads the writes to one collection from an archive, and finds up to when none can be
+ * missing. Like a search, it checks no signature. */
+#ifndef KHO_CLIENT_OPS_AUDIT_ARCHIVE_WRITES_H
+#define KHO_CLIENT_OPS_AUDIT_ARCHIVE_WRITES_H
+
+#include <kho/kho.h>
+
+#include "client/ops/audit/archive/index.h"
+#include "client/ops/base/error.h"
+
+/* A hash that identifies a key within its collection. */
+struct key_tag {
+    uint64_t high, low;
+};
+
+enum logged_kind {
+    LOGGED_NEW,        /* a put or a delete, whose origin is its ballot */
+    LOGGED_OLD_ORIGIN, /* one with KHO_IF_NEWER or KHO_IF_VERSION_KEEP_AGE */
+    LOGGED_REWRITE     /* a rewrite or a repair's copy, which changes no value */
+};
+
+/* A write that one replica has accepted. It may still have lost its ballot. */
+struct logged_write {
+    struct key_tag key;
+    struct kho_version ballot;
+    uint64_t time_ms;
+    enum logged_kind kind;
+    bool deletes;
+    bool by_sweep, by_expiry; /* according to the actor that the client has claimed */
+    struct audit_client client;
+};
+
+struct writes {
+    /* The caller sets these, and zeroes the rest. The pointers are borrowed. */
+    const char *dir;
+    struct kho *client; /* its map has the nodes' zones */
+    const struct kho_collection_info *collection;
+    struct period period;
+
+    /* writes_read() sets these times. From the start of the period to before `gapless_ms`, the
+     * archive has every entry. Before `complete_ms`, the gaps are in too few zones for a quorum, so
+     * it has every write that a quorum has accepted. */
+    uint64_t gapless_ms, complete_ms;
+
+    /* Private. */
+    struct checkpoint head;
+    struct key_scheme scheme;
+    struct zone_gap *gaps;
+    size_t gap_count;
+};
+
+/* Opens the archive. If the period has only just ended, it waits a few seconds for the collector.
+ * Returns 0, OPS_EFOREIGN or an error of files.h. Call writes_fini() in any case. */
+int writes_open(struct writes *writes, const uint8_t cluster[16], struct ops_error *error);
+void writes_fini(struct writes *writes);
+
+/* Returns the tag under which the writes of a key are passed. */
+struct key_tag writes_key_tag(const struct writes *writes, const void *key, size_t key_len);
+
+typedef void (*logged_write_fn)(const struct logged_write *write, void *arg);
+/* Passes the writes of the period, and some others, to `visit`, in any order. Of objects, it passes
+ * only the heads. A volume that cannot be read counts as a gap in all zones. */
+void writes_read(struct writes *writes, logged_write_fn visit, void *arg);
+
+#endif

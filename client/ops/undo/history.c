@@ -1,0 +1,373 @@
+/* history.c: see history.h. Each part takes three steps:
+ *
+ * 1. The points after the base, and then the feed, supply the changed keys and their newest states.
+ * 2. The archive supplies the writer of each newest state, and the last other write below it.
+ * 3. All points supply the saved state.
+ *
+ * Only the points of this very collection count, under any of its names. Those of a predecessor can
+ * have states that a restore or a failover has discarded. */
+#include "client/ops/undo/history.h"
+
+#include "client/ops/audit/archive/sort.h"
+#include "client/ops/base/memory.h"
+#include "client/ops/base/text.h"
+#include "client/ops/cluster/reserved.h"
+#include "client/ops/copy/copy.h"
+
+#define HASHES (UINT64_C(1) << 32)
+enum { BYTES_PER_BUCKET = 256 };
+enum { TOUCHES_MAX = 1024 }; /* how often the sweep can plausibly raise one origin's writer id */
+enum { PART_FULL = 1 };
+
+int history_compare(const struct history *history, struct kho_version a, struct kho_version b)
+{
+    if (a.counter != b.counter)
+        return compare_numbers(a.counter, b.counter);
+    bool touched = kho_max(a.writer, b.writer) - kho_min(a.writer, b.writer) < TOUCHES_MAX;
+    return history->settings.objects && touched ? 0 : compare_numbers(a.writer, b.writer);
+}
+
+static bool in_period(const struct history *history, struct kho_version version)
+{
+    uint64_t time_ms = object_version_ms(version);
+    return history->options->since_ms <= time_ms && time_ms <= history->options->until_ms;
+}
+
+static struct key_state state_of(const struct kho_result *record)
+{
+    return (struct key_state){record->version, record->expires_s, !record->deleted};
+}
+
+/* --- The points ------------------------------------------------------------------------------- */
+
+/* Returns the header of the catalog's entry `index` if it is a point of the collection, or NULL. */
+static const struct point *own_point(const struct history *history, size_t index)
+{
+    const struct point *point = &history->inventory->points[index].header;
+    bool own = point->collection_id == history->settings.id &&
+               memcmp(point->cluster, history->remote->cluster, sizeof point->cluster) == 0;
+    return own ? point : NULL;
+}
+
+/* Works like own_point(), for the points after the base. */
+static const struct point *later_point(const struct history *history, size_t index)
+{
+    const struct point *point = own_point(history, index);
+    return point != NULL && point->ended_ms >= history->options->since_ms ? point : NULL;
+}
+
+static int base_find(struct history *history, struct ops_error *error)
+{
+    const struct catalog *catalog = &history->inventory->catalog;
+    const struct catalog_entry *last = NULL;
+    uint64_t ended_ms = 0;
+    struct small_text since;
+    for (size_t i = 0; i < catalog->count; i++) {
+        const struct point *point = own_point(history, i);
+        if (point != NULL && later_point(history, i) == NULL && point->ended_ms >= ended_ms) {
+            last = &catalog->entries[i];
+            ended_ms = point->ended_ms;
+        }
+    }
+    if (last != NULL)
+        return catalog_chain(catalog, last, &history->base, error);
+    return ops_fail(error, KHO_ENOCOLLECTION,
+                    "%s has no point of %s that ended before %s; choose a later --since, or use "
+                    "'kho restore --at' if a restore or a failover has replaced the collection",
+                    catalog->dir, history->settings.name,
+                    zoned_time(history->options->since_ms, &since));
+}
+
+struct reading {
+    const struct undo_options *options;
+    history_visit_fn visit;
+    void *arg;
+    struct ops_progress progress;
+    int status; /* the latest result of `visit` */
+};
+
+static bool block_cb(void *arg, const struct point_block *block)
+{
+    struct reading *reading = arg;
+    for (size_t i = 0; reading->status == 0 && i < block->count; i++)
+        reading->status = reading->visit(&block->records[i], reading->arg);
+    reading->progress.records += block->count;
+    reading->progress.bytes += block->raw.len;
+    ops_progress(reading->options->observer, &reading->progress);
+    return reading->status == 0 && (reading->options->plan || reading->options->proceed());
+}
+
+int history_read_points(const struct history *history, unsigned points, const char *what,
+                        history_visit_fn visit, void *arg, struct ops_error *error)
+{
+    const struct catalog *catalog = &history->inventory->catalog;
+    struct reading reading = {history->options, visit, arg, {.what = what}, 0};
+    struct ops_error failure;
+    int rc = (points & POINTS_BASE) != 0
+                 ? catalog_read_chain(&history->base, block_cb, &reading, NULL, &failure)
+                 : 0;
+    for (size_t i = 0; rc == 0 && i < catalog->count; i++) {
+        const struct point_chain one = {.first = &catalog->entries[i],
+                                        .last = &catalog->entries[i]};
+        if ((points & POINTS_LATER) != 0 && later_point(history, i) != NULL)
+            rc = catalog_read_chain(&one, block_cb, &reading, NULL, &failure);
+    }
+    ops_progress(history->options->observer, NULL);
+    if (rc != 0 && reading.status == 0)
+        *error = failure;
+    return reading.status != 0 ? reading.status : rc;
+}
+
+/* --- The keys --------------------------------------------------------------------------------- */
+
+static struct key_tag tag_of(const struct history *history, const void *key, size_t key_len)
+{
+    if (history->options->archive != NULL)
+        return writes_key_tag(&history->writes, key, key_len);
+    XXH128_hash_t hash = XXH3_128bits_withSeed(key, key_len, history->base.point.id);
+    return (struct key_tag){hash.high64, hash.low64};
+}
+
+/* Returns the link that points to the key with this tag, or that would. */
+static struct changed_key **link_of(const struct history *history, struct key_tag tag)
+{
+    struct changed_key **link = &history->buckets[tag.high % history->bucket_count];
+    while (*link != NULL && ((*link)->tag.high != tag.high || (*link)->tag.low != tag.low))
+        link = &(*link)->next_in_bucket;
+    return link;
+}
+
+struct changed_key *history_find(const struct history *history, const void *key, size_t key_len)
+{
+    struct changed_key *found = *link_of(history, tag_of(history, key, key_len));
+    return found != NULL && kho_bytes_equal(found->bytes, found->len, key, key_len) ? found : NULL;
+}
+
+static void keys_clear(struct history *history)
+{
+    for (struct changed_key *key; (key = history->keys) != NULL; free(key))
+        history->keys = key->next;
+    free(history->buckets);
+    history->buckets = NULL;
+    history->bytes = 0;
+}
+
+/* --- Step 1 ----------------------------------------------------------------------------------- */
+
+static int change_cb(const struct kho_result *record, void *arg)
+{
+    struct history *history = arg;
+    if (object_version_ms(record->version) < history->options->since_ms ||
+        (history->settings.objects && !object_key_is_head(record->key, record->key_len)))
+        return 0;
+    const struct key_tag tag = tag_of(history, record->key, record->key_len);
+    if (tag.high % HASHES - history->part_from >= history->part_width)
+        return 0;
+    struct changed_key **link = link_of(history, tag), *key = *link;
+    if (key == NULL) {
+        key = abort_if_null(malloc(sizeof *key + record->key_len));
+        *key = (struct changed_key){.next = history->keys, .tag = tag, .len = record->key_len};
+        memcpy(key->bytes, record->key, key->len);
+        *link = history->keys = key;
+        history->bytes += sizeof *key + key->len;
+    }
+    if (history_compare(history, record->version, key->newest.version) > 0)
+        key->newest = state_of(record);
+    key->affected |= history->options->archive == NULL && in_period(history, record->version);
+    return history->bytes > history->options->memory_max && history->part_width > 1 ? PART_FULL : 0;
+}
+
+/* Advances the cursor as far as incremental points have all changes after it. */
+static void cursor_follow(const struct history *history, struct kho_feed_cursor *cursor)
+{
+    for (size_t i = 0; i < history->inventory->catalog.count; i++) {
+        const struct point *point = later_point(history, i);
+        uint64_t time_ms = kho_feed_cursor_time_ms(cursor);
+        if (point != NULL && point->parent != 0 &&
+            kho_feed_cursor_time_ms(&point->from) <= time_ms &&
+            kho_feed_cursor_time_ms(&point->to) > time_ms)
+            *cursor = point->to;
+    }
+}
+
+/* Advances an outdated cursor to the next point, which lacks the deletions in between. Returns
+ * false if there is none. */
+static bool cursor_skip(struct history *history, struct kho_feed_cursor *cursor)
+{
+    uint64_t from_ms = kho_feed_cursor_time_ms(cursor), to_ms = UINT64_MAX;
+    struct small_text from, to;
+    for (size_t i = 0; i < history->inventory->catalog.count; i++) {
+        const struct point *point = later_point(history, i);
+        uint64_t time_ms = point != NULL ? kho_feed_cursor_time_ms(&point->to) : 0;
+        if (time_ms > from_ms && time_ms < to_ms) {
+            *cursor = point->to;
+            to_ms = time_ms;
+        }
+    }
+    if (to_ms != UINT64_MAX && from_ms <= history->options->until_ms && history->part_from == 0) {
+        history->result->deletions_lost = true;
+        ops_warn(history->options->observer,
+                 "warning: no point of %s has the deletions from %s to %s, so they stay; look for "
+                 "such records in a copy from 'kho restore --at --as'",
+                 history->settings.name, zoned_time(from_ms, &from), zoned_time(to_ms, &to));
+    }
+    return to_ms != UINT64_MAX;
+}
+
+/* Returns 0, PART_FULL or an error. */
+static int changes_read(struct history *history, struct ops_error *error)
+{
+    struct kho_feed_cursor cursor = history->base.point.to;
+    unsigned failures = 0;
+    keys_clear(history);
+    history->buckets = abort_if_null(calloc(history->bucket_count, sizeof *history->buckets));
+    int rc = history_read_points(history, POINTS_LATER, "find changes", change_cb, history, error);
+    if (rc != 0)
+        return rc;
+    do {
+        cursor_follow(history, &cursor);
+        rc = object_feed_round(&history->store, &cursor, change_cb, history);
+    } while (rc == KHO_ECURSOR ? cursor_skip(history, &cursor)
+                               : rc < 0 && copy_retry(rc, &failures));
+    if (rc < 0)
+        ops_fail(error, rc, "cannot read the changes of %s: %s", history->settings.name,
+                 rc == KHO_ECURSOR ? "its latest point is too old; back it up first"
+                                   : ops_strerror(rc));
+    return rc;
+}
+
+/* --- Step 2 ----------------------------------------------------------------------------------- */
+
+static bool is_selected(const struct history *history, const struct logged_write *write)
+{
+    const struct undo_options *options = history->options;
+    return in_period(history, write->ballot) && !write->by_expiry && !write->by_sweep &&
+           (options->writer == NULL || (write->client.role == options->role &&
+                                        strcmp(write->client.name, options->writer) == 0));
+}
+
+static void write_cb(const struct logged_write *write, void *arg)
+{
+    const struct history *history = arg;
+    struct changed_key *key = *link_of(history, write->key);
+    bool before_base = object_version_ms(write->ballot) < history->writes.period.from_ms;
+    if (key == NULL || (write->kind != LOGGED_NEW && before_base) ||
+        (write->kind == LOGGED_OLD_ORIGIN && write->by_sweep))
+        return;
+    int order = history_compare(history, write->ballot, key->newest.version);
+    if (write->kind == LOGGED_REWRITE) {
+        key->rewritten |= order < 0;
+    } else if (is_selected(history, write)) {
+        key->affected = true;
+        if (order == 0 && write->kind == LOGGED_NEW) {
+            key->writer = WRITER_SELECTED;
+            key->logged_ms = write->time_ms;
+        }
+    } else if (order < 0) {
+        if (history_compare(history, write->ballot, key->logged.version) > 0)
+            key->logged = (struct key_state){write->ballot, 0, !write->deletes};
+    } else if (key->writer == WRITER_UNKNOWN && (order == 0 || write->kind == LOGGED_OLD_ORIGIN)) {
+        key->writer = WRITER_OTHER;
+    }
+}
+
+static void writers_find(struct history *history)
+{
+    const struct writes *writes = &history->writes;
+    bool audited = history->options->archive != NULL;
+    if (audited)
+        writes_read(&history->writes, write_cb, history);
+    for (struct changed_key *key = history->keys; key != NULL; key = key->next) {
+        /* A rewrite can complete a write that only one replica has logged. Without a rewrite, the
+         * base has every applied write below its cursor (R9). */
+        uint64_t known_ms = key->rewritten ? writes->gapless_ms : writes->complete_ms;
+        if (!key->rewritten && object_version_ms(key->logged.version) < writes->period.from_ms)
+            key->logged = (struct key_state){0};
+        if (!in_period(history, key->newest.version))
+            key->writer = WRITER_OTHER;
+        else if (!audited)
+            key->writer = WRITER_SELECTED;
+        else if (key->writer == WRITER_SELECTED && key->logged_ms >= known_ms)
+            key->writer = WRITER_UNKNOWN;
+        key->affected |= key->writer == WRITER_UNKNOWN;
+    }
+}
+
+/* --- Step 3 ----------------------------------------------------------------------------------- */
+
+/* A state in the base is from before the period, even if its version is ahead (R15). */
+static int base_cb(const struct kho_result *record, void *history)
+{
+    struct changed_key *key = history_find(history, record->key, record->key_len);
+    if (key != NULL && history_compare(history, record->version, key->saved.version) > 0)
+        key->saved = state_of(record);
+    return 0;
+}
+
+static int later_cb(const struct kho_result *record, void *arg)
+{
+    const struct history *history = arg;
+    const struct changed_key *key = history_find(history, record->key, record->key_len);
+    bool earlier =
+        object_version_ms(record->version) < history->options->since_ms ||
+        (key != NULL && history_compare(history, record->version, key->logged.version) <= 0);
+    return earlier ? base_cb(record, arg) : 0;
+}
+
+int history_next_part(struct history *history, struct ops_error *error)
+{
+    int rc;
+    keys_clear(history);
+    if (history->part_from == HASHES)
+        return 0;
+    while ((rc = changes_read(history, error)) == PART_FULL)
+        history->part_width /= 2;
+    history->part_from += history->part_width;
+    if (rc == 0 && history->keys != NULL) {
+        writers_find(history);
+        rc = history_read_points(history, POINTS_BASE, "find states", base_cb, history, error);
+        if (rc == 0)
+            rc =
+                history_read_points(history, POINTS_LATER, "find states", later_cb, history, error);
+    }
+    return rc == 0 ? 1 : rc;
+}
+
+/* --- The collection --------------------------------------------------------------------------- */
+
+int history_init(struct history *history, const char *name, struct ops_error *error)
+{
+    const struct undo_options *options = history->options;
+    struct kho_collection_info *settings = &history->settings;
+    int rc = remote_find(history->remote, name, settings);
+    if (rc != 0)
+        return ops_fail(error, rc, "cannot look up %s: %s", name, ops_strerror(rc));
+    if (settings->id == 0)
+        return ops_no_collection(error, name);
+    if (collection_is_reserved(name) || settings->state != KHO_COLLECTION_LIVE || settings->fenced)
+        return ops_fail(error, OPS_EUSAGE,
+                        "%s is reserved, fenced or a copy; name the collection that the services "
+                        "write to, and its mirrors will follow",
+                        name);
+    settings->name = name;
+    object_store_init(&history->store, history->remote->queue, settings);
+    history->part_width = HASHES;
+    history->bucket_count = options->memory_max / BYTES_PER_BUCKET + 1;
+    rc = base_find(history, error);
+    history->writes =
+        (struct writes){.dir = options->archive,
+                        .client = history->remote->connection->client,
+                        .collection = settings,
+                        .period = {kho_min(kho_feed_cursor_time_ms(&history->base.point.to),
+                                           history->base.point.started_ms),
+                                   options->until_ms}};
+    return rc == 0 && options->archive != NULL
+               ? writes_open(&history->writes, history->remote->cluster, error)
+               : rc;
+}
+
+void history_fini(struct history *history)
+{
+    keys_clear(history);
+    writes_fini(&history->writes);
+}

@@ -1,0 +1,83 @@
+/* history.h: finds the keys of one collection that have changed since a period began, who has
+ * written each last, and which saved version is its earlier state (undo.h). It changes nothing.
+ *
+ * If those keys do not fit into memory, they are divided by their hash into *parts*. */
+#ifndef KHO_CLIENT_OPS_UNDO_HISTORY_H
+#define KHO_CLIENT_OPS_UNDO_HISTORY_H
+
+#include "client/object/store.h"
+#include "client/ops/audit/archive/writes.h"
+#include "client/ops/backup/inventory.h"
+#include "client/ops/copy/remote.h"
+#include "client/ops/undo/undo.h"
+
+/* Zero stands for a key that has never had a record. */
+struct key_state {
+    struct kho_version version;
+    uint32_t expires_s;
+    bool has_value;
+};
+
+struct changed_key {
+    struct changed_key *next, *next_in_bucket;
+    struct key_tag tag;
+    struct key_state newest;
+    struct key_state saved;  /* the latest saved state up to `logged`, or from before the period */
+    struct key_state logged; /* the last logged write below `newest` that is not selected */
+    enum { WRITER_UNKNOWN, WRITER_SELECTED, WRITER_OTHER } writer; /* of `newest` */
+    uint64_t logged_ms; /* when a replica accepted `newest`, if that is selected */
+    bool affected;      /* it has, or may have, a selected write */
+    bool rewritten;     /* the archive shows a rewrite below `newest` */
+
+    /* revert.c sets these. */
+    bool queued, sent; /* it has been in a batch; some of its saved value may have been written */
+    enum undo_outcome outcome;
+    uint64_t digest;      /* of the saved value */
+    struct kho_id upload; /* for an object with chunks; zero until its marker is written */
+    uint64_t uploaded;    /* the bytes of the chunks that were written */
+
+    size_t len;
+    uint8_t bytes[];
+};
+
+struct history {
+    /* The caller sets these, which are borrowed, and zeroes the rest. */
+    const struct undo_options *options;
+    const struct inventory *inventory;
+    struct remote *remote;
+    struct undo_result *result;
+
+    struct kho_collection_info settings;
+    struct object_store store; /* also for a collection of records */
+    struct point_chain base;   /* up to the last point that ended before the period */
+    struct writes writes;      /* unused without an archive */
+    struct changed_key *keys;  /* a list of the current part's keys */
+
+    /* Private. */
+    uint64_t part_from, part_width; /* a range of 32-bit hashes */
+    struct changed_key **buckets;
+    size_t bucket_count, bytes;
+};
+
+/* Checks that the collection `name`, which is borrowed, can be undone. Returns like undo_run().
+ * Call history_fini() in any case. The struct must not be moved. */
+int history_init(struct history *history, const char *name, struct ops_error *error);
+void history_fini(struct history *history);
+/* Replaces `keys` with those of the next part. Returns 1, 0 after the last part, or an error. */
+int history_next_part(struct history *history, struct ops_error *error);
+
+/* Returns a key of the current part, or NULL. */
+struct changed_key *history_find(const struct history *history, const void *key, size_t key_len);
+/* Compares two origins like strcmp(). Those of one object are equal although the sweep has raised
+ * one of them. */
+int history_compare(const struct history *history, struct kho_version a, struct kho_version b);
+
+typedef int (*history_visit_fn)(const struct kho_result *record, void *arg);
+enum { POINTS_BASE = 1, POINTS_LATER = 2 };
+/* Passes the records of these `points` to `visit`. `what` labels the progress. It stops if `visit`
+ * returns anything but 0, and returns that without setting `error`. Otherwise it returns like
+ * undo_run(). */
+int history_read_points(const struct history *history, unsigned points, const char *what,
+                        history_visit_fn visit, void *arg, struct ops_error *error);
+
+#endif

@@ -1,0 +1,413 @@
+/* revert.c: see revert.h.
+ *
+ * One pass over the points collects the saved values in batches. The keys of a batch are looked up,
+ * and then written on condition that they are still so. An object's chunks precede its head. They
+ * go to a new upload, because the sweep may have deleted those of the old one.
+ *
+ * A reverted value has a new version, which no earlier erasure suppresses. The ledger is therefore
+ * read before, during and after the writes, and a value that was erased meanwhile is deleted again.
+ *
+ * Failure: a batch is repeated after a transient error, and its look-up then finds the writes that
+ * were in doubt. Any other error ends the writes, but the ledger is still checked. If the process
+ * is killed before that, the next undo reports the erased values that are back. */
+#include "client/ops/undo/revert.h"
+
+#include <errno.h>
+
+#include <internal/base/clock.h>
+
+#include "client/object/commit.h"
+#include "client/ops/base/memory.h"
+#include "client/ops/copy/copy.h"
+
+enum { BATCH_KEYS = 512, BATCH_BYTES = 8 << 20 };
+enum { LEDGER_PAUSE_FACTOR = 10 }; /* reading the ledger takes about a tenth of the time at most */
+
+/* One request, with the key and the intended outcome of each item. */
+struct batch {
+    struct kho_item items[BATCH_KEYS];
+    struct changed_key *keys[BATCH_KEYS];
+    enum undo_outcome outcomes[BATCH_KEYS];
+    size_t count;
+};
+
+struct revert {
+    struct history *history;
+    struct ledger *ledger;
+    struct ops_error *error;
+    uint64_t now_ms, ledger_due_ms;
+    struct batch saved; /* its items own their values */
+    size_t saved_bytes;
+    struct batch look_ups, puts, deletes;
+    struct changed_key *committing; /* the object whose head is being written */
+};
+
+static struct object_name name_of(const struct changed_key *key)
+{
+    return (struct object_name){key->bytes, key->len};
+}
+
+static void batch_add(struct batch *batch, struct changed_key *key, struct kho_item item,
+                      enum undo_outcome outcome)
+{
+    KHO_ASSERT(batch->count < BATCH_KEYS);
+    item.key = key->bytes;
+    item.key_len = key->len;
+    batch->items[batch->count] = item;
+    batch->outcomes[batch->count] = outcome;
+    batch->keys[batch->count++] = key;
+}
+
+static int describe(const struct revert *revert, int status)
+{
+    return status == 0 ? 0
+                       : ops_fail(revert->error, status, "cannot undo the writes to %s: %s",
+                                  revert->history->settings.name, ops_strerror(status));
+}
+
+/* --- Decisions -------------------------------------------------------------------------------- */
+
+static bool is_erased(const struct revert *revert, const struct changed_key *key,
+                      struct key_state state)
+{
+    return state.has_value &&
+           ledger_suppresses(revert->ledger, key->bytes, key->len, state.version);
+}
+
+/* Returns when the saved value expires, by its expiry time or the retention, or UINT32_MAX. */
+static uint32_t end_s_of(const struct revert *revert, const struct changed_key *key)
+{
+    const struct kho_collection_info *settings = &revert->history->settings;
+    uint64_t written_s = (object_version_ms(key->saved.version) + 999) / 1000;
+    uint64_t end_s = settings->retention_s != 0 ? written_s + settings->retention_s : UINT32_MAX;
+    bool expires = settings->expiry && key->saved.expires_s != 0;
+    return (uint32_t)kho_min(end_s, expires ? key->saved.expires_s : UINT32_MAX);
+}
+
+/* Returns UNDO_REVERTED if the saved value may return, and else why the key should have none. */
+static enum undo_outcome goal_of(const struct revert *revert, const struct changed_key *key)
+{
+    if (is_erased(revert, key, key->saved) || is_erased(revert, key, key->logged))
+        return UNDO_ERASED;
+    if (!key->saved.has_value)
+        return UNDO_DELETED;
+    /* The end is rounded up, so the repair daemon may delete the record a second earlier. */
+    return end_s_of(revert, key) <= revert->now_ms / 1000 + 1 ? UNDO_EXPIRED : UNDO_REVERTED;
+}
+
+/* Returns true if the earlier state is a logged write for which the saved state cannot stand. */
+static bool is_unsaved(const struct revert *revert, const struct changed_key *key)
+{
+    return history_compare(revert->history, key->logged.version, key->saved.version) > 0 &&
+           (key->logged.has_value ? !is_erased(revert, key, key->logged)
+                                  : goal_of(revert, key) == UNDO_REVERTED);
+}
+
+/* Returns a hash of what a reader of the object sees. */
+static uint64_t head_digest(const struct object_head *head)
+{
+    return XXH3_64bits_withSeed(head->metadata.bytes, head->metadata.len,
+                                XXH3_64bits(head->info.md5, sizeof head->info.md5));
+}
+
+static bool has_saved_value(const struct changed_key *key, const struct kho_result *live)
+{
+    struct object_head head;
+    if (live->status != 0 || !key->saved.has_value)
+        return false;
+    return key->digest == (object_summary_decode(live->value, live->value_len, &head) == 0
+                               ? head_digest(&head)
+                               : kho_load64(live->hash));
+}
+
+/* Returns true if the key is still in its selected state. A tombstone may have been purged. */
+static bool is_due(const struct revert *revert, const struct changed_key *key,
+                   struct kho_version live)
+{
+    return key->writer == WRITER_SELECTED &&
+           (live.counter == 0 ? !key->newest.has_value
+                              : history_compare(revert->history, live, key->newest.version) == 0);
+}
+
+/* Returns the outcome of a key that needs no write, and otherwise UNDO_PENDING. */
+static enum undo_outcome judge(const struct revert *revert, const struct changed_key *key,
+                               const struct kho_result *live)
+{
+    const enum undo_outcome goal = goal_of(revert, key);
+    const struct key_state present = {.version = live->version, .has_value = live->status == 0};
+    bool same = has_saved_value(key, live);
+    if (goal != UNDO_REVERTED && !present.has_value)
+        return goal == UNDO_DELETED ? UNDO_SAME : goal;
+    if (!is_due(revert, key, live->version))
+        return !same ? UNDO_LATER : goal == UNDO_ERASED ? UNDO_SUPPRESSED : UNDO_SAME;
+    if (is_erased(revert, key, present)) /* its deletion could not be undone */
+        return UNDO_SUPPRESSED;
+    return goal == UNDO_REVERTED && same && live->expires_s == key->saved.expires_s ? UNDO_SAME
+                                                                                    : UNDO_PENDING;
+}
+
+/* --- Writes ----------------------------------------------------------------------------------- */
+
+static void note_write(const struct revert *revert, struct kho_version version)
+{
+    struct undo_result *result = revert->history->result;
+    uint64_t time_ms = object_version_ms(version);
+    result->first_ms = result->first_ms == 0 ? time_ms : kho_min(result->first_ms, time_ms);
+    result->last_ms = kho_max(result->last_ms, time_ms);
+}
+
+static int batch_write(struct revert *revert, struct batch *batch, enum kho_operation operation)
+{
+    const struct kho_request request = {.operation = operation,
+                                        .flags = KHO_REQUEST_KEPT_EXPIRY,
+                                        .items = batch->items,
+                                        .count = batch->count};
+    struct kho_completion done = {0};
+    if (batch->count > 0)
+        (void)object_call(&revert->history->store, request, &done);
+    int rc = done.status < 0 ? done.status : 0;
+    for (size_t i = 0; i < done.count; i++) {
+        if (done.records[i].status == 0) {
+            batch->keys[i]->outcome = batch->outcomes[i];
+            note_write(revert, done.records[i].version);
+        } else if (rc == 0 || rc == KHO_ECHANGED) {
+            rc = done.records[i].status;
+        }
+    }
+    kho_completions_release(&done, 1);
+    return rc;
+}
+
+static int chunk_write(struct revert *revert, struct changed_key *key,
+                       const struct object_key_fields *chunk, const struct kho_result *record)
+{
+    struct object_store *store = &revert->history->store;
+    const struct object_head marker = {.info.time_ms = wall_clock_ms()};
+    int rc = kho_id_is_zero(&key->upload)
+                 ? marker_create(store, chunk->name, object_id_is_multipart(&chunk->upload),
+                                 &marker, &key->upload)
+                 : 0;
+    key->sent = true;
+    if (rc == 0)
+        rc = chunk_copy(store, chunk, record, &key->upload, &key->uploaded);
+    return rc == KHO_ENOUPLOAD ? 0 : rc; /* the ledger will have the erasure that has ended it */
+}
+
+static int commit_check(const struct object *current, void *arg)
+{
+    const struct revert *revert = arg;
+    const struct kho_version live = current != NULL ? current->version : (struct kho_version){0};
+    return is_due(revert, revert->committing, live) ? 0 : -ESTALE;
+}
+
+/* Writes a saved head with the present time and the new upload. */
+static int head_write(struct revert *revert, struct changed_key *key, const struct kho_item *item,
+                      enum undo_outcome outcome)
+{
+    struct kho_version written;
+    const struct object_write_options options = {
+        .condition = {commit_check, revert}, .expires_s = item->expires_s, .ret_version = &written};
+    struct object_head head;
+    if (object_head_decode(item->value, item->value_len, &head) != 0 ||
+        (head.run_count > 0 &&
+         key->uploaded != head.info.size + object_head_checksums(&head).size)) {
+        key->outcome = UNDO_UNSAVED;
+        return 0;
+    }
+    head.upload = key->upload;
+    head.info.time_ms = wall_clock_ms();
+    revert->committing = key;
+    int rc = head_commit(&revert->history->store, name_of(key), &head, &options);
+    if (rc != 0 && rc != -ESTALE && rc != KHO_ENOUPLOAD)
+        return rc;
+    key->outcome = rc == 0 ? outcome : UNDO_LATER;
+    if (rc == 0)
+        note_write(revert, written);
+    return 0;
+}
+
+/* Sets the key's outcome, or adds its write to a request. `item` has its saved value. */
+static int key_settle(struct revert *revert, struct changed_key *key, struct kho_item item,
+                      const struct kho_result *live)
+{
+    const struct history *history = revert->history;
+    const enum undo_outcome goal = goal_of(revert, key);
+    const enum undo_outcome outcome = live->status == 0 ? goal : UNDO_UNDELETED;
+    item.condition = live->status == 0 ? KHO_IF_VERSION : KHO_IF_ABSENT;
+    item.version = live->status == 0 ? live->version : (struct kho_version){0};
+    key->outcome = judge(revert, key, live);
+    if (key->sent && key->outcome == UNDO_SUPPRESSED && has_saved_value(key, live))
+        key->outcome = UNDO_PENDING; /* this undo has brought the erased value back */
+    if (key->outcome == UNDO_PENDING && history->options->plan)
+        key->outcome = outcome;
+    if (key->outcome != UNDO_PENDING)
+        return 0;
+    if (goal != UNDO_REVERTED) {
+        batch_add(&revert->deletes, key,
+                  (struct kho_item){.condition = item.condition, .version = item.version}, outcome);
+        return 0;
+    }
+    if (history->settings.expiry && end_s_of(revert, key) != UINT32_MAX)
+        item.expires_s = end_s_of(revert, key);
+    key->sent = true;
+    if (history->settings.objects)
+        return head_write(revert, key, &item, outcome);
+    batch_add(&revert->puts, key, item, outcome);
+    return 0;
+}
+
+/* --- Batches ---------------------------------------------------------------------------------- */
+
+static int batch_attempt(struct revert *revert)
+{
+    struct history *history = revert->history;
+    const struct kho_request request = {
+        .operation = KHO_OP_STAT, .items = revert->look_ups.items, .count = revert->saved.count};
+    struct kho_collection_info named;
+    struct kho_completion found;
+    int rc = remote_find(history->remote, history->settings.name, &named);
+    if (rc != 0 || named.id != history->settings.id)
+        return rc != 0 ? rc : KHO_ECOLLECTIONGONE;
+    (void)object_call(&history->store, request, &found);
+    rc = found.status < 0 ? found.status : 0;
+    revert->puts.count = revert->deletes.count = 0;
+    for (size_t i = 0; rc == 0 && i < found.count; i++) {
+        const struct kho_result *live = &found.records[i];
+        rc = live->status == KHO_ENOTFOUND ? 0 : live->status;
+        if (rc == 0 && revert->saved.keys[i]->outcome == UNDO_PENDING)
+            rc = key_settle(revert, revert->saved.keys[i], revert->saved.items[i], live);
+    }
+    kho_completions_release(&found, 1);
+    if (rc == 0)
+        rc = batch_write(revert, &revert->puts, KHO_OP_PUT);
+    return rc != 0 ? rc : batch_write(revert, &revert->deletes, KHO_OP_DEL);
+}
+
+static int ledger_refresh(struct revert *revert)
+{
+    struct connection *connection = revert->history->remote->connection;
+    uint64_t began_ms = clock_ms();
+    int rc =
+        ledger_load(revert->ledger, connection, revert->history->settings.dataset, revert->error);
+    revert->ledger_due_ms = began_ms + LEDGER_PAUSE_FACTOR * (clock_ms() - began_ms);
+    return rc;
+}
+
+/* Settles the queued keys unless `rc` is an error, and empties the queue. Returns the first error.
+ */
+static int queue_flush(struct revert *revert, int rc)
+{
+    unsigned failures = 0;
+    if (rc == 0 && revert->saved.count > 0 && clock_ms() >= revert->ledger_due_ms)
+        rc = ledger_refresh(revert);
+    if (rc == 0 && revert->saved.count > 0) {
+        do /* a false condition follows the success of another writer */
+            rc = batch_attempt(revert);
+        while (rc == KHO_ECHANGED || (rc != 0 && copy_retry(rc, &failures)));
+        describe(revert, rc);
+    }
+    while (revert->saved.count > 0)
+        free((void *)revert->saved.items[--revert->saved.count].value);
+    revert->look_ups.count = revert->saved_bytes = 0;
+    return rc;
+}
+
+static int queue_add(struct revert *revert, struct changed_key *key, const void *value, size_t len)
+{
+    bool objects = revert->history->settings.objects;
+    key->queued = true;
+    key->outcome = UNDO_PENDING;
+    batch_add(&revert->saved, key,
+              (struct kho_item){.value = ops_copy(value, len), .value_len = len}, UNDO_PENDING);
+    batch_add(&revert->look_ups, key, (struct kho_item){.value_len = objects ? KHO_VALUE_MAX : 0},
+              UNDO_PENDING);
+    revert->saved_bytes += len;
+    /* Heads are written one by one, and each must follow its look-up closely. */
+    bool full = revert->saved.count == BATCH_KEYS || revert->saved_bytes >= BATCH_BYTES ||
+                (objects && len > 0 && !revert->history->options->plan);
+    return full ? queue_flush(revert, 0) : 0;
+}
+
+/* --- The pass --------------------------------------------------------------------------------- */
+
+static int record_cb(const struct kho_result *record, void *arg)
+{
+    struct revert *revert = arg;
+    const struct history *history = revert->history;
+    struct object_key_fields fields = {OBJECT_KEY_HEAD, .name = {record->key, record->key_len}};
+    if (history->settings.objects)
+        fields = object_key_parse(record->key, record->key_len, history->settings.separator);
+    if (record->deleted || (fields.kind != OBJECT_KEY_HEAD && fields.kind != OBJECT_KEY_CHUNK))
+        return 0;
+    struct changed_key *key = history_find(history, fields.name.bytes, fields.name.len);
+    if (key == NULL || !key->affected || key->queued || key->outcome != UNDO_PENDING ||
+        history_compare(history, record->version, key->saved.version) != 0)
+        return 0;
+    if (fields.kind == OBJECT_KEY_CHUNK) {
+        bool wanted = !history->options->plan && key->writer == WRITER_SELECTED &&
+                      goal_of(revert, key) == UNDO_REVERTED;
+        return wanted ? describe(revert, chunk_write(revert, key, &fields, record)) : 0;
+    }
+    struct object_head head;
+    XXH128_canonical_t hash;
+    XXH128_canonicalFromHash(&hash, XXH3_128bits(record->value, record->value_len));
+    bool is_head = history->settings.objects &&
+                   object_head_decode(record->value, record->value_len, &head) == 0;
+    key->digest = is_head ? head_digest(&head) : kho_load64(hash.digest);
+    return queue_add(revert, key, record->value, record->value_len);
+}
+
+static int keys_revert(struct revert *revert)
+{
+    const struct history *history = revert->history;
+    bool needs_values = false;
+    int rc = ledger_refresh(revert);
+    for (struct changed_key *key = history->keys; rc == 0 && key != NULL; key = key->next) {
+        if (!key->affected)
+            continue;
+        if (!history->options->plan && !history->options->proceed())
+            rc = describe(revert, KHO_ECANCELED);
+        else if (key->writer == WRITER_UNKNOWN)
+            key->outcome = UNDO_GAP;
+        else if (key->writer == WRITER_SELECTED && is_unsaved(revert, key))
+            key->outcome = UNDO_UNSAVED;
+        else if (!key->saved.has_value)
+            rc = queue_add(revert, key, NULL, 0);
+        else
+            needs_values = true;
+    }
+    if (rc == 0 && needs_values)
+        rc = history_read_points(history, POINTS_BASE | POINTS_LATER, "undo", record_cb, revert,
+                                 revert->error);
+    return queue_flush(revert, rc);
+}
+
+/* Deletes the values that were erased meanwhile, and leaves unused uploads to the sweep. */
+static int keys_finish(struct revert *revert)
+{
+    struct history *history = revert->history;
+    int rc = ledger_refresh(revert);
+    for (struct changed_key *key = history->keys; rc == 0 && key != NULL; key = key->next) {
+        bool committed = key->outcome == UNDO_REVERTED || key->outcome == UNDO_UNDELETED;
+        if (!committed && !kho_id_is_zero(&key->upload))
+            (void)marker_delete(&history->store, name_of(key), &key->upload);
+        if (key->sent && is_erased(revert, key, key->saved)) {
+            rc = queue_flush(revert, queue_add(revert, key, NULL, 0));
+            key->outcome = UNDO_SUPPRESSED; /* the receipt does not cover what was sent */
+        }
+    }
+    return rc;
+}
+
+int revert_part(struct history *history, struct ledger *ledger, struct ops_error *error)
+{
+    struct revert *revert = abort_if_null(calloc(1, sizeof *revert));
+    revert->history = history;
+    revert->ledger = ledger;
+    revert->error = error;
+    revert->now_ms = connection_time_ms(history->remote->connection);
+    int rc = revert->now_ms != 0 ? keys_revert(revert) : describe(revert, KHO_EUNAVAILABLE);
+    int finished = history->options->plan ? 0 : keys_finish(revert);
+    free(revert);
+    return finished != 0 ? finished : rc;
+}

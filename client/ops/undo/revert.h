@@ -1,0 +1,12 @@
+/* revert.h: gives the keys of a history's current part their earlier states. */
+#ifndef KHO_CLIENT_OPS_UNDO_REVERT_H
+#define KHO_CLIENT_OPS_UNDO_REVERT_H
+
+#include "client/ops/undo/history.h"
+
+/* Sets the outcome of each affected key, and writes unless the undo is a plan. It adds the
+ * cluster's entries to `ledger`. Returns like undo_run(). After a failure, some keys are pending.
+ */
+int revert_part(struct history *history, struct ledger *ledger, struct ops_error *error);
+
+#endif

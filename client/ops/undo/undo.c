@@ -1,0 +1,98 @@
+/* undo.c: see undo.h. It checks all collections before it changes anything, takes their backup
+ * points, and then reverts them part by part.
+ *
+ * Failure: the first error ends the undo. The keys that it has settled are still reported. */
+#include "client/ops/undo/undo.h"
+
+#include "client/ops/base/memory.h"
+#include "client/ops/undo/revert.h"
+
+static void point_done_cb(void *arg, const struct point *point)
+{
+    (void)arg;
+    (void)point;
+}
+
+static void point_failed_cb(void *arg, const struct ops_error *failure)
+{
+    *(struct ops_error *)arg = *failure;
+}
+
+static int back_up(const struct target *target, const struct undo_options *options,
+                   struct ops_error *error)
+{
+    struct ops_error failure = {.status = 0};
+    /* Without a key, only a chain that is not encrypted could be read. */
+    const struct backup_options backup = {.dir = options->dir,
+                                          .names = options->names,
+                                          .keyring = options->keyring,
+                                          .unencrypted = true,
+                                          .done = point_done_cb,
+                                          .failed = point_failed_cb,
+                                          .arg = &failure,
+                                          .observer = options->observer};
+    int rc = backup_run(target, &backup, error);
+    if (rc == 0 && (rc = failure.status) != 0)
+        *error = failure;
+    if (rc != 0)
+        ops_detail(error, "nothing was undone, because an undo first needs a backup point");
+    return rc;
+}
+
+static int collection_undo(struct history *history, struct ops_error *error)
+{
+    const struct undo_options *options = history->options;
+    const struct kho_collection_info *settings = &history->settings;
+    struct ledger ledger = {.date_ms = connection_date_ms(history->remote->connection)};
+    if (settings->retention_s != 0 && !settings->expiry)
+        ops_warn(options->observer,
+                 "warning: the retention of the reverted records in %s starts again; they keep "
+                 "their age if you first run 'kho collection set %s --expiry on'",
+                 settings->name, settings->name);
+    int rc = inventory_load_ledger(history->inventory, settings->dataset, &ledger, error);
+    while (rc == 0 && (rc = history_next_part(history, error)) > 0) {
+        rc = revert_part(history, &ledger, error);
+        for (const struct changed_key *key = history->keys; key != NULL; key = key->next) {
+            KHO_ASSERT(key->affected || key->outcome == UNDO_PENDING);
+            if (key->outcome != UNDO_PENDING)
+                options->report(options->arg, settings->name, key->bytes, key->len, key->outcome);
+        }
+    }
+    if (rc != 0 && !options->plan)
+        ops_detail(error, "the undo is unfinished; run the same command again to continue");
+    ledger_fini(&ledger);
+    return rc;
+}
+
+int undo_run(const struct target *target, const struct undo_options *options,
+             struct undo_result *result, struct ops_error *error)
+{
+    struct remote remote = {.connection = NULL};
+    struct inventory inventory;
+    size_t count = 1;
+    while (options->names[count] != NULL)
+        count++;
+    struct history *histories = abort_if_null(calloc(count, sizeof *histories));
+    int rc = inventory_init(&inventory, options->dir, &options->keyring, false, options->observer,
+                            error);
+    if (rc == 0)
+        rc = remote_init(&remote, target, error);
+    if (rc == 0) /* the cluster's own map decides which of the backups' ledgers apply */
+        rc = inventory_judge(&inventory, remote.connection, true, error);
+    for (size_t i = 0; rc == 0 && i < count; i++) {
+        histories[i] = (struct history){
+            .options = options, .inventory = &inventory, .remote = &remote, .result = result};
+        rc = history_init(&histories[i], options->names[i], error);
+    }
+    if (rc == 0 && !options->plan)
+        rc = back_up(target, options, error);
+    for (size_t i = 0; i < count; i++) {
+        if (rc == 0)
+            rc = collection_undo(&histories[i], error);
+        history_fini(&histories[i]);
+    }
+    free(histories);
+    remote_fini(&remote);
+    inventory_fini(&inventory);
+    return rc;
+}

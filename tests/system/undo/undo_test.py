@@ -1,0 +1,254 @@
+"""`kho undo` reverts the selected writes and no others, and lists the keys of which it is not sure (R17)."""
+
+import glob
+import os
+import re
+import shutil
+import signal
+import time
+
+import pytest
+
+import raw_objects
+from copies import forge_entry
+from harness import moment, path, wait_for
+from office import Office, outwait, store
+from passing_time import DAY, Clock
+
+# Python cannot load an instrumented libkho.
+pytestmark = pytest.mark.unsanitized
+
+USAGE, NO_TARGET, PARTIAL, DENIED = 2, 7, 8, 10
+
+
+@pytest.fixture
+def office(clusters):
+    return Office(clusters)
+
+
+def good(keys):
+    return dict.fromkeys(keys.split(), "good")
+
+
+def spoil(office, keys):
+    return office.tax.put_batch("people", dict.fromkeys(keys.split(), "bad"))[-1]
+
+
+def test_the_writes_of_another_service_stay_and_the_undo_can_be_undone(office):
+    office.begin(good("twice deleted corrected removed between lost-between lost-before lost-delete other"))
+    office.civil.put("people", "lost-before", "civil")
+    office.civil.delete("people", "lost-delete")
+    office.since = moment()
+    spoil(office, "twice junk corrected removed between lost-between lost-before lost-delete")
+    office.civil.put_batch("people", {"between": "civil", "corrected": "civil", "other": "civil"})
+    office.back_up()
+    office.civil.put("people", "lost-between", "civil")
+    office.civil.delete("people", "removed")
+    spoil(office, "twice between lost-between")
+    office.tax.delete("people", "deleted")
+    office.end()
+    outcomes = {"twice": "reverted", "between": "reverted", "deleted": "undeleted", "junk": "deleted",
+                "corrected": "later", "removed": "later", "lost-between": "unsaved", "lost-before": "unsaved",
+                "lost-delete": "unsaved"}
+    damaged, files = office.people(), sorted(os.listdir(path("backups")))
+    assert office.undo("--plan") == outcomes
+    assert "2  reverted" in office.kho(*office.words(), expect=USAGE).text, "it shows its plan, and asks"
+    assert (office.people(), sorted(os.listdir(path("backups")))) == (damaged, files)
+
+    text = office.kho(*office.words(), "--yes", expect=PARTIAL).text
+    assert office.people() == {**good("twice deleted"), "between": "civil", "corrected": "civil", "other": "civil",
+                               "lost-between": "bad", "lost-before": "bad", "lost-delete": "bad"}
+    office.collect()
+    office.undo(expect=PARTIAL)
+    assert (office.counts, office.summary["first_write_ms"]) == ({"same": 4, "later": 2, "unsaved": 3}, 0)
+
+    office.end()
+    office.since, office.until = re.search("--since '(.*)' --until '(.*)'", text).groups()
+    office.undo(writer=("--admin", "local"))
+    assert office.people() == damaged
+
+
+def test_a_period_needs_no_archive_and_spans_chains_and_names(office):
+    office.begin(good("before during after deleted"))
+    office.civil.put("people", "before", "civil")
+    office.since = moment()
+    spoil(office, "after junk")
+    office.civil.put("people", "during", "civil")
+    office.tax.delete("people", "deleted")
+    office.back_up("--full")
+    spoil(office, "before")
+    office.end()
+    office.civil.put("people", "after", "civil")
+    office.kho("collection", "rename", "people", "citizens")
+    office.undo(name="citizens", writer=None)
+    office.kho("collection", "rename", "citizens", "people")
+    assert office.people() == {**good("during deleted"), "before": "civil", "after": "civil"}
+
+
+def test_a_rewrite_is_no_write_and_one_node_may_be_away(office):
+    office.begin(good("by-tax by-civil hidden"))
+    office.cluster.stop("c")
+    for client, key in (office.tax, "by-tax"), (office.civil, "by-civil"), (office.tax, "hidden"):
+        client.put("people", key, key, timeout=2)
+    time.sleep(2)  # The clients give up sending these writes to the node.
+    office.cluster.start("c")
+    office.cluster.stop("b")
+    for service, key in ("tax", "by-civil"), ("civil", "by-tax"), ("civil", "hidden"):
+        office.kho("get", "people", key, "--certs", os.path.join(office.cluster.ca, "service", service))
+    outwait(spoil(office, "hidden"))
+    office.end()
+    # The rewrite could have completed a write that only the absent node has logged.
+    assert office.undo(expect=PARTIAL) == {"by-tax": "reverted", "hidden": "gap"}
+    office.cluster.start("b")
+    office.kho("repair")
+    office.collect()
+    office.undo()
+    assert office.people() == {**good("by-tax hidden"), "by-civil": "by-civil"}
+
+
+@pytest.mark.parametrize("cause", ("lag", "crash", "unaudited", "truncated"))
+def test_a_gap_in_the_archive_leaves_the_key_alone(office, cause):
+    office.begin(good("early late"))
+    spoil(office, "early")
+    office.end()
+    shutil.copytree(path("audit"), path("outdated"))
+    if cause == "crash":
+        office.civil.get("people", "early")
+        office.kho("verify", "--deep")
+        office.cluster.kill("b", "c")
+        office.cluster.start("b", "c")
+    if cause == "unaudited":
+        office.kho("collection", "set", "people", "--audit", "off", "--yes")
+        office.civil.put("people", "late", "civil")
+        office.kho("collection", "set", "people", "--audit", "on")
+    office.kho("put", "people", "late", "bad", "--certs", os.path.join(office.cluster.ca, "service", "tax"))
+    outwait(raw_objects.connect(office.cluster).stat("people", "late"))
+    office.end()
+    if cause == "lag":
+        shutil.copytree(path("outdated"), path("audit"), dirs_exist_ok=True)
+    if cause == "truncated":
+        (volume,) = glob.glob(path("audit", "*.log"))
+        os.truncate(volume, os.path.getsize(volume) - 1)
+    assert office.undo(expect=PARTIAL) == {"early": "reverted" if cause in ("lag", "crash") else "gap", "late": "gap"}
+    assert office.people()["late"] == "bad"
+
+
+def test_objects_return_after_the_sweep(office):
+    store(office.civil, "1/replaced", "good")
+    store(office.civil, "1/small", "good", raw_objects.SMALL)
+    raw_objects.put(office.civil, "scans", "2/deleted", raw_objects.content("good", 40000), parts=2)
+    store(office.civil, "3/erased", "good")
+    office.begin(good("unused"))
+    for name in "1/replaced", "1/small", "4/junk":
+        store(office.tax, name, "bad")
+    for name in "2/deleted", "3/erased":
+        office.tax.delete_object("scans", name)
+    office.civil.erase_groups("scans", ["3"])
+    office.until = moment()
+    office.kho("sweep", "--grace", "0s")
+    assert raw_objects.examine(office.civil, "scans")[1] == set(), "the old chunks are gone"
+    office.collect()
+    assert office.undo(name="scans") == {"1/replaced": "reverted", "1/small": "reverted", "2/deleted": "undeleted",
+                                         "4/junk": "deleted"}
+    office.kho("sweep", "--grace", "0s")
+    assert raw_objects.examine(office.civil, "scans") == (good("1/replaced 1/small 2/deleted"), set())
+    office.undo(name="scans")
+    assert office.counts == {"same": 4, "erased": 1}
+
+
+def test_nothing_erased_or_expired_returns_and_the_retention_keeps_its_end(office):
+    office.kho("collection", "set", "people", "--retention", "30d", "--expiry", "on", "--yes")
+    expires = int(time.time()) + 2
+    office.civil.put("people", "session", "good", expires=expires)
+    office.begin(good("1/a 2/a 3/a kept"))
+    written = (office.civil.stat("people", "kept").version.counter >> 20) / 1000
+    office.tax.delete_batch("people", ["1/a", "session"])
+    office.civil.erase_groups("people", ["1", "2", "3"])
+    spoil(office, "3/a kept")
+    time.sleep(max(0, expires + 1 - time.time()))
+    office.end()
+    office.undo(writer=None)
+    assert (office.people(), office.counts) == (good("kept"), {"erased": 3, "expired": 1, "reverted": 1})
+    assert 0 <= office.civil.stat("people", "kept").expires - written - 30 * DAY < 1
+
+    office.civil.put("people", "1/a", "good")  # An undo that was killed could have left this behind.
+    assert office.undo(writer=None, expect=PARTIAL)["1/a"] == "suppressed"
+
+
+def paused_undo(office, keys):
+    """Deletes the keys, and returns their undo, which is stopped just after its first writes."""
+    office.begin(dict.fromkeys(keys, "good"))
+    office.tax.delete_batch("people", keys)
+    office.end()
+    undo = office.cluster.kho_background(*office.words(), "--yes", "--deadline", "2m")
+    while undo.running() and not any(office.civil.stat_batch("people", keys[::40])):
+        undo.process.send_signal(signal.SIGCONT)
+        time.sleep(0.01)
+        undo.process.send_signal(signal.SIGSTOP)
+    return undo
+
+
+def test_a_killed_undo_continues_in_little_memory(office):
+    keys = ["%d/a" % number for number in range(6000)]
+    undo = paused_undo(office, keys)
+    undo.process.kill()
+    undo.wait(expect=-signal.SIGKILL)
+    office.undo("--memory", "256K")
+    assert office.counts.keys() == {"same", "undeleted"} and sum(office.counts.values()) == len(keys)
+    assert office.people() == dict.fromkeys(keys, "good")
+
+
+def test_writes_and_erasures_during_the_undo_prevail(office):
+    keys = ["%d/a" % number for number in range(6000)]
+    undo = paused_undo(office, keys)
+    present = office.people()
+    late, waiting = min(present), [key for key in keys if key not in present]
+    # This is an erasure that has found nothing to delete, and whose entry arrives after the undo's write.
+    version = office.civil.stat("people", late).version
+    forge_entry(office.civil, "people", late, type(version)(version.counter - (1 << 20), 0))
+    erased, written = waiting[::200], waiting[1::20]
+    office.civil.erase_groups("people", [key.split("/")[0] for key in erased])
+    office.civil.put_batch("people", dict.fromkeys(written, "civil"))
+    undo.process.send_signal(signal.SIGCONT)
+    assert "suppressed people " + late in undo.wait(expect=PARTIAL).text
+    assert office.people() == dict.fromkeys(set(keys) - {late, *erased}, "good") | dict.fromkeys(written, "civil")
+
+
+def test_purged_deletions_return_if_a_point_has_them(clusters):
+    clock = Clock()
+    office = Office(clusters)
+    office.begin(good("saved unsaved"))
+    office.tax.delete("people", "saved")
+    office.back_up()
+    office.tax.delete("people", "unsaved")
+    office.end()
+    # The recompaction removes the deleted values, which would keep their tombstones (R7).
+    office.kho("erase", "people", "other", "--now", "--receipt", "receipts")
+    wait_for("the receipt", lambda: office.kho("receipt", "advance", "receipts", "--now", expect=None).code == 0)
+    office.cluster.stop(*"abc")
+    clock.step(3 * DAY)
+    office.cluster.start(*"abc")
+    wait_for("the purge", lambda: office.kho("repair", "--json").json()["tombstones_purged"])
+    assert "back it up first" in office.kho(*office.words(), "--plan", expect=None).text
+    office.back_up()
+    assert office.undo(expect=PARTIAL) == {"saved": "undeleted"} and office.summary["deletions_lost"]
+    assert office.kho("get", "people", "saved").out.strip() == b"good"
+
+
+def test_it_refuses_what_it_cannot_undo(office):
+    early = moment()
+    office.begin(good("1/a"))
+    spoil(office, "1/a")
+    office.kho("hold", "add", "case", "people")
+    office.end()
+    office.undo(name=raw_objects.holds(office.cluster)["case"], expect=USAGE)
+    office.kho(*office.words(), "--yes", "--certs", os.path.join(office.cluster.ca, "service", "tax"), expect=DENIED)
+    office.kho("undo", "backups", "people", "--since", office.since, "--yes", expect=USAGE)
+    office.kho(*(early if word == office.since else word for word in office.words()), "--yes", expect=NO_TARGET)
+    office.kho("cluster", "fence", "--yes")
+    office.undo(expect=USAGE)
+    office.kho("cluster", "unfence", "--yes")
+    office.back_up()
+    office.kho("restore", "backups", "people", "--take-over", "--yes", "--key-file", "backup.keys")
+    office.undo(expect=NO_TARGET)
+    assert office.people() == {"1/a": "bad"}
