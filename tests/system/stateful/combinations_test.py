@@ -1,4 +1,4 @@
-"""Random sequences of writes, policy changes, holds, erasures, backups, restores, failovers and faults
+"""Random sequences of writes, policy changes, holds, erasures, backups, restores, undos, failovers and faults
 keep the promises of the guides. After each step, real secured clusters are compared with a model.
 
 Settings:
@@ -16,7 +16,7 @@ import pytest
 
 from harness import say
 from steps import KINDS, draw_sequence, parse
-from world import Authority, play
+from world import Authority, play, values
 
 # Python cannot load an instrumented libkho.
 pytestmark = pytest.mark.unsanitized
@@ -124,6 +124,29 @@ def test_a_quarantine_survives_a_failback_and_a_total_loss(clusters, authority):
         "hold case people 2; back_up; forge dpo people 1/a; mirror; promote; distrust people 1; mirror; promote;"
         "undrop people; take_over people 1; back_up; lose; restore_cluster; erase dpo people 2")).main
     assert (len(main.collections["people"].records), main.quarantined) == (4, {"people"})
+
+
+@pytest.mark.parametrize("name", ("people", "orders"))
+def test_an_undo_reaches_the_mirror_and_can_be_undone(clusters, authority, name):
+    model = play(clusters, authority, parse(
+        "back_up; write registry @ 1/a; delete registry @ 2/a; write lan @ 1/b; write registry @ 1/b; sweep;"
+        "undo @ t2 t7 registry; mirror; undo @ t7 t8 all".replace("@", name)))
+    assert values(model.spare.collections[name]) == {"1/a": "first", "1/b": "step-5", "2/a": "first", "2/b": "first"}
+    assert values(model.main.collections[name]) == {"1/a": "step-2", "1/b": "step-5", "2/b": "first"}
+
+
+def test_an_undo_ignores_distrusted_erasures(clusters, authority):
+    main = play(clusters, authority, parse(
+        "back_up; forge dpo people 1/a; back_up; distrust people 1; reopen people; back_up; write registry people 1/a;"
+        "undo people t7 t8 registry")).main
+    assert values(main.collections["people"])["1/a"] == "first"
+
+
+def test_each_form_of_a_restore_by_time_takes_the_last_saved_states(clusters, authority):
+    main = play(clusters, authority, parse(
+        "back_up; write registry orders 1/a; delete registry orders 2/a; write registry orders 1/b; back_up;"
+        "restore_keys orders t4 1; take_over orders t3; lose; restore_cluster t4")).main
+    assert values(main.collections["orders"]) == {"1/a": "step-2", "1/b": "first", "2/b": "first"}
 
 
 # Each of these sequences has once failed.

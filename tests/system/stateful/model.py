@@ -6,7 +6,8 @@ node/doc. If it disagrees with the product, either the product or a guide is wro
 Each public method of Model is one kind of step. Its arguments are words, and it returns the expected
 outcome: an exit code, or the name of a call's error. The only windows are those that the guides
 state. A copy lacks what has happened since it was taken, and a withdrawal exits with 8 while a node
-is down. No collection is renamed, so a name also identifies its data set.
+is down. No collection is renamed, so a name also identifies its data set. The time "t5" is just
+before step 5.
 """
 
 import dataclasses
@@ -44,6 +45,15 @@ class Record:
     written: int  # the number of the step, which stands for the version
 
 
+@dataclass(frozen=True)
+class State:
+    """What a key has had since a step."""
+
+    step: int
+    record: Record = None  # None after a deletion
+    writer: str = field(default=None, compare=False)
+
+
 @dataclass
 class Collection:
     """An ordinary collection, or the copy of a hold."""
@@ -56,6 +66,14 @@ class Collection:
     identity: int = 0  # the step that has created this collection
     source: tuple = None  # for a mirror's copy, the identities of its source's site and collection
     trusted: set = None  # for a backup point, the entries of the ledger that were saved by then
+    log: list = field(default_factory=list)  # a (key, State) for each change since its creation
+    # For a backup point: its site's identity, its step, and the State of each key in its file.
+    site: int = None
+    saved_at: int = None
+    changes: dict = None
+
+    def states(self):
+        return {key: State(record.written, record) for key, record in self.records.items()}
 
     def repeat_withdrawals(self, before, now):
         """Narrows each grant that the source of this copy has removed or narrowed."""
@@ -95,6 +113,7 @@ class Site:
     generations: dict = field(default_factory=dict)  # per name, how many data sets its own has superseded
     quarantined: set = field(default_factory=set)  # of names
     down: str = None  # the node that is stopped
+    unlogged: int = 0  # the latest step in which its audit logs may have had a gap
     followed: dict = field(default_factory=dict)  # per name, the source of its latest copy
     offered: "Site" = None  # the source's policy, which waits for the promotion
     shared: "Site" = None  # the policy from which this site was last promoted
@@ -189,7 +208,7 @@ class Model:
     """The services use the site `main`, and the mirror writes to `spare`. A promotion swaps them."""
 
     def __init__(self):
-        self.now = 0
+        self.now = self.distrusted_at = 0
         self.held, self.forged = set(), set()  # each (name, key) that has ever had a hold, or a forged entry
         self.main, self.spare, self.backups = Site(), Site(identity=-1), Backups()
         for name in NAMES:
@@ -198,7 +217,17 @@ class Model:
 
     def take(self, step):
         self.now += 1
-        return getattr(self, step[0])(*step[1:])
+        sites = self.main, self.spare
+        before = [(one, dict(one.records)) for site in sites for one in (*site.collections.values(), *site.trash)]
+        for site in sites:
+            if site.down or any(one.settings["audit"] == "off" for one in site.collections.values()):
+                site.unlogged = self.now
+        outcome = getattr(self, step[0])(*step[1:])
+        writer = step[1] if step[0] in ("write", "delete", "erase") else ADMIN
+        for one, records in before if step[0] != "undo" else ():
+            one.log += [(key, State(self.now, one.records.get(key), writer)) for key in KEYS
+                        if one.records.get(key) != records.get(key)]
+        return outcome
 
     def _refusal(self, party, collection, *rights):
         if party in self.main.revoked:
@@ -218,7 +247,8 @@ class Model:
         collection = self.main.collections[name]
         if refusal := self._refusal(party, collection, "write", "erase"):
             return refusal
-        collection.records.pop(key, None)
+        if not collection.records.pop(key, None):  # It writes a tombstone nevertheless.
+            collection.log.append((key, State(self.now, None, party)))
         return "OK"
 
     def erase(self, party, name, subject):
@@ -307,10 +337,30 @@ class Model:
                    for name, collection in self.main.collections.items()
                    for point in self.backups.points.get(name, ()))
 
+    def _add_point(self, name):
+        points, point = self.backups.points.setdefault(name, []), deepcopy(self.main.collections[name])
+        point.site, point.saved_at = self.main.identity, self.now
+        is_incremental = points and (points[-1].site, points[-1].identity) == (point.site, point.identity)
+        point.changes = dict(point.log[len(points[-1].log):]) if is_incremental else point.states()
+        points.append(point)
+        self.backups.writers[name] = self.main.identity
+
+    def _saved(self, name, point):
+        """Returns the collection at a point, at the latest one, or with the last saved states before a time."""
+        points = self.backups.points[name]
+        if point[0] != "t":
+            return points[-1 if point == "latest" else int(point) - 1]
+        time = int(point[1:])
+        base, *later = points[sum(one.saved_at < time for one in points) - 1:]
+        states = base.states()
+        if later and (later[0].site, later[0].identity) == (base.site, base.identity):
+            base = later[0]
+            states |= {key: state for key, state in base.changes.items() if state.step < time}
+        return dataclasses.replace(base, records={key: state.record for key, state in states.items() if state.record})
+
     def back_up(self):
-        for name, collection in self.main.collections.items():
-            self.backups.writers[name] = self.main.identity
-            self.backups.points.setdefault(name, []).append(deepcopy(collection))
+        for name in self.main.collections:
+            self._add_point(name)
         self.backups.policy = deepcopy(self.main)
         for name in NAMES:
             holds = *self.main.holds.values(), *self.main.released.values()
@@ -353,7 +403,7 @@ class Model:
 
     def _restore(self, name, point, generation=None):
         site, policy = self.main, self.backups.policies[name]
-        saved = self.backups.points[name][-1 if point == "latest" else int(point) - 1]
+        saved = self._saved(name, point)
         incoming = Collection(name, dict(saved.records), identity=self.now)
         if not site.has_had(name):
             incoming.settings = dict((policy.ruler(name) or saved).settings)
@@ -388,6 +438,7 @@ class Model:
         site.ledger = site.ledger - site.entries(name) | self.backups.points[name][int(point) - 1].trusted
         self._restore(name, point, generation)
         site.quarantined.add(name)
+        self.distrusted_at = self.now
         return site.withdrawal() if self._adopt_revocations() or takes_over else 0
 
     def reopen(self, name):
@@ -397,7 +448,7 @@ class Model:
     def restore_keys(self, name, point, subject):
         self._adopt_erasures(name)
         withdraws = self._adopt_revocations()
-        saved = self.backups.points[name][-1 if point == "latest" else int(point) - 1].records
+        saved = self._saved(name, point).records
         named = {key: record for key, record in saved.items() if covers(subject, key)}
         restored, records = self.main.without_erased(name, named), self.main.collections[name].records
         for key, record in restored.items():
@@ -407,17 +458,71 @@ class Model:
             return NOT_FOUND
         return self.main.withdrawal() if withdraws else 0
 
-    def restore_cluster(self):
+    def restore_cluster(self, time="latest"):
         for name, policy in self.backups.policies.items():
             if self.main.has_had(name):
                 continue
             if name in policy.collections:
-                self._restore(name, "latest")
+                self._restore(name, time)
             else:
                 self._adopt_holds(name)
         for name in NAMES:
             self._adopt_erasures(name)
         return self.main.withdrawal() if self._adopt_revocations() else 0
+
+    # --- Undo -------------------------------------------------------------------------------------
+
+    def undo_points(self, name, since):
+        """Returns the collection's own points, from the last one before the step `since`. There may be none."""
+        own = [point for point in self.backups.points.get(name, ())
+               if (point.site, point.identity) == (self.main.identity, self.main.collections[name].identity)]
+        earlier = sum(point.saved_at < since for point in own)
+        return own[earlier - 1:] if earlier else []
+
+    def undo(self, name, since, until, writer):
+        """The writer "all" needs no archive. An undo saves only its own collection, so a backup follows it."""
+        period = range(int(since[1:]), int(until[1:]))
+        self._add_point(name)
+        self._save_ledger(name)
+        points = self.undo_points(name, period.start)
+        code = max(self._undo_key(name, key, period, writer, *points) for key in KEYS)
+        self.main.collections[name].log += [
+            (key, State(self.now, record, ADMIN)) for key in KEYS
+            if (record := self.main.collections[name].records.get(key)) != points[-1].records.get(key)]
+        self.back_up()
+        return code
+
+    def _undo_key(self, name, key, period, writer, base, *later):
+        collection = self.main.collections[name]
+        erasures = Site(ledger=self.backups.entries(name, self.main.generation(name)))
+
+        def is_selected(state):
+            return state.step in period and writer in ("all", state.writer)
+
+        def is_erased(record):
+            return record and not erasures.without_erased(name, {key: record})
+
+        written = [state for of, state in collection.log[len(base.log):] if of == key]
+        saved = [state for state in written if any(point.changes.get(key) == state for point in later)]
+        if not any(map(is_selected, saved + written[-1:] if writer == "all" else written)):
+            return 0
+        # Only the archive knows of the writes that were never saved.
+        good = [base.states().get(key, State(0))] + [
+            state for state in written[:-1]
+            if (state in saved and state.step < period.start if writer == "all" else not is_selected(state))]
+        earlier = [good[0], *(state for state in saved if state.step <= good[-1].step)][-1]
+        present, gone = collection.records.get(key), is_erased(earlier.record) or is_erased(good[-1].record)
+        wanted = None if gone or collection.settings["retention"] == SHORT_RETENTION else earlier.record
+        is_same = present and earlier.record and present.value == earlier.record.value
+        if not is_selected(written[-1]):
+            return PARTIAL if gone and is_same else 0
+        if earlier != good[-1] and (not is_erased(good[-1].record) if good[-1].record else wanted) or is_erased(present):
+            return PARTIAL
+        if not wanted:
+            collection.records.pop(key, None)
+        elif not is_same:
+            collection.records[key] = Record(wanted.value, self.now)
+        return 0
 
     # --- The mirror -------------------------------------------------------------------------------
 

@@ -30,13 +30,33 @@ def callers(site, collection, right):
     return (allowed or [ADMIN]) * 4 + ["tax"]
 
 
+def times(model, name):
+    """Returns the latest times just before and after a change that the backups of a name can go back to."""
+    points = model.backups.points[name]
+    steps = {state.step + after for point in points for _, state in point.log for after in (0, 1)} | {model.now + 1}
+    # The model does not know the tombstones of erasures, which matter once their entries are distrusted.
+    return ["t%d" % step for step in sorted(steps) if step > max(points[0].saved_at, model.distrusted_at)][-4:]
+
+
+def undos(model):
+    """Yields periods that begin with a change. A writer is named only if the archive can have no gap."""
+    for name, collection in model.main.collections.items():
+        for _, state in collection.log:
+            points = model.undo_points(name, state.step)
+            if points and points[0].saved_at > model.distrusted_at and not model.backup_is_refused():
+                logged = state.writer != ADMIN and points[0].saved_at > model.main.unlogged and not model.main.down
+                for until in state.step + 1, model.now + 1, model.now + 1:
+                    for writer in "all", *[state.writer] * 2 * (logged and collection.settings["audit"] == "on"):
+                        yield name, "t%d" % state.step, "t%d" % until, writer
+
+
 def choices(model):
     """Returns the weight and the possible arguments of each kind of step."""
     main, spare, backups = model.main, model.spare, model.backups
     live, sites = main.collections, {"main": main, "spare": spare}
     known = {entry.name: main.ruler(entry.name) for entry in (*live.values(), *main.trash)}
     points = [(name, point) for name, saved in backups.points.items()
-              for point in ("latest", *map(str, range(1, len(saved))))]
+              for point in ("latest", *map(str, range(1, len(saved))), *times(model, name))]
     writes = [(party, name, key) for name in live for party in callers(main, live[name], "write") for key in KEYS]
     # While a node is down, the erasure of a group may take a minute.
     subjects = KEYS if main.down else KEYS + GROUPS * 2
@@ -51,7 +71,9 @@ def choices(model):
     is_short = any(collection.settings["retention"] == SHORT_RETENTION
                    for site in sites.values() for collection in site.collections.values())
     return {
-        "write": (7, writes),
+        # An undo must tell the writers of one key apart.
+        "write": (9, writes + [(party, name, key) for name in live for key, _ in live[name].log[-1:]
+                               for party in ("registry", ADMIN)] * 6),
         "delete": (2, writes),
         "erase": (7, [(party, name, subject) for name in known for party in callers(main, known[name], "erase")
                       for subject in subjects]),
@@ -83,7 +105,10 @@ def choices(model):
         "take_over": (5, [(name, point) for name, point in points if name in live]),
         "restore_keys": (4, [(name, point, subject) for name, point in points if name in live
                              for subject in KEYS + GROUPS * 2]),
-        "restore_cluster": (14 if is_lost else 1, [()] if can_restore else []),
+        "restore_cluster": (14 if is_lost else 1, [(), *(
+            (time,) for time in sorted(set.intersection(*({*times(model, name)} for name in backups.points))))]
+            if can_restore else []),
+        "undo": (10, list(undos(model))),
         "mirror": (7 if unmirrored else 2, [()] if live and all(map(model.can_mirror, NAMES)) else []),
         "promote": (10 if is_lost else 4, [()] if can_promote else []),
         "stop": (2, [(role, node) for role in ("main", "main", "spare") for node in STOPPABLE

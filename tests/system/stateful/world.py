@@ -14,7 +14,7 @@ import time
 import raw_objects
 from certs import CA
 from copies import forge_entry
-from harness import BIN, KHO, ROOT, Sandbox, add_cleanup, check, path, run, say
+from harness import BIN, KHO, ROOT, Sandbox, add_cleanup, check, moment, path, run, say
 from members import free_ports
 from model import (ADMIN, GRANTS, GROUPS, JOBS, KEYS, NAMES, OBJECTS, OTHER_ADMIN, PARTIAL, SERVICES,
                    SHORT_RETENTION, Model, covers, implied)
@@ -43,7 +43,8 @@ class Authority:
     def __init__(self):
         ca = CA()
         self.certs = {name: ca.issue(role, name) for role, names in
-                      (("node", NODES), ("admin", (ADMIN, OTHER_ADMIN)), ("service", SERVICES + JOBS))
+                      (("node", NODES), ("admin", (ADMIN, OTHER_ADMIN)), ("service", SERVICES + JOBS),
+                       ("auditor", ("auditor",)))
                       for name in names}
         self.key_file = path("backup.keys")
         run(KHO, "key", "add", self.key_file)
@@ -60,7 +61,7 @@ class Cluster:
         for node in self.nodes.values():
             node.wait_serving()
         addresses = [node.address for node in self.nodes.values()]
-        self.seeds = ",".join(addresses)
+        self.seeds, self.archive = ",".join(addresses), label + "audit"
         self.returned = None  # the address of a node that has just returned, and may have an old map
         add_cleanup(self.disconnect, before_processes=True)
         run(KHO, "cluster", "init", *addresses, "--partitions", "64", "--out", label + "map",
@@ -245,6 +246,7 @@ class World:
         self.clusters, self.authority, self.model = clusters, authority, Model()
         self.key = "--key-file", authority.key_file
         self.output, self.restarts = "", 0  # the output of the latest command, and a count of steps
+        self.times, self.settled_at = {}, 0  # each time that a step names, and when no version is ahead any more
         self.main, self.spare = Cluster(clusters, authority, "first-"), None
         grant = "grant = %s purpose=%s rights=%s until=" + UNTIL + "\n"
         policy = "[collection kho.health]\n" + "".join(grant % (job, job, "write") for job in JOBS)
@@ -317,7 +319,7 @@ class World:
         check(name in self.main.kho("verify", name, "--json", expect=None).json()["suppressed"], "verify reports it")
         return outcome
 
-    def expire(self):
+    def outwait(self, seconds):
         """A record's age counts from its version, which each restart can put up to 10 s ahead (R8.3)."""
         newest = max((record.version.counter >> 20 for site, model in
                       ((self.main, self.model.main), (self.spare, self.model.spare)) if site
@@ -325,7 +327,15 @@ class World:
                      default=0)
         born_at = time.monotonic() + newest / 1000 - time.time()
         check(born_at <= self.written_at + 0.1 + 10 * self.restarts, "no version is further ahead")
-        time.sleep(max(0, max(born_at, self.written_at) + NUMBERS[SHORT_RETENTION] + 1.1 - time.monotonic()))
+        time.sleep(max(0, max(born_at, self.written_at) + seconds - time.monotonic()))
+
+    def note_time(self, word):
+        time.sleep(max(0, self.settled_at - time.monotonic()))
+        self.outwait(0)
+        self.times[word] = moment()
+
+    def expire(self):
+        self.outwait(NUMBERS[SHORT_RETENTION] + 1.1)
         return max(self.command("expire", "--max-rate", "unlimited", site=site)
                    for site in (self.main, self.spare) if site)
 
@@ -373,9 +383,12 @@ class World:
             words += ("--accept-new",)
         return self.command(*words, party=party)
 
+    def when(self, point):
+        return () if point == "latest" else ("--at", self.times[point]) if point in self.times else ("--point", point)
+
     def restore(self, name, point, *options):
         return self.command("restore", "backups", name, *options, *self.key, "--yes", "--accept-erasures",
-                            *(() if point == "latest" else ("--point", point)))
+                            *self.when(point))
 
     def take_over(self, name, point):
         self.refuses_to_erase(name, "restore", "backups", name, "--take-over", "--yes", *self.key)
@@ -392,8 +405,20 @@ class World:
         self.written_at = time.monotonic()
         return outcome
 
-    def restore_cluster(self):
-        return self.command("restore", "backups", *self.key, "--yes", "--accept-erasures")
+    def restore_cluster(self, point="latest"):
+        return self.command("restore", "backups", *self.key, "--yes", "--accept-erasures", *self.when(point))
+
+    def undo(self, name, since, until, writer):
+        if self.model.main.collections[name].settings["retention"] == SHORT_RETENTION:
+            self.outwait(NUMBERS[SHORT_RETENTION] + 1.1)
+        if writer != "all":
+            self.main.kho("audit", "collect", self.main.archive, party="auditor")
+        outcome = self.command("undo", "backups", name, "--since", self.times[since], "--until", self.times[until],
+                               *(() if writer == "all" else ("--service", writer, "--archive", self.main.archive)),
+                               *self.key, "--yes")
+        self.written_at = time.monotonic()
+        same("the backup after the undo", self.back_up(), 0)
+        return outcome
 
     def mirror(self):
         self.spare = self.spare or Cluster(self.clusters, self.authority, "second-")
@@ -419,6 +444,7 @@ class World:
         """No repair follows, so the node keeps what it has missed."""
         cluster = getattr(self, role)
         cluster.returned = cluster.nodes[getattr(self.model, role).down].start().address
+        self.settled_at = max(self.settled_at, time.monotonic()) + 21  # The clocks gain 10 s in 20 (R15).
         return 0
 
     def lose(self):
@@ -447,6 +473,8 @@ def play(clusters, authority, steps):
         world = World(clusters, authority)
         for count, step in enumerate(steps, 1):
             try:
+                if any("t%d" % count in other for other in steps):
+                    world.note_time("t%d" % count)
                 world.take(step)
             except Exception as error:
                 for data, log in sandbox.logs().items():
