@@ -6,7 +6,7 @@ import shutil
 
 import pytest
 
-import readme
+from guide import check_readme_output, readme_script
 from harness import BIN, KHO, ROOT, add_cleanup, path, run
 
 
@@ -29,7 +29,7 @@ def test_python_example_prints_the_value_that_it_has_stored(bindings, clusters):
 def test_every_snippet_works_in_its_order(has_own_network):
     if not has_own_network or not shutil.which("aws"):
         pytest.skip("the snippets need awscli, and a network namespace for their fixed port")
-    script = readme.prepare(path("tree"), BIN, BIN + "/../lib")
+    script = readme_script(path("tree"), BIN, BIN + "/../lib")
     add_cleanup(lambda: run(KHO, "local", "down", "--dir", path("tree/kho-local"), expect=None))
-    readme.check_output(run("bash", "-c", script).text)
+    check_readme_output(run("bash", "-c", script).text)
     assert not os.path.exists(path("tree/kho-local"))

@@ -1,4 +1,4 @@
-"""Runs the commands of the admins' guides as they are written, on nodes that listen on loopback.
+"""Runs the commands of the README and the admins' guides as they are written, on nodes that listen on loopback.
 
 The test's directory stands for the admin's machine. Each party has a copy of its certificate
 directory, as it would on a machine of its own, and the test installs files where the guide says so.
@@ -6,11 +6,12 @@ directory, as it would on a machine of its own, and the test installs files wher
 
 import contextlib
 import os
+import pathlib
 import re
 import shutil
 import textwrap
 
-from harness import BIN, KHO, Program, check, path, run, wait_for
+from harness import BIN, KHO, ROOT, Program, check, path, run, wait_for
 
 GUIDES = os.path.join(os.path.dirname(__file__), "../../../node/doc")
 
@@ -22,6 +23,33 @@ def blocks(page, heading):
     parts = re.split(r"^#+ (.*)\n", unfenced, flags=re.M)
     text = dict(zip(parts[1::2], parts[2::2]))[heading]
     return [textwrap.dedent(block) for block in re.findall(r"(?<=\n\n)(?: {4,}.*\n)+", "\n" + text)]
+
+
+def readme_script(directory, programs, libraries, container=False):
+    """Makes `directory` look like a source tree after its build, saves the README's programs there, and returns
+    the commands of its section "Try it" as one script, without the lines that build kho and its image."""
+    tree = pathlib.Path(directory)
+    (tree / "build").mkdir(parents=True)
+    (tree / "build/bin").symlink_to(programs)
+    (tree / "build/lib").symlink_to(libraries)
+    for name in "LICENSE", "client", "include":
+        (tree / name).symlink_to(os.path.join(ROOT, name))
+    readme = pathlib.Path(ROOT, "README.md")
+    for language, source in re.findall(r"^```(\w+)\n(.*?)^```$", readme.read_text(encoding="utf-8"), re.M | re.S):
+        (tree / {"c": "hello.c", "python": "hello.py"}[language]).write_text(source, encoding="utf-8")
+
+    build, image, *use = (re.split(r"(?<!&&)\n", block.strip()) for block in blocks(readme, "Try it"))
+    check("cmake --build" in build[0] and image[0] == "node/dist/build-packages", "the omitted lines only build")
+    commands = build[1:] + (image[1:] if container else []) + sum(use, [])
+    # The system's Python has the modules that apt installs. "set -e" would ignore a failure before "&&".
+    return f"cd '{tree}'; export PATH=/usr/bin:$PATH PYTHONDONTWRITEBYTECODE=1\n" + "".join(
+        "{ %s\n} </dev/null || exit\n" % command for command in commands)
+
+
+def check_readme_output(text):
+    check(text.count("xin chào") == 3, "the command line, Python and C each print the record: " + text)
+    size = os.path.getsize(os.path.join(ROOT, "LICENSE"))
+    check(f" {size} LICENSE\n" in text, "the bucket lists the file: " + text)
 
 
 def installed(role, name):
