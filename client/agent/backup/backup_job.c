@@ -1,9 +1,9 @@
-/* backup_job.c: backs up each collection when its latest backup point reaches a given age.
+/* backup_job.c: backs up each collection at an interval, if it has changed.
  *
  * Each round, at least once per minute, copies a changed policy or ledger, and backs up the
  * collections that are due. It uses the times in the backup files, so a restart causes no extra
- * backup and skips none. During long work, and while the job waits to retry a failure, a second
- * connection keeps copying the policy and the ledgers. At a longer interval, the job verifies the
+ * backup and skips none. During long work, and while the job waits to retry a failure, interim
+ * backups keep doing all that, except for full points. At a longer interval, the job verifies the
  * directory and removes old chains. A restarted job continues an interrupted point or check.
  *
  * Failure: the job does not start without its keys and its directory. A later failure is logged,
@@ -23,9 +23,8 @@
 #include "client/ops/base/text.h"
 #include "client/ops/health/job_record.h"
 
-/* An incremental backup must follow the previous backup within the collection's --retention-deletes
- * period. That is one day by default, so the default interval is well below a day. */
-enum { EVERY_MS = 6 * 3600 * 1000, ROUNDS_PER_INTERVAL = 12, PAUSE_MIN_MS = 100, RETRY_MS = 5000 };
+enum { EVERY_MS = 5 * 60 * 1000, ROUNDS_PER_INTERVAL = 5, PAUSE_MIN_MS = 100 };
+enum { RETRY_MS = 5000, RETRY_MAX_MS = 30 * 60 * 1000 };
 enum { WEEK_MS = 7 * DAY_S * 1000, KEEP_S = 30 * DAY_S, RULES_MS = 60000, RULES_MIN_MS = 1000 };
 
 /* The file in the directory whose time is that of the last check. */
@@ -44,7 +43,7 @@ struct schedule {
     int check_status;
     struct target target;
     struct backup_options options; /* those of the current round */
-    uint64_t rules_due_ms;         /* when to copy the policy and the ledgers, by monotonic_ms() */
+    uint64_t interim_due_ms; /* when to interrupt other work for a backup, by monotonic_ms() */
 };
 
 static uint64_t monotonic_ms(void)
@@ -106,31 +105,30 @@ static void run_backup(struct job *job, const struct backup_options *options)
     struct schedule *schedule = job->state;
     struct ops_error error;
     uint64_t interval_ms = kho_max(schedule->every_ms / ROUNDS_PER_INTERVAL, RULES_MIN_MS);
-    schedule->rules_due_ms = monotonic_ms() + kho_min(interval_ms, RULES_MS);
+    uint64_t pause_ms = kho_min(interval_ms, RULES_MS), began_ms = wall_clock_ms();
+    unsigned failures = schedule->failures;
+    schedule->interim_due_ms = monotonic_ms() + pause_ms;
     int rc = backup_run(&schedule->target, options, &error);
-    if (rc != 0 && rc != KHO_ECANCELED)
+    /* A slow backup must leave time for the work that it has interrupted. */
+    schedule->interim_due_ms = monotonic_ms() + pause_ms;
+    if (rc == 0 && schedule->failures == failures && !options->full)
+        schedule->options.checked_ms = began_ms;
+    else if (rc != 0 && rc != KHO_ECANCELED && !(rc == -EBUSY && options->interim))
         failed_cb(job, &error);
 }
 
-static bool supervise_cb(void *job)
-{
-    return job_supervise(job);
-}
-
-/* Supervises the job, and copies the policy and the ledgers if that is due. */
+/* Supervises the job, and runs an interim backup if that is due. A long one is interrupted in turn,
+ * but its lock then lets only the policy and the ledgers through. */
 static bool proceed_cb(void *job)
 {
     struct schedule *schedule = ((struct job *)job)->state;
-    if (monotonic_ms() >= schedule->rules_due_ms) {
-        struct backup_options rules = schedule->options;
-        rules.rules_only = true;
-        rules.renew_reports = false;
-        rules.proceed = supervise_cb;
+    if (monotonic_ms() >= schedule->interim_due_ms && job_supervise(job)) {
+        struct backup_options interim = schedule->options;
+        interim.interim = true;
+        interim.renew_reports = !schedule->current;
         int failure = schedule->failure; /* that of the interrupted work */
-        run_backup(job, &rules);
+        run_backup(job, &interim);
         schedule->failure = failure;
-        /* A slow copy must leave time for the work that it has interrupted. */
-        schedule->rules_due_ms = kho_max(schedule->rules_due_ms, monotonic_ms() + RULES_MIN_MS);
     }
     return job_supervise(job);
 }
@@ -216,6 +214,7 @@ static int prepare_round(struct job *job, struct ops_error *error)
                                      .unencrypted = args_flag(args, "unencrypted"),
                                      .full_every_ms = schedule->full_every_ms,
                                      .every_ms = schedule->every_ms,
+                                     .checked_ms = schedule->options.checked_ms,
                                      .resume = true,
                                      .renew_reports = !schedule->current,
                                      .done = done_cb,
@@ -278,8 +277,9 @@ static int check_directory(const struct backup_options *options, struct ops_erro
 static uint64_t next_pause_ms(struct schedule *schedule)
 {
     uint64_t pause_ms = kho_max(schedule->every_ms / ROUNDS_PER_INTERVAL, PAUSE_MIN_MS);
-    pause_ms = kho_min(pause_ms, schedule->failures > 0 ? kho_max(2 * schedule->retry_ms, RETRY_MS)
-                                                        : RULES_MS);
+    uint64_t retry_ms = kho_min(kho_max(2 * schedule->retry_ms, RETRY_MS), RETRY_MAX_MS);
+    pause_ms = schedule->failures > 0 ? kho_min(retry_ms, kho_max(schedule->every_ms, pause_ms))
+                                      : kho_min(pause_ms, RULES_MS);
     schedule->retry_ms = schedule->failures > 0 ? pause_ms : 0;
     return pause_ms;
 }
@@ -293,7 +293,8 @@ static bool await_round(struct job *job)
         uint64_t now_ms = monotonic_ms();
         if (now_ms >= due_ms || job->reloads != reloads)
             return job_supervise(job);
-        if (!proceed_cb(job) || !job_sleep(job, kho_min(due_ms - now_ms, RULES_MIN_MS)))
+        if ((schedule->retry_ms != 0 && !proceed_cb(job)) ||
+            !job_sleep(job, kho_min(due_ms - now_ms, RULES_MIN_MS)))
             return false;
     }
 }
@@ -320,7 +321,7 @@ static int run(struct job *job, struct ops_error *error)
 }
 
 static const struct option_spec job_options[] = {
-    {"interval", "TIME", "Back up a collection when its latest point is this old (default: 6h)."},
+    {"interval", "TIME", "Back up the changes of each collection this often (default: 5m)."},
     {"full-every", "TIME", "Start a new chain if the last full point is this old (default: 7d)."},
     {"verify-every", "TIME", "Verify all files and remove old chains this often (default: 7d)."},
     {"retention", "TIME",

@@ -8,6 +8,10 @@
  * previous point's cursor, and a full one at the beginning. The point is written to a temporary
  * file, which is synced and renamed. Then a report in kho.health tells `kho status` about it.
  *
+ * A full point can take days, so it unlocks the directory, and other backups extend the old chain
+ * meanwhile. At its end, it takes the lock and the next number. If it has been overtaken, it reads
+ * another round, so that it is never older than its predecessor.
+ *
  * With `resume`, the file becomes a piece (point.h) after an hour, and if the backup is stopped or
  * loses the cluster. The next attempt continues at the cursor of the last piece.
  *
@@ -32,19 +36,46 @@
 #include "client/ops/policy/entries.h"
 #include "client/ops/watch/directory_watch.h"
 
-/* A ledger can get a point per minute, so its chains are limited in length too. */
-enum { POLL_MS = 250, CHAIN_POINTS_MAX = 1000 };
-enum { PIECE_MS = 3600 * 1000 };
+/* A ledger can get a point per minute, so chains are limited in length too. A job reads all headers
+ * of a chain only once per CHAIN_CHECK_POINTS. */
+enum { POLL_MS = 250, CHAIN_POINTS_MAX = 4096, CHAIN_CHECK_POINTS = 72 };
+enum { PIECE_MS = 3600 * 1000, SHORT_ROUND_MS = 60000, RULES_WAIT_MS = 15000 };
+/* A cursor is valid only for the collection's --keep-deletes, which is one day by default. So a
+ * collection without changes still gets an empty point this often. */
+enum { IDLE_MS = 6 * 3600 * 1000 };
+enum { UNCHANGED = 1 }; /* the result of writing a point that is not needed */
 
 struct backup {
     const struct backup_options *options;
     struct remote remote;
     struct point_buffer encoded_map;
-    struct kho_policy policy;      /* the policy of `encoded_map`, in the same order */
-    struct kho_map map;            /* a view of `encoded_map` */
-    const struct catalog *catalog; /* the catalog whose lock covers the points being written */
+    struct kho_policy policy; /* the policy of `encoded_map`, in the same order */
+    struct kho_map map;       /* a view of `encoded_map` */
+    int full_lock;            /* holds CATALOG_FULL, or is negative */
+    struct catalog *catalog;  /* the catalog whose lock covers the points being written */
     int failures[KHO_COLLECTION_LEDGER + 1]; /* the latest failure of each kind, or 0 */
 };
+
+static bool proceeds(const struct backup_options *options)
+{
+    return options->proceed == NULL || options->proceed(options->arg);
+}
+
+/* Locks the directory within `wait_ms`, and lists it into backup->catalog. */
+static int lock_catalog(struct backup *backup, enum catalog_lock lock, uint64_t wait_ms,
+                        struct ops_error *error)
+{
+    const struct backup_options *options = backup->options;
+    for (uint64_t waited_ms = 0;; waited_ms += POLL_MS) {
+        catalog_fini(backup->catalog);
+        int rc = catalog_init_locked(backup->catalog, options->dir, &options->keyring, lock, error);
+        if (rc != -EBUSY || options->interim || waited_ms >= wait_ms)
+            return rc;
+        if (!proceeds(options))
+            return ops_fail(error, KHO_ECANCELED, "the backup was cancelled");
+        uv_sleep(POLL_MS);
+    }
+}
 
 /* --- Selecting the collections ---------------------------------------------------------------- */
 
@@ -85,15 +116,19 @@ static int report(struct remote *remote, const char *prefix, const char *name,
     return rc != 0 ? rc : remote_report(remote, prefix, name, run_record_encode(&record), true);
 }
 
-/* Reports the point of an ordinary collection. Holds and ledgers are reported together. */
-static void report_point(struct backup *backup, const struct point *point)
+/* Reports the point of an ordinary collection. Holds and ledgers are reported together. While a
+ * full point is `outstanding`, the incremental ones must not hide its failure. */
+static void report_point(struct backup *backup, const struct point *point, bool outstanding)
 {
-    const struct run_record record = {.point = point->number,
-                                      .started_at_ms = point->started_ms,
-                                      .valid_ms = valid_ms_of(backup->options->every_ms)};
-    int rc = point->kind == KHO_COLLECTION_ORDINARY
-                 ? report(&backup->remote, HEALTH_PREFIX_BACKUP, point->collection, record)
-                 : 0;
+    struct run_record record = {.point = 0};
+    if (point->kind != KHO_COLLECTION_ORDINARY)
+        return;
+    if (outstanding)
+        (void)remote_read_report(&backup->remote, HEALTH_PREFIX_BACKUP, point->collection, &record);
+    record.point = point->number;
+    record.started_at_ms = point->started_ms;
+    record.valid_ms = valid_ms_of(backup->options->every_ms);
+    int rc = report(&backup->remote, HEALTH_PREFIX_BACKUP, point->collection, record);
     if (rc != 0)
         ops_warn(backup->options->observer,
                  "%s was backed up, but 'kho status' will not show that: %s: %s", point->collection,
@@ -155,6 +190,11 @@ bool backup_report_check(const struct target *target, const char *dir, int statu
 /* One attempt at a point, which writes one or more files. */
 struct attempt {
     struct point *point; /* its counts and its cursor `to` cover the finished files */
+    bool optional;       /* the point is UNCHANGED if it has no records */
+    /* Is called after each round while the directory is unlocked. It sets `complete`. */
+    int (*round_ended)(struct backup *backup, struct attempt *attempt);
+    uint64_t round_began_ms, previous_round_ms;
+    /* write_point() sets the rest. */
     struct pages pages;
     bool in_pieces;
     bool complete;    /* the current file is the last */
@@ -174,7 +214,7 @@ static int write_records(struct backup *backup, struct attempt *attempt,
     int rc = 0;
     while (rc == 0 && !attempt->complete && !(may_end && clock_ms() >= piece_due_ms)) {
         struct page page;
-        bool proceed = options->proceed == NULL || options->proceed(options->arg);
+        bool proceed = proceeds(options);
         rc = proceed ? pages_next(&attempt->pages, POLL_MS, &page) : KHO_ECANCELED;
         if (rc <= 0) {
             rc = rc < 0 && proceed && copy_retry(rc, &failures) ? 0 : rc;
@@ -193,6 +233,8 @@ static int write_records(struct backup *backup, struct attempt *attempt,
         const struct ops_progress progress = {
             .what = point->collection, .records = point->records, .bytes = point->size};
         ops_progress(options->observer, &progress);
+        if (rc == 0 && attempt->complete && backup->catalog->lock < 0)
+            rc = attempt->round_ended(backup, attempt);
     }
     ops_progress(options->observer, NULL);
     if (!may_end || attempt->unwritable || (rc != KHO_ECANCELED && !copy_is_transient(rc)))
@@ -232,8 +274,13 @@ static int write_contents(struct backup *backup, struct attempt *attempt, FILE *
         if (rc == 0 && attempt->complete)
             rc = check_same_collection(backup, point);
     }
+    if (rc == 0 && attempt->optional && attempt->complete &&
+        point->pieces + writer.point.records == 0)
+        rc = UNCHANGED;
     if (rc == 0) {
         attempt->unwritable = true;
+        writer.point.number = point->number;
+        writer.point.started_ms = point->started_ms;
         point->ended_ms = writer.point.ended_ms = end_time_ms(backup, &writer.point);
         rc = point_writer_end(&writer);
     }
@@ -244,8 +291,10 @@ static int write_contents(struct backup *backup, struct attempt *attempt, FILE *
     return rc;
 }
 
-/* Writes the next file of the point whose last file is `path`. */
-static int write_file(struct backup *backup, struct attempt *attempt, const char *path)
+/* Writes the next file of the point. Its temporary file is named after `path`, and a piece
+ * after `unfinished`. */
+static int write_file(struct backup *backup, struct attempt *attempt, const char *path,
+                      const char *unfinished)
 {
     struct encrypted_writer *encrypter = NULL;
     struct atomic_file file;
@@ -258,11 +307,16 @@ static int write_file(struct backup *backup, struct attempt *attempt, const char
     if (rc == 0)
         rc = write_contents(backup, attempt,
                             encrypter != NULL ? encrypted_writer_stream(encrypter) : file.out);
-    if (rc == 0 && !attempt->complete) {
+    rc = encrypted_writer_destroy(encrypter, rc);
+    if (rc == 0 && attempt->complete && attempt->point->parent == 0)
+        rc = catalog_number_pieces(backup->catalog, attempt->point);
+    if (rc == 0) {
+        KHO_ASSERT(!attempt->complete || backup->catalog->lock >= 0);
         free(file.file);
-        file.file = catalog_piece_path(path, attempt->point->pieces++);
+        file.file = attempt->complete ? catalog_path(backup->catalog, attempt->point)
+                                      : catalog_piece_path(unfinished, attempt->point->pieces++);
     }
-    rc = atomic_file_close(&file, encrypted_writer_destroy(encrypter, rc));
+    rc = atomic_file_close(&file, rc);
     return rc == 0 ? directory_sync(backup->catalog->dir) : rc;
 }
 
@@ -274,20 +328,20 @@ static const char *const DENIED[] = {
     [KHO_COLLECTION_LEDGER] = "access to this erasure ledger is denied; ask an admin to grant list "
                               "on its collection"};
 
-/* Writes the remaining files of a point, and stores its size, record count and end cursor in
- * *point. */
-static int write_point(struct backup *backup, struct point *point, struct ops_error *error)
+/* Writes the remaining files of a point, and completes its header. Returns 0, UNCHANGED or an
+ * error. */
+static int write_point(struct backup *backup, struct attempt attempt, struct ops_error *error)
 {
+    struct point *point = attempt.point;
     char *path = catalog_path(backup->catalog, point);
+    char *unfinished = catalog_unfinished_path(backup->catalog, point);
     bool has_records = point->collection_id != 0;
-    struct attempt attempt = {.point = point,
-                              .in_pieces =
-                                  backup->options->resume && point->kind != KHO_COLLECTION_LEDGER,
-                              .complete = !has_records,
-                              .unwritable = true};
     int rc;
+    attempt.in_pieces = backup->options->resume && point->kind != KHO_COLLECTION_LEDGER;
+    attempt.complete = !has_records;
+    attempt.unwritable = true;
     if (point->pieces == 0) {
-        catalog_remove_pieces(path);
+        catalog_remove_pieces(unfinished);
         point->to = point->from;
     }
     if (has_records)
@@ -295,7 +349,7 @@ static int write_point(struct backup *backup, struct point *point, struct ops_er
                    policy_collection(&backup->policy, point->collection), &point->to);
     attempt.pages.follower.observer = backup->options->observer;
     do
-        rc = write_file(backup, &attempt, path);
+        rc = write_file(backup, &attempt, path, unfinished);
     while (rc == 0 && !attempt.complete && attempt.interruption == 0);
     if (has_records)
         pages_fini(&attempt.pages);
@@ -304,9 +358,12 @@ static int write_point(struct backup *backup, struct point *point, struct ops_er
     if (unwritable)
         ops_fail(error, rc, "cannot write %s: %s; the earlier points are intact", path,
                  kho_strerror(rc));
-    else if (rc != 0)
+    else if (rc < 0)
         ops_fail(error, rc, "%s was not backed up: %s", point->collection,
                  rc == KHO_EDENIED ? DENIED[point->kind] : ops_strerror(rc));
+    else if (rc == 0)
+        backup->options->done(backup->options->arg, point);
+    free(unfinished);
     free(path);
     return rc;
 }
@@ -328,53 +385,73 @@ static struct point point_begin(const struct backup *backup, const char *name)
 
 /* --- Backing up a collection ------------------------------------------------------------------ */
 
-/* Returns false if the feed has nothing after `last`. After an error, the backup itself finds out.
- */
-static bool has_changed(struct backup *backup, const struct point *last)
+/* What a collection's latest chain calls for. */
+struct next {
+    struct point latest; /* zero unless it can be read */
+    struct point point;  /* incremental if the chain can be continued */
+    bool due;            /* it is time to look for changes */
+    bool renew;          /* it is time for a new chain */
+};
+
+/* Returns the age of the latest point. One from the future, or of another collection or data set,
+ * is never recent enough. */
+static uint64_t latest_age_ms(const struct next *next)
 {
-    struct pages pages;
-    struct page page;
-    pages_init(&pages, &backup->remote, policy_collection(&backup->policy, last->collection),
-               &last->to);
-    int rc = pages_next(&pages, -1, &page);
-    bool changed = rc <= 0 || page.completion.count > 0 || !page.completion.done;
-    if (rc > 0)
-        kho_completions_release(&page.completion, 1);
-    pages_fini(&pages);
-    return changed;
+    const struct point *latest = &next->latest, *point = &next->point;
+    bool counts = point_same_collection(latest, point) && latest->dataset == point->dataset &&
+                  latest->started_ms <= point->started_ms;
+    return counts ? point->started_ms - latest->started_ms : UINT64_MAX;
 }
 
-/* Returns false if the latest point is recent enough. One from the future never is. */
-static bool is_due(struct backup *backup, const struct point *latest, const struct point *point)
+static bool is_due(const struct backup_options *options, const struct next *next)
 {
-    return !point_same_collection(latest, point) || latest->dataset != point->dataset ||
-           latest->started_ms > point->started_ms ||
-           point->started_ms - latest->started_ms >= backup->options->every_ms ||
-           (point->kind == KHO_COLLECTION_LEDGER && has_changed(backup, latest));
+    uint64_t age_ms = latest_age_ms(next);
+    uint64_t checked_age_ms =
+        options->checked_ms - kho_min(options->checked_ms, next->latest.started_ms);
+    return options->every_ms == 0 || next->point.kind == KHO_COLLECTION_LEDGER ||
+           age_ms / options->every_ms != checked_age_ms / options->every_ms;
 }
 
-/* Makes `point` incremental if the chain that ends with `last` can be continued. */
-static int continue_chain(const struct backup *backup, const struct catalog_entry *last,
-                          struct point *point, struct ops_error *error)
+/* Fills in `next` in any case. Fails if the latest chain is broken. */
+static int next_init(struct next *next, const struct backup *backup,
+                     const struct kho_collection_info *collection, struct ops_error *error)
 {
-    struct point_chain chain;
-    int rc = catalog_chain(backup->catalog, last, &chain, error);
-    if (rc != 0) {
+    const struct backup_options *options = backup->options;
+    const struct catalog_entry *last = catalog_find(backup->catalog, collection->name, 0),
+                               *first = last;
+    struct point full, *point = &next->point;
+    *next =
+        (struct next){.point = point_begin(backup, collection->name), .due = true, .renew = true};
+    point->collection_id = collection->id;
+    point->kind = collection->kind;
+    point->dataset = collection->dataset;
+    if (last == NULL)
+        return 0;
+    while (!first->full && first > backup->catalog->entries &&
+           first[-1].number == first->number - 1)
+        first--;
+    int rc = catalog_header(last, &next->latest, error);
+    next->due = is_due(options, next);
+    if (rc == 0 && (!first->full || options->every_ms == 0 ||
+                    (next->due && last->number % CHAIN_CHECK_POINTS == 0)))
+        rc = catalog_chain(backup->catalog, last, &(struct point_chain){0}, error);
+    if (rc != 0 || (rc = catalog_header(first, &full, error)) != 0) {
         ops_detail(error, "%s was not backed up; %s", point->collection,
                    rc == KHO_EWRONGKEY ? "give the key of its chain, or start a new chain with "
                                          "--full, which is encrypted only if you give a key"
                                        : "repair its chain, or start a new one with --full");
         return rc;
     }
-    bool due = chain.last - chain.first + 1 >= CHAIN_POINTS_MAX ||
-               (backup->options->full_every_ms != 0 &&
-                point->started_ms >= chain.full_started_ms + backup->options->full_every_ms);
-    /* A chain has one master key, so that an old key can be removed together with its chains. */
-    bool same_key = chain.encrypted == point->encrypted && chain.point.key_id == point->key_id;
-    if (point_same_collection(&chain.point, point) && same_key && !due) {
-        point->parent = chain.point.id;
-        point->from = chain.point.to;
-    }
+    if (!point_same_collection(&next->latest, point) || full.encrypted != point->encrypted ||
+        next->latest.encrypted != point->encrypted)
+        return 0;
+    point->parent = next->latest.id;
+    point->from = next->latest.to;
+    /* A new master key starts a chain, so that the old one can be removed with its chains. */
+    next->renew =
+        options->full || full.key_id != point->key_id || last - first + 1 >= CHAIN_POINTS_MAX ||
+        (options->full_every_ms != 0 &&
+         point->started_ms >= full.started_ms + kho_max(options->full_every_ms, options->every_ms));
     return 0;
 }
 
@@ -382,30 +459,119 @@ static int continue_chain(const struct backup *backup, const struct catalog_entr
 static void resume_point(const struct backup *backup, struct point *point)
 {
     struct point piece;
-    if (catalog_last_piece(backup->catalog, point, &piece) &&
+    bool numbered_later = backup->catalog->lock < 0;
+    if (backup->options->resume && catalog_last_piece(backup->catalog, point, &piece) &&
         point_same_collection(&piece, point) && piece.dataset == point->dataset &&
-        piece.number == point->number && strcmp(piece.collection, point->collection) == 0 &&
-        piece.encrypted == point->encrypted && piece.key_id == point->key_id &&
-        piece.started_ms <= point->started_ms &&
-        (piece.parent == 0 || piece.parent == point->parent)) {
+        (numbered_later || piece.number == point->number) &&
+        strcmp(piece.collection, point->collection) == 0 && piece.encrypted == point->encrypted &&
+        piece.key_id == point->key_id && piece.started_ms <= point->started_ms &&
+        piece.parent == point->parent) {
         *point = piece;
         point->pieces++;
     }
+}
+
+/* Writes and reports an incremental point. Without changes, the latest point is reported as
+ * current. */
+static int write_changes(struct backup *backup, struct next *next, struct ops_error *error)
+{
+    bool optional = backup->options->every_ms != 0 && latest_age_ms(next) < IDLE_MS;
+    struct point point = next->point;
+    resume_point(backup, &point);
+    int rc = write_point(backup, (struct attempt){.point = &point, .optional = optional}, error);
+    if (rc < 0)
+        return rc;
+    if (rc == UNCHANGED)
+        point.number--;
+    next->point.number = point.number + 1;
+    report_point(backup, &point, next->renew);
+    return 0;
+}
+
+/* Decides how a full point goes on after a round. The last round holds the lock, so further rounds
+ * precede it for as long as they get much shorter. */
+static int full_round_ended(struct backup *backup, struct attempt *attempt)
+{
+    struct point *point = attempt->point;
+    struct ops_error ignored;
+    struct next next;
+    uint64_t round_ms = clock_ms() - attempt->round_began_ms;
+    bool shrinks = attempt->previous_round_ms == 0 || round_ms < attempt->previous_round_ms / 2;
+    attempt->round_began_ms += round_ms;
+    attempt->previous_round_ms = round_ms;
+    attempt->complete = false;
+    if (round_ms > SHORT_ROUND_MS && shrinks)
+        return 0;
+    int rc = lock_catalog(backup, CATALOG_RECORDS, UINT64_MAX, &ignored);
+    if (rc != 0)
+        return rc;
+    /* A full point lacks the deletions from before its start (R9.6), which a restore by time needs.
+     * A job therefore closes the old chain, unless that is broken. */
+    if (next_init(&next, backup, policy_collection(&backup->policy, point->collection), &ignored) ==
+            0 &&
+        next.point.parent != 0 && backup->options->every_ms != 0 &&
+        write_changes(backup, &next, &ignored) != 0) {
+        /* The point may have got its name before the failure. */
+        rc = lock_catalog(backup, CATALOG_RECORDS, UINT64_MAX, &ignored);
+        next.point = point_begin(backup, point->collection);
+    }
+    attempt->complete = rc == 0 && point->number == next.point.number;
+    point->number = next.point.number;
+    if (!attempt->complete)
+        point->started_ms = wall_clock_ms();
+    return rc;
+}
+
+/* Returns 0 if the backup may write a full point now, and else -EBUSY or -errno. */
+static int reserve_full(struct backup *backup, const struct point *point, struct ops_error *error)
+{
+    if (point->kind != KHO_COLLECTION_ORDINARY)
+        return 0;
+    if (backup->full_lock < 0)
+        backup->full_lock = backup->options->interim
+                                ? -EBUSY
+                                : catalog_lock(backup->options->dir, CATALOG_FULL, error);
+    return backup->full_lock < 0 ? backup->full_lock : 0;
+}
+
+/* Writes and reports a full point. After a failure, the directory may be unlocked. */
+static int write_full(struct backup *backup, struct point fresh, struct ops_error *error)
+{
+    fresh.parent = 0;
+    fresh.from = (struct kho_feed_cursor){{0}};
+    struct point point = fresh;
+    const struct attempt attempt = {
+        .point = &point, .round_ended = full_round_ended, .round_began_ms = clock_ms()};
+    if (point.kind == KHO_COLLECTION_ORDINARY) {
+        close(backup->catalog->lock);
+        backup->catalog->lock = -1;
+    }
+    resume_point(backup, &point);
+    int rc = write_point(backup, attempt, error);
+    /* The cursor of the pieces may have expired. With the lock, the number of `fresh` may be taken.
+     */
+    if (rc == KHO_ECURSOR && point.id != fresh.id &&
+        (backup->catalog->lock < 0 || point.number == fresh.number)) {
+        point = fresh;
+        rc = write_point(backup, attempt, error);
+    }
+    if (rc == 0)
+        report_point(backup, &point, false);
+    return rc;
 }
 
 static int back_up(struct backup *backup, const struct kho_collection_info *collection,
                    struct ops_error *error)
 {
     const struct backup_options *options = backup->options;
-    const struct catalog_entry *last = catalog_find(backup->catalog, collection->name, 0);
-    struct point latest, point = point_begin(backup, collection->name);
-    point.collection_id = collection->id;
-    point.kind = collection->kind;
-    point.dataset = collection->dataset;
-    if (last != NULL && catalog_header(last, &latest, error) == 0 &&
-        !is_due(backup, &latest, &point)) {
+    struct ops_error cause;
+    struct next next;
+    bool broken = next_init(&next, backup, collection, &cause) != 0 && !options->full;
+    bool full = options->full ||
+                (!broken && next.renew && reserve_full(backup, &next.point, error) != -EBUSY);
+    if (!next.due && !full) {
         if (options->renew_reports)
-            report_point(backup, &latest);
+            report_point(backup, &next.latest, next.renew);
         return 0;
     }
     if (collection->fenced && !options->accept_new)
@@ -417,30 +583,24 @@ static int back_up(struct backup *backup, const struct kho_collection_info *coll
     int rc = options->accept_new
                  ? 0
                  : succession_check_collection(backup->catalog, &backup->map, index, error);
-    const struct point full = point;
-    if (rc == 0 && last != NULL && !options->full)
-        rc = continue_chain(backup, last, &point, error);
-    if (rc == 0 && options->resume)
-        resume_point(backup, &point);
-    if (rc == 0)
-        rc = write_point(backup, &point, error);
-    if (rc == KHO_ECURSOR && (point.parent != 0 || point.id != full.id)) {
+    if (rc == 0 && broken) {
+        *error = cause;
+        rc = cause.status;
+    }
+    bool incremental = !full && next.point.parent != 0;
+    if (rc != 0 || (incremental && (rc = write_changes(backup, &next, error)) != KHO_ECURSOR))
+        return rc;
+    if ((rc = reserve_full(backup, &next.point, error)) != 0)
+        return rc == -EBUSY && options->every_ms != 0 ? 0 : rc; /* a job gets its turn later */
+    if (incremental)
         ops_warn(options->observer,
                  "%s: the changes since point %u are no longer known, so this backup is a "
                  "full one; back up more often, or raise the collection's --keep-deletes",
-                 point.collection, point.number - 1);
-        point = full;
-        point.id = remote_random_id() | 1;
-        rc = write_point(backup, &point, error);
-    }
-    if (rc != 0)
-        return rc;
-    report_point(backup, &point);
-    options->done(options->arg, &point);
-    return 0;
+                 collection->name, next.latest.number);
+    return write_full(backup, next.point, error);
 }
 
-/* Backs up the selected collections of one kind. Returns 0 or KHO_ECANCELED. */
+/* Backs up the selected collections of one kind. Returns 0, KHO_ECANCELED or -errno. */
 static int back_up_kind(struct backup *backup, enum kho_collection_kind kind,
                         struct ops_error *error)
 {
@@ -456,7 +616,12 @@ static int back_up_kind(struct backup *backup, enum kho_collection_kind kind,
         if (orphaned && backup->options->every_ms != 0 &&
             policy_trashed(&backup->policy, collection->dataset) == NULL)
             continue;
-        int rc = back_up(backup, collection, error);
+        int rc = backup->catalog->lock < 0
+                     ? lock_catalog(backup, CATALOG_RECORDS, UINT64_MAX, error)
+                     : 0;
+        if (rc != 0)
+            return rc;
+        rc = back_up(backup, collection, error);
         if (rc == KHO_EDENIED && orphaned) {
             ops_warn(backup->options->observer,
                      "warning: only an admin can back up %s, the ledger of a dropped collection",
@@ -469,7 +634,7 @@ static int back_up_kind(struct backup *backup, enum kho_collection_kind kind,
             continue;
         backup->failures[kind] = rc;
         backup->options->failed(backup->options->arg, error);
-        if (kind == KHO_COLLECTION_ORDINARY)
+        if (rc != -EBUSY && kind == KHO_COLLECTION_ORDINARY)
             report_failure(backup, HEALTH_PREFIX_BACKUP, collection->name, rc);
     }
     return 0;
@@ -489,24 +654,15 @@ static int back_up_policy(struct backup *backup, struct ops_error *error)
                      previous->encrypted == point.encrypted && previous->key_id == point.key_id &&
                      policy_is_of_map(file.reader.map.bytes, file.reader.map.len, &backup->policy);
     catalog_file_close(&file);
-    int rc = unchanged ? 0 : write_point(backup, &point, error);
-    if (rc == 0 && !unchanged)
-        backup->options->done(backup->options->arg, &point);
-    return rc;
+    return unchanged ? 0 : write_point(backup, (struct attempt){.point = &point}, error);
 }
 
 static int back_up_rules(struct backup *backup, struct ops_error *error)
 {
     const struct backup_options *options = backup->options;
-    struct catalog catalog;
-    unsigned failures = 0;
-    int rc;
-    /* Another backup holds this lock only briefly. */
-    while ((rc = catalog_init_locked(&catalog, options->dir, &options->keyring, CATALOG_RULES,
-                                     error)) == -EBUSY &&
-           copy_retry(KHO_EBUSY, &failures))
-        catalog_fini(&catalog);
+    struct catalog catalog = {.lock = -1};
     backup->catalog = &catalog;
+    int rc = lock_catalog(backup, CATALOG_RULES, RULES_WAIT_MS, error);
     if (rc == 0 && !options->accept_new)
         rc = succession_check_cluster(&catalog, &backup->map, error);
     if (rc == 0)
@@ -526,8 +682,10 @@ static bool exists_cb(const void *backup, const char *name)
 static int back_up_all(struct backup *backup, struct ops_error *error)
 {
     const struct backup_options *options = backup->options;
-    struct catalog catalog;
-    int rc = catalog_init_locked(&catalog, options->dir, &options->keyring, CATALOG_RECORDS, error);
+    struct catalog catalog = {.lock = -1};
+    backup->catalog = &catalog;
+    int rc =
+        lock_catalog(backup, CATALOG_RECORDS, backup->remote.connection->target.deadline_ms, error);
     if (rc == 0)
         rc = back_up_rules(backup, error);
     for (size_t i = 0; rc == 0 && options->names[i] != NULL; i++) {
@@ -582,23 +740,28 @@ int backup_check_encryption(const struct target *target, const struct backup_opt
 int backup_run(const struct target *target, const struct backup_options *options,
                struct ops_error *error)
 {
-    struct backup backup = {.options = options};
+    struct backup backup = {.options = options, .full_lock = -1};
     int rc = backup_check_encryption(target, options, error);
     if (rc == 0)
         rc = remote_init(&backup.remote, target, error);
     if (rc == 0)
         rc = fetch_map(&backup, error);
-    bool watched = rc == 0 && !options->rules_only;
+    bool watched = rc == 0;
     if (watched)
         directory_watch(backup.remote.connection, NULL, options->dir, POINT_FILES);
     if (rc == 0)
-        rc = options->rules_only ? back_up_rules(&backup, error) : back_up_all(&backup, error);
+        rc = back_up_all(&backup, error);
+    if (backup.full_lock >= 0)
+        close(backup.full_lock);
+    bool rules_only = rc == -EBUSY && options->interim;
+    if (rules_only)
+        rc = back_up_rules(&backup, error);
     /* These reports come last, because they may wait long for a node. Only the job promises to copy
      * the ledgers every minute. */
     if (rc == 0)
         report_part(&backup, HEALTH_KEY_LEDGERS, backup.failures[KHO_COLLECTION_LEDGER],
                     options->every_ms != 0 ? HEALTH_JOB_SILENT_MS : 0);
-    if (rc == 0 && !options->rules_only)
+    if (rc == 0 && !rules_only)
         report_part(&backup, HEALTH_KEY_HOLDS, backup.failures[KHO_COLLECTION_HOLD], 0);
     /* A failure of the whole backup is one of each collection. */
     bool failed = rc != 0 && rc != -EBUSY && rc != KHO_ECANCELED;
@@ -610,7 +773,9 @@ int backup_run(const struct target *target, const struct backup_options *options
     int status = rc;
     for (size_t i = 0; status == 0 && i < KHO_COUNT_OF(backup.failures); i++)
         status = backup.failures[i];
-    if (options->every_ms != 0 && !options->rules_only && backup.policy.collection_count > 0 &&
+    /* An interim backup omits work, so it cannot tell that a failure is over. */
+    bool partial = rules_only || (options->interim && options->renew_reports);
+    if (options->every_ms != 0 && !partial && backup.policy.collection_count > 0 &&
         (rc == 0 || failed))
         report_target(&backup.remote, HEALTH_TARGET_BACKUP, options->dir,
                       run_record_of(status, valid_ms_of(options->every_ms)));
@@ -619,5 +784,5 @@ int backup_run(const struct target *target, const struct backup_options *options
     policy_fini(&backup.policy);
     remote_fini(&backup.remote);
     free(backup.encoded_map.bytes);
-    return rc;
+    return rc == 0 && rules_only ? -EBUSY : rc;
 }

@@ -15,12 +15,16 @@ struct backup_options {
     struct keyring keyring; /* if it is not empty, new points are encrypted */
     bool unencrypted;       /* allow an empty keyring for a secured cluster */
     bool accept_new;        /* skip the checks of succession.h */
-    bool rules_only;        /* copy only the policy and the ledgers */
     bool full;              /* start new chains */
     uint64_t full_every_ms; /* start a new chain once its full point is this old; 0 for never */
-    /* Skip a collection until its latest point is this old. A ledger that has changed, and a policy
-     * that has changed, are always copied. */
-    uint64_t every_ms;
+    /* A job looks for a collection's changes whenever another `every_ms` has passed since its
+     * latest point, and writes no point if there are none. It has already done so up to
+     * `checked_ms`, which may be 0. A ledger or a policy that has changed is always copied. */
+    uint64_t every_ms, checked_ms;
+    /* This backup interrupts other work of a job. It takes no full point of an ordinary collection,
+     * and waits for no lock. If the records are locked, it copies only the policy and the ledgers.
+     */
+    bool interim;
     /* Keep the work of a point that is interrupted, and continue such a point. It may then lack
      * writes from before this backup, so it keeps the time of its first attempt. */
     bool resume;
@@ -32,8 +36,8 @@ struct backup_options {
     void (*failed)(void *arg, const struct ops_error *failure);
     /* Is called if a point's report has failed, and is worth renewing. NULL is allowed. */
     void (*unreported)(void *arg);
-    /* Is called between pages and files, and returns false to cancel. It may start a backup with
-     * `rules_only`, unless this is one. NULL is allowed. */
+    /* Is called between pages and files, and returns false to cancel. It may start an `interim`
+     * backup. NULL is allowed. */
     bool (*proceed)(void *arg);
     void *arg;
     const struct ops_observer *observer;
@@ -42,9 +46,9 @@ struct backup_options {
 /* Fails with OPS_EUSAGE if the backup of a secured cluster has neither a key nor `unencrypted`. */
 int backup_check_encryption(const struct target *target, const struct backup_options *options,
                             struct ops_error *error);
-/* Returns 0 if it has tried every collection. Otherwise it returns -EBUSY if another backup is
- * writing to the directory, KHO_ECANCELED, an error of backup_check_encryption() or succession.h,
- * or an error of the directory or the connection. */
+/* Returns 0 if it has tried every collection. Otherwise it returns -EBUSY if another backup has
+ * locked the directory for longer than the deadline, KHO_ECANCELED, an error of
+ * backup_check_encryption() or succession.h, or an error of the directory or the connection. */
 int backup_run(const struct target *target, const struct backup_options *options,
                struct ops_error *error);
 /* Tries to report, for `kho status`, the result of a check of `dir` that runs every `every_ms`.

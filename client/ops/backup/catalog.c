@@ -55,7 +55,7 @@ static bool name_parse(const char *name, const char *suffix, struct catalog_entr
     memcpy(entry->collection, name, (size_t)(number - name));
     snprintf(expected, sizeof expected, NAME_FORMAT "%s", entry->collection, entry->number,
              kind_name(entry->full), suffix);
-    return entry->number != 0 && strcmp(name, expected) == 0;
+    return strcmp(name, expected) == 0;
 }
 
 static int entry_compare(const void *left, const void *right)
@@ -63,6 +63,16 @@ static int entry_compare(const void *left, const void *right)
     const struct catalog_entry *a = left, *b = right;
     int order = strcmp(a->collection, b->collection);
     return order != 0 ? order : (a->number > b->number) - (a->number < b->number);
+}
+
+/* Removes a partial file, unless its writer has locked it. If it stays, it only wastes space. */
+static void remove_partial(const char *path)
+{
+    int fd = open(path, O_WRONLY | O_NONBLOCK | O_NOFOLLOW | O_CLOEXEC);
+    if (fd < 0 || flock(fd, LOCK_EX | LOCK_NB) == 0)
+        (void)unlink(path);
+    if (fd >= 0)
+        close(fd);
 }
 
 /* With `clean`, this also removes partial files. Those of reserved collections may be in use under
@@ -79,8 +89,8 @@ static int list_points(struct catalog *catalog, bool clean, struct ops_error *er
         char *path = ops_format("%s/%s", catalog->dir, files[i]->d_name);
         if (clean && name_parse(files[i]->d_name, PART_SUFFIX, &entry) &&
             !collection_is_reserved(entry.collection))
-            (void)unlink(path); /* if it stays, it only wastes space */
-        if (name_parse(files[i]->d_name, "", &entry)) {
+            remove_partial(path);
+        if (name_parse(files[i]->d_name, "", &entry) && entry.number != 0) {
             entry.path = path;
             entry.keyring = catalog->keyring;
             catalog->entries[catalog->count++] = entry;
@@ -102,16 +112,18 @@ int catalog_init(struct catalog *catalog, const char *dir, const struct keyring 
 }
 
 /* Locks the directory through a lock file in it, because NFS locks only writable files. */
-static int lock_directory(struct catalog *catalog, enum catalog_lock lock, struct ops_error *error)
+int catalog_lock(const char *dir, enum catalog_lock lock, struct ops_error *error)
 {
-    char *path = ops_format("%s/%s", catalog->dir, lock == CATALOG_RULES ? "lock-rules" : "lock");
-    int rc = 0;
-    catalog->lock = directory_open_file(path, O_WRONLY | O_CREAT);
-    if (catalog->lock < 0 || flock(catalog->lock, LOCK_EX | LOCK_NB) != 0)
+    static const char *const names[] = {
+        [CATALOG_RECORDS] = "lock", [CATALOG_RULES] = "lock-rules", [CATALOG_FULL] = "lock-full"};
+    char *path = ops_format("%s/%s", dir, names[lock]);
+    int fd = directory_open_file(path, O_WRONLY | O_CREAT), rc = fd;
+    if (fd < 0 || flock(fd, LOCK_EX | LOCK_NB) != 0)
         rc = errno == EWOULDBLOCK ? -EBUSY : fail_errno("lock", path, error);
     if (rc == -EBUSY)
-        ops_fail(error, rc, "another backup is writing to %s; wait until it has ended",
-                 catalog->dir);
+        ops_fail(error, rc, "another backup is writing to %s; wait until it has ended", dir);
+    if (rc < 0 && fd >= 0)
+        close(fd);
     free(path);
     return rc;
 }
@@ -123,8 +135,13 @@ int catalog_init_locked(struct catalog *catalog, const char *dir, const struct k
     int rc = directory_create(dir);
     if (rc != 0)
         return ops_fail(error, rc, "cannot create the directory %s: %s", dir, kho_strerror(rc));
-    rc = lock_directory(catalog, lock, error);
-    return rc == 0 ? list_points(catalog, lock == CATALOG_RECORDS, error) : rc;
+    int fd = catalog_lock(dir, lock, error);
+    rc = fd >= 0 ? list_points(catalog, lock == CATALOG_RECORDS, error) : fd;
+    if (rc == 0)
+        catalog->lock = fd;
+    else if (fd >= 0)
+        close(fd);
+    return rc;
 }
 
 void catalog_fini(struct catalog *catalog)
@@ -140,6 +157,31 @@ char *catalog_path(const struct catalog *catalog, const struct point *point)
 {
     return ops_format("%s/" NAME_FORMAT, catalog->dir, point->collection, point->number,
                       kind_name(point->parent == 0));
+}
+
+char *catalog_unfinished_path(const struct catalog *catalog, const struct point *point)
+{
+    struct point unfinished = *point;
+    unfinished.number = point->parent != 0 ? point->number : 0;
+    return catalog_path(catalog, &unfinished);
+}
+
+/* The last piece comes first, so that after a crash the remaining ones can be continued. */
+int catalog_number_pieces(const struct catalog *catalog, const struct point *point)
+{
+    char *unfinished = catalog_unfinished_path(catalog, point),
+         *path = catalog_path(catalog, point);
+    int rc = 0;
+    catalog_remove_pieces(path); /* those of an incremental point that was interrupted */
+    for (uint32_t i = point->pieces; rc == 0 && i-- > 0;) {
+        char *from = catalog_piece_path(unfinished, i), *to = catalog_piece_path(path, i);
+        rc = rename(from, to) == 0 ? directory_sync(catalog->dir) : -errno;
+        free(from);
+        free(to);
+    }
+    free(unfinished);
+    free(path);
+    return rc;
 }
 
 char *catalog_piece_path(const char *point_path, uint32_t index)
@@ -163,14 +205,17 @@ void catalog_remove_abandoned(const struct catalog *catalog,
                               const void *arg)
 {
     struct path_list list = {0};
-    (void)directory_list(catalog->dir, "*" PIECE_INFIX "0", &list);
+    (void)directory_list(catalog->dir, "*" PIECE_INFIX "+([0-9])", &list);
     for (size_t i = 0; i < list.count; i++) {
-        int stem_len = (int)(strlen(list.paths[i]) - strlen(PIECE_INFIX "0"));
+        int stem_len = (int)(strrchr(list.paths[i], '.') + 1 - strlen(PIECE_INFIX) - list.paths[i]);
         char *path = ops_format("%.*s.%s", stem_len, list.paths[i], kind_name(true));
+        char *first = catalog_piece_path(path, 0);
         struct catalog_entry entry;
-        if (name_parse(strrchr(path, '/') + 1, "", &entry) && !exists(arg, entry.collection) &&
-            catalog_find(catalog, entry.collection, entry.number) == NULL)
-            catalog_remove_pieces(path);
+        if (name_parse(strrchr(path, '/') + 1, "", &entry) &&
+            (entry.number == 0 || catalog_find(catalog, entry.collection, entry.number) == NULL) &&
+            (!exists(arg, entry.collection) || (access(first, F_OK) != 0 && errno == ENOENT)))
+            (void)unlink(list.paths[i]);
+        free(first);
         free(path);
     }
     path_list_fini(&list);
@@ -449,7 +494,7 @@ int catalog_header(const struct catalog_entry *entry, struct point *ret_point,
 bool catalog_last_piece(const struct catalog *catalog, const struct point *point,
                         struct point *ret_piece)
 {
-    const struct catalog_entry entry = {.path = catalog_path(catalog, point),
+    const struct catalog_entry entry = {.path = catalog_unfinished_path(catalog, point),
                                         .keyring = catalog->keyring};
     uint32_t count = 0;
     for (bool intact = true; intact; count += intact) {
@@ -511,7 +556,6 @@ int catalog_chain(const struct catalog *catalog, const struct catalog_entry *las
         chain.records += point.records;
         chain.encrypted &= point.encrypted;
     }
-    chain.full_started_ms = point.started_ms;
     *ret_chain = chain;
     return 0;
 }

@@ -5,6 +5,7 @@
  * files are ignored. Each change of the policy is a full point of POLICY_POINTS, without records.
  * If a point has pieces (point.h), they are the files NAME.N.piece.K, from K = 0. The functions
  * here read them as part of the point, which exists only once its last file does.
+ * A full point gets its number when it ends, so until then its pieces have the number 0.
  *
  * The functions fail with KHO_ECHECKSUM for a damaged file, KHO_EDAMAGED for an incomplete chain,
  * KHO_EWRONGKEY, KHO_EVERSION or -errno. */
@@ -40,8 +41,10 @@ struct catalog {
 int catalog_init(struct catalog *catalog, const char *dir, const struct keyring *keyring,
                  struct ops_error *error);
 /* The policy and the ledgers have a lock of their own, so that a long backup of records does not
- * delay them. */
-enum catalog_lock { CATALOG_RECORDS, CATALOG_RULES };
+ * delay them. While a backup reads all records of a collection, it holds only CATALOG_FULL. */
+enum catalog_lock { CATALOG_RECORDS, CATALOG_RULES, CATALOG_FULL };
+/* Takes a lock. Returns a file descriptor that holds it until it is closed, -EBUSY or -errno. */
+int catalog_lock(const char *dir, enum catalog_lock lock, struct ops_error *error);
 /* Like catalog_init(), for a backup. It creates the directory if necessary, locks it against other
  * backups (-EBUSY), and removes the files that an interrupted backup has left. */
 int catalog_init_locked(struct catalog *catalog, const char *dir, const struct keyring *keyring,
@@ -50,6 +53,10 @@ void catalog_fini(struct catalog *catalog);
 
 /* Returns the path for a point. The caller frees it. */
 char *catalog_path(const struct catalog *catalog, const struct point *point);
+/* Does the same for the path after which the pieces of an unfinished point are named. */
+char *catalog_unfinished_path(const struct catalog *catalog, const struct point *point);
+/* Gives the pieces of a full point their final names, durably. Returns 0 or -errno. */
+int catalog_number_pieces(const struct catalog *catalog, const struct point *point);
 /* Returns the path for piece `index` of a point. The caller frees it. */
 char *catalog_piece_path(const char *point_path, uint32_t index);
 /* Removes the pieces of a point that does not exist. If one stays, it only wastes space. */
@@ -108,8 +115,8 @@ int catalog_previous(const struct catalog *catalog, const struct catalog_entry *
  * `size` include the earlier pieces. Returns false if there is none. */
 bool catalog_last_piece(const struct catalog *catalog, const struct point *point,
                         struct point *ret_piece);
-/* Removes the pieces of unfinished points, unless `exists` returns true for their collection.
- * The caller holds CATALOG_RECORDS. */
+/* Removes the pieces of unfinished points, unless `exists` returns true for their collection
+ * and their first piece is there. The caller holds CATALOG_RECORDS. */
 void catalog_remove_abandoned(const struct catalog *catalog,
                               bool (*exists)(const void *arg, const char *collection),
                               const void *arg);
@@ -117,7 +124,6 @@ void catalog_remove_abandoned(const struct catalog *catalog,
 struct point_chain {
     const struct catalog_entry *first, *last; /* `first` is a full point */
     struct point point;                       /* the header of `last` */
-    uint64_t full_started_ms;                 /* when `first` began */
     uint64_t records;                         /* the total of the records in all points */
     bool encrypted;                           /* all points are encrypted */
     uint64_t before_ms;                       /* 0, or the time from which states are left out */

@@ -32,6 +32,15 @@ struct upkeep {
     size_t verified_count;
 };
 
+static bool proceed_cb(void *arg, const struct point_block *block)
+{
+    struct upkeep *upkeep = arg;
+    (void)block;
+    upkeep->canceled |=
+        upkeep->backup->proceed != NULL && !upkeep->backup->proceed(upkeep->backup->arg);
+    return !upkeep->canceled;
+}
+
 /* --- Removing --------------------------------------------------------------------------------- */
 
 /* Returns true if the policy has this collection or a successor, even in the trash. */
@@ -96,7 +105,7 @@ static void prune(struct upkeep *upkeep, const struct catalog_entry *first,
     if (point->kind == KHO_COLLECTION_LEDGER &&
         catalog_add_to_ledger(kept, &upkeep->kept, &failure) < 0)
         kept = first;
-    for (const struct catalog_entry *entry = kept; entry-- > first;) {
+    for (const struct catalog_entry *entry = kept; entry-- > first && proceed_cb(upkeep, NULL);) {
         chain_stays |= !is_unnecessary(upkeep, entry, point->cluster);
         int rc = chain_stays ? 0 : tally_unlink(upkeep->catalog.dir, entry->path);
         if (rc != 0) {
@@ -162,15 +171,6 @@ static bool is_long_gone(const struct upkeep *upkeep, const struct point *last)
 
 /* --- Verifying -------------------------------------------------------------------------------- */
 
-static bool proceed_cb(void *arg, const struct point_block *block)
-{
-    struct upkeep *upkeep = arg;
-    (void)block;
-    upkeep->canceled |=
-        upkeep->backup->proceed != NULL && !upkeep->backup->proceed(upkeep->backup->arg);
-    return !upkeep->canceled;
-}
-
 static int id_compare(const void *left, const void *right)
 {
     const uint64_t *a = left, *b = right;
@@ -231,7 +231,7 @@ static void check_collection(struct upkeep *upkeep, const struct catalog_entry *
             backup->done(backup->arg, &point);
         else if (rc != 0)
             backup->failed(backup->arg, &failure);
-        else if (!restorable)
+        else if (!restorable && (entry + 1 == first + count || entry[1].full))
             ops_warn(backup->observer, "%s cannot be restored, because its chain is broken",
                      entry->path);
         if (restorable && entry->full && prunes && is_old(upkeep, &point)) {
