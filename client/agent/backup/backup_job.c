@@ -340,7 +340,8 @@ const struct job_type backup_job = {
              "Adds points to DIR as 'kho backup create' does. Every minute, when it starts and "
              "after "
              "SIGHUP, the job copies a changed policy or erasure ledger, and looks for collections "
-             "that are due. It retries a failure after 5s, and then with growing pauses. If its "
+             "that are due. One without changes gets a point only every 6 hours. The job retries a "
+             "failure after 5s, and then with growing pauses. If its "
              "check finds a collection's latest chain damaged, it starts a new one.",
          .examples = "kho-agent backup /srv/backup --key-file backup.keys --interval 1h",
          .options = job_options},

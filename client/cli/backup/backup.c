@@ -9,8 +9,9 @@
 #include "client/cli/output/progress.h"
 #include "client/cli/output/table.h"
 
-/* The points that were written or checked, both as JSON and as a table. */
+/* The points that were written or checked, either as JSON or as a table. */
 struct output {
+    bool json;
     json_t *points, *policies, *removed;
     struct table table;
     int exit_code;
@@ -21,8 +22,11 @@ static void done_cb(void *arg, const struct point *point)
     struct output *output = arg;
     struct table *table = &output->table;
     struct small_text text;
-    json_array_append_new(point->collection_id != 0 ? output->points : output->policies,
-                          backup_point_json(point));
+    if (output->json) {
+        json_array_append_new(point->collection_id != 0 ? output->points : output->policies,
+                              backup_point_json(point));
+        return;
+    }
     table_add(table, point->collection);
     table_addf(table, "%u", point->number);
     table_add(table, point->parent == 0 ? "full" : "incremental");
@@ -80,7 +84,7 @@ static int check(const struct args *args, struct upkeep_options *options, struct
 
 static int backup_command(const struct args *args)
 {
-    struct output output = {.exit_code = EXIT_OK};
+    struct output output = {.json = args_flag(args, "json"), .exit_code = EXIT_OK};
     struct backup_options options = {.dir = args->words[0],
                                      .names = args->words + 1,
                                      .full = args_flag(args, "full"),
@@ -90,8 +94,10 @@ static int backup_command(const struct args *args)
                                      .failed = failed_cb,
                                      .arg = &output,
                                      .observer = &terminal_observer};
-    struct upkeep_options upkeep = {
-        .backup = &options, .now_ms = wall_clock_ms(), .removed = removed_cb};
+    struct upkeep_options upkeep = {.backup = &options,
+                                    .headers_only = args->command == &command_backup_ls,
+                                    .now_ms = wall_clock_ms(),
+                                    .removed = removed_cb};
     struct ops_error error;
     if (!args_period(args, "retention", DAY_S, &upkeep.keep_s))
         return EXIT_USAGE;
@@ -107,7 +113,7 @@ static int backup_command(const struct args *args)
                                                      : back_up(args, &options, &error);
     if (rc != 0)
         failed_cb(&output, &error);
-    if (args_flag(args, "json"))
+    if (output.json)
         print_json_result(json_pack("{s:O, s:O, s:O}", "points", output.points, "policies",
                                     output.policies, "removed", output.removed),
                           true);
@@ -151,6 +157,15 @@ const struct command command_backup_create = {
 static const struct option_spec verify_options[] = {
     KEY_OPTIONS("Decrypt the backup with"),
     {NULL, NULL, NULL},
+};
+
+const struct command command_backup_ls = {
+    .words = "backup ls",
+    .arguments = "DIR [NAME...]",
+    .summary = "List the points of a backup, without reading their records.",
+    .examples = "kho backup ls /srv/backup people --key-file backup.keys",
+    .options = verify_options,
+    .run = backup_command,
 };
 
 const struct command command_backup_verify = {

@@ -26,6 +26,7 @@
     X(command_trash_empty, NULL)                                                                   \
     X(command_sweep, NULL)                                                                         \
     X(command_backup_create, "Backup and mirror")                                                  \
+    X(command_backup_ls, NULL)                                                                     \
     X(command_backup_verify, NULL)                                                                 \
     X(command_backup_prune, NULL)                                                                  \
     X(command_restore, NULL)                                                                       \

@@ -403,7 +403,8 @@ int catalog_check_encrypted(const struct catalog_entry *entry, bool encrypted,
 static int visit_blocks(struct catalog_file *file, uint64_t before_ms, catalog_visit_fn visit,
                         void *arg, const struct ops_observer *observer, struct ops_error *error)
 {
-    struct point_block *block = abort_if_null(calloc(1, sizeof *block));
+    struct point_block *block = abort_if_null(malloc(sizeof *block));
+    block->raw = (struct point_buffer){0};
     int rc;
     while ((rc = catalog_file_next(file, block, error)) > 0) {
         const struct point_reader *reader =

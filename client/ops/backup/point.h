@@ -111,7 +111,7 @@ int point_writer_add(struct point_writer *writer, const struct kho_result *recor
 int point_writer_end(struct point_writer *writer);
 void point_writer_fini(struct point_writer *writer);
 
-/* The records of one block, which point into `raw`. Zero it before its first use. */
+/* The records of one block, which point into `raw`. Zero that before its first use. */
 struct point_block {
     struct kho_result records[POINT_BLOCK_RECORDS];
     size_t count;

@@ -17,6 +17,8 @@
 #include "client/ops/erasure/ledger.h"
 #include "client/ops/policy/document.h"
 
+enum { REMOVAL_BATCH = 256 };
+
 struct upkeep {
     const struct upkeep_options *options;
     const struct backup_options *backup;
@@ -95,29 +97,46 @@ static bool is_unnecessary(struct upkeep *upkeep, const struct catalog_entry *en
     return unnecessary;
 }
 
+/* Removes points with their pieces. Returns false after reporting a failure. */
+static bool remove_points(const struct upkeep *upkeep, const char *const *paths, size_t count)
+{
+    struct ops_error failure;
+    size_t removed;
+    int rc = tally_unlink_all(upkeep->catalog.dir, paths, count, &removed);
+    for (size_t i = 0; i < removed; i++) {
+        catalog_remove_pieces(paths[i]);
+        if (upkeep->options->removed != NULL)
+            upkeep->options->removed(upkeep->backup->arg, paths[i]);
+    }
+    if (rc != 0) {
+        ops_fail(&failure, rc, "cannot remove %s: %s", paths[removed], kho_strerror(rc));
+        upkeep->backup->failed(upkeep->backup->arg, &failure);
+    }
+    return rc == 0;
+}
+
 /* Removes the points from `first` up to `kept`. That is a full point with the header `point`, or
  * the end of a dropped collection's points. */
 static void prune(struct upkeep *upkeep, const struct catalog_entry *first,
                   const struct catalog_entry *kept, struct point *point)
 {
     struct ops_error failure;
+    const char *batch[REMOVAL_BATCH] = {NULL};
+    size_t count = 0;
     bool chain_stays = false;
     if (point->kind == KHO_COLLECTION_LEDGER &&
         catalog_add_to_ledger(kept, &upkeep->kept, &failure) < 0)
         kept = first;
     for (const struct catalog_entry *entry = kept; entry-- > first && proceed_cb(upkeep, NULL);) {
         chain_stays |= !is_unnecessary(upkeep, entry, point->cluster);
-        int rc = chain_stays ? 0 : tally_unlink(upkeep->catalog.dir, entry->path);
-        if (rc != 0) {
-            ops_fail(&failure, rc, "cannot remove %s: %s", entry->path, kho_strerror(rc));
-            upkeep->backup->failed(upkeep->backup->arg, &failure);
-            break;
-        }
         if (!chain_stays)
-            catalog_remove_pieces(entry->path);
-        if (!chain_stays && upkeep->options->removed != NULL)
-            upkeep->options->removed(upkeep->backup->arg, entry->path);
+            batch[count++] = entry->path;
         chain_stays &= !entry->full;
+        if (count < REMOVAL_BATCH && entry > first)
+            continue;
+        if (!remove_points(upkeep, batch, count))
+            break;
+        count = 0;
     }
     ledger_fini(&upkeep->kept);
     policy_fini(&upkeep->newer);
@@ -194,7 +213,7 @@ static int check_point(struct upkeep *upkeep, const struct catalog_entry *entry,
                        struct point *ret_point, struct ops_error *error)
 {
     int rc = catalog_header(entry, ret_point, error);
-    for (uint32_t i = 0; rc == 0 && i <= ret_point->pieces; i++) {
+    for (uint32_t i = 0; rc == 0 && !upkeep->options->headers_only && i <= ret_point->pieces; i++) {
         uint64_t id = point_file_id(&(struct point){.id = ret_point->id, .pieces = i});
         if (upkeep->verified_count > 0 &&
             bsearch(&id, upkeep->verified, upkeep->verified_count, sizeof id, id_compare) != NULL)
@@ -215,15 +234,17 @@ static void check_collection(struct upkeep *upkeep, const struct catalog_entry *
     const struct backup_options *backup = upkeep->backup;
     const struct catalog_entry *kept = first;
     const bool prunes = upkeep->options->keep_s != 0;
-    struct point point, previous, kept_point;
+    struct point point = {0}, previous, kept_point;
     struct ops_error failure;
     bool restorable = false, any_failed = false;
     for (const struct catalog_entry *entry = first; entry < first + count; entry++) {
+        previous = point;
         int rc = check_point(upkeep, entry, &point, &failure);
         if (!proceed_cb(upkeep, NULL))
             return;
         /* Do not check the link to a previous point that has already been reported as failed. */
-        if (rc == 0 && !entry->full && (restorable || !any_failed))
+        if (rc == 0 && !entry->full &&
+            (restorable ? !point_follows(&point, &previous) : !any_failed))
             rc = catalog_previous(&upkeep->catalog, entry, &point, &previous, &failure);
         restorable = rc == 0 && (entry->full || restorable);
         any_failed |= rc != 0;

@@ -56,17 +56,25 @@ int tally_take(const char *dir, const char *pattern, struct tally *ret_tally)
     return rc;
 }
 
-/* The file is removed even if the tally cannot be updated, because that costs only a warning. */
-int tally_unlink(const char *dir, const char *path)
+/* A file is removed even if the tally cannot be updated, because that costs only a warning. */
+int tally_unlink_all(const char *dir, const char *const *paths, size_t count, size_t *ret_removed)
 {
     uint8_t bytes[TALLY_SIZE];
-    int fd = access(path, F_OK) == 0 ? tally_open(dir, 0, bytes) : -1;
+    int fd = count > 0 && access(paths[0], F_OK) == 0 ? tally_open(dir, 0, bytes) : -1;
     if (fd >= 0) {
-        kho_store64(bytes + TALLY_REMOVED, kho_load64(bytes + TALLY_REMOVED) + 1);
+        kho_store64(bytes + TALLY_REMOVED, kho_load64(bytes + TALLY_REMOVED) + count);
         (void)tally_store(fd, bytes);
     }
-    int rc = unlink(path) == 0 ? 0 : -errno;
+    *ret_removed = 0;
+    while (*ret_removed < count && unlink(paths[*ret_removed]) == 0)
+        ++*ret_removed;
+    int rc = *ret_removed == count ? 0 : -errno;
     if (fd >= 0)
         close(fd);
     return rc;
+}
+
+int tally_unlink(const char *dir, const char *path)
+{
+    return tally_unlink_all(dir, &path, 1, &(size_t){0});
 }

@@ -6,6 +6,7 @@
 #ifndef KHO_CLIENT_OPS_BASE_TALLY_H
 #define KHO_CLIENT_OPS_BASE_TALLY_H
 
+#include <stddef.h>
 #include <stdint.h>
 
 struct tally {
@@ -17,5 +18,8 @@ struct tally {
 int tally_take(const char *dir, const char *pattern, struct tally *ret_tally);
 /* Removes the counted file `path`, which is in `dir`, without lowering the count. */
 int tally_unlink(const char *dir, const char *path);
+/* Does the same for several files in order, with one sync. It stops at the first failure, and sets
+ * *ret_removed in any case. */
+int tally_unlink_all(const char *dir, const char *const *paths, size_t count, size_t *ret_removed);
 
 #endif

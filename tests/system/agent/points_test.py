@@ -7,7 +7,7 @@ import signal
 import time
 
 from copies import check_equal, jobs, records, refused
-from harness import path, say, wait_for
+from harness import KHO, Program, path, say, wait_for
 from restarts_test import HOUR, PATIENCE, clock, cluster, fill, first_event, size, start  # noqa: F401 (fixtures)
 
 BACKUP = "backup", "--unencrypted"
@@ -67,7 +67,8 @@ def test_points_continue_during_a_full_point_and_a_restart(clock, cluster):
 def test_overtaken_full_point_is_not_older_than_its_predecessor(cluster):
     fill(cluster, "records", 120, 100000)
     cluster.kho("backup", "create", *BACKUP)
-    full = cluster.kho_background("backup", "create", *BACKUP, "--full", "--max-rate", "2M", "--deadline", "60s")
+    full = Program(KHO, "backup", "create", *BACKUP, "--full", "--max-rate", "2M", "--deadline", "60s",
+                   "--cluster", cluster.cluster)
     wait_for("the full point", lambda: size(path("backup", "records.000002.full.part")) > 10 ** 5, PATIENCE)
     full.process.send_signal(signal.SIGSTOP)
     fill(cluster, "records", 60, 10)

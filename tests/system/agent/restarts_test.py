@@ -60,6 +60,7 @@ def size(file):
 def test_backup_continues_a_point(clock, cluster):
     fill(cluster, "records", 400, 100000)
     run(KHO, "key", "add", path("keys"))
+    clock.step(10)  # A point may repeat the writes that are within the feed's lag.
     backup = (path("backup"), "--key-file", path("keys"))
     part, piece = path("backup", "records.000001.full.part"), path("backup", "records.000001.piece.%d")
     slow = start(cluster, "slow", "backup", *backup, "--max-rate", "1M")
@@ -68,7 +69,7 @@ def test_backup_continues_a_point(clock, cluster):
     slow.start()
     wait_for("more records", lambda: size(part) > 10 ** 6, PATIENCE)
     clock.step(HOUR)
-    wait_for("the hourly piece", lambda: size(piece % 1), PATIENCE)
+    wait_for("the hourly piece", lambda: size(path("backup", "records.000000.piece.1")), PATIENCE)
     slow.kill()
     restore = ("restore", *backup, "records", "--as", "copy", "--yes")
     assert cluster.kho(*restore, expect=None).code != 0, "pieces alone are not a point"

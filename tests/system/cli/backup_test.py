@@ -133,7 +133,8 @@ def test_full_disk_kill_and_concurrent_backup_leave_the_chain_intact(cluster, hi
         os.kill(pid, signal.SIGSTOP)
     stuck = cluster.kho_background("backup", "create", PLAIN, DIR, "people", "--deadline", "60s")
     wait_for("the partial file", lambda: "people.000004.incremental.part" in files())
-    refused(cluster.kho("backup", "create", PLAIN, DIR, "logs", "--json", expect=6), "EBUSY", "another backup")
+    refused(cluster.kho("backup", "create", PLAIN, DIR, "logs", "--deadline", "3s", "--json", expect=6),
+            "EBUSY", "another backup")
     stuck.process.kill()
     stuck.wait(expect=-signal.SIGKILL)
     for pid in paused:
@@ -203,9 +204,13 @@ def test_job_backs_up_what_is_due_and_outlasts_failures(cluster):
     delete(cluster, "people", range(20))
     configure("1s")
     job.process.send_signal(signal.SIGHUP)
+    wait_for_point(SECOND)
+    delete(cluster, "people", range(20, 30))
     wait_for_point("people.000003.incremental")
     cluster.kho("collection", "create", "later")
     wait_for_point("later.000001.full")
+    wait_for("the deletions", lambda: cluster.kho("restore", DIR, "people", *("k/%d" % n for n in range(20, 30)),
+                                                  "--plan").text.count("absent") == 10)
     events = {(event["event"], event.get("code")) for event in map(json.loads, job.stop().out.splitlines())}
     assert ("backup_failed", "ENOCOLLECTION") in events
     assert not [name for name in files() if name.endswith(".part")]
@@ -219,7 +224,7 @@ def test_backup_needs_a_key_and_omits_the_trash(cluster):
     cluster.kho("collection", "drop", "drafts", "--yes")
     refused(cluster.kho("backup", "create", DIR, "--json", expect=2), "EUSAGE", "--key-file", "--unencrypted")
     assert set(back_up(cluster)) == {"people"}
-    assert files().keys() == {"people.000001.full", "kho.policy.000001.full", "lock", "lock-rules", "tally"}
+    assert files().keys() == {"people.000001.full", "kho.policy.000001.full", "lock", "lock-rules", "lock-full", "tally"}
 
 
 def test_job_starts_a_new_chain_when_the_last_one_is_old(clusters):

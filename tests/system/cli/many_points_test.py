@@ -13,7 +13,7 @@ import time
 
 import pytest
 
-from harness import path, run, say
+from harness import KHO, path, run, say
 
 CHAINS, KEYS, STEP_MS, VALUE_SIZE = 5, 1000, 300000, 4000
 XXH, LZ4 = ctypes.CDLL("libxxhash.so.0"), ctypes.CDLL("liblz4.so.1")
@@ -22,7 +22,8 @@ XXH, LZ4 = ctypes.CDLL("libxxhash.so.0"), ctypes.CDLL("liblz4.so.1")
 COUNTER = r"""#define _GNU_SOURCE
 #include <dlfcn.h>
 #include <stdio.h>
-static _Atomic long opens, comparisons;
+static _Atomic long opens, comparisons, syncs;
+int fsync(int fd) { syncs++; return ((int (*)(int))dlsym(RTLD_NEXT, "fsync"))(fd); }
 FILE *fopen(const char *path, const char *mode)
 {
     opens++;
@@ -41,7 +42,7 @@ __attribute__((destructor)) static void report(void)
     long peak_kib = 0;
     for (char line[256]; fgets(line, sizeof line, status) != NULL;)
         sscanf(line, "VmHWM: %ld", &peak_kib);
-    fprintf(out, "[%ld, %ld, %ld]", opens, comparisons, peak_kib);
+    fprintf(out, "[%ld, %ld, %ld, %ld]", opens, comparisons, syncs, peak_kib);
     fclose(out);
 }"""
 
@@ -94,13 +95,15 @@ def multiply(directory, chain, first_ms):
 
 
 def costs_of(cluster, chain):
-    """Returns the opened files, the comparisons and the peak memory in KiB of each command."""
+    """Returns the opened files, the comparisons, the syncs and the peak memory in KiB of each command."""
     def measure(name, *words):
-        began = time.monotonic()
-        result = cluster.kho(*words, environment={"LD_PRELOAD": path("counter.so")}, within=300)
+        began, cpu_s = time.monotonic(), sum(os.times()[2:4])
+        result = run(KHO, *words, "--cluster", cluster.cluster,
+                     environment={"LD_PRELOAD": path("counter.so")}, within=300)
         with open(path("counts"), encoding="ascii") as file:
             costs[name] = json.load(file)
-        say("%s, %d points: %s in %.1f s" % (name, count, costs[name], time.monotonic() - began))
+        say("%s, %d points: %s in %.1f s, with %.1f s of CPU" % (
+            name, count, costs[name], time.monotonic() - began, sum(os.times()[2:4]) - cpu_s))
         return result.text
 
     def check_restored(name, last):
@@ -131,7 +134,8 @@ def test_work_is_linear_and_memory_is_bounded(clusters, settings):
     cluster.kho("status", expect=None)  # This creates kho.health.
     run("cc", "-O", "-shared", "-fPIC", "-o", "counter.so", "-x", "c", "-", stdin=COUNTER.encode())
     small, large = costs_of(cluster, chain // 10), costs_of(cluster, chain)
-    for name, (opens, comparisons, peak_kib) in large.items():
+    for name, (opens, comparisons, syncs, peak_kib) in large.items():
         assert CHAINS * chain <= opens <= 4 * CHAINS * chain, name
         assert CHAINS * chain <= comparisons <= 15 * small[name][1], name + " may sort and bisect, but no more"
-        assert peak_kib - small[name][2] <= CHAINS * chain, name + " may keep 1 KiB per point, but no maps or records"
+        assert syncs <= CHAINS * chain / 100, name
+        assert peak_kib - small[name][3] <= CHAINS * chain, name + " may keep 1 KiB per point, but no maps or records"

@@ -5,7 +5,7 @@ import os
 import time
 
 from copies import check_equal, delete, load, records, refused
-from harness import path, say
+from harness import KHO, Program, path, say, wait_for
 from restore_test import DIR, KEY, ca, erase, holds, new, old, shifted  # noqa: F401 (fixtures)
 
 
@@ -79,6 +79,19 @@ def test_objects_keep_their_chunks(old):
     for collection in "copy", "scans":
         assert {name: old.kho("get", collection, name).out for name in good} == good
     old.kho("get", "copy", "junk", expect=1)
+
+
+def test_interrupted_copy_is_not_continued_for_another_time(old):
+    old.back_up()
+    expected, at = records(old, "people"), moment()
+    load(old, "people", range(30000), "bad")
+    old.back_up()
+    restore = Program(KHO, *old.words("restore", DIR, "people", "--as", "copy", *KEY, "--max-rate", "500K"))
+    wait_for("the journal", lambda: "restore/" in old.kho("ls", "kho.health").text, 60)
+    restore.process.kill()
+    restore.wait(expect=None)
+    old.restore("people", "--as", "copy", "--at", at)
+    check_equal(records(old, "copy"), expected, "the later states are gone")
 
 
 def test_time_is_shown_with_its_zone_and_must_be_covered(old):

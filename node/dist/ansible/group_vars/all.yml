@@ -96,7 +96,7 @@ job_defaults:
   repair: {}
   monitor: {}
   backup: {arguments: /var/lib/kho-backup, key-credential: backup-keys,
-           interval: 6h, full-every: 7d, verify-every: 7d, retention: 30d}
+           interval: 5m, full-every: 7d, verify-every: 7d, retention: 30d}
   audit: {arguments: /var/lib/kho-audit}
   receipts: {arguments: /srv/receipts}
   mirror: {to-certs: /etc/kho/certs/mirror-target}
