@@ -56,6 +56,17 @@ static bool ballot_was_overtaken(int status)
     return status == KHO_EPROMISED || status == KHO_ESTALE;
 }
 
+/* Returns true if the ballot should have the promises of all replicas. A receipt needs an erasure's
+ * tombstone on each of them, and an eraser may not read, so it cannot catch up. Its first ballots
+ * therefore give way to any replica, such as one whose promises are ahead after a restart. */
+static bool ballot_wants_all(const struct key_op *key_op)
+{
+    enum { ERASURE_LOSSES_MAX = 6 };
+    const struct kv_call *call = key_op->call;
+    return call->is_catch_up || (call->internal_end != NULL && call->verb == CLIENT_DEL &&
+                                 ballot_of(key_op)->losses < ERASURE_LOSSES_MAX);
+}
+
 /* Returns true if this replica's response is worth waiting for after another replica has refused. A
  * replica that has promised will most likely accept the proposal, however slow its disk is. Without
  * its response, the write would be in doubt, and later writes could hide its outcome. */
@@ -67,7 +78,7 @@ static bool ballot_expects(const struct client *client, const struct replica_op 
     uint64_t wait_ns = PROPOSER_PATIENCE_ROUND_TRIPS * proposer_of(key_op)->round_trip_ns;
     if (ballot->kind == BALLOT_WRITE && (ballot->promised & replica_op_bit(replica_op)) != 0)
         wait_ns += BALLOT_COMMIT_WAIT_NS;
-    if (key_op->call->is_catch_up) /* it needs all replicas, so each lost ballot doubles the wait */
+    if (ballot_wants_all(key_op)) /* each lost ballot doubles the wait */
         wait_ns += BALLOT_COMMIT_WAIT_NS >> (BALLOT_LOSSES_MAX - ballot->losses);
     /* Half of the call's remaining time is kept for another ballot. */
     wait_ns = kho_min(wait_ns, (key_op->call->call.deadline_ns - ballot->drawn_ns) / 2);
@@ -318,7 +329,7 @@ static bool ballot_has_promises(const struct key_op *key_op)
            (KHO_MUTATION(promise_quorum_one) && ballot->votes != 0);
 }
 
-/* Returns the outcome for a catch-up (catch_up.c) that still lacks the promise of some replica. */
+/* Returns the outcome for a ballot that wants all promises, and still lacks one. */
 static enum ballot_outcome ballot_await_all(struct client *client, struct key_op *key_op,
                                             struct kho_now now)
 {
@@ -337,8 +348,12 @@ enum ballot_outcome ballot_check_promises(struct client *client, struct key_op *
     KHO_ASSERT(key_op->state == KEY_OP_PREPARING);
     if (ballot_is_unprepared(ballot))
         return BALLOT_SUCCEEDED;
-    if (key_op->call->is_catch_up && ballot->promised != placements_all(key_op->placements))
-        return ballot_await_all(client, key_op, now);
+    if (ballot_wants_all(key_op) && ballot->promised != placements_all(key_op->placements) &&
+        (key_op->call->is_catch_up || ballot_has_promises(key_op))) {
+        enum ballot_outcome outcome = ballot_await_all(client, key_op, now);
+        if (outcome != BALLOT_FAILED || key_op->call->is_catch_up)
+            return outcome;
+    }
     if (ballot_has_promises(key_op)) {
         if (draw_is_outdated(client, key_op, now))
             return ballot_lose(client, key_op, now);
