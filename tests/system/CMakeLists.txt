@@ -52,7 +52,11 @@ foreach(name state_map_adopt manifest_encode manifest_decode manifest_key_id han
     handle_write handle_read)
   target_link_options(next-kho-node PRIVATE LINKER:--wrap=${name})
 endforeach()
-add_executable(next-kho EXCLUDE_FROM_ALL ${PROJECT_SOURCE_DIR}/client/cli/main.c
-  upgrade/next/release.c upgrade/next/client.c $<TARGET_OBJECTS:kho_driver> $<TARGET_OBJECTS:kho_streams>)
-target_link_libraries(next-kho PRIVATE kho_flags kho_commands kho_client_core)
-target_link_options(next-kho PRIVATE LINKER:--wrap=map_draft_encode LINKER:--wrap=request_send)
+function(next_client name directory)
+  add_executable(${name} EXCLUDE_FROM_ALL ${PROJECT_SOURCE_DIR}/client/${directory}/main.c
+    upgrade/next/release.c upgrade/next/client.c $<TARGET_OBJECTS:kho_driver> $<TARGET_OBJECTS:kho_streams>)
+  target_link_libraries(${name} PRIVATE kho_flags kho_commands kho_client_core)
+  target_link_options(${name} PRIVATE LINKER:--wrap=map_draft_encode LINKER:--wrap=request_send)
+endfunction()
+next_client(next-kho cli)
+next_client(next-kho-agent agent)

@@ -41,6 +41,7 @@
 #include "client/ops/base/memory.h"
 #include "client/ops/base/text.h"
 #include "client/ops/cluster/reserved.h"
+#include "client/ops/cluster/topology.h"
 #include "client/ops/cluster/trash.h"
 #include "client/ops/copy/copy.h"
 #include "client/ops/erasure/ledger.h"
@@ -435,11 +436,22 @@ static void set_role(struct repaird *repaird, enum role role, const char *holder
     }
 }
 
+/* Returns how long to hold the lease. A daemon that lacks a feature for repairs leaves it to a
+ * newer one. Until there is one, it stays active, and reports its failures. */
+static uint32_t lease_ms(struct kho *client)
+{
+    struct kho_map map;
+    bool outdated =
+        topology_map(client, &map) &&
+        features_lacking(&map.additions, FEATURE_USERS | FEATURE_ADMINS, FEATURE_ANYWHERE);
+    return outdated ? 0 : LEASE_MS;
+}
+
 static void on_lease(struct kho *client, int status, const struct kho_lease *lease, void *arg)
 {
     struct repaird *repaird = arg;
     bool held_by_other = status == 0 && !lease->held;
-    repaird->holds_lease = status == 0 && lease->held;
+    repaird->holds_lease = status == 0 && lease->held && lease_ms(client) > 0;
     if (!repaird->stopping)
         set_role(repaird, held_by_other ? ROLE_PASSIVE : ROLE_ACTIVE, lease->name);
     repaird->polling =
@@ -450,8 +462,9 @@ static void on_tick(uv_timer_t *timer)
 {
     struct repaird *repaird = timer->data;
     if (!repaird->polling && !repaird->stopping)
-        repaird->polling = kho_lease(repaird->connection->client, repaird->name, LEASE_MS,
-                                     REQUEST_TIMEOUT_MS, on_lease, repaird) == 0;
+        repaird->polling = kho_lease(repaird->connection->client, repaird->name,
+                                     lease_ms(repaird->connection->client), REQUEST_TIMEOUT_MS,
+                                     on_lease, repaird) == 0;
 }
 
 static void on_lease_released(struct kho *client, int status, const struct kho_lease *lease,

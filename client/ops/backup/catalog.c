@@ -403,6 +403,10 @@ int catalog_check_encrypted(const struct catalog_entry *entry, bool encrypted,
 static int visit_blocks(struct catalog_file *file, uint64_t before_ms, catalog_visit_fn visit,
                         void *arg, const struct ops_observer *observer, struct ops_error *error)
 {
+    struct kho_map saved;
+    if (kho_map_decode(file->reader.map.bytes, file->reader.map.len, &saved) == 0 &&
+        features_lacking(&saved.additions, FEATURE_USERS, file->reader.point.collection_id))
+        return ops_fail(error, KHO_EFEATURE, "%s: %s", file->path, kho_strerror(KHO_EFEATURE));
     struct point_block *block = abort_if_null(malloc(sizeof *block));
     block->raw = (struct point_buffer){0};
     int rc;

@@ -200,11 +200,16 @@ def test_upgrade_rollback_and_features_fail_no_call(site, clusters):
     site.next("collection", "create", "next-scans", "--objects")
     site.cluster.grant("gateway", "next-scans", "list,write")
     assert error_of(load.s3.put_object, Bucket="next-scans", Key="a", Body=b"")[0] >= 500
+    refusal = run(sys.executable, "-c", "import kho, sys; kho.connect(sys.argv[1], certs=sys.argv[2]).get('next-scans', 'a')",
+                  site.cluster.seeds(), certs("service", "gateway")[1], environment=load.environment, expect=1)
+    assert "EFEATURE" in refusal.text
     wait_for("the failed backup in the status", lambda: any(
         "next-scans" in one["message"] and "EFEATURE" in one["message"] for one in site.status()["problems"]), 120)
     wait_for("the mirror's refusal", lambda: "a feature of a later version" in jobs["mirror"].log(), 120)
     site.old("put", "ignorable", "later", "value")
     wait_for("the other copies", lambda: spare.kho("get", "ignorable", "later", expect=None).code == 0, 120)
+    Program(NEXT_KHO + "-agent", "repair", "--cluster", site.cluster.seeds())
+    wait_for("the old repair daemon to leave its lease to the new one", lambda: jobs["repair"].events("standing_by"), 120)
     assert [name for name, job in jobs.items() if job.process.poll() is not None] == []
 
     site.next("feature", "enable", "rules", "--yes")
@@ -219,6 +224,9 @@ def test_old_programs_refuse_only_what_they_cannot_understand(site):
         site.next("collection", "create", name)
         site.next("put", name, "key", "value")
     site.next("backup", "create", *site.backup)
+    for name in "next-sessions", "sessions":
+        site.next("collection", "create", name, "--retention", "1s")
+        site.next("put", name, "key", "value")
 
     additions = site.additions()
     assert b"ignorable" in additions and b"next-people" in additions
@@ -239,11 +247,16 @@ def test_old_programs_refuse_only_what_they_cannot_understand(site):
         refuses(site.old, *command.split())
     refuses(site.old, "backup", "create", path("old-backup"), *site.backup[1:])
     assert glob.glob(path("old-backup", "ignorable.*")) and not glob.glob(path("old-backup", "next-people.*"))
+    refuses(site.old, "backup", "verify", *site.backup)
     refuses(site.old, "restore", *site.backup, "next-people", "--as", "copy", "--yes")
     refuses(site.old, "restore", *site.backup, "ignorable", "key", "--yes")
     site.next("restore", path("old-backup"), *site.backup[1:], "ignorable", "--as", "next-copy", "--yes")
     refuses(site.old, "erase", "ignorable", "key", "--receipt", "receipts")  # It would miss the copy.
     assert site.next("get", "next-people", "key").out == b"value"
+
+    wait_for("the expiry of the collection that the old tool understands", lambda: refuses(site.old, "expire") and
+             site.old("get", "sessions", "key", expect=None).code > 0)
+    site.next("get", "next-sessions", "key")
 
     auditor = certs("auditor", "main")
     site.old("audit", "collect", path("audit"), *auditor)
