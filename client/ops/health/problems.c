@@ -198,7 +198,7 @@ static void advise_on_error(const struct snapshot *snapshot, struct finding *pro
 {
     (void)snapshot;
     if (problem->node->status == KHO_EFEATURE)
-        finding_advise(problem, "finish_upgrade", "Upgrade node {node}.");
+        finding_advise(problem, "upgrade_node", "Upgrade node {node}.");
     else
         finding_advise(problem, "check_node", "Check the address and the log of node {node}.");
 }

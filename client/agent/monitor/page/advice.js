@@ -50,6 +50,7 @@ const ADVICE = {
     "đặt tùy chọn 'machine' cho các nút.",
   grow_zone: "Thêm nút vào vùng của nút {node}.",
   finish_upgrade: "Nâng cấp nốt các nút còn lại, lần lượt từng nút.",
+  upgrade_node: "Nâng cấp nút {node}.",
   check_scrub: "Kiểm tra tùy chọn --scrub-days và tải ổ đĩa của nút {node}. Nếu chủ ý rà soát " +
     "chậm như vậy, hãy chạy 'kho waiver add job/scrub'.",
   check_purge: "Kiểm tra rằng việc sửa chữa thành công, và không nút nào đặt --scrub-days 0 hoặc " +
