@@ -55,6 +55,7 @@ static void check_thread(void *arg)
     struct credentials *credentials;
     check->status = credentials_load_cas(check->ca, &credentials, error);
     if (check->status == 0) {
+        credentials_trust_retired(credentials, check->ca);
         struct verification result = {.dir = check->dir,
                                       .crypto = credentials_crypto(credentials),
                                       .stop = &check->stop,

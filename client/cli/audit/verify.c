@@ -86,6 +86,7 @@ static int verify_run(const struct args *args)
     int status = credentials_load_cas(args_text(args, option), &credentials, error);
     if (status != 0)
         return report_error(status, "%s: %s", args_source(args, option), error);
+    credentials_trust_retired(credentials, args_text(args, option));
     struct verification verification = {.dir = args->words[0],
                                         .crypto = credentials_crypto(credentials),
                                         .observer = &terminal_observer};
@@ -98,7 +99,8 @@ static int verify_run(const struct args *args)
 }
 
 static const struct option_spec verify_options[] = {
-    {"ca", "FILE", "The trusted CA certificates (default: ca.pem in the directory of --certs)."},
+    {"ca", "FILE",
+     "The trusted CAs, or a directory with ca.pem and any ca.old.pem (default: --certs)."},
     {NULL, NULL, NULL},
 };
 

@@ -13,6 +13,7 @@
 #include "client/ops/base/memory.h"
 #include "client/ops/cluster/rules.h"
 #include "client/ops/cluster/topology.h"
+#include "client/ops/membership/authority.h"
 #include "client/ops/policy/withdrawal.h"
 
 /* Tells a user at a terminal that no node has responded yet. It does so only once, because a job
@@ -40,7 +41,9 @@ void connect_init(void)
 
 char *cluster_options_text(const struct args *args)
 {
-    static const char *const options[] = {"cluster", "dir", "etcd", "certs"};
+    static const char *const options[] = {"cluster", "dir",       "certs",
+                                          "etcd",    "etcd-user", "etcd-password-file",
+                                          "etcd-ca", "etcd-cert", "etcd-key"};
     char *text = ops_copy(NULL, 0);
     for (size_t i = 0; i < KHO_COUNT_OF(options); i++) {
         if (!args_given(args, options[i]))
@@ -109,6 +112,21 @@ struct connection *connection_open_admin(const struct args *args, int *ret_exit)
 void report_unchanged(void)
 {
     report_message("nothing to do: the cluster map already contains this change");
+}
+
+int report_way_out(const struct args *args, const struct connection *connection, int code)
+{
+    struct kho_map_node successor;
+    if (code != EXIT_UNAVAILABLE || connection->refresh_error != KHO_EAUTHORITYUNREACHABLE ||
+        !authority_successor(connection->client, NULL, &successor))
+        return code;
+    char *options = cluster_options_text(args);
+    report_message("if the change cannot wait for the map authority, make sure that its node is "
+                   "not running, name another one, and repeat the change:\n"
+                   "  kho cluster set-authority %s --force%s",
+                   successor.name, options);
+    free(options);
+    return code;
 }
 
 int report_withdrawal(struct connection *connection)

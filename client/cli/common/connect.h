@@ -25,6 +25,9 @@ void report_unchanged(void);
  * allows that access, so this delivers the map, and names each node that has not confirmed it, also
  * as "unreached" in the JSON result. Returns EXIT_OK, or EXIT_DEGRADED if there is such a node. */
 int report_withdrawal(struct connection *connection);
+/* Returns `code`, the exit code of a change of the policy. If that has failed because the authority
+ * node is down, it prints the command that replaces the authority: a revocation may be urgent. */
+int report_way_out(const struct args *args, const struct connection *connection, int code);
 
 /* The option of the commands that pass their arguments to topology_select(). */
 #define MACHINE_OPTION                                                                             \

@@ -5,6 +5,7 @@
 #include "client/agent/common/status_json.h"
 #include "client/cli/common/commands.h"
 #include "client/cli/common/peer_errors.h"
+#include "client/cli/health/advice.h"
 #include "client/cli/health/snapshot_text.h"
 #include "client/cli/output/print.h"
 #include "client/cli/output/progress.h"
@@ -28,6 +29,7 @@ static const struct snapshot *observe(struct observer *observer)
     struct snapshot *previous = observer->snapshot;
     observer->snapshot = collect_snapshot(&observer->target, &observer->connection,
                                           &observer->options, previous, &observer->error);
+    advice_adapt(observer->snapshot, observer->args, &observer->target);
     snapshot_destroy(previous);
     return observer->snapshot;
 }

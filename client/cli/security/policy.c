@@ -158,6 +158,7 @@ static int apply_file(const struct args *args, const struct policy_file *file)
         ops_fail(&error, rc, "%s, line %d: %s", args->words[0],
                  policy_file_line(file, &plan.refused), error.message);
     code = rc == 0 ? apply_plan(args, connection, &plan) : report_failure(&error);
+    code = report_way_out(args, connection, code);
     policy_plan_fini(&plan);
     connection_close(connection);
     return code;

@@ -14,7 +14,7 @@ int policy_run(const struct args *args, policy_step *step, struct kho_security_c
     int code;
     struct connection *connection = connection_open_admin(args, &code);
     if (connection != NULL)
-        code = step(args, connection, change);
+        code = report_way_out(args, connection, step(args, connection, change));
     connection_close(connection);
     return code;
 }

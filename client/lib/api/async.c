@@ -576,6 +576,13 @@ int kho_cluster(struct kho *client, struct kho_cluster_info *ret_info)
     return 0;
 }
 
+int kho_etcd_check(struct kho *client, kho_done_cb cb, void *arg)
+{
+    if (!async_usable(client) || cb == NULL)
+        return -EINVAL;
+    return client->etcd != NULL ? etcd_check(client->etcd, cb, arg) : KHO_EETCD;
+}
+
 size_t kho_peer_errors(struct kho *client, struct kho_peer_error *ret_errors, size_t capacity)
 {
     if (!async_usable(client))

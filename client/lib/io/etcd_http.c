@@ -34,8 +34,9 @@ struct text {
 struct etcd_request {
     struct queue link;
     struct etcd *etcd;
-    struct etcd_op *op; /* NULL for authentication; invalid after the final report */
+    struct etcd_op *op; /* NULL for authentication or a check; invalid after the final report */
     bool watch;         /* the op is a WATCH */
+    bool check;         /* it asks for the health of `member` */
     CURL *easy;         /* NULL if the request has not started, or failed to start */
     char *body;
     struct curl_slist *headers;
@@ -66,6 +67,9 @@ struct etcd {
     const char *user, *password, *ca, *cert, *key;
     char *token;
     bool authenticating;
+    int checks; /* the requests of etcd_check() that have not ended */
+    kho_done_cb checked;
+    void *checked_arg;
 
     CURLM *multi; /* NULL before the first op */
     uv_timer_t timer;
@@ -312,8 +316,9 @@ static bool set_options(struct etcd_request *request)
 {
     const struct etcd *etcd = request->etcd;
     CURL *easy = request->easy;
-    const char *path =
-        request->op != NULL ? etcd_json_path(request->op->kind) : "/v3/auth/authenticate";
+    const char *path = request->check        ? "/health"
+                       : request->op != NULL ? etcd_json_path(request->op->kind)
+                                             : "/v3/auth/authenticate";
     char url[1024], header[1024];
     if ((size_t)snprintf(url, sizeof url, "%s%s", etcd->members[request->member], path) >=
         sizeof url)
@@ -331,10 +336,11 @@ static bool set_options(struct etcd_request *request)
     /* Without this, ending a request blocks the loop while a name server does not respond. libcurl
      * rejects the option before version 7.87. */
     (void)libcurl.easy_setopt(easy, CURLOPT_QUICK_EXIT, 1L);
-    return request->headers != NULL && request->body != NULL &&
+    return request->headers != NULL && (request->check || request->body != NULL) &&
            libcurl.easy_setopt(easy, CURLOPT_URL, url) == CURLE_OK &&
            libcurl.easy_setopt(easy, CURLOPT_HTTPHEADER, request->headers) == CURLE_OK &&
-           libcurl.easy_setopt(easy, CURLOPT_POSTFIELDS, request->body) == CURLE_OK &&
+           (request->check ||
+            libcurl.easy_setopt(easy, CURLOPT_POSTFIELDS, request->body) == CURLE_OK) &&
            libcurl.easy_setopt(easy, CURLOPT_WRITEFUNCTION, on_bytes) == CURLE_OK &&
            libcurl.easy_setopt(easy, CURLOPT_WRITEDATA, request) == CURLE_OK &&
            libcurl.easy_setopt(easy, CURLOPT_PRIVATE, request) == CURLE_OK &&
@@ -349,7 +355,8 @@ static bool set_options(struct etcd_request *request)
            libcurl.easy_setopt(easy, CURLOPT_TCP_KEEPALIVE, 1L) == CURLE_OK &&
            libcurl.easy_setopt(easy, CURLOPT_TCP_KEEPIDLE, 10L) == CURLE_OK &&
            libcurl.easy_setopt(easy, CURLOPT_TCP_KEEPINTVL, 5L) == CURLE_OK &&
-           libcurl.easy_setopt(easy, CURLOPT_CONNECTTIMEOUT_MS, (long)CONNECT_MS) == CURLE_OK &&
+           libcurl.easy_setopt(easy, CURLOPT_CONNECTTIMEOUT_MS,
+                               (long)(request->check ? REQUEST_MS : CONNECT_MS)) == CURLE_OK &&
            (request->watch ||
             libcurl.easy_setopt(easy, CURLOPT_TIMEOUT_MS, (long)REQUEST_MS) == CURLE_OK) &&
            (etcd->ca == NULL || libcurl.easy_setopt(easy, CURLOPT_CAINFO, etcd->ca) == CURLE_OK) &&
@@ -364,11 +371,13 @@ static void request_begin(struct etcd_request *request)
 {
     struct etcd *etcd = request->etcd;
     queue_push(&etcd->requests, &request->link);
-    request->member = etcd->member;
-    request->body =
-        request->op != NULL
-            ? etcd_json_request(request->op)
-            : etcd_json_authenticate(etcd->user, etcd->password != NULL ? etcd->password : "");
+    if (!request->check) {
+        request->member = etcd->member;
+        request->body =
+            request->op != NULL
+                ? etcd_json_request(request->op)
+                : etcd_json_authenticate(etcd->user, etcd->password != NULL ? etcd->password : "");
+    }
     request->easy = libcurl.easy_init();
     if (request->easy != NULL && set_options(request) &&
         libcurl.multi_add_handle(etcd->multi, request->easy) == CURLM_OK)
@@ -438,6 +447,16 @@ static void authenticated(struct etcd_request *request, int status, long http)
         else
             request_end(one, status);
     }
+}
+
+static void handle_health(struct etcd_request *request, int status, long http)
+{
+    struct etcd *etcd = request->etcd;
+    if (status == 0 && http != 200)
+        etcd->causes[request->member] = KHO_EETCDUNREACHABLE;
+    request_free(request);
+    if (--etcd->checks == 0)
+        etcd->checked(etcd->owner, 0, etcd->checked_arg);
 }
 
 static void handle_response(struct etcd_request *request, long http)
@@ -517,7 +536,9 @@ static void finish(struct etcd_request *request, CURLcode code)
         etcd->causes[request->member] = cause_of(request, code);
     if (status != 0 && request->member == etcd->member)
         etcd->member = (etcd->member + 1) % etcd->member_count;
-    if (request->op == NULL)
+    if (request->check)
+        handle_health(request, status, http);
+    else if (request->op == NULL)
         authenticated(request, status, http);
     else if (status == 0)
         handle_response(request, http);
@@ -594,6 +615,26 @@ void etcd_start(struct etcd *etcd, struct etcd_op *op)
     } else {
         request_begin(request);
     }
+}
+
+int etcd_check(struct etcd *etcd, kho_done_cb cb, void *arg)
+{
+    int rc = etcd->checks > 0 ? -EBUSY : open_multi(etcd);
+    if (rc != 0)
+        return rc;
+    etcd->checked = cb;
+    etcd->checked_arg = arg;
+    for (int i = 0; i < etcd->member_count; i++) {
+        struct etcd_request *request = request_new(etcd, NULL);
+        etcd->causes[i] = request != NULL ? 0 : -ENOMEM;
+        if (request == NULL)
+            continue;
+        request->check = true;
+        request->member = i;
+        etcd->checks++;
+        request_begin(request);
+    }
+    return etcd->checks > 0 ? 0 : -ENOMEM;
 }
 
 size_t etcd_peer_errors(const struct etcd *etcd, struct kho_peer_error *errors, size_t capacity,

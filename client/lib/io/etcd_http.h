@@ -22,6 +22,8 @@ int etcd_create(uv_loop_t *loop, const struct client_options *options, etcd_repo
                 void *owner, struct etcd **ret_etcd);
 /* Starts an op. The `report` callback runs later, or during this call if memory runs out. */
 void etcd_start(struct etcd *etcd, struct etcd_op *op);
+/* Implements kho_etcd_check(). The first argument of `cb` is the owner. */
+int etcd_check(struct etcd *etcd, kho_done_cb cb, void *arg);
 /* Appends one entry to `errors` for each etcd member whose latest request failed. The array already
  * has `count` entries, and has room for `capacity` in total. Returns the new count, which includes
  * the entries that did not fit. */

@@ -374,6 +374,7 @@ static int certs_load(struct collector *collector, struct ops_error *error)
         credentials_unref(loaded);
         return status;
     }
+    credentials_trust_retired(loaded, collector->certs);
     credentials_unref(collector->credentials);
     collector->credentials = loaded;
     collector->certs_stamp = stamp;

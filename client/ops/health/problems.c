@@ -5,6 +5,8 @@
 #include <errno.h>
 #include <stdlib.h>
 
+#include <internal/base/address.h>
+
 #include "client/ops/base/escape.h"
 #include "client/ops/base/text.h"
 #include "client/ops/cluster/local_dir.h"
@@ -138,7 +140,9 @@ static void advise_on_down(const struct snapshot *snapshot, struct finding *prob
         else
             finding_advise(problem, "start_or_replace",
                            "Start node {node}. If it is lost, replace it with an empty node.");
-        finding_command(problem, "kho node replace %s %s HOST:PORT", node->name, node->name);
+        finding_command(
+            problem, "kho node replace %s %s %s", node->name, node->name,
+            shell_word(address_format(node->address, node->port, &(struct address_text){0})).text);
         problem->advice.seconds = replacement_seconds(snapshot, node);
     }
 }
@@ -345,6 +349,23 @@ static void add_shared_machine(struct snapshot *snapshot)
     }
 }
 
+static void add_etcd_failure(struct snapshot *snapshot, const struct kho_peer_error *member)
+{
+    const char *detail = member->cause == KHO_EETCDUNREACHABLE
+                             ? "it has no leader, has an alarm, or has closed the connection"
+                             : peers_describe_error(member->cause);
+    const char *user_end = strrchr(member->address, '@'); /* a URL may have a password */
+    struct finding *problem = add(snapshot, "etcd_down", NULL,
+                                  ops_format("The etcd member %s is down (%.*s).",
+                                             user_end != NULL ? user_end + 1 : member->address,
+                                             (int)strcspn(detail, ";"), detail));
+    problem->cause = member->cause;
+    finding_advise(problem, "check_etcd",
+                   "Check etcd on that machine. Without a majority of its members, nobody can "
+                   "revoke a certificate or change the cluster.");
+    finding_command(problem, "systemctl status etcd");
+}
+
 static void add_problems(struct snapshot *snapshot)
 {
     const struct snapshot_node *blocker = snapshot->rebalance.blocked_node;
@@ -364,6 +385,8 @@ static void add_problems(struct snapshot *snapshot)
         finding_advise(problem, "explain_rebalance", "Find out what blocks the rebalance.");
         finding_command(problem, "kho status --details");
     }
+    LIST_EACH (member, snapshot->etcd_failures)
+        add_etcd_failure(snapshot, member);
     add_shared_machine(snapshot);
 }
 

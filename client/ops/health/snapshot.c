@@ -20,6 +20,7 @@ void snapshot_destroy(struct snapshot *snapshot)
     free(snapshot->problems.items);
     free(snapshot->warnings.items);
     free(snapshot->local_dir);
+    free(snapshot->etcd_failures.items);
     free(snapshot->critical_zones.items);
     free(snapshot->nodes.items);
     free(snapshot->collections.items);

@@ -127,7 +127,8 @@ struct snapshot {
     char cluster[33];
     char *local_dir; /* the directory of a local cluster, or NULL */
     uint64_t epoch;
-    const struct snapshot_node *authority; /* NULL if etcd is the map authority */
+    const struct snapshot_node *authority;        /* NULL if etcd is the map authority */
+    LIST_OF(struct kho_peer_error) etcd_failures; /* empty unless the client knows etcd */
     unsigned partitions, replicas, zones, partitions_sharing_zone, partitions_rebalancing;
     unsigned fewest_shards; /* of any node */
     struct topology_warning topology;

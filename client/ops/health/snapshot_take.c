@@ -2,7 +2,8 @@
  *
  * 1. kho_health() queries every node (survey.c).
  * 2. If a node did not respond, a search finds out whether it has moved.
- * 3. The digests and the progress of a rebalance are fetched concurrently.
+ * 3. The digests and the progress of a rebalance are fetched concurrently. Then the members of etcd
+ *    are checked, if it is the map authority.
  * 4. In a secured cluster, the principals are listed.
  * 5. The reserved records are read, and the nodes that are down are recorded (downtime.c).
  * 6. The probe writes and reads its keys (probe.c).
@@ -110,6 +111,20 @@ static void find_moved_nodes(struct collector *collector)
             memcpy(node->moved_to, peer->found_at, sizeof node->moved_to);
     }
     free(found.errors);
+}
+
+static void check_etcd(struct collector *collector)
+{
+    struct connection *connection = collector->connection;
+    struct waited_status waited = {.done = false};
+    int rc = kho_etcd_check(connection->client, waited_status_cb, &waited);
+    if (connection_await(connection, rc, &waited) != 0)
+        return;
+    struct peers peers = peers_get(connection->client);
+    for (size_t i = 0; i < peers.count; i++)
+        if (peers.errors[i].kind == KHO_PEER_ETCD)
+            *LIST_PUSH(collector->snapshot->etcd_failures) = peers.errors[i];
+    free(peers.errors);
 }
 
 /* --- The probe -------------------------------------------------------------------------------- */
@@ -273,6 +288,8 @@ static void measure(struct collector *collector)
                            collector->node_silent ? 0 : options->sample_ms);
     if (!reused)
         (void)connection_await(connection, rc, &collector->digests);
+    if (snapshot->authority == NULL)
+        check_etcd(collector);
     survey_principals(connection, snapshot, deadline_ms);
     snapshot->probe.status = options->probe ? ensure_collection(collector) : 0;
     exchange_records(collector);

@@ -3,7 +3,7 @@
  *   ca-key.pem      the private key that issues certificates, followed by its root certificate
  *   ca-key.old.pem  the previous ca-key.pem, during a rotation
  *   ca.pem          the roots that the parties trust; during a rotation, the old and the new one
- *   ca.old.pem      the root that the last rotation has removed
+ *   ca.old.pem      the roots that rotations have removed
  *   issued/         a copy of each certificate, so that one can be revoked after it is lost
  *   csr/            the last certificate of each party that keeps its own key, as ROLE.NAME.pem
  *   ROLE/NAME/      a party's certificate directory, unless it was written elsewhere
@@ -21,7 +21,6 @@
 
 #define CA_KEY       "ca-key.pem"
 #define CA_OLD_KEY   "ca-key.old.pem"
-#define CA_OLD_ROOTS "ca.old.pem"
 #define CA_ISSUED    "issued"
 #define CA_REQUESTED "csr"
 

@@ -665,6 +665,10 @@ struct kho_set_authority {
  * - KHO_EUNAVAILABLE: the node does not respond, or too few nodes do. */
 KHO_API int kho_set_authority(struct kho *client, const struct kho_set_authority *request,
                               uint32_t deadline_ms, kho_done_cb cb, void *arg);
+/* Asks every etcd member whether it is healthy. The call ends with 0 within three seconds, and
+ * kho_peer_errors then lists those that are not. Do not close the client before that. Returns
+ * KHO_EETCD if the option etcd is not set, and -EBUSY during another check. */
+KHO_API int kho_etcd_check(struct kho *client, kho_done_cb cb, void *arg);
 
 /* The reason why rebalancing is blocked. The fields named here are those of struct
  * kho_rebalance_status. */

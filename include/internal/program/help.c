@@ -20,7 +20,11 @@ void print_wrapped(FILE *file, size_t column, size_t indent, const char *format,
     if (len < 0)
         abort();
     for (char *rest = text; rest != NULL;) {
-        const char *word = strsep(&rest, " ");
+        /* A quoted command stays on one line, so that it can be copied. */
+        const char *word = rest;
+        if (strncmp(word, "'kho ", strlen("'kho ")) == 0)
+            rest = strchrnul(rest + 1, '\'');
+        strsep(&rest, " ");
         size_t width = 0;
         for (const char *at = word; *at != '\0'; at++)
             width += ((uint8_t)*at & 0xC0) != 0x80; /* counts UTF-8 characters */

@@ -368,6 +368,15 @@ int credentials_load_cas(const char *path, struct credentials **ret_credentials,
     return create(path, true, NULL, 0, ret_credentials, ret_error);
 }
 
+void credentials_trust_retired(struct credentials *credentials, const char *directory)
+{
+    char path[PATH_MAX];
+    enter();
+    if (snprintf(path, sizeof path, "%s/" CREDENTIALS_OLD_CAS, directory) < PATH_MAX)
+        (void)X509_STORE_load_file(credentials->cas, path);
+    (void)leave(0);
+}
+
 struct credentials *credentials_ref(struct credentials *credentials)
 {
     atomic_fetch_add(&credentials->references, 1);

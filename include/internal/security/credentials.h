@@ -16,6 +16,7 @@
 #define CREDENTIALS_CERTIFICATE "cert.pem"
 #define CREDENTIALS_KEY         "key.pem"
 #define CREDENTIALS_CAS         "ca.pem"
+#define CREDENTIALS_OLD_CAS     "ca.old.pem"
 
 #define CREDENTIALS_NODE_SECRET_SIZE 32u /* an Ed25519 private key */
 #define CREDENTIALS_ERROR_SIZE       PEM_ERROR_SIZE
@@ -33,6 +34,10 @@ int credentials_load(const char *directory, const uint8_t *node_secret, uint64_t
  * domain if there is no such file. Returns and describes errors as credentials_load() does. */
 int credentials_load_cas(const char *path, struct credentials **ret_credentials,
                          char ret_error[CREDENTIALS_ERROR_SIZE]);
+/* Makes newly loaded credentials also trust the retired CAs in the ca.old.pem of `directory`, if
+ * there is such a file. This is only for an audit archive, whose signatures outlast their CAs, so
+ * never connect with such credentials. An invalid file is ignored, and those signatures fail. */
+void credentials_trust_retired(struct credentials *credentials, const char *directory);
 struct credentials *credentials_ref(struct credentials *credentials);
 /* Releases a reference. NULL is allowed. */
 void credentials_unref(struct credentials *credentials);

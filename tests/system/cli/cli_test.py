@@ -360,7 +360,7 @@ def test_results_are_printed_as_json_and_as_plain_tables(clusters):
 
     say("tables")
     lines = cluster.kho(*STATUS, "--details").out.decode().splitlines()
-    assert max(len(line) for line in lines) <= 80, "status fits in 80 columns: %s" % lines
+    assert max(len(line) for line in lines if " --dir " not in line) <= 80, "status fits in 80 columns: %s" % lines
     second_table = next(at for at, line in enumerate(lines) if "COMPACTED" in line) - 1
     assert lines[second_table] == "" and lines[second_table - 4].split()[:2] == ["NODE", "ADDRESS"], \
         "status --details has the tables of nodes: %s" % lines

@@ -27,7 +27,8 @@ def snapshot(members, *args, expect):
 def screen(members, expect):
     """Returns the text of `kho status` as one line, after checking its size."""
     lines = members.kho("status", *PATIENT, expect=expect).out.decode().splitlines()
-    assert len(lines) <= 24 and max(map(len, lines)) <= 80, "status fits one screen: %s" % lines
+    prose = [line for line in lines if " --cluster " not in line]  # A command is never wrapped.
+    assert len(lines) <= 24 and max(map(len, prose)) <= 80, "status fits one screen: %s" % lines
     return " ".join(" ".join(lines).split())
 
 
@@ -35,8 +36,8 @@ def problems(report):
     return [(problem["code"], problem["node"]) for problem in report["problems"]]
 
 
-def follow(members, report, address=""):
-    members.kho(*report["next"]["command"].replace("HOST:PORT", address).split()[1:], within=120)
+def follow(members, report):
+    members.kho(*report["next"]["command"].split()[1:], within=120)
 
 
 def wait_healthy(members):
@@ -145,7 +146,7 @@ def test_watch_keeps_the_verdict_on_a_small_terminal(members):
     master, terminal = os.openpty()
     add_cleanup(lambda: os.close(master))
     fcntl.ioctl(terminal, termios.TIOCSWINSZ, struct.pack("4H", 8, 80, 0, 0))
-    watcher = subprocess.Popen([KHO, "--cluster", members.cluster, "status", "--watch", *PATIENT],
+    watcher = subprocess.Popen([KHO, "status", "--watch", *PATIENT], env=dict(os.environ, KHO_CLUSTER=members.cluster),
                                stdin=subprocess.DEVNULL, stdout=terminal)
     add_cleanup(watcher.kill)
     os.close(terminal)
@@ -192,7 +193,7 @@ def test_failures_are_explained_and_the_suggested_commands_repair_them(clusters)
     for sentence in ("DEGRADED All records are readable and writable. Node hn2 has been down since ",
                      "50 % of the records have 2 of 3 working copies.",
                      "One more failure in zone danang or hcm would make some records unavailable.",
-                     "Next: Start node hn2.", "kho node replace hn2 hn2 HOST:PORT"):
+                     "Next: Start node hn2.", "kho node replace hn2 hn2 " + hn2.address):
         assert sentence in text, "'%s' is missing: %s" % (sentence, text)
 
     say("a second node dies")
@@ -205,9 +206,8 @@ def test_failures_are_explained_and_the_suggested_commands_repair_them(clusters)
     say("the suggested commands bring back a lost node and a wiped one")
     shutil.rmtree(hn2.data)
     hn2.init_data_dir()
-    hn2.address = "127.0.0.1:%d" % free_ports(1)[0]
     hn2.start()
-    follow(members, report, hn2.address)
+    follow(members, report)
     members.cluster = hn1.address
     dn1.kill()
     shutil.rmtree(dn1.data)

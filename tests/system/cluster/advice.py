@@ -3,6 +3,8 @@
 import re
 import shlex
 
+from harness import KHO, run
+
 PATIENT = ("status", "--deadline", "20s")
 
 
@@ -16,12 +18,12 @@ def findings(report, kind="problems"):
 
 
 def follow_status(cluster, advice, *extra, **placeholders):
-    """Checks that the next step is `advice`, and runs the command that the text prints for it. A
-    placeholder such as HOST:PORT is named HOST_PORT."""
+    """Checks that the next step is `advice`, and runs the command that the text prints for it, without
+    naming the cluster again."""
     step = snapshot(cluster)["next"]
     assert step["advice"] == advice, "the next step is %s: %s" % (advice, step)
     text = cluster.kho(*PATIENT, expect=None).text
     words = shlex.split(re.search(r"^      (kho .*)$", text, re.M)[1], comments=True)
     assert words == shlex.split(step["command"]), "the text and the JSON agree: " + text
-    return cluster.kho(*(placeholders.get(word.replace(":", "_"), word) for word in words[1:]), *extra,
-                       within=120)
+    return run(*getattr(cluster, "prefix", ()), KHO, *(placeholders.get(word, word) for word in words[1:]), *extra,
+               environment=cluster.environment_for(words[1:]), within=120)

@@ -96,6 +96,22 @@ def test_a_new_cluster_can_use_etcd_from_the_start(clusters, etcd):
     node.stop()
 
 
+def test_status_names_each_member_that_is_down_or_has_no_leader(clusters, etcd):
+    cluster = clusters.loopback("a")
+    cluster.kho("cluster", "set-authority", "etcd", "--etcd", etcd.urls)
+
+    def down():
+        problems = cluster.kho(*STATUS, "--json", "--etcd", etcd.urls, expect=None).json()["problems"]
+        assert {problem["code"] for problem in problems} <= {"etcd_down"}
+        return [member for member in etcd.members if member.url in str(problems)]
+
+    wait_for("a healthy etcd", lambda: not down())
+    etcd.members[2].kill()
+    wait_for("the member that no change would use", lambda: down() == etcd.members[2:])
+    etcd.members[1].kill()
+    wait_for("the member without a leader", lambda: down() == etcd.members)
+
+
 def test_the_cluster_serves_whatever_happens_to_etcd(clusters, etcd, settings):
     opts = settings(races=20, seed=1, rate=500, json="")
     random.seed(opts.seed)

@@ -72,7 +72,7 @@ def test_the_end_of_a_drill_ends_the_report(main, spare, certs):
     mirror_once(main, spare, certs)
     spare.kho(*FAIL_OVER, "people")
     main.kho("mirror", "sync", *as_mirror(main, spare, certs), expect=6)
-    assert snapshot(main)["next"]["command"] == "kho cluster fence people"
+    assert snapshot(main)["next"]["command"].startswith("kho cluster fence people --")
     spare.kho("collection", "drop", "people", "--yes")
     mirror_once(main, spare, certs)
     assert findings(snapshot(main)) == []

@@ -70,7 +70,7 @@ def test_disk_that_moves_to_another_machine_is_noticed(clusters):
     moved.stop()
     moved.options = ("--machine", "srv-a")
     moved.start()
-    assert status(cluster, expect=None)["next"]["command"] == "kho cluster rebalance"
+    assert status(cluster, expect=None)["next"]["command"].startswith("kho cluster rebalance --")
     cluster.kho("cluster", "rebalance", *UNLIMITED)
     status(cluster)
     assert held(cluster) == {"a1": 32, "d1": 32, "b1": 64, "c1": 64}

@@ -9,7 +9,7 @@ import pytest
 
 from advice import findings, follow_status, snapshot
 from clusters import issue
-from harness import path, say, wait_for
+from harness import KHO, path, run, say, wait_for
 from members import free_ports
 
 LINES = [b"line %d" % number for number in range(300)]
@@ -173,9 +173,11 @@ def test_status_starts_a_local_node_and_repairs_what_it_has_missed(clusters):
     assert check_healthy(cluster) == ["no_auditor"]
 
 
-def test_status_replaces_a_lost_node_and_forgets_its_disk(clusters, members, nodes):
+def test_status_replaces_a_lost_node_and_forgets_its_disk(members, nodes):
     nodes["c"].kill()
-    follow_status(members, "start_or_replace", HOST_PORT=spare(clusters, members, "c").address)
+    command = snapshot(members)["next"]["command"]
+    wipe(nodes["c"])
+    run(KHO, *shlex.split(command)[1:])
     check_restored(members, "c")
     follow_status(members, "destroy_directory", "--yes")
     assert check_healthy(members) == ["no_auditor"]
@@ -189,6 +191,24 @@ def test_status_brings_back_a_wiped_node(members, nodes, name, first):
         follow_status(members, "readmit")
     follow_status(members, "repair_node")
     check_restored(members, name)
+    check_healthy(members)
+
+
+def test_a_failed_revocation_prints_the_way_out(members, nodes):
+    revoke = "cert", "revoke", issue("service", "thief")
+    nodes["a"].kill()
+    text = members.kho(*revoke, "--deadline", "2s", expect=3).text
+    run(KHO, *shlex.split(re.search(r"^  kho (cluster set-authority .*)", text, re.M)[1]))
+    assert "revoked the key" in members.kho(*revoke, expect=8).text
+    nodes["a"].start()
+    members.repair()
+    assert "already revokes" in members.kho(*revoke).text, "the old authority has the revocation too"
+
+
+def test_a_command_within_the_advice_works_as_pasted(members):
+    members.kho("cluster", "fence", "records", "--yes")
+    text = members.kho("status", "--deadline", "20s", expect=8).text
+    run(KHO, *shlex.split(re.search(r"run\s+'kho (.*)'", text)[1]), "--yes")
     check_healthy(members)
 
 

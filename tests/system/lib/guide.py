@@ -65,7 +65,8 @@ def install(role, *names):
 def install_roots():
     for role in os.listdir(path("machines")):
         for name in os.listdir(path("machines", role)):
-            shutil.copy(path("pki", "ca.pem"), installed(role, name))
+            for roots in filter(os.path.exists, (path("pki", "ca.old.pem"), path("pki", "ca.pem"))):
+                shutil.copy(roots, installed(role, name))
 
 
 def hexed(*texts):

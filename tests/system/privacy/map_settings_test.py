@@ -31,7 +31,7 @@ def fail_audit_log(cluster, name):
 
 
 def test_cluster_without_an_auditor_is_healthy_but_has_a_warning(cluster):
-    assert status(cluster)["next"]["command"] == "kho auditor add NAME", "the next step is to add one"
+    assert status(cluster)["next"]["command"].startswith("kho auditor add NAME --"), "the next step is to add one"
     cluster.kho("auditor", "add", "inspectorate")
     assert not cluster.kho("auditor", "add", "inspectorate", "--json").json()["changed"], "it can be repeated"
     assert cluster.kho("auditor", "ls", "--json").json()["auditors"] == ["inspectorate"], \
@@ -74,7 +74,7 @@ def test_old_directory_of_a_readmitted_node_is_lost_until_it_is_declared_destroy
     cluster.kho("repair")
     snapshot = status(cluster)
     assert ([lost["incarnation"] for lost in snapshot["security"]["erasure"]["lost_directories"]] == [old] and
-            snapshot["next"]["command"] == "kho node destroyed " + old[:8]), "status names it: %s" % snapshot
+            snapshot["next"]["command"].startswith("kho node destroyed %s --" % old[:8])), "status names it: %s" % snapshot
     text = cluster.kho("status", "--details", "--deadline", "20s").text
     for phrase in ("1 auditor;", "1 collection not audited", "AUDIT LOG"):
         assert phrase in text, "the text has '%s': %s" % (phrase, text)

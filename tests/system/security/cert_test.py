@@ -187,6 +187,14 @@ def test_certificates_and_cas_expire():
     shown(brief.issue("admin", "y"))
 
 
+def test_every_retired_root_is_kept():
+    ca = CA("rotating")
+    for count in 1, 2:
+        ca.rotate()
+        ca.drop_old()
+        assert len(shown(ca.dir + "/ca.old.pem")) == count
+
+
 def test_openssl_alone_makes_usable_directories():
     external = ExternalCA(key="ec -pkeyopt ec_paramgen_curve:P-384")
     for key in ("ed25519", "ec -pkeyopt ec_paramgen_curve:P-256", "rsa:2048"):

@@ -10,7 +10,7 @@ import struct
 import pytest
 
 from guide import Client, Site, blocks, install, install_roots, installed
-from harness import BIN, KHO, NODE, path, run, say, wait_for
+from harness import BIN, KHO, NODE, Program, path, run, say, wait_for
 
 pytestmark = [pytest.mark.unsanitized, pytest.mark.guard]
 
@@ -51,6 +51,18 @@ def check_recovered(site, admin):
     assert status["problems"] == []
     rows = status["nodes"]
     assert [row["epoch"] for row in rows] == [epoch] * 3, "all nodes have the map: %s" % rows
+
+
+def check_audit_job(site):
+    """Starts the job, which must continue its archive and find it intact."""
+    install("auditor", "main")
+    job = Program("sh", "-c", 'exec "$@" >audit.log 2>&1', "sh", os.path.join(BIN, "kho-agent"), "audit", "audit",
+                  "--cluster", site.seeds, "--certs", installed("auditor", "main"))
+    wait_for("the verification", lambda: not job.running() or
+             run("grep", "-E", "is intact|has flaws", "audit.log", expect=None).code == 0)
+    job.process.terminate()
+    assert job.wait(expect=None).code == 0 and "is intact" in run("cat", "audit.log").text, run("cat", "audit.log")
+    os.remove(path("audit.log"))
 
 
 @pytest.fixture
@@ -121,6 +133,8 @@ def test_runbook_recovers_from_expired_and_stolen_certificates(site):
     site.follow(*blocks("runbook.md", "An admin certificate has expired"), certs=None)
     check_recovered(site, "pki/admin/lan")
 
+    run(KHO, "cert", "issue", "auditor", "main", "--ca", "pki")
+    check_audit_job(site)
     add_root, renew, sign, drop_root = blocks("runbook.md", "All certificates have expired")
     for years, with_ca in (1, False), (10, True):
         say("all certificates expire" + (", and the CA too" if with_ca else ""))
@@ -141,6 +155,7 @@ def test_runbook_recovers_from_expired_and_stolen_certificates(site):
             with site.reloading():
                 install_roots()
         wait_for("the service reads without a restart", lambda: reader.get(*RECORD) == "An")
+        check_audit_job(site)
         check_recovered(site, "pki/admin/lan")
 
     say("a thief with an admin's key revokes the other admin and a node, and grants itself a right")

@@ -34,6 +34,8 @@ const ADVICE = {
   accept_loss: "Quá nhiều bản sao bị hỏng nên một số lần ghi có thể đã mất. Để chép các bản ghi " +
     "còn lại sang mọi bản sao, hãy chấp nhận mất mát. Lệnh sẽ sửa những gì sửa được, liệt kê phần " +
     "còn lại rồi hỏi xác nhận.",
+  check_etcd: "Kiểm tra etcd trên máy đó. Nếu thiếu đa số thành viên, không ai thu hồi được chứng " +
+    "chỉ hay thay đổi được cụm.",
   check_node: "Kiểm tra địa chỉ và nhật ký của nút {node}.",
   check_nodes: "Kiểm tra các nút có đang chạy và máy này có kết nối được tới chúng không.",
   read_logs: "Xem nhật ký của các nút, kiểm tra ổ đĩa và mạng.",

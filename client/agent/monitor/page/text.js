@@ -106,6 +106,7 @@ const TEXT = {
     "Nút {node} đang dùng sơ đồ cụm cũ"],
   "problem.clock_behind": ["The clock of {node} is behind", "Đồng hồ của nút {node} chạy chậm"],
   "problem.clock_ahead": ["The clock of {node} is ahead", "Đồng hồ của nút {node} chạy nhanh"],
+  "problem.etcd_down": ["A member of etcd is down", "Một thành viên etcd mất liên lạc"],
   "problem.probe_failed": ["A test write or read failed", "Phép thử ghi và đọc thất bại"],
   "problem.rebalance_blocked": ["The rebalance is blocked", "Việc tái cân bằng đang bị chặn"],
   "problem.machine_shared": ["Some partitions have two replicas on one machine",

@@ -20,6 +20,8 @@ static struct snapshot *healthy(void)
                                   .probe.outcome = PROBE_PASSED};
     for (char name = 'a'; name <= 'c'; name++)
         *LIST_PUSH(snapshot->nodes) = (struct snapshot_node){.name = {name},
+                                                             .address = "10.0.0.2",
+                                                             .port = 7700,
                                                              .role = "member",
                                                              .health.partitions = 16,
                                                              .has_metrics = true,
@@ -116,12 +118,12 @@ static void test_advice_for_down(void **state)
     (void)state;
     expect_advice(with_down("a", -ECONNREFUSED), "start_authority", "");
     expect_advice(with_down("b", -ETIMEDOUT), "restart_or_replace",
-                  "kho node replace b b HOST:PORT");
+                  "kho node replace b b 10.0.0.2:7700");
     struct snapshot *draining = with_down("b", -ECONNREFUSED),
                     *drained = with_down("b", -ECONNREFUSED);
     snapshot_node(draining, "b")->role = snapshot_node(drained, "b")->role = "draining";
     snapshot_node(drained, "b")->health.partitions = 0;
-    expect_advice(draining, "start_or_replace", "kho node replace b b HOST:PORT");
+    expect_advice(draining, "start_or_replace", "kho node replace b b 10.0.0.2:7700");
     expect_advice(drained, "start_or_remove", "kho node rm b");
     struct snapshot *remote = with_down("b", -ECONNREFUSED), *local = with_down("b", -ECONNREFUSED);
     remote->availability.partitions_unreadable = local->availability.partitions_unreadable = 1;
