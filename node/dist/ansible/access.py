@@ -12,6 +12,7 @@ share it. access.json, beside the inventory, has these members:
     holders   each holder's certificates since the admin last consented to a reissue
     replaced  the certificates from before such a consent
     targets   for each mirror's target, the revoked certificates that it is known to refuse
+    etcd      for each cluster, the addresses of its etcd, or ""
     policy    the cluster's id, its collections' ids, and the grants and auditors after the last run
 """
 
@@ -34,20 +35,35 @@ settings = json.loads(sys.argv[1])
 pki, state_file = pathlib.Path(settings["pki"]), pathlib.Path(settings["cluster_dir"], "access.json")
 issued, revoked = pki / "issued", pki / "revoked"
 local_admin = "localhost admin " + settings["admin"]
-EXIT_TARGET_MISSED = 3
+EXIT_UNDELIVERED = 3  # A node or a mirror's target has missed a withdrawal of access.
 
 
 class Refusal(Exception):
     """Ends the command with its message."""
 
 
+class Undelivered(Refusal):
+    """A change of the map is committed, but a node has not received it."""
+
+
 def kho(*args, cluster=settings["seeds"]):
     connection = ["--cluster", cluster, "--certs", pki / "admin" / settings["admin"]] if cluster else []
+    if state["etcd"].get(cluster):
+        connection += ["--etcd", state["etcd"][cluster], *settings["etcd_credentials"]]
     result = subprocess.run(["kho", *connection, *args], stdin=subprocess.DEVNULL, capture_output=True, text=True,
                             check=False)
     if result.returncode != 0:
-        raise Refusal(result.stdout + result.stderr)
+        raise (Undelivered if result.returncode == 8 else Refusal)(result.stdout + result.stderr)
     return result.stdout
+
+
+def load():
+    empty = {"holders": {}, "replaced": [], "targets": {}, "etcd": {}, "policy": {}}
+    with contextlib.suppress(ValueError, TypeError, KeyError):
+        stored = json.loads(state_file.read_bytes()) if state_file.exists() else empty
+        if all(isinstance(stored[name], type(value)) for name, value in empty.items()):
+            return stored
+    sys.exit(f"{state_file} is damaged. Restore it from your copy, because it records what was revoked.")
 
 
 def save():
@@ -169,7 +185,7 @@ def review(cluster="absent"):
     print("\n".join(sorted({*lacking, *check_holders([*installed, local_admin])})))
 
 
-def issue(host, role, name):
+def issue(host, role, name, lifetime="1y"):
     """Certifies the key of the request on stdin, and prints the certificate."""
     holder, request = f"{host} {role} {name}", x509.load_pem_x509_csr(sys.stdin.buffer.read())
     if check_holders([holder]):
@@ -182,7 +198,7 @@ def issue(host, role, name):
     certificate = pki / role / name / "cert.pem"
     with tempfile.NamedTemporaryFile(buffering=0) as file:
         file.write(request.public_bytes(Encoding.PEM))
-        kho("cert", "issue", role, name, "--ca", pki, "--csr", file.name,
+        kho("cert", "issue", role, name, "--ca", pki, "--csr", file.name, "--lifetime", lifetime,
             *(["--renew"] if certificate.exists() else []), cluster=None)
     own.append(max(issued.glob(f"{role}.{name}.*.{key[:8]}.pem")).name)
     save()
@@ -198,6 +214,8 @@ def retire():
     files = unexpired_revocations()
     try:
         print(revoke_in(settings["seeds"], files), end="")
+    except Undelivered as cause:
+        missed.append(str(cause))
     except Refusal as cause:
         failures.append(str(cause))
     for target, delivered in list(state["targets"].items()):
@@ -215,7 +233,7 @@ def retire():
     save()
     if failures or missed:
         print("\n".join(failures + missed), file=sys.stderr)
-        sys.exit(1 if failures else EXIT_TARGET_MISSED)
+        sys.exit(1 if failures else EXIT_UNDELIVERED)
 
 
 # --- Grants and auditors ---
@@ -281,14 +299,20 @@ def apply(policy):
                       + (" If this new cluster will not be restored, add -e start_over=true." if is_new else ""))
     try:
         print(kho("policy", "apply", policy), end="")
-    finally:  # The command also fails if a node has only missed the change.
+    except Undelivered as cause:
+        print(cause)
+        after = access_of(read_map()[0])
+        if any(exceeds(access, after.get(name)) for name, access in current["access"].items()):
+            print(cause, file=sys.stderr)
+            sys.exit(EXIT_UNDELIVERED)
+    finally:  # The change may be committed although the command has failed.
         state["policy"] = policy_of(read_map()[0])
         save()
 
 
 fcntl.flock(os.open(state_file.parent, os.O_RDONLY), fcntl.LOCK_EX)
-state = (json.loads(state_file.read_bytes()) if state_file.exists()
-         else {"holders": {}, "replaced": [], "targets": {}, "policy": None})
+state = load()
+state["etcd"] |= settings["etcd"]
 state["targets"].pop(settings["forget_target"], None)
 state["targets"] = {target: [] for target in settings["targets"]} | state["targets"]
 try:

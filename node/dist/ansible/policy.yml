@@ -7,9 +7,9 @@
   gather_facts: false
   environment: {KHO_CONFIG: /dev/null}
   tasks:
-    # Both fail if a node has missed their change, which must not keep the other from running.
+    # A refused policy must not prevent the revocations.
     - block:
         - import_tasks: tasks/policy.yml
       always:
         - import_tasks: tasks/retire.yml
-        - import_tasks: tasks/missed-target.yml
+        - import_tasks: tasks/undelivered.yml

@@ -13,8 +13,12 @@
     - import_tasks: tasks/inspect.yml
     - name: Refuse a machine that is not deployed
       fail: {msg: "{{ inventory_hostname }} has no certificates yet. Run site.yml or add-server.yml."}
-      when: found.roots | length == 0
+      when: found.roots | length == 0 and parties | length > 0
     - import_tasks: tasks/certificates.yml
+
+    - name: Start the programs that could not start with an expired certificate
+      command: systemctl start {{ enabled_units | map('quote') | join(' ') }}
+      when: expired | default(false) | bool and enabled_units | length > 0
 
     - name: Sign the cluster map with the new certificate
       command: "{{ kho }} cluster sign"
@@ -24,3 +28,4 @@
       delegate_to: localhost
       become: false
       run_once: true
+    - import_tasks: tasks/skipped.yml

@@ -2,6 +2,15 @@
 # reboots the servers instead.
 - import_playbook: check.yml
 
+- name: Find the machines that respond
+  hosts: servers
+  gather_facts: false
+  environment: {KHO_CONFIG: /dev/null}
+  become: true
+  any_errors_fatal: true
+  tasks:
+    - import_tasks: tasks/inspect.yml
+
 - name: Restart the servers
   hosts: servers
   gather_facts: false
@@ -10,4 +19,12 @@
   any_errors_fatal: true
   serial: 1
   tasks:
+    - meta: end_host
+      when: is_down
     - import_tasks: tasks/restart.yml
+
+- name: Report
+  hosts: all
+  gather_facts: false
+  tasks:
+    - import_tasks: tasks/skipped.yml

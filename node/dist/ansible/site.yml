@@ -16,6 +16,9 @@
     # This comes first, so that no machine can prevent it by failing.
     - import_tasks: tasks/retire.yml
       when: (cluster_dir ~ '/kho.map') is exists and (pki ~ '/ca.pem') is exists
+    - name: Keep its result
+      set_fact: {first_retirement: "{{ retirement }}"}
+      run_once: true
     - import_tasks: tasks/inspect.yml
     - import_tasks: tasks/compare.yml
     - name: End a run with --check
@@ -28,6 +31,11 @@
     - import_tasks: tasks/nodes.yml
       when: inventory_hostname in server_names
     - import_tasks: tasks/cluster.yml
+    - include_tasks: tasks/etcd.yml
+      when: groups.all | map('extract', hostvars, 'etcd_holder') | select | list | length > 0
+    - name: Stop etcd where the inventory no longer lists it
+      shell: systemctl disable --now etcd && rm -r /var/lib/etcd/kho
+      when: found.etcd_members and inventory_hostname not in etcd_names and etcd_action | default('') != 'postpone'
     - name: End here if a lost server has yet to be removed
       meta: end_play
       when: unlisted | length > 0
@@ -43,7 +51,10 @@
     - import_tasks: tasks/gateways.yml
       when: inventory_hostname in gateway_names
       tags: jobs
-    - import_tasks: tasks/missed-target.yml
-      tags: jobs
-    - import_tasks: tasks/healthy.yml
-      tags: jobs
+    - block:
+        - import_tasks: tasks/undelivered.yml
+          tags: jobs
+        - import_tasks: tasks/healthy.yml
+          tags: jobs
+      always:
+        - import_tasks: tasks/skipped.yml

@@ -1,15 +1,31 @@
 # Installs the packages in kho_packages on one server at a time, and then on the machines of the jobs and
-# the gateways. It stops at the first failure.
+# the gateways. The packages may be older ones. It stops at the first failure.
 - import_playbook: check.yml
 
+- name: Find the machines that respond
+  hosts: all
+  gather_facts: false
+  environment: {KHO_CONFIG: /dev/null}
+  become: true
+  any_errors_fatal: true
+  tasks:
+    - import_tasks: tasks/inspect.yml
+    - name: Find the servers with a node that does not run
+      group_by: {key: stopped}
+      when: found.nodes.values() | rejectattr('runs') | list | length > 0
+      changed_when: false
+
+# After a failed upgrade, no other server can be restarted until the failed one has gone back.
 - name: Upgrade the servers
-  hosts: servers
+  hosts: "{{ groups.stopped | default([]) + ['servers'] }}"
   gather_facts: false
   environment: {KHO_CONFIG: /dev/null}
   become: true
   any_errors_fatal: true
   serial: 1
   tasks:
+    - meta: end_host
+      when: is_down
     - import_tasks: tasks/packages.yml
     - import_tasks: tasks/restart.yml
 
@@ -21,6 +37,15 @@
   any_errors_fatal: true
   serial: 1
   tasks:
+    - meta: end_host
+      when: is_down
     - import_tasks: tasks/packages.yml
     - name: Restart the jobs and the gateways
-      command: systemctl try-restart kho-agent@*.service kho-s3@*.service
+      command: systemctl restart {{ enabled_units | map('quote') | join(' ') }}
+      when: enabled_units | length > 0
+
+- name: Report
+  hosts: all
+  gather_facts: false
+  tasks:
+    - import_tasks: tasks/skipped.yml

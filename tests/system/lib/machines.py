@@ -151,14 +151,17 @@ class Machine:
         atexit.register(self.end)
         host("mount", "-t", "overlay", "overlay", "-o", "lowerdir=%s,upperdir=%s/upper,workdir=%s/work"
              % (root, self.directory, self.directory), self.root)
-        for disk in range(1, disks + 1):
-            image = "%s/disk%d" % (self.directory, disk)
-            host("truncate", "--size", "2G", image)  # It is small, so that the node chooses small segments.
-            self.loops.append(host("losetup", "--find", "--show", image).stdout.strip())
-            os.mknod("%s/srv/disk%d" % (self.root, disk), stat.S_IFBLK | 0o600,
-                     os.stat(self.loops[-1]).st_rdev)
+        for _ in range(disks):
+            self.add_disk()
         with open(self.root + "/etc/machine-id", "w", encoding="ascii") as file:
             file.write(os.urandom(16).hex() + "\n")
+
+    def add_disk(self):
+        name = "disk%d" % (len(self.loops) + 1)
+        image = os.path.join(self.directory, name)
+        host("truncate", "--size", "2G", image)  # It is small, so that the node chooses small segments.
+        self.loops.append(host("losetup", "--find", "--show", image).stdout.strip())
+        os.mknod(self.root + "/srv/" + name, stat.S_IFBLK | 0o600, os.stat(self.loops[-1]).st_rdev)
 
     def boot(self):
         def enter_cgroups():
@@ -201,6 +204,14 @@ class Machine:
 
     def property(self, unit, name):
         return self.run("systemctl show --value -p %s %s" % (name, unit)).stdout.strip()
+
+    def swap_disk(self, number):
+        """Makes a disk fail every request, and returns the name of a new, blank device inside the machine."""
+        host("truncate", "--size", "0", "%s/disk%d" % (self.directory, number))
+        host("losetup", "--set-capacity", self.loops[number - 1])
+        self.add_disk()
+        self.run("cp -a /srv/disk%d %s" % (len(self.loops), self.loops[-1]))
+        return self.loops[-1]
 
     def lose(self):
         """Cuts the network and the power, so that no peer is told."""

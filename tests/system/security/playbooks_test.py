@@ -101,6 +101,12 @@ def test_a_machine_gets_only_its_own_certificate_and_only_until_that_is_revoked(
     assert "tax on gate was revoked" in site.play("renew.yml", "-e", consent, "-e", "expired=true", expect=2)
 
 
+def test_backups_beside_an_admins_key_get_a_warning(site):
+    site.agents["ops"]["kho_jobs"].append("audit")
+    site.agents["vault"] = {"ansible_host": site.net + "9", "kho_jobs": ["backup"]}
+    assert re.findall(r"WARNING: (\w+) has an admin", site.play("site.yml", "--check")) == ["ops"]
+
+
 def test_only_nodes_get_certificates_while_the_jobs_are_skipped(site):
     os.remove("kho.map")
     before = set(os.listdir("pki/issued"))

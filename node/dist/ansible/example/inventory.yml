@@ -14,7 +14,12 @@ servers:
     srv2: {ansible_host: 10.0.0.2, kho_zone: danang, kho_disks: {1: /dev/sdb, 2: /dev/sdc}}
     srv3: {ansible_host: 10.0.0.3, kho_zone: hcm, kho_disks: {1: /dev/sdb, 2: /dev/sdc}}
 
-# The jobs run on other machines than the nodes. Here they all run on the admin's.
+# With etcd, you can revoke a certificate while any one server is down.
+etcd:
+  hosts: {srv1: {}, srv2: {}, srv3: {}}
+
+# Keep the backups and the audit archive away from the admins' keys.
 agents:
   hosts:
-    ops: {ansible_connection: local, kho_jobs: [repair, monitor, backup, audit, receipts]}
+    ops: {ansible_connection: local, kho_jobs: [repair, monitor, receipts]}
+    vault: {ansible_host: 10.0.0.7, kho_jobs: [backup, audit]}

@@ -1,12 +1,16 @@
-"""Prints what a machine already has, as JSON, and changes nothing. The argument lists its parties."""
+"""Prints what a machine already has, as JSON, and changes nothing. The arguments list its parties, and the
+nodes whose disks are being replaced."""
 
 import glob
 import hashlib
 import json
 import os
 import pathlib
+import re
 import subprocess
 import sys
+
+ETCD_SETTINGS = "/etc/systemd/system/etcd.service.d/kho.conf"
 
 
 def run(*args):
@@ -27,6 +31,10 @@ def disk_state(device, mount_point):
         return "mounted"
     if run("findmnt", "--fstab", mount_point).returncode == 0:
         return "unmounted"
+    return device_state(device)
+
+
+def device_state(device):
     if not pathlib.Path(device).is_block_device():
         return "missing"
     try:
@@ -39,10 +47,13 @@ def disk_state(device, mount_point):
 
 def node_state(node):
     home = "/var/lib/kho/" + node["name"]
-    return {"disk": disk_state(node["device"], home),
+    # A dead disk may still be mounted, and any access to it may hang.
+    replaced = node["name"] in sys.argv[2].split() and device_state(node["device"]) == "blank"
+    return {"disk": "blank" if replaced else disk_state(node["device"], home),
+            "runs": run("systemctl", "is-active", "kho-node@" + node["name"]).returncode == 0,
             "device": os.path.realpath(node["device"]),
-            "has_data": os.path.exists(home + "/data/node"),
-            "has_map": bool(glob.glob(home + "/data/shard-*/map"))}
+            "has_data": not replaced and os.path.exists(home + "/data/node"),
+            "has_map": not replaced and bool(glob.glob(home + "/data/shard-*/map"))}
 
 
 def access_keys(path):
@@ -56,6 +67,12 @@ def deleted_access_keys(party):
     return [party["name"] + " " + key for key in access_keys(path + ".deployed") - access_keys(path)]
 
 
+def etcd_members():
+    """Returns the members of the playbook's etcd, or "" if this machine does not have its data."""
+    setting = re.search("ETCD_INITIAL_CLUSTER=(.*)", read(ETCD_SETTINGS))
+    return setting[1] if setting and os.path.isdir("/var/lib/etcd/kho/member") else ""
+
+
 parties = json.loads(sys.argv[1])
 print(json.dumps({
     "boot_id": read("/proc/sys/kernel/random/boot_id"),
@@ -66,6 +83,9 @@ print(json.dumps({
     "valid_certs": [party["certs"] for party in parties
                     if run("kho", "cert", "show", party["certs"]).returncode == 0],
     "certificates": [read(party["certs"] + "/cert.pem") for party in parties],
+    "etcd_certificate": read("/etc/kho/etcd/cert.pem"),
+    "etcd_members": etcd_members(),
+    "has_other_etcd": os.path.exists("/usr/bin/etcd") and not os.path.exists(ETCD_SETTINGS),
     "jobs": enabled_instances("kho-agent"),
     "gateways": enabled_instances("kho-s3"),
     "deleted_access_keys": [key for party in parties for key in deleted_access_keys(party)],

@@ -17,12 +17,15 @@ def kho_findings(output, parties):
               for name in ("packages", "keys", "valid_certs", "jobs", "gateways", "deleted_access_keys")}
     result["certificates"] = [text(value) for value in found.get("certificates", [])[:len(parties)]]
     result["boot_id"] = text(found["boot_id"])
+    result["etcd_certificate"] = text(found["etcd_certificate"])
+    result["etcd_members"] = text(found["etcd_members"])
+    result["has_other_etcd"] = bool(found["has_other_etcd"])
     result["roots"] = {text(path): text(roots) for path, roots in found["roots"].items() if path.startswith("/")}
     result["nodes"] = {}
     for name in (party["name"] for party in parties if party["role"] == "node"):
         node = found["nodes"][name]
         result["nodes"][name] = {"disk": text(node["disk"]), "device": text(node["device"]),
-                                 "has_data": bool(node["has_data"]), "has_map": bool(node["has_map"])}
+                                 **{flag: bool(node.get(flag)) for flag in ("has_data", "has_map", "runs")}}
     return result
 
 

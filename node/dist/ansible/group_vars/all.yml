@@ -7,7 +7,8 @@ ansible_python_interpreter: /usr/bin/python3
 cluster_dir: "{{ ansible_inventory_sources[0] | dirname }}"
 pki: "{{ [cluster_dir, kho_pki | default('pki')] | path_join }}"
 package_dir: "{{ [cluster_dir, kho_packages] | path_join }}"
-kho: "kho --cluster {{ seeds | quote }} --certs {{ pki | quote }}/admin/{{ kho_admin }}"
+kho: "{{ admin_command }} {{ etcd_options | map('quote') | join(' ') }}"
+admin_command: "kho --cluster {{ seeds | quote }} --certs {{ pki | quote }}/admin/{{ kho_admin }}"
 access: "{{ [ansible_playbook_python, playbook_dir ~ '/access.py', access_settings | to_json] | map('quote') | join(' ') }}"
 access_settings:
   cluster_dir: "{{ cluster_dir }}"
@@ -15,6 +16,8 @@ access_settings:
   admin: "{{ kho_admin | string }}"
   seeds: "{{ seeds | string }}"
   targets: "{{ agent_names | map('extract', hostvars, 'mirror_targets') | flatten }}"
+  etcd: "{{ agent_names | map('extract', hostvars, 'target_etcd') | list | combine({seeds: etcd_endpoints}) }}"
+  etcd_credentials: "{{ etcd_credentials }}"
   reissue: "{{ reissue | default('') | string }}"
   forget_target: "{{ forget_target | default('') | string }}"
   start_over: "{{ start_over | default(false) | bool }}"
@@ -25,6 +28,9 @@ server_names: "{{ groups.servers | default([]) }}"
 agent_names: "{{ groups.agents | default([]) }}"
 gateway_names: "{{ groups.gateways | default([]) }}"
 all_nodes: "{{ server_names | map('extract', hostvars, 'nodes') | flatten }}"
+# The machines that did not respond to inspect.yml.
+skipped: "{{ groups.all | map('extract', hostvars, 'name_if_down') | select | list }}"
+present_nodes: "{{ all_nodes | rejectattr('server', 'in', skipped) | list }}"
 all_jobs: "{{ agent_names | map('extract', hostvars, 'jobs') | flatten }}"
 all_holders: "{{ groups.all | map('extract', hostvars, 'holders') | flatten }}"
 seeds: "{{ server_names | map('extract', hostvars, ['nodes', 0, 'address']) | join(',') }}"
@@ -34,8 +40,34 @@ init_arguments: >-
   --zones {{ all_nodes | map(attribute='zone') | join(',') }}
   {{ kho_init_options | default('') }}
 
+# --- etcd ---
+
+etcd_names: "{{ groups.etcd | default([]) | sort }}"
+etcd_members: "{% for host in etcd_names %}{{ host }}={{ hostvars[host].etcd_url }}:2380{{ '' if loop.last else ',' }}{% endfor %}"
+etcd_endpoints: "{{ etcd_names | map('extract', hostvars, 'etcd_endpoint') | join(',') }}"
+etcd_ca: >-
+  {{ [ansible_playbook_python, playbook_dir ~ '/etcd_ca.py', pki ~ '/etcd', cluster_dir ~ '/etcd-holders.json']
+     | map('quote') | join(' ') }}
+etcd_admin_files: {etcd-ca: etcd/ca.pem, etcd-cert: etcd/admin/cert.pem, etcd-key: etcd/admin/key.pem}
+etcd_credentials: "{{ etcd_admin_files.items() | map('join', '=' ~ pki ~ '/') | map('regex_replace', '^', '--') | list }}"
+etcd_options: "{{ ['--etcd', etcd_endpoints] + etcd_credentials if etcd_names else [] }}"
+
+etcd_url: "https://{{ '[' ~ ip ~ ']' if ':' in ip else ip }}"
+etcd_endpoint: "{{ etcd_url }}:2379"
+etcd_certs: /etc/kho/etcd
+target_etcd: "{{ {kho_job_options.mirror.to: kho_job_options.mirror['to-etcd'] | default('')} if 'mirror' in jobs else {} }}"
+# Any certificate for etcd can block map changes, so a monitor gets one only beside an admin's key.
+etcd_jobs: >-
+  {{ (['repair', 'monitor'] if 'repair' in jobs and etcd_names else []) +
+     (['mirror'] if target_etcd.values() | select | list else []) }}
+etcd_holder: >-
+  {{ inventory_hostname ~ ' member ' ~ ip if inventory_hostname in etcd_names else
+     inventory_hostname ~ ' jobs' if etcd_jobs else '' }}
+installed_for_etcd: "{{ {etcd_holder: found.etcd_certificate | default('')} if etcd_holder else {} }}"
+
 # --- One machine ---
 
+name_if_down: "{{ inventory_hostname if is_down | default(false) else '' }}"
 ip: "{{ kho_address | default(ansible_host) }}"
 packages: "{{ ['kho-tools', 'kho-node'] if nodes else ['kho-tools'] }}"
 nodes: >-
@@ -60,6 +92,10 @@ gateways: >-
           'role': 'service', 'certs': '/etc/kho/certs/s3-' ~ name, 'group': 'kho-s3-' ~ name ~ '-certs'}) -%}
   {%- endfor -%}
   {{ result }}
+enabled_units: >-
+  {{ nodes | map(attribute='name') | map('regex_replace', '^', 'kho-node@') | list +
+     found.jobs | map('regex_replace', '^', 'kho-agent@') | list +
+     found.gateways | map('regex_replace', '^', 'kho-s3@') | list }}
 node_options: "{{ kho_node_options | default({}) }}"
 uses_key_file: "{{ node_options | select('match', 'key-') | list | length == 0 }}"
 
@@ -101,5 +137,5 @@ job_defaults:
   receipts: {arguments: /srv/receipts}
   mirror: {to-certs: /etc/kho/certs/mirror-target}
 
-# The right that a job needs on every collection.
-job_rights: {backup: list, receipts: erase, mirror: list}
+# The right that a job needs on every collection, besides writing its reports.
+job_rights: {backup: list, receipts: null, mirror: list}

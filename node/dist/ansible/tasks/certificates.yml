@@ -10,7 +10,7 @@
       register: reissued
       changed_when: false
       vars:
-        created: "{{ renewing is defined or members | length > 0 }}"
+        created: "{{ members is undefined or members | length > 0 }}"
 
     - name: Create the CA
       command: kho ca create {{ pki | quote }}
@@ -46,13 +46,18 @@
 
 # The role and the name come from the inventory. The request supplies only its key.
 - name: Issue the certificates
-  command: "{{ access }} issue {{ inventory_hostname }} {{ item.role }} {{ item.name }}"
+  command: "{{ access }} issue {{ inventory_hostname }} {{ item.role }} {{ item.name }} {{ item.lifetime | default('') }}"
   args: {stdin: "{{ requests.results[index].stdout | kho_text }}"}
   loop: "{{ needed }}"
   loop_control: {label: "{{ item.role }} {{ item.name }}", index_var: index}
   register: certificates
   delegate_to: localhost
   become: false
+
+- name: Install the retired roots, whose signatures the audit archive still has
+  copy: {src: "{{ pki }}/ca.old.pem", dest: "{{ item.certs }}/ca.old.pem", mode: "644"}
+  loop: "{{ certified_parties if 'audit' in jobs and (pki ~ '/ca.old.pem') is exists else [] }}"
+  loop_control: {label: "{{ item.role }} {{ item.name }}"}
 
 - name: Install the CA's certificate
   copy: {src: "{{ pki }}/ca.pem", dest: "{{ item.certs }}/ca.pem", mode: "644"}

@@ -1,4 +1,4 @@
-# Creates the cluster, or adds the new nodes to it.
+# Creates the cluster, or admits its new nodes and disks.
 - delegate_to: localhost
   become: false
   run_once: true
@@ -11,10 +11,20 @@
           # Ansible overwrites this file. To use it, set KHO_CONFIG to its path.
           cluster = {{ seeds }}
           certs = {{ kho_pki | default('pki') }}/admin/{{ kho_admin }}
+          {% if etcd_names %}
+          etcd = {{ etcd_endpoints }}
+          {% for option, file in etcd_admin_files.items() %}
+          {{ option }} = {{ kho_pki | default('pki') }}/{{ file }}
+          {% endfor %}
+          {% endif %}
 
     - name: Create the cluster
-      command: "{{ kho }} cluster init {{ init_arguments }} --out {{ cluster_dir | quote }}/kho.map"
+      command: "{{ admin_command }} cluster init {{ init_arguments }} --out {{ cluster_dir | quote }}/kho.map"
       when: members | length == 0
+
+    - name: Admit the new disks
+      command: "{{ kho }} node readmit {{ item | quote }}"
+      loop: "{{ replacing | default([]) }}"
 
     # The command also resumes a join that was interrupted.
     - name: Add the new nodes, and move data to them
@@ -26,3 +36,14 @@
       loop_control: {label: "{{ item[0] }}"}
       vars:
         joined: "{{ members | rejectattr('state', 'eq', 'joining') | map(attribute='name') | list }}"
+
+    - name: Read the id of the new cluster
+      command: "{{ kho }} cluster map --json"
+      when: members | length == 0
+      register: first_map
+      changed_when: false
+
+    # The files of the jobs and gateways name it, so that a restore into a new cluster restarts them.
+    - name: Keep the id of the cluster
+      set_fact:
+        cluster_id: "{{ ((cluster_map if members else first_map).stdout | from_json).cluster | string }}"

@@ -1,5 +1,5 @@
 # Starts one node per disk. compare.yml has refused a member of the cluster that lacks its data directory
-# or its master key, so only new nodes get new ones.
+# or its master key, so only new nodes and those of replace-disk.yml get new ones.
 - name: Create the master key
   shell: |
     set -e
@@ -19,6 +19,27 @@
   loop: "{{ nodes }}"
   loop_control: {label: "{{ item.name }}"}
   register: configuration
+
+- when: dead_nodes | length > 0
+  vars:
+    blank_nodes: "{{ found.nodes | dict2items | selectattr('value.disk', 'eq', 'blank') | map(attribute='key') | list }}"
+    dead_nodes: "{{ replacing | default([]) | intersect(blank_nodes) }}"
+  block:
+    - name: Check that the cluster can do without the dead disks
+      command: "{{ kho }} node ok-to-stop {{ replacing | join(' ') }}"
+      changed_when: false
+      delegate_to: localhost
+      become: false
+
+    - name: Stop their nodes, and unmount them
+      shell: |
+        set -e
+        for name in {{ dead_nodes | join(' ') }}; do
+            systemctl stop kho-node@$name
+            if grep -q " /var/lib/kho/$name " /proc/mounts; then umount --lazy --no-canonicalize /var/lib/kho/$name; fi
+            sed -i "\,[[:space:]]/var/lib/kho/$name[[:space:]],d" /etc/fstab
+        done
+        systemctl daemon-reload
 
 # The names of devices can change at a reboot, so /etc/fstab has the UUID.
 - name: Format and mount the blank disks

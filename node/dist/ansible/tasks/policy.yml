@@ -15,8 +15,9 @@
     - name: Apply the policy
       command: "{{ access }} apply {{ cluster_dir | quote }}/policy-applied.conf"
       register: policy
+      failed_when: policy.rc not in [0, 3]
       changed_when: "'nothing to change' not in policy.stdout_lines"
 
     - name: Show what has changed
       debug: {var: policy.stdout_lines}
-      when: policy is changed
+      when: policy is changed or policy.stdout_lines | length > 1

@@ -1,27 +1,50 @@
-# Restarts one server's nodes if the cluster can do without them, and waits until they have caught up.
-- name: Check that the cluster can do without this server
-  command: "{{ kho }} node ok-to-stop {{ nodes | map(attribute='name') | join(' ') }} --machine"
-  register: ok_to_stop
-  until: ok_to_stop.rc == 0
-  retries: 3
-  changed_when: false
-  delegate_to: localhost
-  become: false
+# Restarts one server's nodes if the cluster can do without them, and waits until they have caught up. If it
+# cannot, that is a failure, unless a server that does not respond explains it.
+- vars:
+    node_names: "{{ nodes | map(attribute='name') | list }}"
+    lacks_server: "{{ skipped | intersect(server_names) | length > 0 }}"
+  block:
+    - name: Check that the cluster can do without this server
+      command: "{{ kho }} node ok-to-stop {{ node_names | join(' ') }} --machine"
+      register: ok_to_stop
+      until: ok_to_stop is succeeded
+      retries: 3
+      changed_when: false
+      failed_when: ok_to_stop.rc not in ([0, 3] if lacks_server else [0])
+      delegate_to: localhost
+      become: false
 
-- name: Restart the nodes
-  command: systemctl restart {{ nodes | map(attribute='name') | map('regex_replace', '^', 'kho-node@') | join(' ') }}
-  when: not kho_reboot | default(false) | bool
+    - meta: end_host
+      when: ok_to_stop.rc | default(0) != 0
 
-- name: Reboot the server
-  reboot: {reboot_timeout: 1800}
-  when: kho_reboot | default(false) | bool
+    - name: Restart the nodes
+      command: systemctl restart {{ node_names | map('regex_replace', '^', 'kho-node@') | join(' ') }}
+      when: not kho_reboot | default(false) | bool
 
-# A large node needs some minutes to read its index.
-- name: Copy the writes that the nodes have missed
-  command: "{{ kho }} repair"
-  register: repair
-  until: repair.rc != 3
-  retries: 180
-  changed_when: false
-  delegate_to: localhost
-  become: false
+    - name: Reboot the server
+      reboot: {reboot_timeout: 1800}
+      when: kho_reboot | default(false) | bool
+
+    # A large node needs some minutes to read its index.
+    - name: Wait for the nodes
+      command: "{{ kho }} status --json --no-probe"
+      register: restarted
+      until: restarted is succeeded
+      retries: 180
+      changed_when: false
+      failed_when: >-
+        node_names | difference((restarted.stdout | from_json).nodes | default([], true)
+                                | selectattr('reachable') | map(attribute='name') | list) | length > 0
+      delegate_to: localhost
+      become: false
+
+    # The exit code 3 means that a node is unreachable.
+    - name: Copy the writes that the nodes have missed
+      command: "{{ kho }} repair"
+      register: repair
+      until: repair is succeeded or repair.rc != 3
+      retries: 180
+      changed_when: false
+      failed_when: repair.rc not in ([0, 3] if lacks_server or 'stopped' in group_names else [0])
+      delegate_to: localhost
+      become: false

@@ -1,5 +1,5 @@
-# It asks no machine, because one that is lost or hostile would not tell. The exit code 3 means that only a
-# mirror's target was missed. The loss of the other site must not stop the work, so missed-target.yml reports it last.
+# It asks no machine, because one that is lost or hostile would not tell. The exit code 3 means that only a node or a
+# mirror's target was missed. That must not stop the work, so undelivered.yml reports it last.
 - name: Revoke the certificates of the jobs and gateways that the inventory lacks
   command: "{{ access }} retire"
   args: {stdin: "{{ all_holders | to_json }}"}

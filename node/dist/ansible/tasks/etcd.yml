@@ -1,0 +1,69 @@
+# Makes the inventory's etcd the map authority.
+#
+# This etcd stores only the cluster map, which the nodes have too. If its members change, or one has lost its data,
+# a node therefore takes over for a moment, and etcd is created again. An interrupted run leaves that node in charge.
+- name: Decide whether to create etcd
+  set_fact:
+    etcd_action: "{{ 'keep' if matches else 'postpone' if etcd_names | intersect(skipped) else 'create' }}"
+  vars:
+    configured: "{{ etcd_names | difference(skipped) | map('extract', hostvars, ['found', 'etcd_members']) | list }}"
+    matches: "{{ not etcd_names or in_etcd and configured | reject('eq', etcd_members | kho_text) | list | length == 0 }}"
+  run_once: true
+
+- delegate_to: localhost
+  become: false
+  run_once: true
+  block:
+    - name: Make a node the map authority until the new etcd runs
+      command: "{{ kho }} cluster set-authority {{ (present_nodes | first).name }}"
+      when: etcd_action == 'create' and in_etcd
+
+    - name: Review the certificates for etcd
+      command: "{{ etcd_ca }} review"
+      args: {stdin: "{{ groups.all | map('extract', hostvars, 'installed_for_etcd') | list | combine | to_json }}"}
+      register: etcd_review
+      changed_when: false
+
+# If a job's certificate had to be revoked, its key for etcd is not secret either.
+- include_tasks: etcd-certificate.yml
+  when: >-
+    etcd_holder and (etcd_holder in etcd_review.stdout_lines or
+                     reissue is defined and holders | intersect(reissued.stdout_lines))
+
+- name: Give etcd the revoked certificates
+  copy: {src: "{{ pki }}/etcd/crl.der", dest: "{{ etcd_certs }}/crl.der", mode: "644"}
+  when: inventory_hostname in etcd_names and etcd_action != 'postpone'
+  register: etcd_revocations
+
+- name: Restart etcd, which checks only new connections
+  command: systemctl restart etcd
+  when: etcd_revocations is changed and etcd_action == 'keep'
+  throttle: 1
+
+- when: etcd_action == 'create' and inventory_hostname in etcd_names
+  block:
+    - name: Stop etcd, and delete its data
+      shell: |
+        set -e
+        if systemctl cat etcd >/dev/null; then systemctl stop etcd; fi
+        rm -rf /var/lib/etcd/kho
+        install -d -m 755 /etc/systemd/system/etcd.service.d
+
+    - name: Configure etcd
+      template: {src: etcd-unit.conf.j2, dest: /etc/systemd/system/etcd.service.d/kho.conf, mode: "644"}
+
+    - name: Install and start etcd
+      shell: |
+        set -e
+        set -- apt-get install --yes --no-install-recommends --option DPkg::Lock::Timeout=300 etcd-server
+        "$@" || { apt-get update; "$@"; }
+        systemctl daemon-reload
+        systemctl enable --now etcd
+      environment: {DEBIAN_FRONTEND: noninteractive, NEEDRESTART_SUSPEND: "1"}
+
+- name: Make etcd the map authority
+  command: "{{ kho }} cluster set-authority etcd --deadline 60s"
+  when: etcd_action == 'create'
+  delegate_to: localhost
+  become: false
+  run_once: true

@@ -1,0 +1,9 @@
+# Fails if a node or a mirror's target has missed a withdrawal of access. Every later run tries again.
+- name: Report the withdrawals that have not arrived everywhere
+  fail: {msg: "{{ missed | unique | join('\n') }}"}
+  when: missed | length > 0
+  run_once: true
+  vars:
+    missed: >-
+      {{ [first_retirement | default({}), retirement | default({}), policy | default({})]
+         | selectattr('rc', 'defined') | selectattr('rc', 'eq', 3) | map(attribute='stderr') | list }}
