@@ -103,7 +103,8 @@ int shard_rig_step_end(struct shard_rig *node, bool wait)
                      : node_check_failure(node);
 }
 
-int shard_rig_wait_idle(struct shard_rig *node)
+/* Runs steps until no disk op is in flight. */
+static int shard_rig_wait_idle(struct shard_rig *node)
 {
     int error = 0;
     do {

@@ -45,8 +45,6 @@ void shard_rig_step_begin(struct shard_rig *node);
 /* Ends an event loop step and submits the queued I/O. If `wait` is set and I/O is in flight, it
  * then blocks until an operation completes or a deadline passes. */
 int shard_rig_step_end(struct shard_rig *node, bool wait);
-/* Runs steps until no disk op is in flight. */
-int shard_rig_wait_idle(struct shard_rig *node);
 uint64_t shard_rig_stat(const struct shard_rig *node, enum wire_stat stat);
 
 /* Returns a record's partition and stores its key hash, computed as the server does. */

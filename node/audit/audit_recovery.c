@@ -11,7 +11,8 @@
 
 #define DISK_REMEDY "repair the disk, or reinitialise the data directory and run 'kho node readmit'"
 
-void audit_recovery_fail(struct audit_log *log, const char *what, int error)
+/* Logs why the shard cannot start and the remedy, and enters AUDIT_UNUSABLE. */
+static void audit_recovery_fail(struct audit_log *log, const char *what, int error)
 {
     char text[160];
     const char *remedy = "; " DISK_REMEDY;

@@ -7,7 +7,5 @@
 void audit_recovery_start(struct audit_log *log, const struct file_found *files, size_t count);
 /* Continues recovery after log->reader has finished a read. */
 void audit_recovery_continue(struct audit_log *log);
-/* Logs why the shard cannot start and the remedy, and enters AUDIT_UNUSABLE. */
-void audit_recovery_fail(struct audit_log *log, const char *what, int error);
 
 #endif

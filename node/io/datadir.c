@@ -54,7 +54,8 @@ void datadir_file_name(const struct file_name *name, char *ret)
         snprintf(ret, DATADIR_NAME_MAX, "%s%s", base, suffix);
 }
 
-bool datadir_file_parse(const char *text, struct file_name *ret_name)
+/* Parses a file name. Returns false if the node does not use names of that form. */
+static bool datadir_file_parse(const char *text, struct file_name *ret_name)
 {
     char formatted[DATADIR_NAME_MAX];
     const char *dash = strchr(text, '-');

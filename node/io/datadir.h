@@ -82,8 +82,6 @@ uint32_t datadir_alignment(int fd);
 
 /* Writes the file's name, without a directory, to `ret` (DATADIR_NAME_MAX bytes). */
 void datadir_file_name(const struct file_name *name, char *ret);
-/* Parses a file name. Returns false if the node does not use names of that form. */
-bool datadir_file_parse(const char *text, struct file_name *ret_name);
 void datadir_id_text(const struct kho_id *id, char ret[33]);
 
 #endif

@@ -130,7 +130,10 @@ static int reconcile_no_source_status(const struct reconcile *reconcile,
                : KHO_EDAMAGED;
 }
 
-int reconcile_check_votes(const struct reconcile *reconcile, const struct reconcile_slot *slot)
+/* Returns 0 if a quorum that is not suspect, or all R replicas, have reported the key's
+ * version or its absence (R3). Otherwise returns KHO_EUNKNOWN or KHO_EUNAVAILABLE. */
+static int reconcile_check_votes(const struct reconcile *reconcile,
+                                 const struct reconcile_slot *slot)
 {
     replica_mask_t votes = 0, reported = 0;
     for (uint32_t k = 0; k < reconcile->replicas; k++) {

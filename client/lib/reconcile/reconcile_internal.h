@@ -77,9 +77,6 @@ void reconcile_end(struct client *client, struct reconcile *reconcile, int statu
  * reconciliation. */
 bool reconcile_replica_failed(struct client *client, struct reconcile *reconcile, uint32_t k,
                               int status, struct kho_now now);
-/* Returns 0 if a quorum that is not suspect, or all R replicas, have reported the key's
- * version or its absence (R3). Otherwise returns KHO_EUNKNOWN or KHO_EUNAVAILABLE. */
-int reconcile_check_votes(const struct reconcile *reconcile, const struct reconcile_slot *slot);
 /* Delivers a record to the owner. Then buffers it if some replica needs a copy, and otherwise
  * finishes the key. Returns false if memory runs out. */
 bool reconcile_use_record(struct client *client, struct reconcile *reconcile,
