@@ -183,8 +183,8 @@ void chart_put_lines(FILE *out, const struct chart *chart, const json_t *report,
     for (const struct line *line = chart->lines;
          chart->lines[1].member != NULL && line->member != NULL; line++)
         fprintf(out, "<span class='%s'>● %s</span>", line->colour, line->member);
-    fprintf(out, "</h2>\n<svg viewBox='0 0 %d %d' role='img' aria-label=\"%s\">\n", WIDTH, HEIGHT,
-            chart->title);
+    fprintf(out, "</h2>\n<figure><svg viewBox='0 0 %d %d' role='img' aria-label=\"%s\">\n", WIDTH,
+            HEIGHT, chart->title);
     plot_axes(&plot);
     if (trials) {
         double y = axis_place(&plot.y, plot.target, BOTTOM, TOP);
@@ -197,5 +197,5 @@ void chart_put_lines(FILE *out, const struct chart *chart, const json_t *report,
         if (json_array_size(plot.points) <= MARKED_POINTS_MAX)
             plot_marks(&plot, line, trials ? 4 : 2.5);
     }
-    fputs("</svg>\n", out);
+    fputs("</svg></figure>\n", out);
 }

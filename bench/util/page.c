@@ -36,7 +36,9 @@ static const char style[] =
     ":root{color-scheme:light dark}\n"
     "body{font:15px/1.45 system-ui,sans-serif;max-width:900px;margin:2em auto;padding:0 1em}\n"
     "h1{font-size:1.5em;line-height:1.25}h2{font-size:1.05em;margin:1.6em 0 .4em}\n"
-    "h2 span{font-weight:400;margin-left:1em}summary{margin:1.6em 0 .4em;font-weight:700}\n"
+    "h2 span{font-weight:400;margin-left:1em;display:inline-block}\n"
+    "figure{margin:0;overflow-x:auto}svg{min-width:40em}summary{margin:1.6em 0 "
+    ".4em;font-weight:700}\n"
     "th{text-align:left;vertical-align:top;font-weight:400;opacity:.7;min-width:6em}\n"
     "td{padding:0 .4em}td.number{text-align:right}\n";
 

@@ -22,7 +22,9 @@ static const char STYLE[] =
     "p{margin:.4em 0}table{width:100%;border-collapse:collapse;table-layout:fixed;font-size:.92em}"
     "th,td{border:1px solid #999;padding:.3em .5em;text-align:left;vertical-align:top}"
     "th{background:#eee}th:nth-child(-n+4){width:13%}tr{break-inside:avoid}"
-    "@media screen{section{overflow-x:auto}table{min-width:54em}}"
+    /* A narrow screen shows each row on three lines, so that no column is hidden. */
+    "@media screen and (max-width:54em){tr{display:grid;grid-template-columns:50% 50%;"
+    "border:1px solid #999;margin-bottom:.4em}th,td{border:0}th:nth-child(n){width:auto}}"
     "@page{size:A4;margin:16mm}@media print{body{margin:0;padding:0;font-size:10pt}}";
 
 static void escaped_print(const char *text)

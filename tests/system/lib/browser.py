@@ -140,3 +140,18 @@ class Browser:
             with open(os.path.join(directory, "%s-%s.png" % (name, kind)), "wb") as file:
                 file.write(base64.b64decode(self.call("Page.captureScreenshot")["data"]))
         self.resize(DESKTOP)
+
+    def broken_words(self):
+        """Returns the ordinary words that the layout has split across lines."""
+        return self.evaluate(r"""{
+            const texts = document.createTreeWalker(document.body, NodeFilter.SHOW_TEXT);
+            const range = new Range(), broken = [];
+            while (texts.nextNode()) {
+                for (const word of texts.currentNode.data.matchAll(/[\p{L}\d]+/gu)) {
+                    range.setStart(texts.currentNode, word.index);
+                    range.setEnd(texts.currentNode, word.index + word[0].length);
+                    if (word[0].length <= 16 && range.getClientRects().length > 1) broken.push(word[0]);
+                }
+            }
+            broken;
+        }""")

@@ -304,6 +304,18 @@ def test_page_shows_the_state(browser, server, screenshots, name, status, query,
     assert not browser.errors, "the console is empty: %s" % browser.errors
 
 
+def test_no_width_breaks_a_word_or_makes_labels_overlap(browser, server):
+    show(browser, server, troubled("node_down", command=REPLACE))
+    for width in 320, 620, 720, 900, 1101, 1200, 1366:
+        browser.resize((width, 800))
+        for language in "vi", "en":
+            browser.click("[data-language=%s]" % language)
+            assert (browser.page_size()[0], browser.broken_words()) == (width, []), language
+            for chart in browser.evaluate("""[...document.querySelectorAll(".chart")].map(chart =>
+                    [...chart.querySelectorAll("[text-anchor=middle]")].map(time => time.getBoundingClientRect().toJSON()))"""):
+                assert chart and all(a["right"] < b["left"] for a, b in zip(chart, chart[1:])), (width, language)
+
+
 def test_both_languages_have_every_string_with_the_same_placeholders(strings):
     for key, pair in strings.items():
         assert len(pair) == 2 and all(pair), "%s has both languages" % key

@@ -225,6 +225,10 @@ def test_page_for_the_citizen(site, settings):
         for secret in "9917", "Binh", "kho.hold":
             assert secret not in browser.evaluate("document.documentElement.outerHTML")
         assert browser.evaluate("[document.documentElement.lang, document.scripts.length]") == [language, 0]
+        for width in 360, 768, 880:
+            browser.resize((width, 800))
+            assert browser.evaluate("document.querySelector('td:last-child').getBoundingClientRect().right") <= width
+            assert browser.broken_words() == [], width
         if screenshots:
             browser.screenshots(screenshots, "answer-" + language)
     assert browser.errors == [] and len(browser.requests) == 2

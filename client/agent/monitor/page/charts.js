@@ -68,6 +68,9 @@ function drawChart(name, axis, scale, plot) {
   const x = at =>
     +(left + ((right - left) * (at - axis.start)) / (axis.end - axis.start)).toFixed(1);
   const y = value => +(bottom - (bottom - top) * scale.position(value)).toFixed(1);
+  // A narrow chart omits some times, so that their labels do not overlap.
+  const stride = Math.ceil((3 * rem) / (x(axis.ticks[1]) - x(axis.ticks[0])));
+  const times = axis.ticks.filter((_, i) => i % stride === 0);
   const marks = plot(x, y).filter(mark => mark.getAttribute("d"));
   fill(box.id, [
     svg("svg", {role: "img", "aria-label": text("chart." + name)}, [
@@ -79,7 +82,7 @@ function drawChart(name, axis, scale, plot) {
           scale.label(tick),
         ),
       ]),
-      ...axis.ticks.flatMap(at => [
+      ...times.flatMap(at => [
         svg("path", {class: "grid", d: `M${x(at)} ${top}V${bottom + 0.25 * rem}`}),
         svg(
           "text",
