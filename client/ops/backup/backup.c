@@ -471,11 +471,30 @@ static void resume_point(const struct backup *backup, struct point *point)
     }
 }
 
+/* Returns true if a ledger of the point's data set was saved after it. Only a later point can then
+ * show a restore that the new entries have deleted nothing, and so may be forged. */
+static bool ledger_is_newer(const struct backup *backup, const struct point *point)
+{
+    for (size_t i = 0; i < backup->policy.collection_count; i++) {
+        const struct kho_collection_info *one = &backup->policy.collections[i];
+        if (one->kind != KHO_COLLECTION_LEDGER || one->dataset != point->dataset)
+            continue;
+        const struct catalog_entry *last = catalog_find(backup->catalog, one->name, 0);
+        struct point ledger;
+        if (last != NULL && catalog_header(last, &ledger, NULL) == 0 &&
+            ledger.started_ms > point->started_ms)
+            return true;
+    }
+    return false;
+}
+
 /* Writes and reports an incremental point. Without changes, the latest point is reported as
  * current. */
 static int write_changes(struct backup *backup, struct next *next, struct ops_error *error)
 {
-    bool optional = backup->options->every_ms != 0 && latest_age_ms(next) < IDLE_MS;
+    bool optional =
+        backup->options->every_ms != 0 && latest_age_ms(next) < IDLE_MS &&
+        (next->point.kind != KHO_COLLECTION_ORDINARY || !ledger_is_newer(backup, &next->latest));
     struct point point = next->point;
     resume_point(backup, &point);
     int rc = write_point(backup, (struct attempt){.point = &point, .optional = optional}, error);

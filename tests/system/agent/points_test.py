@@ -43,6 +43,20 @@ def test_idle_collection_gets_no_points_and_is_not_overdue(clock, cluster):
     assert after(2 * HOUR) == ["000002.incremental", "000003.incremental"], "an empty point keeps the cursor valid"
 
 
+def test_unchanged_collection_gets_a_point_after_its_ledger(clock, cluster):
+    """That point tells a restore which records have outlived their entries. Moving a point away
+    leaves a directory in which only the ledger has changed."""
+    cluster.kho("erase", "records", "k", "--receipt", path("receipts"))
+    clock.step(10)
+    for _ in range(2):
+        cluster.kho("backup", "create", *BACKUP)
+    os.remove(path("backup", "records.000002.incremental"))
+    clock.step(301)
+    job = start_job(cluster, "job")
+    first_event(job, "backups_current")
+    assert [(event["collection"], event["records"]) for event in job.events("backed_up")] == [("records", 0)]
+
+
 def test_points_continue_during_a_full_point_and_a_restart(clock, cluster):
     cluster.kho("collection", "create", "small")
     fill(cluster, "records", 300, 100000)
