@@ -3,9 +3,9 @@
  *
  * 1. Check that an upload's marker is gone. It never returns.
  * 2. Read the head, and keep whatever it names.
- * 3. Write the head back unchanged on condition of its version, or delete it on condition that it
- *    is absent. This defeats a slow writer, and a write in doubt that could surface later. If the
- *    head has changed, go to step 2.
+ * 3. Write the head or its tombstone back unchanged on condition of its version, or else delete it
+ * on condition that it is absent. This defeats a slow writer, and a write in doubt that could
+ * surface later. If the head has changed, go to step 2.
  * 4. Delete the rest.
  *
  * A record became garbage no later than the last change of its marker or of the head, so its grace

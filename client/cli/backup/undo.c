@@ -198,9 +198,8 @@ const struct command command_undo = {
         "each listed key is a line, and the last line has the counts.\n\n"
         "The time of a write is that of its version, which can be 10 s late after a node's "
         "restart. This command undoes mistakes; a hostile writer can disguise its writes.",
-    .examples =
-        "kho undo /srv/backup people scans --since 14:05 --service tax --archive /srv/audit\n"
-        "kho undo /srv/backup people --since 14:05 --until 14:20 --plan",
+    .examples = "kho undo /srv/backup people --since 14:05 --service tax --archive /srv/audit\n"
+                "kho undo /srv/backup people --since 14:05 --until 14:20 --plan",
     .options = undo_options,
     .run = undo_command,
 };

@@ -204,7 +204,7 @@ static int commit_check(const struct object *current, void *arg)
 static int head_write(struct revert *revert, struct changed_key *key, const struct kho_item *item,
                       enum undo_outcome outcome)
 {
-    struct kho_version written;
+    struct kho_version written = {0};
     const struct object_write_options options = {
         .condition = {commit_check, revert}, .expires_s = item->expires_s, .ret_version = &written};
     struct object_head head;

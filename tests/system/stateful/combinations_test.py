@@ -151,6 +151,8 @@ def test_each_form_of_a_restore_by_time_takes_the_last_saved_states(clusters, au
 
 # Each of these sequences has once failed.
 REGRESSIONS = {
+    "a hold whose release a failover has lost stays in both sites":
+        "hold case people 2; mirror; release case; promote; mirror; promote; mirror; promote",
     "an open client lists and scans a restored collection": "back_up; lose; restore_cluster",
     "an eraser cannot delete from the copy of a mirror": "mirror; promote; mirror",
     "a mirror carries the ledger of a dropped collection":

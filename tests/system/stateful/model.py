@@ -591,7 +591,7 @@ class Model:
                 spare.holds[case].repeat_withdrawals(previous.holds[case], hold)
             if hold.name in taken_over:
                 spare.holds[case].repeat_withdrawals(spare.holds[case], hold)
-        for case in main.released.keys() & spare.holds.keys():
+        for case in (main.released.keys() - main.holds.keys()) & spare.holds.keys():
             spare.released[case] = spare.holds.pop(case)
         for name in NAMES:
             spare.apply_ledger(name)

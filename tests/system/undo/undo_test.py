@@ -188,11 +188,14 @@ def paused_undo(office, keys):
     return undo
 
 
-def test_a_killed_undo_continues_in_little_memory(office):
+@pytest.mark.parametrize("number", (signal.SIGINT, signal.SIGKILL))
+def test_an_interrupted_undo_continues_in_little_memory(office, number):
     keys = ["%d/a" % number for number in range(6000)]
     undo = paused_undo(office, keys)
-    undo.process.kill()
-    undo.wait(expect=-signal.SIGKILL)
+    undo.process.send_signal(number)
+    undo.process.send_signal(signal.SIGCONT)
+    result = undo.wait(expect=None)
+    assert result.code != 0 and ("run the same command again" in result.text) == (number == signal.SIGINT)
     office.undo("--memory", "256K")
     assert office.counts.keys() == {"same", "undeleted"} and sum(office.counts.values()) == len(keys)
     assert office.people() == dict.fromkeys(keys, "good")
