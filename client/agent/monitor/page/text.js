@@ -130,6 +130,7 @@ const TEXT = {
     "Nút {node} đã quá hạn rà soát dữ liệu."],
   "warning.uring_refused": ["{node} is slower, because its kernel refuses io_uring. Its log has the remedy.",
     "{node} chạy chậm hơn vì nhân hệ điều hành từ chối io_uring. Nhật ký của nút nêu cách khắc phục."],
+  "warning.node_warning": ["{message}", "Một nút có cảnh báo về máy chủ hoặc thư mục dữ liệu. {message}"],
   "warning.certificate_rejected": ["{node} has rejected its new certificate files.",
     "Nút {node} không chấp nhận các tệp chứng thư số mới."],
   "warning.certificate_expiring": ["The certificate of {principal} expires on {date}.",

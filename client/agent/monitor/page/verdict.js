@@ -99,6 +99,7 @@ function warningText(warning, snapshot) {
   };
   const sentence = text("warning." + warning.code, values, null);
   if (sentence === null) return warning.message;
+  if (warning.code === "node_warning") return sentence; // Its message counts the other nodes.
   if (other_nodes) return sentence + " " + text("warning.other_nodes", {n: other_nodes});
   return others ? sentence + " " + text("warning.others", {n: others}) : sentence;
 }
