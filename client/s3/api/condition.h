@@ -14,6 +14,8 @@ struct condition {
     const char *match, *none_match;                /* "*", or a list of ETags */
     const char *modified_since, *unmodified_since; /* a malformed date does not apply */
     const char *size, *modified_at; /* S3's additions for deletes; a malformed one is false */
+    /* The metadata that a write must find, besides `match`. Only record_condition() checks it. */
+    const struct object_metadata *metadata;
 };
 
 enum condition_result {

@@ -150,6 +150,8 @@ static bool copy_prepare(struct call *call, bool onto_itself, enum s3_algorithm 
     if (onto_itself && (matches_any || !condition_is_set(&call->condition)))
         call->condition.match =
             object_etag(&source->info, s3_allocate(call->request, OBJECT_ETAG_SIZE));
+    if (onto_itself)
+        call->condition.metadata = &source->metadata; /* the ETag does not cover it */
     return writer_create(call, replace ? NULL : &source->metadata, false);
 }
 

@@ -79,10 +79,15 @@ bool record_open(struct call *call, struct bucket *bucket, struct object_name ke
            s3_reserve(call->request, object_head_encode(&call->source.head, NULL));
 }
 
-static int condition_check(const struct object *current, void *condition)
+static int condition_check(const struct object *current, void *arg)
 {
+    const struct condition *condition = arg;
     enum condition_result result =
         condition_evaluate(condition, current != NULL ? &current->head.info : NULL);
+    if (current != NULL && condition->metadata != NULL &&
+        !kho_bytes_equal(current->head.metadata.bytes, current->head.metadata.len,
+                         condition->metadata->bytes, condition->metadata->len))
+        result = CONDITION_FALSE;
     if (result == CONDITION_TRUE)
         return 0;
     return CALL_STATUS(result == CONDITION_ABSENT ? S3_NO_SUCH_KEY : S3_PRECONDITION_FAILED);

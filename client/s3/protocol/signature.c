@@ -39,6 +39,14 @@ static bool is_amz(const char *name)
     return strncasecmp(name, "x-amz-", strlen("x-amz-")) == 0;
 }
 
+/* Returns true if an upload would store the header, and it lets a download be something else than
+ * the signed type and length say: a program, for example, or a thousand times as large. */
+static bool disguises_upload(const struct s3_request *request, const char *name)
+{
+    return (request->method == S3_PUT || request->method == S3_POST) &&
+           (strcmp(name, "content-disposition") == 0 || strcmp(name, "content-encoding") == 0);
+}
+
 static bool matches(const char *expected, const char *given)
 {
     size_t len = strlen(expected);
@@ -253,8 +261,8 @@ static bool cancels_signed(const char *const *names, size_t count, const char *n
 }
 
 /* Checks that the signed headers include the host, all x-amz-* headers, and all that could cancel a
- * signed one. Their names must be sorted, so that a short request cannot have one long value hashed
- * many times. */
+ * signed one or disguise a presigned upload. Their names must be sorted, so that a short request
+ * cannot have one long value hashed many times. */
 static bool check_signed_headers(struct s3_request *request, const struct claim *claim)
 {
     const char *names[S3_HEADERS_MAX];
@@ -272,7 +280,8 @@ static bool check_signed_headers(struct s3_request *request, const struct claim 
         bool is_payload_hash = strcmp(name, "x-amz-content-sha256") == 0 &&
                                strcmp(request->headers[i].value, claim->payload_hash) == 0;
         bool is_needed = strcmp(name, "host") == 0 || (is_amz(name) && !is_payload_hash) ||
-                         cancels_signed(names, count, name);
+                         cancels_signed(names, count, name) ||
+                         (claim->presigned && disguises_upload(request, name));
         if (is_needed && !is_listed(names, count, name))
             return s3_fail_with(request, S3_ACCESS_DENIED, "The header %s must be signed.", name);
     }
@@ -419,6 +428,11 @@ static bool verify_version2(struct s3_request *request, struct s3_signer *signer
             return s3_fail_with(request, S3_INVALID_ARGUMENT,
                                 "The parameter '%s' needs a signature of Version 4.", field->name);
     }
+    for (size_t i = 0; i < request->header_count; i++)
+        if (disguises_upload(request, request->headers[i].name))
+            return s3_fail_with(request, S3_ACCESS_DENIED,
+                                "The header %s needs a signature of Version 4.",
+                                request->headers[i].name);
     if (!check_lifetime(request, now_s + SKEW_MAX_S, (int64_t)end_s, now_s) ||
         !move_parameters(request))
         return false;

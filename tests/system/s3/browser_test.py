@@ -82,6 +82,20 @@ def test_holder_of_a_url_cannot_cancel_a_signed_header(gateway, name, value, sta
     assert fetch("GET", url, {name: value, **canceller}).status == 403
 
 
+@pytest.mark.parametrize("name, value", [("Content-Disposition", "attachment; filename=scan.exe"),
+                                         ("Content-Encoding", "gzip")])
+def test_holder_of_a_url_cannot_disguise_its_upload(gateway, name, value):
+    key, parameter = {"Bucket": "scans", "Key": "disguised"}, name.replace("-", "")
+    for version in "s3", "s3v4":
+        s3 = gateway.client(signature_version=version)
+        url = s3.generate_presigned_url("put_object", key)
+        assert [fetch("PUT", url, headers, b"1").status for headers in ({}, {name: value})] == [200, 403]
+    assert fetch("POST", s3.generate_presigned_url("create_multipart_upload", key), {name: value}).status == 403
+    url = s3.generate_presigned_url("put_object", {**key, parameter: value})
+    assert fetch("PUT", url, {name: value}, b"1").status == 200
+    assert s3.head_object(**key)[parameter] == value
+
+
 def test_checksum_in_a_url_binds_unless_an_sdk_has_added_it_for_no_body(gateway):
     target = "/scans/summed?x-amz-checksum-crc32=AAAAAA%3D%3D"
     for more, status in ("", 400), ("&x-amz-sdk-checksum-algorithm=CRC32", 200):

@@ -9,7 +9,7 @@ import time
 import pytest
 
 from gateway import error_of
-from harness import wait_for
+from harness import KHO, run, wait_for
 from raw_client import Request, connect, response_on
 
 DATA = os.urandom(24 << 20)
@@ -67,3 +67,13 @@ def test_copy_onto_itself_does_not_undo_a_write(cluster, gateway):
     cluster.kho("put", "files", "edited", "newer")
     assert response_on(connection) == (200, "PreconditionFailed")
     assert cluster.kho("get", "files", "edited", "-").out == b"newer"
+
+
+def test_copy_onto_itself_does_not_undo_a_change_of_only_the_metadata(cluster, gateway):
+    key = {"Bucket": "files", "Key": "labelled"}
+    gateway.s3.put_object(**key, Body=DATA, Metadata={"case": "17"})
+    connection = begin_copy(gateway, "labelled",
+                            {"x-amz-copy-source": "files/labelled", "x-amz-checksum-algorithm": "SHA256"})
+    run(KHO, "--dir", cluster.dir, "put", "files", "labelled", "-", stdin=DATA)  # as the admin, who has no limit
+    assert response_on(connection) == (200, "PreconditionFailed")
+    assert gateway.s3.head_object(**key)["Metadata"] == {}
