@@ -32,7 +32,6 @@ struct collection {
     bool permanently; /* the drop bypasses the trash */
     uint32_t id; /* the collection to drop or rename; 0 until it has been seen in the current map */
     /* The client's map lacked the name, and the call has asked the nodes for a newer map. */
-    bool map_requested;
     struct map_update change;
 };
 
@@ -205,25 +204,24 @@ static int collection_edit_drop(struct client *client, struct map_update *change
 
 /* --- The call --------------------------------------------------------------------------------- */
 
-/* The collection may be newer than the client's map. If the map lacks it, this function queries the
- * nodes once for a newer map, and returns true while that query is in flight. */
-static bool collection_awaits_map(struct client *client, struct collection *collection,
-                                  struct kho_now now)
+/* Returns true if the client's map lacks the collection that the call needs, or has the name that
+ * it wants. Such a call would fail without a request, so no node would say that the map is
+ * outdated. */
+static bool collection_name_conflicts(const struct client *client, const struct collection *wanted)
 {
-    if (collection->base.call.done.verb == CLIENT_COLLECTION_CREATE ||
-        map_collection_by_name(&client->map, collection->name) >= 0)
-        return false;
-    if (!collection->map_requested)
-        routing_refresh(client, now);
-    collection->map_requested = true;
-    return client->refreshes_pending > 0;
+    bool exists = map_collection_by_name(&client->map, wanted->name) >= 0;
+    if (wanted->base.call.done.verb == CLIENT_COLLECTION_CREATE)
+        return exists;
+    return !exists ||
+           (!wanted->take_over && map_collection_by_name(&client->map, wanted->new_name) >= 0);
 }
 
 static void collection_start(struct client *client, struct admin_call *base, struct kho_now now)
 {
     struct collection *collection = collection_of(base);
-    if (collection_awaits_map(client, collection, now)) {
-        admin_call_retry(client, base, now.mono_ns + COLLECTION_POLL_NS);
+    if (collection_name_conflicts(client, collection) &&
+        routing_seek_collection(client, &base->call, now)) {
+        admin_call_retry(client, base, now.mono_ns + ROUTING_POLL_NS);
         return;
     }
     collection->change.discards_records =

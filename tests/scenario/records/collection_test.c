@@ -214,6 +214,7 @@ static void test_name_taken_over(void **state)
     call_result_fini(&next);
     for (unsigned i = 0; i < 3; i++)
         vdisk_faults(s->nodes[i].disk)->write_ns = 200 * SIM_US;
+    story_run_ms(s, 15000); /* a rare write takes up to 150 times as long as a typical one */
     story_expect(s, "k", "new");
     story_expect(s, "r3", NULL);
     assert_int_equal(drop(s, s->admin, old), 0);
@@ -359,6 +360,23 @@ static void test_undrop_wins_over_deletion(void **state)
     story_end(s);
 }
 
+/* A name that another admin has freed can be used by a client that has not seen that change. */
+static void test_name_freed_unseen(void **state)
+{
+    (void)state;
+    struct story *s = story_begin(NULL, 1);
+    struct sim_client *other = story_add_admin(s);
+    assert_int_equal(story_create(s, "drafts"), 0);
+    assert_int_equal(drop(s, other, "drafts"), 0);
+    assert_true(id_of(s, "drafts") > 0);
+    assert_int_equal(story_create(s, "drafts"), 0);
+    assert_int_equal(drop(s, other, "drafts"), 0);
+    assert_true(id_of(s, "drafts") > 0);
+    assert_int_equal(name_collection(s, "records", "drafts", false), 0);
+    assert_int_equal(story_create(s, "drafts"), KHO_ECOLLECTIONEXISTS);
+    story_end(s);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -372,6 +390,7 @@ int main(void)
         cmocka_unit_test(test_data_sets),
         cmocka_unit_test(test_late_copy_is_refused),
         cmocka_unit_test(test_undrop_wins_over_deletion),
+        cmocka_unit_test(test_name_freed_unseen),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }
