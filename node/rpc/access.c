@@ -338,6 +338,22 @@ static bool lists_dataset_for(const struct conn *conn, const struct map *map, ui
            (rights_on_dataset(conn, map, dataset, id, now_s) & KHO_RIGHT_LIST) != 0;
 }
 
+/* Returns true if the hold's source is fenced, or if it was dropped and another collection is. */
+static bool hold_is_fenced(const struct map *map, const struct map_collection *hold)
+{
+    bool any = false;
+    for (uint32_t i = 0; i < map->collection_count; i++) {
+        struct map_collection one;
+        map_collection(map, i, &one);
+        if (!map_collection_is_current(&one))
+            continue;
+        if (one.dataset == hold->dataset)
+            return one.fenced;
+        any |= one.fenced;
+    }
+    return any;
+}
+
 /* Returns a service's rights on a legal hold (R14.7). Those that follow from its rights on the
  * source are derived here, so that they end together with them. */
 static uint32_t rights_on_hold(const struct conn *conn, const struct map *map,
@@ -347,6 +363,11 @@ static uint32_t rights_on_hold(const struct conn *conn, const struct map *map,
     if (!map_collection_is_sealed(hold))
         return 0;
     uint32_t rights = rights_granted(conn, map, hold->id, conn->purpose, now_s);
+    /* A withdrawal in the site that has taken over does not reach this one (R12.6). */
+    if (rights != 0 && hold_is_fenced(map, hold)) {
+        uint64_t mirror = purpose_id(KHO_PURPOSE_MIRROR, strlen(KHO_PURPOSE_MIRROR));
+        rights &= rights_granted(conn, map, hold->id, mirror, now_s);
+    }
     if (!KHO_MUTATION(held_written))
         rights &= reading;
     if (lists_dataset_for(conn, map, hold->dataset, KHO_PURPOSE_BACKUP, now_s) ||

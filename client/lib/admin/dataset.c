@@ -80,13 +80,36 @@ static uint32_t holds_count(const struct map_update_parts *parts)
     return count;
 }
 
+/* Returns true if the fence of a whole site covers the collection. */
+static bool collection_needs_fence(const struct map_collection *collection)
+{
+    return collection->kind == KHO_COLLECTION_ORDINARY &&
+           collection->state == KHO_COLLECTION_LIVE &&
+           strncmp(collection->name, "kho.", strlen("kho.")) != 0;
+}
+
+/* Returns true if the site has such collections, and all of them are fenced. */
+static bool site_is_fenced(const struct map_update_parts *parts)
+{
+    uint32_t count = 0, fenced = 0;
+    for (uint32_t i = 0; i < parts->parts.collection_count; i++) {
+        if (collection_needs_fence(&parts->collections[i])) {
+            count++;
+            fenced += parts->collections[i].fenced;
+        }
+    }
+    return count > 0 && fenced == count;
+}
+
 int dataset_add(struct map_update_parts *parts, const struct map_collection *settings)
 {
+    bool fenced = collection_needs_fence(settings) && site_is_fenced(parts);
     int status = map_draft_add_collection(parts, settings);
     if (status != 0)
         return status;
     struct map_collection *collection = &parts->collections[parts->parts.collection_count - 1];
     const struct map_collection *predecessor = predecessor_find(parts, collection->name);
+    collection->fenced = fenced;
     collection->inherited = collection->state != KHO_COLLECTION_LIVE;
     if (map_collection_is_current(collection) && dataset_has_other_current(parts, collection))
         return KHO_ECOLLECTIONEXISTS;

@@ -222,17 +222,17 @@ static bool has_role(const struct client *client, enum kho_role role)
     return client->crypto != NULL && client->crypto->self.role == role;
 }
 
-/* The right to list a ledger comes from its collection. Replaces *ledger with that, if it exists.
- */
-static void ledger_to_collection(const struct map *map, struct map_collection *ledger)
+/* Returns the current collection of the data set of `member`, or `member` if there is none. */
+static struct map_collection current_collection(const struct map *map,
+                                                const struct map_collection *member)
 {
     for (uint32_t i = 0; i < map->collection_count; i++) {
         struct map_collection one;
         map_collection(map, i, &one);
-        if (one.dataset == ledger->dataset && one.kind == KHO_COLLECTION_ORDINARY &&
-            (one.state == KHO_COLLECTION_LIVE || one.state == KHO_COLLECTION_MIRRORED))
-            *ledger = one;
+        if (one.dataset == member->dataset && map_collection_is_current(&one))
+            return one;
     }
+    return *member;
 }
 
 static void denial_add_right(const struct client *client, enum client_verb verb,
@@ -252,7 +252,9 @@ static void denial_add_right(const struct client *client, enum client_verb verb,
     struct map_collection collection = {.name = "?"};
     map_find_collection(&client->map, collection_id, &collection);
     if (collection.kind == KHO_COLLECTION_LEDGER && needs[verb].right == KHO_RIGHT_LIST)
-        ledger_to_collection(&client->map, &collection);
+        collection = current_collection(&client->map, &collection); /* it gives that right */
+    if (collection.kind == KHO_COLLECTION_HOLD)
+        collection.fenced = current_collection(&client->map, &collection).fenced;
     if (collection.objects && verb == CLIENT_STAT)
         verb = CLIENT_GET; /* a look-up needs the same right */
     if (collection.fenced) {

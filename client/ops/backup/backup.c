@@ -653,7 +653,8 @@ static int back_up_kind(struct backup *backup, enum kho_collection_kind kind,
             continue;
         backup->failures[kind] = rc;
         backup->options->failed(backup->options->arg, error);
-        if (rc != -EBUSY && kind == KHO_COLLECTION_ORDINARY)
+        /* The report of a fence would outlast it, and then blame the backup job. */
+        if (rc != -EBUSY && kind == KHO_COLLECTION_ORDINARY && !collection->fenced)
             report_failure(backup, HEALTH_PREFIX_BACKUP, collection->name, rc);
     }
     return 0;

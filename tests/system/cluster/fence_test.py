@@ -68,6 +68,33 @@ def test_only_undo_lifts_a_fence(main, certs):
     assert service_codes(main, certs) == {"OK"}
 
 
+def test_a_fence_covers_holds_and_later_collections_and_leaves_no_trace(main, certs):
+    def hold_codes():
+        return [code_of(main, certs["police"], "get", hold, "1/name") for hold in holds]
+
+    def create(name):
+        main.kho("collection", "create", name)
+        main.grant("registry", name, "list,write")
+        return service_codes(main, certs, name)
+
+    main.kho("put", "orders", "1/name", "held")
+    holds = [main.kho("hold", "add", "case-" + name, name, "--json").json()["copy"] for name in ("people", "orders")]
+    for hold in holds:
+        main.grant("police", hold, "read")
+    main.kho("backup", "create", "backups", "--unencrypted")
+    main.kho(*FENCE, "people")
+    assert (hold_codes(), create("beside")) == (["EDENIED", "OK"], {"OK"})
+    assert "is fenced" in main.kho("get", holds[0], "1/name", "--certs", certs["police"], expect=None).text
+    main.kho("collection", "drop", "orders", "--yes")
+    main.kho(*FENCE)
+    assert (hold_codes(), create("later")) == (["EDENIED", "EDENIED"], {"EDENIED"})
+    assert code_of(main, certs["mirror"], "get", holds[0], "1/name") == "OK"
+    assert "is fenced" in main.kho("backup", "create", "backups", "--unencrypted", expect=None).text
+    main.kho("cluster", "unfence", "--yes")
+    assert (hold_codes(), service_codes(main, certs, "later")) == (["OK", "OK"], {"OK"})
+    assert "EFOREIGN" not in main.kho(*PATIENT, expect=None).text
+
+
 def test_the_end_of_a_drill_ends_the_report(main, spare, certs):
     mirror_once(main, spare, certs)
     spare.kho(*FAIL_OVER, "people")
