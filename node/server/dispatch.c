@@ -144,11 +144,15 @@ static int check_epoch(const struct server *server, const struct wire_header *he
 
 /* A rolled-back shard neither votes nor serves as a source (R16). It still exchanges maps, because
  * it may be the authority, and a map can salvage it. */
-static int check_rollback(const struct server *server, uint8_t type)
+static int check_rollback(const struct server *server, const struct wire_header *header)
 {
+    uint8_t type = header->type;
     bool allowed =
         type == WIRE_MAP || type == WIRE_MAP_PUSH || type == WIRE_LEASE || type == WIRE_AUDIT;
-    return !allowed && store_rolled_back(server->store) ? KHO_EROLLEDBACK : 0;
+    if (!allowed && store_rolled_back(server->store))
+        return KHO_EROLLEDBACK;
+    bool asks_for_erasures = type == WIRE_FLUSH && header->count == 1;
+    return asks_for_erasures && store_erasures_undone(server->store) ? KHO_ENOTDELETED : 0;
 }
 
 /* Returns true if the frame is an application's put or get. Repairs and listings do not count: they
@@ -256,7 +260,7 @@ static enum frame_result serve_frame(struct server *server, struct conn *conn,
             return FRAME_WAIT;
         status = server->stopping ? KHO_ESTOPPING : check_epoch(server, header);
         if (status == 0)
-            status = check_rollback(server, header->type);
+            status = check_rollback(server, header);
     }
     if (status == KHO_EBEHIND && access_permits(conn, KHO_ALL, ACCESS_REPORT))
         health_epoch_seen(server, header->epoch);

@@ -354,6 +354,9 @@ void store_erasure_progress(struct store *store, struct kho_now now,
 /* Returns true if the shard's stamp is below its node's witness in the map. It must then serve no
  * records, and accept no stamp. */
 bool store_rolled_back(const struct store *store);
+/* Returns true from the report or the salvage of a rollback until the shard has replaced its files,
+ * which may hold erased values again. */
+bool store_erasures_undone(const struct store *store);
 /* Raises the shard's stamp to at least `stamp`. Returns 0 if persisting has begun;
  * store_next_done() then reports the result, with `owner`. Fails with KHO_ESTOPPING, KHO_EREADONLY
  * or -ENOMEM. */

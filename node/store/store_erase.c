@@ -111,7 +111,8 @@ int store_boundary_advance(struct store *store, struct store_boundary *boundary,
 }
 
 /* A rollback may have brought back erased values, whose receipts are already complete. Once repair
- * has restored all tombstones, the shard therefore sets a boundary for all collections itself. */
+ * has restored all tombstones, the shard therefore sets a boundary for all collections itself, and
+ * recompacts without waiting for the period. */
 static void repeat_erasures(struct store *store, struct kho_now now)
 {
     struct manifest *manifest = &store->shared.manifest;
@@ -126,7 +127,9 @@ static void repeat_erasures(struct store *store, struct kho_now now)
         return;
     boundary_set(store, boundary, now);
     boundary->generation = 0;
+    store_erasure_start(store, now);
     manifest->erasure.undone = false;
+    manifest->erasure.repeating = manifest->erasure.running_ms != 0;
 }
 
 /* --- The schedule ----------------------------------------------------------------------------- */
@@ -172,6 +175,7 @@ static void notice_end(struct store_state *shared)
     if (!all_removed && (erasure->running_ms == 0 || progress < shared->manifest.recompact_below))
         return;
     erasure->running_ms = 0;
+    erasure->repeating = false;
     if (all_removed)
         erasure->waiting_ms = 0;
     shared->manifest_dirty = true;

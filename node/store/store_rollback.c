@@ -14,6 +14,12 @@ bool store_rolled_back(const struct store *store)
     return store->shared.rolled_back;
 }
 
+bool store_erasures_undone(const struct store *store)
+{
+    const struct manifest_erasure *erasure = &store->shared.manifest.erasure;
+    return erasure->undone || erasure->repeating;
+}
+
 int store_stamp(struct store *store, uint64_t stamp, void *owner)
 {
     struct store_state *shared = &store->shared;

@@ -56,15 +56,28 @@ static int check_file(struct check *check, const struct receipt_file *file)
 static void on_status(struct kho *client, int status, const struct kho_node_status *nodes,
                       size_t count, void *arg)
 {
-    int result = 0;
+    int result = status;
+    if (status != 0)
+        report_error(status, "cannot ask the nodes about snapshots: %s", kho_strerror(status));
     for (size_t i = 0; status == 0 && i < count; i++) {
-        if (nodes[i].status != KHO_EROLLEDBACK)
-            continue;
-        result = KHO_EROLLEDBACK;
-        report_error(result,
-                     "node %s runs on a snapshot or an outdated copy, which may hold erased "
-                     "values; ask an admin to run 'kho repair'",
-                     nodes[i].name);
+        const struct kho_node_status *node = &nodes[i];
+        if (node->status == KHO_EROLLEDBACK) {
+            result = KHO_EROLLEDBACK;
+            report_error(result,
+                         "node %s runs on a snapshot or an outdated copy, which may hold erased "
+                         "values; ask an admin to run 'kho repair'",
+                         node->name);
+        } else if (node->status == KHO_ENOTDELETED) {
+            result = result != 0 ? result : OPS_EOPEN;
+            report_error(
+                result,
+                "node %s has returned to a snapshot, and may hold erased values until it has "
+                "been repaired and has recompacted its files; check again later",
+                node->name);
+        } else if (node->status != 0) {
+            report_message("node %s has not confirmed that it runs on no snapshot (%s)", node->name,
+                           status_code_name(node->status));
+        }
     }
     waited_status_cb(client, result, arg);
 }
@@ -74,8 +87,9 @@ static void on_status(struct kho *client, int status, const struct kho_node_stat
 static int check_rollbacks(struct connection *connection)
 {
     struct waited_status waited = {0};
-    int rc = kho_status(connection->client, connection->deadline_ms, on_status, &waited);
-    return exit_code_for_status(connection_await(connection, rc, &waited));
+    int rc = kho_rollback_status(connection->client, connection->deadline_ms, on_status, &waited);
+    rc = connection_await(connection, rc, &waited);
+    return rc == OPS_EOPEN ? EXIT_OPEN : exit_code_for_status(rc);
 }
 
 static int check_files(const struct args *args, const struct receipt_files *files)

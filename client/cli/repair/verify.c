@@ -290,7 +290,7 @@ static void report_results(struct kho *client, struct verifying *verifying, int 
         report_error(KHO_EDAMAGED, "replicas differ or are damaged; %s",
                      peers_remedy(client, "'kho repair' makes them equal", &remedy));
     else if (count > 0 && code == EXIT_UNAVAILABLE)
-        report_error(KHO_EUNAVAILABLE, "a replica is unreachable; %s",
+        report_error(KHO_EUNAVAILABLE, "a replica is unreachable or out of service; %s",
                      peers_remedy(client, "'kho status' shows which node and why", &remedy));
 }
 

@@ -31,7 +31,6 @@ struct collection {
     bool take_over;
     bool permanently; /* the drop bypasses the trash */
     uint32_t id; /* the collection to drop or rename; 0 until it has been seen in the current map */
-    /* The client's map lacked the name, and the call has asked the nodes for a newer map. */
     struct map_update change;
 };
 

@@ -3,7 +3,8 @@
  * The call queries every shard of every node, and sums the values per node. For statistics that
  * describe the whole node or its fullest shard, it takes the worst value instead. A node that
  * cannot be queried gets an error status. The reported incarnation comes from the node's latest
- * HELLO, so that an admin can recognise a reinitialised node.
+ * HELLO, so that an admin can recognise a reinitialised node. CLIENT_ROLLBACK_STATUS sends a
+ * request that needs no right instead, and so collects only the errors.
  *
  * The call fails only if there is no map, if memory runs out, or if it is cancelled. At the
  * deadline it reports the responses received so far. */
@@ -216,13 +217,15 @@ static int status_request(struct client *client, struct status *status, struct s
                           uint32_t node, uint32_t shard, struct kho_now now)
 {
     uint64_t left = status->base.call.deadline_ns - now.mono_ns;
+    bool errors_only = status->base.call.done.verb == CLIENT_ROLLBACK_STATUS;
     query->status = status;
     query->node = node;
     query->shard = shard;
     query->request = (struct request){
-        .type = WIRE_STATUS,
+        .type = errors_only ? WIRE_FLUSH : WIRE_STATUS,
+        .count = errors_only,
         .deadline_ns = now.mono_ns + (left - left / 8),
-        .frame = status_frame,
+        .frame = errors_only ? NULL : status_frame,
         .end = status_ended,
         .owner = query,
     };
@@ -331,13 +334,25 @@ static const struct admin_kind status_kind = {
     .free_result = status_free_result,
 };
 
-int client_status(struct client *client, uint32_t deadline_ms, void *context, struct kho_now now,
-                  kho_call_id *ret_call)
+static int status_submit(struct client *client, enum client_verb verb, uint32_t deadline_ms,
+                         void *context, struct kho_now now, kho_call_id *ret_call)
 {
     struct status *status = client_allocate_zeroed(client, sizeof *status);
     if (status == NULL)
         return -ENOMEM;
     status->shard_ended = status_shard_ended;
-    return admin_call_submit(client, &status->base, &status_kind, CLIENT_STATUS, deadline_ms,
-                             context, now, ret_call);
+    return admin_call_submit(client, &status->base, &status_kind, verb, deadline_ms, context, now,
+                             ret_call);
+}
+
+int client_status(struct client *client, uint32_t deadline_ms, void *context, struct kho_now now,
+                  kho_call_id *ret_call)
+{
+    return status_submit(client, CLIENT_STATUS, deadline_ms, context, now, ret_call);
+}
+
+int client_rollback_status(struct client *client, uint32_t deadline_ms, void *context,
+                           struct kho_now now, kho_call_id *ret_call)
+{
+    return status_submit(client, CLIENT_ROLLBACK_STATUS, deadline_ms, context, now, ret_call);
 }

@@ -183,6 +183,7 @@ static void deliver_admin(struct kho *client, const struct client_done *d, struc
         return;
     switch (d->verb) {
     case CLIENT_STATUS:
+    case CLIENT_ROLLBACK_STATUS:
         cb.status(client, d->status, d->node_status.nodes, d->node_status.count, cb.arg);
         break;
     case CLIENT_HEALTH:

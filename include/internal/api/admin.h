@@ -206,6 +206,11 @@ typedef void (*kho_status_cb)(struct kho *client, int status, const struct kho_n
 /* Queries every node of the map. The callback receives one entry per node, and an unreachable node
  * is reported in the status of its entry. */
 KHO_API int kho_status(struct kho *client, uint32_t deadline_ms, kho_status_cb cb, void *arg);
+/* Like kho_status, but needs no right, and fetches no statistics. A node's status is
+ * KHO_EROLLEDBACK if it is refused as a snapshot, and KHO_ENOTDELETED if it was one and has not yet
+ * removed the erased values again (R16). */
+KHO_API int kho_rollback_status(struct kho *client, uint32_t deadline_ms, kho_status_cb cb,
+                                void *arg);
 /* Returns the static description of the statistic with this name, or NULL if it is unknown. */
 KHO_API const char *kho_stat_description(const char *name);
 
@@ -222,7 +227,8 @@ struct kho_node_health {
     int can_read;  /* 1 if the node can vote and supply values in all its partitions */
     int can_write; /* 1 if the node acknowledges new records in all its partitions */
     /* 1 if every partition of this node can be read and written, both now and without the node. For
-     * a node that is already down, it is 1 unless one of its partitions is unavailable. */
+     * a node that is already down, it is 1 unless one of its partitions is unavailable. It is 0
+     * for a node that has lost files, because that node could not start again. */
     int safe_to_stop;
     uint32_t partitions; /* partitions of which the node is a replica, in either placement */
     int shares_machine;  /* 1 if another node of its machine holds one of its partitions */
@@ -257,7 +263,8 @@ struct kho_health_report {
      * trial cluster, no zone may then fail. */
     int one_machine;
     /* Partitions that have a replica among the nodes in options.stopping, and that are unavailable
-     * now or would be without those nodes. It is safe to stop the nodes together if this is 0. */
+     * now or would be without those nodes. It is safe to stop the nodes together if this is 0, and
+     * each has safe_to_stop. */
     uint32_t partitions_lost_if_stopped;
     /* Partitions that would have only one intact copy if the nodes in options.stopping stopped. */
     uint32_t partitions_single_if_stopped;

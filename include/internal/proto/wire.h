@@ -360,7 +360,8 @@
  *             earlier term than its own (map.h) with KHO_ENOTAUTHORITY.
  *
  * FLUSH has an empty request. The node sends an empty response when all writes that it accepted
- * earlier are durable.
+ * earlier are durable. With count 1, it refuses with KHO_ENOTDELETED while its files may hold
+ * erased values because of a rollback (R16.6).
  *
  * STAMP has an empty request. With count 1, the shard makes its epoch its stamp (R16). With count
  * 0, it stores its present stamp again. It sends an empty response when the stamp is durable. A

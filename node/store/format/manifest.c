@@ -18,6 +18,7 @@ enum {
     AT_BASE_CHECKSUM = 144,
     AT_PROMISE_MARK = 160,
     AT_ERASURE_UNDONE = 176,
+    AT_ERASURE_REPEATING = 177,
     AT_RECOMPACT_BELOW = 192,
     AT_ERASURE = 200,
     AT_ENCRYPTED = 248
@@ -576,6 +577,7 @@ static uint8_t *encode_lists(const struct manifest *manifest, uint8_t *p)
 static void encode_erasure(const struct manifest *m, uint8_t *to)
 {
     to[AT_ERASURE_UNDONE] = m->erasure.undone;
+    to[AT_ERASURE_REPEATING] = m->erasure.repeating;
     kho_store64(to + AT_RECOMPACT_BELOW, m->recompact_below);
     kho_store64(to + AT_ERASURE, m->erasure.generation);
     kho_store64(to + AT_ERASURE + 8, m->erasure.boundary);
@@ -596,7 +598,8 @@ static bool decode_erasure(struct manifest *m, const uint8_t *from)
                                    .started_ms = kho_load64(from + AT_ERASURE + 24),
                                    .running_ms = kho_load64(from + AT_ERASURE + 32),
                                    .waiting_ms = kho_load64(from + AT_ERASURE + 40),
-                                   .undone = from[AT_ERASURE_UNDONE] == 1};
+                                   .undone = from[AT_ERASURE_UNDONE] == 1,
+                                   .repeating = from[AT_ERASURE_REPEATING] == 1};
     uint64_t latest_ms = kho_max(e->started_ms, kho_max(e->running_ms, e->waiting_ms));
     return kho_max(m->recompact_below, e->boundary) <= m->next_segment &&
            kho_max(e->generation, latest_ms) <= MONOTONIC_MAX &&

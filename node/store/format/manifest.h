@@ -38,7 +38,8 @@
  *    168   4 stamp        the epoch of the latest STAMP request, or 0 (R16)
  *    172   4 cleared_epoch  the latest epoch in which a damage marker was cleared, or 0
  *    176   1 undone       1 if a rollback may have undone erasures (R16), else 0
- *    177  15 reserved
+ *    177   1 repeating    1 while the recompaction runs that repeats those erasures, else 0
+ *    178  14 reserved
  *    192   8 recompact_below  the files whose `erase_by` is at most this are being replaced
  *                         (recompaction.h); at most `next_segment`
  *    200   8 erasures     the erasure generation (R14); 0 until a boundary was requested, and the
@@ -277,7 +278,7 @@ struct checkpoint {
 /* The state of the shard's erasures. The top of this file describes the fields. */
 struct manifest_erasure {
     uint64_t generation, boundary, gained_epoch, started_ms, running_ms, waiting_ms;
-    bool undone;
+    bool undone, repeating;
     /* Not persisted: the first manifest.generation that stores the current erasure generation. */
     uint64_t raised_in;
 };

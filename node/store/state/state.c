@@ -116,6 +116,7 @@ int state_handle_readmission(struct store_state *shared, const struct map *map, 
     if (error != 0)
         return error;
     shared->manifest.readmitted = node.readmitted;
+    shared->manifest.erasure.undone |= shared->rolled_back; /* a salvage keeps the old files */
     shared->manifest_dirty = true;
     return 0;
 }

@@ -639,6 +639,11 @@ bool store_rolled_back(const struct store *store)
     (void)store;
     return false;
 }
+bool store_erasures_undone(const struct store *store)
+{
+    (void)store;
+    return false;
+}
 int store_stamp(struct store *store, uint64_t stamp, void *owner)
 {
     (void)store, (void)stamp;

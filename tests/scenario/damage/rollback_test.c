@@ -9,11 +9,13 @@ static struct sim_client *admin_of(struct story *s)
     return s->client;
 }
 
-static struct story *begin(void)
+static struct story *begin_with_standbys(uint32_t standbys)
 {
     struct cluster_options options;
     cluster_options_init(&options);
     options.level = KHO_SECURITY_ENFORCED;
+    options.nodes = NODES + standbys;
+    options.standbys = standbys;
     options.shards = 2;
     options.tombstone_ms = 1000;
     options.scrub_ms = 2000;
@@ -24,6 +26,11 @@ static struct story *begin(void)
     story_flush(s);
     assert_int_equal(story_repair(s, NULL), 0);
     return s;
+}
+
+static struct story *begin(void)
+{
+    return begin_with_standbys(0);
 }
 
 static void start(struct story *s, unsigned node)
@@ -129,7 +136,8 @@ static void test_purged_deletion_stays(void **state)
     }
 }
 
-/* A node is salvaged for a collection with one replica. That revives nothing in the others. */
+/* A node is salvaged for a collection with one replica. That revives nothing in the others, and
+ * the node replaces its files, which may hold erased values of any collection. */
 static void test_salvage(void **state)
 {
     (void)state;
@@ -139,7 +147,13 @@ static void test_salvage(void **state)
     delete_and_purge(s);
     roll_back(s, 2);
     assert_int_equal(story_repair(s, NULL), KHO_EOVERLAP);
+    struct file_name segment;
+    uint64_t end;
+    uint8_t byte;
+    assert_true(damage_find_log_end(s->nodes[2].disk, &segment, &end));
     assert_int_equal(accept_loss(s), 0);
+    story_run_ms(s, 5000);
+    assert_int_equal(vdisk_peek(s->nodes[2].disk, segment, 0, &byte, 1), -1);
     story_expect_verified(s);
     node_kill(&s->nodes[0]);
     story_expect(s, "a", NULL);
@@ -166,6 +180,42 @@ static void test_authority_alone(void **state)
     start(s, 2);
     assert_int_equal(story_repair(s, NULL), 0);
     assert_int_equal(create_collection(s, "later", 1), KHO_ECOLLECTIONEXISTS);
+    story_end(s);
+}
+
+/* An empty node knows no map, so adding one gives a lone authority no majority (R16.7). */
+static void test_added_node_backs_nothing(void **state)
+{
+    (void)state;
+    struct story *s = begin_with_standbys(1);
+    char address[32];
+    snprintf(address, sizeof address, "n3:%u", VNET_PORT + 3u);
+    const struct kho_node_change add = {.verb = KHO_NODE_ADD, .name = "n3", .address = address};
+    uint64_t epoch = epoch_of(s, AUTHORITY);
+    node_kill(&s->nodes[1]);
+    node_kill(&s->nodes[2]);
+    story_run_ms(s, 5000);
+    assert_int_equal(story_change(s, add), KHO_EUNAVAILABLE);
+    assert_int_equal(epoch_of(s, AUTHORITY), epoch);
+    start(s, 1);
+    assert_int_equal(story_change(s, add), 0);
+    story_end(s);
+}
+
+/* A lost majority is readmitted one node at a time, although the first change has no majority. */
+static void test_lost_majority_is_rebuilt(void **state)
+{
+    (void)state;
+    struct story *s = begin();
+    node_kill(&s->nodes[1]);
+    node_kill(&s->nodes[2]);
+    for (unsigned node = 1; node < NODES; node++) {
+        node_wipe(&s->nodes[node]);
+        start(s, node);
+        assert_int_equal(story_readmit(s, s->nodes[node].name), 0);
+    }
+    assert_int_equal(accept_loss(s), 0);
+    story_expect_filled(s, s->client, "r", RECORDS);
     story_end(s);
 }
 
@@ -312,6 +362,8 @@ int main(void)
         cmocka_unit_test(test_purged_deletion_stays),
         cmocka_unit_test(test_salvage),
         cmocka_unit_test(test_authority_alone),
+        cmocka_unit_test(test_added_node_backs_nothing),
+        cmocka_unit_test(test_lost_majority_is_rebuilt),
         cmocka_unit_test(test_authority_forks),
         cmocka_unit_test(test_outage_is_witnessed),
         cmocka_unit_test(test_admin_reports),

@@ -662,6 +662,7 @@ static void a_rollback_repeats_it(void **state)
     rig_ready(rig);
     assert_int_equal(put_secret(rig, SECRET_BYTES, false), 0);
     rig_run(rig);
+    assert_false(store_erasures_undone(rig->store));
     store_report_rollback(rig->store, 0, rig->now);
     rig_run(rig);
     rig_crash(rig);
@@ -669,11 +670,14 @@ static void a_rollback_repeats_it(void **state)
     write_newer(rig, T0 + 1, RIG_TOMBSTONE);
     settle(rig);
     assert_true(disk_has_secret(rig, 0));
+    assert_true(store_erasures_undone(rig->store));
     enter_epoch(rig, rig->store->shared.epoch + 1);
     assert_int_equal(rig_clear_markers(rig), 0);
+    assert_true(store_erasures_undone(rig->store) || !disk_has_secret(rig, 0));
     rig_pass(rig, 2000);
     settle(rig);
     assert_false(disk_has_secret(rig, 0));
+    assert_false(store_erasures_undone(rig->store));
 }
 
 int main(void)

@@ -4,6 +4,8 @@ import shutil
 
 import pytest
 
+from clusters import issue
+from gateway import Gateway
 from harness import STATUS, path, say, wait_for
 
 
@@ -39,8 +41,9 @@ def test_a_rolled_back_node_is_refused_and_its_salvage_revives_no_erased_record(
     assert "accept-loss" in cluster.kho("repair", expect=5).text
     problems = cluster.kho(*STATUS, "--json", expect=None).json()["problems"]
     assert [(one["code"], one["node"]) for one in problems] == [("node_rolled_back", "c")]
-    result = cluster.kho("receipt", "advance", "receipts", expect=None)
-    assert result.code != 0 and "node c runs on a snapshot" in result.text, result
+    for identity in (), ("--certs", issue("service", "officer")):
+        result = cluster.kho("receipt", "advance", "receipts", *identity, expect=None)
+        assert result.code != 0 and "node c runs on a snapshot" in result.text, result
 
     say("the salvage keeps the node's records, except for the erased ones")
     cluster.kho("cluster", "accept-loss", "--yes")
@@ -48,6 +51,28 @@ def test_a_rolled_back_node_is_refused_and_its_salvage_revives_no_erased_record(
     cluster.kho("export", "single", path("out.txt"))
     with open(path("out.txt")) as file:
         assert sorted(map(int, file)) == list(range(1, 31))
+
+
+def test_an_officer_sees_that_a_recent_snapshot_has_undone_an_erasure(clusters):
+    """The gateway is an admin's client, so it reports the rollback. Unlike the repair job, it repairs nothing."""
+    def advance():
+        return cluster.kho("receipt", "advance", "receipts", "--certs", officer, expect=None)
+
+    cluster = clusters.loopback()
+    cluster.service, officer = None, issue("service", "officer")
+    cluster.grant("officer", "records", "erase")
+    cluster.kho("put", "records", "erased", "secret")
+    copy_directory(cluster.members[2])
+    s3 = Gateway(cluster).s3
+    cluster.kho("erase", "records", "erased", "--receipt", "receipts", "--now")
+    wait_for("a complete receipt", lambda: advance().code == 0)
+    for _ in range(20):
+        s3.put_object(Bucket="records", Key="later")
+    run_on_the_copy(cluster.members[2])
+    wait_for("the report", lambda: s3.put_object(Bucket="records", Key="later") and advance().code == 11)
+    assert "node c has returned to a snapshot" in advance().text
+    cluster.kho("repair")
+    wait_for("the recompaction", lambda: advance().code == 0)
 
 
 def test_set_address_refuses_a_clone_while_the_original_responds(clusters):
