@@ -67,7 +67,7 @@ enum kho_error_class {
     X(EVALUESIZE, -1008, INVALID,                                                                  \
       "the value is too large: the limit is 16 MiB (16,777,216 bytes)")                            \
     X(ECOLLECTIONNAME, -1009, INVALID, "invalid collection name: use 1 to 64 of a-z 0-9 . _ -")    \
-    X(ENOCOLLECTION, -1010, NOT_FOUND, "the cluster has no such collection; create it first")      \
+    X(ENOCOLLECTION, -1010, NOT_FOUND, "the cluster has no such collection; create or undrop it")  \
     X(ECOLLECTIONEXISTS, -1011, CONFLICT, "a collection with this name already exists")            \
     X(EMALFORMED, -1012, OTHER, "the message or data is malformed")                                \
     X(ECHECKSUM, -1013, DAMAGED, "the data is corrupt: it does not match its checksum")            \

@@ -469,6 +469,11 @@ size_t fuzz_seed(unsigned n, uint8_t *to, size_t max)
     case 22:
     case 23:
         return seed_changes(to, (uint8_t)(n - 22));
+    case 24:
+    case 25:
+        return seed_zeros(to, WIRE_STAMP, 0, n - 24);
+    case 26:
+        return seed_zeros(to, WIRE_FLUSH, 0, 1);
     default:
         return 0;
     }

@@ -241,14 +241,14 @@ static void print_secure_hints(const struct args *args, const struct local *loca
     printf("\nThe cluster enforces TLS and grants. Commands use the admin's certificate in\n"
            "%s/" LOCAL_ADMIN_CERTS " unless you give --certs. To let a service read:\n\n",
            dir);
-    printf("  kho%s%s collection create people\n", option, value);
+    printf("  kho%s%s collection create people --separator /\n", option, value);
     printf("  kho cert issue service tax --ca %s/" LOCAL_CA "\n", dir);
     printf("  kho%s%s grant add tax people list --purpose trial --until 30d\n", option, value);
     printf("  kho%s%s ls people --certs %s/" LOCAL_CA "/service/tax\n", option, value, dir);
     if (local->gateway.port == 0)
         return;
     printf("\nThe gateway is the service '" LOCAL_GATEWAY "'. To give it a bucket:\n\n");
-    printf("  kho%s%s collection create scans --objects\n", option, value);
+    printf("  kho%s%s collection create scans --objects --separator /\n", option, value);
     printf("  kho%s%s grant add " LOCAL_GATEWAY " scans list,write --purpose trial --until 30d\n",
            option, value);
 }

@@ -150,6 +150,8 @@ static void list_objects(struct listing *listing, struct connection *connection)
 {
     struct kho_queue *queue = NULL;
     struct object_store store;
+    if (args_flag(listing->args, "unordered"))
+        report_message("--unordered has no effect, because objects are always listed by name");
     int rc = connection_open_queue(connection, &queue);
     object_store_init(&store, queue, connection_collection(connection, listing->args->words[0]));
     if (rc == 0)

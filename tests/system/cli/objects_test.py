@@ -59,6 +59,7 @@ def test_objects_of_all_sizes_pass_through_pipes(cluster):
         assert cluster.kho("get", "scans", "%d/%d" % (i % 2, i)).out == content(size)
     assert [line["length"] for line in lines(cluster.kho("ls", "scans", "--json"))] == sizes[0::2] + sizes[1::2]
     assert cluster.kho("ls", "scans", "--group", "1", "--keys", "--limit", "3").out == b"1/1\n1/3\n1/5\n"
+    assert "--unordered has no effect" in cluster.kho("ls", "scans", "--group", "1", "--unordered").text
     assert cluster.kho("ls", "scans", "--group", "1").text.splitlines()[-1].split()[::3] == ["34,603,008", "1/7"]
     assert cluster.kho("ls", "scans", "--group", "1", "--start", "1/3", "--end", "1/7", "--reverse",
                        "--keys").out == b"1/5\n1/3\n"
