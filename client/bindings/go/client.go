@@ -159,7 +159,7 @@ func (c *Client) Flush(ctx context.Context) error {
 // Compression says how the nodes compress a collection's small records in the background.
 type Compression int32
 
-// The values are those of enum kho_compression.
+// The values are those of enum kho_compression. A later libkho may report others.
 const (
 	CompressionLZ4  Compression = iota // the default, with the fastest reads from disk
 	CompressionZstd                    // less disk space, for more CPU time

@@ -397,7 +397,7 @@ final class ClientTest {
         check(client.collections().get(collection).quotaBytes() == 20L << 30, "the quota is reported");
     }
 
-    private static void auditAndCompression() {
+    private static void auditAndCompression() throws Exception {
         client.createCollection(COLLECTION + ".u", CollectionSettings.DEFAULT.withAudit(false));
         client.createCollection(COLLECTION + ".z", CollectionSettings.DEFAULT
                 .withCompression(CollectionSettings.Compression.ZSTD));
@@ -407,6 +407,9 @@ final class ClientTest {
         check(zstd.isAudited(), "auditing is on: " + zstd);
         check(unaudited.compression() == CollectionSettings.Compression.LZ4
                 && zstd.compression() == CollectionSettings.Compression.ZSTD, "the compression is reported");
+        var decode = CollectionSettings.Compression.class.getDeclaredMethod("of", int.class);
+        decode.setAccessible(true);
+        check(decode.invoke(null, 7) == CollectionSettings.Compression.UNKNOWN, "a later method is unknown");
     }
 
     private static void iterators() {

@@ -427,6 +427,9 @@ class ClientTest(Checks, unittest.TestCase):
         self.assertEqual((found["cold"], found[CAS]), ("zstd", "lz4"))
         with self.assertRaises(ValueError):
             self.client.create_collection("colder", compression="gzip")
+        with mock.patch.dict(_calls._COMPRESSION_CODES, {"lz4": 0}, clear=True):
+            found = {c.name: c.compression for c in self.client.collections()}
+        self.assertIsNone(found["cold"], "an unknown method is not misreported")
 
     def test_a_collection_reports_its_quota(self):
         self.client.create_collection("limited", quota_bytes=20 << 30)

@@ -444,6 +444,7 @@ def _ledgers(completion: CData, dataset: int) -> tuple[str, ...]:
 
 class ListCollections(_GeneralCall[list[Collection]]):
     def _decode(self, completion: CData) -> list[Collection]:
+        compressions = {code: name for name, code in _COMPRESSION_CODES.items()}
         return [
             Collection(
                 from_c_string(info.name),
@@ -454,7 +455,7 @@ class ListCollections(_GeneralCall[list[Collection]]):
                 info.keep_deletes_s or None,
                 info.quota_bytes or None,
                 not info.unaudited,
-                "lz4" if info.compression == native.COMPRESSION_LZ4 else "zstd",
+                compressions.get(info.compression),
                 bool(info.objects),
                 _ledgers(completion, info.dataset),
             )

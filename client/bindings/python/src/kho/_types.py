@@ -132,7 +132,7 @@ class Collection:
     keep_deletes: int | None
     quota_bytes: int | None
     audit: bool
-    compression: Compression
+    compression: Compression | None  # None for a method of a later libkho
     objects: bool = False
     ledgers: tuple[str, ...] = ()  # the collections that record its erasures
 

@@ -25,7 +25,17 @@ public record CollectionSettings(OptionalInt separator, int replicas, boolean ha
         /** Has the fastest reads from disk. */
         LZ4,
         /** Takes less disk space and more CPU time. */
-        ZSTD
+        ZSTD,
+        /** Stands for a method of a later libkho. No collection can be created with it. */
+        UNKNOWN;
+
+        static Compression of(int code) {
+            return code >= 0 && code < UNKNOWN.ordinal() ? values()[code] : UNKNOWN;
+        }
+
+        int code() {
+            return this == UNKNOWN ? -1 : ordinal();
+        }
     }
 
     /** The default number of replicas, LZ4, audited, with no separator, expiry or quota. */

@@ -129,8 +129,7 @@ record Completion(Request request, long struct) {
                     Duration.ofSeconds(unsignedAt(info + CCollectionInfo.KEEP_DELETES_S)),
                     CMemory.getLong(info + CCollectionInfo.QUOTA_BYTES),
                     CMemory.getInt(info + CCollectionInfo.UNAUDITED) == 0,
-                    CollectionSettings.Compression.values()[
-                            CMemory.getInt(info + CCollectionInfo.COMPRESSION)],
+                    CollectionSettings.Compression.of(CMemory.getInt(info + CCollectionInfo.COMPRESSION)),
                     CMemory.getBytes(info + CCollectionInfo.OBJECTS, 1)[0] != 0));
         }
         return Collections.unmodifiableMap(collections);

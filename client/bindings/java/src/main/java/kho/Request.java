@@ -143,7 +143,7 @@ final class Request {
         CMemory.putInt(struct + CRequest.KEEP_DELETES_S, (int) settings.keepDeletes().getSeconds());
         CMemory.putLong(struct + CRequest.QUOTA_BYTES, settings.quotaBytes());
         CMemory.putInt(struct + CRequest.UNAUDITED, settings.isAudited() ? 0 : 1);
-        CMemory.putInt(struct + CRequest.COMPRESSION, settings.compression().ordinal());
+        CMemory.putInt(struct + CRequest.COMPRESSION, settings.compression().code());
         settings.separator().ifPresent(
                 separator -> attach(struct + CRequest.SEPARATOR, free, new byte[] {(byte) separator}));
     }
