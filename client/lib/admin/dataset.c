@@ -115,7 +115,12 @@ int dataset_add(struct map_update_parts *parts, const struct map_collection *set
         return KHO_ECOLLECTIONEXISTS;
     if (collection->kind == KHO_COLLECTION_HOLD && holds_count(parts) > KHO_HOLDS_MAX)
         return KHO_ETOOLARGE;
-    if (predecessor == NULL || collection->kind != KHO_COLLECTION_ORDINARY)
+    if (collection->kind != KHO_COLLECTION_ORDINARY)
+        return 0;
+    for (const struct map_collection *other = parts->collections; other < collection; other++)
+        if (lineage_is_copy(collection->dataset, other->dataset))
+            collection->quarantined |= other->quarantined;
+    if (predecessor == NULL)
         return 0;
     collection->quarantined |= predecessor->quarantined;
     if (settings->dataset == 0)
@@ -241,7 +246,7 @@ int dataset_quarantine(struct map_update_parts *parts, uint64_t dataset, bool qu
     bool changed = false;
     for (uint32_t i = 0; i < parts->parts.collection_count; i++) {
         struct map_collection *one = &parts->collections[i];
-        if (one->dataset != dataset || one->kind != KHO_COLLECTION_ORDINARY)
+        if (!lineage_reaches(dataset, one->dataset) || one->kind != KHO_COLLECTION_ORDINARY)
             continue;
         changed |= one->quarantined != quarantined;
         one->quarantined = quarantined;

@@ -215,7 +215,7 @@ static int receipt_prepare(struct client *client, struct erasure_call *call, str
     struct receipt_claim claim = call->receipt->claim;
     call->base.call.done.collection = claim.scheme.collection;
     call->authentic |= is_authentic(call->receipt, &client->map);
-    if (!call->authentic)
+    if (!call->authentic || erasure_is_distrusted(&client->map, call->receipt))
         return KHO_ERECEIPT;
     if (!kho_id_is_zero(&claim.node))
         status = receipt_check_drained(&client->map, &claim.node);

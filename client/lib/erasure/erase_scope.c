@@ -145,6 +145,20 @@ bool erasure_is_supported(const struct map *map, const struct receipt_claim *cla
     return true;
 }
 
+bool erasure_is_distrusted(const struct map *map, const struct receipt *receipt)
+{
+    struct map_collection ledger, other;
+    if (map_collection_by_id(map, receipt->claim.ledger) >= 0 ||
+        !map_find_collection(&receipt->map, receipt->claim.ledger, &ledger))
+        return false;
+    for (uint32_t i = 0; i < map->collection_count; i++) {
+        map_collection(map, i, &other);
+        if (lineage_supersedes(other.dataset, ledger.dataset))
+            return true;
+    }
+    return false;
+}
+
 bool erasure_ledger_governs(const struct map *map, const struct receipt_claim *claim, uint32_t id)
 {
     struct map_collection ledger, collection;

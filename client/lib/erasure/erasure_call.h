@@ -115,6 +115,9 @@ bool erasure_covers_dataset(const struct map *map, const struct erasure_call *ca
 /* Returns false if the claim's collection, or one of its copies, holds or ledgers, needs a feature
  * that this program lacks. */
 bool erasure_is_supported(const struct map *map, const struct receipt_claim *claim);
+/* Returns true if a restore has replaced the receipt's ledger (R14.15). The erased records may then
+ * have returned, in a collection that the receipt does not cover. */
+bool erasure_is_distrusted(const struct map *map, const struct receipt *receipt);
 /* Returns true if the claim's ledger applies to the collection `id` in `map`. */
 bool erasure_ledger_governs(const struct map *map, const struct receipt_claim *claim, uint32_t id);
 

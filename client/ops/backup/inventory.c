@@ -360,6 +360,21 @@ void inventory_name_ledger(const struct inventory *inventory, uint64_t dataset,
     }
 }
 
+/* Returns true if the cluster had backed up a successor of the data set by this time. Only the
+ * points show that, once a take-over of another name has merged the line into another one. */
+static bool has_saved_successor(const struct inventory *inventory, const uint8_t *cluster,
+                                uint64_t dataset, uint64_t until_ms)
+{
+    for (size_t i = 0; i < inventory->catalog.count; i++) {
+        const struct point *point = &inventory->points[i].header;
+        if (point->kind == KHO_COLLECTION_ORDINARY && point->started_ms <= until_ms &&
+            lineage_supersedes(point->dataset, dataset) &&
+            memcmp(point->cluster, cluster, sizeof point->cluster) == 0)
+            return true;
+    }
+    return false;
+}
+
 /* Returns true if an admin has distrusted the ledger whose latest point is `last`. The ledger of a
  * copy moves to a new data set too, but stays in the map. */
 static bool is_distrusted(const struct inventory *inventory, const struct point *last)
@@ -370,6 +385,8 @@ static bool is_distrusted(const struct inventory *inventory, const struct point 
         if (member != NULL)
             return lineage_supersedes(member->dataset, last->dataset) &&
                    policy_collection(policy, last->collection) == NULL;
+        if (has_saved_successor(inventory, inventory->heads[h].cluster, last->dataset, UINT64_MAX))
+            return true;
     }
     return false;
 }
@@ -412,7 +429,9 @@ int inventory_load_ledger_until(const struct inventory *inventory, uint64_t data
          rc == 0 && first < catalog->entries + catalog->count; first = last + 1) {
         last = catalog_find(catalog, first->collection, 0);
         if (!is_ledger_of(inventory, first, last, dataset) ||
-            lineage_supersedes(until->dataset, inventory_point(inventory, last)->header.dataset))
+            has_saved_successor(inventory, until->cluster,
+                                inventory_point(inventory, last)->header.dataset,
+                                until->started_ms))
             continue;
         for (end = first; end <= last; end++) {
             uint64_t started_ms = inventory_point(inventory, end)->header.started_ms;

@@ -487,8 +487,8 @@ static int find_trusted(struct restore_plan *plan, struct ops_error *error)
         catalog_find(&plan->inventory.catalog, options->collection, options->trusted_point);
     if (entry == NULL || inventory_point(&plan->inventory, entry)->header.id == 0)
         return ops_fail(error, KHO_ENOCOLLECTION,
-                        "%s holds no readable point %u of %s; see 'kho backup verify'",
-                        options->dir, options->trusted_point, options->collection);
+                        "%s holds no readable point %u of %s; see 'kho backup ls'", options->dir,
+                        options->trusted_point, options->collection);
     plan->trusted = &inventory_point(&plan->inventory, entry)->header;
     for (size_t i = 0; i < target->collection_count; i++)
         if (target->collections[i].kind == KHO_COLLECTION_ORDINARY &&

@@ -21,9 +21,9 @@
 #include "client/ops/base/memory.h"
 #include "client/ops/copy/copy.h"
 
-#define STATE_MEMBERS "{s:i, s:s, s:s, s:s, s:s, s:b, s:I, s:I, s:I, s:I, s:I, s:I, s:s}"
+#define STATE_MEMBERS "{s:i, s:s, s:s, s:s, s:s, s:b, s:I, s:I, s:I, s:I, s:I, s:I, s:s, s:I}"
 
-enum { STATE_FORMAT = 5, WATCH_MS = 100, HOST_SIZE = 65 };
+enum { STATE_FORMAT = 6, WATCH_MS = 100, HOST_SIZE = 65 };
 
 /* --- The records ------------------------------------------------------------------------------ */
 
@@ -35,13 +35,13 @@ static char *state_encode(const struct mirror_state *state, const char *holder)
     hex_encode(state->hold_cursor.bytes, sizeof state->hold_cursor, hold_cursor);
     hex_encode(state->source, sizeof state->source, source);
     hex_encode(state->cursor.bytes, sizeof state->cursor, cursor);
-    json_t *json = abort_if_null(
-        json_pack(STATE_MEMBERS, "format", STATE_FORMAT, "holder", holder, "name", state->name,
-                  "source", source, "cursor", cursor, "erasing", state->erasing, "source_epoch",
-                  (json_int_t)state->source_epoch, "source_id", (json_int_t)state->source_id,
-                  "copy_id", (json_int_t)state->copy_id, "copied_until_ms",
-                  (json_int_t)state->copied_until_ms, "staging_id", (json_int_t)state->staging_id,
-                  "hold_id", (json_int_t)state->hold_id, "hold_cursor", hold_cursor));
+    json_t *json = abort_if_null(json_pack(
+        STATE_MEMBERS, "format", STATE_FORMAT, "holder", holder, "name", state->name, "source",
+        source, "cursor", cursor, "erasing", state->erasing, "source_epoch",
+        (json_int_t)state->source_epoch, "source_id", (json_int_t)state->source_id, "copy_id",
+        (json_int_t)state->copy_id, "copied_until_ms", (json_int_t)state->copied_until_ms,
+        "staging_id", (json_int_t)state->staging_id, "hold_id", (json_int_t)state->hold_id,
+        "hold_cursor", hold_cursor, "dataset", (json_int_t)state->dataset));
     char *text = abort_if_null(json_dumps(json, JSON_COMPACT));
     json_decref(json);
     return text;
@@ -51,14 +51,14 @@ static int state_decode(const struct kho_result *record, struct mirror_state *re
 {
     json_t *json = json_loadb(record->value, record->value_len, 0, NULL);
     const char *holder, *name, *source, *cursor, *hold_cursor;
-    json_int_t source_epoch, source_id, copy_id, copied_until_ms, staging_id, hold_id;
+    json_int_t source_epoch, source_id, copy_id, copied_until_ms, staging_id, hold_id, dataset;
     struct mirror_state state = {.copy_id = 0};
     int format;
     int rc = json_unpack(json, STATE_MEMBERS, "format", &format, "holder", &holder, "name", &name,
                          "source", &source, "cursor", &cursor, "erasing", &state.erasing,
                          "source_epoch", &source_epoch, "source_id", &source_id, "copy_id",
                          &copy_id, "copied_until_ms", &copied_until_ms, "staging_id", &staging_id,
-                         "hold_id", &hold_id, "hold_cursor", &hold_cursor);
+                         "hold_id", &hold_id, "hold_cursor", &hold_cursor, "dataset", &dataset);
     bool valid = rc == 0 && format == STATE_FORMAT && collection_name_valid(name, strlen(name)) &&
                  hex_decode(source, state.source, sizeof state.source) &&
                  hex_decode(cursor, state.cursor.bytes, sizeof state.cursor) &&
@@ -68,6 +68,7 @@ static int state_decode(const struct kho_result *record, struct mirror_state *re
         snprintf(state.name, sizeof state.name, "%s", name);
         state.source_epoch = (uint64_t)source_epoch;
         state.source_id = (uint32_t)source_id;
+        state.dataset = (uint64_t)dataset;
         state.copy_id = (uint32_t)copy_id;
         state.copied_until_ms = (uint64_t)copied_until_ms;
         state.staging_id = (uint32_t)staging_id;

@@ -20,6 +20,7 @@ struct mirror_state {
     char name[COLLECTION_NAME_SIZE]; /* the name by which the collection was last selected */
     uint8_t source[16];              /* the id of the source cluster */
     uint64_t source_epoch;           /* the newest map of the source that the mirror has seen */
+    uint64_t dataset;                /* the source's data set when the newest copy began */
     uint32_t source_id;              /* the id of the collection in the source */
     uint32_t copy_id;                /* the id of the complete copy, or 0 */
     uint64_t copied_until_ms;        /* that copy has every write from before this time */

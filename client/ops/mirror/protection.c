@@ -262,13 +262,8 @@ int protection_match_dataset(struct track *track)
         policy_member(&mirror->target.policy, track->claim.dataset);
     if (model == NULL)
         return 0;
-    if (own != NULL && lineage_supersedes(model->dataset, own->dataset)) {
-        /* The copy lacks what the distrusted entries have suppressed, so it starts again. */
-        track->claim.state.cursor = (struct kho_feed_cursor){{0}};
-        track->cursor_lost = true;
-        int rc = session_save(track);
-        return rc == 0 ? set_like(mirror, own, model, KHO_SET_SUCCESSOR) : rc;
-    }
+    if (own != NULL && lineage_supersedes(model->dataset, own->dataset))
+        return set_like(mirror, own, model, KHO_SET_SUCCESSOR);
     if (model->dataset == track->claim.dataset)
         return 0;
     track->claim.dataset = model->dataset;

@@ -241,6 +241,7 @@ static int restart(struct track *track, const struct view *view)
     state->staging_id =
         connection_collection_id(mirror->target.remote.connection, view->staging_name);
     state->source_id = view->source->id;
+    state->dataset = view->source->dataset;
     state->cursor = (struct kho_feed_cursor){{0}};
     track->staging_new = true;
     track->cursor_lost = track->staging_full = track->in_round = false;
@@ -262,7 +263,9 @@ static int match_copy(struct track *track, const struct view *view)
                                       "in the target cluster: %s", ops_strerror(-EMEDIUMTYPE));
     if (state->staging_id != 0)
         to = view->staging != NULL && view->staging->id == state->staging_id ? view->staging : NULL;
+    /* The copy of a superseded data set lacks what the distrusted entries have suppressed. */
     if (to == NULL || track->cursor_lost || state->source_id != view->source->id ||
+        state->dataset != view->source->dataset ||
         (!track->staging_new && memcmp(&state->cursor, &start, sizeof start) == 0))
         return restart(track, view);
     if (state->staging_id == 0 || track->filling_since_ms == 0)

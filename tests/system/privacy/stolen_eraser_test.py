@@ -18,6 +18,7 @@ pytestmark = pytest.mark.unsanitized
 KEY = "--key-file", "backup.keys"
 KEYS = {"1/name", "2/name", "3/name", "4/name"}
 RESTORE = "restore", "backup", "people", *KEY
+DISTRUST = *RESTORE, "--take-over", "--distrust-erasures-after", "1", "--yes"
 
 
 @pytest.fixture
@@ -115,28 +116,89 @@ def test_the_runbook_recovers_the_records_and_keeps_the_genuine_erasures(kho, cl
     assert records(cluster, "copy").keys() == {"1/name"}, "the new ledger applies to an old copy"
 
     cluster.kho("audit", "collect", "archive", "--certs", cluster.issue("auditor", "court"))
-    events = cluster.kho("audit", "events", "archive").text
+    events = " ".join(cluster.kho("audit", "events", "archive").text.split())
     assert "erasures of 'people' distrusted" in events and "collection 'people' reopened" in events
 
 
 def test_a_running_mirror_follows_a_recovery_and_a_superseded_source_is_refused(kho, cluster, clusters):
     spare = clusters.local(None, "spare", service=False)
     to = "--to", spare.seeds(), "--to-certs", spare.admin
-    distrust = *RESTORE, "--take-over", "--distrust-erasures-after", "1", "--yes"
     back_up(cluster)
     forge(kho, cluster, "1/name")
     assert "1 record of people out of the copy" in cluster.kho("mirror", "sync", *to).text
     mirror = Program(AGENT, "mirror", *to, "--cluster", cluster.seeds(), "--certs", cluster.admin)
     cluster.kho("put", "people", "5/name", "value")
     wait_for("the mirror", lambda: spare.kho("get", "people", "5/name", expect=None).code == 0)
-    cluster.kho(*distrust)
+    cluster.kho(*DISTRUST)
     wait_for("the recovered record", lambda: spare.kho("get", "people", "1/name", expect=None).code == 0)
     mirror.stop()
 
     spare.kho("mirror", "promote", "--no-rules", "--yes")
-    spare.kho(*distrust, "--no-rules")
+    spare.kho(*DISTRUST, "--no-rules")
     cluster.kho(*RESTORE, "--take-over", "--yes")
     assert "the target has distrusted" in cluster.kho("mirror", "sync", *to, "--take-over", expect=None).text
+
+
+def test_a_mirror_regains_the_records_of_a_copy(kho, cluster, clusters):
+    spare = clusters.local(None, "spare", service=False)
+    sync = "mirror", "sync", "--to", spare.seeds(), "--to-certs", spare.admin
+    back_up(cluster)
+    cluster.kho(*RESTORE, "--as", "copy")
+    forge(kho, cluster, "1/name")
+    cluster.kho(*sync)
+    assert "1/name" not in records(spare, "copy")
+    cluster.kho(*DISTRUST)
+    cluster.kho(*sync, "people")
+    cluster.kho(*sync)
+    assert records(spare, "copy").keys() == KEYS
+
+
+def test_a_copy_shares_the_quarantine_of_its_original(cluster):
+    back_up(cluster)
+    for name in "kept", "lost":
+        cluster.kho(*RESTORE, "--as", name)
+    back_up(cluster)
+    cluster.kho("collection", "drop", "lost", "--permanent", "--yes")
+    erase(cluster, "3/name")
+    cluster.kho(*DISTRUST)
+    cluster.kho("restore", "backup", "kept", "3/name", *KEY, "--yes")
+    cluster.kho("restore", "backup", "lost", *KEY)
+    for name in "kept", "lost":
+        cluster.grant("tax", name, "read")
+        assert "quarantined" in cluster.kho("get", name, "3/name", *certs("tax"), expect=10).text
+    erase(cluster, "3/name")
+    cluster.kho("collection", "reopen", "people", "--yes")
+    for name in "kept", "lost":
+        cluster.kho("get", name, "3/name", *certs("tax"), expect=1)
+
+
+def test_distrusted_entries_stay_void_after_the_take_over_of_another_name(kho, cluster, clusters):
+    back_up(cluster)
+    forge(kho, cluster, "1/name")
+    back_up(cluster)
+    cluster.kho(*DISTRUST)
+    cluster.kho("collection", "reopen", "people", "--yes")
+    back_up(cluster)
+    cluster.kho("collection", "create", "citizens", "--separator", "/")
+    cluster.kho("collection", "rename", "people", "citizens", "--take-over", "--yes")
+    back_up(cluster)
+    restore = "restore", "backup", "citizens", *KEY, "--yes"
+    spare = clusters.local(None, "spare", service=False)
+    spare.kho(*restore, "--no-rules")
+    assert records(spare, "citizens").keys() == KEYS
+    cluster.kho(*restore, "--take-over", "--distrust-erasures-after", "1")
+    assert records(cluster, "citizens").keys() == KEYS
+
+
+def test_the_receipt_of_a_distrusted_erasure_is_never_completed(cluster):
+    back_up(cluster)
+    erase(cluster, "3/name")
+    cluster.kho(*DISTRUST)
+    assert "3/name" in records(cluster, "people")
+    advance = "receipt", "advance", "receipts", "--now"
+    wait_for("a verdict", lambda: cluster.kho(*advance, expect=None).code != 11)
+    assert "or distrusted" in cluster.kho(*advance, expect=5).text
+    cluster.kho("receipt", "verify", "receipts", expect=11)
 
 
 @pytest.mark.parametrize("words", (["1/name"], ["1", "--group"]))
