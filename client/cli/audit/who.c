@@ -291,8 +291,8 @@ static int search_command(const struct args *args, bool events)
 {
     struct period period = {0, UINT64_MAX};
     struct search search;
-    if (!input_time(args, "since", INPUT_TIME_UTC, &period.from_ms) ||
-        !input_time(args, "until", INPUT_TIME_UTC | INPUT_TIME_LAST, &period.until_ms))
+    if (!input_time(args, "since", INPUT_TIME_AGE, &period.from_ms) ||
+        !input_time(args, "until", INPUT_TIME_AGE | INPUT_TIME_LAST, &period.until_ms))
         return EXIT_USAGE;
     if (period.from_ms > period.until_ms)
         return report_error(OPS_EUSAGE, "--since is later than --until");
@@ -324,9 +324,9 @@ static int events_run(const struct args *args)
 }
 
 #define PERIOD_OPTIONS                                                                             \
-    {"since", "WHEN", "Start at this date or time in UTC, or this long ago, such as 7d."},         \
+    {"since", "WHEN", "Start at a time such as 14:05 (local), '2026-01-31 UTC' or 7d (ago)."},     \
     {                                                                                              \
-        "until", "WHEN", "End with this date or time in UTC, or this long ago."                    \
+        "until", "WHEN", "End with this date or time, or this long ago."                           \
     }
 
 static const struct option_spec who_options[] = {

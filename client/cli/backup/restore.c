@@ -191,8 +191,8 @@ static int restore_command(const struct args *args)
 
 static const struct option_spec restore_options[] = {
     {"at", "WHEN",
-     "Give each key its last saved state before this time, such as '2026-01-31 14:05' (local), "
-     "'14:05 +07:00' or 2h (ago). This is not a snapshot across keys."},
+     "Give each key its last saved state before this time, such as '2026-01-31 14:05' (local) or "
+     "'14:05 +07:00'. This is not a snapshot across keys."},
     {"point", "N", "The backup point to restore (default: the latest)."},
     {"as", "NEW", "Restore to the collection NEW instead of NAME."},
     {"take-over", NULL,

@@ -129,12 +129,13 @@ static bool selection_parse(const struct args *args, struct undo_options *option
         return args_fail(args, "give either --service or --admin");
     if (options->writer != NULL && options->archive == NULL)
         return args_fail(args, "only the audit archive knows the writers; add --archive DIR");
-    /* With an open end, a repetition would also revert everybody's writes in between. */
-    if (!args_flag(args, "since") || (options->writer == NULL && !args_flag(args, "until")))
-        return args_fail(args, "give --since, and also --until unless you name a writer");
     if (!input_time(args, "since", 0, &options->since_ms) ||
         !input_time(args, "until", INPUT_TIME_LAST, &options->until_ms))
         return false;
+    /* With an open end, a repetition would also revert everybody's writes in between. */
+    if (!args_flag(args, "since") ||
+        (options->writer == NULL && options->until_ms > wall_clock_ms()))
+        return args_fail(args, "give --since, and either a writer or an --until that has passed");
     options->until_ms = kho_min(options->until_ms, wall_clock_ms());
     return options->since_ms <= options->until_ms ||
            args_fail(args, "--since is later than --until, or in the future; check its time zone");

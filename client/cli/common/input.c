@@ -123,10 +123,9 @@ static bool time_parse(const char *text, const char *format, uint64_t unit_ms, u
                        uint64_t *ret_ms)
 {
     const time_t now = (time_t)(wall_clock_ms() / 1000);
-    bool local = (flags & INPUT_TIME_UTC) == 0;
     struct tm fields, zone = {0};
     uint64_t fraction_ms = 0;
-    (local ? localtime_r : gmtime_r)(&now, &fields);
+    localtime_r(&now, &fields);
     fields = (struct tm){.tm_year = fields.tm_year,
                          .tm_mon = fields.tm_mon,
                          .tm_mday = fields.tm_mday,
@@ -137,10 +136,9 @@ static bool time_parse(const char *text, const char *format, uint64_t unit_ms, u
             unit_ms /= 10;
             fraction_ms += unit_ms * (uint64_t)(*end - '0');
         }
-    if (end != NULL && *end != '\0') {
-        local = false;
-        end = strptime(end, " %z", &zone);
-    }
+    bool local = end == NULL || *end == '\0';
+    if (!local)
+        end = strptime(end, strcmp(end, " UTC") == 0 ? " UTC" : " %z", &zone);
     /* The conversion would turn February 30 into March, and move an hour that summer time skips. */
     const struct tm given = fields;
     time_t seconds = local ? mktime(&fields) : timegm(&fields) - zone.tm_gmtoff;
@@ -166,16 +164,19 @@ bool input_time(const struct args *args, const char *name, unsigned flags, uint6
     if (units_is_ambiguous_period(text))
         return args_fail(args, "--%s: '%.20s' " UNITS_AMBIGUOUS_PERIOD, name, text);
     if (units_parse_duration(text, &ago_ms)) {
+        struct small_text time;
         *ret_ms = now_ms - kho_min(ago_ms, now_ms);
-        return true;
+        return (flags & INPUT_TIME_AGE) != 0 ||
+               args_fail(args, "--%s: an age would move if you repeat the command; give '%s'", name,
+                         zoned_time(*ret_ms / 1000 * 1000, &time));
     }
     for (size_t i = 0; i < KHO_COUNT_OF(forms); i++)
         if (time_parse(text, forms[i].format, forms[i].unit_ms, flags, ret_ms))
             return true;
     return args_fail(args,
-                     "--%s takes a time in %s such as 2026-01-31 or '2026-01-31 12:00', one with "
-                     "a zone such as +07:00, or an age such as 7d, not '%s'",
-                     name, (flags & INPUT_TIME_UTC) != 0 ? "UTC" : "the local zone", text);
+                     "--%s takes a time such as 2026-01-31 or '2026-01-31 12:00', which is local "
+                     "unless UTC or a zone such as +07:00 follows, not '%s'",
+                     name, text);
 }
 
 bool refuse_reserved_collection(const char *name)

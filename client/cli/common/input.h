@@ -32,12 +32,12 @@ int input_key(const struct args *args, const char *argument, struct input *ret_i
 void input_fini(struct input *input);
 
 enum {
-    INPUT_TIME_UTC = 1, /* a time without a zone is in UTC, and not in the local zone */
+    INPUT_TIME_AGE = 1, /* allow an age such as "2h", which moves if the command is repeated */
     INPUT_TIME_LAST = 2 /* a day, a minute or a second means its last millisecond */
 };
-/* Parses option `name`, if it is given, into milliseconds since 1970. It is an age such as "2h", a
- * date, a time of today, or both, as in "2026-01-31 14:05:00.250 +07:00" or in RFC 3339. Returns
- * false after printing an error. */
+/* Parses option `name`, if it is given, into milliseconds since 1970. It is a date, a time of
+ * today, or both, as in "2026-01-31 14:05:00.250 +07:00" or in RFC 3339. Without a zone, it is
+ * local. Returns false after printing an error. */
 bool input_time(const struct args *args, const char *name, unsigned flags, uint64_t *ret_ms);
 
 /* Prints an error and returns true if the collection is reserved. A command that would change the

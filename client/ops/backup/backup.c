@@ -488,13 +488,18 @@ static bool ledger_is_newer(const struct backup *backup, const struct point *poi
     return false;
 }
 
-/* Writes and reports an incremental point. Without changes, the latest point is reported as
- * current. */
-static int write_changes(struct backup *backup, struct next *next, struct ops_error *error)
+/* Returns true if the next incremental point is needed only if there are changes. */
+static bool is_optional(const struct backup *backup, const struct next *next)
 {
-    bool optional =
-        backup->options->every_ms != 0 && latest_age_ms(next) < IDLE_MS &&
-        (next->point.kind != KHO_COLLECTION_ORDINARY || !ledger_is_newer(backup, &next->latest));
+    return backup->options->every_ms != 0 && latest_age_ms(next) < IDLE_MS &&
+           (next->point.kind != KHO_COLLECTION_ORDINARY || !ledger_is_newer(backup, &next->latest));
+}
+
+/* Writes and reports an incremental point. If an `optional` one has no changes, the latest point is
+ * reported as current instead. */
+static int write_changes(struct backup *backup, struct next *next, bool optional,
+                         struct ops_error *error)
+{
     struct point point = next->point;
     resume_point(backup, &point);
     int rc = write_point(backup, (struct attempt){.point = &point, .optional = optional}, error);
@@ -525,11 +530,9 @@ static int full_round_ended(struct backup *backup, struct attempt *attempt)
     if (rc != 0)
         return rc;
     /* A full point lacks the deletions from before its start (R9.6), which a restore by time needs.
-     * A job therefore closes the old chain, unless that is broken. */
-    if (next_init(&next, backup, policy_collection(&backup->policy, point->collection), &ignored) ==
-            0 &&
-        next.point.parent != 0 && backup->options->every_ms != 0 &&
-        write_changes(backup, &next, &ignored) != 0) {
+     * The old chain therefore gets a last point, if it can be continued. */
+    (void)next_init(&next, backup, policy_collection(&backup->policy, point->collection), &ignored);
+    if (next.point.parent != 0 && write_changes(backup, &next, true, &ignored) != 0) {
         /* The point may have got its name before the failure. */
         rc = lock_catalog(backup, CATALOG_RECORDS, UINT64_MAX, &ignored);
         next.point = point_begin(backup, point->collection);
@@ -607,7 +610,10 @@ static int back_up(struct backup *backup, const struct kho_collection_info *coll
         rc = cause.status;
     }
     bool incremental = !full && next.point.parent != 0;
-    if (rc != 0 || (incremental && (rc = write_changes(backup, &next, error)) != KHO_ECURSOR))
+    if (rc != 0)
+        return rc;
+    if (incremental &&
+        (rc = write_changes(backup, &next, is_optional(backup, &next), error)) != KHO_ECURSOR)
         return rc;
     if ((rc = reserve_full(backup, &next.point, error)) != 0)
         return rc == -EBUSY && options->every_ms != 0 ? 0 : rc; /* a job gets its turn later */

@@ -175,10 +175,12 @@ int fill_run(struct restore_plan *plan, struct restore_item *item, struct ops_er
     /* The journal must name the end of this chain before the copy gets any of its records. */
     if (item->copied.point != NULL)
         rc = checkpoint(filling, item->copied);
-    struct point_chain later = *chain;
-    later.first++;
-    if (rc == 0 && item->settings.objects)
-        rc = catalog_read_chain(&later, replaced_cb, filling, plan->options->observer, error);
+    /* A restore by time can include a second full point, whose heads may not fit into memory. */
+    for (struct point_chain one = *chain; rc == 0 && one.first < chain->last;) {
+        one.last = ++one.first;
+        if (item->settings.objects && !one.first->full)
+            rc = catalog_read_chain(&one, replaced_cb, filling, plan->options->observer, error);
+    }
     for (const struct catalog_entry *entry = chain->first; rc == 0 && entry <= chain->last; entry++)
         if (item->copied.point != NULL && entry < item->copied.point)
             filling->progress.done += inventory_point(&plan->inventory, entry)->header.records;

@@ -328,9 +328,9 @@ static int find_chain(struct restore_plan *plan, struct ops_error *error)
         catalog_find(&plan->inventory.catalog, options->collection, options->point);
     if (last == NULL)
         return ops_fail(error, KHO_ENOCOLLECTION,
-                        "%s holds no %s of %s; 'kho backup verify %s' lists its points",
-                        options->dir, options->point != 0 ? "such point" : "backup",
-                        options->collection, shell_word(options->dir).text);
+                        "%s holds no %s of %s; 'kho backup ls %s' lists its points", options->dir,
+                        options->point != 0 ? "such point" : "backup", options->collection,
+                        shell_word(options->dir).text);
     int rc = item_set_chain(plan, item_add(plan, options->name), last, error);
     const struct point *point = &plan->items[0].chain.point;
     if (rc == 0 && (point->kind != KHO_COLLECTION_ORDINARY || point->collection_id == 0))

@@ -69,8 +69,12 @@ static int base_find(struct history *history, struct ops_error *error)
             ended_ms = point->ended_ms;
         }
     }
-    if (last != NULL)
-        return catalog_chain(catalog, last, &history->base, error);
+    if (last != NULL) {
+        /* If one of the next points is missing or unreadable, the base may have outdated states. */
+        int rc = catalog_chain_at(catalog, last->collection, history->options->since_ms,
+                                  &(struct point_chain){0}, error);
+        return rc != 0 ? rc : catalog_chain(catalog, last, &history->base, error);
+    }
     return ops_fail(error, KHO_ENOCOLLECTION,
                     "%s has no point of %s that ended before %s; choose a later --since, or use "
                     "'kho restore --at' if a restore or a failover has replaced the collection",

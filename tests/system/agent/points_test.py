@@ -7,7 +7,7 @@ import signal
 import time
 
 from copies import check_equal, jobs, records, refused
-from harness import KHO, Program, path, say, wait_for
+from harness import KHO, Program, moment, path, say, wait_for
 from restarts_test import HOUR, PATIENCE, clock, cluster, fill, first_event, size, start  # noqa: F401 (fixtures)
 
 BACKUP = "backup", "--unencrypted"
@@ -87,11 +87,37 @@ def test_overtaken_full_point_is_not_older_than_its_predecessor(cluster):
     full.process.send_signal(signal.SIGSTOP)
     fill(cluster, "records", 60, 10)
     cluster.kho("del", "records", *("k%d" % number for number in range(60, 110)))
+    moment()
     cluster.kho("backup", "create", *BACKUP)
     refused(cluster.kho("backup", "create", *BACKUP, "--full", "--json", expect=6), "EBUSY", "another backup")
     full.process.send_signal(signal.SIGCONT)
     full.wait()
     assert points() == ["000001.full", "000002.incremental", "000003.full"]
+    cluster.kho("restore", "backup", "records", "--as", "copy")
+    check_equal(records(cluster, "copy"), records(cluster, "records"), "the full point has the later changes")
+
+
+def test_long_full_point_catches_up_before_it_takes_the_lock(clock, cluster):
+    def pause_at(written):
+        full.process.send_signal(signal.SIGCONT)
+        wait_for("the full point", lambda: size(path("backup", "records.000002.full.part")) > written, PATIENCE)
+        full.process.send_signal(signal.SIGSTOP)
+
+    fill(cluster, "records", 120, 100000)
+    cluster.kho("backup", "create", *BACKUP)
+    full = Program(KHO, "backup", "create", *BACKUP, "--full", "--max-rate", "3M", "--deadline", "300s",
+                   "--cluster", cluster.cluster)
+    pause_at(10 ** 5)
+    clock.step(61)
+    fill(cluster, "records", 240, 100000)
+    moment()
+    pause_at(25 * 10 ** 6)  # The first round cannot have so much.
+    assert points() == ["000001.full"]
+    cluster.kho("del", "records", "k1")
+    cluster.kho("backup", "create", *BACKUP)
+    full.process.send_signal(signal.SIGCONT)
+    full.wait()
+    assert "full" in points()[-1]
     cluster.kho("restore", "backup", "records", "--as", "copy")
     check_equal(records(cluster, "copy"), records(cluster, "records"), "the full point has the later changes")
 

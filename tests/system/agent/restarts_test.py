@@ -9,7 +9,7 @@ import pytest
 
 from clusters import issue
 from copies import check_equal, records, refused
-from harness import KHO, path, run, wait_for
+from harness import KHO, moment, path, run, wait_for
 from passing_time import HOUR, MINUTE, Clock, Job
 from raw_objects import connect
 
@@ -96,6 +96,7 @@ def test_backup_continues_a_point(clock, cluster):
 def test_check_of_the_backups_continues(cluster):
     """A pipe in place of a point blocks the check. Damage shows which files are read after that."""
     fill(cluster, "records", 10, 1000)
+    moment()
     backup = (path("backup"), "--unencrypted")
     for _ in range(3):
         cluster.kho("backup", "create", *backup, "--full")

@@ -15,7 +15,7 @@ import pytest
 
 from copies import check_equal, collections, delete, jobs, load, records, refused
 from copies import settings as settings_of
-from harness import AGENT, KHO, Program, path, run, say, wait_for
+from harness import AGENT, KHO, Program, moment, path, run, say, wait_for
 
 pytestmark = pytest.mark.guard
 
@@ -70,6 +70,7 @@ def history(cluster, settings):
     load(cluster, "people", range(5), "back again")
     delete(cluster, "people", range(count, count + 5))
     cluster.kho("put", "people", "%00%FF", "", "--escaped", "--expires", "60d")
+    moment()  # Otherwise the next backup could repeat these changes in a point of their own.
     third = back_up(cluster, "people")["people"]
     assert 11 <= third["records"] < count, "the point has the changes, and not all records: %s" % third
     history.append(records(cluster, "people"))

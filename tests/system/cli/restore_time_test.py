@@ -50,6 +50,7 @@ def test_each_form_takes_the_earlier_states_from_a_later_point(old, new):
 def test_later_full_point_and_rename_hide_no_state_even_with_a_slow_clock(old, new):
     old.back_up()
     load(old, "people", [1], "good")
+    delete(old, "people", [4])
     expected, at = records(old, "people"), moment()
     load(old, "people", [2], "bad")
     delete(old, "people", [3])
@@ -105,9 +106,9 @@ def test_time_is_shown_with_its_zone_and_must_be_covered(old):
     old.back_up("--full")
     assert "+07:00.\nThis is not a snapshot across keys" in plan(at).text
     assert plan(at, "--json").json()["at"].endswith(" +07:00")
-    for text in "2020-01-31 14:05", "2020-01-31T07:05:00Z", "2020-01-31 02:05:00.000 -05:00":
+    for text in "2020-01-31 14:05", "2020-01-31T07:05:00Z", "2020-01-31 07:05 UTC", "2020-01-31 02:05:00.000 -05:00":
         refused(plan(text, "--json", expect=7), "ENOCOLLECTION", "before 2020-01-31 14:05:00 +07:00")
-    for text in "2020-02-30", "2020-01-31 14", "2999-01-01", "14:05 Hanoi", "":
+    for text in "2020-02-30", "2020-01-31 14", "2999-01-01", "14:05 Hanoi", "2h", "":
         plan(text, expect=2)
     plan(at, "--point", "1", expect=2)
 

@@ -212,6 +212,10 @@ def test_admin_who_turns_auditing_off_for_a_moment_appears_in_the_answer(site):
     assert ({(note["service"], note["text"].split()[-1]) for note in notes} ==
             {("lan", "off"), ("lan", "on")}), "the notes: %s" % notes
     assert who(KEY, "--until", "2001-01-01")["notes"] == [], "later changes do not matter"
+    # Without a zone, a time is local, as it is for a restore and an undo.
+    for zone, code in ("", 0), (" UTC", 2):
+        run(KHO, "audit", "who", "audit", "people", KEY, "--since", "2001-01-01 12:00" + zone,
+            "--until", "2001-01-01 06:00Z", environment={"TZ": "ICT-7"}, expect=code)
     assert "turned off" in run(KHO, "audit", "who", "audit", "people", KEY).text, "the table has them too"
 
 

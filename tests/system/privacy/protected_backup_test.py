@@ -10,7 +10,7 @@ import socket
 import pytest
 
 from copies import check_equal, collections, records, refused
-from harness import KHO, Program, path, run, say
+from harness import KHO, Program, moment, path, run, say
 
 pytestmark = pytest.mark.guard
 
@@ -59,6 +59,7 @@ def chain(cluster):
     """The points of three backups: a plain one, an encrypted one, and another after a change."""
     points = [back_up(cluster, "--unencrypted"), back_up(cluster, *KEY)]
     cluster.kho("put", "people", "citizen0/a", "changed")
+    moment()  # Otherwise the next backup could repeat these changes in a point of their own.
     return points + [back_up(cluster, *KEY)]
 
 

@@ -85,6 +85,20 @@ def test_a_period_needs_no_archive_and_spans_chains_and_names(office):
     assert office.people() == {**good("during deleted"), "before": "civil", "after": "civil"}
 
 
+def test_a_missing_point_brings_back_no_outdated_value(office):
+    office.begin({"key": "outdated"})
+    office.civil.put("people", "key", "good")
+    moment()
+    office.back_up()
+    office.since = moment()
+    spoil(office, "key")
+    office.back_up("--full")
+    office.end()
+    os.remove(path("backups", "people.000002.incremental"))
+    result = office.kho(*office.words(writer=None), "--yes", expect=None)
+    assert office.people() == {"key": "bad"} and "point 2, which is missing" in result.text
+
+
 def test_a_rewrite_is_no_write_and_one_node_may_be_away(office):
     office.begin(good("by-tax by-civil hidden"))
     office.cluster.stop("c")
@@ -246,7 +260,8 @@ def test_it_refuses_what_it_cannot_undo(office):
     office.end()
     office.undo(name=raw_objects.holds(office.cluster)["case"], expect=USAGE)
     office.kho(*office.words(), "--yes", "--certs", os.path.join(office.cluster.ca, "service", "tax"), expect=DENIED)
-    office.kho("undo", "backups", "people", "--since", office.since, "--yes", expect=USAGE)
+    for moving_end in (), ("--until", "2999-01-01"), ("--until", "0s"):
+        office.kho("undo", "backups", "people", "--since", office.since, *moving_end, "--yes", expect=USAGE)
     office.kho(*(early if word == office.since else word for word in office.words()), "--yes", expect=NO_TARGET)
     office.kho("cluster", "fence", "--yes")
     office.undo(expect=USAGE)
