@@ -280,6 +280,7 @@ static int write_contents(struct backup *backup, struct attempt *attempt, FILE *
     if (rc == 0) {
         attempt->unwritable = true;
         writer.point.number = point->number;
+        writer.point.from = point->from;
         writer.point.started_ms = point->started_ms;
         point->ended_ms = writer.point.ended_ms = end_time_ms(backup, &writer.point);
         rc = point_writer_end(&writer);
@@ -507,6 +508,8 @@ static int write_changes(struct backup *backup, struct next *next, bool optional
         return rc;
     if (rc == UNCHANGED)
         point.number--;
+    else
+        next->point.from = point.to;
     next->point.number = point.number + 1;
     report_point(backup, &point, next->renew);
     return 0;
@@ -539,6 +542,7 @@ static int full_round_ended(struct backup *backup, struct attempt *attempt)
     }
     attempt->complete = rc == 0 && point->number == next.point.number;
     point->number = next.point.number;
+    point->from = next.point.from;
     if (!attempt->complete)
         point->started_ms = wall_clock_ms();
     return rc;

@@ -25,7 +25,8 @@
  *   128   8 started_ms      when the backup began, by the clock of its machine
  *   136   8 records         including deletions
  *   144   8 size            of the whole file
- *   152  48 from            the feed cursor before this point; zero in a full point
+ *   152  48 from            the feed cursor since which this point has all changes. In a full
+ *                           point, it is zero unless the previous chain could be continued
  *   200  48 to              the feed cursor after it
  *   248   8 checksum        XXH3-64 of the preceding bytes
  *

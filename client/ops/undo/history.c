@@ -181,13 +181,13 @@ static int change_cb(const struct kho_result *record, void *arg)
     return history->bytes > history->options->memory_max && history->part_width > 1 ? PART_FULL : 0;
 }
 
-/* Advances the cursor as far as incremental points have all changes after it. */
+/* Advances the cursor as far as the points have all changes after it. */
 static void cursor_follow(const struct history *history, struct kho_feed_cursor *cursor)
 {
     for (size_t i = 0; i < history->inventory->catalog.count; i++) {
         const struct point *point = later_point(history, i);
         uint64_t time_ms = kho_feed_cursor_time_ms(cursor);
-        if (point != NULL && point->parent != 0 &&
+        if (point != NULL && kho_feed_cursor_time_ms(&point->from) != 0 &&
             kho_feed_cursor_time_ms(&point->from) <= time_ms &&
             kho_feed_cursor_time_ms(&point->to) > time_ms)
             *cursor = point->to;

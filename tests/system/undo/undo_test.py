@@ -231,14 +231,19 @@ def test_writes_and_erasures_during_the_undo_prevail(office):
     assert office.people() == dict.fromkeys(set(keys) - {late, *erased}, "good") | dict.fromkeys(written, "civil")
 
 
-def test_purged_deletions_return_if_a_point_has_them(clusters):
+@pytest.mark.parametrize("new_chain", (False, True))
+def test_purged_deletions_return_if_a_point_has_them(clusters, new_chain):
     clock = Clock()
     office = Office(clusters)
     office.begin(good("saved unsaved"))
     office.tax.delete("people", "saved")
     office.back_up()
     office.tax.delete("people", "unsaved")
+    if new_chain:
+        office.back_up("--full")
     office.end()
+    if new_chain:
+        office.back_up()
     # The recompaction removes the deleted values, which would keep their tombstones (R7).
     office.kho("erase", "people", "other", "--now", "--receipt", "receipts")
     wait_for("the receipt", lambda: office.kho("receipt", "advance", "receipts", "--now", expect=None).code == 0)
@@ -248,7 +253,10 @@ def test_purged_deletions_return_if_a_point_has_them(clusters):
     wait_for("the purge", lambda: office.kho("repair", "--json").json()["tombstones_purged"])
     assert "back it up first" in office.kho(*office.words(), "--plan", expect=None).text
     office.back_up()
-    assert office.undo(expect=PARTIAL) == {"saved": "undeleted"} and office.summary["deletions_lost"]
+    if new_chain:
+        assert office.undo() == {"saved": "undeleted", "unsaved": "undeleted"}
+    else:
+        assert office.undo(expect=PARTIAL) == {"saved": "undeleted"} and office.summary["deletions_lost"]
     assert office.kho("get", "people", "saved").out.strip() == b"good"
 
 
