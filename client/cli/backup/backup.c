@@ -109,6 +109,7 @@ static int backup_command(const struct args *args)
     output.policies = abort_if_null(json_array());
     output.removed = abort_if_null(json_array());
     output.table = TABLE("COLLECTION", ">POINT", "KIND", "STARTED", ">RECORDS", ">SIZE", "KEY");
+    output.table.whole = true;
     int rc = args->command != &command_backup_create ? check(args, &upkeep, &error)
                                                      : back_up(args, &options, &error);
     if (rc != 0)

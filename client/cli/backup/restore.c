@@ -208,8 +208,9 @@ static const struct option_spec restore_options[] = {
      "this."},
     {"accept-erasures", NULL, "Proceed even if erasures cover records that were never deleted."},
     {"distrust-erasures-after", "N",
-     "After the theft of a key: keep only the erasures that were saved by point N, which is also "
-     "the default of --point. Services are locked out until 'kho collection reopen'."},
+     "After the theft of a key: keep only the erasures that were saved by point N of NAME (see "
+     "'kho backup ls'), which is also the default of --point. Services are locked out until 'kho "
+     "collection reopen'."},
     {"plan", NULL, "Show what the restore would do, and change nothing."},
     YES_OPTION,
     BULK_RATE_OPTION,

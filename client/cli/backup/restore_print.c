@@ -48,9 +48,8 @@ static void print_item(FILE *out, const struct restore_plan *plan, const struct 
                 point->number, point->collection, clock_time(point->started_ms, true, &text));
     fputc('\n', out);
     if (item->replaced[0] != '\0')
-        fprintf(out,
-                "         The present collection moves to the trash. The name keeps its grants "
-                "and settings.\n");
+        fprintf(out, "         The present collection moves to the trash, with all later writes.\n"
+                     "         The name keeps its grants and settings.\n");
     if (!restore_creates(item) || item->settings.kind != KHO_COLLECTION_ORDINARY)
         return;
     if (item->settings.retention_s != 0)

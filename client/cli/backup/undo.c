@@ -1,5 +1,6 @@
 /* undo.c: `kho undo` reverts the writes of a period, or those of one writer, in place. */
 #include <internal/base/clock.h>
+#include <internal/security/credentials.h>
 
 #include "client/agent/common/key_options.h"
 #include "client/cli/common/commands.h"
@@ -65,7 +66,23 @@ static json_t *summary_json(const struct undo_options *options, const struct out
                      (json_int_t)output->result.last_ms);
 }
 
-static void summary_print(const struct undo_options *options, const struct output *output)
+/* Prints the options that select the undo's own writes. Only an archive can select by writer. */
+static void reversal_print(const struct target *target, const struct undo_options *options,
+                           const struct output *output)
+{
+    struct small_text since, until;
+    char problem[CREDENTIALS_ERROR_SIZE];
+    struct principal own;
+    const char *certs = options->archive != NULL ? target_certs(target) : NULL;
+    bool named = certs != NULL && credentials_read_principal(certs, &own, problem) == 0;
+    fprintf(output->text, "To undo this undo%s, select instead: --since '%s' --until '%s'%s%s\n",
+            named ? "" : " and all writes during it", zoned_time(output->result.first_ms, &since),
+            zoned_time(output->result.last_ms, &until), named ? " --admin " : "",
+            named ? own.name : "");
+}
+
+static void summary_print(const struct target *target, const struct undo_options *options,
+                          const struct output *output)
 {
     struct small_text count, since, until;
     fprintf(output->text, "%s: %s changed %s key%s from %s to %s.\n",
@@ -78,10 +95,7 @@ static void summary_print(const struct undo_options *options, const struct outpu
             fprintf(output->text, "%11s  %-10s  %s\n", human_count(output->counts[i], &count),
                     outcomes[i].name, outcomes[i].text);
     if (output->result.first_ms != 0)
-        fprintf(output->text,
-                "To undo this undo, give --since '%s' --until '%s', and your name as --admin.\n",
-                zoned_time(output->result.first_ms, &since),
-                zoned_time(output->result.last_ms, &until));
+        reversal_print(target, options, output);
     fflush(output->text);
 }
 
@@ -95,7 +109,7 @@ static int run_and_print(const struct target *target, struct undo_options option
     if (output->text == NULL)
         print_json_result(summary_json(&options, output), false);
     else if (rc == 0 || output->total > 0)
-        summary_print(&options, output);
+        summary_print(target, &options, output);
     return rc != 0 ? report_failure(&error) : EXIT_OK;
 }
 

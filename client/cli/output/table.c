@@ -115,8 +115,8 @@ void table_print(const struct table *table)
     for (size_t first = with_name, end; first < table->columns; first = end) {
         size_t used = (with_name ? width[0] + 2 : 0) + width[first];
         /* Never split a table of two columns: each part would repeat the first column. */
-        for (end = first + 1; end < table->columns &&
-                              (table->columns == 2 || used + 2 + width[end] <= PRINT_COLUMNS);
+        for (end = first + 1; end < table->columns && (table->whole || table->columns == 2 ||
+                                                       used + 2 + width[end] <= PRINT_COLUMNS);
              end++)
             used += 2 + width[end];
         if (first > with_name)

@@ -2,6 +2,7 @@
 #ifndef KHO_CLIENT_CLI_OUTPUT_TABLE_H
 #define KHO_CLIENT_CLI_OUTPUT_TABLE_H
 
+#include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
 
@@ -19,6 +20,7 @@ struct table {
     size_t columns;
     struct table_cell *cells;
     size_t count;
+    bool whole; /* never print it in parts, because its first column does not identify a row */
 };
 /* An empty table with these titles, which are borrowed. */
 #define TABLE(...)                                                                                 \

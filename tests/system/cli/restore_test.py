@@ -16,7 +16,7 @@ import pytest
 from certs import CA
 from copies import check_equal, collections, load, records, refused
 from guide import Site, blocks
-from harness import AGENT, BIN, KHO, Program, path, run, say, wait_for
+from harness import AGENT, BIN, KHO, Program, moment, path, run, say, wait_for
 
 DIR, KEY = "backup", ("--key-file", "backup.keys")  # in the directory of the test
 
@@ -131,7 +131,7 @@ def test_runbook_restores_records_a_collection_and_a_lost_cluster(clusters):
         commands, = blocks("runbook.md", heading)
         assert len(commands.splitlines()) <= 5
         with agreeing() as answer:
-            return site.follow(answer + commands.replace("/srv/backup", DIR)).text
+            return site.follow(answer + commands.replace("/srv/backup", DIR).replace("14:05", "'%s'" % mistake)).text
 
     def read(key):
         return site.kho("get", "people", key, certs="pki/service/tax").out
@@ -149,7 +149,9 @@ def test_runbook_restores_records_a_collection_and_a_lost_cluster(clusters):
     backup = "backup", "create", DIR, *KEY
     site.kho(*backup, certs="pki/service/backup")
 
+    mistake = moment()
     site.follow("kho put people 001099012345/name wrong; kho del people 2/name")
+    site.kho(*backup, certs="pki/service/backup")
     assert "overwrite 001099012345/name: 3 bytes" in follow("Some records are wrong")
     assert read("001099012345/name") == b"Lan"
     follow("A collection is wrong")
@@ -165,7 +167,7 @@ def test_runbook_restores_records_a_collection_and_a_lost_cluster(clusters):
     assert read("001099012345/name") == b"Lan"
     site.kho("put", "people", "3/name", "Hoa", certs="pki/service/tax")
     assert "will not show" not in site.kho(*backup, certs="pki/service/backup").text
-    assert "people.000003.full" in points(), "the backups continue in the same directory"
+    assert "people.000004.full" in points(), "the backups continue in the same directory"
 
 
 def test_every_setting_and_rule_survives(clusters, ca):

@@ -11,7 +11,7 @@ import pytest
 
 from copies import forge_entry, records
 from guide import blocks
-from harness import AGENT, BIN, KHO, ROOT, Program, path, run, wait_for
+from harness import AGENT, BIN, KHO, ROOT, Program, moment, path, run, wait_for
 
 pytestmark = pytest.mark.unsanitized
 
@@ -118,6 +118,23 @@ def test_the_runbook_recovers_the_records_and_keeps_the_genuine_erasures(kho, cl
     cluster.kho("audit", "collect", "archive", "--certs", cluster.issue("auditor", "court"))
     events = " ".join(cluster.kho("audit", "events", "archive").text.split())
     assert "erasures of 'people' distrusted" in events and "collection 'people' reopened" in events
+
+
+def test_an_undrop_and_an_undo_keep_the_writes_since_the_theft(cluster):
+    erase(cluster, "4/name")
+    back_up(cluster)
+    since = moment()
+    cluster.kho("erase", "people", "1/name", "--receipt", "stolen", *certs("dpo"))
+    cluster.kho("put", "people", "5/name", "later", *certs("tax"))
+    until = moment()
+    assert "with all later writes" in cluster.kho(*DISTRUST).text
+    back_up(cluster)
+    cluster.kho("collection", "undrop", "people", "--take-over")
+    cluster.kho("audit", "collect", "archive", "--certs", cluster.issue("auditor", "court"))
+    cluster.kho("undo", "backup", "people", *KEY, "--since", since, "--until", until, "--service", "dpo",
+                "--archive", "archive", "--yes")
+    assert records(cluster, "people").keys() == KEYS - {"4/name"} | {"5/name"}
+    assert cluster.kho("backup", "ls", "backup", *KEY).text.count("COLLECTION") == 1, "a point has one line"
 
 
 def test_a_running_mirror_follows_a_recovery_and_a_superseded_source_is_refused(kho, cluster, clusters):

@@ -63,8 +63,8 @@ def test_the_writes_of_another_service_stay_and_the_undo_can_be_undone(office):
     assert (office.counts, office.summary["first_write_ms"]) == ({"same": 4, "later": 2, "unsaved": 3}, 0)
 
     office.end()
-    office.since, office.until = re.search("--since '(.*)' --until '(.*)'", text).groups()
-    office.undo(writer=("--admin", "local"))
+    office.since, office.until, admin = re.search("--since '(.*)' --until '(.*)' --admin (.*)", text).groups()
+    office.undo(writer=("--admin", admin))
     assert office.people() == damaged
 
 
