@@ -148,9 +148,11 @@ int head_commit(struct object_store *store, struct object_name name, const struc
             status = marker_check(store, name, &head->upload);
         if (status != 0)
             return status;
+        if (item.condition == KHO_IF_ABSENT)
+            item.version = options->tombstone;
         status = head != NULL ? head_put(store, item, head, &written)
                               : object_record_write(store, KHO_OP_DEL, &item, NULL);
-    } while (status == KHO_ECHANGED);
+    } while (status == KHO_ECHANGED && options->tombstone.counter == 0);
     if (status == 0 && head != NULL && options->ret_version != NULL)
         *options->ret_version = written.version;
     return status == 0 && has_runs ? upload_confirm(store, &head->upload, &item, written.version)

@@ -28,6 +28,8 @@ struct object_write_options {
     uint32_t expires_s; /* as in struct kho_item */
     bool md5_by_caller; /* the caller passes the MD5 to the commit, so the writer computes none */
     struct kho_version *ret_version; /* receives the version of the new head; NULL is allowed */
+    /* Unless this is zero, `condition` also fails, with KHO_ECHANGED, after a later delete. */
+    struct kho_version tombstone;
 };
 
 struct object_writer;

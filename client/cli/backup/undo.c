@@ -150,6 +150,7 @@ static bool selection_parse(const struct args *args, struct undo_options *option
     if (!args_flag(args, "since") ||
         (options->writer == NULL && options->until_ms > wall_clock_ms()))
         return args_fail(args, "give --since, and either a writer or an --until that has passed");
+    options->versions_until_ms = options->until_ms;
     options->until_ms = kho_min(options->until_ms, wall_clock_ms());
     return options->since_ms <= options->until_ms ||
            args_fail(args, "--since is later than --until, or in the future; check its time zone");

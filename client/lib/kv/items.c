@@ -21,8 +21,10 @@ static bool item_terms_valid(enum client_verb verb, const struct kho_item *item)
         return false;
     switch (item->condition) {
     case KHO_ALWAYS:
-    case KHO_IF_ABSENT:
         return !has_version;
+    case KHO_IF_ABSENT:
+        return (item->version.counter >= 1 || !has_version) &&
+               item->version.counter <= KHO_COUNTER_MAX;
     case KHO_IF_VERSION:
         return item->version.counter >= 1 && item->version.counter <= KHO_COUNTER_MAX;
     case KHO_IF_VERSION_KEEP_AGE:

@@ -19,6 +19,7 @@
 #include "client/ops/policy/policy.h"
 
 #define LEDGER_PREFIX "kho.erased."
+enum { CURSOR_JITTER_MS = 1000 }; /* how far a cursor may be behind the start of its point */
 
 static int advise_removal(struct ops_error *error)
 {
@@ -434,10 +435,14 @@ int inventory_load_ledger_until(const struct inventory *inventory, uint64_t data
                                 until->started_ms))
             continue;
         for (end = first; end <= last; end++) {
-            uint64_t started_ms = inventory_point(inventory, end)->header.started_ms;
-            if (started_ms > until->started_ms)
+            /* The backups' clock may have been wrong, but the cursors have the nodes' time. */
+            const struct point *point = &inventory_point(inventory, end)->header;
+            uint64_t cursor_ms = kho_feed_cursor_time_ms(&point->to);
+            if (point->started_ms > until->started_ms ||
+                cursor_ms > kho_feed_cursor_time_ms(&until->to) + CURSOR_JITTER_MS)
                 break;
-            *saved_ms = kho_max(*saved_ms, started_ms);
+            *saved_ms =
+                kho_max(*saved_ms, kho_min(point->started_ms, cursor_ms + CURSOR_JITTER_MS));
         }
         if (end > first)
             rc = load_points(inventory, first, end - 1, ledger, error);

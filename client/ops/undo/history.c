@@ -242,10 +242,26 @@ static int changes_read(struct history *history, struct ops_error *error)
 
 /* --- Step 2 ----------------------------------------------------------------------------------- */
 
+/* Returns true if a write with this version is selected, provided that its writer is. */
+static bool is_selectable(const struct history *history, struct kho_version version)
+{
+    const struct undo_options *options = history->options;
+    uint64_t time_ms = object_version_ms(version);
+    return options->since_ms <= time_ms &&
+           time_ms <= (options->writer != NULL ? options->versions_until_ms : options->until_ms);
+}
+
+static void keep_first(const struct history *history, struct kho_version *first,
+                       struct kho_version version)
+{
+    if (first->counter == 0 || history_compare(history, version, *first) < 0)
+        *first = version;
+}
+
 static bool is_selected(const struct history *history, const struct logged_write *write)
 {
     const struct undo_options *options = history->options;
-    return in_period(history, write->ballot) && !write->by_expiry && !write->by_sweep &&
+    return is_selectable(history, write->ballot) && !write->by_expiry && !write->by_sweep &&
            (options->writer == NULL || (write->client.role == options->role &&
                                         strcmp(write->client.name, options->writer) == 0));
 }
@@ -263,8 +279,18 @@ static void write_cb(const struct logged_write *write, void *arg)
         key->rewritten |= order < 0;
     } else if (is_selected(history, write)) {
         key->affected = true;
+        keep_first(history, &key->first_selected, write->ballot);
+        if (order <= 0 && history_compare(history, write->ballot, key->last_selected) > 0)
+            key->last_selected = write->ballot;
         if (order == 0 && write->kind == LOGGED_NEW) {
             key->writer = WRITER_SELECTED;
+            key->logged_ms = write->time_ms;
+        }
+    } else if (write->by_expiry && write->deletes && order <= 0 &&
+               in_period(history, write->ballot)) {
+        keep_first(history, &key->first_expiry, write->ballot);
+        if (order == 0) {
+            key->writer = WRITER_EXPIRY;
             key->logged_ms = write->time_ms;
         }
     } else if (order < 0) {
@@ -273,6 +299,18 @@ static void write_cb(const struct logged_write *write, void *arg)
     } else if (key->writer == WRITER_UNKNOWN && (order == 0 || write->kind == LOGGED_OLD_ORIGIN)) {
         key->writer = WRITER_OTHER;
     }
+}
+
+/* The expiry of a selected value is part of the damage, because its writer has chosen the time. */
+static void expiry_attribute(const struct history *history, struct changed_key *key)
+{
+    if (history_compare(history, key->first_expiry, key->first_selected) < 0 &&
+        history_compare(history, key->first_expiry, key->logged.version) > 0)
+        key->logged = (struct key_state){.version = key->first_expiry};
+    if (key->writer == WRITER_EXPIRY)
+        key->writer = history_compare(history, key->last_selected, key->logged.version) > 0
+                          ? WRITER_SELECTED
+                          : WRITER_OTHER;
 }
 
 static void writers_find(struct history *history)
@@ -287,7 +325,8 @@ static void writers_find(struct history *history)
         uint64_t known_ms = key->rewritten ? writes->gapless_ms : writes->complete_ms;
         if (!key->rewritten && object_version_ms(key->logged.version) < writes->period.from_ms)
             key->logged = (struct key_state){0};
-        if (!in_period(history, key->newest.version))
+        expiry_attribute(history, key);
+        if (key->writer != WRITER_SELECTED && !in_period(history, key->newest.version))
             key->writer = WRITER_OTHER;
         else if (!audited)
             key->writer = WRITER_SELECTED;

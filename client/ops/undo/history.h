@@ -24,7 +24,10 @@ struct changed_key {
     struct key_state newest;
     struct key_state saved;  /* the latest saved state up to `logged`, or from before the period */
     struct key_state logged; /* the last logged write below `newest` that is not selected */
-    enum { WRITER_UNKNOWN, WRITER_SELECTED, WRITER_OTHER } writer; /* of `newest` */
+    enum { WRITER_UNKNOWN, WRITER_SELECTED, WRITER_OTHER, WRITER_EXPIRY } writer; /* of `newest` */
+    /* The ballots of the first and the last selected write, and the first delete by the expiry in
+     * the period. Each is zero if there is none. */
+    struct kho_version first_selected, last_selected, first_expiry;
     uint64_t logged_ms; /* when a replica accepted `newest`, if that is selected */
     bool affected;      /* it has, or may have, a selected write */
     bool rewritten;     /* the archive shows a rewrite below `newest` */

@@ -205,8 +205,10 @@ static int head_write(struct revert *revert, struct changed_key *key, const stru
                       enum undo_outcome outcome)
 {
     struct kho_version written = {0};
-    const struct object_write_options options = {
-        .condition = {commit_check, revert}, .expires_s = item->expires_s, .ret_version = &written};
+    const struct object_write_options options = {.condition = {commit_check, revert},
+                                                 .expires_s = item->expires_s,
+                                                 .ret_version = &written,
+                                                 .tombstone = item->version};
     struct object_head head;
     if (object_head_decode(item->value, item->value_len, &head) != 0 ||
         (head.run_count > 0 &&
@@ -234,7 +236,7 @@ static int key_settle(struct revert *revert, struct changed_key *key, struct kho
     const enum undo_outcome goal = goal_of(revert, key);
     const enum undo_outcome outcome = live->status == 0 ? goal : UNDO_UNDELETED;
     item.condition = live->status == 0 ? KHO_IF_VERSION : KHO_IF_ABSENT;
-    item.version = live->status == 0 ? live->version : (struct kho_version){0};
+    item.version = live->version.counter != 0 ? live->version : key->newest.version;
     key->outcome = judge(revert, key, live);
     if (key->sent && key->outcome == UNDO_SUPPRESSED && has_saved_value(key, live))
         key->outcome = UNDO_PENDING; /* this undo has brought the erased value back */

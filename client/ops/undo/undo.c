@@ -4,8 +4,36 @@
  * Failure: the first error ends the undo. The keys that it has settled are still reported. */
 #include "client/ops/undo/undo.h"
 
+#include <internal/base/clock.h>
+
 #include "client/ops/base/memory.h"
 #include "client/ops/undo/revert.h"
+
+enum { CLOCK_LAG_MAX_MS = 1000 };
+
+/* A slow clock would end the period early, and take expired values for current ones. */
+static int clock_check(struct connection *connection, struct ops_error *error)
+{
+    uint64_t nodes_ms = connection_date_ms(connection), own_ms = wall_clock_ms();
+    if (nodes_ms <= own_ms + CLOCK_LAG_MAX_MS)
+        return 0;
+    return ops_fail(error, OPS_EUSAGE,
+                    "this machine's clock is %.1f s behind the nodes, so the undo could miss "
+                    "writes; correct the clock that is wrong",
+                    (double)(nodes_ms - own_ms) / 1000);
+}
+
+/* Fails if a service that has written nothing has no grant either. */
+static int service_check(const struct kho_policy *policy, const char *name, struct ops_error *error)
+{
+    for (size_t i = 0; i < policy->grant_count; i++)
+        if (strcmp(policy->grants[i].grant.service, name) == 0)
+            return 0;
+    return ops_fail(error, OPS_EUSAGE,
+                    "no service '%s' has a grant or has written in the period; 'kho grant ls' "
+                    "shows the names",
+                    name);
+}
 
 static void point_done_cb(void *arg, const struct point *point)
 {
@@ -54,6 +82,7 @@ static int collection_undo(struct history *history, struct ops_error *error)
         rc = revert_part(history, &ledger, error);
         for (const struct changed_key *key = history->keys; key != NULL; key = key->next) {
             KHO_ASSERT(key->affected || key->outcome == UNDO_PENDING);
+            history->result->found |= key->outcome != UNDO_PENDING;
             if (key->outcome != UNDO_PENDING)
                 options->report(options->arg, settings->name, key->bytes, key->len, key->outcome);
         }
@@ -77,6 +106,8 @@ int undo_run(const struct target *target, const struct undo_options *options,
                             error);
     if (rc == 0)
         rc = remote_init(&remote, target, error);
+    if (rc == 0)
+        rc = clock_check(remote.connection, error);
     if (rc == 0) /* the cluster's own map decides which of the backups' ledgers apply */
         rc = inventory_judge(&inventory, remote.connection, true, error);
     for (size_t i = 0; rc == 0 && i < count; i++) {
@@ -91,6 +122,8 @@ int undo_run(const struct target *target, const struct undo_options *options,
             rc = collection_undo(&histories[i], error);
         history_fini(&histories[i]);
     }
+    if (rc == 0 && !result->found && options->writer != NULL && options->role == KHO_ROLE_SERVICE)
+        rc = service_check(&inventory.heads[0].policy, options->writer, error);
     free(histories);
     remote_fini(&remote);
     inventory_fini(&inventory);

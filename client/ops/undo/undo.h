@@ -33,11 +33,14 @@ struct undo_options {
     const char *const *names; /* one or more collections, ended by NULL */
     struct keyring keyring;
     uint64_t since_ms, until_ms; /* both are inclusive, and neither is in the future */
-    const char *archive;         /* NULL is allowed if `writer` is NULL */
-    const char *writer;          /* the name in a certificate, or NULL for all */
-    enum kho_role role;          /* of `writer` */
-    uint64_t memory_max;         /* for the changed keys; more keys take several passes */
-    bool plan;                   /* report the outcomes, but change nothing */
+    /* The end that the admin has asked for, which may be later. It bounds the versions of a named
+     * writer, because they can be ahead of the clocks (R8.3, R15). */
+    uint64_t versions_until_ms;
+    const char *archive; /* NULL is allowed if `writer` is NULL */
+    const char *writer;  /* the name in a certificate, or NULL for all */
+    enum kho_role role;  /* of `writer` */
+    uint64_t memory_max; /* for the changed keys; more keys take several passes */
+    bool plan;           /* report the outcomes, but change nothing */
     /* Receives each key that has, or may have, a selected write. */
     void (*report)(void *arg, const char *collection, const void *key, size_t key_len,
                    enum undo_outcome outcome);
@@ -48,13 +51,15 @@ struct undo_options {
 
 struct undo_result {
     uint64_t first_ms, last_ms; /* the period of the undo's own writes, or 0 if it has made none */
+    bool found;                 /* a key has been reported */
     bool deletions_lost;        /* some deletions of the period may be unknown, as a warning says */
 };
 
 /* Takes a backup point of each collection, and then reverts their keys. It needs an admin. *result
  * starts zeroed, and is valid after a failure too. Returns 0, KHO_ENOCOLLECTION (a collection or a
- * point from before the period is missing), OPS_EUSAGE (a collection takes no writes),
- * KHO_ECANCELED, or an error of the backups, the archive or the cluster. */
+ * point from before the period is missing), OPS_EUSAGE (a collection takes no writes, the service
+ * is unknown, or the clock is slow), KHO_ECANCELED, or an error of the backups, the archive or the
+ * cluster. */
 int undo_run(const struct target *target, const struct undo_options *options,
              struct undo_result *result, struct ops_error *error);
 

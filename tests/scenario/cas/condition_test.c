@@ -119,6 +119,22 @@ static void test_keep_age(void **state)
     story_end(s);
 }
 
+/* If KHO_IF_ABSENT names a tombstone, a later delete makes it false. */
+static void test_absent_since(void **state)
+{
+    (void)state;
+    struct story *s = cas_begin(3, 1);
+    struct kho_version first =
+        expect_applied(write_item(s, 0, item_if(NULL, KHO_ALWAYS, no_version)));
+    struct kho_version second =
+        expect_applied(write_item(s, 0, item_if(NULL, KHO_ALWAYS, no_version)));
+    expect_changed(write_item(s, 0, item_if("x", KHO_IF_ABSENT, first)), no_version);
+    struct kho_version one =
+        expect_applied(write_item(s, 0, item_if("one", KHO_IF_ABSENT, second)));
+    expect_changed(write_item(s, 0, item_if("x", KHO_IF_ABSENT, one)), one);
+    story_end(s);
+}
+
 /* Each record of a batch has its own condition and result, and equal keys keep their order. */
 static void test_batch(void **state)
 {
@@ -216,7 +232,7 @@ static void test_nonsense(void **state)
     } cases[] = {
         {CLIENT_PUT, {.condition = (enum kho_condition)5}},
         {CLIENT_PUT, {.condition = KHO_IF_VERSION}},
-        {CLIENT_PUT, {.condition = KHO_IF_ABSENT, .version.counter = 1}},
+        {CLIENT_PUT, {.condition = KHO_IF_ABSENT, .version.counter = UINT64_MAX}},
         {CLIENT_PUT, {.version.counter = 1}},
         {CLIENT_PUT, {.condition = KHO_IF_NEWER, .version.counter = UINT64_MAX}},
         {CLIENT_APPEND, {.condition = KHO_IF_ABSENT}},
@@ -240,6 +256,7 @@ int main(void)
         cmocka_unit_test(test_no_read),
         cmocka_unit_test(test_if_newer),
         cmocka_unit_test(test_keep_age),
+        cmocka_unit_test(test_absent_since),
         cmocka_unit_test(test_batch),
         cmocka_unit_test(test_append),
         cmocka_unit_test(test_wrong_collection),

@@ -53,8 +53,9 @@ static bool writer_condition_met(const struct key_op *key_op, struct version ori
         return order == 0 &&
                (state == WIRE_PRESENT || (key_op->call->verb == CLIENT_DEL &&
                                           !version_is_zero(key_op_condition(key_op).previous)));
-    case KHO_IF_ABSENT:
-        return state == WIRE_ABSENT || state == WIRE_TOMBSTONE;
+    case KHO_IF_ABSENT: /* a version excludes later deletes; a purged one has the origin zero */
+        return state == WIRE_ABSENT ||
+               (state == WIRE_TOMBSTONE && (version_is_zero(condition.version) || order <= 0));
     case KHO_IF_NEWER:
         return order < 0;
     case KHO_ALWAYS:

@@ -1,0 +1,111 @@
+"""Wrong clocks, restarts, races and typing errors never make a recovery give a wrong answer (R14.15, R17)."""
+
+import datetime
+import os
+import re
+import signal
+import struct
+import time
+
+import pytest
+
+import raw_objects
+from harness import BIN, KHO, moment, path, run
+from office import KEY_FILE, store
+from passing_time import HOUR, Job
+from undo_test import USAGE, good, office, spoil  # noqa: F401 (a fixture)
+
+# Python cannot load an instrumented libkho.
+pytestmark = pytest.mark.unsanitized
+
+
+def with_clock(office, ahead_s, *words, **options):
+    with open(path("clock"), "wb") as file:
+        file.write(struct.pack("q", ahead_s * 10**9))
+    return run(KHO, "--dir", office.cluster.dir, *words, **options, environment={
+        "LD_PRELOAD": os.path.join(os.path.dirname(BIN), "lib", "libclock_shift.so"), "KHO_CLOCK_SHIFT": path("clock")})
+
+
+def test_a_slow_clock_or_a_misspelt_service_is_no_success(office):
+    office.begin(good("a"))
+    time.sleep(4)
+    spoil(office, "a")
+    office.end()
+    assert "behind" in with_clock(office, -4, *office.words(), "--yes", expect=USAGE).text
+    assert "'taxx'" in office.kho(*office.words(writer=("--service", "taxx")), "--yes", expect=USAGE).text
+    assert office.undo(writer=("--service", "civil")) == {}
+    office.kho("grant", "rm", "tax", "people")
+    office.kho("grant", "rm", "tax", "scans")
+    assert office.undo() == {"a": "reverted"}
+
+
+def test_an_open_period_has_the_versions_that_a_restart_has_put_ahead(office):
+    office.begin(good("a"))
+    office.cluster.kill(*"abc")
+    office.cluster.start(*"abc")
+    office.civil.get("people", "a")
+    time.sleep(1)  # The gap of the crash ends before the next point.
+    office.back_up()
+    office.since = moment()
+    spoil(office, "a")
+    office.collect()
+    Job("audit", "audit", path("audit"), "--dir", office.cluster.dir, "--certs", office.auditor).start()
+    office.kho("undo", "backups", "people", "--since", office.since, "--service", "tax", "--archive", "audit",
+               *KEY_FILE, "--yes")
+    assert office.people() == good("a")
+
+
+def test_a_record_returns_after_a_wrong_expiry_time_has_deleted_it(office):
+    office.kho("collection", "set", "people", "--expiry", "on", "--yes")
+    office.begin(good("once twice by-civil before"))
+    for client, key in ((office.tax, "once"), (office.tax, "twice"), (office.tax, "by-civil"),
+                        (office.civil, "by-civil"), (office.civil, "before")):
+        client.put("people", key, "brief", expires=int(time.time()) - 5)
+    assert office.kho("expire", "--json").json()["expired"] == 4
+    office.back_up()
+    spoil(office, "twice before")
+    office.end()
+    assert office.undo() == {"once": "undeleted", "twice": "reverted", "by-civil": "later", "before": "deleted"}
+    assert office.people() == good("once twice")
+
+
+@pytest.mark.parametrize("name, count", (("people", 3000), ("scans", 60)))
+def test_a_delete_prevails_at_any_moment_of_an_undelete(office, name, count):
+    keys, deleted = ["%d/a" % number for number in range(count)], set()
+    for key in keys if name == "scans" else ():
+        store(office.civil, key, "good", raw_objects.SMALL)
+    office.begin(dict.fromkeys(keys, "good"))
+    office.tax.delete_batch(name, keys)
+    office.end()
+    undo = office.cluster.kho_background(*office.words(name), "--yes", "--deadline", "2m")
+    while undo.running() and not any(office.civil.stat_batch(name, keys[::count // 60])):
+        undo.process.send_signal(signal.SIGCONT)
+        time.sleep(0.005)
+        undo.process.send_signal(signal.SIGSTOP)
+    for step in range(60):
+        if undo.running():
+            office.civil.delete_batch(name, keys[step::60])
+            deleted.update(keys[step::60])
+        undo.process.send_signal(signal.SIGCONT)
+        time.sleep(0.001)
+        undo.process.send_signal(signal.SIGSTOP)
+    undo.process.send_signal(signal.SIGCONT)
+    undo.wait()
+    assert getattr(office, name)() == dict.fromkeys(set(keys) - deleted, "good")
+
+
+@pytest.mark.parametrize("before_s, after_s", ((0, -60), (HOUR, 0)))
+def test_the_clock_of_the_backups_does_not_decide_which_erasures_are_trusted(office, before_s, after_s):
+    office.begin(good("1/a 2/a"))
+    office.civil.erase_groups("people", ["1"])
+    with_clock(office, before_s, "backup", "create", "backups", *KEY_FILE)
+    time.sleep(2)
+    stolen = time.time()
+    office.tax.erase_groups("people", ["2"])
+    with_clock(office, after_s, "backup", "create", "backups", *KEY_FILE)
+    text = office.kho("restore", "backups", "people", "--point", "1", "--take-over", "--distrust-erasures-after", "2",
+                      *KEY_FILE, "--yes").text
+    office.kho("collection", "reopen", "people", "--yes")
+    assert office.people() == good("2/a")
+    since = "".join(re.search(r"erasure since (\S+ \S+) (\S+),", text).groups())
+    assert datetime.datetime.fromisoformat(since).timestamp() < stolen
