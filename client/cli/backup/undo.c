@@ -59,9 +59,10 @@ static json_t *summary_json(const struct undo_options *options, const struct out
     json_t *counts = json_object();
     for (int i = UNDO_REVERTED; i < UNDO_OUTCOMES; i++)
         json_object_set_new(counts, outcomes[i].name, json_integer((json_int_t)output->counts[i]));
-    return json_pack("{s:I, s:I, s:o, s:b, s:I, s:I}", "since_ms", (json_int_t)options->since_ms,
-                     "until_ms", (json_int_t)options->until_ms, "counts", counts, "deletions_lost",
-                     output->result.deletions_lost, "first_write_ms",
+    return json_pack("{s:I, s:I, s:o, s:b, s:b, s:I, s:I}", "since_ms",
+                     (json_int_t)options->since_ms, "until_ms", (json_int_t)options->until_ms,
+                     "counts", counts, "deletions_lost", output->result.deletions_lost,
+                     "writes_missed", output->result.writes_missed, "first_write_ms",
                      (json_int_t)output->result.first_ms, "last_write_ms",
                      (json_int_t)output->result.last_ms);
 }
@@ -128,7 +129,8 @@ static int confirm_and_undo(const struct args *args, const struct target *target
     options.plan = args_flag(args, "plan");
     if (code == EXIT_OK)
         code = run_and_print(target, options, &output);
-    if (code == EXIT_OK && !options.plan && (output.unresolved > 0 || output.result.deletions_lost))
+    if (code == EXIT_OK && !options.plan &&
+        (output.unresolved > 0 || output.result.deletions_lost || output.result.writes_missed))
         code = report_error(OPS_EUNHEALTHY, "some keys need your attention; see above");
     return code;
 }

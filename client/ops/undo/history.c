@@ -18,6 +18,7 @@
 enum { BYTES_PER_BUCKET = 256 };
 enum { TOUCHES_MAX = 1024 }; /* how often the sweep can plausibly raise one origin's writer id */
 enum { PART_FULL = 1 };
+enum { START_DIGITS = 13 }; /* of the time that ends an undo's actor */
 
 int history_compare(const struct history *history, struct kho_version a, struct kho_version b)
 {
@@ -132,6 +133,11 @@ static struct key_tag tag_of(const struct history *history, const void *key, siz
     return (struct key_tag){hash.high64, hash.low64};
 }
 
+static bool in_part(const struct history *history, struct key_tag tag)
+{
+    return tag.high % HASHES - history->part_from < history->part_width;
+}
+
 /* Returns the link that points to the key with this tag, or that would. */
 static struct changed_key **link_of(const struct history *history, struct key_tag tag)
 {
@@ -165,7 +171,7 @@ static int change_cb(const struct kho_result *record, void *arg)
         (history->settings.objects && !object_key_is_head(record->key, record->key_len)))
         return 0;
     const struct key_tag tag = tag_of(history, record->key, record->key_len);
-    if (tag.high % HASHES - history->part_from >= history->part_width)
+    if (!in_part(history, tag))
         return 0;
     struct changed_key **link = link_of(history, tag), *key = *link;
     if (key == NULL) {
@@ -266,11 +272,23 @@ static bool is_selected(const struct history *history, const struct logged_write
                                         strcmp(write->client.name, options->writer) == 0));
 }
 
+/* Returns true for a write by an undo of the same writer with a later start. */
+static bool is_narrower_undo(const struct history *history, const struct logged_write *write)
+{
+    size_t len = strlen(history->actor);
+    return len > 0 && write->actor_len == len && write->client.role == KHO_ROLE_ADMIN &&
+           memcmp(write->actor, history->actor, len - START_DIGITS) == 0 &&
+           memcmp(write->actor, history->actor, len) > 0;
+}
+
 static void write_cb(const struct logged_write *write, void *arg)
 {
     const struct history *history = arg;
     struct changed_key *key = *link_of(history, write->key);
     bool before_base = object_version_ms(write->ballot) < history->writes.period.from_ms;
+    bool expires = write->by_expiry && write->deletes && in_period(history, write->ballot);
+    history->result->writes_missed |= key == NULL && write->kind == LOGGED_OLD_ORIGIN &&
+                                      in_part(history, write->key) && is_selected(history, write);
     if (key == NULL || (write->kind != LOGGED_NEW && before_base) ||
         (write->kind == LOGGED_OLD_ORIGIN && write->by_sweep))
         return;
@@ -286,11 +304,11 @@ static void write_cb(const struct logged_write *write, void *arg)
             key->writer = WRITER_SELECTED;
             key->logged_ms = write->time_ms;
         }
-    } else if (write->by_expiry && write->deletes && order <= 0 &&
-               in_period(history, write->ballot)) {
-        keep_first(history, &key->first_expiry, write->ballot);
+    } else if (order <= 0 && (expires || is_narrower_undo(history, write))) {
+        if (expires)
+            keep_first(history, &key->first_expiry, write->ballot);
         if (order == 0) {
-            key->writer = WRITER_EXPIRY;
+            key->writer = WRITER_DERIVED;
             key->logged_ms = write->time_ms;
         }
     } else if (order < 0) {
@@ -301,13 +319,14 @@ static void write_cb(const struct logged_write *write, void *arg)
     }
 }
 
-/* The expiry of a selected value is part of the damage, because its writer has chosen the time. */
-static void expiry_attribute(const struct history *history, struct changed_key *key)
+/* The expiry of a selected value is part of the damage, because its writer has chosen the time. So
+ * is the state to which a narrower undo has reverted it. */
+static void derived_attribute(const struct history *history, struct changed_key *key)
 {
     if (history_compare(history, key->first_expiry, key->first_selected) < 0 &&
         history_compare(history, key->first_expiry, key->logged.version) > 0)
         key->logged = (struct key_state){.version = key->first_expiry};
-    if (key->writer == WRITER_EXPIRY)
+    if (key->writer == WRITER_DERIVED)
         key->writer = history_compare(history, key->last_selected, key->logged.version) > 0
                           ? WRITER_SELECTED
                           : WRITER_OTHER;
@@ -325,7 +344,7 @@ static void writers_find(struct history *history)
         uint64_t known_ms = key->rewritten ? writes->gapless_ms : writes->complete_ms;
         if (!key->rewritten && object_version_ms(key->logged.version) < writes->period.from_ms)
             key->logged = (struct key_state){0};
-        expiry_attribute(history, key);
+        derived_attribute(history, key);
         if (key->writer != WRITER_SELECTED && !in_period(history, key->newest.version))
             key->writer = WRITER_OTHER;
         else if (!audited)
@@ -365,9 +384,10 @@ int history_next_part(struct history *history, struct ops_error *error)
         return 0;
     while ((rc = changes_read(history, error)) == PART_FULL)
         history->part_width /= 2;
+    if (rc == 0)
+        writers_find(history);
     history->part_from += history->part_width;
     if (rc == 0 && history->keys != NULL) {
-        writers_find(history);
         rc = history_read_points(history, POINTS_BASE, "find states", base_cb, history, error);
         if (rc == 0)
             rc =
@@ -394,6 +414,12 @@ int history_init(struct history *history, const char *name, struct ops_error *er
                         name);
     settings->name = name;
     object_store_init(&history->store, history->remote->queue, settings);
+    if (options->writer != NULL) {
+        snprintf(history->actor, sizeof history->actor, "kho undo of %.*s since %0*llu",
+                 KHO_PRINCIPAL_NAME_MAX, options->writer, START_DIGITS,
+                 (unsigned long long)options->since_ms);
+        history->store.actor = history->actor;
+    }
     history->part_width = HASHES;
     history->bucket_count = options->memory_max / BYTES_PER_BUCKET + 1;
     rc = base_find(history, error);

@@ -24,7 +24,8 @@ struct changed_key {
     struct key_state newest;
     struct key_state saved;  /* the latest saved state up to `logged`, or from before the period */
     struct key_state logged; /* the last logged write below `newest` that is not selected */
-    enum { WRITER_UNKNOWN, WRITER_SELECTED, WRITER_OTHER, WRITER_EXPIRY } writer; /* of `newest` */
+    /* Who has written `newest`. A derived write belongs to the writer of the previous one. */
+    enum { WRITER_UNKNOWN, WRITER_SELECTED, WRITER_OTHER, WRITER_DERIVED } writer;
     /* The ballots of the first and the last selected write, and the first delete by the expiry in
      * the period. Each is zero if there is none. */
     struct kho_version first_selected, last_selected, first_expiry;
@@ -57,6 +58,7 @@ struct history {
     struct changed_key *keys;  /* a list of the current part's keys */
 
     /* Private. */
+    char actor[KHO_ACTOR_MAX + 1];  /* names the writer and the start in the audit log */
     uint64_t part_from, part_width; /* a range of 32-bit hashes */
     struct changed_key **buckets;
     size_t bucket_count, bytes;

@@ -220,7 +220,7 @@ static int head_write(struct revert *revert, struct changed_key *key, const stru
     head.info.time_ms = wall_clock_ms();
     revert->committing = key;
     int rc = head_commit(&revert->history->store, name_of(key), &head, &options);
-    if (rc != 0 && rc != -ESTALE && rc != KHO_ENOUPLOAD)
+    if (rc != 0 && rc != -ESTALE)
         return rc;
     key->outcome = rc == 0 ? outcome : UNDO_LATER;
     if (rc == 0)

@@ -124,6 +124,10 @@ int undo_run(const struct target *target, const struct undo_options *options,
     }
     if (rc == 0 && !result->found && options->writer != NULL && options->role == KHO_ROLE_SERVICE)
         rc = service_check(&inventory.heads[0].policy, options->writer, error);
+    if (result->writes_missed)
+        ops_warn(options->observer,
+                 "warning: some writes have kept a version from before the period "
+                 "(KHO_IF_NEWER), so they stay; restore those keys with 'kho restore --point'");
     free(histories);
     remote_fini(&remote);
     inventory_fini(&inventory);

@@ -52,6 +52,7 @@ struct undo_options {
 struct undo_result {
     uint64_t first_ms, last_ms; /* the period of the undo's own writes, or 0 if it has made none */
     bool found;                 /* a key has been reported */
+    bool writes_missed;         /* some writes of the period have older versions, and so stay */
     bool deletions_lost;        /* some deletions of the period may be unknown, as a warning says */
 };
 

@@ -135,6 +135,13 @@ def test_an_undo_reaches_the_mirror_and_can_be_undone(clusters, authority, name)
     assert values(model.main.collections[name]) == {"1/a": "step-2", "1/b": "step-5", "2/b": "first"}
 
 
+def test_an_undo_corrects_one_that_has_started_too_late(clusters, authority):
+    main = play(clusters, authority, parse(
+        "back_up; write registry orders 1/a; back_up; write registry orders 1/a; undo orders t4 t5 registry;"
+        "undo orders t2 t5 registry")).main
+    assert values(main.collections["orders"])["1/a"] == "first"
+
+
 def test_an_undo_ignores_distrusted_erasures(clusters, authority):
     main = play(clusters, authority, parse(
         "back_up; forge dpo people 1/a; back_up; distrust people 1; reopen people; back_up; write registry people 1/a;"

@@ -52,6 +52,7 @@ class State:
     step: int
     record: Record = None  # None after a deletion
     writer: str = field(default=None, compare=False)
+    undone: tuple = field(default=(None, 0), compare=False)  # the writer and the start that an undo has selected
 
 
 @dataclass
@@ -487,7 +488,7 @@ class Model:
         points = self.undo_points(name, period.start)
         code = max(self._undo_key(name, key, period, writer, *points) for key in KEYS)
         self.main.collections[name].log += [
-            (key, State(self.now, record, ADMIN)) for key in KEYS
+            (key, State(self.now, record, ADMIN, (writer, period.start))) for key in KEYS
             if (record := self.main.collections[name].records.get(key)) != points[-1].records.get(key)]
         self.back_up()
         return code
@@ -504,6 +505,8 @@ class Model:
 
         written = [state for of, state in collection.log[len(base.log):] if of == key]
         saved = [state for state in written if any(point.changes.get(key) == state for point in later)]
+        written = [state for state in written
+                   if writer == "all" or state.undone[0] != writer or state.undone[1] <= period.start]
         if not any(map(is_selected, saved + written[-1:] if writer == "all" else written)):
             return 0
         # Only the archive knows of the writes that were never saved.

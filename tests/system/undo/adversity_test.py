@@ -13,10 +13,12 @@ import raw_objects
 from harness import BIN, KHO, moment, path, run
 from office import KEY_FILE, store
 from passing_time import HOUR, Job
-from undo_test import USAGE, good, office, spoil  # noqa: F401 (a fixture)
+from undo_test import PARTIAL, USAGE, good, office, spoil  # noqa: F401 (a fixture)
 
 # Python cannot load an instrumented libkho.
 pytestmark = pytest.mark.unsanitized
+
+IF_NEWER = 3
 
 
 def with_clock(office, ahead_s, *words, **options):
@@ -109,3 +111,53 @@ def test_the_clock_of_the_backups_does_not_decide_which_erasures_are_trusted(off
     assert office.people() == good("2/a")
     since = "".join(re.search(r"erasure since (\S+ \S+) (\S+),", text).groups())
     assert datetime.datetime.fromisoformat(since).timestamp() < stolen
+
+
+def test_an_undo_with_an_earlier_start_corrects_the_previous_ones(office):
+    office.begin(good("a b"))
+    starts = [office.since]
+    for value in "bad", "worse":
+        office.tax.put_batch("people", dict.fromkeys(("a", "b", "junk"), value))
+        office.back_up()
+        starts.append(moment())
+    spoil(office, "a b junk")
+    office.end()
+    for office.since in starts[2], starts[1]:
+        office.undo()
+        moment()  # The archive must be complete beyond the writes of this undo.
+        office.collect()
+    assert set(office.people().values()) == {"bad"}
+    office.kho("put", "people", "b", "corrected")
+    office.collect()
+    office.since = starts[0]
+    assert office.undo() == {"a": "reverted", "b": "later", "junk": "deleted"}
+    assert office.people() == {"a": "good", "b": "corrected"}
+
+
+def test_a_write_with_a_version_from_before_the_period_is_reported(office, monkeypatch):
+    office.begin(good("a"))
+    version = office.civil.stat("people", "a").version
+    monkeypatch.setattr("kho._native.IF_VERSION", IF_NEWER)
+    office.tax.put("people", "a", "bad", if_version=type(version)(version.counter + 1, 0))
+    office.end()
+    assert office.undo(expect=PARTIAL) == {} and office.summary["writes_missed"]
+
+
+def test_an_upload_that_was_aborted_is_no_later_write(office):
+    names = ["%d/a" % number for number in range(30)]
+    for name in names:
+        store(office.civil, name, "good", 40000)
+    office.begin(good("unused"))
+    office.tax.delete_batch("scans", names)
+    office.kho("sweep", "--grace", "0s")
+    office.end()
+    undo = office.cluster.kho_background(*office.words("scans"), "--yes", "--json", "--deadline", "2m")
+    while undo.running():
+        undo.process.send_signal(signal.SIGSTOP)
+        keys = {record.key for page in office.civil.list("scans") for record in page}
+        for marker in keys & {key[:-14] for key in keys}:  # These uploads have their chunk.
+            if marker.partition(b"/\xff")[0] not in keys:
+                office.civil.delete("scans", marker)
+        undo.process.send_signal(signal.SIGCONT)
+        time.sleep(0.002)
+    assert '"later":0' in undo.wait(expect=None).text.replace(" ", "")

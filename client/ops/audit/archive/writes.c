@@ -133,6 +133,8 @@ static void entry_read(const struct audit_entry *entry, struct logged_write writ
                        logged_write_fn visit, void *arg)
 {
     write.deletes = entry->action == AUDIT_ACTION_DELETE;
+    write.actor = entry->actor;
+    write.actor_len = entry->actor_len;
     write.by_sweep = actor_is(entry, KHO_ACTOR_SWEEP);
     write.by_expiry = actor_is(entry, KHO_ACTOR_EXPIRY);
     for (uint32_t at = 0; at < entry->body_len; at += audit_key_stride(entry->action)) {
@@ -195,6 +197,7 @@ void writes_read(struct writes *writes, logged_write_fn visit, void *arg)
 {
     const struct checkpoint *head = &writes->head;
     struct checkpoint end = *head; /* the one that has ended the volume; its chains are not used */
+    uint64_t read_ms = UINT64_MAX; /* no skipped volume has an earlier entry */
     bool intact = head->expired_ms < writes->period.from_ms;
     for (uint32_t number = head->volume;
          intact && number >= head->first_volume &&
@@ -205,8 +208,10 @@ void writes_read(struct writes *writes, logged_write_fn visit, void *arg)
         struct item item;
         intact = archive_map_volume(writes->dir, head, NULL, number, &volume) == 0 &&
                  volume.len == end.length && checkpoint_decode(volume, &start) == 0;
-        size_t offset =
-            intact && volume_is_wanted(writes, number) ? checkpoint_size(volume) : volume.len;
+        bool wanted = intact && volume_is_wanted(writes, number);
+        size_t offset = wanted ? checkpoint_size(volume) : volume.len;
+        if (!wanted)
+            read_ms = writes->period.until_ms + KHO_CLOCK_SKEW_MAX_MS;
         for (; offset < volume.len && item_decode(volume, offset, &item);
              offset += item_size(&item))
             item_read(writes, &item, visit, arg);
@@ -215,6 +220,6 @@ void writes_read(struct writes *writes, logged_write_fn visit, void *arg)
         checkpoint_fini(&start);
         file_unmap(&volume);
     }
-    if (!intact)
-        writes->gapless_ms = writes->complete_ms = 0;
+    writes->gapless_ms = intact ? kho_min(writes->gapless_ms, read_ms) : 0;
+    writes->complete_ms = intact ? kho_min(writes->complete_ms, read_ms) : 0;
 }

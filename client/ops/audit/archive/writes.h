@@ -27,6 +27,8 @@ struct logged_write {
     enum logged_kind kind;
     bool deletes;
     bool by_sweep, by_expiry; /* according to the actor that the client has claimed */
+    const void *actor;        /* borrowed */
+    size_t actor_len;
     struct audit_client client;
 };
 
