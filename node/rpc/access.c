@@ -258,13 +258,20 @@ void access_apply_map(struct server *server)
 
 /* --- Rights ----------------------------------------------------------------------------------- */
 
+/* Returns the id of the purpose `job`, or 0 if `stated` is the id of another one. */
+static uint64_t job_purpose(const char *job, uint64_t stated)
+{
+    uint64_t id = purpose_id(job, strlen(job));
+    return stated == 0 || stated == id ? id : 0;
+}
+
 /* Returns the rights to read that a service has for the purpose `job`, unless `purpose` is the id
  * of another one. */
 static uint32_t rights_of_job(const struct conn *conn, const struct map *map, uint32_t collection,
                               uint64_t purpose, const char *job, uint64_t now_s)
 {
-    uint64_t id = purpose_id(job, strlen(job));
-    uint32_t possible = purpose == 0 || purpose == id ? KHO_RIGHT_READ | KHO_RIGHT_LIST : 0u;
+    uint64_t id = job_purpose(job, purpose);
+    uint32_t possible = id != 0 ? KHO_RIGHT_READ | KHO_RIGHT_LIST : 0u;
     return possible & map_granted(&map->security, conn->peer.name, id, collection, now_s);
 }
 
@@ -333,9 +340,8 @@ static uint32_t rights_on_ledger(uint32_t on_dataset)
 static bool lists_dataset_for(const struct conn *conn, const struct map *map, uint64_t dataset,
                               const char *purpose, uint64_t now_s)
 {
-    uint64_t id = purpose_id(purpose, strlen(purpose));
-    return (conn->purpose == 0 || conn->purpose == id) &&
-           (rights_on_dataset(conn, map, dataset, id, now_s) & KHO_RIGHT_LIST) != 0;
+    uint64_t id = job_purpose(purpose, conn->purpose);
+    return id != 0 && (rights_on_dataset(conn, map, dataset, id, now_s) & KHO_RIGHT_LIST) != 0;
 }
 
 /* Returns true if the hold's source is fenced, or if it was dropped and another collection is. */
@@ -439,11 +445,10 @@ static uint32_t rights_on(struct conn *conn, uint32_t collection)
 /* Returns true for the service of the receipts job, which needs no right on any records. */
 static bool completes_receipts(const struct conn *conn, const struct map *map)
 {
-    uint64_t id = purpose_id(KHO_PURPOSE_RECEIPTS, strlen(KHO_PURPOSE_RECEIPTS));
+    uint64_t id = job_purpose(KHO_PURPOSE_RECEIPTS, conn->purpose);
     int index = map_collection_by_name(map, HEALTH_COLLECTION);
     struct map_collection health;
-    if (index < 0 || conn->peer.role != KHO_ROLE_SERVICE ||
-        (conn->purpose != 0 && conn->purpose != id))
+    if (index < 0 || conn->peer.role != KHO_ROLE_SERVICE || id == 0)
         return false;
     map_collection(map, (uint32_t)index, &health);
     uint32_t rights = rights_granted(conn, map, health.id, id, conn->shared->now.wall_ms / 1000);

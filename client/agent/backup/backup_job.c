@@ -4,7 +4,8 @@
  * collections that are due. It uses the times in the backup files, so a restart causes no extra
  * backup and skips none. During long work, and while the job waits to retry a failure, interim
  * backups keep doing all that, except for full points. At a longer interval, the job verifies the
- * directory and removes old chains. A restarted job continues an interrupted point or check.
+ * directory, removes old chains, and looks for forged erasures. A restarted job continues an
+ * interrupted point or check.
  *
  * Failure: the job does not start without its keys and its directory. A later failure is logged,
  * and the job retries after a short pause. The pause doubles while the failures last. If a check
@@ -21,7 +22,9 @@
 #include "client/ops/base/atomic_file.h"
 #include "client/ops/base/memory.h"
 #include "client/ops/base/text.h"
+#include "client/ops/erasure/ledger.h"
 #include "client/ops/health/job_record.h"
+#include "client/ops/policy/document.h"
 
 enum { EVERY_MS = 5 * 60 * 1000, ROUNDS_PER_INTERVAL = 5, PAUSE_MIN_MS = 100 };
 enum { RETRY_MS = 5000, RETRY_MAX_MS = 30 * 60 * 1000 };
@@ -152,6 +155,57 @@ static void broken_cb(void *job, const char *collection)
         run_backup(job, &options);
 }
 
+/* Reports the live records that a restore would leave out. A large group is erased in parts, of
+ * which the first writes its entry. So the records count only once their number stops falling. */
+static void check_ledger(struct job *job, struct connection *connection,
+                         const struct kho_collection_info *collection)
+{
+    const struct schedule *schedule = job->state;
+    struct ledger ledger = {.proceed = proceed_cb, .arg = job};
+    struct ops_error error;
+    int rc = ledger_load(&ledger, connection, collection->dataset, &error);
+    for (uint64_t previous = UINT64_MAX, count = 0; rc == 0; previous = count, count = 0) {
+        rc = ledger_count_suppressed(&ledger, connection, collection->name, &count, &error);
+        if (rc != 0 || count == 0)
+            break;
+        if (count >= previous)
+            rc = ops_fail(&error, KHO_ERECEIPT,
+                          "the ledger of erasures suppresses live records of %s; " LEDGER_ADVICE,
+                          collection->name);
+        uint64_t due_ms = monotonic_ms() + kho_min(schedule->every_ms, EVERY_MS);
+        while (rc == 0 && monotonic_ms() < due_ms && proceed_cb(job))
+            (void)job_sleep(job, PAUSE_MIN_MS);
+    }
+    if (rc == KHO_ERECEIPT)
+        failed_cb(job, &error);
+    else if (rc != 0 && rc != KHO_ECANCELED)
+        ops_warn(&observer, "forged erasures may go unnoticed: %s", error.message);
+    ledger_fini(&ledger);
+}
+
+/* Returns false if the job was stopped before it had checked each collection with a ledger. */
+static bool check_ledgers(struct job *job)
+{
+    const struct schedule *schedule = job->state;
+    struct connection *connection;
+    bool proceeds = true;
+    if (connection_create(&schedule->target, &connection, &(struct ops_error){0}) != 0)
+        return true; /* the backups report that */
+    struct kho_policy policy = policy_of_cluster(connection);
+    for (size_t i = 0; proceeds && i < policy.collection_count; i++) {
+        const struct kho_collection_info *one = &policy.collections[i];
+        if (one->kind != KHO_COLLECTION_ORDINARY || one->state != KHO_COLLECTION_LIVE ||
+            !collection_names_select(schedule->options.names, one->name) ||
+            ledger_find(connection, one->dataset, 0) == NULL)
+            continue;
+        check_ledger(job, connection, one);
+        proceeds = job_supervise(job);
+    }
+    policy_fini(&policy);
+    connection_close(connection);
+    return proceeds;
+}
+
 /* Dates the file by this machine's clock, from which that of a file server may differ. */
 static int mark_checked(const char *path)
 {
@@ -186,6 +240,8 @@ static void check_if_due(struct job *job)
     if (options.now_ms != 0) {
         schedule->failure = 0;
         int rc = upkeep_run(&options, &error);
+        if (rc == 0 && !check_ledgers(job))
+            rc = KHO_ECANCELED;
         if (rc == 0 && (rc = mark_checked(path)) != 0)
             ops_fail(&error, rc, "cannot write %s: %s", path, kho_strerror(rc));
         if (rc == 0)

@@ -181,7 +181,8 @@ static uint64_t dataset_copy_id(const struct map_update_parts *parts, uint64_t o
     }
 }
 
-/* If the collection `deleted` was the last of its data set, this names the ledgers after it. */
+/* If the collection `deleted` was the last of its data set, this names the ledgers after it.
+ * They keep its quarantine for its successor. */
 static void ledgers_mark(struct map_update_parts *parts, const struct map_collection *deleted)
 {
     if (deleted->kind != KHO_COLLECTION_ORDINARY || deleted->state == KHO_COLLECTION_FILLING ||
@@ -190,8 +191,10 @@ static void ledgers_mark(struct map_update_parts *parts, const struct map_collec
     const char *name = deleted->former_name[0] != '\0' ? deleted->former_name : deleted->name;
     for (uint32_t i = 0; i < parts->parts.collection_count; i++) {
         struct map_collection *ledger = &parts->collections[i];
-        if (ledger->kind == KHO_COLLECTION_LEDGER && ledger->dataset == deleted->dataset)
-            ledger_orphan_name(ledger->id, name, ledger->name);
+        if (ledger->kind != KHO_COLLECTION_LEDGER || ledger->dataset != deleted->dataset)
+            continue;
+        ledger_orphan_name(ledger->id, name, ledger->name);
+        ledger->quarantined = deleted->quarantined;
     }
 }
 
@@ -246,7 +249,7 @@ int dataset_quarantine(struct map_update_parts *parts, uint64_t dataset, bool qu
     bool changed = false;
     for (uint32_t i = 0; i < parts->parts.collection_count; i++) {
         struct map_collection *one = &parts->collections[i];
-        if (!lineage_reaches(dataset, one->dataset) || one->kind != KHO_COLLECTION_ORDINARY)
+        if (!lineage_reaches(dataset, one->dataset) || one->kind == KHO_COLLECTION_HOLD)
             continue;
         changed |= one->quarantined != quarantined;
         one->quarantined = quarantined;

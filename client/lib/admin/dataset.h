@@ -19,7 +19,7 @@ int dataset_add(struct map_update_parts *parts, const struct map_collection *set
  * that has the name now, or NULL. The caller drops it afterwards. */
 void dataset_rename(struct map_update_parts *parts, struct map_collection *collection,
                     const char *name, const struct map_collection *holder, bool take_over);
-/* Sets or lifts the quarantine of a data set's ordinary collections, and of its copies, which
+/* Sets or lifts the quarantine of a data set's collections and ledgers, and of its copies, which
  * depend on the same ledgers. Returns 0 or -EALREADY. */
 int dataset_quarantine(struct map_update_parts *parts, uint64_t dataset, bool quarantined);
 /* Moves a data set's collections, holds and copies to `successor`, quarantines that, and removes

@@ -496,6 +496,9 @@ uint64_t inventory_count_at_stake(const struct inventory *inventory, uint64_t da
         const struct kho_result *one = &search.found[i];
         count +=
             complete && !ledger_suppresses(&search.latest, one->key, one->key_len, one->version);
+        /* A feed can repeat a record in the next point, but it counts only once. */
+        const struct kho_version above = {one->version.counter, one->version.writer + 1};
+        ledger_add_object(&search.latest, one->key, one->key_len, above);
         free((void *)one->key);
     }
     free(search.found);

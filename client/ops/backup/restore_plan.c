@@ -413,6 +413,8 @@ static int plan_collection(struct restore_plan *plan, struct ops_error *error)
         snprintf(item->replaced, sizeof item->replaced, KHO_TRASH_PREFIX "%u", existing->id);
     if (listed != NULL)
         item->settings = *listed;
+    else if (head != NULL && policy_member(&head->policy, dataset) != NULL)
+        item->saved.quarantined |= policy_member(&head->policy, dataset)->quarantined;
     item->settings.dataset = is_copy ? 0 : dataset;
     /* A copy stays within reach of its original's erasures, unless its name has a data set. */
     if (is_copy && ledger_dataset_of(plan->remote.connection, options->name) == 0)
@@ -495,7 +497,8 @@ static int find_trusted(struct restore_plan *plan, struct ops_error *error)
             lineage_is_copy(plan->items[0].settings.dataset, target->collections[i].dataset))
             return ops_fail(error, OPS_EUSAGE,
                             "%s is a copy of %s, whose erasures must still reach it; restore the "
-                            "original instead",
+                            "original instead, or, to distrust the copy's own erasures, restore it "
+                            "in another cluster",
                             options->name, target->collections[i].name);
     return 0;
 }

@@ -216,8 +216,7 @@ static const char *advance_strerror(int status, unsigned flags, const struct kho
     if (status == KHO_ERECEIPT)
         return "too few of the current nodes have signed it, or the ledger lacks its erasure, so "
                "it may be forged or distrusted; if it is genuine, run the original 'kho erase' "
-               "again, "
-               "and remove this receipt";
+               "again, and remove this receipt";
     if (status == -E2BIG)
         return "its groups have more keys than fit into it; run 'kho erase' again";
     return kho_strerror(status);

@@ -159,6 +159,8 @@ void ledger_fini(struct ledger *ledger)
 struct listing {
     void (*visit)(void *arg, const struct kho_result *record);
     void *arg;
+    bool (*proceed)(void *arg); /* may be NULL */
+    void *proceed_arg;
     struct kho_cursor cursor;
     bool complete;
     struct waited_status waited;
@@ -191,6 +193,8 @@ static int list_all(struct connection *connection, const char *name, struct list
                           &listing, NULL);
         status = connection_await(connection, status, &listing.waited);
         ops_progress(observer, &listing.progress);
+        if (listing.proceed != NULL && !listing.proceed(listing.proceed_arg))
+            status = KHO_ECANCELED;
     }
     ops_progress(observer, NULL);
     return status;
@@ -432,7 +436,10 @@ int ledger_count_suppressed(const struct ledger *ledger, struct connection *conn
                             const char *name, uint64_t *count, struct ops_error *error)
 {
     struct counting counting = {.ledger = ledger};
-    const struct listing listing = {.visit = counting_visit, .arg = &counting};
+    const struct listing listing = {.visit = counting_visit,
+                                    .arg = &counting,
+                                    .proceed = ledger->proceed,
+                                    .proceed_arg = ledger->arg};
     int status = ledger->count > 0 ? list_all(connection, name, listing, NULL) : 0;
     *count += counting.count;
     return status == 0

@@ -23,6 +23,9 @@ struct ledger {
     size_t refused; /* records that ledger_add() has ignored; the caller should warn of them */
     char name[KHO_NAME_MAX + 1]; /* set by ledger_name_after(); otherwise empty */
     uint64_t date_ms;            /* the cluster's time if the caller has set it, for ledger_add() */
+    /* If this is set, a count calls it between pages, and is cancelled if it returns false. */
+    bool (*proceed)(void *arg);
+    void *arg;
 
     /* Private state. */
     struct ledger_slot *slots; /* a hash table with `capacity` slots */
@@ -77,8 +80,9 @@ int ledger_store(const struct ledger *ledger, struct connection *connection, uin
 int ledger_adds_to(const struct ledger *ledger, struct connection *connection, uint64_t dataset,
                    struct ops_error *error);
 /* Adds to *count the records of the collection `name` that the ledger suppresses. An erasure
- * deletes before it writes its entries, so there are none unless an entry is forged or comes from
- * another cluster. It lists all keys, unless the ledger is empty. */
+ * deletes before it writes its entries, so there are none unless an entry is forged, comes from
+ * another cluster, or is that of a group whose erasure has further parts. It lists all keys, unless
+ * the ledger is empty. */
 int ledger_count_suppressed(const struct ledger *ledger, struct connection *connection,
                             const char *name, uint64_t *count, struct ops_error *error);
 /* Does the same for the data set's collections and copies, in use or in the trash. It needs an

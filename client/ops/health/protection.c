@@ -261,6 +261,9 @@ static void judge(struct snapshot *snapshot, const struct protection *protection
                            HEALTH_TARGETS_MAX);
     else if (awaits_officer(protection))
         state = ops_format("waits for an officer with the right 'erase'");
+    else if (protection->kind != PROTECTION_RECEIPTS &&
+             strcmp(report->code, status_code_name(KHO_ERECEIPT)) == 0)
+        state = ops_format("has found live records that a restore would drop; run 'kho verify'");
     else if (report->failed_at_ms != 0)
         state = ops_format("has failed with %.24s", report->code);
     else if (overdue)

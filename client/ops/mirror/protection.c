@@ -253,6 +253,42 @@ static int set_like(struct mirror *mirror, const struct kho_collection_info *own
     return session_changed(mirror, collection_set(session_target(mirror), &settings, which, NULL));
 }
 
+/* Repeats a distrust. The trusted entries are stored first, so that a failover never lacks them. */
+static int supersede(struct mirror *mirror, const struct kho_collection_info *own,
+                     const struct kho_collection_info *model)
+{
+    struct ledger trusted = {0};
+    bool dropped = policy_current(&mirror->source.policy, model->dataset) == NULL;
+    int rc = ledger_load(&trusted, mirror->source.remote.connection, model->dataset, mirror->error);
+    if (dropped)
+        ledger_name_after(&trusted, mirror->source.map, mirror->source.map_len, model->dataset);
+    if (rc == 0 || (rc == KHO_EDENIED && dropped))
+        rc = ledger_store(&trusted, session_target(mirror), model->dataset, mirror->error);
+    ledger_fini(&trusted);
+    return rc == 0 ? set_like(mirror, own, model, KHO_SET_SUCCESSOR) : rc;
+}
+
+/* Begins with the data set's mirrored copies. Their ledgers in the target may have got the
+ * original's forged entries, and would outlast its distrust. */
+static int supersede_family(struct track *track, const struct kho_collection_info *own,
+                            const struct kho_collection_info *model)
+{
+    struct mirror *mirror = track->mirror;
+    track->claim.state.erasing = 1;
+    int rc = session_save(track);
+    for (size_t i = 0; rc == 0 && i < mirror->target.policy.collection_count; i++) {
+        const struct kho_collection_info *copy = &mirror->target.policy.collections[i];
+        const struct kho_collection_info *its =
+            policy_current(&mirror->source.policy, copy->dataset);
+        if (its != NULL && copy->state == KHO_COLLECTION_MIRRORED &&
+            lineage_is_copy(copy->dataset, own->dataset) &&
+            lineage_supersedes(its->dataset, copy->dataset))
+            rc = supersede(mirror, copy, its);
+        rc = rc == KHO_EDENIED ? 0 : rc; /* this mirror does not cover that copy */
+    }
+    return rc == 0 ? supersede(mirror, own, model) : rc;
+}
+
 int protection_match_dataset(struct track *track)
 {
     struct mirror *mirror = track->mirror;
@@ -263,7 +299,7 @@ int protection_match_dataset(struct track *track)
     if (model == NULL)
         return 0;
     if (own != NULL && lineage_supersedes(model->dataset, own->dataset))
-        return set_like(mirror, own, model, KHO_SET_SUCCESSOR);
+        return supersede_family(track, own, model);
     if (model->dataset == track->claim.dataset)
         return 0;
     track->claim.dataset = model->dataset;

@@ -156,18 +156,83 @@ def test_a_running_mirror_follows_a_recovery_and_a_superseded_source_is_refused(
     assert "the target has distrusted" in cluster.kho("mirror", "sync", *to, "--take-over", expect=None).text
 
 
-def test_a_mirror_regains_the_records_of_a_copy(kho, cluster, clusters):
+@pytest.mark.parametrize("first", ("people", "copy"))
+def test_a_mirror_regains_the_records_of_a_copy(kho, cluster, clusters, first):
     spare = clusters.local(None, "spare", service=False)
     sync = "mirror", "sync", "--to", spare.seeds(), "--to-certs", spare.admin
     back_up(cluster)
     cluster.kho(*RESTORE, "--as", "copy")
     forge(kho, cluster, "1/name")
+    cluster.kho(*sync, first)
     cluster.kho(*sync)
     assert "1/name" not in records(spare, "copy")
     cluster.kho(*DISTRUST)
     cluster.kho(*sync, "people")
     cluster.kho(*sync)
     assert records(spare, "copy").keys() == KEYS
+
+
+def test_an_interrupted_mirror_leaves_the_trusted_entries_in_its_target(kho, cluster, clusters):
+    spare = clusters.local(None, "spare", service=False)
+    sync = "mirror", "sync", "--to", spare.seeds(), "--to-certs", spare.admin
+    cluster.kho("backup", "create", "old", *KEY)
+    erase(cluster, "4/name")
+    back_up(cluster)
+    cluster.kho(*sync)
+    cluster.kho(*DISTRUST)
+    cluster.kho(*sync, *certs("tax"), expect=10)  # It cannot read the new ledger.
+    spare.kho("mirror", "promote", "--no-rules", "--yes")
+    spare.kho("restore", "old", "people", *KEY, "--take-over", "--no-rules", "--yes")
+    assert records(spare, "people").keys() == KEYS - {"4/name"}
+
+
+def test_the_backup_job_reports_a_forged_entry_and_goes_on(kho, cluster):
+    problems(cluster)  # This creates kho.health.
+    cluster.grant("tax", "kho.health", "read,write")
+    erase(cluster, "4/name")
+    Program(AGENT, "backup", "backup", *KEY, "--interval", "1s", "--cluster", cluster.seeds(), *certs("tax"))
+    wait_for("a check", lambda: cluster.kho("get", "kho.health", "job/check", expect=None).code == 0)
+    assert "check_lapsed" not in problems(cluster)
+    forge(kho, cluster, "1/name")
+    os.remove(path("backup", "checked"))
+    wait_for("the status", lambda: "live records" in problems(cluster).get("check_lapsed", ""))
+    cluster.kho("put", "people", "5/name", "value")
+    wait_for("a later point", lambda: cluster.kho(*RESTORE, "5/name", "--plan", expect=None).code == 0)
+
+
+def test_the_erasures_of_a_copy_are_distrusted_in_another_cluster(cluster, clusters):
+    back_up(cluster)
+    cluster.kho(*RESTORE, "--as", "copy")
+    cluster.grant("dpo", "copy", "erase")
+    back_up(cluster)
+    cluster.kho("erase", "copy", "1/name", "--receipt", "receipts", *certs("dpo"))
+    back_up(cluster)
+    distrust = ["copy" if word == "people" else word for word in DISTRUST]
+    assert "another cluster" in cluster.kho(*distrust, expect=2).text
+    spare = clusters.local(None, "spare", service=False)
+    spare.kho(*distrust, "--no-rules")
+    assert records(spare, "copy").keys() == KEYS
+
+
+def test_a_quarantine_outlasts_a_permanent_drop(cluster, clusters):
+    back_up(cluster)
+    erase(cluster, "3/name")
+    cluster.kho(*DISTRUST)
+    for recreate in False, True:
+        cluster.kho("collection", "drop", "people", "--yes")
+        cluster.kho("trash", "empty", "people", "--yes")
+        assert "collection_quarantined" not in problems(cluster)
+        back_up(cluster)
+        if recreate:
+            cluster.kho("collection", "create", "people", "--separator", "/")
+        cluster.kho(*RESTORE, "--take-over", "--yes")
+        assert "collection_quarantined" in problems(cluster)
+    spare = clusters.local(None, "spare", service=False)
+    spare.kho(*RESTORE, "--no-rules", "--yes")
+    assert "collection_quarantined" in problems(spare)
+    cluster.kho("collection", "reopen", "people", "--yes")
+    cluster.kho(*RESTORE, "--as", "copy")
+    assert "collection_quarantined" not in problems(cluster)
 
 
 def test_a_copy_shares_the_quarantine_of_its_original(cluster):
