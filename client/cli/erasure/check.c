@@ -32,6 +32,20 @@ static int advance(struct check *check, const struct receipt_file *file)
     return code;
 }
 
+/* Only the reopening confirms that distrusted erasures were repeated. Returns an exit code. */
+static int check_quarantine(const struct connection *connection, const struct receipt_file *file)
+{
+    const struct kho_collection_info *now =
+        connection_collection(connection, file->receipt->current_name);
+    if (now == NULL || !now->quarantined)
+        return EXIT_OK;
+    report_error(
+        OPS_EOPEN,
+        "a restore may have undone the erasure of %s; check again once an admin has reopened '%s'",
+        file->path, now->name);
+    return EXIT_OPEN;
+}
+
 static int check_file(struct check *check, const struct receipt_file *file)
 {
     int code = EXIT_OK;
@@ -48,9 +62,10 @@ static int check_file(struct check *check, const struct receipt_file *file)
             code = EXIT_OK;
     }
     if (open && check->online)
-        return advance(check, file);
-    receipt_report_add(&check->report, file->path, file->receipt);
-    return code;
+        code = advance(check, file);
+    else
+        receipt_report_add(&check->report, file->path, file->receipt);
+    return code == EXIT_OK && check->online ? check_quarantine(check->connection, file) : code;
 }
 
 static void on_status(struct kho *client, int status, const struct kho_node_status *nodes,

@@ -503,6 +503,32 @@ static int find_trusted(struct restore_plan *plan, struct ops_error *error)
     return 0;
 }
 
+/* Lowers plan->trusted_ms to the time until which all ledgers of the trusted point were saved. */
+static void limit_trusted_time(struct restore_plan *plan)
+{
+    const struct inventory *inventory = &plan->inventory;
+    const struct point *trusted = plan->trusted;
+    const struct policy_source *source =
+        source_of(plan, catalog_find(&inventory->catalog, plan->options->collection,
+                                     plan->options->trusted_point));
+    struct kho_policy policy = {0};
+    (void)policy_from_map(source->bytes, source->len, &policy);
+    for (size_t c = 0; c < policy.collection_count; c++) {
+        const struct kho_collection_info *one = &policy.collections[c];
+        uint64_t saved_ms = 0;
+        if (one->kind != KHO_COLLECTION_LEDGER || !lineage_reaches(one->dataset, trusted->dataset))
+            continue;
+        for (size_t i = 0; i < inventory->catalog.count; i++) {
+            const struct point *point = &inventory->points[i].header;
+            if (strcmp(point->collection, one->name) == 0 &&
+                point->started_ms <= trusted->started_ms)
+                saved_ms = kho_max(saved_ms, point->started_ms);
+        }
+        plan->trusted_ms = kho_min(plan->trusted_ms, saved_ms);
+    }
+    policy_fini(&policy);
+}
+
 static int load_saved(struct restore_plan *plan, struct restore_item *item, uint64_t dataset,
                       struct ops_error *error)
 {
@@ -624,6 +650,8 @@ int restore_plan_init(struct restore_plan *plan, const struct target *target,
     for (size_t i = 0; rc == 0 && i < plan->item_count; i++)
         if (plan->items[i].settings.kind == KHO_COLLECTION_ORDINARY)
             rc = load_ledgers(plan, &plan->items[i], error);
+    if (rc == 0 && plan->trusted != NULL)
+        limit_trusted_time(plan);
     policy_add_revocations(&plan->wanted, plan->inventory.newest.revocations,
                            plan->inventory.newest.revocation_count);
     if (rc == 0)

@@ -235,6 +235,29 @@ def test_a_quarantine_outlasts_a_permanent_drop(cluster, clusters):
     assert "collection_quarantined" not in problems(cluster)
 
 
+def test_erasures_are_repeated_since_the_backup_of_the_ledger_that_is_furthest_behind(cluster):
+    cluster.kho("collection", "create", "new", "--separator", "/")
+    cluster.grant("dpo", "new", "erase")
+    cluster.kho("collection", "rename", "new", "people", "--take-over", "--yes")
+    back_up(cluster)
+    plan, everything = (*DISTRUST[:-1], "--plan"), "since the collection was created"
+    assert everything not in cluster.kho(*plan).text
+    _, second = glob.glob(path("backup", "kho.erased.*"))
+    os.remove(second)
+    assert everything in cluster.kho(*plan).text
+
+
+def test_a_complete_receipt_is_not_confirmed_during_a_quarantine(cluster):
+    back_up(cluster)
+    erase(cluster, "3/name")
+    advance = "receipt", "advance", "receipts"
+    wait_for("a complete receipt", lambda: cluster.kho(*advance, "--now", expect=None).code == 0)
+    cluster.kho(*DISTRUST)
+    assert "may have undone" in cluster.kho(*advance, *certs("officer"), expect=11).text
+    cluster.kho("collection", "reopen", "people", "--yes")
+    cluster.kho(*advance)
+
+
 def test_a_copy_shares_the_quarantine_of_its_original(cluster):
     back_up(cluster)
     for name in "kept", "lost":
