@@ -149,7 +149,7 @@ static void promise_mark_and_format(void **state)
 static void erasure_state(void **state)
 {
     static struct encoded encoded;
-    const struct manifest_erasure erasure = {2, SEGMENTS + 1, 4, 5, 6, 7, true, 0};
+    const struct manifest_erasure erasure = {2, SEGMENTS + 1, 4, 5, 6, 7, true, true, 0};
     struct manifest manifest;
     (void)state;
     make(&encoded, 0, (const uint64_t[]){10, 20, 20, 30});
@@ -165,7 +165,8 @@ static void erasure_state(void **state)
     assert_int_equal(manifest.recompact_below, 3);
     assert_int_equal(manifest.listed, SEGMENTS);
     assert_memory_equal(&manifest.erasure, &erasure, offsetof(struct manifest_erasure, undone));
-    assert_true(manifest.erasure.undone && manifest.erasure.raised_in == 0);
+    assert_true(manifest.erasure.undone && manifest.erasure.repeating &&
+                manifest.erasure.raised_in == 0);
     manifest_fini(&manifest);
     kho_store64(encoded.bytes + 208, SEGMENTS + 2);
     reseal(&encoded);
