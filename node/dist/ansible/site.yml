@@ -15,7 +15,7 @@
       run_once: true
     # This comes first, so that no machine can prevent it by failing.
     - import_tasks: tasks/retire.yml
-      when: (cluster_dir ~ '/kho.map') is exists and (pki ~ '/ca.pem') is exists
+      when: (cluster_dir ~ '/kho.map') is exists and (pki ~ '/ca.pem') is exists and not etcd_is_lost
     - name: Keep its result
       set_fact: {first_retirement: "{{ retirement }}"}
       run_once: true
@@ -30,9 +30,12 @@
     - import_tasks: tasks/certificates.yml
     - import_tasks: tasks/nodes.yml
       when: inventory_hostname in server_names
+    # Without etcd, no node could be added.
+    - include_tasks: tasks/etcd.yml
+      when: etcd_is_lost
     - import_tasks: tasks/cluster.yml
     - include_tasks: tasks/etcd.yml
-      when: groups.all | map('extract', hostvars, 'etcd_holder') | select | list | length > 0
+      when: not etcd_is_lost and groups.all | map('extract', hostvars, 'etcd_holder') | select | list | length > 0
     - name: Stop etcd where the inventory no longer lists it
       shell: systemctl disable --now etcd && rm -r /var/lib/etcd/kho
       when: found.etcd_members and inventory_hostname not in etcd_names and etcd_action | default('') != 'postpone'

@@ -43,6 +43,7 @@ init_arguments: >-
 # --- etcd ---
 
 etcd_names: "{{ groups.etcd | default([]) | sort }}"
+etcd_is_lost: "{{ etcd_lost | default(false) | bool and etcd_names | length > 0 }}"
 etcd_members: "{% for host in etcd_names %}{{ host }}={{ hostvars[host].etcd_url }}:2380{{ '' if loop.last else ',' }}{% endfor %}"
 etcd_endpoints: "{{ etcd_names | map('extract', hostvars, 'etcd_endpoint') | join(',') }}"
 etcd_ca: >-

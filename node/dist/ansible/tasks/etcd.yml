@@ -2,9 +2,10 @@
 #
 # This etcd stores only the cluster map, which the nodes have too. If its members change, or one has lost its data,
 # a node therefore takes over for a moment, and etcd is created again. An interrupted run leaves that node in charge.
+# If most members have lost their data, nobody can hand over, and the admin must add -e etcd_lost=true.
 - name: Decide whether to create etcd
   set_fact:
-    etcd_action: "{{ 'keep' if matches else 'postpone' if etcd_names | intersect(skipped) else 'create' }}"
+    etcd_action: "{{ 'keep' if matches and not etcd_is_lost else 'postpone' if etcd_names | intersect(skipped) else 'create' }}"
   vars:
     configured: "{{ etcd_names | difference(skipped) | map('extract', hostvars, ['found', 'etcd_members']) | list }}"
     matches: "{{ not etcd_names or in_etcd and configured | reject('eq', etcd_members | kho_text) | list | length == 0 }}"
@@ -16,7 +17,7 @@
   block:
     - name: Make a node the map authority until the new etcd runs
       command: "{{ kho }} cluster set-authority {{ (present_nodes | first).name }}"
-      when: etcd_action == 'create' and in_etcd
+      when: etcd_action == 'create' and in_etcd and not etcd_is_lost
 
     - name: Review the certificates for etcd
       command: "{{ etcd_ca }} review"
@@ -62,7 +63,7 @@
       environment: {DEBIAN_FRONTEND: noninteractive, NEEDRESTART_SUSPEND: "1"}
 
 - name: Make etcd the map authority
-  command: "{{ kho }} cluster set-authority etcd --deadline 60s"
+  command: "{{ kho }} cluster set-authority etcd --deadline 60s {{ '--force' if etcd_is_lost else '' }}"
   when: etcd_action == 'create'
   delegate_to: localhost
   become: false
