@@ -21,7 +21,8 @@ static const struct {
     [UNDO_ERASED] = {"erased", "left without a record, because the earlier value was erased"},
     [UNDO_EXPIRED] = {"expired", "left without a record, because the earlier value has expired"},
     [UNDO_SAME] = {"same", "already in the earlier state"},
-    [UNDO_LATER] = {"later", "written again since; that write stays"},
+    [UNDO_LATER] = {"later",
+                    "written again since; that write stays (if an undo made it, undo that one)"},
     [UNDO_UNSAVED] = {"unsaved", "left alone, because no point has the earlier state; see 'kho "
                                  "audit who'"},
     [UNDO_GAP] = {"gap",
@@ -59,12 +60,12 @@ static json_t *summary_json(const struct undo_options *options, const struct out
     json_t *counts = json_object();
     for (int i = UNDO_REVERTED; i < UNDO_OUTCOMES; i++)
         json_object_set_new(counts, outcomes[i].name, json_integer((json_int_t)output->counts[i]));
-    return json_pack("{s:I, s:I, s:o, s:b, s:b, s:I, s:I}", "since_ms",
-                     (json_int_t)options->since_ms, "until_ms", (json_int_t)options->until_ms,
-                     "counts", counts, "deletions_lost", output->result.deletions_lost,
-                     "writes_missed", output->result.writes_missed, "first_write_ms",
-                     (json_int_t)output->result.first_ms, "last_write_ms",
-                     (json_int_t)output->result.last_ms);
+    return json_pack(
+        "{s:I, s:I, s:o, s:b, s:b, s:b, s:I, s:I, s:I}", "since_ms", (json_int_t)options->since_ms,
+        "until_ms", (json_int_t)options->until_ms, "counts", counts, "deletions_lost",
+        output->result.deletions_lost, "writes_missed", output->result.writes_missed, "unsettled",
+        output->result.unsettled, "undated", (json_int_t)output->result.undated, "first_write_ms",
+        (json_int_t)output->result.first_ms, "last_write_ms", (json_int_t)output->result.last_ms);
 }
 
 /* Prints the options that select the undo's own writes. Only an archive can select by writer. */
@@ -130,7 +131,8 @@ static int confirm_and_undo(const struct args *args, const struct target *target
     if (code == EXIT_OK)
         code = run_and_print(target, options, &output);
     if (code == EXIT_OK && !options.plan &&
-        (output.unresolved > 0 || output.result.deletions_lost || output.result.writes_missed))
+        (output.unresolved > 0 || output.result.deletions_lost || output.result.writes_missed ||
+         output.result.unsettled))
         code = report_error(OPS_EUNHEALTHY, "some keys need your attention; see above");
     return code;
 }
@@ -214,7 +216,8 @@ const struct command command_undo = {
         "With it, a key is left alone if its earlier state was never saved, or if the archive may "
         "lack one of its writes. All such keys are listed, and the exit code is 8. With --json, "
         "each listed key is a line, and the last line has the counts.\n\n"
-        "The time of a write is that of its version, which can be 10 s late after a node's "
+        "Without --archive, the time of a write is that of its version, which can be 10 s late "
+        "after a node's "
         "restart. This command undoes mistakes; a hostile writer can disguise its writes.",
     .examples = "kho undo /srv/backup people --since 14:05 --service tax --archive /srv/audit\n"
                 "kho undo /srv/backup people --since 14:05 --until 14:20 --plan",

@@ -32,6 +32,11 @@ static bool is_erased_cb(void *arg, const void *key, size_t key_len)
     return ledger_suppresses(&importing->ledger, key, key_len, (struct kho_version){0});
 }
 
+static void stored_cb(void *importing, struct kho_version version)
+{
+    ledger_note_write(&((struct importing *)importing)->ledger, version);
+}
+
 static void failed_cb(void *arg, const struct ops_error *failure)
 {
     struct importing *importing = arg;
@@ -239,6 +244,8 @@ static int import_into_cluster(const struct args *args, struct import_options *o
     } else {
         code = import_run(connection, options, ret_result, &error) == 0 ? EXIT_OK
                                                                         : report_failure(&error);
+        if (ledger_take_back(&importing->ledger, connection, name, options->observer, &error) != 0)
+            code = more_serious_exit_code(code, report_failure(&error));
         print_result(args, ret_result);
     }
     connection_close(connection);
@@ -260,6 +267,7 @@ static int import_command(const struct args *args)
     if (!args_number(args, "rate", 1, 1000000000, &options.rate) ||
         !parse_format_options(args, &options))
         return EXIT_USAGE;
+    options.stored = args_flag(args, "accept-erased") ? NULL : stored_cb;
     options.store_all = args_flag(args, "no-compare");
     options.replace = args_flag(args, "yes");
     options.drop_expiry = args_flag(args, "no-expiry");

@@ -232,6 +232,11 @@ static struct receipt_slot *shard_slot(const struct erasure_call *call,
     return &call->receipt->slots[shard - call->shards];
 }
 
+static bool is_listing(const struct erasure_call *call)
+{
+    return call->step == ERASE_LIST || call->step == ERASE_RELIST;
+}
+
 static bool shard_is_asked(const struct client *client, const struct erasure_call *call,
                            const struct erasure_shard *shard)
 {
@@ -288,7 +293,7 @@ static bool shard_request(const struct client *client, struct erasure_call *call
         shard->request = (struct request){.type = WIRE_FLUSH};
         return true;
     }
-    if (call->step == ERASE_LIST)
+    if (is_listing(call))
         return erasure_list_request(call, shard);
     if (call->step == ERASE_HOLDS)
         return erasure_holds_request(client, call, shard);
@@ -336,9 +341,9 @@ static void shard_ended(struct client *client, struct request *request, int stat
     KHO_ASSERT(call->waiting > 0);
     if (shard->status == 0)
         shard->status = status == 0 && !shard->answered ? KHO_EMALFORMED : status;
-    if (shard->status == 0 && call->step == ERASE_LIST)
+    if (shard->status == 0 && is_listing(call))
         erasure_list_continue(shard);
-    if (call->step == ERASE_LIST || call->step == ERASE_HOLDS)
+    if (is_listing(call) || call->step == ERASE_HOLDS)
         shard_send(client, call, shard, now);
     if (--call->waiting == 0)
         step_ended(client, call, now);
@@ -400,6 +405,19 @@ static int recording_ended(struct client *client, struct erasure_call *call)
     return ERASE_BOUNDARIES;
 }
 
+/* A restore of keys, an undo or an import may have written an old value, and found no entry yet.
+ * The erasure then starts again. Once is enough, because a later writer finds the entries (R14.11).
+ */
+static int second_look_begin(struct erasure_call *call)
+{
+    call->has_recorded = true;
+    if (call->receipt->claim.group_count == 0)
+        call->deleted = 0;
+    for (uint32_t i = 0; i < call->shard_count; i++)
+        call->shards[i].listing = 0;
+    return ERASE_LOOK_UP;
+}
+
 static int listing_ended(struct client *client, struct erasure_call *call)
 {
     int status = erasure_list_end(client, call);
@@ -436,7 +454,16 @@ static int step_next(struct client *client, struct erasure_call *call, struct kh
         }
         return call->deleted < call->keys.count ? ERASE_DELETE : ERASE_RECORD;
     case ERASE_RECORD:
-        return recording_ended(client, call);
+        return call->started || call->conditional || call->has_recorded
+                   ? recording_ended(client, call)
+                   : second_look_begin(call);
+    case ERASE_LOOK_UP:
+        if (call->outdated)
+            return ERASE_DONE;
+        return call->deleted < call->keys.count ? ERASE_LOOK_UP : ERASE_RELIST;
+    case ERASE_RELIST:
+        call->outdated |= !erasure_list_has_quorum(client, call);
+        return call->outdated ? ERASE_DONE : recording_ended(client, call);
     case ERASE_BOUNDARIES:
         if (boundaries_plan(client, call))
             return ERASE_BOUNDARIES;
@@ -555,7 +582,7 @@ static void step_ended(struct client *client, struct erasure_call *call, struct 
             ledger_create(client, call, now);
             return;
         }
-        if (next < ERASE_AUTHORISE || next > ERASE_RECORD) {
+        if (next < ERASE_AUTHORISE || next > ERASE_LOOK_UP) {
             step_send(client, call, now);
             continue;
         }

@@ -113,6 +113,17 @@ static void prefix_add(struct client *client, struct erasure_call *call,
         call->error = key_list_add(client, &call->keys, key, (struct version){0});
 }
 
+/* Returns true for a value that this attempt's deletes have not replaced. */
+static bool has_returned(const struct erasure_call *call, unsigned copy,
+                         const struct record *record)
+{
+    const struct kho_receipt_key listed = {
+        .key = record->key, .key_len = record->key_len, .copy = copy};
+    const struct kho_receipt_key *key = key_list_find(call->keys.entries, call->keys.count, listed);
+    return !record_is_tombstone(record) &&
+           (key == NULL || record->version.counter >= key->version.counter);
+}
+
 /* Adds the key of a listed record to the keys to delete. Returns false if the key is not in the
  * group, so that a faulty node cannot make the client delete other records. */
 static bool list_record(struct client *client, struct erasure_call *call,
@@ -127,6 +138,10 @@ static bool list_record(struct client *client, struct erasure_call *call,
         (claim->objects &&
          !kho_bytes_equal(listing->subject->key, listing->subject->key_len, record->key, name_len)))
         return true;
+    if (call->step == ERASE_RELIST) {
+        call->outdated |= has_returned(call, listing->copy, record);
+        return true;
+    }
     prefix_add(client, call, listing, record, len);
     /* The name must be in the group too, which it may not be if the key is malformed. */
     if (listing->objects && !call->started && name_len + OBJECT_KEY_MARKER_SUFFIX <= len &&
@@ -211,6 +226,14 @@ static bool group_has_quorum(const struct client *client, const struct erasure_c
     return placements_have_quorum(placements, listed);
 }
 
+bool erasure_list_has_quorum(const struct client *client, const struct erasure_call *call)
+{
+    for (uint32_t number = 0; number < listing_count(&call->receipt->claim); number++)
+        if (!group_has_quorum(client, call, number, 0))
+            return false;
+    return true;
+}
+
 bool erasure_groups_are_fenced(const struct client *client, const struct erasure_call *call)
 {
     for (uint32_t group = 0; group < call->receipt->claim.group_count; group++)
@@ -251,9 +274,8 @@ int erasure_list_end(struct client *client, struct erasure_call *call)
     const struct receipt_claim *claim = &call->receipt->claim;
     struct key_list *keys = &call->keys;
     KHO_ASSERT(call->step == ERASE_LIST && call->deleted == 0);
-    for (uint32_t number = 0; number < listing_count(claim); number++)
-        if (!group_has_quorum(client, call, number, 0))
-            return KHO_EUNAVAILABLE;
+    if (!erasure_list_has_quorum(client, call))
+        return KHO_EUNAVAILABLE;
     if (!call->started && claim->group_count > 0 && keys->count > FIRST_KEYS_MAX)
         return -E2BIG;
     if (!call->started)

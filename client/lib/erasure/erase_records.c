@@ -149,8 +149,7 @@ static enum erasure_pass pass_of(const struct map_collection *collection,
 
 /* Starts to delete this pass's keys of the next collection. If that has been dropped meanwhile, it
  * forgets its keys instead, because the nodes' recompaction removes all records of a dropped
- * collection.
- */
+ * collection. In ERASE_LOOK_UP, it looks the same keys up. */
 static int delete_start(struct client *client, struct erasure_call *call, struct kho_now now)
 {
     KHO_ASSERT(call->deleted <= call->keys.count);
@@ -175,7 +174,9 @@ static int delete_start(struct client *client, struct erasure_call *call, struct
         call->deleted += count;
         return 0;
     }
-    struct kv_call *deletes = kv_call_create(client, CLIENT_DEL, selected, bytes, true);
+    bool writes = call->step == ERASE_DELETE;
+    struct kv_call *deletes =
+        kv_call_create(client, writes ? CLIENT_DEL : CLIENT_STAT, selected, bytes, writes);
     if (deletes == NULL)
         return -ENOMEM;
     for (uint32_t i = 0, index = 0; i < count; i++) {
@@ -209,7 +210,10 @@ static int delete_ended(const struct client *client, struct erasure_call *call,
         struct kho_receipt_key *key = &call->keys.entries[call->deleted];
         if (pass_of(&collection, key) != call->pass)
             continue;
-        status = delete_result(&deletes->key_ops[i], &deletes->results[i], key);
+        if (call->step == ERASE_LOOK_UP)
+            call->outdated |= deletes->results[i].status != KHO_ENOTFOUND;
+        else
+            status = delete_result(&deletes->key_ops[i], &deletes->results[i], key);
         i++;
     }
     return status;
@@ -219,10 +223,10 @@ static int delete_ended(const struct client *client, struct erasure_call *call,
 
 int erasure_records_start(struct client *client, struct erasure_call *call, struct kho_now now)
 {
-    KHO_ASSERT(call->step >= ERASE_AUTHORISE && call->step <= ERASE_RECORD);
+    KHO_ASSERT(call->step >= ERASE_AUTHORISE && call->step <= ERASE_LOOK_UP);
     if (call->step == ERASE_AUTHORISE)
         return authorise_start(client, call, now);
-    return (call->step == ERASE_DELETE ? delete_start : record_start)(client, call, now);
+    return (call->step == ERASE_RECORD ? record_start : delete_start)(client, call, now);
 }
 
 static void records_ended(struct client *client, struct kv_call *records, struct kho_now now)
@@ -231,8 +235,8 @@ static void records_ended(struct client *client, struct kv_call *records, struct
     if (call == NULL)
         return;
     call->records = NULL;
-    int status =
-        call->step == ERASE_DELETE ? delete_ended(client, call, records) : ledger_ended(records);
+    bool of_keys = call->step == ERASE_DELETE || call->step == ERASE_LOOK_UP;
+    int status = of_keys ? delete_ended(client, call, records) : ledger_ended(records);
     erasure_records_ended(client, call, status, now);
 }
 
@@ -250,7 +254,7 @@ int erasure_add_keys(struct client *client, struct erasure_call *call)
 {
     struct receipt_claim claim = call->receipt->claim;
     int status = 0;
-    KHO_ASSERT(call->step == ERASE_RECORD && call->error == 0);
+    KHO_ASSERT(call->step >= ERASE_RECORD && call->error == 0);
     for (uint32_t i = 0; i < claim.key_count && status == 0; i++)
         status = key_list_add(client, &call->keys, claim.keys[i], (struct version){0});
     claim.keys = call->keys.entries;

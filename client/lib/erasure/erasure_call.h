@@ -16,6 +16,8 @@ enum erasure_step {
     ERASE_AUTHORISE,  /* look up a given receipt's groups in the ledger, if they have new keys */
     ERASE_DELETE,     /* delete the keys that the receipt lacks, once for each collection */
     ERASE_RECORD,     /* add the groups and those keys to the ledger */
+    ERASE_LOOK_UP,    /* check that no named key has got a record before the entries (R14.11) */
+    ERASE_RELIST,     /* check the same for the groups */
     ERASE_BOUNDARIES, /* ask for the boundaries that are missing or outdated */
     ERASE_PROGRESS,   /* query each shard's progress again, now that the boundaries are signed */
     ERASE_DONE
@@ -83,12 +85,13 @@ struct erasure_call {
     uint32_t deleted;     /* how many of the keys that pass has gone through */
     struct call *records; /* the stat, delete or put in flight, or NULL */
     bool has_deleted;
+    bool has_recorded;                /* an attempt of this new erasure has written its entries */
     char refusal[CLIENT_DENIAL_SIZE]; /* says which legal hold forbids the erasure */
 
     enum erasure_step step;
     unsigned retries;
     uint64_t map_hash;            /* hash of the map that this attempt uses */
-    bool outdated;                /* the map has changed during the attempt */
+    bool outdated;                /* the map has changed, or a record may have returned */
     struct erasure_shard *shards; /* in the order of the receipt's slots */
     uint32_t shard_count, waiting;
     int error; /* if not 0, the call fails with this error when the step ends */
@@ -129,7 +132,7 @@ void erasure_group_request(struct erasure_shard *shard, const struct kho_receipt
                            uint32_t limit);
 /* Fills in the shard's next LIST request. Returns false if it has listed all of its groups. */
 bool erasure_list_request(const struct erasure_call *call, struct erasure_shard *shard);
-/* Adds the keys in one frame of the response to call->keys. */
+/* Adds the keys in one frame of the response to call->keys. ERASE_RELIST only compares them. */
 void erasure_list_frame(struct client *client, struct erasure_call *call,
                         struct erasure_shard *shard, const struct wire_header *header,
                         const uint8_t *body, size_t len);
@@ -139,6 +142,8 @@ void erasure_list_continue(struct erasure_shard *shard);
  * KHO_EUNAVAILABLE if too few replicas of some group have responded. Returns -EAGAIN if the erasure
  * must start again after the clocks have passed call->promised_ms. */
 int erasure_list_end(struct client *client, struct erasure_call *call);
+/* Returns true if a quorum has listed each group. */
+bool erasure_list_has_quorum(const struct client *client, const struct erasure_call *call);
 /* Returns true if later writes to the groups will have versions above the receipt's time. If that
  * time is ahead of the wall clocks, a quorum of each group's replicas must have received the limit
  * clock and then signed a boundary (R15.4). */

@@ -75,9 +75,15 @@ static void remove_partial(const char *path)
         close(fd);
 }
 
-/* With `clean`, this also removes partial files. Those of reserved collections may be in use under
- * the other lock. They stay until the next attempt at the same point overwrites them. */
-static int list_points(struct catalog *catalog, bool clean, struct ops_error *error)
+static enum catalog_lock lock_of(const char *collection)
+{
+    bool is_ledger = strncmp(collection, LEDGER_NAME_FORMAT, strcspn(LEDGER_NAME_FORMAT, "%")) == 0;
+    return is_ledger || strcmp(collection, POLICY_POINTS) == 0 ? CATALOG_RULES : CATALOG_RECORDS;
+}
+
+/* Unless `held` is NULL, this also removes the partial files that were written under that lock. */
+static int list_points(struct catalog *catalog, const enum catalog_lock *held,
+                       struct ops_error *error)
 {
     struct dirent **files;
     int count = scandir(catalog->dir, &files, NULL, NULL);
@@ -87,8 +93,8 @@ static int list_points(struct catalog *catalog, bool clean, struct ops_error *er
     for (int i = 0; i < count; i++) {
         struct catalog_entry entry;
         char *path = ops_format("%s/%s", catalog->dir, files[i]->d_name);
-        if (clean && name_parse(files[i]->d_name, PART_SUFFIX, &entry) &&
-            !collection_is_reserved(entry.collection))
+        if (held != NULL && name_parse(files[i]->d_name, PART_SUFFIX, &entry) &&
+            lock_of(entry.collection) == *held)
             remove_partial(path);
         if (name_parse(files[i]->d_name, "", &entry) && entry.number != 0) {
             entry.path = path;
@@ -108,7 +114,7 @@ int catalog_init(struct catalog *catalog, const char *dir, const struct keyring 
                  struct ops_error *error)
 {
     *catalog = (struct catalog){.dir = dir, .keyring = keyring, .lock = -1};
-    return list_points(catalog, false, error);
+    return list_points(catalog, NULL, error);
 }
 
 /* Locks the directory through a lock file in it, because NFS locks only writable files. */
@@ -136,7 +142,7 @@ int catalog_init_locked(struct catalog *catalog, const char *dir, const struct k
     if (rc != 0)
         return ops_fail(error, rc, "cannot create the directory %s: %s", dir, kho_strerror(rc));
     int fd = catalog_lock(dir, lock, error);
-    rc = fd >= 0 ? list_points(catalog, lock == CATALOG_RECORDS, error) : fd;
+    rc = fd >= 0 ? list_points(catalog, &lock, error) : fd;
     if (rc == 0)
         catalog->lock = fd;
     else if (fd >= 0)

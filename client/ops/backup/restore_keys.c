@@ -384,7 +384,8 @@ int restore_keys_write(struct restore_keys *keys, struct ops_error *error)
     for (const struct restored_key *key = keys->keys; key < keys->keys + keys->count; key++)
         if (!key->committed && !kho_id_is_zero(&key->upload))
             (void)marker_delete(&keys->store, name_of(key), &key->upload);
-    return rc == 0 ? honour_erasures(keys, error) : rc;
+    int honoured = honour_erasures(keys, error);
+    return honoured != 0 ? honoured : rc;
 }
 
 void restore_keys_fini(struct restore_keys *keys)

@@ -14,6 +14,7 @@
 #include <internal/base/clock.h>
 #include <internal/base/lineage.h>
 
+#include "client/ops/base/escape.h"
 #include "client/ops/base/memory.h"
 #include "client/ops/cluster/reserved.h"
 #include "client/ops/cluster/trash.h"
@@ -150,6 +151,7 @@ void ledger_fini(struct ledger *ledger)
     for (size_t i = 0; ledger->noted != NULL && i < NOTED_MAX; i++)
         free((void *)ledger->noted[i].key);
     free(ledger->noted);
+    free(ledger->writes);
     free(ledger->slots);
     *ledger = (struct ledger){0};
 }
@@ -665,4 +667,68 @@ int ledger_apply_new(struct ledger *ledger, struct connection *connection, const
     const struct kho_collection_info *copy = connection_collection(connection, name);
     bool list = some_slot_below(ledger, SLOT_DELETED, copy == NULL || !copy->objects);
     return applying_run(&applying, connection, name, list, true, observer, erased, error);
+}
+
+/* --- Writes that an erasure has overtaken ----------------------------------------------------- */
+
+struct revived {
+    const struct ledger *ledger;
+    struct items deletes;
+};
+
+static uint64_t write_hash(struct kho_version version)
+{
+    return XXH3_64bits_withSeed(&version.counter, sizeof version.counter, version.writer);
+}
+
+static int hash_compare(const void *a, const void *b)
+{
+    return memcmp(a, b, sizeof(uint64_t));
+}
+
+void ledger_note_write(struct ledger *ledger, struct kho_version version)
+{
+    *ARRAY_PUSH(ledger->writes, ledger->write_count) = write_hash(version);
+}
+
+static void find_revived(void *arg, const struct kho_result *record)
+{
+    struct revived *revived = arg;
+    const struct ledger *ledger = revived->ledger;
+    const uint64_t hash = write_hash(record->version);
+    if (bsearch(&hash, ledger->writes, ledger->write_count, sizeof hash, hash_compare) == NULL ||
+        !ledger_suppresses(ledger, record->key, record->key_len, (struct kho_version){0}))
+        return;
+    struct kho_item *item = items_add(&revived->deletes, record->key, record->key_len);
+    item->condition = KHO_IF_VERSION;
+    item->version = record->version;
+}
+
+int ledger_take_back(struct ledger *ledger, struct connection *connection, const char *name,
+                     const struct ops_observer *observer, struct ops_error *error)
+{
+    struct revived revived = {.ledger = ledger};
+    struct key_text text;
+    size_t known = ledger->count;
+    if (ledger->write_count == 0)
+        return 0;
+    int status = ledger_load(ledger, connection, ledger_dataset_of(connection, name), error);
+    if (status != 0 || ledger->count == known)
+        return status;
+    qsort(ledger->writes, ledger->write_count, sizeof *ledger->writes, hash_compare);
+    status =
+        list_all(connection, name, (struct listing){.visit = find_revived, .arg = &revived}, NULL);
+    for (size_t i = 0; i < revived.deletes.count; i++)
+        ops_warn(observer, "warning: %s was stored after its erasure; erase it again",
+                 key_escape(revived.deletes.items[i].key, revived.deletes.items[i].key_len, &text));
+    if (status == 0)
+        status = items_write(&revived.deletes, connection, name, true);
+    if (status != 0)
+        ops_fail(error, status, "cannot apply the latest erasures to %s: %s; repeat them", name,
+                 ops_strerror(status));
+    else if (revived.deletes.count > 0)
+        status =
+            ops_fail(error, OPS_EUNHEALTHY, "those records are deleted, but need new receipts");
+    items_fini(&revived.deletes);
+    return status;
 }

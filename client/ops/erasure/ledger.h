@@ -35,6 +35,8 @@ struct ledger {
     size_t separator_count;
     struct kho_item *noted; /* a ring of the latest keys from ledger_note_deletion(), or NULL */
     size_t noted_count;
+    uint64_t *writes; /* hashes of the versions from ledger_note_write() */
+    size_t write_count;
 };
 
 /* Frees the ledger's memory, and leaves it empty. */
@@ -105,6 +107,14 @@ int ledger_apply_to_copies(struct ledger *ledger, struct connection *connection,
  * after each repair that has reached all nodes and collections. *seen starts zeroed, and is kept
  * between the calls. After a failure, the next call tries again. It needs an admin. */
 void ledger_catch_up(struct connection *connection, struct kho_version *seen);
+
+/* Remembers the version under which a record of unknown age was stored. That takes 8 bytes. */
+void ledger_note_write(struct ledger *ledger, struct kho_version version);
+/* Loads the ledgers of the collection `name` again. If they have grown, it lists all keys, and
+ * deletes the noted writes to erased ones. If there are any, it names them and returns
+ * OPS_EUNHEALTHY. */
+int ledger_take_back(struct ledger *ledger, struct connection *connection, const char *name,
+                     const struct ops_observer *observer, struct ops_error *error);
 
 /* --- For a copy that follows its source --------------------------------------------------------
  */

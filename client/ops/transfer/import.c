@@ -157,6 +157,9 @@ static void results_cb(struct kho *client, const struct kho_result *results, siz
     struct batch *batch = arg;
     struct import *im = batch->owner;
     (void)client;
+    for (size_t i = 0; i < count && batch_writes(batch) && im->options->stored != NULL; i++)
+        if (results[i].status == 0)
+            im->options->stored(im->options->arg, results[i].version);
     if (!batch_writes(batch))
         batch_apply_read_results(batch, results, count);
     else

@@ -14,7 +14,9 @@
 #include "client/ops/cluster/reserved.h"
 #include "client/ops/copy/copy.h"
 
-#define HASHES (UINT64_C(1) << 32)
+#define HASHES       (UINT64_C(1) << 32)
+#define ACTOR_PREFIX "kho undo of "
+enum { RESTART_LEAD_MS = 10000 }; /* R8.3 */
 enum { BYTES_PER_BUCKET = 256 };
 enum { TOUCHES_MAX = 1024 }; /* how often the sweep can plausibly raise one origin's writer id */
 enum { PART_FULL = 1 };
@@ -248,15 +250,6 @@ static int changes_read(struct history *history, struct ops_error *error)
 
 /* --- Step 2 ----------------------------------------------------------------------------------- */
 
-/* Returns true if a write with this version is selected, provided that its writer is. */
-static bool is_selectable(const struct history *history, struct kho_version version)
-{
-    const struct undo_options *options = history->options;
-    uint64_t time_ms = object_version_ms(version);
-    return options->since_ms <= time_ms &&
-           time_ms <= (options->writer != NULL ? options->versions_until_ms : options->until_ms);
-}
-
 static void keep_first(const struct history *history, struct kho_version *first,
                        struct kho_version version)
 {
@@ -264,21 +257,48 @@ static void keep_first(const struct history *history, struct kho_version *first,
         *first = version;
 }
 
-static bool is_selected(const struct history *history, const struct logged_write *write)
+static void keep_last(const struct history *history, struct key_state *last, struct key_state state)
+{
+    if (history_compare(history, state.version, last->version) > 0)
+        *last = state;
+}
+
+/* Returns true for a write that is selected unless it follows the period. */
+static bool is_by_writer(const struct history *history, const struct logged_write *write)
 {
     const struct undo_options *options = history->options;
-    return is_selectable(history, write->ballot) && !write->by_expiry && !write->by_sweep &&
+    return object_version_ms(write->ballot) >= options->since_ms && !write->by_expiry &&
+           !write->by_sweep &&
            (options->writer == NULL || (write->client.role == options->role &&
                                         strcmp(write->client.name, options->writer) == 0));
 }
 
-/* Returns true for a write by an undo of the same writer with a later start. */
-static bool is_narrower_undo(const struct history *history, const struct logged_write *write)
+/* A ballot can be ahead of the time at which it was logged (R8.3, R15). */
+static bool is_selected(const struct history *history, const struct logged_write *write)
+{
+    return is_by_writer(history, write) &&
+           kho_min(object_version_ms(write->ballot), write->time_ms) <=
+               history->options->versions_until_ms;
+}
+
+static bool is_undo(const struct logged_write *write)
+{
+    return write->client.role == KHO_ROLE_ADMIN && write->actor_len > strlen(ACTOR_PREFIX) &&
+           memcmp(write->actor, ACTOR_PREFIX, strlen(ACTOR_PREFIX)) == 0;
+}
+
+/* Returns true for a write by an undo that may have brought a selected state back. That is an undo
+ * of the same writer with a later start, or one of another writer that has written the `newest`
+ * state. */
+static bool may_reinstate(const struct history *history, const struct logged_write *write,
+                          bool newest)
 {
     size_t len = strlen(history->actor);
-    return len > 0 && write->actor_len == len && write->client.role == KHO_ROLE_ADMIN &&
-           memcmp(write->actor, history->actor, len - START_DIGITS) == 0 &&
-           memcmp(write->actor, history->actor, len) > 0;
+    if (len == 0 || !is_undo(write))
+        return false;
+    bool same_writer =
+        write->actor_len == len && memcmp(write->actor, history->actor, len - START_DIGITS) == 0;
+    return same_writer ? memcmp(write->actor, history->actor, len) > 0 : newest;
 }
 
 static void write_cb(const struct logged_write *write, void *arg)
@@ -286,12 +306,15 @@ static void write_cb(const struct logged_write *write, void *arg)
     const struct history *history = arg;
     struct changed_key *key = *link_of(history, write->key);
     bool before_base = object_version_ms(write->ballot) < history->writes.period.from_ms;
-    bool expires = write->by_expiry && write->deletes && in_period(history, write->ballot);
+    bool expires = write->by_expiry && write->deletes &&
+                   object_version_ms(write->ballot) >= history->options->since_ms &&
+                   (history->settings.expiry || in_period(history, write->ballot));
     history->result->writes_missed |= key == NULL && write->kind == LOGGED_OLD_ORIGIN &&
                                       in_part(history, write->key) && is_selected(history, write);
     if (key == NULL || (write->kind != LOGGED_NEW && before_base) ||
         (write->kind == LOGGED_OLD_ORIGIN && write->by_sweep))
         return;
+    const struct key_state state = {.version = write->ballot, .has_value = !write->deletes};
     int order = history_compare(history, write->ballot, key->newest.version);
     if (write->kind == LOGGED_REWRITE) {
         key->rewritten |= order < 0;
@@ -304,23 +327,26 @@ static void write_cb(const struct logged_write *write, void *arg)
             key->writer = WRITER_SELECTED;
             key->logged_ms = write->time_ms;
         }
-    } else if (order <= 0 && (expires || is_narrower_undo(history, write))) {
+    } else if (order <= 0 && (expires || may_reinstate(history, write, order == 0))) {
         if (expires)
             keep_first(history, &key->first_expiry, write->ballot);
         if (order == 0) {
             key->writer = WRITER_DERIVED;
+            key->by_undo = !expires;
             key->logged_ms = write->time_ms;
         }
+    } else if (order < 0 && is_undo(write)) {
+        keep_first(history, &key->first_undo, write->ballot);
+        keep_last(history, &key->last_undo, state);
     } else if (order < 0) {
-        if (history_compare(history, write->ballot, key->logged.version) > 0)
-            key->logged = (struct key_state){write->ballot, 0, !write->deletes};
+        keep_last(history, is_by_writer(history, write) ? &key->last_late : &key->logged, state);
     } else if (key->writer == WRITER_UNKNOWN && (order == 0 || write->kind == LOGGED_OLD_ORIGIN)) {
         key->writer = WRITER_OTHER;
     }
 }
 
 /* The expiry of a selected value is part of the damage, because its writer has chosen the time. So
- * is the state to which a narrower undo has reverted it. */
+ * is the state to which a narrower undo, or the undo of an undo, has reverted it. */
 static void derived_attribute(const struct history *history, struct changed_key *key)
 {
     if (history_compare(history, key->first_expiry, key->first_selected) < 0 &&
@@ -330,6 +356,16 @@ static void derived_attribute(const struct history *history, struct changed_key 
         key->writer = history_compare(history, key->last_selected, key->logged.version) > 0
                           ? WRITER_SELECTED
                           : WRITER_OTHER;
+}
+
+/* Returns true if the newest version follows the period, but may be ahead or be that of an expiry.
+ */
+static bool is_undated(const struct history *history, const struct changed_key *key)
+{
+    uint64_t time_ms = object_version_ms(key->newest.version),
+             end_ms = history->options->versions_until_ms;
+    return time_ms > end_ms && (time_ms - end_ms <= RESTART_LEAD_MS ||
+                                (history->settings.expiry && !key->newest.has_value));
 }
 
 static void writers_find(struct history *history)
@@ -342,9 +378,14 @@ static void writers_find(struct history *history)
         /* A rewrite can complete a write that only one replica has logged. Without a rewrite, the
          * base has every applied write below its cursor (R9). */
         uint64_t known_ms = key->rewritten ? writes->gapless_ms : writes->complete_ms;
+        if (key->writer != WRITER_SELECTED) /* otherwise that replica was merely slow */
+            keep_last(history, &key->logged, key->last_late);
+        if (!key->by_undo || history_compare(history, key->first_undo, key->last_selected) < 0)
+            keep_last(history, &key->logged, key->last_undo);
         if (!key->rewritten && object_version_ms(key->logged.version) < writes->period.from_ms)
             key->logged = (struct key_state){0};
         derived_attribute(history, key);
+        history->result->undated += key->writer == WRITER_UNKNOWN && is_undated(history, key);
         if (key->writer != WRITER_SELECTED && !in_period(history, key->newest.version))
             key->writer = WRITER_OTHER;
         else if (!audited)
@@ -415,7 +456,7 @@ int history_init(struct history *history, const char *name, struct ops_error *er
     settings->name = name;
     object_store_init(&history->store, history->remote->queue, settings);
     if (options->writer != NULL) {
-        snprintf(history->actor, sizeof history->actor, "kho undo of %.*s since %0*llu",
+        snprintf(history->actor, sizeof history->actor, ACTOR_PREFIX "%.*s since %0*llu",
                  KHO_PRINCIPAL_NAME_MAX, options->writer, START_DIGITS,
                  (unsigned long long)options->since_ms);
         history->store.actor = history->actor;

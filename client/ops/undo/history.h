@@ -26,9 +26,14 @@ struct changed_key {
     struct key_state logged; /* the last logged write below `newest` that is not selected */
     /* Who has written `newest`. A derived write belongs to the writer of the previous one. */
     enum { WRITER_UNKNOWN, WRITER_SELECTED, WRITER_OTHER, WRITER_DERIVED } writer;
-    /* The ballots of the first and the last selected write, and the first delete by the expiry in
-     * the period. Each is zero if there is none. */
+    /* The ballots of the first and the last selected write, and the first delete by the expiry
+     * since the start. Each is zero if there is none. */
     struct kho_version first_selected, last_selected, first_expiry;
+    /* Unselected writes below `newest` that may not count as `logged`: those of other undos, and
+     * the last one that a replica has logged for the selected writer after the period. */
+    struct key_state last_undo, last_late;
+    struct kho_version first_undo;
+    bool by_undo;       /* an undo has written `newest` */
     uint64_t logged_ms; /* when a replica accepted `newest`, if that is selected */
     bool affected;      /* it has, or may have, a selected write */
     bool rewritten;     /* the archive shows a rewrite below `newest` */

@@ -7,9 +7,10 @@
 #include <internal/base/clock.h>
 
 #include "client/ops/base/memory.h"
+#include "client/ops/repair/repair_run.h"
 #include "client/ops/undo/revert.h"
 
-enum { CLOCK_LAG_MAX_MS = 1000 };
+enum { CLOCK_LAG_MAX_MS = 1000, SETTLE_MS = 100 };
 
 /* A slow clock would end the period early, and take expired values for current ones. */
 static int clock_check(struct connection *connection, struct ops_error *error)
@@ -33,6 +34,22 @@ static int service_check(const struct kho_policy *policy, const char *name, stru
                     "no service '%s' has a grant or has written in the period; 'kho grant ls' "
                     "shows the names",
                     name);
+}
+
+/* A feed asks only a quorum, so it can miss a write in doubt that a later repair would complete. */
+static void doubts_settle(const struct history *history)
+{
+    const struct kho_repair_options repair = {.collection = history->settings.name,
+                                              .settle_ms = SETTLE_MS};
+    struct repair_run run;
+    repair_run_wait(history->remote->connection, &repair, history->options->observer, &run);
+    history->result->unsettled |= run.status != 0;
+    if (run.status != 0)
+        ops_warn(history->options->observer,
+                 "warning: a write in doubt may still appear in %s (%s); repeat the undo once 'kho "
+                 "repair' succeeds",
+                 repair.collection, repair_run_describe(run.status));
+    repair_run_fini(&run);
 }
 
 static void point_done_cb(void *arg, const struct point *point)
@@ -115,6 +132,8 @@ int undo_run(const struct target *target, const struct undo_options *options,
             .options = options, .inventory = &inventory, .remote = &remote, .result = result};
         rc = history_init(&histories[i], options->names[i], error);
     }
+    for (size_t i = 0; rc == 0 && !options->plan && i < count; i++)
+        doubts_settle(&histories[i]);
     if (rc == 0 && !options->plan)
         rc = back_up(target, options, error);
     for (size_t i = 0; i < count; i++) {
@@ -128,6 +147,11 @@ int undo_run(const struct target *target, const struct undo_options *options,
         ops_warn(options->observer,
                  "warning: some writes have kept a version from before the period "
                  "(KHO_IF_NEWER), so they stay; restore those keys with 'kho restore --point'");
+    if (result->undated > 0)
+        ops_warn(options->observer,
+                 "warning: %llu of the changes after --until may stem from the period, through an "
+                 "expiry or a node's restart; only a current --archive can tell",
+                 (unsigned long long)result->undated);
     free(histories);
     remote_fini(&remote);
     inventory_fini(&inventory);

@@ -53,14 +53,16 @@ struct undo_result {
     uint64_t first_ms, last_ms; /* the period of the undo's own writes, or 0 if it has made none */
     bool found;                 /* a key has been reported */
     bool writes_missed;         /* some writes of the period have older versions, and so stay */
+    bool unsettled;             /* a replica may have a write in doubt that can still appear */
+    uint64_t undated;           /* keys whose later state may yet stem from the period */
     bool deletions_lost;        /* some deletions of the period may be unknown, as a warning says */
 };
 
-/* Takes a backup point of each collection, and then reverts their keys. It needs an admin. *result
- * starts zeroed, and is valid after a failure too. Returns 0, KHO_ENOCOLLECTION (a collection or a
- * point from before the period is missing), OPS_EUSAGE (a collection takes no writes, the service
- * is unknown, or the clock is slow), KHO_ECANCELED, or an error of the backups, the archive or the
- * cluster. */
+/* Repairs each collection and takes a backup point of it, and then reverts their keys. It needs an
+ * admin. *result starts zeroed, and is valid after a failure too. Returns 0, KHO_ENOCOLLECTION (a
+ * collection or a point from before the period is missing), OPS_EUSAGE (a collection takes no
+ * writes, the service is unknown, or the clock is slow), KHO_ECANCELED, or an error of the backups,
+ * the archive or the cluster. */
 int undo_run(const struct target *target, const struct undo_options *options,
              struct undo_result *result, struct ops_error *error);
 

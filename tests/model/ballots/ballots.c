@@ -16,7 +16,7 @@
  * Modelled (ballots_write.c and ballots_repair.c):
  *
  * - conditional puts, plain puts, deletes, rewrites, copies, and a backfill from one source;
- * - puts that keep the age, whose origin is not their ballot;
+ * - puts and deletes that keep the age, whose origin is not their ballot;
  * - an append without promises, which other writers may follow with lower or higher ballots;
  * - commits in flight, and restarts;
  * - one replica that loses its record, its disk, the tail of its log or only a value, and its
@@ -167,6 +167,8 @@ static const struct scenario ballots_scenarios[] = {
     {"commits", "3 ballots, commits in flight and restarts", BOUNDS(.ballots = 3, .commits = true)},
     {"purge", "4 ballots, deletes and a purge", BOUNDS(.ballots = 4, .deletes = true)},
     {"keep-age", "4 ballots, puts that keep the age", BOUNDS(.ballots = 4, .keep_age = true)},
+    {"keep-age-purge", "3 ballots, puts and deletes that keep the age, and a purge",
+     BOUNDS(.ballots = 3, .keep_age = true, .deletes = true)},
     {"backfill", "3 ballots, a backfill, commits in flight and restarts",
      BOUNDS(.ballots = 3, .backfill = true, .commits = true)},
     {"damage", "3 ballots, a replica loses the record", BOUNDS(.ballots = 3, .loss = LOSS_RECORD)},

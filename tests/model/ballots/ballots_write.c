@@ -38,6 +38,7 @@ static void send_steps(struct search *search, const struct state *s, uint32_t b,
                              .tombstone = base->tombstone};
     plain_put.parent = lineage_of(own->highest); /* it does not read the record */
     deletion.tombstone = true;
+    kept.tombstone = base->tombstone;
     kept.origin = (uint8_t)(base->origin + search_enabled(search, KEPT_AGE_RISES));
     if (own->highest > b && search_enabled(search, BALLOT_ABOVE))
         return;
@@ -47,8 +48,8 @@ static void send_steps(struct search *search, const struct state *s, uint32_t b,
         send_step(search, s, b, plain_put, i, "a plain put over");
     if (bounds->deletes)
         send_step(search, s, b, deletion, i, "a delete of");
-    if (bounds->keep_age && !base->tombstone)
-        send_step(search, s, b, kept, i, "a put that keeps the age of");
+    if (bounds->keep_age)
+        send_step(search, s, b, kept, i, "a write that keeps the age of");
 }
 
 /* The append is sent without promises. Afterwards anyone may know its key, and use any ballot. */

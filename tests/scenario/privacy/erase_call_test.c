@@ -1,7 +1,7 @@
 /* A client erases keys and groups, and advances their receipt until it is complete, although nodes
  * are away and the map changes. It never deletes what was written after the erasure. */
 #include "client/lib/erasure/erase.h"
-#include "client/lib/erasure/key_list.h"
+#include "client/lib/erasure/erasure_call.h"
 #include "client/lib/erasure/receipt.h"
 #include "client/lib/erasure/verify.h"
 #include "tests/scenario/cas/cas_story.h"
@@ -756,6 +756,37 @@ static void the_map_may_change_at_any_step(void **state)
     end();
 }
 
+/* A restore writes an old value after the listing and the deletes, and finds no entry yet. */
+static void erase_beside_restore(const char *subject, unsigned flags, const char *restored)
+{
+    const struct kho_item item = {.key = subject, .key_len = strlen(subject)};
+    const struct kho_erasure erasure = {"records", &item, 1, .flags = flags};
+    struct call_result result = {0};
+    begin(3);
+    int submitted = submit_erase(&result, officer, &erasure, 30000);
+    const struct erasure_call *call =
+        KHO_CONTAINER_OF(officer->client->calls.next, struct erasure_call, base.call.link);
+    while (call->step != ERASE_RECORD)
+        assert_true(sim_step(&s->sim) && !result.done);
+    reach(s, officer->index, 0);
+    story_put(s, restored, "An");
+    assert_int_equal(call->step, ERASE_RECORD);
+    reach(s, officer->index, ALL_NODES);
+    assert_int_equal(await(&result, officer, submitted), 0);
+    complete();
+    story_expect(s, restored, NULL);
+    assert_false(entry(restored)->superseded);
+    end();
+}
+
+static void a_record_that_returns_before_the_entries_is_erased(void **state)
+{
+    (void)state;
+    erase_beside_restore("42", KHO_ERASE_GROUPS, "42/purged");
+    erase_beside_restore("42", KHO_ERASE_GROUPS, "42/name");
+    erase_beside_restore("42/name", 0, "42/name");
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -787,6 +818,7 @@ int main(void)
         cmocka_unit_test(a_repeated_erasure_keeps_newer_records),
         cmocka_unit_test(a_put_that_follows_a_delete_in_doubt_is_kept),
         cmocka_unit_test(the_map_may_change_at_any_step),
+        cmocka_unit_test(a_record_that_returns_before_the_entries_is_erased),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

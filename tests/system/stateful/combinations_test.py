@@ -142,6 +142,10 @@ def test_an_undo_corrects_one_that_has_started_too_late(clusters, authority):
     assert values(main.collections["orders"])["1/a"] == "first"
 
 
+def test_an_undo_reports_no_success_while_a_node_is_away(clusters, authority):
+    play(clusters, authority, parse("back_up; write registry orders 1/a; stop main c; undo orders t2 t3 all"))
+
+
 def test_an_undo_ignores_distrusted_erasures(clusters, authority):
     main = play(clusters, authority, parse(
         "back_up; forge dpo people 1/a; back_up; distrust people 1; reopen people; back_up; write registry people 1/a;"

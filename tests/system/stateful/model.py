@@ -491,7 +491,7 @@ class Model:
             (key, State(self.now, record, ADMIN, (writer, period.start))) for key in KEYS
             if (record := self.main.collections[name].records.get(key)) != points[-1].records.get(key)]
         self.back_up()
-        return code
+        return PARTIAL if self.main.down else code
 
     def _undo_key(self, name, key, period, writer, base, *later):
         collection = self.main.collections[name]

@@ -3,14 +3,16 @@
 import datetime
 import os
 import re
+import resource
 import signal
 import struct
+import subprocess
 import time
 
 import pytest
 
 import raw_objects
-from harness import BIN, KHO, moment, path, run
+from harness import BIN, KHO, moment, path, run, wait_for
 from office import KEY_FILE, store
 from passing_time import HOUR, Job
 from undo_test import PARTIAL, USAGE, good, office, spoil  # noqa: F401 (a fixture)
@@ -19,6 +21,7 @@ from undo_test import PARTIAL, USAGE, good, office, spoil  # noqa: F401 (a fixtu
 pytestmark = pytest.mark.unsanitized
 
 IF_NEWER = 3
+IN_DOUBT = 4
 
 
 def with_clock(office, ahead_s, *words, **options):
@@ -41,7 +44,8 @@ def test_a_slow_clock_or_a_misspelt_service_is_no_success(office):
     assert office.undo() == {"a": "reverted"}
 
 
-def test_an_open_period_has_the_versions_that_a_restart_has_put_ahead(office):
+@pytest.mark.parametrize("is_open", (True, False))
+def test_a_period_has_the_versions_that_a_restart_has_put_ahead(office, is_open):
     office.begin(good("a"))
     office.cluster.kill(*"abc")
     office.cluster.start(*"abc")
@@ -50,10 +54,12 @@ def test_an_open_period_has_the_versions_that_a_restart_has_put_ahead(office):
     office.back_up()
     office.since = moment()
     spoil(office, "a")
-    office.collect()
+    office.end()
+    if not is_open:
+        assert len(office.undo("--plan", writer=None)) + office.summary["undated"] == 1
     Job("audit", "audit", path("audit"), "--dir", office.cluster.dir, "--certs", office.auditor).start()
     office.kho("undo", "backups", "people", "--since", office.since, "--service", "tax", "--archive", "audit",
-               *KEY_FILE, "--yes")
+               *KEY_FILE, "--yes", *(() if is_open else ("--until", office.until)))
     assert office.people() == good("a")
 
 
@@ -161,3 +167,54 @@ def test_an_upload_that_was_aborted_is_no_later_write(office):
         undo.process.send_signal(signal.SIGCONT)
         time.sleep(0.002)
     assert '"later":0' in undo.wait(expect=None).text.replace(" ", "")
+
+
+def test_an_expiry_after_the_period_is_undone(office):
+    office.kho("collection", "set", "people", "--expiry", "on", "--yes")
+    office.begin(good("a later"))
+    office.tax.put("people", "a", "brief", expires=int(time.time()) - 5)
+    spoil(office, "later")
+    office.until = moment()
+    office.tax.put("people", "later", "intended", expires=int(time.time()) - 5)
+    assert office.kho("expire", "--json").json()["expired"] == 2
+    moment()
+    office.collect()
+    assert office.undo() == {"a": "undeleted", "later": "later"}
+
+
+def test_a_write_that_only_one_replica_has_is_reported_and_then_undone(office):
+    cluster = office.cluster
+    office.begin(good("a"))
+    # The second node can promise the ballot, but cannot store the value.
+    cluster.stop("c")
+    resource.prlimit(cluster.pid("b"), resource.RLIMIT_FSIZE, (1 << 20, 1 << 20))
+    office.kho("put", "people", "a", "-", "--deadline", "4s", stdin=os.urandom(2 << 20), expect=IN_DOUBT)
+    office.until = moment()
+    cluster.stop("a")
+    cluster.kill("b")
+    cluster.start("b", "c")
+    assert office.undo(writer=None, expect=PARTIAL) == {} and office.summary["unsettled"]
+    cluster.start("a")
+    assert office.undo(writer=None) == {"a": "reverted"}
+    office.kho("repair")
+    assert office.kho("get", "people", "a").out.strip() == b"good"
+
+
+def test_an_import_takes_back_what_was_erased_meanwhile(office):
+    with subprocess.Popen([KHO, "--dir", office.cluster.dir, "import", "people", "-", "--format", "jsonl"],
+                          stdin=subprocess.PIPE, stderr=subprocess.PIPE, bufsize=0) as process:
+        process.stdin.write(b'{"id": "1/a"}\n{"id": "2/a"}\n')
+        wait_for("the first records", lambda: len(office.people()) == 2)
+        office.civil.erase_groups("people", ["2"])
+        office.civil.put("people", "2/a", "new")
+        _, text = process.communicate(b'{"id": "2/b"}\n')
+    assert office.people().keys() == {"1/a", "2/a"}
+    assert process.returncode == PARTIAL and b"2/b was stored after its erasure" in text
+
+
+def test_the_next_backup_removes_the_partial_files_of_reserved_collections(office):
+    office.begin(good("a"))
+    names = {name.rsplit(".", 2)[0] for name in os.listdir(path("backups")) if name.startswith("kho.")}
+    run("touch", *(path("backups", name + ".000009.incremental.part") for name in (*names, "kho.hold.case")))
+    office.back_up()
+    assert not [name for name in os.listdir(path("backups")) if name.endswith(".part")]

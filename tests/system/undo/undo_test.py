@@ -63,9 +63,15 @@ def test_the_writes_of_another_service_stay_and_the_undo_can_be_undone(office):
     assert (office.counts, office.summary["first_write_ms"]) == ({"same": 4, "later": 2, "unsaved": 3}, 0)
 
     office.end()
-    office.since, office.until, admin = re.search("--since '(.*)' --until '(.*)' --admin (.*)", text).groups()
-    office.undo(writer=("--admin", admin))
-    assert office.people() == damaged
+    words, repaired = office.words(), office.people()
+    for _ in range(2):
+        office.since, office.until, admin = re.search("--since '(.*)' --until '(.*)' --admin (.*)", text).groups()
+        office.undo(writer=("--admin", admin))
+        assert office.people() == damaged
+        office.end()
+        text = office.kho(*words, "--yes", expect=PARTIAL).text
+        assert office.people() == repaired, "the first command works again"
+        office.end()
 
 
 def test_a_period_needs_no_archive_and_spans_chains_and_names(office):

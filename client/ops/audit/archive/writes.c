@@ -166,8 +166,10 @@ static void item_read(struct writes *writes, const struct item *item, logged_wri
             clients[client_count++] = entry.body;
         if (entry.collection != writes->collection->id)
             continue;
-        if (entry.action == AUDIT_ACTION_NOTE && write.time_ms <= writes->period.until_ms)
-            gap_add(writes, gap.node, (struct period){0, write.time_ms});
+        if (entry.action == AUDIT_ACTION_NOTE)
+            gap_add(writes, gap.node,
+                    (struct period){write.time_ms <= writes->period.until_ms ? 0 : write.time_ms,
+                                    write.time_ms});
         if (entry.kind != AUDIT_KEYS || !action_stores(entry.action) ||
             (entry.flags & (AUDIT_ENTRY_CHUNK | AUDIT_ENTRY_UPLOAD)) != 0)
             continue;
@@ -179,25 +181,10 @@ static void item_read(struct writes *writes, const struct item *item, logged_wri
 
 /* --- Volumes ---------------------------------------------------------------------------------- */
 
-/* Returns false if the volume's index shows that all its entries are later than the period. */
-static bool volume_is_wanted(const struct writes *writes, uint32_t number)
-{
-    struct crypto_bytes index;
-    struct period period;
-    struct path path;
-    size_t len;
-    (void)file_map(index_path(writes->dir, number, &path), UINT64_MAX, &index);
-    bool wanted = !index_open(index, number, &len, &period) ||
-                  period.from_ms <= writes->period.until_ms + KHO_CLOCK_SKEW_MAX_MS;
-    file_unmap(&index);
-    return wanted;
-}
-
 void writes_read(struct writes *writes, logged_write_fn visit, void *arg)
 {
     const struct checkpoint *head = &writes->head;
     struct checkpoint end = *head; /* the one that has ended the volume; its chains are not used */
-    uint64_t read_ms = UINT64_MAX; /* no skipped volume has an earlier entry */
     bool intact = head->expired_ms < writes->period.from_ms;
     for (uint32_t number = head->volume;
          intact && number >= head->first_volume &&
@@ -208,10 +195,7 @@ void writes_read(struct writes *writes, logged_write_fn visit, void *arg)
         struct item item;
         intact = archive_map_volume(writes->dir, head, NULL, number, &volume) == 0 &&
                  volume.len == end.length && checkpoint_decode(volume, &start) == 0;
-        bool wanted = intact && volume_is_wanted(writes, number);
-        size_t offset = wanted ? checkpoint_size(volume) : volume.len;
-        if (!wanted)
-            read_ms = writes->period.until_ms + KHO_CLOCK_SKEW_MAX_MS;
+        size_t offset = intact ? checkpoint_size(volume) : volume.len;
         for (; offset < volume.len && item_decode(volume, offset, &item);
              offset += item_size(&item))
             item_read(writes, &item, visit, arg);
@@ -220,6 +204,6 @@ void writes_read(struct writes *writes, logged_write_fn visit, void *arg)
         checkpoint_fini(&start);
         file_unmap(&volume);
     }
-    writes->gapless_ms = intact ? kho_min(writes->gapless_ms, read_ms) : 0;
-    writes->complete_ms = intact ? kho_min(writes->complete_ms, read_ms) : 0;
+    if (!intact)
+        writes->gapless_ms = writes->complete_ms = 0;
 }

@@ -60,8 +60,8 @@ void writes_fini(struct writes *writes);
 struct key_tag writes_key_tag(const struct writes *writes, const void *key, size_t key_len);
 
 typedef void (*logged_write_fn)(const struct logged_write *write, void *arg);
-/* Passes the writes of the period, and some others, to `visit`, in any order. Of objects, it passes
- * only the heads. A volume that cannot be read counts as a gap in all zones. */
+/* Passes the writes since the period began, and some others, to `visit`, in any order. Of objects,
+ * it passes only the heads. A volume that cannot be read counts as a gap in all zones. */
 void writes_read(struct writes *writes, logged_write_fn visit, void *arg);
 
 #endif
