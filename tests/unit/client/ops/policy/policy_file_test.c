@@ -152,7 +152,7 @@ static bool is_history(size_t offset)
         {104, 8}, /* dataset */
         {112, 8}, /* trashed_s */
         {120, 2}, /* kind and state */
-        {122, 3}, /* inherited, was_mirrored and fenced */
+        {122, 4}, /* inherited, was_mirrored, fenced and quarantined */
     };
     for (size_t i = 0; i < KHO_COUNT_OF(fields); i++)
         if (offset >= fields[i].offset && offset < fields[i].offset + fields[i].len)
