@@ -70,7 +70,8 @@ def deleted_access_keys(party):
 def etcd_members():
     """Returns the members of the playbook's etcd, or "" if this machine does not have its data."""
     setting = re.search("ETCD_INITIAL_CLUSTER=(.*)", read(ETCD_SETTINGS))
-    return setting[1] if setting and os.path.isdir("/var/lib/etcd/kho/member") else ""
+    # A member that has lost its data creates member/snap again before it refuses to start.
+    return setting[1] if setting and glob.glob("/var/lib/etcd/kho/member/wal/*.wal") else ""
 
 
 parties = json.loads(sys.argv[1])

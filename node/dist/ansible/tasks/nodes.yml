@@ -25,6 +25,23 @@
     blank_nodes: "{{ found.nodes | dict2items | selectattr('value.disk', 'eq', 'blank') | map(attribute='key') | list }}"
     dead_nodes: "{{ replacing | default([]) | intersect(blank_nodes) }}"
   block:
+    - name: Read the state of the nodes
+      command: "{{ kho }} status --json --deadline 10s"
+      register: before_swap
+      changed_when: false
+      failed_when: false
+      delegate_to: localhost
+      become: false
+
+    # After a reboot, the blank disk may have the device name that kho_disks gives to a healthy node.
+    - name: Refuse to replace a disk that works
+      fail: {msg: "{{ working | join(', ') }} is healthy. Check the name and kho_disks. To replace it anyway, stop it first."}
+      when: working | length > 0
+      vars:
+        working: >-
+          {{ (before_swap.stdout | from_json).nodes | default([], true) | selectattr('name', 'in', dead_nodes)
+             | selectattr('reachable') | rejectattr('conditions') | map(attribute='name') | list }}
+
     - name: Check that the cluster can do without the dead disks
       command: "{{ kho }} node ok-to-stop {{ replacing | join(' ') }}"
       changed_when: false

@@ -1,4 +1,5 @@
-# Fails if a node or a mirror's target has missed a withdrawal of access. Every later run tries again.
+# Fails if a node or a mirror's target has missed a withdrawal of access. Every later run tries a target again,
+# and the repair daemon updates a node when it is back.
 - name: Report the withdrawals that have not arrived everywhere
   fail: {msg: "{{ missed | unique | join('\n') }}"}
   when: missed | length > 0
