@@ -141,7 +141,7 @@ static void print_rotation_steps(const struct ca *ca, bool begun)
                "  1. Copy it into the certificate directory of every node and client.\n"
                "  2. Renew each certificate with 'kho cert issue --renew', and install it.\n"
                "  3. Sign the map with a renewed admin certificate: 'kho cluster sign'.\n"
-               "  4. Run 'kho ca retire %s'.\n",
+               "  4. Run 'kho ca retire %s', with --stolen if a thief may have the old key.\n",
                roots, ca->directory);
     else
         printf("%s now has only the current root.\n"
@@ -157,8 +157,8 @@ static int rotate_ca(const struct args *args, uint32_t lifetime_s)
     int status = ca_open(&ca, args->words[0], &error);
     if (status != 0)
         return cert_exit_code(status, &error);
-    status =
-        begin ? ca_rotate(&ca, lifetime_s, &terminal_observer, &error) : ca_drop_old(&ca, &error);
+    status = begin ? ca_rotate(&ca, lifetime_s, &terminal_observer, &error)
+                   : ca_drop_old(&ca, args_flag(args, "stolen"), &error);
     if (status == 0 && args_flag(args, "json"))
         print_json_result(
             json_pack("{s:s, s:i}", "domain", ca.domain, "roots", sk_X509_num(ca.roots)), false);
@@ -261,11 +261,19 @@ const struct command command_ca_rotate = {
     .run = ca_run,
 };
 
+static const struct option_spec retire_options[] = {
+    {"stolen", NULL,
+     "Move the root to ca.stolen.pem instead of ca.old.pem, so that it verifies no audit archive. "
+     "Each auditor must then begin a new archive."},
+    {NULL, NULL, NULL},
+};
+
 const struct command command_ca_retire = {
     .words = "ca retire",
     .arguments = "DIR",
     .summary = "End a rotation: remove the old root and its key.",
     .examples = "kho ca retire pki",
+    .options = retire_options,
     .run = ca_run,
 };
 

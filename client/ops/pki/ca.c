@@ -556,31 +556,36 @@ static int check_renewed(const struct ca *ca, const char *directory, struct ops_
     return status;
 }
 
-/* Adds ca->roots to the retired roots. Audit archives need all of them, and an admin needs the one
- * that has issued the map's signer. */
-static int keep_retired(const struct ca *ca, struct ops_error *error)
+/* Adds ca->roots to the retired roots in the file `name`. Audit archives need all of them, and an
+ * admin needs the one that has issued the map's signer. */
+static int keep_retired(const struct ca *ca, const char *name, struct ops_error *error)
 {
     char cause[PEM_ERROR_SIZE];
     struct cert_path path;
     STACK_OF(X509) *earlier = NULL;
-    cert_path(ca->directory, CREDENTIALS_OLD_CAS, &path);
+    cert_path(ca->directory, name, &path);
     if (access(path.text, F_OK) == 0 && pem_read_certificates(path.text, &earlier, cause) != 0)
         return ops_fail(error, KHO_ECERTFILES, "%s", cause);
     if (X509_add_certs(ca->roots, earlier, X509_ADD_FLAG_UP_REF | X509_ADD_FLAG_NO_DUP) != 1)
         abort_if_null(NULL);
     certificate_chain_destroy(earlier);
-    const struct cert_file file = {.name = CREDENTIALS_OLD_CAS, .bundle = ca->roots};
+    const struct cert_file file = {.name = name, .bundle = ca->roots};
     return cert_files_write(ca->directory, &file, 1, error);
 }
 
-int ca_drop_old(struct ca *ca, struct ops_error *error)
+int ca_drop_old(struct ca *ca, bool stolen, struct ops_error *error)
 {
+    if (stolen && sk_X509_num(ca->roots) == 1)
+        return ops_fail(error, OPS_EUSAGE,
+                        "%s has no root to retire; run 'kho ca rotate' first, or, if the stolen "
+                        "root is already retired, delete it from every copy of ca.old.pem",
+                        ca->directory);
     int status = visit_parties(ca, check_renewed, error);
     if (status != 0)
         return status;
     X509 *current = sk_X509_delete(ca->roots, issuer_position(ca));
     if (sk_X509_num(ca->roots) > 0)
-        status = keep_retired(ca, error);
+        status = keep_retired(ca, stolen ? CA_STOLEN : CREDENTIALS_OLD_CAS, error);
     certificate_chain_destroy(ca->roots);
     ca->roots = abort_if_null(sk_X509_new_reserve(NULL, 1));
     sk_X509_push(ca->roots, current);

@@ -3,7 +3,8 @@
  *   ca-key.pem      the private key that issues certificates, followed by its root certificate
  *   ca-key.old.pem  the previous ca-key.pem, during a rotation
  *   ca.pem          the roots that the parties trust; during a rotation, the old and the new one
- *   ca.old.pem      the roots that rotations have removed
+ *   ca.old.pem      the roots that rotations have removed, which still verify audit archives
+ *   ca.stolen.pem   the roots that were removed as stolen, which no program reads by itself
  *   issued/         a copy of each certificate, so that one can be revoked after it is lost
  *   csr/            the last certificate of each party that keeps its own key, as ROLE.NAME.pem
  *   ROLE/NAME/      a party's certificate directory, unless it was written elsewhere
@@ -21,6 +22,7 @@
 
 #define CA_KEY       "ca-key.pem"
 #define CA_OLD_KEY   "ca-key.old.pem"
+#define CA_STOLEN    "ca.stolen.pem"
 #define CA_ISSUED    "issued"
 #define CA_REQUESTED "csr"
 
@@ -72,7 +74,7 @@ int ca_rotate(struct ca *ca, uint32_t lifetime_s, const struct ops_observer *obs
               struct ops_error *error);
 /* Ends a rotation: removes the old root from the same files, and deletes its key. It refuses while
  * a ROLE/NAME has an unexpired certificate from the old root. */
-int ca_drop_old(struct ca *ca, struct ops_error *error);
+int ca_drop_old(struct ca *ca, bool stolen, struct ops_error *error);
 
 /* The functions below need neither an open CA nor its key. */
 

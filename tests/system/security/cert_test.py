@@ -195,6 +195,20 @@ def test_every_retired_root_is_kept():
         assert len(shown(ca.dir + "/ca.old.pem")) == count
 
 
+@pytest.mark.parametrize("stolen", [False, True])
+def test_a_retired_root_verifies_an_archive_unless_it_was_stolen(clusters, stolen):
+    ca = CA("retiring")
+    os.environ["KHO_CERTS"] = ca.issue("admin", "lan", out="lan")
+    cluster = clusters.of([clusters.member("a", certs=ca.issue("node", "a", out="certs-a"))], partitions=16)
+    cluster.kho("audit", "collect", "archive", "--certs", ca.issue("auditor", "main", out="auditor"))
+    assert "has no root to retire" in run(KHO, "ca", "retire", ca.dir, "--stolen", expect=2).text
+    ca.rotate()
+    run(KHO, "ca", "retire", ca.dir, *(["--stolen"] if stolen else []))
+    run(KHO, "audit", "verify", "archive", "--ca", ca.dir, expect=5 if stolen else 0)
+    if stolen:
+        run(KHO, "audit", "verify", "archive", "--ca", ca.dir + "/ca.stolen.pem")
+
+
 def test_openssl_alone_makes_usable_directories():
     external = ExternalCA(key="ec -pkeyopt ec_paramgen_curve:P-384")
     for key in ("ed25519", "ec -pkeyopt ec_paramgen_curve:P-256", "rsa:2048"):
