@@ -12,6 +12,7 @@ share it. access.json, beside the inventory, has these members:
     holders   each holder's certificates since the admin last consented to a reissue
     replaced  the certificates from before such a consent
     targets   for each mirror's target, the revoked certificates that it is known to refuse
+    lacking   for each node that has missed a withdrawal, the cluster's id and the epoch that the node needs
     etcd      for each cluster, the addresses of its etcd, or ""
     policy    the cluster's id, its collections' ids, and the grants and auditors after the last run
 """
@@ -46,19 +47,19 @@ class Undelivered(Refusal):
     """A change of the map is committed, but a node has not received it."""
 
 
-def kho(*args, cluster=settings["seeds"]):
+def kho(*args, cluster=settings["seeds"], check=True):
     connection = ["--cluster", cluster, "--certs", pki / "admin" / settings["admin"]] if cluster else []
     if state["etcd"].get(cluster):
         connection += ["--etcd", state["etcd"][cluster], *settings["etcd_credentials"]]
     result = subprocess.run(["kho", *connection, *args], stdin=subprocess.DEVNULL, capture_output=True, text=True,
                             check=False)
-    if result.returncode != 0:
+    if check and result.returncode != 0:
         raise (Undelivered if result.returncode == 8 else Refusal)(result.stdout + result.stderr)
     return result.stdout
 
 
 def load():
-    empty = {"holders": {}, "replaced": [], "targets": {}, "etcd": {}, "policy": {}}
+    empty = {"holders": {}, "replaced": [], "targets": {}, "lacking": {}, "etcd": {}, "policy": {}}
     with contextlib.suppress(ValueError, TypeError, KeyError):
         stored = json.loads(state_file.read_bytes()) if state_file.exists() else empty
         if all(isinstance(stored[name], type(value)) for name, value in empty.items()):
@@ -72,6 +73,22 @@ def save():
         file.flush()
         os.fsync(file.fileno())
     os.replace(file.name, state_file)
+
+
+def note_undelivered():
+    """Remembers the nodes that lack the current map, which withdraws some access."""
+    cluster_map = read_map()[0]
+    state["lacking"] = {node["name"]: [cluster_map["cluster"], cluster_map["epoch"]] for node in cluster_map["nodes"]}
+    review_undelivered()
+
+
+def review_undelivered():
+    """Forgets the nodes that have caught up, or have left the cluster."""
+    status = json.loads(kho("status", "--json", "--no-probe", check=False) or "{}") if state["lacking"] else {}
+    if epochs := {node["name"]: node.get("epoch") or 0 for node in status.get("nodes", [])}:
+        state["lacking"] = {name: [cluster, epoch] for name, (cluster, epoch) in state["lacking"].items()
+                            if cluster == status["cluster"] and epochs.get(name, epoch) < epoch}
+    save()
 
 
 # --- Certificates. Each is known by its file in issued/, which is ROLE.NAME.EXPIRY.KEY.pem. ---
@@ -148,7 +165,12 @@ def revoke_in(cluster, files):
     """Revokes those of the certificates that the cluster still accepts, and returns the command's output."""
     known = read_map(cluster)[1] if files else ()
     paths = [revoked / file for file in files if key_of(revoked / file) not in known]
-    return kho("cert", "revoke", *paths, cluster=cluster) if paths else ""
+    try:
+        return kho("cert", "revoke", *paths, cluster=cluster) if paths else ""
+    except Undelivered:
+        if cluster == settings["seeds"]:
+            note_undelivered()
+        raise
 
 
 def check_holders(holders):
@@ -214,6 +236,10 @@ def retire():
     files = unexpired_revocations()
     try:
         print(revoke_in(settings["seeds"], files), end="")
+        review_undelivered()
+        if state["lacking"]:
+            missed.append(f"These nodes may still allow withdrawn access: {','.join(state['lacking'])}. Bring them "
+                          "back and run 'kho repair', or remove them from the cluster.")
     except Undelivered as cause:
         missed.append(str(cause))
     except Refusal as cause:
@@ -303,6 +329,7 @@ def apply(policy):
         print(cause)
         after = access_of(read_map()[0])
         if any(exceeds(access, after.get(name)) for name, access in current["access"].items()):
+            note_undelivered()
             print(cause, file=sys.stderr)
             sys.exit(EXIT_UNDELIVERED)
     finally:  # The change may be committed although the command has failed.

@@ -1,7 +1,7 @@
 """The CA of etcd. It is separate from kho's, because etcd admits every certificate of its CA. It runs on the
 admin's machine:
 
-    etcd_ca.py DIRECTORY HOLDERS review
+    etcd_ca.py DIRECTORY HOLDERS review [KIND]
     etcd_ca.py DIRECTORY HOLDERS issue HOLDER
 
 A *holder* is "HOST member ADDRESS", "HOST jobs" or "HOST rescue". HOLDERS is a JSON file with the certificate of each
@@ -88,12 +88,13 @@ def revoke(holder):
     write_revocations([*x509.load_der_x509_crl((directory / "crl.der").read_bytes()), entry])
 
 
-def review():
+def review(spared=None):
     """stdin maps the inventory's holders to the certificates on their machines. Prints those that need a new one,
-    and revokes the certificates of all other holders."""
+    and revokes the certificates of all other holders, except those of the kind `spared`."""
     installed = json.load(sys.stdin)
     for holder in holders.keys() - installed.keys():
-        revoke(holder)
+        if holder.split()[1] != spared:
+            revoke(holder)
     print("\n".join(holder for holder in installed if installed[holder] != holders.get(holder)))
 
 

@@ -16,9 +16,6 @@
     # This comes first, so that no machine can prevent it by failing.
     - import_tasks: tasks/retire.yml
       when: (cluster_dir ~ '/kho.map') is exists and (pki ~ '/ca.pem') is exists and not etcd_is_lost
-    - name: Keep its result
-      set_fact: {first_retirement: "{{ retirement }}"}
-      run_once: true
     - import_tasks: tasks/inspect.yml
     - import_tasks: tasks/compare.yml
     - name: End a run with --check

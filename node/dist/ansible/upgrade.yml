@@ -26,6 +26,8 @@
   tasks:
     - meta: end_host
       when: is_down
+    # 'kho feature enable' asks only the running programs, so install none that cannot be started now.
+    - import_tasks: tasks/ok-to-stop.yml
     - import_tasks: tasks/packages.yml
     - import_tasks: tasks/restart.yml
 

@@ -30,7 +30,8 @@ class Site:
 
     def access(self, *args, stdin="", expect=0, **extra):
         settings = {"cluster_dir": path(), "pki": self.ca.dir, "admin": "lan", "seeds": self.main.cluster,
-                    "targets": self.targets, "reissue": "", "forget_target": "", "start_over": False, **extra}
+                    "targets": self.targets, "reissue": "", "forget_target": "", "start_over": False, "etcd": {},
+                    **extra}
         return run(sys.executable, str(ACCESS), json.dumps(settings), *args, stdin=stdin.encode(), expect=expect,
                    within=120, environment={"PATH": BIN + os.pathsep + os.environ["PATH"]}).text
 
@@ -119,6 +120,20 @@ def test_a_target_gets_every_revocation(site):
 
     site.retire(targets=["127.0.0.1:1"], expect=3)
     site.retire(forget_target="127.0.0.1:1")
+
+
+def test_every_run_fails_until_a_node_has_the_revocation(site, clusters):
+    nodes = [clusters.member(name, certs=site.ca.issue("node", name)) for name in "abc"]
+    site.main = clusters.of(nodes, partitions=16)
+    site.issue(GATE)
+    nodes[2].stop()
+    assert "have not received it: c;" in site.retire(expect=3)
+    assert "may still allow withdrawn access: c." in site.retire(expect=3)
+    nodes[2].start()
+    site.main.kho("repair")
+    site.retire()
+    nodes[2].stop()
+    site.retire()
 
 
 def test_a_withdrawal_outlasts_a_rename_and_a_restore(site):

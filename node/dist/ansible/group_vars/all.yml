@@ -30,6 +30,7 @@ gateway_names: "{{ groups.gateways | default([]) }}"
 all_nodes: "{{ server_names | map('extract', hostvars, 'nodes') | flatten }}"
 # The machines that did not respond to inspect.yml.
 skipped: "{{ groups.all | map('extract', hostvars, 'name_if_down') | select | list }}"
+lacks_server: "{{ skipped | intersect(server_names) | length > 0 }}"
 present_nodes: "{{ all_nodes | rejectattr('server', 'in', skipped) | list }}"
 all_jobs: "{{ agent_names | map('extract', hostvars, 'jobs') | flatten }}"
 all_holders: "{{ groups.all | map('extract', hostvars, 'holders') | flatten }}"

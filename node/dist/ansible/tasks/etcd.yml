@@ -19,8 +19,9 @@
       command: "{{ kho }} cluster set-authority {{ (present_nodes | first).name }}"
       when: etcd_action == 'create' and in_etcd and not etcd_is_lost
 
+    # Until etcd is created again, its quorum may need a member that the inventory lacks.
     - name: Review the certificates for etcd
-      command: "{{ etcd_ca }} review"
+      command: "{{ etcd_ca }} review {{ 'member' if etcd_action == 'postpone' else '' }}"
       args: {stdin: "{{ groups.all | map('extract', hostvars, 'installed_for_etcd') | list | combine | to_json }}"}
       register: etcd_review
       changed_when: false
@@ -31,15 +32,8 @@
     etcd_holder and (etcd_holder in etcd_review.stdout_lines or
                      reissue is defined and holders | intersect(reissued.stdout_lines))
 
-- name: Give etcd the revoked certificates
-  copy: {src: "{{ pki }}/etcd/crl.der", dest: "{{ etcd_certs }}/crl.der", mode: "644"}
-  when: inventory_hostname in etcd_names and etcd_action != 'postpone'
-  register: etcd_revocations
-
-- name: Restart etcd, which checks only new connections
-  command: systemctl restart etcd
-  when: etcd_revocations is changed and etcd_action == 'keep'
-  throttle: 1
+- import_tasks: etcd-revocations.yml
+  when: found.etcd_members and (etcd_action == 'postpone' or etcd_action == 'keep' and inventory_hostname in etcd_names)
 
 - when: etcd_action == 'create' and inventory_hostname in etcd_names
   block:
@@ -49,6 +43,9 @@
         if systemctl cat etcd >/dev/null; then systemctl stop etcd; fi
         rm -rf /var/lib/etcd/kho
         install -d -m 755 /etc/systemd/system/etcd.service.d
+
+    - name: Give the new etcd the revoked certificates
+      copy: {src: "{{ pki }}/etcd/crl.der", dest: "{{ etcd_certs }}/crl.der", mode: "644"}
 
     - name: Configure etcd
       template: {src: etcd-unit.conf.j2, dest: /etc/systemd/system/etcd.service.d/kho.conf, mode: "644"}

@@ -38,13 +38,15 @@
   loop: "{{ jobs }}"
   register: units
 
-# The file 'head' has the id of its cluster at offset 8. It moves last, so that an interrupted run can continue.
+# The files 'head' and 'maps' have the id of their cluster at offset 8. If they disagree, the archive is damaged, which
+# the job reports. 'head' moves last, so that an interrupted run can continue.
 - name: Set aside the audit archive of a lost cluster
   shell: |
     set -e
     cd {{ kho_job_options.audit.arguments | default(job_defaults.audit.arguments) | quote }} && [ -f head ] || exit 0
     id=$(od -v -A n -t x1 -j 8 -N 16 head | tr -d ' ')
     [ "$id" != {{ cluster_id }} ] || exit 0
+    cmp -s -i 8 -n 16 head maps || cmp -s -i 8 -n 16 head "cluster-$id/maps" || exit 0
     systemctl stop kho-agent@audit
     mkdir -p "cluster-$id"
     find . -maxdepth 1 -type f ! -name head -exec mv -t "cluster-$id" {} +

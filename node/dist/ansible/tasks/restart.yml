@@ -1,21 +1,8 @@
-# Restarts one server's nodes if the cluster can do without them, and waits until they have caught up. If it
-# cannot, that is a failure, unless a server that does not respond explains it.
+# Restarts one server's nodes if the cluster can do without them, and waits until they have caught up.
 - vars:
     node_names: "{{ nodes | map(attribute='name') | list }}"
-    lacks_server: "{{ skipped | intersect(server_names) | length > 0 }}"
   block:
-    - name: Check that the cluster can do without this server
-      command: "{{ kho }} node ok-to-stop {{ node_names | join(' ') }} --machine"
-      register: ok_to_stop
-      until: ok_to_stop is succeeded
-      retries: 3
-      changed_when: false
-      failed_when: ok_to_stop.rc not in ([0, 3] if lacks_server else [0])
-      delegate_to: localhost
-      become: false
-
-    - meta: end_host
-      when: ok_to_stop.rc | default(0) != 0
+    - import_tasks: ok-to-stop.yml
 
     - name: Restart the nodes
       command: systemctl restart {{ node_names | map('regex_replace', '^', 'kho-node@') | join(' ') }}
