@@ -259,12 +259,23 @@ int connection_open_queue(const struct connection *connection, struct kho_queue 
     return rc;
 }
 
-void connection_refresh(struct connection *connection)
+static void refresh_once(struct connection *connection)
 {
     struct waited_status waited = {.done = false};
     int rc =
         kho_map_refresh(connection->client, connection->deadline_ms, waited_status_cb, &waited);
     connection->refresh_error = connection_await(connection, rc, &waited);
+}
+
+void connection_refresh(struct connection *connection)
+{
+    refresh_once(connection);
+    /* A refresh asks one member of etcd, and the client moves to the next after a failure. */
+    for (const char *rest = connection->target.etcd.endpoints;
+         connection->refresh_error == KHO_EETCDUNREACHABLE && rest != NULL &&
+         (rest = strchr(rest, ',')) != NULL;
+         rest++)
+        refresh_once(connection);
 }
 
 int connection_final_status(const struct connection *connection, int status)

@@ -112,6 +112,13 @@ def test_status_names_each_member_that_is_down_or_has_no_leader(clusters, etcd):
     wait_for("the member without a leader", lambda: down() == etcd.members)
 
 
+def test_a_later_member_confirms_the_map_if_the_first_ones_are_down(clusters, etcd):
+    cluster = clusters.loopback("a")
+    cluster.kho("cluster", "set-authority", "etcd", "--etcd", etcd.urls)
+    members = "".join("http://127.0.0.1:%d," % port for port in (1, 2, 3)) + etcd.urls
+    assert "may be outdated" not in cluster.kho("policy", "export", "--etcd", members).text
+
+
 def test_the_cluster_serves_whatever_happens_to_etcd(clusters, etcd, settings):
     opts = settings(races=20, seed=1, rate=500, json="")
     random.seed(opts.seed)
