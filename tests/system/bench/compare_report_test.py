@@ -53,7 +53,8 @@ def test_table_uses_the_best_median(report):
 def test_page_opens_with_the_stores_and_names_its_origin(page):
     opening = page[page.index("<h2>"):page.index("Where a peer wins")]
     assert "kho, production" in opening and "Kafka" not in opening
-    assert "faster than kho in production: PostgreSQL (gets, 64 in flight: 1.50×)." in opening
+    assert ("kho is the fastest for puts with 1 in flight and for puts with 64 in flight. "
+            "PostgreSQL (1.50×) is faster for gets with 64 in flight.") in opening
     assert "The JVMs of Kafka were still compiling" in page
     assert "c0ffee" in page and "&lt;abacus&gt;" in page, "the page names the commit and the machine"
 
