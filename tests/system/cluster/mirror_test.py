@@ -115,7 +115,7 @@ def test_the_mirror_waits_for_a_target_that_is_down(main, spare, mirror):
 
 def test_a_second_mirror_and_a_promotion_are_refused_while_the_mirror_runs(main, spare, mirror):
     second = start_mirror(main, spare, "--json")
-    promotion = spare.agent("mirror", "promote", "people", "--json")
+    promotion = spare.kho_background("mirror", "promote", "people", "--json")
     refused(second.wait(expect=6), "EBUSY", "another mirror is running")
     refused(promotion.wait(expect=6), "EBUSY", "stop it first")
     assert mirror.running()
