@@ -129,8 +129,8 @@ struct kho_receipt {
     const struct kho_receipt_node *nodes;
     size_t node_count;
     /* How many *copies* the receipt covers too. They are the data set's other collections that were
-     * in the trash or being filled. `copy_key_count` entries for their keys follow those of `keys`.
-     * It covers no legal hold, and no copy that was restored beside the original. */
+     * in the trash or being filled, and those restored beside it, unless a mirror writes them.
+     * `copy_key_count` entries for their keys follow those of `keys`. It covers no legal hold. */
     size_t copy_count, copy_key_count;
     int objects; /* 1 if `groups` has the names of objects instead of groups */
 };
