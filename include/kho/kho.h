@@ -90,7 +90,9 @@ struct kho_token {
 enum kho_condition {
     KHO_ALWAYS = 0,
     KHO_IF_VERSION = 1, /* the key has a record whose version equals the item's */
-    KHO_IF_ABSENT = 2,  /* the key has no record; this is true again after a delete */
+    /* The key has no record; this is true again after a delete. If the item's version is not zero,
+     * a delete above it makes the condition false, until its tombstone is purged (R7). */
+    KHO_IF_ABSENT = 2,
     /* For copying another collection. The put or delete is stored with the item's version, and only
      * if that is higher than the key's current version. Such writes may be repeated in any order.
      * Do not mix them with other writes to the same collection. */
@@ -113,7 +115,7 @@ struct kho_item {
     /* For put and append: when the record expires, in seconds since 1970, or 0 for never. It stays
      * readable until the repair daemon has deleted it. */
     uint32_t expires_s;
-    struct kho_version version; /* the version that KHO_IF_VERSION and KHO_IF_NEWER compare */
+    struct kho_version version; /* what the condition compares; zero for KHO_ALWAYS */
     uint64_t reserved[4];       /* must be zero */
 };
 

@@ -2,7 +2,7 @@
 #ifndef KHO_CLIENT_AGENT_COMMON_EXIT_CODE_H
 #define KHO_CLIENT_AGENT_COMMON_EXIT_CODE_H
 
-/* `kho help options` and client/doc/cli.md list these exit codes. */
+/* `kho help options` lists these exit codes. */
 enum exit_code {
     EXIT_OK = 0,
     EXIT_NO_RECORD = 1,
