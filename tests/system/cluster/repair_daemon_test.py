@@ -93,7 +93,8 @@ def test_daemons_repair_take_over_and_outlast_an_outage(cluster):
     cluster.start("b")
     wait_for("a repair begins", lambda: "repair_started" in first.events())
     assert "partitions_unavailable" not in first.events(), "one lost node is not an error"
-    wait_for("something is copied", lambda: cluster.status()["b"]["stats"]["records_written"] > 0)
+    wait_for("more is copied than the job's own reports",
+             lambda: cluster.status()["b"]["stats"]["records_written"] > 100)
     assert "repair_ended" not in first.events(), "the repair is still running: %s" % first.lines()
     first.kill()
     killed = time.monotonic()

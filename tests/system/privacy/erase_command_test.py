@@ -98,6 +98,8 @@ def test_take_over_erases_older_values_and_keeps_a_new_registration(main):
     assert "removed 2 records" in text, "the admin is told: " + text
     assert set(records(main, "people")) == {"001099012345/name", "3/name"}, "only the older values are gone"
     complete(main, "receipts")
+    wait_for("the take-over's own erasure has ended",
+             lambda: not any(node["stats"]["erasure_pending_bytes"] for node in main.status().values()))
     assert on_disk(main) == {b"marker-d", b"marker-old3", b"marker-new"}, "the nodes have recompacted their files"
 
 
