@@ -121,6 +121,11 @@ static bool mutate(struct encoded *map, size_t offset)
     memcpy(map->bytes + 32, map_hash(map->bytes, map->len).bytes, 16);
     if (map_decode(map->bytes, map->len, &view) != 0)
         return false;
+    /* An unknown right comes with an unknown feature, because of which an export is refused. */
+    struct kho_grant grant;
+    map_grant(&view.security, 0, &grant);
+    if ((grant.rights & ~KHO_RIGHTS_ALL) != 0)
+        return false;
     draft_reset();
     draft.parts.collection_count = 1;
     draft.parts.security = view.security;
