@@ -211,7 +211,7 @@ void print_set_limit(const struct kho_limit *limit)
         snprintf(bytes, sizeof bytes, " --bytes %llu", (unsigned long long)limit->bytes);
     snprintf(
         final_report.limit, sizeof final_report.limit,
-        "the nodes may have paused service '%s' for its rate limit ('kho limit ls %s%s%s'); send "
+        "the nodes may have paused service '%s' for its rate limit ('kho limit set %s%s%s'); send "
         "less, or ask an admin to raise the limit",
         limit->service, limit->service, operations, bytes);
 }

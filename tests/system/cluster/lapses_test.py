@@ -87,7 +87,7 @@ def test_collection_without_a_backup_is_degraded_until_it_is_waived(cluster):
     text = " ".join(cluster.kho(*PATIENT, expect=8).text.split())
     assert "The backup of cache has never been reported." in text, text
     assert findings(snapshot(cluster, "--certs", issue("auditor", "main"))) == ["backup_lapsed backup/cache"]
-    waive = shlex.split(re.search(r"'kho (waiver add \S+)'", text)[1])
+    waive = shlex.split(re.search(r"'kho (waiver add \S+) --cluster ", text)[1])
     cluster.kho(*waive, "--certs", cluster.service, expect=10)
     cluster.kho("waiver", "add", "backup/cash", expect=2)
     assert cluster.kho(*waive, "--json").json()["protections"] == ["backup/cache"]
