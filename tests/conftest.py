@@ -6,6 +6,7 @@ import os
 import re
 import signal
 import sys
+import threading
 import types
 
 import pytest
@@ -34,8 +35,10 @@ def pytest_configure(config):
     # Tests expect exact warnings, so only io_engine_test.py lets nodes warn about a fallback.
     if not allows_uring():
         os.environ["KHO_IO_ENGINE"] = "posix"
-    # An interrupted run must still close its sandboxes.
-    signal.signal(signal.SIGTERM, signal.default_int_handler)
+    # An interrupted run must still close its sandboxes. On a busy machine, xdist occasionally runs a
+    # worker outside its main thread, where Python allows no handler.
+    if threading.current_thread() is threading.main_thread():
+        signal.signal(signal.SIGTERM, signal.default_int_handler)
 
 
 @pytest.hookimpl(hookwrapper=True)
