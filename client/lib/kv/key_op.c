@@ -66,6 +66,7 @@ static const uint16_t successors[] = {
     [KEY_OP_AWAITING_CLOCKS] = TO_ALWAYS | TO(PREPARING),
     [KEY_OP_PREPARING] = TO_ALWAYS | TO(PROPOSING) | TO(READING_PARENT) | TO(BACKING_OFF),
     [KEY_OP_READING_PARENT] = TO_ALWAYS | TO(PROPOSING),
+    /* NOLINTNEXTLINE(misc-redundant-expression): the groups overlap. */
     [KEY_OP_PROPOSING] = TO_ALWAYS | TO_APPLIED | TO(BACKING_OFF) | TO(READING) | TO_BALLOT,
     [KEY_OP_BACKING_OFF] = TO_ALWAYS | TO(STARTING),
     [KEY_OP_READING] =
@@ -141,8 +142,9 @@ void key_op_start(struct client *client, struct key_op *key_op, struct kho_now n
     /* Nothing of an earlier epoch counts: no ballot (R8.6), and no attestation (R11). */
     key_op->attested = false;
     ballot_of(key_op)->far_replicas = 0;
-    if (!KHO_MUTATION_RUN(same_epoch, client, key_op, now) &&
-        !KHO_MUTATION_RUN(promises_of_one_epoch, client, key_op, now))
+    if (KHO_MUTATION_RUN(same_epoch, client, key_op, now))
+        return;
+    if (!KHO_MUTATION_RUN(promises_of_one_epoch, client, key_op, now))
         transition_to_starting(client, key_op, now);
 }
 

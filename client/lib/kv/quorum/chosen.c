@@ -34,6 +34,7 @@ bool chosen_find(const struct key_op *key_op, const struct reader_view *view,
         if (version_compare(lower.highest, proposer_of(key_op)->search.at_least) < 0)
             return false;
         if (placements_have_quorum(key_op->placements, lower.holders) ||
+            /* NOLINTNEXTLINE(misc-redundant-expression): both are 0 outside the tests. */
             KHO_MUTATION(read_chosen) || KHO_MUTATION(read_quorum_one)) {
             *ret_chosen = lower;
             return true;
