@@ -24,7 +24,6 @@ tsan              full   the tests of threads with ThreadSanitizer
 fuzz              full   each fuzzer for three seconds
 tidy              full   clang-tidy
 portable          full   builds with Make, without the node, and for arm64
-upgrade           full   the steps of a rolling upgrade, between equal builds
 upgrade           full   an upgrade to an imaginary next release and back, under load
 packages          full   the packages, the wheel, the jar, and the installation guide under systemd
 image             full   the container image under podman, with and without its seccomp profile
@@ -208,11 +207,6 @@ stage_tidy() {
 stage_portable() {
     tests/lib/make-build
     tests/lib/portable
-}
-
-stage_upgrade() {
-    build_release
-    tests/upgrade "$release/bin" "$release/bin"
 }
 
 stage_upgrade() {
