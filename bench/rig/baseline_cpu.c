@@ -19,7 +19,6 @@ static void block_close(struct pack *pack, struct pack_figures *figures)
     uint32_t stored = compress_block(pack->raw, pack->used, pack->packed, sizeof pack->packed);
     struct kho_id hash = content_hash(pack->packed, stored);
     pack->sum += hash.bytes[0];
-    figures->raw_bytes += pack->used;
     figures->packed_bytes += stored;
     pack->used = 0;
 }

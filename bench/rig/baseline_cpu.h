@@ -9,7 +9,7 @@
 
 struct pack_figures {
     double seconds;
-    uint64_t raw_bytes, packed_bytes;
+    uint64_t packed_bytes;
 };
 
 /* Hashes the key and verifies the value of each record, and copies the record into a block. Each 16

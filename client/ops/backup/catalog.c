@@ -446,19 +446,6 @@ int catalog_read_piece(const struct catalog_entry *entry, const struct point *po
     return rc;
 }
 
-int catalog_read(const struct catalog_entry *entry, catalog_visit_fn visit, void *arg,
-                 const struct ops_observer *observer, struct point *ret_point,
-                 struct ops_error *error)
-{
-    struct point point;
-    int rc = catalog_header(entry, &point, error);
-    for (uint32_t i = 0; rc == 0 && i <= point.pieces; i++)
-        rc = catalog_read_piece(entry, &point, i, visit, arg, observer, error);
-    if (rc == 0)
-        *ret_point = point;
-    return rc;
-}
-
 struct adding {
     struct ledger *ledger;
     bool changed;
@@ -478,7 +465,9 @@ int catalog_add_to_ledger(const struct catalog_entry *entry, struct ledger *ledg
 {
     struct adding adding = {.ledger = ledger};
     struct point point;
-    int rc = catalog_read(entry, add_block, &adding, NULL, &point, error);
+    int rc = catalog_header(entry, &point, error);
+    for (uint32_t i = 0; rc == 0 && i <= point.pieces; i++)
+        rc = catalog_read_piece(entry, &point, i, add_block, &adding, NULL, error);
     return rc != 0 ? rc : adding.changed;
 }
 

@@ -92,12 +92,8 @@ int catalog_header(const struct catalog_entry *entry, struct point *ret_point,
                    struct ops_error *error);
 /* Receives a block of records, which is borrowed. Returns false to stop with KHO_ECANCELED. */
 typedef bool (*catalog_visit_fn)(void *arg, const struct point_block *block);
-/* Reads and verifies a whole point, passes its blocks to `visit`, and returns its header. */
-int catalog_read(const struct catalog_entry *entry, catalog_visit_fn visit, void *arg,
-                 const struct ops_observer *observer, struct point *ret_point,
-                 struct ops_error *error);
-/* Does the same for piece `index` of the point with the header `point`, or for its last file if
- * `index` is point->pieces. */
+/* Reads and verifies piece `index` of the point with the header `point`, or its last file if
+ * `index` is point->pieces, and passes the blocks to `visit`. */
 int catalog_read_piece(const struct catalog_entry *entry, const struct point *point, uint32_t index,
                        catalog_visit_fn visit, void *arg, const struct ops_observer *observer,
                        struct ops_error *error);
@@ -138,8 +134,8 @@ int catalog_chain(const struct catalog *catalog, const struct catalog_entry *las
  * before it read them. Fails with KHO_ENOCOLLECTION if no point had ended by then. */
 int catalog_chain_at(const struct catalog *catalog, const char *collection, uint64_t before_ms,
                      struct point_chain *ret_chain, struct ops_error *error);
-/* Works like catalog_read(), catalog_check_encrypted() and point_block_keep_before() for each
- * point, the oldest first. */
+/* Reads and verifies each point, the oldest first, and passes its blocks to `visit`. It applies
+ * catalog_check_encrypted() and point_block_keep_before(). */
 int catalog_read_chain(const struct point_chain *chain, catalog_visit_fn visit, void *arg,
                        const struct ops_observer *observer, struct ops_error *error);
 

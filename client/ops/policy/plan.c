@@ -335,8 +335,8 @@ int policy_plan_apply(const struct policy_plan *plan, struct connection *connect
                               : rc;
 }
 
-int policy_apply(struct connection *connection, const struct kho_policy *wanted, unsigned flags,
+int policy_apply(struct connection *connection, const struct kho_policy *wanted,
                  struct ops_error *error)
 {
-    return plan_and_commit(connection, wanted, flags, NULL, error);
+    return plan_and_commit(connection, wanted, 0, NULL, error);
 }

@@ -56,7 +56,7 @@ int policy_plan_apply(const struct policy_plan *plan, struct connection *connect
                       struct ops_error *error);
 /* Plans and applies a policy, for a caller that shows no plan. It plans again after any change of
  * the map, so it does not fail with KHO_ECHANGED. */
-int policy_apply(struct connection *connection, const struct kho_policy *wanted, unsigned flags,
+int policy_apply(struct connection *connection, const struct kho_policy *wanted,
                  struct ops_error *error);
 
 #endif
