@@ -133,4 +133,4 @@ class Results:
                 lost.append(f"{' and '.join(faster)} {'are' if faster[1:] else 'is'} faster for {load}.")
             elif 0 < max(leads.values(), default=0) <= 1 / NOISE_FACTOR:
                 won.append(load)
-        return " ".join([f"In production, kho is the fastest for {' and for '.join(won)}."] * bool(won) + lost)
+        return " ".join([f"When secured, kho is the fastest for {' and for '.join(won)}."] * bool(won) + lost)
