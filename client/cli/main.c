@@ -144,6 +144,9 @@ static int print_subcommands(const char *word, FILE *file)
 /* Returns the command that is closest to the words, or NULL. `next` may be NULL. */
 static const char *suggest_command(const char *word, const char *next, bool word_is_known)
 {
+    /* Any two letters are close to both "ls" and "rm", but neither is a typo for the other. */
+    if (word_is_known && next != NULL && strlen(next) <= 2)
+        return NULL;
     char two_words[2 * PRINT_COLUMNS];
     snprintf(two_words, sizeof two_words, "%s %s", word, next != NULL ? next : "");
     struct suggestion pair = {.typed = two_words};

@@ -390,7 +390,7 @@ static const struct option_spec job_options[] = {
 const struct job_type backup_job = {
     .command =
         {.words = "backup",
-         .arguments = "DIR [NAME...]",
+         .arguments = "DIR [COLLECTION...]",
          .summary = "Back up collections to a directory at an interval.",
          .details =
              "Adds points to DIR as 'kho backup create' does. Every minute, when it starts and "

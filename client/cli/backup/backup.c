@@ -137,7 +137,7 @@ static const struct option_spec create_options[] = {
 
 const struct command command_backup_create = {
     .words = "backup create",
-    .arguments = "DIR [NAME...]",
+    .arguments = "DIR [COLLECTION...]",
     .summary = "Back up collections to a directory.",
     .details =
         "Adds one backup point to DIR for each named collection, or for all collections, and for "
@@ -162,7 +162,7 @@ static const struct option_spec verify_options[] = {
 
 const struct command command_backup_ls = {
     .words = "backup ls",
-    .arguments = "DIR [NAME...]",
+    .arguments = "DIR [COLLECTION...]",
     .summary = "List the points of a backup, without reading their records.",
     .examples = "kho backup ls /srv/backup people --key-file backup.keys",
     .options = verify_options,
@@ -171,7 +171,7 @@ const struct command command_backup_ls = {
 
 const struct command command_backup_verify = {
     .words = "backup verify",
-    .arguments = "DIR [NAME...]",
+    .arguments = "DIR [COLLECTION...]",
     .summary = "Check the files of a backup, and list its points.",
     .details = "The command needs no cluster. The exit code is 5 if a chain is damaged.",
     .examples = "kho backup verify /srv/backup --key-file backup.keys",
@@ -189,7 +189,7 @@ static const struct option_spec prune_options[] = {
 
 const struct command command_backup_prune = {
     .words = "backup prune",
-    .arguments = "DIR [NAME...]",
+    .arguments = "DIR [COLLECTION...]",
     .summary = "Verify a backup, and remove its old chains.",
     .examples = "kho backup prune /srv/backup --key-file backup.keys --retention 30d",
     .options = prune_options,

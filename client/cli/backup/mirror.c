@@ -152,6 +152,8 @@ const struct command command_mirror_forget = {
     .words = "mirror forget",
     .arguments = "[COLLECTION...]",
     .summary = "Make a source stop watching a mirror that has ended.",
+    .details = "Also remove the mirror's grants with 'kho grant rm', or 'kho status' warns that it "
+               "has never been reported.",
     .examples = "kho mirror forget people --cluster 10.0.0.1:7700",
     .run = end_mirror,
 };

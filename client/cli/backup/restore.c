@@ -194,7 +194,7 @@ static const struct option_spec restore_options[] = {
      "Give each key its last saved state before this time, such as '2026-01-31 14:05' (local) or "
      "'14:05 +07:00'. This is not a snapshot across keys."},
     {"point", "N", "The backup point to restore (default: the latest)."},
-    {"as", "NEW", "Restore to the collection NEW instead of NAME."},
+    {"as", "NEW", "Restore the collection under this name."},
     {"take-over", NULL,
      "If a collection has the name, move it to the trash once the restored one is complete. The "
      "name keeps its grants and settings."},
@@ -208,9 +208,9 @@ static const struct option_spec restore_options[] = {
      "this."},
     {"accept-erasures", NULL, "Proceed even if erasures cover records that were never deleted."},
     {"distrust-erasures-after", "N",
-     "After the theft of a key: keep only the erasures that were saved by point N of NAME (see "
-     "'kho backup ls'), which is also the default of --point. Services are locked out until 'kho "
-     "collection reopen'."},
+     "After the theft of a key: keep only the erasures that were saved by point N of COLLECTION "
+     "(see 'kho backup ls'), which is also the default of --point. Services are locked out until "
+     "'kho collection reopen'."},
     {"plan", NULL, "Show what the restore would do, and change nothing."},
     YES_OPTION,
     BULK_RATE_OPTION,
@@ -220,16 +220,16 @@ static const struct option_spec restore_options[] = {
 
 const struct command command_restore = {
     .words = "restore",
-    .arguments = "DIR [NAME [KEY...]]",
+    .arguments = "DIR [COLLECTION [KEY...]]",
     .summary = "Restore a cluster, a collection or records from a backup.",
     .details =
-        "Without NAME, restores the policy and every collection that the cluster lacks, with their "
-        "holds. Services get access, and records expire, only once all are complete. It "
-        "exits with 8 if a collection of the policy could not be restored.\n\n"
-        "With NAME, fills a new collection that gets its name only when it is complete. Records "
-        "keep their versions and expiry times. With KEYs, writes only those records into the "
-        "existing collection, as new versions. A record that the backup lacks stays as it is, and "
-        "the exit code is 1.\n\n"
+        "Without COLLECTION, restores the policy and every collection that the cluster lacks, "
+        "with their holds. Services get access, and records expire, only once all are complete. "
+        "It exits with 8 if a collection of the policy could not be restored.\n\n"
+        "With COLLECTION, fills a new collection that gets its name only when it is complete. "
+        "Records keep their versions and expiry times. With KEYs, writes only those records into "
+        "the existing collection, as new versions. A record that the backup lacks stays as it is, "
+        "and the exit code is 1.\n\n"
         "Whichever point is restored, the newest policy counts, all revocations are kept, and "
         "erased records are left out. A cluster that has had the collection keeps its own policy. "
         "The command shows its plan, and asks before it adopts a policy, overwrites a record, or "

@@ -189,7 +189,7 @@ static int undo_command(const struct args *args)
 
 static const struct option_spec undo_options[] = {
     {"since", "WHEN", "The start of the period, such as 14:05 or '2026-01-31 14:05+07:00'."},
-    {"until", "WHEN", "Its end. If you name a writer, the default is now."},
+    {"until", "WHEN", "The end of the period. If you name a writer, the default is now."},
     {"service", "NAME", "Undo only the writes of this service."},
     {"admin", "NAME", "Undo only the writes of this admin, such as an import or an undo."},
     {"archive", "DIR", "The audit archive, or a copy of it that reaches the end of the period."},
@@ -204,7 +204,7 @@ static const struct option_spec undo_options[] = {
 
 const struct command command_undo = {
     .words = "undo",
-    .arguments = "DIR NAME...",
+    .arguments = "DIR COLLECTION...",
     .summary = "Revert the writes of a period, or only those of one service.",
     .details =
         "Gives each record or object that was written, created or deleted in the period its "

@@ -98,6 +98,8 @@ def test_usage_error_of_the_repair_job_names_the_remedy(args, text):
     (("node", "darin"), "unknown command 'node darin'; did you mean 'kho node drain'?"),
     (("node", "rebalance"),
      "unknown command 'node rebalance'; did you mean 'kho cluster rebalance'?"),
+    (("hold", "list"), "unknown command 'hold list'; did you mean 'kho hold ls'?"),
+    (("node", "ls"), "unknown command 'node ls'; 'kho help' lists the commands"),
     (("frobnicate",), "unknown command 'frobnicate'; 'kho help' lists the commands"),
     (("ls", "c", "--limt", "1"), "unknown option '--limt'; did you mean '--limit'?"),
     (("ls", "--clsuter=x"), "unknown option '--clsuter=x'; did you mean '--cluster'?"),
