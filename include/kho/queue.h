@@ -154,6 +154,7 @@ struct kho_request {
      * feed keeps the actor of its first request. An invalid one fails like an implausible request.
      */
     const char *actor;
+    uint64_t reserved[4]; /* must be zero */
 };
 
 /* The result of a request. It owns the memory that it points to until kho_completions_release, even

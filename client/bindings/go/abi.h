@@ -200,6 +200,7 @@ struct abi_request {
     int unaudited;
     int compression;
     const char *actor;
+    uint64_t reserved[4];
 };
 
 struct abi_completion {

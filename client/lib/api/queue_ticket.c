@@ -151,7 +151,8 @@ int ticket_check(const struct kho_request *request, uint64_t *ret_cost)
 {
     if (request == NULL || request->tag == 0 || request->operation < KHO_OP_PUT ||
         request->operation == KHO_OP_EVENT || request->operation > KHO_OP_USAGE ||
-        (request->flags & ~(unsigned)FLAGS_KNOWN) != 0)
+        (request->flags & ~(unsigned)FLAGS_KNOWN) != 0 ||
+        !reserved_is_zero(request->reserved, KHO_COUNT_OF(request->reserved)))
         return -EINVAL;
     bool group = request->operation == KHO_OP_LIST_GROUP;
     bool ordered = (request->flags & KHO_REQUEST_ORDERED) != 0;

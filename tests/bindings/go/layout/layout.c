@@ -184,6 +184,7 @@ MEMBER(request, quota_bytes);
 MEMBER(request, unaudited);
 MEMBER(request, compression);
 MEMBER(request, actor);
+MEMBER(request, reserved);
 
 SIZE(completion);
 MEMBER(completion, tag);

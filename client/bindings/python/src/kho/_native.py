@@ -105,6 +105,7 @@ struct kho_request {
     int unaudited;
     int compression;
     const char *actor;
+    uint64_t reserved[4];
 };
 
 struct kho_completion {
