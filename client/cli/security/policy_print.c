@@ -95,10 +95,14 @@ void policy_print_limits(const struct kho_map *map, const char *service, bool se
 json_t *policy_grant_json(const struct kho_map *map, const struct kho_grant *grant)
 {
     struct kho_map_collection collection;
+    struct small_text text;
+    uint32_t unknown = grant->rights & ~KHO_RIGHTS_ALL;
     json_t *names = abort_if_null(json_array());
     for (size_t i = 0; i < POLICY_RIGHTS; i++)
         if ((grant->rights & policy_rights[i].right) != 0)
             json_array_append_new(names, json_string(policy_rights[i].name));
+    if (unknown != 0)
+        json_array_append_new(names, json_string(policy_rights_text(unknown, &text)));
     return abort_if_null(
         json_pack("{s:s, s:s, s:o, s:s, s:I, s:b}", "service", grant->service, "collection",
                   rules_collection_name(map, grant->collection, &collection), "rights", names,

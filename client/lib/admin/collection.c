@@ -90,6 +90,17 @@ static bool collection_is_protected(const struct map_collection *collection)
            collection->state != KHO_COLLECTION_FILLING;
 }
 
+/* Returns true if the collection has an addition that this program does not know. A take-over
+ * cannot tell whether that must pass on with the name, or describes the replaced records. */
+static bool collection_has_unknown_setting(const struct map *map, uint32_t id)
+{
+    struct addition one;
+    for (size_t offset = 0; additions_next(&map->additions, &offset, &one);)
+        if (one.collection == id && one.feature > this_release.feature_level)
+            return true;
+    return false;
+}
+
 static int collection_edit_rename(struct client *client, struct map_update *change,
                                   struct map_update_parts *parts)
 {
@@ -108,6 +119,8 @@ static int collection_edit_rename(struct client *client, struct map_update *chan
         return -EPERM;
     if (holder != NULL && holder->objects != collection->objects)
         return -EMEDIUMTYPE;
+    if (holder != NULL && collection_has_unknown_setting(&client->map, holder->id))
+        return KHO_EFEATURE;
     dataset_rename(parts, collection, wanted->new_name, holder, wanted->take_over);
     if (holder != NULL)
         dataset_drop(client, change, parts, holder, false);

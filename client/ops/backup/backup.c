@@ -679,10 +679,12 @@ static int back_up_policy(struct backup *backup, struct ops_error *error)
     struct point point = point_begin(backup, POLICY_POINTS);
     struct catalog_file file = {.entry = NULL};
     const struct point *previous = &file.reader.point;
+    const struct point_buffer *saved = &file.reader.map, *map = &backup->encoded_map;
     bool unchanged = last != NULL && catalog_file_open(&file, last, error) == 0 &&
                      point_same_collection(previous, &point) &&
                      previous->encrypted == point.encrypted && previous->key_id == point.key_id &&
-                     policy_is_of_map(file.reader.map.bytes, file.reader.map.len, &backup->policy);
+                     policy_is_of_map(saved->bytes, saved->len, &backup->policy) &&
+                     policy_additions_equal(saved->bytes, saved->len, map->bytes, map->len);
     catalog_file_close(&file);
     return unchanged ? 0 : write_point(backup, (struct attempt){.point = &point}, error);
 }

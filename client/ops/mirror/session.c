@@ -57,7 +57,8 @@ static void side_install(struct mirror *mirror, struct side *side, const void *m
     if (len == side->map_len && memcmp(map, side->map, len) == 0)
         return;
     struct kho_policy policy = policy_of_cluster(side->remote.connection);
-    side->policy_serial += side->map == NULL || !policy_equal(&policy, &side->policy);
+    side->policy_serial += side->map == NULL || !policy_equal(&policy, &side->policy) ||
+                           !policy_additions_equal(map, len, side->map, side->map_len);
     policy_fini(&side->policy);
     free(side->map);
     side->policy = policy;

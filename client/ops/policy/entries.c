@@ -1,5 +1,5 @@
 /* entries.c: formats and parses the entries of a policy (entries.h). Each parser accepts all that
- * its formatter writes. */
+ * its formatter writes, except for unknown rights. */
 #include "client/ops/policy/entries.h"
 
 #include <stdlib.h>
@@ -409,4 +409,11 @@ bool policy_is_of_map(const void *map, size_t len, const struct kho_policy *poli
                own.collections[i].quarantined == policy->collections[i].quarantined;
     policy_fini(&own);
     return same;
+}
+
+bool policy_additions_equal(const void *a, size_t a_len, const void *b, size_t b_len)
+{
+    struct kho_map x, y;
+    return kho_map_decode(a, a_len, &x) == 0 && kho_map_decode(b, b_len, &y) == 0 &&
+           kho_bytes_equal(x.additions.bytes, x.additions.len, y.additions.bytes, y.additions.len);
 }

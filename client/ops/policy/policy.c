@@ -41,6 +41,9 @@ const char *policy_rights_text(uint32_t granted, struct small_text *text)
         if ((granted & policy_rights[i].right) != 0)
             len += (size_t)snprintf(text->text + len, sizeof text->text - len, "%s%s",
                                     len > 0 ? "," : "", policy_rights[i].name);
+    if ((granted & ~KHO_RIGHTS_ALL) != 0)
+        snprintf(text->text + len, sizeof text->text - len, "%sunknown-%#x", len > 0 ? "," : "",
+                 granted & ~KHO_RIGHTS_ALL);
     return text->text;
 }
 

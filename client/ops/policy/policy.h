@@ -22,6 +22,8 @@ extern const struct policy_right {
 } policy_rights[POLICY_RIGHTS];
 /* Parses a list such as "read,write". Returns false if it is invalid. */
 bool policy_parse_rights(const char *text, uint32_t *ret_rights);
+/* Formats such a list. The rights of later releases appear as a mask, such as "unknown-0x80", so
+ * different rights never have the same text. */
 const char *policy_rights_text(uint32_t granted, struct small_text *text);
 
 /* Returns a view of the client's map, which is valid until the event loop runs again. */

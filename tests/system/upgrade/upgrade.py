@@ -8,6 +8,7 @@ import concurrent.futures
 import glob
 import os
 import pathlib
+import re
 import shutil
 import socket
 import ssl
@@ -269,6 +270,53 @@ def test_old_programs_refuse_only_what_they_cannot_understand(site):
     site.next("audit", "verify", path("audit"))
     refuses(site.old, "audit", "verify", path("audit"))
     refuses(site.old, "audit", "who", path("audit"), "ignorable", "key")
+
+
+def test_an_old_take_over_drops_no_unknown_setting(site):
+    """A name keeps its settings in a take-over, but an addition belongs to the id of a collection."""
+    site.upgrade()
+    site.next("feature", "enable", "formats", "--yes")
+    site.next("collection", "create", "ignorable")
+    site.old("collection", "create", "plain")
+    refuses(site.old, "collection", "rename", "plain", "ignorable", "--take-over", "--yes")
+    site.old("collection", "rename", "plain", "people", "--take-over", "--yes")
+    site.old("collection", "rename", "ignorable", "renamed", "--yes")
+
+
+def test_old_backups_and_mirrors_follow_unknown_rules(site, clusters):
+    """Otherwise a newer tool would restore or promote outdated settings, and rights that were withdrawn."""
+    def policies_saved():
+        site.old("backup", "create", *site.backup)
+        return len(glob.glob(path("backup", "kho.policy.*")))
+
+    def mirrored_epoch():
+        keys = re.findall(r"map/\w+", spare.kho("ls", "kho.mirror", expect=None).text)
+        return struct.unpack_from("<Q", spare.kho("get", "kho.mirror", keys[0]).out, 24)[0] if keys else 0
+
+    spare = clusters.of([site.member("m")], "other", partitions=16)
+    site.upgrade()
+    grant = "grant", "add", "next", "people", "read", "--purpose", "test", "--until", "2090-01-01"
+    Job("mirror", "mirror", "--to", spare.seeds(), "--to-certs", os.environ["KHO_CERTS"],
+        "--cluster", site.cluster.seeds()).start()
+    wait_for("the first mirrored map", mirrored_epoch)
+    saved = policies_saved()
+    for tool, change in (site.next, ("feature", "enable", "formats", "--yes")), (site.next, grant), (site.old, grant):
+        epoch = tool(*change, "--json").json()["epoch"]
+        wait_for("the changed map in the mirror", lambda: mirrored_epoch() >= epoch)
+        saved += 1
+        assert policies_saved() == saved
+    site.old("cluster", "sign")
+    assert policies_saved() == saved
+
+
+def test_an_old_tool_shows_an_unknown_right(site):
+    site.upgrade()
+    site.cluster.grant("next", "people", "read")
+    pathlib.Path(path("policy")).write_bytes(site.old("policy", "export").out)
+    site.next("feature", "enable", "formats", "--yes")
+    assert "read,unknown-0x80" in site.old("policy", "apply", path("policy"), "--plan").text
+    assert "read,unknown-0x80" in site.old("grant", "ls").text
+    assert site.old("grant", "ls", "--json").json()["grants"][0]["rights"] == ["read", "unknown-0x80"]
 
 
 def test_an_unknown_error_is_no_vote(site):

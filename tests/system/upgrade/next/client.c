@@ -6,7 +6,7 @@ __typeof__(map_draft_encode) __real_map_draft_encode, __wrap_map_draft_encode;
 __typeof__(request_send) __real_request_send, __wrap_request_send;
 
 /* Gives each new collection an addition, which is required or ignorable depending on its name. With
- * NEXT_RULES, every grant gets the new right. */
+ * NEXT_RULES, every grant gets the new right. A grant to the service "next" always gets it. */
 int __wrap_map_draft_encode(struct client *client, struct map_update *update,
                             struct map_update_parts *draft, struct kho_now now)
 {
@@ -23,9 +23,12 @@ int __wrap_map_draft_encode(struct client *client, struct map_update *update,
             !additions_append(&parts->additions, setting, draft->additions))
             return KHO_ETOOLARGE;
     }
-    if (feature_is_on(&parts->additions, NEXT_RULES))
-        for (size_t i = 0; i < parts->security.grant_count; i++)
-            draft->entries.grants[i * MAP_GRANT + MAP_GRANT_KEY] |= NEXT_RIGHT;
+    for (size_t i = 0; i < parts->security.grant_count; i++) {
+        uint8_t *grant = draft->entries.grants + i * MAP_GRANT;
+        if (feature_is_on(&parts->additions, NEXT_RULES) ||
+            memcmp(grant, "next", sizeof "next") == 0)
+            grant[MAP_GRANT_KEY] |= NEXT_RIGHT;
+    }
     return __real_map_draft_encode(client, update, draft, now);
 }
 
