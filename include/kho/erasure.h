@@ -15,7 +15,6 @@
 #define KHO_ERASURE_H
 
 #include <kho/kho.h>
-#include <kho/security.h>
 
 #ifdef __cplusplus
 extern "C" {
@@ -141,7 +140,7 @@ struct kho_receipt {
 typedef void (*kho_receipt_cb)(struct kho *client, int status, const struct kho_receipt *receipt,
                                void *arg);
 
-/* Deletes the records, and returns their receipt. It needs only KHO_RIGHT_ERASE, a quorum of each
+/* Deletes the records, and returns their receipt. It needs only the right erase, a quorum of each
  * key's replicas, and the signatures of a majority of all nodes. If it fails without a receipt,
  * some records may have been deleted; repeat the call. `cb` must not be NULL. If the data set has
  * no ledger yet, an admin's call creates it, which needs the map authority.
@@ -171,7 +170,7 @@ KHO_API int kho_erase(struct kho *client, const struct kho_erasure *erasure, uin
  * groups. The call deletes those that are older than the erasure, provided that the ledger has that
  * erasure. `flags` is 0 or KHO_ERASE_NOW, and the bytes are copied.
  *
- * It needs KHO_RIGHT_ERASE. If the receipt waits only for recompactions, an auditor can advance it
+ * It needs the right erase. If the receipt waits only for recompactions, an auditor can advance it
  * too, and so can a service that may write kho.health for the purpose "receipts". The call can
  * return KHO_ERECEIPT. The status can be one of kho_erase, KHO_ECLUSTER (the receipt is from
  * another cluster) or KHO_ERECEIPT (it is invalid, too few of the current nodes have signed it, or

@@ -11,5 +11,7 @@
 #define KHO_BATCH_MAX 65536u
 /* The most bytes in an actor (kho_set_actor). A longer one causes -EINVAL. */
 #define KHO_ACTOR_MAX 255u
+/* The most characters in the name of a node or a service. */
+#define KHO_PRINCIPAL_NAME_MAX 32
 
 #endif

@@ -7,7 +7,7 @@
 #ifndef KHO_CLIENT_OPS_UNDO_UNDO_H
 #define KHO_CLIENT_OPS_UNDO_UNDO_H
 
-#include <kho/security.h>
+#include <internal/api/security.h>
 
 #include "client/ops/backup/backup.h"
 

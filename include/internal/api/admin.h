@@ -8,8 +8,8 @@
 
 #include <internal/api/client.h>
 #include <internal/api/repair.h>
+#include <internal/api/security.h>
 #include <internal/base/feature.h>
-#include <kho/security.h>
 
 /* --- The cluster map -------------------------------------------------------------------------- */
 

@@ -5,9 +5,9 @@
 #ifndef KHO_INTERNAL_PROTO_PRINCIPAL_H
 #define KHO_INTERNAL_PROTO_PRINCIPAL_H
 
+#include <internal/api/security.h>
 #include <internal/base/base.h>
 #include <internal/base/hash.h>
-#include <kho/security.h>
 
 struct principal {
     uint8_t role; /* enum kho_role; KHO_ROLE_NONE for a connection without TLS */

@@ -396,6 +396,7 @@
 #ifndef KHO_INTERNAL_PROTO_WIRE_H
 #define KHO_INTERNAL_PROTO_WIRE_H
 
+#include <internal/api/security.h>
 #include <internal/base/base.h>
 #include <internal/base/stats.h>
 #include <internal/proto/key.h>
@@ -403,7 +404,6 @@
 #include <internal/proto/version.h>
 #include <kho/error.h>
 #include <kho/limits.h>
-#include <kho/security.h>
 
 #define KHO_PROTOCOL               9u
 #define KHO_HELLO_MAGIC            0x486F686Bu /* "khoH" */

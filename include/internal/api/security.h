@@ -1,19 +1,20 @@
 /* security.h: the terms of access control: roles, rights, grants, limits and revocations.
  *
  * In a secured cluster, every node and client has a certificate that names its role and its name.
- * The cluster map, which an admin signs, says what each service may do. A service needs none of
- * this header: it only sets the options `certs` and `purpose`. See node/doc/security.md. */
-#ifndef KHO_SECURITY_H
-#define KHO_SECURITY_H
+ * The cluster map, which an admin signs, says what each service may do. See node/doc/security.md.
+ */
+#ifndef KHO_INTERNAL_API_SECURITY_H
+#define KHO_INTERNAL_API_SECURITY_H
 
 #include <stdint.h>
 
+#include <kho/limits.h>
+
 /* A name has 1 to 32 characters of a-z, 0-9 and '-'. A purpose has 1 to 48 printable ASCII
  * characters other than the space. */
-#define KHO_PRINCIPAL_NAME_MAX 32
-#define KHO_PURPOSE_MAX        48
-#define KHO_FINGERPRINT_SIZE   32
-#define KHO_AUDITORS_MAX       8
+#define KHO_PURPOSE_MAX      48
+#define KHO_FINGERPRINT_SIZE 32
+#define KHO_AUDITORS_MAX     8
 
 /* Each of these returns 1 if the text is valid, and 0 otherwise. Neither reads more than one byte
  * beyond the longest valid text. */
