@@ -426,7 +426,7 @@ struct kho_collection_info {
      * has a separator, and creating it with -1 selects the byte 0. This setting never changes. */
     uint8_t objects;
     /* 1 if an admin has taken it out of service for a failover. All puts then fail with
-     * KHO_EDENIED, and so does every call of a service other than a mirror. Only KHO_SET_FENCED
+     * KHO_EDENIED, and so does every call of a service other than a mirror. Only the fence
      * sets this member, so no copy inherits it. */
     uint8_t fenced;
     /* The id of the collection's *data set*, which unlike `id` survives a restore, a mirror and a
