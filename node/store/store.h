@@ -217,6 +217,10 @@ int store_fence(struct store *store, uint64_t below, struct kho_now now);
  * counter is more than a day ahead of both the wall clock and the limit clock. */
 int store_fence_collection(struct store *store, uint32_t collection, uint64_t below,
                            struct kho_now now);
+/* Makes the collection refuse the ballots that are both older than `time_ms` and well behind the
+ * clock (R15.8). Unlike a fence, this cannot keep a writer with the right time from succeeding. */
+void store_fence_outdated(struct store *store, uint32_t collection, uint64_t time_ms,
+                          struct kho_now now);
 /* Returns a counter that covers all promises and fences of this shard, or 0 if there are none. A
  * store_fence() with it makes another shard refuse all ballots that this one refuses. */
 uint64_t store_highest_promise(const struct store *store);
@@ -341,6 +345,8 @@ int store_boundary_advance(struct store *store, struct store_boundary *boundary,
                            struct kho_now now);
 /* Starts recompacting segments for all pending erasures now, ignoring options.erasure_period_ms. */
 void store_erasure_start(struct store *store, struct kho_now now);
+/* Does the same, and makes store_erasures_undone() true until the recompaction has ended. */
+void store_erasure_repeat(struct store *store, struct kho_now now);
 
 /* The fields of a PROGRESS statement (proto/erasure.h). */
 struct store_erasure_progress {

@@ -127,9 +127,8 @@ static void repeat_erasures(struct store *store, struct kho_now now)
         return;
     boundary_set(store, boundary, now);
     boundary->generation = 0;
-    store_erasure_start(store, now);
+    store_erasure_repeat(store, now);
     manifest->erasure.undone = false;
-    manifest->erasure.repeating = manifest->erasure.running_ms != 0;
 }
 
 /* --- The schedule ----------------------------------------------------------------------------- */
@@ -163,6 +162,14 @@ void store_erasure_start(struct store *store, struct kho_now now)
             shared->options.shard,
             (unsigned long long)recompaction_marked_bytes(shared, erasure->boundary),
             (unsigned long long)erasure->boundary);
+}
+
+void store_erasure_repeat(struct store *store, struct kho_now now)
+{
+    struct manifest_erasure *erasure = &store->shared.manifest.erasure;
+    store_erasure_start(store, now);
+    erasure->repeating = erasure->running_ms != 0;
+    store->shared.manifest_dirty = true;
 }
 
 /* Records the end of the running recompaction. It also cancels a waiting one if compaction has

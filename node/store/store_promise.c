@@ -325,6 +325,9 @@ void store_promise(struct store *store, const struct wire_prepare_request *reque
     uint32_t collection = request->key.collection;
     struct key_fingerprint key = key_fingerprint(request->key.hash);
     struct version promise = promises_get(promises, collection, key);
+    if ((request->ballot.counter >> KHO_COUNTER_TIME_BITS) + KHO_FEED_LAG_MS < now.wall_ms)
+        promise = version_max(promise,
+                              (struct version){promises->erased[collection % PROMISE_FENCES], 0});
     enum wire_refusal refusal = refusal_of(store, request, proposer, probe, promise, now);
     const struct contender_request contender = {{key.high, collection},
                                                 proposer->client,
@@ -391,6 +394,18 @@ int store_fence_collection(struct store *store, uint32_t collection, uint64_t be
     clock_follow(store, LOGICAL_VERSION, below, now);
     mark_advance(store, below, now);
     return 0;
+}
+
+void store_fence_outdated(struct store *store, uint32_t collection, uint64_t time_ms,
+                          struct kho_now now)
+{
+    uint64_t *erased = &store->promises.erased[collection % PROMISE_FENCES];
+    uint64_t below = version_counter_at(kho_min(time_ms, store_time(store, LOGICAL_LIMIT, now)));
+    if (store->phase != STORE_READY || below <= *erased)
+        return;
+    *erased = below;
+    store->promises.ceiling = kho_max(store->promises.ceiling, below);
+    mark_advance(store, below, now);
 }
 
 uint64_t store_highest_promise(const struct store *store)

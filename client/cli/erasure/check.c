@@ -84,11 +84,11 @@ static void on_status(struct kho *client, int status, const struct kho_node_stat
                          node->name);
         } else if (node->status == KHO_ENOTDELETED) {
             result = result != 0 ? result : OPS_EOPEN;
-            report_error(
-                result,
-                "node %s has returned to a snapshot, and may hold erased values until it has "
-                "been repaired and has recompacted its files; check again later",
-                node->name);
+            report_error(result,
+                         "node %s has returned to a snapshot or has lost deletions, and may hold "
+                         "erased values until it has been repaired and has recompacted its files; "
+                         "check again later",
+                         node->name);
         } else if (node->status != 0) {
             report_message("node %s has not confirmed that it runs on no snapshot (%s)", node->name,
                            status_code_name(node->status));

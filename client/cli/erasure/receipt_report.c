@@ -2,6 +2,8 @@
  * people, so they appear only on request. */
 #include "client/cli/erasure/receipt_report.h"
 
+#include <errno.h>
+
 #include <string.h>
 
 #include "client/cli/output/print.h"
@@ -75,6 +77,8 @@ static void print_wait(const struct kho_receipt_node *node)
     case KHO_WAIT_STATEMENT:
         print_wrapped(stdout, 0, 4, "  waiting for node %s: a statement is missing; %s", node->name,
                       node->cause == KHO_EDENIED ? "check online with the right 'erase'"
+                      : node->cause == -EBUSY    ? "a restore of the collection must end first, or "
+                                                   "its incomplete copy must be dropped"
                       : node->cause != 0         ? kho_strerror(node->cause)
                                                  : "run 'kho receipt advance'");
         break;

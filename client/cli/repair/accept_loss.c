@@ -178,7 +178,7 @@ static int repeat_erasures(struct connection *connection)
     /* The map may change during each erasure, so it is decoded again. */
     for (uint32_t i = 0; topology_map(connection->client, &map) && i < map.collection_count; i++) {
         struct kho_map_collection collection;
-        struct ledger ledger = {0};
+        struct ledger ledger = {.after_loss = true};
         kho_map_collection(&map, i, &collection);
         if (!collection.lossy || collection.kind != KHO_COLLECTION_ORDINARY)
             continue;

@@ -36,6 +36,14 @@ static struct erasure_call *erasure_of(struct admin_call *base)
 
 /* --- The receipt ------------------------------------------------------------------------------ */
 
+/* Each PROGRESS is signed for one set of boundaries, so a change of those invalidates them all. */
+static void progress_discard(struct receipt *receipt)
+{
+    for (uint32_t i = 0; i < receipt->slot_count; i++)
+        if (receipt->slots[i].progress[0] != 0)
+            memset(receipt->slots[i].progress, 0, ERASURE_STATEMENT_SIZE);
+}
+
 /* Stores a statement in its slot if it is valid there. Returns 0, -ENOMEM or KHO_ERECEIPT. */
 static int statement_store(const struct client *client, struct receipt *receipt, uint32_t node,
                            uint32_t shard, enum erasure_kind kind, const uint8_t *bytes)
@@ -48,10 +56,8 @@ static int statement_store(const struct client *client, struct receipt *receipt,
         return status;
     memcpy(kind == ERASURE_BOUNDARY ? slot->boundary : slot->progress, bytes,
            ERASURE_STATEMENT_SIZE);
-    /* Each PROGRESS is signed for one set of boundaries, so a new boundary invalidates them all. */
-    for (uint32_t i = 0; kind == ERASURE_BOUNDARY && i < receipt->slot_count; i++)
-        if (receipt->slots[i].progress[0] != 0)
-            memset(receipt->slots[i].progress, 0, ERASURE_STATEMENT_SIZE);
+    if (kind == ERASURE_BOUNDARY)
+        progress_discard(receipt);
     return 0;
 }
 
@@ -301,7 +307,12 @@ static bool shard_request(const struct client *client, struct erasure_call *call
     /* The keys are deleted, and are in the ledger, before any shard signs (R14.1, R14.11). */
     KHO_ASSERT(!boundary || call->started);
     uint8_t *body = boundary ? receipt->boundary_request : receipt->progress_request;
-    body[1] = call->started && (call->flags & KHO_ERASE_NOW) != 0; /* this byte is not signed */
+    bool at_once = call->started && (call->flags & KHO_ERASE_NOW) != 0;
+    const struct erasure_request terms = {
+        .now = at_once,
+        .repeats = at_once && call->conditional,
+        .time_ms = boundary && receipt->claim.group_count > 0 ? receipt->claim.time_ms : 0};
+    erasure_request_encode_unsigned(&terms, body);
     shard->request = (struct request){.type = WIRE_ERASE,
                                       .count = boundary ? (uint16_t)receipt->claim.key_count : 0,
                                       .body = body,
@@ -405,17 +416,41 @@ static int recording_ended(struct client *client, struct erasure_call *call)
     return ERASE_BOUNDARIES;
 }
 
-/* A restore of keys, an undo or an import may have written an old value, and found no entry yet.
- * The erasure then starts again. Once is enough, because a later writer finds the entries (R14.11).
- */
-static int second_look_begin(struct erasure_call *call)
+/* A restore of keys, an undo or an import may have found no entry yet. Its write depends on an
+ * earlier state of the key, so new tombstones defeat it. If it has written first, the erasure
+ * starts again. Once is enough, because a later writer finds the entries (R14.11). */
+static int renewal_begin(struct erasure_call *call)
 {
     call->has_recorded = true;
-    if (call->receipt->claim.group_count == 0)
-        call->deleted = 0;
+    call->pass = ERASE_MARKERS;
+    call->deleted = 0;
     for (uint32_t i = 0; i < call->shard_count; i++)
         call->shards[i].listing = 0;
-    return ERASE_LOOK_UP;
+    return ERASE_RENEW;
+}
+
+/* Moves to the next pass if this one has ended. Returns false if no key is left to delete. */
+static bool deletes_continue(struct erasure_call *call)
+{
+    if (call->deleted == call->keys.count && call->pass < ERASE_OTHER_KEYS) {
+        call->pass++;
+        call->deleted = 0;
+    }
+    return call->deleted < call->keys.count;
+}
+
+/* A restore may still add keys of the groups to the collection that it fills. One boundary is
+ * therefore withheld, so that the groups are listed again after the restore (R14.8). */
+static void await_restore(const struct client *client, struct erasure_call *call)
+{
+    struct receipt *receipt = call->receipt;
+    if (receipt->claim.group_count == 0 || boundaries_missing(receipt) > 0 ||
+        !erasure_is_filling(&client->map, &receipt->claim))
+        return;
+    memset(receipt->slots[0].boundary, 0, ERASURE_STATEMENT_SIZE);
+    progress_discard(receipt);
+    call->shards[0].status = -EBUSY;
+    call->all_listed = false;
 }
 
 static int listing_ended(struct client *client, struct erasure_call *call)
@@ -448,19 +483,15 @@ static int step_next(struct client *client, struct erasure_call *call, struct kh
         return status != 0 ? status : ERASE_AUTHORISE;
     case ERASE_AUTHORISE:
     case ERASE_DELETE:
-        if (call->deleted == call->keys.count && call->pass < ERASE_OTHER_KEYS) {
-            call->pass++;
-            call->deleted = 0;
-        }
-        return call->deleted < call->keys.count ? ERASE_DELETE : ERASE_RECORD;
+        return deletes_continue(call) ? ERASE_DELETE : ERASE_RECORD;
     case ERASE_RECORD:
         return call->started || call->conditional || call->has_recorded
                    ? recording_ended(client, call)
-                   : second_look_begin(call);
-    case ERASE_LOOK_UP:
+                   : renewal_begin(call);
+    case ERASE_RENEW:
         if (call->outdated)
             return ERASE_DONE;
-        return call->deleted < call->keys.count ? ERASE_LOOK_UP : ERASE_RELIST;
+        return deletes_continue(call) ? ERASE_RENEW : ERASE_RELIST;
     case ERASE_RELIST:
         call->outdated |= !erasure_list_has_quorum(client, call);
         return call->outdated ? ERASE_DONE : recording_ended(client, call);
@@ -469,6 +500,7 @@ static int step_next(struct client *client, struct erasure_call *call, struct kh
             return ERASE_BOUNDARIES;
         if (erasure_groups_are_fenced(client, call))
             call->clock_serial = 0;
+        await_restore(client, call);
         status = receipt_bind(client->crypto, call->receipt);
         return status != 0 ? status : ERASE_PROGRESS;
     default:
@@ -497,7 +529,7 @@ static void attempt_stop(struct client *client, struct erasure_call *call)
 /* Returns the error that explains why too few nodes have signed. */
 static int missing_signatures_error(const struct erasure_call *call)
 {
-    static const int refusals[] = {KHO_EHELD, KHO_EAUDIT, KHO_ENOTDELETED};
+    static const int refusals[] = {KHO_EHELD, KHO_EAUDIT, KHO_ENOTDELETED, -EBUSY};
     for (size_t i = 0; i < KHO_COUNT_OF(refusals); i++)
         if (some_shard_has(call, refusals[i]))
             return refusals[i];
@@ -582,7 +614,7 @@ static void step_ended(struct client *client, struct erasure_call *call, struct 
             ledger_create(client, call, now);
             return;
         }
-        if (next < ERASE_AUTHORISE || next > ERASE_LOOK_UP) {
+        if (next < ERASE_AUTHORISE || next > ERASE_RENEW) {
             step_send(client, call, now);
             continue;
         }

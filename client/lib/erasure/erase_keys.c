@@ -113,15 +113,15 @@ static void prefix_add(struct client *client, struct erasure_call *call,
         call->error = key_list_add(client, &call->keys, key, (struct version){0});
 }
 
-/* Returns true for a value that this attempt's deletes have not replaced. */
+/* Returns true for a key that this attempt has not deleted, or that has a value again. */
 static bool has_returned(const struct erasure_call *call, unsigned copy,
                          const struct record *record)
 {
     const struct kho_receipt_key listed = {
         .key = record->key, .key_len = record->key_len, .copy = copy};
     const struct kho_receipt_key *key = key_list_find(call->keys.entries, call->keys.count, listed);
-    return !record_is_tombstone(record) &&
-           (key == NULL || record->version.counter >= key->version.counter);
+    return key == NULL ||
+           (!record_is_tombstone(record) && record->version.counter >= key->version.counter);
 }
 
 /* Adds the key of a listed record to the keys to delete. Returns false if the key is not in the

@@ -149,7 +149,7 @@ static enum erasure_pass pass_of(const struct map_collection *collection,
 
 /* Starts to delete this pass's keys of the next collection. If that has been dropped meanwhile, it
  * forgets its keys instead, because the nodes' recompaction removes all records of a dropped
- * collection. In ERASE_LOOK_UP, it looks the same keys up. */
+ * collection. */
 static int delete_start(struct client *client, struct erasure_call *call, struct kho_now now)
 {
     KHO_ASSERT(call->deleted <= call->keys.count);
@@ -174,9 +174,7 @@ static int delete_start(struct client *client, struct erasure_call *call, struct
         call->deleted += count;
         return 0;
     }
-    bool writes = call->step == ERASE_DELETE;
-    struct kv_call *deletes =
-        kv_call_create(client, writes ? CLIENT_DEL : CLIENT_STAT, selected, bytes, writes);
+    struct kv_call *deletes = kv_call_create(client, CLIENT_DEL, selected, bytes, true);
     if (deletes == NULL)
         return -ENOMEM;
     for (uint32_t i = 0, index = 0; i < count; i++) {
@@ -191,6 +189,10 @@ static int delete_start(struct client *client, struct erasure_call *call, struct
                                 .key_len = keys[i].key_len,
                                 .condition = version_is_zero(below) ? KHO_ALWAYS : KHO_IF_NEWER,
                                 .version = {below.counter, below.writer}};
+        if (call->step == ERASE_RENEW) {
+            item.condition = KHO_IF_ABSENT;
+            item.version = keys[i].version;
+        }
         int status = items_set(client, deletes, index++, &item);
         KHO_ASSERT(status == 0);
     }
@@ -210,10 +212,12 @@ static int delete_ended(const struct client *client, struct erasure_call *call,
         struct kho_receipt_key *key = &call->keys.entries[call->deleted];
         if (pass_of(&collection, key) != call->pass)
             continue;
-        if (call->step == ERASE_LOOK_UP)
-            call->outdated |= deletes->results[i].status != KHO_ENOTFOUND;
-        else
+        if (call->step == ERASE_DELETE)
             status = delete_result(&deletes->key_ops[i], &deletes->results[i], key);
+        else if (deletes->results[i].status == 0)
+            key->version = deletes->results[i].version;
+        else
+            call->outdated = true;
         i++;
     }
     return status;
@@ -223,7 +227,7 @@ static int delete_ended(const struct client *client, struct erasure_call *call,
 
 int erasure_records_start(struct client *client, struct erasure_call *call, struct kho_now now)
 {
-    KHO_ASSERT(call->step >= ERASE_AUTHORISE && call->step <= ERASE_LOOK_UP);
+    KHO_ASSERT(call->step >= ERASE_AUTHORISE && call->step <= ERASE_RENEW);
     if (call->step == ERASE_AUTHORISE)
         return authorise_start(client, call, now);
     return (call->step == ERASE_RECORD ? record_start : delete_start)(client, call, now);
@@ -235,7 +239,7 @@ static void records_ended(struct client *client, struct kv_call *records, struct
     if (call == NULL)
         return;
     call->records = NULL;
-    bool of_keys = call->step == ERASE_DELETE || call->step == ERASE_LOOK_UP;
+    bool of_keys = call->step == ERASE_DELETE || call->step == ERASE_RENEW;
     int status = of_keys ? delete_ended(client, call, records) : ledger_ended(records);
     erasure_records_ended(client, call, status, now);
 }

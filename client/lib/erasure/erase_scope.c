@@ -159,6 +159,16 @@ bool erasure_is_distrusted(const struct map *map, const struct receipt *receipt)
     return false;
 }
 
+bool erasure_is_filling(const struct map *map, const struct receipt_claim *claim)
+{
+    struct map_collection one;
+    for (unsigned copy = 0; copy <= claim->copy_count; copy++)
+        if (map_find_collection(map, receipt_scheme(claim, copy).collection, &one) &&
+            one.state == KHO_COLLECTION_FILLING)
+            return true;
+    return false;
+}
+
 bool erasure_ledger_governs(const struct map *map, const struct receipt_claim *claim, uint32_t id)
 {
     struct map_collection ledger, collection;

@@ -16,8 +16,8 @@ enum erasure_step {
     ERASE_AUTHORISE,  /* look up a given receipt's groups in the ledger, if they have new keys */
     ERASE_DELETE,     /* delete the keys that the receipt lacks, once for each collection */
     ERASE_RECORD,     /* add the groups and those keys to the ledger */
-    ERASE_LOOK_UP,    /* check that no named key has got a record before the entries (R14.11) */
-    ERASE_RELIST,     /* check the same for the groups */
+    ERASE_RENEW,      /* delete those keys again, provided that they have not changed (R14.11) */
+    ERASE_RELIST,     /* check that the groups have got no further key */
     ERASE_BOUNDARIES, /* ask for the boundaries that are missing or outdated */
     ERASE_PROGRESS,   /* query each shard's progress again, now that the boundaries are signed */
     ERASE_DONE
@@ -121,6 +121,8 @@ bool erasure_is_supported(const struct map *map, const struct receipt_claim *cla
 /* Returns true if a restore has replaced the receipt's ledger (R14.15). The erased records may then
  * have returned, in a collection that the receipt does not cover. */
 bool erasure_is_distrusted(const struct map *map, const struct receipt *receipt);
+/* Returns true if one of the claim's collections is being filled in `map`. */
+bool erasure_is_filling(const struct map *map, const struct receipt_claim *claim);
 /* Returns true if the claim's ledger applies to the collection `id` in `map`. */
 bool erasure_ledger_governs(const struct map *map, const struct receipt_claim *claim, uint32_t id);
 

@@ -75,6 +75,11 @@ static int explain_failure(const struct erase *erase, int status, bool has_recei
     case KHO_EHELD:
         return ops_fail(erase->error, status, "cannot erase in '%s': %s", name,
                         kho_denial(erase->connection->client));
+    case -EBUSY:
+        return ops_fail(erase->error, status,
+                        "%s: the records are deleted without a receipt, because a restore is "
+                        "unfinished; run the same command after it",
+                        name);
     case KHO_EQUOTA:
         return ops_fail(erase->error, status,
                         "%s: records may have been deleted without a receipt, because erasures "

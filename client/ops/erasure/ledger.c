@@ -510,6 +510,7 @@ static int applying_erase(struct applying *applying, struct connection *connecti
         status = receipt_call_erase_parts(connection, erasure, applying_receipt, applying);
     }
     for (size_t at = 0; at < keys->count && status == 0; at += BATCH_RECORDS) {
+        erasure.flags = applying->ledger->after_loss ? KHO_ERASE_NOW : 0;
         erasure.items = keys->items + at;
         erasure.count = kho_min(keys->count - at, BATCH_RECORDS);
         status = receipt_call_erase_parts(connection, erasure, applying_receipt, applying);

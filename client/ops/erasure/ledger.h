@@ -26,6 +26,7 @@ struct ledger {
     /* If this is set, a count calls it between pages, and is cancelled if it returns false. */
     bool (*proceed)(void *arg);
     void *arg;
+    bool after_loss; /* ledger_apply() recompacts at once, and receipts fail until then (R16.6) */
 
     /* Private state. */
     struct ledger_slot *slots; /* a hash table with `capacity` slots */

@@ -5,9 +5,11 @@
  *   off len field
  *     0   1 kind         enum erasure_kind: the statement that is wanted
  *     1   1 now          1 to start the recompaction without waiting for its period; admins only
- *     2   2 reserved
+ *     2   1 repeats      1 if that recompaction removes values that a loss has brought back (R16.6)
+ *     3   1 reserved
  *     4   4 collection   of the keys; KHO_ALL if an admin names no key
- *     8   8 reserved
+ *     8   8 time_ms      the time of an erasure of groups, which later writes must exceed (R15.8),
+ *                        or 0
  *    16  32 challenge    any bytes, which bind the statement to the rest of a receipt
  *    48   … keys         { partition 4, copy 4, hash_low 8, hash_high 8, counter 8, writer 4 },
  *                        each with the version of its tombstone. `copy` is 0, or the id of another
@@ -38,7 +40,8 @@
  *                        file below that boundary can hold a collection that it covers
  *    80   8 time_ms      the node's wall time
  *    88   8 due_ms       when the pending recompaction starts or has started; 0 if none is pending
- *    96  32 subject      the SHA-256 of the request's body from its fifth byte on
+ *    96  32 subject      the SHA-256 of the request's body from its fifth byte on, with `time_ms`
+ *                        as 0
  *   128  32 node_key     the public key, whose id is in the map
  *   160  64 signature    of the preceding bytes
  *
@@ -86,6 +89,8 @@ struct erasure_request {
     bool now;
     uint32_t collection;
     uint8_t challenge[CRYPTO_DIGEST_SIZE];
+    bool repeats;
+    uint64_t time_ms;
 };
 
 struct erasure_key {
@@ -104,12 +109,20 @@ struct erasure_statement {
     uint8_t node_key[CRYPTO_NODE_KEY_SIZE];
 };
 
+/* Sets the fields of an encoded request that no signature covers. */
+static inline void erasure_request_encode_unsigned(const struct erasure_request *request,
+                                                   uint8_t to[ERASURE_REQUEST_SIZE])
+{
+    to[1] = request->now;
+    to[2] = request->repeats;
+    kho_store64(to + 8, request->time_ms);
+}
 static inline void erasure_request_encode(const struct erasure_request *request,
                                           uint8_t to[ERASURE_REQUEST_SIZE])
 {
     memset(to, 0, ERASURE_REQUEST_SIZE);
     to[0] = request->kind;
-    to[1] = request->now;
+    erasure_request_encode_unsigned(request, to);
     kho_store32(to + 4, request->collection);
     memcpy(to + 16, request->challenge, CRYPTO_DIGEST_SIZE);
 }
@@ -119,11 +132,14 @@ static inline int erasure_request_decode(const uint8_t *from, size_t len, uint32
 {
     if (count > ERASURE_KEYS_MAX ||
         len != ERASURE_REQUEST_SIZE + (size_t)count * ERASURE_KEY_SIZE || from[1] > 1 ||
-        kho_load16(from + 2) != 0 || kho_load64(from + 8) != 0 ||
+        kho_load16(from + 2) > from[1] ||
         (from[0] != ERASURE_BOUNDARY && (from[0] != ERASURE_PROGRESS || count > 0)))
         return KHO_EMALFORMED;
-    *ret = (struct erasure_request){
-        .kind = from[0], .now = from[1] != 0, .collection = kho_load32(from + 4)};
+    *ret = (struct erasure_request){.kind = from[0],
+                                    .now = from[1] != 0,
+                                    .collection = kho_load32(from + 4),
+                                    .repeats = from[2] != 0,
+                                    .time_ms = kho_load64(from + 8)};
     memcpy(ret->challenge, from + 16, CRYPTO_DIGEST_SIZE);
     return 0;
 }
@@ -150,7 +166,9 @@ static inline struct erasure_key erasure_key_decode(const uint8_t from[ERASURE_K
 static inline int erasure_subject(const struct crypto *crypto, const uint8_t *body, size_t len,
                                   uint8_t ret_subject[CRYPTO_DIGEST_SIZE])
 {
-    return crypto->digest(&(struct crypto_bytes){body + 4, len - 4}, 1, ret_subject);
+    const uint8_t no_time[8] = {0};
+    const struct crypto_bytes parts[] = {{body + 4, 4}, {no_time, 8}, {body + 16, len - 16}};
+    return crypto->digest(parts, 3, ret_subject);
 }
 
 /* Encodes and signs a statement, with the node key of `crypto`. Returns 0 or -ENOMEM. */

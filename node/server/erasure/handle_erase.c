@@ -119,7 +119,9 @@ static void erase_finish(struct request *request, int status)
 {
     struct conn *conn = request->conn;
     uint8_t response[ERASURE_RESPONSE_SIZE], *to = NULL;
-    if (status == 0 && erase_of(request)->asked.now)
+    if (status == 0 && erase_of(request)->asked.repeats)
+        store_erasure_repeat(conn->shared->store, conn->shared->now);
+    else if (status == 0 && erase_of(request)->asked.now)
         store_erasure_start(conn->shared->store, conn->shared->now);
     if (status == 0)
         status = statement_sign(request, response);
@@ -158,11 +160,13 @@ static int log_request(const struct request *request, const struct erasure_reque
 
 /* If the clock LOGICAL_LIMIT is ahead of the wall clock, the erasure gets its time from it (R15.4).
  * This function then makes the collection refuse versions from before that time. Otherwise a later
- * write that uses the wall clock would seem older than the erasure, and would be erased too. */
-static int fence_later_writes(struct server *server, uint32_t collection)
+ * write that uses the wall clock would seem older than the erasure, and would be erased too. So
+ * would the write of a client whose clock is slow (R15.8). */
+static int fence_later_writes(struct server *server, uint32_t collection, uint64_t erased_ms)
 {
     struct kho_now now = server->shared.now;
     uint64_t time_ms = store_clock(server->store, LOGICAL_LIMIT, now);
+    store_fence_outdated(server->store, collection, erased_ms, now);
     if (time_ms <= now.wall_ms || map_collection_by_id(store_map(server->store), collection) < 0)
         return 0;
     return store_fence_collection(server->store, collection, version_counter_at(time_ms), now);
@@ -185,7 +189,7 @@ static int erase_begin(struct request *request, const struct erasure_request *as
     status = erasure_subject(server->options->crypto, body, len, erase->subject);
     /* An eraser asks for the progress first, so the fence also precedes its ledger entries. */
     if (status == 0 && access_permits(request->conn, asked->collection, ACCESS_ERASE))
-        status = fence_later_writes(server, asked->collection);
+        status = fence_later_writes(server, asked->collection, asked->time_ms);
     if (asked->kind != ERASURE_BOUNDARY)
         return status == -ENOMEM ? status : 0; /* a shard that cannot fence still reports */
     const uint8_t *keys = body + ERASURE_REQUEST_SIZE;

@@ -56,6 +56,7 @@ struct promises {
     uint64_t floor;
     uint64_t ceiling;                /* no current promise, fence or floor is above this counter */
     uint64_t fences[PROMISE_FENCES]; /* fence counters, indexed by collection id % PROMISE_FENCES */
+    uint64_t erased[PROMISE_FENCES]; /* likewise, the counters of store_fence_outdated() */
     struct promise_bucket built_in[PROMISE_BUCKETS_MIN];
     uint32_t region_count; /* 0 if all collections share the whole table */
     /* The id of each region's collection, in ascending order. */

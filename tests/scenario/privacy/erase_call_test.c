@@ -787,10 +787,49 @@ static void a_record_that_returns_before_the_entries_is_erased(void **state)
     erase_beside_restore("42/name", 0, "42/name");
 }
 
+/* A restore finds or writes a tombstone after the erasure's deletes, and finds no entry yet. It
+ * writes only when the receipt is complete, on the condition that the key still has that tombstone.
+ */
+static void erase_before_restore(const char *subject, unsigned flags, const char *restored)
+{
+    struct kho_item item = {.key = subject, .key_len = strlen(subject)};
+    const struct kho_erasure erasure = {"records", &item, 1, .flags = flags};
+    struct call_result result = {0}, put = {0};
+    begin(3);
+    int submitted = submit_erase(&result, officer, &erasure, 30000);
+    const struct erasure_call *call =
+        KHO_CONTAINER_OF(officer->client->calls.next, struct erasure_call, base.call.link);
+    while (call->step != ERASE_RECORD)
+        assert_true(sim_step(&s->sim) && !result.done);
+    reach(s, officer->index, 0);
+    item =
+        (struct kho_item){.key = restored, .key_len = strlen(restored), .condition = KHO_IF_ABSENT};
+    item.version = story_read(s, s->client, CLIENT_STAT, restored, 0).version;
+    if (item.version.counter == 0)
+        item.version = story_write(s, s->client, CLIENT_DEL, restored, NULL, NULL, 0).version;
+    reach(s, officer->index, ALL_NODES);
+    assert_int_equal(await(&result, officer, submitted), 0);
+    complete();
+    assert_int_equal(submit_records(&put, s->client, CLIENT_PUT, "records", &item, 1, 0), 0);
+    assert_true(call_result_wait(&put, s->client, 60 * SIM_S));
+    assert_int_equal(put.results[0].status, KHO_ECHANGED);
+    call_result_fini(&put);
+    end();
+}
+
+static void a_write_that_has_missed_the_entries_is_refused(void **state)
+{
+    (void)state;
+    erase_before_restore("42", KHO_ERASE_GROUPS, "42/purged");
+    erase_before_restore("42", KHO_ERASE_GROUPS, "42/name");
+    erase_before_restore("42/name", 0, "42/name");
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(a_service_erases_a_group_with_a_node_away),
+        cmocka_unit_test(a_write_that_has_missed_the_entries_is_refused),
         cmocka_unit_test(a_service_erases_an_empty_value),
         cmocka_unit_test(a_complete_receipt_needs_no_node),
         cmocka_unit_test(keys_that_only_the_absent_node_had_are_added),

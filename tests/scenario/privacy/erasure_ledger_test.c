@@ -136,6 +136,26 @@ static int list_ledger(struct sim_client *client)
     return await(&result, client, submit_list(&result, client, ledger_name(), NULL, 100, 0, 0));
 }
 
+/* Checks that the ledger has one entry for "42/name", with the erasure's first tombstone. */
+static void expect_entry_of_name(void)
+{
+    const struct ledger_entry own =
+        ledger_entry_of(KHO_NO_SEPARATOR, "42/name", 7, (struct version){0});
+    struct call_result result = {0};
+    unsigned found = 0;
+    assert_int_equal(submit_list(&result, s->client, ledger_name(), NULL, 100, 0, 0), 0);
+    assert_true(call_result_wait(&result, s->client, 120 * SIM_S));
+    for (size_t i = 0; i < result.count; i++) {
+        struct ledger_entry entry = {0};
+        assert_true(ledger_entry_decode(result.results[i].key, result.results[i].key_len, &entry));
+        found += memcmp(entry.subject, own.subject, sizeof own.subject) == 0 &&
+                 entry.version.counter >= version_counter_at(receipt->time_ms) &&
+                 entry.version.counter < receipt->keys[0].version.counter;
+    }
+    assert_int_equal(found, 1);
+    call_result_fini(&result);
+}
+
 static void drop(void)
 {
     struct call_result result = {0};
@@ -167,8 +187,7 @@ static void a_receipt_has_the_entries_of_its_groups_and_keys(void **state)
     assert_int_equal(erase(service, "42", KHO_ERASE_GROUPS), 0);
     const struct kho_version time = {version_counter_at(receipt->time_ms), 0};
     assert_int_equal(call_on(s->client, CLIENT_GET, ledger_name(), entry_item('/', "42", time)), 0);
-    struct kho_item key = entry_item(KHO_NO_SEPARATOR, "42/name", receipt->keys[0].version);
-    assert_int_equal(call_on(s->client, CLIENT_GET, ledger_name(), key), 0);
+    expect_entry_of_name();
     end();
 }
 
@@ -179,8 +198,7 @@ static void the_first_erasure_of_an_admin_creates_the_ledger(void **state)
     story_grant(s, "tax", RECORDS, KHO_RIGHT_WRITE | KHO_RIGHT_LIST);
     assert_string_equal(ledger_name(), "");
     assert_int_equal(erase(s->client, "42/name", 0), 0);
-    struct kho_item key = entry_item(KHO_NO_SEPARATOR, "42/name", receipt->keys[0].version);
-    assert_int_equal(call_on(s->client, CLIENT_GET, ledger_name(), key), 0);
+    expect_entry_of_name();
     end();
 }
 
@@ -293,8 +311,7 @@ static void an_erasure_works_when_the_disks_are_at_their_reserve(void **state)
     assert_int_equal(story_write(s, s->client, CLIENT_PUT, "b", "1", NULL, 6000).status,
                      KHO_ENOSPACE);
     assert_int_equal(erase(service, "42", KHO_ERASE_GROUPS), 0);
-    struct kho_item key = entry_item(KHO_NO_SEPARATOR, "42/name", receipt->keys[0].version);
-    assert_int_equal(call_on(s->client, CLIENT_STAT, ledger_name(), key), 0);
+    expect_entry_of_name();
     end();
 }
 
@@ -327,6 +344,88 @@ static void a_receipt_without_its_entry_deletes_nothing(void **state)
     receipt = &forged->view;
     assert_int_equal(advance(s->client, 0), KHO_ERECEIPT);
     story_expect(s, "421/name", "Binh");
+    end();
+}
+
+/* A writer shares the slow clock of one node, and another is away. The erased group is empty, so no
+ * tombstone or promise holds the new version up (R15.8). */
+static void a_slow_clock_dates_no_later_write_before_the_erasure(void **state)
+{
+    (void)state;
+    for (int64_t slow_ms = 5000; slow_ms < 1000000; slow_ms *= 100) {
+        begin();
+        story_grant(s, "tax", RECORDS, KHO_RIGHT_WRITE);
+        story_run_ms(s, 600000);
+        assert_int_equal(erase(service, "7", KHO_ERASE_GROUPS), 0);
+        node_kill(&s->nodes[1]);
+        service->skew_ms = s->nodes[2].skew_ms = -slow_ms;
+        act_as("tax");
+        struct outcome put = story_write(s, service, CLIENT_PUT, "7/name", "Chi", NULL, 5000);
+        assert_int_equal(put.status, 0);
+        assert_true(put.version.counter > version_counter_at(receipt->time_ms));
+        end();
+    }
+}
+
+/* A restore copies a record of the group after the erasure, and is then killed. */
+static void a_receipt_of_a_group_waits_for_a_restore(void **state)
+{
+    struct call_result result = {0};
+    struct map_collection records;
+    (void)state;
+    begin();
+    story_grant(s, "tax", RECORDS, KHO_RIGHT_READ); /* the epoch catches up with the preset ids */
+    assert_true(map_find_collection(client_map(s->client->client), RECORDS, &records));
+    const struct kho_collection_info copy = {.name = "copy",
+                                             .separator = '/',
+                                             .state = KHO_COLLECTION_FILLING,
+                                             .dataset = records.dataset};
+    const struct kho_item old = {
+        .key = "42/old", .key_len = 6, .condition = KHO_IF_NEWER, .version = {1, 0}};
+    assert_int_equal(
+        await(&result, s->client, submit_collection_create_with(&result, s->client, &copy, 0)), 0);
+    assert_int_equal(erase(service, "42", KHO_ERASE_GROUPS), 0);
+    assert_int_equal(state_after_recompaction(), KHO_RECEIPT_OPEN);
+    assert_int_equal(receipt->nodes[0].cause, -EBUSY);
+    assert_int_equal(call_on(s->client, CLIENT_PUT, "copy", old), 0);
+    assert_int_equal(state_after_recompaction(), KHO_RECEIPT_OPEN);
+    assert_int_equal(stat_in("copy", "42/old"), KHO_ENOTFOUND);
+    assert_int_equal(
+        await(&result, s->client, submit_collection_drop(&result, s->client, "copy", 0)), 0);
+    assert_int_equal(state_after_recompaction(), KHO_RECEIPT_COMPLETE);
+    end();
+}
+
+/* Returns the node's response to an online check of receipts. */
+static int online_check(unsigned node)
+{
+    struct raw raw;
+    struct wire_header header = {0};
+    const uint8_t *body;
+    assert_int_equal(raw_open(&raw, &s->nodes[node], NULL, 0), 0);
+    raw_send(&raw, WIRE_FLUSH, 0, 1, raw.hello.epoch, raw.hello.map_hash, "", 0);
+    assert_true(raw_receive(&raw, &header, &body) >= 0);
+    raw_close(&raw);
+    return header.status;
+}
+
+/* This is the call with which an accepted loss repeats an erasure (R16.6). */
+static void receipts_fail_until_a_revived_value_has_left_the_files(void **state)
+{
+    struct call_result result = {0};
+    (void)state;
+    begin();
+    const struct kho_item item = {.key = "42/name",
+                                  .key_len = 7,
+                                  .condition = KHO_IF_NEWER,
+                                  .version = {counter_in(s, 1), 0}};
+    const struct kho_erasure erasure = {"records", &item, 1, .flags = KHO_ERASE_NOW};
+    assert_int_equal(erase(s->client, "421/name", KHO_ERASE_NOW), 0);
+    assert_int_equal(online_check(1), 0);
+    assert_int_equal(await(&result, s->client, submit_erase(&result, s->client, &erasure, 0)), 0);
+    assert_int_equal(online_check(1), KHO_ENOTDELETED);
+    story_run_ms(s, RECOMPACTION_MS);
+    assert_int_equal(online_check(1), 0);
     end();
 }
 
@@ -484,6 +583,9 @@ int main(void)
         cmocka_unit_test(a_service_cannot_invent_a_separator),
         cmocka_unit_test(an_erasure_works_when_the_disks_are_at_their_reserve),
         cmocka_unit_test(a_receipt_without_its_entry_deletes_nothing),
+        cmocka_unit_test(a_slow_clock_dates_no_later_write_before_the_erasure),
+        cmocka_unit_test(a_receipt_of_a_group_waits_for_a_restore),
+        cmocka_unit_test(receipts_fail_until_a_revived_value_has_left_the_files),
         cmocka_unit_test(one_receipt_covers_the_trash),
         cmocka_unit_test(a_replica_that_lacks_a_delete_in_the_trash_keeps_the_receipt_open),
         cmocka_unit_test(a_name_that_is_only_in_the_trash_can_be_erased),

@@ -1,10 +1,12 @@
 """Somebody returns a node's machine to a snapshot, or clones it. kho notices, and loses or revives no record."""
 
+import re
 import shutil
 
 import pytest
 
 from clusters import issue
+from decoder import Decoder
 from gateway import Gateway
 from harness import STATUS, path, say, wait_for
 
@@ -27,7 +29,7 @@ def test_a_rolled_back_node_is_refused_and_its_salvage_revives_no_erased_record(
     cluster = clusters.loopback()
     cluster.kho("collection", "create", "single", "--replicas", "1")
     with open(path("lines"), "w") as file:
-        file.writelines("%d\n" % number for number in range(1, 61))
+        file.writelines("value-%d.\n" % number for number in range(1, 61))
     cluster.kho("import", "single", "lines", "--format", "lines")
     copy_directory(cluster.members[2])
     cluster.kho("erase", "single", *["lines:%d" % number for number in range(31, 61)], "--receipt", "receipts", "--now")
@@ -50,7 +52,12 @@ def test_a_rolled_back_node_is_refused_and_its_salvage_revives_no_erased_record(
     cluster.kho(*STATUS)
     cluster.kho("export", "single", path("out.txt"))
     with open(path("out.txt")) as file:
-        assert sorted(map(int, file)) == list(range(1, 31))
+        kept = sorted(file.read().split())
+    assert kept == sorted("value-%d." % number for number in range(1, 31))
+    wait_for("the recompaction", lambda: cluster.kho("receipt", "advance", "receipts", expect=None).code == 0)
+    node = cluster.members[2]
+    found = Decoder(node.data, node.key_file).search(re.compile(rb"value-(\d+)\."))
+    assert max(map(int, found)) <= 30
 
 
 def test_an_officer_sees_that_a_recent_snapshot_has_undone_an_erasure(clusters):
