@@ -159,6 +159,8 @@ static int settings_apply(struct map_update_parts *parts, struct map_collection 
             return KHO_ECOLLECTIONEXISTS;
         if (before.state == KHO_COLLECTION_MIRRORED && settings->state == KHO_COLLECTION_LIVE)
             dataset_end_mirroring(parts);
+        if (before.state == KHO_COLLECTION_FILLING)
+            dataset_extend_fence(parts, collection);
     }
     if ((which & KHO_SET_QUOTA) != 0)
         collection->quota_bytes = settings->quota_bytes;

@@ -88,28 +88,27 @@ static bool collection_needs_fence(const struct map_collection *collection)
            strncmp(collection->name, "kho.", strlen("kho.")) != 0;
 }
 
-/* Returns true if the site has such collections, and all of them are fenced. */
-static bool site_is_fenced(const struct map_update_parts *parts)
+void dataset_extend_fence(const struct map_update_parts *parts, struct map_collection *collection)
 {
     uint32_t count = 0, fenced = 0;
     for (uint32_t i = 0; i < parts->parts.collection_count; i++) {
-        if (collection_needs_fence(&parts->collections[i])) {
+        const struct map_collection *other = &parts->collections[i];
+        if (other != collection && collection_needs_fence(other)) {
             count++;
-            fenced += parts->collections[i].fenced;
+            fenced += other->fenced;
         }
     }
-    return count > 0 && fenced == count;
+    collection->fenced |= collection_needs_fence(collection) && count > 0 && fenced == count;
 }
 
 int dataset_add(struct map_update_parts *parts, const struct map_collection *settings)
 {
-    bool fenced = collection_needs_fence(settings) && site_is_fenced(parts);
     int status = map_draft_add_collection(parts, settings);
     if (status != 0)
         return status;
     struct map_collection *collection = &parts->collections[parts->parts.collection_count - 1];
     const struct map_collection *predecessor = predecessor_find(parts, collection->name);
-    collection->fenced = fenced;
+    dataset_extend_fence(parts, collection);
     collection->inherited = collection->state != KHO_COLLECTION_LIVE;
     if (map_collection_is_current(collection) && dataset_has_other_current(parts, collection))
         return KHO_ECOLLECTIONEXISTS;
@@ -181,6 +180,15 @@ static uint64_t dataset_copy_id(const struct map_update_parts *parts, uint64_t o
     }
 }
 
+/* Call this before a collection leaves its data set, whose quarantine then needs a ledger to keep
+ * it. A full map has no room for one, but must still allow a drop. */
+static void quarantine_preserve(struct map_update_parts *parts,
+                                const struct map_collection *leaving)
+{
+    if (leaving->quarantined && leaving->state != KHO_COLLECTION_FILLING)
+        (void)map_draft_add_ledger(parts, leaving->id);
+}
+
 /* If the collection `deleted` was the last of its data set, this names the ledgers after it.
  * They keep its quarantine for its successor. */
 static void ledgers_mark(struct map_update_parts *parts, const struct map_collection *deleted)
@@ -216,6 +224,8 @@ void dataset_rename(struct map_update_parts *parts, struct map_collection *colle
         const struct map_collection before = *collection;
         bool returns_renamed =
             before.state == KHO_COLLECTION_TRASHED && strcmp(before.former_name, name) != 0;
+        if (returns_renamed)
+            quarantine_preserve(parts, collection);
         if (previous != NULL && is_copy)
             collection->dataset = previous->dataset;
         else if (previous != NULL && is_restored)
@@ -226,7 +236,8 @@ void dataset_rename(struct map_update_parts *parts, struct map_collection *colle
             collection->dataset = dataset_copy_id(parts, collection->dataset);
         if (previous == NULL && returns_renamed)
             ledgers_mark(parts, &before);
-        collection->fenced &= !returns_renamed;
+        collection->fenced &= !(returns_renamed && is_copy);
+        collection->quarantined |= previous != NULL && previous->quarantined;
     }
     /* Only a promotion opens a mirror's copy to writers, unless it returns under another name. */
     bool is_mirrored =
@@ -242,6 +253,10 @@ void dataset_rename(struct map_update_parts *parts, struct map_collection *colle
     collection->former_name[0] = '\0';
     collection->trashed_s = 0;
     collection->was_mirrored = false;
+    if (comes_into_use && holder == NULL && !is_mirrored) {
+        collection->fenced |= previous != NULL && previous->fenced;
+        dataset_extend_fence(parts, collection);
+    }
 }
 
 int dataset_quarantine(struct map_update_parts *parts, uint64_t dataset, bool quarantined)
@@ -287,6 +302,7 @@ void dataset_drop(struct client *client, struct map_update *change, struct map_u
 {
     if (permanently || collection->state == KHO_COLLECTION_FILLING ||
         collection->state == KHO_COLLECTION_TRASHED) {
+        quarantine_preserve(parts, collection);
         const struct map_collection deleted = *collection;
         const struct map_collection *last = &parts->collections[--parts->parts.collection_count];
         memmove(collection, collection + 1, (size_t)(last - collection) * sizeof *collection);

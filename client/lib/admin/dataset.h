@@ -11,6 +11,9 @@
 /* Returns true if another collection is the current one of this collection's data set. */
 bool dataset_has_other_current(const struct map_update_parts *parts,
                                const struct map_collection *collection);
+/* Fences a collection that has just become LIVE, if the site has other live collections and all of
+ * them are fenced (R12.6). */
+void dataset_extend_fence(const struct map_update_parts *parts, struct map_collection *collection);
 /* Creates a collection, which continues the data set of its name's predecessors and their ledgers.
  * Returns 0, an error of map_draft_add_collection(), KHO_ETOOLARGE if the map would have too many
  * holds, or KHO_ECOLLECTIONEXISTS if the data set would have two current collections. */

@@ -95,6 +95,30 @@ def test_a_fence_covers_holds_and_later_collections_and_leaves_no_trace(main, ce
     assert "EFOREIGN" not in main.kho(*PATIENT, expect=None).text
 
 
+def test_a_fence_covers_what_an_undrop_or_a_restore_brings_back(main, spare, certs):
+    def is_fenced(site, name):
+        return "is fenced" in site.kho("put", name, "1/name", "new", expect=None).text
+
+    main.kho("backup", "create", "backups", "--unencrypted")
+    main.kho("collection", "drop", "orders", "--yes")
+    main.kho(*FENCE)
+    main.kho("collection", "drop", "people", "--yes")
+    main.kho("restore", "backups", "people", "--yes")
+    assert service_codes(main, certs) == {"EDENIED"}, "the fence passes on with the grants"
+    main.kho("collection", "undrop", "orders")
+    assert service_codes(main, certs, "orders") == {"EDENIED"}
+    main.kho("collection", "undrop", "people", "--as", "old")
+    main.kho("restore", "backups", "people", "--as", "copy")
+    assert is_fenced(main, "old") and is_fenced(main, "copy")
+    main.kho("cluster", "unfence", "--yes")
+    assert service_codes(main, certs) == service_codes(main, certs, "orders") == {"OK"}
+
+    spare.kho("collection", "create", "own")
+    spare.kho(*FENCE)
+    spare.kho("restore", "backups", "--yes")
+    assert is_fenced(spare, "people") and is_fenced(spare, "orders")
+
+
 def test_the_end_of_a_drill_ends_the_report(main, spare, certs):
     mirror_once(main, spare, certs)
     spare.kho(*FAIL_OVER, "people")
