@@ -34,7 +34,7 @@ static const struct wording key_wordings[] = {
     [KEY_KEPT] = {"kept", "the backup lacks this record of the group, and it stays", 0},
     [KEY_ABSENT] = {"absent", "the backup has no such record", KHO_ENOTFOUND},
     [KEY_ERASED] = {"erased", "its record was erased", KHO_ENOTFOUND},
-    [KEY_EXPIRED] = {"expired", "its expiry time has passed", KHO_ENOTFOUND},
+    [KEY_EXPIRED] = {"expired", "its retention or expiry time has passed", KHO_ENOTFOUND},
     [KEY_CHANGED] = {"changed", "it was written meanwhile; run the command again", KHO_ECHANGED}};
 
 static void print_item(FILE *out, const struct restore_plan *plan, const struct restore_item *item)
@@ -86,7 +86,8 @@ void restore_print_plan(FILE *out, const struct restore_plan *plan, const struct
         fprintf(out,
                 "Each key gets its last saved state before %s.\n"
                 "This is not a snapshot across keys: a state that was replaced between two points "
-                "is not saved.\n",
+                "is not saved.\n"
+                "Erased records stay erased, even if their erasure came after that time.\n",
                 zoned_time(plan->options->at_ms, &date));
     if (shows_policy && source != NULL)
         fprintf(out, "The admin %s signed the backup's newest policy on %s.\n", source->signer.name,
@@ -103,6 +104,8 @@ void restore_print_plan(FILE *out, const struct restore_plan *plan, const struct
         print_item(out, plan, &plan->items[i]);
     for (size_t i = 0; i < keys->count; i++)
         print_key(out, &keys->keys[i]);
+    if (keys->count > 0 && plan->items[0].settings.retention_s != 0)
+        fprintf(out, "The retention of a restored record starts again, as after any write.\n");
     if (plan->trusted != NULL)
         fprintf(out,
                 "A new data set begins, which keeps the erasures of %s keys and groups.\n"

@@ -124,6 +124,15 @@ static bool is_erased(const struct restore_keys *keys, const struct restored_key
                              key->saved.version);
 }
 
+/* A new version would give a record whose retention has ended another full period. */
+static bool is_expired(const struct restore_keys *keys, const struct restored_key *key)
+{
+    uint64_t now_ms = wall_clock_ms(),
+             kept_ms = item_of(keys)->settings.retention_s * UINT64_C(1000);
+    return (key->saved.expires_s != 0 && key->saved.expires_s <= now_ms / 1000) ||
+           (kept_ms != 0 && object_version_ms(key->saved.version) + kept_ms < now_ms);
+}
+
 static int fail(const struct restored_key *key, int status, struct ops_error *error)
 {
     struct key_text text;
@@ -216,7 +225,7 @@ int restore_keys_plan(struct restore_keys *keys, struct ops_error *error)
             key->saved.expires_s = 0;
         if (is_erased(keys, key))
             key->action = KEY_ERASED;
-        else if (key->saved.expires_s != 0 && key->saved.expires_s <= wall_clock_ms() / 1000)
+        else if (is_expired(keys, key))
             key->action = KEY_EXPIRED;
         else
             rc = compare(keys, key, error);

@@ -16,7 +16,7 @@ enum key_action {
     KEY_KEPT,    /* it has a record in a wanted group that the backup lacks */
     KEY_ABSENT,  /* the backup has no record of this key or group */
     KEY_ERASED,  /* the record in the backup was erased */
-    KEY_EXPIRED, /* its expiry time has passed, so writing it would delete the key's record */
+    KEY_EXPIRED, /* its retention or its expiry time has passed */
     KEY_CHANGED  /* somebody has written the key since the plan was made */
 };
 

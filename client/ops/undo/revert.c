@@ -249,8 +249,10 @@ static int key_settle(struct revert *revert, struct changed_key *key, struct kho
                   (struct kho_item){.condition = item.condition, .version = item.version}, outcome);
         return 0;
     }
-    if (history->settings.expiry && end_s_of(revert, key) != UINT32_MAX)
-        item.expires_s = end_s_of(revert, key);
+    /* The end of the retention must not become an expiry time. That would outlast a later update of
+     * the record or a longer retention, and so delete a current record. */
+    if (history->settings.expiry)
+        item.expires_s = key->saved.expires_s;
     key->sent = true;
     if (history->settings.objects)
         return head_write(revert, key, &item, outcome);

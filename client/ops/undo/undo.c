@@ -89,11 +89,10 @@ static int collection_undo(struct history *history, struct ops_error *error)
     const struct undo_options *options = history->options;
     const struct kho_collection_info *settings = &history->settings;
     struct ledger ledger = {.date_ms = connection_date_ms(history->remote->connection)};
-    if (settings->retention_s != 0 && !settings->expiry)
+    if (settings->retention_s != 0)
         ops_warn(options->observer,
-                 "warning: the retention of the reverted records in %s starts again; they keep "
-                 "their age if you first run 'kho collection set %s --expiry on'",
-                 settings->name, settings->name);
+                 "the retention of the reverted records in %s starts again, as after any write",
+                 settings->name);
     int rc = inventory_load_ledger(history->inventory, settings->dataset, &ledger, error);
     while (rc == 0 && (rc = history_next_part(history, error)) > 0) {
         rc = revert_part(history, &ledger, error);

@@ -72,6 +72,11 @@ def test_random_sequences(clusters, authority, settings):
         assert [kind for kind in KINDS if not counts[kind]] == [], "every kind of step has run"
 
 
+def test_a_restore_of_keys_obeys_the_retention(clusters, authority):
+    main = play(clusters, authority, parse("back_up; set orders retention 1s; expire; restore_keys orders 1 2")).main
+    assert not main.collections["orders"].records
+
+
 @pytest.mark.guard
 def test_a_hold_survives_a_restore_and_the_retention(clusters, authority):
     main = play(clusters, authority, parse(

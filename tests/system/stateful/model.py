@@ -452,6 +452,8 @@ class Model:
         saved = self._saved(name, point).records
         named = {key: record for key, record in saved.items() if covers(subject, key)}
         restored, records = self.main.without_erased(name, named), self.main.collections[name].records
+        if self.main.collections[name].settings["retention"] == SHORT_RETENTION:
+            restored = {}
         for key, record in restored.items():
             if key not in records or records[key].value != record.value:
                 records[key] = Record(record.value, self.now)

@@ -400,7 +400,12 @@ class World:
     def reopen(self, name):
         return self.command("collection", "reopen", name, "--yes")
 
+    def outwait_retention(self, name):
+        if self.model.main.collections[name].settings["retention"] == SHORT_RETENTION:
+            self.outwait(NUMBERS[SHORT_RETENTION] + 1.1)
+
     def restore_keys(self, name, point, subject):
+        self.outwait_retention(name)
         outcome = self.restore(name, point, *selection(subject))
         self.written_at = time.monotonic()
         return outcome
@@ -409,8 +414,7 @@ class World:
         return self.command("restore", "backups", *self.key, "--yes", "--accept-erasures", *self.when(point))
 
     def undo(self, name, since, until, writer):
-        if self.model.main.collections[name].settings["retention"] == SHORT_RETENTION:
-            self.outwait(NUMBERS[SHORT_RETENTION] + 1.1)
+        self.outwait_retention(name)
         if writer != "all":
             self.main.kho("audit", "collect", self.main.archive, party="auditor")
         outcome = self.command("undo", "backups", name, "--since", self.times[since], "--until", self.times[until],

@@ -12,7 +12,7 @@ import pytest
 import raw_objects
 from copies import forge_entry
 from harness import moment, path, wait_for
-from office import Office, outwait, store
+from office import KEY_FILE, Office, outwait, store
 from passing_time import DAY, Clock
 
 # Python cannot load an instrumented libkho.
@@ -176,12 +176,11 @@ def test_objects_return_after_the_sweep(office):
     assert office.counts == {"same": 4, "erased": 1}
 
 
-def test_nothing_erased_or_expired_returns_and_the_retention_keeps_its_end(office):
+def test_nothing_erased_or_expired_returns(office):
     office.kho("collection", "set", "people", "--retention", "30d", "--expiry", "on", "--yes")
     expires = int(time.time()) + 2
     office.civil.put("people", "session", "good", expires=expires)
     office.begin(good("1/a 2/a 3/a kept"))
-    written = (office.civil.stat("people", "kept").version.counter >> 20) / 1000
     office.tax.delete_batch("people", ["1/a", "session"])
     office.civil.erase_groups("people", ["1", "2", "3"])
     spoil(office, "3/a kept")
@@ -189,10 +188,38 @@ def test_nothing_erased_or_expired_returns_and_the_retention_keeps_its_end(offic
     office.end()
     office.undo(writer=None)
     assert (office.people(), office.counts) == (good("kept"), {"erased": 3, "expired": 1, "reverted": 1})
-    assert 0 <= office.civil.stat("people", "kept").expires - written - 30 * DAY < 1
 
     office.civil.put("people", "1/a", "good")  # An undo that was killed could have left this behind.
     assert office.undo(writer=None, expect=PARTIAL)["1/a"] == "suppressed"
+
+
+def test_a_reverted_record_gets_no_expiry_time_but_its_own(office):
+    """Any other would delete the record although it was updated since, or the retention was extended."""
+    office.kho("collection", "set", "people", "--retention", "30d", "--expiry", "on", "--yes")
+    expires = int(time.time()) + 90 * DAY
+    office.civil.put("people", "permit", "good", expires=expires)
+    office.begin(good("name"))
+    spoil(office, "name permit")
+    office.end()
+    result = office.kho(*office.words(), "--yes")
+    office.civil.update("people", "name", lambda _: "newer")
+    assert [office.civil.stat("people", key).expires for key in ("name", "permit")] == [None, expires]
+    assert "starts again" in result.text
+
+
+def test_no_record_returns_after_the_end_of_its_retention(office):
+    restore = "restore", "backups", "people", "a", "--point", "1", *KEY_FILE, "--yes"
+    office.begin(good("a"))
+    office.tax.delete("people", "a")
+    office.end()
+    office.kho("collection", "set", "people", "--retention", "1s", "--yes")
+    time.sleep(1)
+    assert office.undo() == {"a": "expired"}
+    assert "its retention or expiry time has passed" in office.kho(*restore, expect=1).text
+    assert office.people() == {}
+    office.kho("collection", "set", "people", "--retention", "30d", "--yes")
+    assert "starts again" in office.kho(*restore).text
+    assert office.people() == good("a")
 
 
 def paused_undo(office, keys):
