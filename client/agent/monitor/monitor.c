@@ -14,6 +14,7 @@
 #include "client/agent/monitor/history.h"
 #include "client/agent/monitor/site.h"
 #include "client/http/server.h"
+#include "client/ops/base/escape.h"
 #include "client/ops/health/snapshot_take.h"
 
 #define LISTEN_DEFAULT "127.0.0.1:7780"
@@ -82,6 +83,20 @@ static void apply_options(struct monitor *monitor)
     }
 }
 
+/* Names the cluster in the advised commands, because the reader's default may be another site. */
+static void advice_name_cluster(struct snapshot *snapshot, const struct target *target)
+{
+    char *options = target->local_dir != NULL
+                        ? ops_format(" --dir %s", shell_word(target->local_dir).text)
+                        : ops_format(" --cluster %s", shell_word(target->seeds).text);
+    LIST_EACH (problem, snapshot->problems)
+        finding_add_options(problem, options);
+    LIST_EACH (warning, snapshot->warnings)
+        finding_add_options(warning, options);
+    finding_add_options(&snapshot->rebalancing, options);
+    free(options);
+}
+
 static void refresh(struct monitor *monitor)
 {
     uint64_t begun_ms = clock_ms();
@@ -89,6 +104,7 @@ static void refresh(struct monitor *monitor)
     struct snapshot *after =
         collect_snapshot(&monitor->target, &monitor->connection, &monitor->options,
                          monitor->reconnected ? NULL : before, NULL);
+    advice_name_cluster(after, &monitor->target);
     history_add(&monitor->history, before, after,
                 before != NULL ? begun_ms - monitor->snapshot_ms : 0);
     forecast_add(&monitor->forecast, after, begun_ms);

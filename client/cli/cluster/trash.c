@@ -224,8 +224,9 @@ static struct collection_size print_trash(const struct args *args, struct connec
     print_json_result(json_pack("{s:o}", "trash", list), true);
     if (!args_flag(args, "json") && trash->count > 0)
         table_print(&table);
-    else if (!args_flag(args, "json"))
-        puts("the trash is empty");
+    if (!args_flag(args, "json"))
+        puts(trash->count > 0 ? "RECORDS includes the tombstones of deleted keys."
+                              : "the trash is empty");
     table_fini(&table);
     return total;
 }

@@ -13,32 +13,13 @@ struct user {
     const char *certs, *ca, *inventory_dir; /* each may be NULL */
 };
 
-/* Replaces `len` bytes at `offset` of an allocated text. */
-static void splice_text(char **text, size_t offset, size_t len, const char *replacement)
-{
-    char *old = *text;
-    *text = ops_format("%.*s%s%s", (int)offset, old, replacement, old + offset + len);
-    free(old);
-}
-
 /* Replaces the placeholder DIR at the end of `phrase`, if the command has that phrase. */
 static void fill_directory(char **command, const char *phrase, const char *directory)
 {
     const char *at = strstr(*command, phrase);
     if (at != NULL && directory != NULL)
-        splice_text(command, (size_t)(strstr(at, "DIR") - *command), strlen("DIR"),
-                    shell_word(directory).text);
-}
-
-/* Returns true if the command at the start of `text` connects to the cluster as this user. */
-static bool connects(const char *text)
-{
-    static const char *const others[] = {"kho audit ", "kho cert issue", "kho cert show",
-                                         "kho cluster init", "kho local "};
-    for (size_t i = 0; i < KHO_COUNT_OF(others); i++)
-        if (text == strstr(text, others[i]))
-            return false;
-    return text == strstr(text, "kho ");
+        ops_splice(command, (size_t)(strstr(at, "DIR") - *command), strlen("DIR"),
+                   shell_word(directory).text);
 }
 
 /* Advises a playbook, and returns true, if one does the work. */
@@ -56,30 +37,21 @@ static bool use_playbook(struct finding *finding, const char *inventory_dir)
         "cd %s && ansible-playbook /usr/share/kho/ansible/%s%s", shell_word(inventory_dir).text,
         replaces ? "replace-disk.yml -e node=" : "renew.yml", replaces ? finding->node->name : "");
     if (replaces)
-        splice_text(&finding->advice.text, strlen(finding->advice.text), 0,
-                    " The playbook needs a blank disk in place of the dead one.");
+        ops_splice(&finding->advice.text, strlen(finding->advice.text), 0,
+                   " The playbook needs a blank disk in place of the dead one.");
     return true;
 }
 
 static void adapt(struct finding *finding, const struct user *user)
 {
-    char **text = &finding->advice.text, **command = &finding->advice.command;
+    char **command = &finding->advice.command;
     if (finding->advice.code == NULL || use_playbook(finding, user->inventory_dir))
         return;
-    size_t done = 0;
-    for (const char *quote; (quote = strcasestr(*text + done, "run '")) != NULL;) {
-        quote += strlen("run '");
-        const char *options = connects(quote) ? user->options : "";
-        size_t end = (size_t)(quote - *text) + strcspn(quote, "'");
-        splice_text(text, end, 0, options);
-        done = end + strlen(options);
-    }
+    finding_add_options(finding, user->options);
     if (*command == NULL)
         return;
     fill_directory(command, "cert show DIR", user->certs);
     fill_directory(command, "--ca DIR", user->ca);
-    if (connects(*command))
-        splice_text(command, strlen(*command), 0, user->options);
 }
 
 /* Returns the directory of the kho.conf that has selected the cluster, if the playbooks keep their

@@ -229,6 +229,7 @@ static void print_results(const struct kho_verify_result *results, size_t count)
         add_count(&table, results[i].partitions_damaged, true);
     }
     table_print(&table);
+    puts("RECORDS includes the tombstones of deleted keys.");
     table_fini(&table);
 }
 

@@ -49,6 +49,34 @@ void finding_advise_renewal(struct finding *finding, const char *role, const cha
     finding_command(finding, "kho cert issue %s %s --ca DIR --renew", role, name);
 }
 
+/* Returns true if the command at the start of `text` connects to the cluster as the reader. */
+static bool connects(const char *text)
+{
+    static const char *const others[] = {"kho audit ", "kho cert issue", "kho cert show",
+                                         "kho cluster init", "kho local "};
+    for (size_t i = 0; i < KHO_COUNT_OF(others); i++)
+        if (text == strstr(text, others[i]))
+            return false;
+    return text == strstr(text, "kho ");
+}
+
+void finding_add_options(struct finding *finding, const char *options)
+{
+    char **text = &finding->advice.text, **command = &finding->advice.command;
+    if (finding->advice.code == NULL)
+        return;
+    size_t done = 0;
+    for (const char *quote; (quote = strcasestr(*text + done, "run '")) != NULL;) {
+        quote += strlen("run '");
+        const char *added = connects(quote) ? options : "";
+        size_t end = (size_t)(quote - *text) + strcspn(quote, "'");
+        ops_splice(text, end, 0, added);
+        done = end + strlen(added);
+    }
+    if (*command != NULL && connects(*command))
+        ops_splice(command, strlen(*command), 0, options);
+}
+
 void finding_fini(struct finding *finding)
 {
     free(finding->message);

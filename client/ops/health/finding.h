@@ -55,6 +55,9 @@ void finding_command(struct finding *finding, const char *format, ...)
     __attribute__((format(printf, 2, 3)));
 /* Advises to renew the certificate of a principal. */
 void finding_advise_renewal(struct finding *finding, const char *role, const char *name);
+/* Appends `options`, which start with a space, to each advised command that connects to the
+ * cluster. That includes a command that the text quotes after the word "run". */
+void finding_add_options(struct finding *finding, const char *options);
 void finding_fini(struct finding *finding);
 
 #endif

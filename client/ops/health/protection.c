@@ -1,6 +1,7 @@
 /* protection.c: see protection.h. */
 #include "client/ops/health/protection.h"
 
+#include <errno.h>
 #include <stdlib.h>
 
 #include <internal/base/address.h>
@@ -264,6 +265,8 @@ static void judge(struct snapshot *snapshot, const struct protection *protection
     else if (protection->kind != PROTECTION_RECEIPTS &&
              strcmp(report->code, status_code_name(KHO_ERECEIPT)) == 0)
         state = ops_format("has found live records that a restore would drop; run 'kho verify'");
+    else if (report->failed_at_ms != 0 && strcmp(report->code, status_code_name(-ENOENT)) == 0)
+        state = ops_format("has failed, because a directory or a file is missing");
     else if (report->failed_at_ms != 0)
         state = ops_format("has failed with %.24s", report->code);
     else if (overdue)

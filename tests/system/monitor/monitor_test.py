@@ -120,6 +120,19 @@ def idle_port(clusters):
     monitor.stop()
 
 
+@pytest.mark.parametrize("option", ("--cluster", "--dir"))
+def test_an_advised_command_names_the_monitors_cluster(clusters, option):
+    cluster = clusters.local()
+    port, = free_ports(1)
+    selection = option, cluster.dir if option == "--dir" else cluster.seeds()
+    cluster.kho("cluster", "fence", "--yes")
+    monitor = Program(AGENT, "monitor", *selection, "--certs", cluster.admin, "--listen", "127.0.0.1:%d" % port)
+    wait_for_health(port, "degraded", 200)
+    advice = status(port)["snapshot"]["next"]
+    assert "kho cluster unfence %s %s" % selection in "%(message)s %(command)s" % advice
+    monitor.stop()
+
+
 @pytest.mark.quick
 def test_every_alert_has_a_runbook_entry_and_a_test_case():
     rules = source(RULES)

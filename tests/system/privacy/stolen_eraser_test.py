@@ -235,6 +235,21 @@ def test_a_quarantine_outlasts_a_permanent_drop(cluster, clusters):
     assert "collection_quarantined" not in problems(cluster)
 
 
+@pytest.mark.parametrize("departure", ("trash empty people --yes", "collection undrop people --as old"))
+def test_a_data_set_without_a_ledger_keeps_its_quarantine(cluster, departure):
+    back_up(cluster)
+    erase(cluster, "3/name")
+    for service in "dpo", "officer":
+        cluster.kho("grant", "rm", service, "people")
+    cluster.kho(*DISTRUST)
+    cluster.kho("trash", "empty", "people", "--yes")
+    cluster.kho("collection", "drop", "people", "--yes")
+    cluster.kho(*departure.split())
+    cluster.kho(*RESTORE, "--yes")
+    cluster.grant("tax", "people", "read")
+    assert "quarantined" in cluster.kho("get", "people", "3/name", *certs("tax"), expect=10).text
+
+
 def test_erasures_are_repeated_since_the_backup_of_the_ledger_that_is_furthest_behind(cluster):
     cluster.kho("collection", "create", "new", "--separator", "/")
     cluster.grant("dpo", "new", "erase")
@@ -323,6 +338,11 @@ def test_a_receipt_that_needs_a_boundary_waits_for_the_officer(cluster, words):
     cluster.kho("receipt", "advance", "receipts", *certs("officer"), expect=None)
     Program(*job)
     wait_for("the end of the problem", lambda: "receipts_lapsed" not in problems(cluster))
+
+
+def test_the_status_explains_a_missing_directory_of_receipts(cluster):
+    Program(AGENT, "receipts", "missing", "--cluster", cluster.seeds(), "--certs", cluster.admin, "--interval", "1s")
+    wait_for("the status", lambda: "a directory or a file is missing" in problems(cluster).get("receipts_lapsed", ""))
 
 
 def test_a_node_that_has_just_restarted_gets_the_deletion_without_a_repair(cluster):
