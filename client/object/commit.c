@@ -69,22 +69,29 @@ int marker_delete(struct object_store *store, struct object_name name, const str
 }
 
 int chunk_copy(struct object_store *store, const struct object_key_fields *chunk,
-               const struct kho_result *record, const struct kho_id *upload, uint64_t *copied)
+               const struct kho_result *record, const struct kho_id *upload, uint64_t *copied,
+               int (*permit)(void *arg), void *arg)
 {
     struct object_key key;
     object_key_chunk(chunk->name, store->separator, upload,
                      &(struct object_run){.part = chunk->part, .id = chunk->run}, chunk->index,
                      &key);
-    const struct kho_item item = {.key = key.bytes,
-                                  .key_len = key.len,
-                                  .value = record->value,
-                                  .value_len = record->value_len,
-                                  .condition = KHO_IF_ABSENT};
+    struct kho_item item = {.key = key.bytes, .key_len = key.len, .condition = KHO_IF_ABSENT};
+    struct kho_result tombstone = {0};
     int status = marker_check(store, chunk->name, upload); /* an erasure deletes it */
+    if (status == 0)
+        status = object_record_write(store, KHO_OP_DEL, &item, &tombstone);
+    if (status == KHO_ECHANGED)
+        return 0;
+    if (status == 0)
+        status = permit(arg);
+    item.value = record->value;
+    item.value_len = record->value_len;
+    item.version = tombstone.version;
     if (status == 0)
         status = object_record_write(store, KHO_OP_PUT, &item, NULL);
     *copied += status == 0 ? record->value_len : 0;
-    return status == KHO_ECHANGED ? 0 : status;
+    return status == KHO_ECHANGED ? KHO_ENOUPLOAD : status;
 }
 
 /* --- Heads ------------------------------------------------------------------------------------ */

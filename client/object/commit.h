@@ -26,9 +26,11 @@ int marker_create(struct object_store *store, struct object_name name, bool mult
 int marker_check(struct object_store *store, struct object_name name, const struct kho_id *upload);
 int marker_delete(struct object_store *store, struct object_name name, const struct kho_id *upload);
 /* Writes the saved `record` of a chunk to a new upload, and adds its length to *copied unless the
- * upload has it already. Returns like marker_check(). */
+ * upload has it already. It calls `permit` once an erasure can find the chunk's key (R14.11), and
+ * writes only if that returns 0. Returns like marker_check() or `permit`. */
 int chunk_copy(struct object_store *store, const struct object_key_fields *chunk,
-               const struct kho_result *record, const struct kho_id *upload, uint64_t *copied);
+               const struct kho_result *record, const struct kho_id *upload, uint64_t *copied,
+               int (*permit)(void *arg), void *arg);
 
 /* Puts the encoded `head` under the key, and with the condition and expiry, that `item` has. */
 int head_put(struct object_store *store, struct kho_item item, const struct object_head *head,

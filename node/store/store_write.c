@@ -21,6 +21,8 @@
 
 #include <assert.h>
 
+#include <internal/base/placeholder.h>
+
 /* How long the statistic memory_full stays set after a key was last refused for lack of memory. */
 static const uint64_t MEMORY_FULL_NS = 60000000000ull;
 
@@ -33,11 +35,12 @@ static bool disk_too_full_for(const struct store_state *shared, enum store_class
 }
 
 /* Returns true for the records that an erasure writes, which are tombstones and ledger entries.
- * They may use a part of the reserves of disk and memory. */
+ * They may use a part of the reserves of disk and memory. A placeholder may not, because a value
+ * follows it. */
 static bool may_use_reserve(const struct store_state *shared, const struct record *record)
 {
     struct map_collection collection;
-    return record_is_tombstone(record) ||
+    return (record_is_tombstone(record) && record_origin(record).counter != PLACEHOLDER_COUNTER) ||
            (map_find_collection(&shared->map, record->collection, &collection) &&
             collection.kind == KHO_COLLECTION_LEDGER);
 }

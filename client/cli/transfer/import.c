@@ -15,12 +15,15 @@
 #include "client/cli/transfer/common.h"
 #include "client/ops/base/escape.h"
 #include "client/ops/cluster/reserved.h"
+#include "client/ops/cluster/rules.h"
+#include "client/ops/cluster/topology.h"
 #include "client/ops/erasure/ledger.h"
 #include "client/ops/format/format_reader.h"
 #include "client/ops/transfer/import.h"
 
 /* What the callbacks of an import use. */
 struct importing {
+    const char *collection;
     struct ledger ledger;
     struct record_failures failures;
 };
@@ -32,9 +35,11 @@ static bool is_erased_cb(void *arg, const void *key, size_t key_len)
     return ledger_suppresses(&importing->ledger, key, key_len, (struct kho_version){0});
 }
 
-static void stored_cb(void *importing, struct kho_version version)
+static int read_erasures_cb(void *arg, struct connection *connection, struct ops_error *error)
 {
-    ledger_note_write(&((struct importing *)importing)->ledger, version);
+    struct importing *importing = arg;
+    uint64_t dataset = ledger_dataset_of(connection, importing->collection);
+    return dataset != 0 ? ledger_follow(&importing->ledger, connection, dataset, error) : 0;
 }
 
 static void failed_cb(void *arg, const struct ops_error *failure)
@@ -203,16 +208,16 @@ static void print_result(const struct args *args, const struct import_result *re
 }
 
 /* Reads the ledgers of the collection. Returns 0 or an error. */
-static int load_ledger(struct connection *connection, const char *name, struct ledger *ledger,
+static int load_ledger(struct connection *connection, struct importing *importing,
                        struct ops_error *error)
 {
-    uint64_t dataset = ledger_dataset_of(connection, name);
-    int rc = dataset != 0 ? ledger_load(ledger, connection, dataset, error) : 0;
+    connection_refresh(connection);
+    int rc = read_erasures_cb(importing, connection, error);
     if (rc == KHO_EDENIED)
         ops_detail(error,
                    "nothing was imported, because erased records could return; ask an admin for "
                    "the right 'list' on '%s', or add --accept-erased if all records are new",
-                   name);
+                   importing->collection);
     return rc;
 }
 
@@ -239,13 +244,16 @@ static int import_into_cluster(const struct args *args, struct import_options *o
                             "tool such as 'aws s3 sync'",
                             name);
     } else if (!args_flag(args, "accept-erased") &&
-               load_ledger(connection, name, &importing->ledger, &error) != 0) {
+               load_ledger(connection, importing, &error) != 0) {
         code = report_failure(&error);
     } else {
+        struct kho_map map;
+        bool insecure =
+            topology_map(connection->client, &map) && rules_counts(&map).level == KHO_SECURITY_OFF;
+        if (!insecure && !args_flag(args, "accept-erased")) /* only a secured cluster can erase */
+            options->read_erasures = read_erasures_cb;
         code = import_run(connection, options, ret_result, &error) == 0 ? EXIT_OK
                                                                         : report_failure(&error);
-        if (ledger_take_back(&importing->ledger, connection, name, options->observer, &error) != 0)
-            code = more_serious_exit_code(code, report_failure(&error));
         print_result(args, ret_result);
     }
     connection_close(connection);
@@ -254,7 +262,7 @@ static int import_into_cluster(const struct args *args, struct import_options *o
 
 static int import_command(const struct args *args)
 {
-    struct importing importing = {.failures = {0}};
+    struct importing importing = {.collection = args->words[0]};
     struct import_options options = {.collection = args->words[0],
                                      .is_erased = is_erased_cb,
                                      .failed = failed_cb,
@@ -267,7 +275,6 @@ static int import_command(const struct args *args)
     if (!args_number(args, "rate", 1, 1000000000, &options.rate) ||
         !parse_format_options(args, &options))
         return EXIT_USAGE;
-    options.stored = args_flag(args, "accept-erased") ? NULL : stored_cb;
     options.store_all = args_flag(args, "no-compare");
     options.replace = args_flag(args, "yes");
     options.drop_expiry = args_flag(args, "no-expiry");

@@ -133,10 +133,17 @@ static int copy(struct restore_plan *plan, struct restore_item *item, struct ops
 {
     if (item->action != RESTORE_COPY)
         return 0;
+    /* An erasure from before the collection's creation does not wait for this restore (R14.8). */
+    int rc =
+        item->settings.kind == KHO_COLLECTION_ORDINARY
+            ? ledger_load(&item->ledger, plan->remote.connection, item->settings.dataset, error)
+            : 0;
+    if (rc != 0)
+        return rc;
     /* An earlier run may have copied records whose erasure it did not know. */
     if (item->copied.point == NULL)
         ledger_mark_applied(&item->ledger);
-    int rc = fill_run(plan, item, error);
+    rc = fill_run(plan, item, error);
     if (rc != 0 || (!is_whole(plan) && item->copied.point == NULL))
         return rc;
     return restore_journal_write(plan, item,

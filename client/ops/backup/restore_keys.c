@@ -1,8 +1,7 @@
 /* restore_keys.c: see restore_keys.h.
  *
  * A restored record gets a new version, which no earlier erasure suppresses. The ledger is
- * therefore read again just before the writes and after them. If an erasure has come in between,
- * the new record is deleted again.
+ * therefore read again before the conditional writes, as ledger_follow() describes.
  *
  * The plan has only the heads of objects. Their chunks are written in a second pass over the chain,
  * as a new upload, because the sweep may be deleting those of the old one.
@@ -237,6 +236,26 @@ int restore_keys_plan(struct restore_keys *keys, struct ops_error *error)
 
 /* --- Objects ---------------------------------------------------------------------------------- */
 
+/* Reads the ledger again, and gives up each record that it suppresses. */
+static int honour_erasures(struct restore_keys *keys, struct ops_error *error)
+{
+    struct restore_item *item = item_of(keys);
+    int rc = ledger_follow(&item->ledger, remote_caught_up(&keys->plan->remote),
+                           item->settings.dataset, error);
+    for (struct restored_key *key = keys->keys; key < keys->keys + keys->count; key++)
+        if ((key->action <= KEY_OVERWRITE || key->action == KEY_CHANGED) && is_erased(keys, key))
+            key->action = KEY_ERASED;
+    return rc;
+}
+
+static int chunk_permit(void *arg)
+{
+    struct restore_keys *keys = arg;
+    struct ops_error unused; /* write_object() describes the error */
+    int rc = honour_erasures(keys, &unused);
+    return keys->uploading->action == KEY_ERASED ? KHO_ENOUPLOAD : rc;
+}
+
 /* Writes each record of the block that is a chunk of an object to restore, to its new upload. */
 static bool upload_cb(void *arg, const struct point_block *block)
 {
@@ -251,8 +270,10 @@ static bool upload_cb(void *arg, const struct point_block *block)
         if (at == keys->count || kho_id_is_zero(&key->upload) || key->upload_status != 0 ||
             !object_head_names(&key->head, &chunk))
             continue;
-        KHO_ASSERT(key->action <= KEY_OVERWRITE && !key->committed);
-        key->upload_status = chunk_copy(&keys->store, &chunk, one, &key->upload, &key->uploaded);
+        KHO_ASSERT(!key->committed);
+        keys->uploading = key;
+        key->upload_status =
+            chunk_copy(&keys->store, &chunk, one, &key->upload, &key->uploaded, chunk_permit, keys);
     }
     return true;
 }
@@ -285,21 +306,13 @@ static int is_as_planned(const struct object *current, void *arg)
     return counter == key->live_version.counter ? 0 : -ESTALE;
 }
 
-static int is_restored(const struct object *current, void *arg)
-{
-    const struct restored_key *key = arg;
-    return current != NULL && current->head.info.time_ms == key->head.info.time_ms &&
-                   kho_id_equal(&current->head.upload, &key->upload)
-               ? 0
-               : -ESTALE;
-}
-
 /* Writes an object's head with the present time, so that its retention starts again. */
 static int write_object(struct restore_keys *keys, struct restored_key *key,
                         struct ops_error *error)
 {
     KHO_ASSERT(key->action <= KEY_OVERWRITE && !is_erased(keys, key));
     const struct object_write_options options = {.condition = {is_as_planned, key},
+                                                 .tombstone = key->tombstone,
                                                  .expires_s = key->saved.expires_s};
     struct object_head *head = &key->head;
     struct key_text text;
@@ -313,74 +326,55 @@ static int write_object(struct restore_keys *keys, struct restored_key *key,
     head->info.time_ms = wall_clock_ms();
     rc = rc != 0 ? rc : head_commit(&keys->store, name_of(key), head, &options);
     key->committed = rc == 0;
-    if (rc == -ESTALE || rc == KHO_ENOUPLOAD)
+    if (rc == -ESTALE || rc == KHO_ECHANGED || rc == KHO_ENOUPLOAD)
         key->action = KEY_CHANGED;
     return key->action == KEY_CHANGED ? 0 : fail(key, rc, error);
 }
 
 /* --- Writing ---------------------------------------------------------------------------------- */
 
-/* Writes the record, and stores its new version in `written`. */
+/* Gives an absent key a tombstone, so that the erasure of its group finds it. */
+static int reserve_key(const struct restore_keys *keys, struct restored_key *key,
+                       struct ops_error *error)
+{
+    struct kho_completion deleted;
+    int rc =
+        call(keys, KHO_OP_DEL, key, (struct kho_item){.condition = KHO_IF_ABSENT}, &deleted, error);
+    if (rc == 0)
+        key->tombstone = deleted.records->version;
+    if (rc == KHO_ECHANGED)
+        key->action = KEY_CHANGED;
+    kho_completions_release(&deleted, 1);
+    return rc == KHO_ECHANGED ? 0 : rc;
+}
+
 static int write_key(const struct restore_keys *keys, struct restored_key *key,
                      struct ops_error *error)
 {
     KHO_ASSERT(key->action <= KEY_OVERWRITE && !is_erased(keys, key));
-    const struct kho_item item = {.value = key->saved.value,
-                                  .value_len = key->saved.value_len,
-                                  .expires_s = key->saved.expires_s,
-                                  .condition =
-                                      key->action == KEY_ADD ? KHO_IF_ABSENT : KHO_IF_VERSION,
-                                  .version = key->live_version};
+    const struct kho_item item = {
+        .value = key->saved.value,
+        .value_len = key->saved.value_len,
+        .expires_s = key->saved.expires_s,
+        .condition = key->action == KEY_ADD ? KHO_IF_ABSENT : KHO_IF_VERSION,
+        .version = key->action == KEY_ADD ? key->tombstone : key->live_version};
     struct kho_completion written;
     int rc = call(keys, KHO_OP_PUT, key, item, &written, error);
-    if (rc == 0)
-        key->written = written.records->version;
     if (rc == KHO_ECHANGED)
         key->action = KEY_CHANGED;
     kho_completions_release(&written, 1);
     return rc == KHO_ECHANGED ? 0 : rc;
 }
 
-/* Deletes the record or the object that was restored, unless it has changed. */
-static int take_back(struct restore_keys *keys, struct restored_key *key, struct ops_error *error)
-{
-    KHO_ASSERT(key->action == KEY_ERASED && (key->committed || key->written.counter != 0));
-    const struct kho_item own = {.condition = KHO_IF_VERSION, .version = key->written};
-    struct kho_completion deleted = {0};
-    int rc = key->committed ? object_delete(&keys->store, name_of(key),
-                                            &(struct object_condition){is_restored, key})
-                            : call(keys, KHO_OP_DEL, key, own, &deleted, error);
-    kho_completions_release(&deleted, 1);
-    return rc == KHO_ECHANGED || rc == -ESTALE ? 0 : fail(key, rc, error);
-}
-
-/* Reads the ledger again, and takes back each planned or written record that it suppresses. */
-static int honour_erasures(struct restore_keys *keys, struct ops_error *error)
-{
-    struct restore_item *item = item_of(keys);
-    remote_refresh(&keys->plan->remote);
-    int rc =
-        ledger_load(&item->ledger, keys->plan->remote.connection, item->settings.dataset, error);
-    for (size_t i = 0; rc == 0 && i < keys->count; i++) {
-        struct restored_key *key = &keys->keys[i];
-        struct key_text text;
-        if ((key->action > KEY_OVERWRITE && key->action != KEY_CHANGED) || !is_erased(keys, key))
-            continue;
-        key->action = KEY_ERASED;
-        bool written = key->written.counter != 0 || key->committed;
-        if (!written && key->uploaded == 0)
-            continue;
-        ops_warn(keys->plan->options->observer,
-                 "warning: %s was erased while it was being restored; erase it again",
-                 key_escape(key->saved.key, key->saved.key_len, &text));
-        rc = written ? take_back(keys, key, error) : 0;
-    }
-    return rc;
-}
-
 int restore_keys_write(struct restore_keys *keys, struct ops_error *error)
 {
-    int rc = honour_erasures(keys, error);
+    int rc = 0;
+    remote_refresh(&keys->plan->remote);
+    for (size_t i = 0; rc == 0 && i < keys->count; i++)
+        if (keys->keys[i].action == KEY_ADD)
+            rc = reserve_key(keys, &keys->keys[i], error);
+    if (rc == 0)
+        rc = honour_erasures(keys, error);
     if (rc == 0)
         rc = upload_all(keys, error);
     for (size_t i = 0; rc == 0 && i < keys->count; i++) {
@@ -393,8 +387,7 @@ int restore_keys_write(struct restore_keys *keys, struct ops_error *error)
     for (const struct restored_key *key = keys->keys; key < keys->keys + keys->count; key++)
         if (!key->committed && !kho_id_is_zero(&key->upload))
             (void)marker_delete(&keys->store, name_of(key), &key->upload);
-    int honoured = honour_erasures(keys, error);
-    return honoured != 0 ? honoured : rc;
+    return rc != 0 ? rc : honour_erasures(keys, error); /* an erasure may explain a change */
 }
 
 void restore_keys_fini(struct restore_keys *keys)

@@ -25,7 +25,7 @@ struct restored_key {
     struct kho_result saved; /* the record in the backup, which owns its key and its value */
     struct kho_version live_version; /* for KEY_OVERWRITE: the record that is replaced */
     uint64_t saved_size, live_size;  /* of the values, or of the objects */
-    struct kho_version written;      /* the version of the restored record, once it is written */
+    struct kho_version tombstone;    /* for KEY_ADD: the delete that precedes the write */
 
     /* For an object, which is restored as a new upload. */
     struct object_head head; /* a view of `saved`, or zero */
@@ -44,7 +44,8 @@ struct restore_keys {
 
     struct restored_key *keys;
     size_t count;
-    struct object_store store; /* private */
+    struct object_store store;            /* private */
+    const struct restored_key *uploading; /* private */
 };
 
 /* Reads the chain and the live records, and sets the action of each key. It changes nothing.

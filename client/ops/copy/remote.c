@@ -120,6 +120,16 @@ int remote_epoch(struct remote *remote, uint64_t *ret_epoch)
     return rc;
 }
 
+struct connection *remote_caught_up(struct remote *remote)
+{
+    struct kho_cluster_info info = {0};
+    uint64_t epoch = 0;
+    kho_cluster(remote->connection->client, &info);
+    if (remote_epoch(remote, &epoch) != 0 || epoch > info.epoch)
+        connection_refresh(remote->connection);
+    return remote->connection;
+}
+
 int remote_check_name(const char *name, struct ops_error *error)
 {
     if (!collection_name_valid(name, strlen(name)))

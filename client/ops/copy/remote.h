@@ -43,6 +43,8 @@ struct kho *remote_refresh(struct remote *remote);
 int remote_find(struct remote *remote, const char *name, struct kho_collection_info *ret_settings);
 /* Returns the epoch of the map in which the queue looks up names. It contacts no node. */
 int remote_epoch(struct remote *remote, uint64_t *ret_epoch);
+/* Returns the connection, after fetching the map if the queue has a newer one. */
+struct connection *remote_caught_up(struct remote *remote);
 
 /* Checks the name for a copy of a collection. Fails if it is invalid or reserved. */
 int remote_check_name(const char *name, struct ops_error *error);

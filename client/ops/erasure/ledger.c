@@ -14,7 +14,6 @@
 #include <internal/base/clock.h>
 #include <internal/base/lineage.h>
 
-#include "client/ops/base/escape.h"
 #include "client/ops/base/memory.h"
 #include "client/ops/cluster/reserved.h"
 #include "client/ops/cluster/trash.h"
@@ -151,7 +150,7 @@ void ledger_fini(struct ledger *ledger)
     for (size_t i = 0; ledger->noted != NULL && i < NOTED_MAX; i++)
         free((void *)ledger->noted[i].key);
     free(ledger->noted);
-    free(ledger->writes);
+    free(ledger->cursors);
     free(ledger->slots);
     *ledger = (struct ledger){0};
 }
@@ -337,6 +336,66 @@ int ledger_load(struct ledger *ledger, struct connection *connection, uint64_t d
                             ops_strerror(status));
     }
     return 0;
+}
+
+struct following {
+    struct ledger *ledger;
+    struct kho_feed_cursor cursor;
+    bool caught_up;
+    struct waited_status waited;
+};
+
+static void changes_cb(struct kho *client, int status, const struct kho_result *results,
+                       size_t count, const struct kho_feed_cursor *cursor, int caught_up, void *arg)
+{
+    struct following *following = arg;
+    for (size_t i = 0; i < count; i++)
+        load_entry(following->ledger, &results[i]);
+    if (status == 0)
+        following->cursor = *cursor;
+    following->caught_up = caught_up != 0;
+    waited_status_cb(client, status, &following->waited);
+}
+
+/* Reads one round of a ledger's feed. After a failure, the cursor is that of a first round. */
+static int follow_one(struct ledger *ledger, struct connection *connection, const char *name,
+                      struct kho_feed_cursor *cursor)
+{
+    struct following following = {.ledger = ledger};
+    struct kho_feed *feed = NULL;
+    int status = kho_feed_open(connection->client, name, cursor, NULL, &feed);
+    while (status == 0 && !following.caught_up) {
+        status = kho_feed_next(connection->client, feed, 0, changes_cb, &following, NULL);
+        status = connection_await(connection, status, &following.waited);
+    }
+    kho_feed_close(connection->client, feed);
+    *cursor = status == 0 ? following.cursor : (struct kho_feed_cursor){{0}};
+    return status;
+}
+
+int ledger_follow(struct ledger *ledger, struct connection *connection, uint64_t dataset,
+                  struct ops_error *error)
+{
+    const struct kho_collection_info *found;
+    for (size_t i = 0; (found = ledger_find(connection, dataset, i)) != NULL; i++) {
+        char name[KHO_NAME_MAX + 1];
+        snprintf(name, sizeof name, "%s", found->name);
+        if (i == ledger->cursor_count)
+            (void)ARRAY_PUSH(ledger->cursors, ledger->cursor_count);
+        int status = follow_one(ledger, connection, name, &ledger->cursors[i]);
+        if (status == KHO_ECURSOR || status == KHO_EDEADLINE)
+            status = follow_one(ledger, connection, name, &ledger->cursors[i]);
+        if (status != 0)
+            return ops_fail(error, status, "cannot read the ledger of erasures '%s': %s", name,
+                            ops_strerror(status));
+    }
+    return 0;
+}
+
+int ledger_put_placeholders(struct connection *connection, const char *name, struct kho_item *items,
+                            size_t count)
+{
+    return items_write(&(struct items){items, count}, connection, name, true);
 }
 
 void ledger_name_after(struct ledger *ledger, const void *map, size_t len, uint64_t dataset)
@@ -668,68 +727,4 @@ int ledger_apply_new(struct ledger *ledger, struct connection *connection, const
     const struct kho_collection_info *copy = connection_collection(connection, name);
     bool list = some_slot_below(ledger, SLOT_DELETED, copy == NULL || !copy->objects);
     return applying_run(&applying, connection, name, list, true, observer, erased, error);
-}
-
-/* --- Writes that an erasure has overtaken ----------------------------------------------------- */
-
-struct revived {
-    const struct ledger *ledger;
-    struct items deletes;
-};
-
-static uint64_t write_hash(struct kho_version version)
-{
-    return XXH3_64bits_withSeed(&version.counter, sizeof version.counter, version.writer);
-}
-
-static int hash_compare(const void *a, const void *b)
-{
-    return memcmp(a, b, sizeof(uint64_t));
-}
-
-void ledger_note_write(struct ledger *ledger, struct kho_version version)
-{
-    *ARRAY_PUSH(ledger->writes, ledger->write_count) = write_hash(version);
-}
-
-static void find_revived(void *arg, const struct kho_result *record)
-{
-    struct revived *revived = arg;
-    const struct ledger *ledger = revived->ledger;
-    const uint64_t hash = write_hash(record->version);
-    if (bsearch(&hash, ledger->writes, ledger->write_count, sizeof hash, hash_compare) == NULL ||
-        !ledger_suppresses(ledger, record->key, record->key_len, (struct kho_version){0}))
-        return;
-    struct kho_item *item = items_add(&revived->deletes, record->key, record->key_len);
-    item->condition = KHO_IF_VERSION;
-    item->version = record->version;
-}
-
-int ledger_take_back(struct ledger *ledger, struct connection *connection, const char *name,
-                     const struct ops_observer *observer, struct ops_error *error)
-{
-    struct revived revived = {.ledger = ledger};
-    struct key_text text;
-    size_t known = ledger->count;
-    if (ledger->write_count == 0)
-        return 0;
-    int status = ledger_load(ledger, connection, ledger_dataset_of(connection, name), error);
-    if (status != 0 || ledger->count == known)
-        return status;
-    qsort(ledger->writes, ledger->write_count, sizeof *ledger->writes, hash_compare);
-    status =
-        list_all(connection, name, (struct listing){.visit = find_revived, .arg = &revived}, NULL);
-    for (size_t i = 0; i < revived.deletes.count; i++)
-        ops_warn(observer, "warning: %s was stored after its erasure; erase it again",
-                 key_escape(revived.deletes.items[i].key, revived.deletes.items[i].key_len, &text));
-    if (status == 0)
-        status = items_write(&revived.deletes, connection, name, true);
-    if (status != 0)
-        ops_fail(error, status, "cannot apply the latest erasures to %s: %s; repeat them", name,
-                 ops_strerror(status));
-    else if (revived.deletes.count > 0)
-        status =
-            ops_fail(error, OPS_EUNHEALTHY, "those records are deleted, but need new receipts");
-    items_fini(&revived.deletes);
-    return status;
 }

@@ -10,6 +10,7 @@
 #define KHO_CLIENT_OPS_ERASURE_LEDGER_H
 
 #include <internal/proto/erasure.h>
+#include <kho/feed.h>
 
 #include "client/ops/cluster/connection.h"
 
@@ -36,8 +37,8 @@ struct ledger {
     size_t separator_count;
     struct kho_item *noted; /* a ring of the latest keys from ledger_note_deletion(), or NULL */
     size_t noted_count;
-    uint64_t *writes; /* hashes of the versions from ledger_note_write() */
-    size_t write_count;
+    struct kho_feed_cursor *cursors; /* of ledger_follow(), in the order of ledger_find() */
+    size_t cursor_count;
 };
 
 /* Frees the ledger's memory, and leaves it empty. */
@@ -72,6 +73,17 @@ int ledger_check_name(const struct connection *connection, uint64_t dataset, con
  * the right `list` on the data set's collection. */
 int ledger_load(struct ledger *ledger, struct connection *connection, uint64_t dataset,
                 struct ops_error *error);
+/* Adds the entries that the ledgers in the client's map have got since the previous call.
+ *
+ * This lets a writer store an old value under a new version, which no entry suppresses (R14.11). It
+ * first learns the version of the key's record or tombstone, and writes a tombstone if the erasure
+ * of a group could not find the key. It then calls this function, and writes on the condition of
+ * that version. An erasure whose entries come later deletes the value, or fails the condition. */
+int ledger_follow(struct ledger *ledger, struct connection *connection, uint64_t dataset,
+                  struct ops_error *error);
+/* Performs the deletes that store placeholders. Returns 0 or a status, and fills in no error. */
+int ledger_put_placeholders(struct connection *connection, const char *name, struct kho_item *items,
+                            size_t count);
 /* For a data set that has no collection in the cluster. If ledger_store() creates its ledger, that
  * will pass to the next collection with the name that the data set has in another cluster's map. */
 void ledger_name_after(struct ledger *ledger, const void *map, size_t len, uint64_t dataset);
@@ -108,14 +120,6 @@ int ledger_apply_to_copies(struct ledger *ledger, struct connection *connection,
  * after each repair that has reached all nodes and collections. *seen starts zeroed, and is kept
  * between the calls. After a failure, the next call tries again. It needs an admin. */
 void ledger_catch_up(struct connection *connection, struct kho_version *seen);
-
-/* Remembers the version under which a record of unknown age was stored. That takes 8 bytes. */
-void ledger_note_write(struct ledger *ledger, struct kho_version version);
-/* Loads the ledgers of the collection `name` again. If they have grown, it lists all keys, and
- * deletes the noted writes to erased ones. If there are any, it names them and returns
- * OPS_EUNHEALTHY. */
-int ledger_take_back(struct ledger *ledger, struct connection *connection, const char *name,
-                     const struct ops_observer *observer, struct ops_error *error);
 
 /* --- For a copy that follows its source --------------------------------------------------------
  */

@@ -54,7 +54,8 @@ struct import {
     uint64_t number;        /* number of the next record */
     uint64_t read_bytes;
     struct batch *current;
-    struct batch *waiting; /* batches that wait for space in the client's buffer */
+    struct batch *waiting;   /* batches that wait for space in the client's buffer */
+    struct batch *unchecked; /* batches that wait for check_erasures() */
     unsigned in_flight;
     size_t records_in_flight, bytes_in_flight;
     size_t bulk_records;     /* see topology_bulk_records() */
@@ -108,8 +109,9 @@ static void report_slot(struct import *im, const struct batch *batch, const stru
     ops_fail(&failure, differs ? OPS_EUSAGE : slot->status, "%s:%llu: %s: %s%s",
              im->options->splitter.source, (unsigned long long)slot->line,
              key_escape(batch->bytes + slot->key, slot->key_len, &key),
-             differs ? "the collection has a different record with this key"
-                     : kho_strerror(slot->status),
+             differs                  ? "the collection has a different record with this key"
+             : slot->status == -EBUSY ? "another client keeps writing this key"
+                                      : kho_strerror(slot->status),
              !first_stop      ? ""
              : differs        ? "; the import stops here; add --yes to replace such records"
              : refuses_expiry ? "; or add --no-expiry to drop the file's expiry times"
@@ -134,6 +136,9 @@ static void batch_finish(struct batch *batch)
         case SLOT_SKIPPED:
             im->counts.skipped++;
             break;
+        case SLOT_ERASED:
+            im->counts.erased++;
+            break;
         case SLOT_REPEATED:
             break;
         case SLOT_WAITING:
@@ -157,11 +162,10 @@ static void results_cb(struct kho *client, const struct kho_result *results, siz
     struct batch *batch = arg;
     struct import *im = batch->owner;
     (void)client;
-    for (size_t i = 0; i < count && batch_writes(batch) && im->options->stored != NULL; i++)
-        if (results[i].status == 0)
-            im->options->stored(im->options->arg, results[i].version);
     if (!batch_writes(batch))
         batch_apply_read_results(batch, results, count);
+    else if (batch->guarded && !batch->checked)
+        batch_apply_delete_results(batch, results, count);
     else
         batch_apply_put_results(batch, results, count);
     batch_continue(batch);
@@ -192,8 +196,16 @@ static void batch_continue(struct batch *batch)
         batch_finish(batch);
         return;
     }
+    bool guarding = batch->guarded && batch_writes(batch) && !batch->checked;
+    if (guarding && (!batch->grouped || batch_collect_absent(batch) == 0)) {
+        batch->next = im->unchecked;
+        im->unchecked = batch;
+        uv_stop(&im->connection->loop); /* the loop must return, and not block */
+        return;
+    }
     struct kho *client = im->connection->client;
-    int rc = (batch_writes(batch)        ? kho_put
+    int rc = (guarding                   ? kho_del
+              : batch_writes(batch)      ? kho_put
               : batch->step == BATCH_GET ? kho_get
                                          : kho_stat)(client, im->options->collection, batch->items,
                                                      batch->item_count, im->connection->deadline_ms,
@@ -216,6 +228,37 @@ static void batch_continue(struct batch *batch)
     batch_finish(batch);
 }
 
+/* Reads the ledger once for all batches that wait for it, and lets them write what is not erased.
+ * It blocks, so no callback may call it. */
+static void check_erasures(struct import *im)
+{
+    const struct import_options *options = im->options;
+    struct batch *next = im->unchecked;
+    struct ops_error failure;
+    im->unchecked = NULL;
+    int rc = options->read_erasures(options->arg, im->connection, &failure);
+    if (rc != 0 && !im->stopping) {
+        ops_detail(&failure, "the import stops here; run it again to continue");
+        fail_import(im, &failure);
+        im->stopping = true;
+    }
+    for (struct batch *batch = next; batch != NULL; batch = next) {
+        next = batch->next;
+        for (struct slot *slot = batch->slots; slot < batch->slots + batch->count; slot++) {
+            if (slot->state != SLOT_WAITING)
+                continue;
+            slot->status = rc;
+            if (rc != 0)
+                slot->state = SLOT_FAILED;
+            else if (options->is_erased(options->arg, batch->bytes + slot->key, slot->key_len))
+                slot->state = SLOT_ERASED;
+        }
+        batch->checked = true;
+        batch_continue(batch);
+    }
+    advance(im);
+}
+
 static void send_current(struct import *im)
 {
     struct batch *batch = im->current;
@@ -225,7 +268,14 @@ static void send_current(struct import *im)
     im->in_flight++;
     im->records_in_flight += batch->count;
     im->bytes_in_flight += batch->used;
-    batch->step = im->options->store_all ? BATCH_PUT : im->keys_are_new ? BATCH_CREATE : BATCH_STAT;
+    const struct kho_collection_info *target =
+        connection_collection(im->connection, im->options->collection);
+    batch->guarded = im->options->read_erasures != NULL;
+    batch->grouped = target == NULL || target->separator >= 0;
+    batch->store_all = im->options->store_all;
+    batch->step = batch->store_all && !batch->guarded ? BATCH_PUT
+                  : im->keys_are_new                  ? BATCH_CREATE
+                                                      : BATCH_STAT;
     batch_continue(batch);
 }
 
@@ -584,7 +634,11 @@ static void store_records(struct import *im)
     open_source(im);
     connection_on_interrupt(connection, interrupted_cb, im);
     advance(im);
-    connection_wait(connection, &im->finished);
+    while (!im->finished) {
+        uv_run(&connection->loop, im->unchecked != NULL ? UV_RUN_NOWAIT : UV_RUN_ONCE);
+        if (im->unchecked != NULL)
+            check_erasures(im);
+    }
     connection_off_interrupt(connection);
     ops_progress(im->options->observer, NULL);
     /* Let libuv finish closing the handles before their memory is freed. */

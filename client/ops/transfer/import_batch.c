@@ -2,10 +2,12 @@
  * is reused between the stat and the put. */
 #include "client/ops/transfer/import_batch.h"
 
+#include <errno.h>
 #include <stdlib.h>
 #include <string.h>
 
 #include <internal/base/hash.h>
+#include <internal/base/placeholder.h>
 
 #include "client/ops/base/memory.h"
 
@@ -54,6 +56,7 @@ void batch_add(struct batch *batch, const struct format_record *record, uint64_t
                           .value_len = record->value_len,
                           .expires_s = record->expires_s,
                           .line = record->line,
+                          .condition = KHO_IF_ABSENT,
                           .state = SLOT_WAITING};
     slot->key = append_bytes(batch, record->key, record->key_len);
     slot->value = append_bytes(batch, record->value, record->value_len);
@@ -65,6 +68,46 @@ bool batch_full(const struct batch *batch)
     return batch->count == batch->capacity || batch->used >= BATCH_BYTES_MAX;
 }
 
+/* Makes the item require that its key is still as the batch has seen it. */
+static void require_seen(struct kho_item *item, const struct slot *slot)
+{
+    item->condition = slot->condition;
+    item->version = slot->seen;
+    if (slot->condition == KHO_IF_ABSENT && slot->seen.counter == 0)
+        item->version.counter = PLACEHOLDER_COUNTER; /* zero would accept any tombstone */
+}
+
+size_t batch_collect_absent(struct batch *batch)
+{
+    batch->item_count = 0;
+    for (size_t i = 0; i < batch->count; i++) {
+        const struct slot *slot = &batch->slots[i];
+        if (slot->state != SLOT_WAITING || slot->seen.counter != 0 || slot->condition == KHO_ALWAYS)
+            continue;
+        batch->slot_of[batch->item_count] = i;
+        batch->items[batch->item_count++] =
+            (struct kho_item){.key = batch->bytes + slot->key,
+                              .key_len = slot->key_len,
+                              .condition = KHO_IF_NEWER,
+                              .version.counter = PLACEHOLDER_COUNTER};
+    }
+    return batch->item_count;
+}
+
+void batch_apply_delete_results(struct batch *batch, const struct kho_result *results, size_t count)
+{
+    for (size_t i = 0; i < count; i++) {
+        struct slot *slot = &batch->slots[batch->slot_of[i]];
+        slot->status = results[i].status != KHO_ECHANGED ? results[i].status : 0;
+        slot->seen.counter = PLACEHOLDER_COUNTER; /* any other version fails the put */
+        if (slot->status != 0)
+            batch->step = BATCH_STAT;
+        if (slot->status != 0 && batch->tries + 1 >= BATCH_TRIES_MAX)
+            slot->state = SLOT_FAILED;
+    }
+    batch->tries += batch->step == BATCH_STAT;
+}
+
 size_t batch_collect_waiting(struct batch *batch)
 {
     batch->item_count = 0;
@@ -72,7 +115,7 @@ size_t batch_collect_waiting(struct batch *batch)
         const struct slot *slot = &batch->slots[i];
         if (slot->state != (batch->step == BATCH_GET ? SLOT_SAME_HASH : SLOT_WAITING))
             continue;
-        if (batch->step == BATCH_CREATE && batch->tries > 0 && !slot->has_token)
+        if (batch->resolving && !slot->has_token)
             continue;
         batch->slot_of[batch->item_count] = i;
         batch->items[batch->item_count++] = (struct kho_item){
@@ -85,6 +128,8 @@ size_t batch_collect_waiting(struct batch *batch)
                 batch->step == BATCH_CREATE && !slot->has_token ? KHO_IF_ABSENT : KHO_ALWAYS,
             .expires_s = batch_writes(batch) ? slot->expires_s : 0, /* must be 0 in a read */
         };
+        if (batch->guarded && batch_writes(batch) && !slot->has_token)
+            require_seen(&batch->items[batch->item_count - 1], slot);
     }
     return batch->item_count;
 }
@@ -110,9 +155,13 @@ void batch_apply_read_results(struct batch *batch, const struct kho_result *resu
         int status = results[i].status;
         slot->state = SLOT_WAITING;
         batch->found_keys |= status == 0;
-        if (status == 0 && same_content(batch, slot, &results[i]))
+        slot->condition = status == 0               ? KHO_IF_VERSION
+                          : status == KHO_ENOTFOUND ? KHO_IF_ABSENT
+                                                    : KHO_ALWAYS;
+        slot->seen = slot->condition != KHO_ALWAYS ? results[i].version : (struct kho_version){0};
+        if (status == 0 && !batch->store_all && same_content(batch, slot, &results[i]))
             slot->state = batch->step == BATCH_GET ? SLOT_SKIPPED : SLOT_SAME_HASH;
-        else if (status == 0 && !slot->may_replace)
+        else if (status == 0 && !slot->may_replace && !batch->store_all)
             status = KHO_ECHANGED;
         needs_get |= slot->state == SLOT_SAME_HASH;
         /* A record that is absent, different or damaged keeps waiting, and is written by the
@@ -124,6 +173,7 @@ void batch_apply_read_results(struct batch *batch, const struct kho_result *resu
         slot->status = status;
     }
     batch->step = needs_get ? BATCH_GET : BATCH_PUT;
+    batch->checked = false;
 }
 
 void batch_apply_put_results(struct batch *batch, const struct kho_result *results, size_t count)
@@ -139,18 +189,24 @@ void batch_apply_put_results(struct batch *batch, const struct kho_result *resul
             slot->has_token || slot->status == KHO_ENOTAPPLIED || batch->step == BATCH_CREATE;
         /* Later writes hide the outcome. A repetition would undo them, even a deletion. */
         retry &= slot->status != KHO_EUNDECIDABLE;
+        bool conflict = batch->guarded && slot->status == KHO_ECHANGED;
+        if (conflict)
+            slot->status = -EBUSY;
         if (slot->status == 0)
             slot->state = SLOT_STORED;
-        else if (!retry || batch->tries >= BATCH_TRIES_MAX)
+        else if (conflict ? batch->tries >= BATCH_CONFLICTS_MAX
+                          : !retry || batch->tries >= BATCH_TRIES_MAX)
             slot->state = SLOT_FAILED;
         resolving |= slot->has_token && slot->state == SLOT_WAITING;
     }
-    if (batch->step == BATCH_CREATE && !resolving)
+    bool conditional = batch->step == BATCH_CREATE || batch->guarded;
+    batch->resolving = conditional && resolving;
+    if (conditional && !resolving)
         batch->step = BATCH_STAT;
 }
 
 bool batch_error_stops_import(int status)
 {
     return status != KHO_ECONFLICT && status != KHO_EDAMAGED && status != KHO_EUNKNOWN &&
-           status != KHO_ECOLLISION && status != KHO_EUNDECIDABLE;
+           status != KHO_ECOLLISION && status != KHO_EUNDECIDABLE && status != -EBUSY;
 }

@@ -3,7 +3,10 @@
  * kho_put() then writes all that differ.
  *
  * If the keys are expected to be new, a put with KHO_IF_ABSENT comes first, which saves a round
- * trip. Only the records that it has not stored take the other steps. */
+ * trip. Only the records that it has not stored take the other steps.
+ *
+ * A *guarded* batch cannot revive an erased record (R14.11). Its puts require the versions that it
+ * has seen before its owner's latest look at the ledger. */
 #ifndef KHO_CLIENT_OPS_TRANSFER_IMPORT_BATCH_H
 #define KHO_CLIENT_OPS_TRANSFER_IMPORT_BATCH_H
 
@@ -15,7 +18,7 @@
 
 #include "client/ops/format/format.h"
 
-enum { BATCH_BYTES_MAX = 1 << 20, BATCH_TRIES_MAX = 4 };
+enum { BATCH_BYTES_MAX = 1 << 20, BATCH_TRIES_MAX = 4, BATCH_CONFLICTS_MAX = 16 };
 
 enum batch_step { BATCH_CREATE, BATCH_STAT, BATCH_GET, BATCH_PUT };
 
@@ -25,6 +28,7 @@ enum slot_state {
     SLOT_STORED,
     SLOT_SKIPPED,  /* the cluster already has this value */
     SLOT_REPEATED, /* replaced by a later record with the same key */
+    SLOT_ERASED,   /* an erasure has overtaken it */
     SLOT_FAILED    /* `status` gives the reason */
 };
 
@@ -36,13 +40,15 @@ struct slot {
     uint64_t line;
     enum slot_state state;
     int status;
-    bool may_replace; /* the record may replace a different one */
+    bool may_replace;             /* the record may replace a different one */
+    enum kho_condition condition; /* of a guarded put; KHO_ALWAYS if the key is unreadable */
+    struct kho_version seen;      /* the key's record or tombstone, or zero */
     bool has_token;
     struct kho_token token;
 };
 
 struct batch {
-    struct batch *next; /* in the owner's list of batches that got KHO_EBUSY */
+    struct batch *next; /* in one of the owner's lists of waiting batches */
     void *owner;
     uint64_t first; /* number of the batch's first record within the import */
     uint64_t last;  /* number of its last record */
@@ -55,7 +61,11 @@ struct batch {
     size_t item_count;
     enum batch_step step;
     unsigned tries;
-    bool found_keys; /* the cluster already had one of the keys */
+    bool resolving;        /* the writes in doubt are settled first, and a stat follows */
+    bool guarded, grouped; /* `grouped`: the collection has a separator */
+    bool store_all;        /* equal records are written too */
+    bool checked;          /* the owner has read the ledger since the latest stat or delete */
+    bool found_keys;       /* the cluster already had one of the keys */
 };
 
 struct batch *batch_create(void *owner, size_t capacity, uint64_t first);
@@ -71,13 +81,18 @@ static inline bool batch_writes(const struct batch *batch)
 
 /* Fills `items` from the slots that wait for the current step. Returns their number. */
 size_t batch_collect_waiting(struct batch *batch);
+/* Fills `items` with placeholders for the keys that have no version. Returns their number. */
+size_t batch_collect_absent(struct batch *batch);
+/* Applies the results of those deletes. If one has failed, the next step is a stat. */
+void batch_apply_delete_results(struct batch *batch, const struct kho_result *results,
+                                size_t count);
 /* Applies the results of a stat or a get, and selects the next step. A record that the cluster
  * already has with the same value is marked SLOT_SKIPPED, and is not written. One that it has with
  * another value fails with KHO_ECHANGED, unless `may_replace` is set. */
 void batch_apply_read_results(struct batch *batch, const struct kho_result *results, size_t count);
 /* Applies the results of a put, and selects the next step. A write that is in doubt waits for a
  * retry with its token, and is repeated only if that finds that it was not applied. There are up to
- * BATCH_TRIES_MAX attempts in total. */
+ * BATCH_TRIES_MAX attempts in total. A guarded put whose key keeps changing fails with -EBUSY. */
 void batch_apply_put_results(struct batch *batch, const struct kho_result *results, size_t count);
 /* Returns true if the error would affect other records too, so that the import should stop. */
 bool batch_error_stops_import(int status);

@@ -39,7 +39,7 @@ struct changed_key {
     bool rewritten;     /* the archive shows a rewrite below `newest` */
 
     /* revert.c sets these. */
-    bool queued, sent; /* it has been in a batch; some of its saved value may have been written */
+    bool queued; /* it has been in a batch */
     enum undo_outcome outcome;
     uint64_t digest;      /* of the saved value */
     struct kho_id upload; /* for an object with chunks; zero until its marker is written */

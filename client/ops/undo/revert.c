@@ -5,23 +5,24 @@
  * go to a new upload, because the sweep may have deleted those of the old one.
  *
  * A reverted value has a new version, which no earlier erasure suppresses. The ledger is therefore
- * read before, during and after the writes, and a value that was erased meanwhile is deleted again.
+ * read between each look-up and its write, as ledger_follow() describes.
  *
  * Failure: a batch is repeated after a transient error, and its look-up then finds the writes that
- * were in doubt. Any other error ends the writes, but the ledger is still checked. If the process
- * is killed before that, the next undo reports the erased values that are back. */
+ * were in doubt. Any other error ends the writes. */
 #include "client/ops/undo/revert.h"
 
 #include <errno.h>
 
 #include <internal/base/clock.h>
+#include <internal/base/placeholder.h>
 
 #include "client/object/commit.h"
 #include "client/ops/base/memory.h"
 #include "client/ops/copy/copy.h"
 
 enum { BATCH_KEYS = 512, BATCH_BYTES = 8 << 20 };
-enum { LEDGER_PAUSE_FACTOR = 10 }; /* reading the ledger takes about a tenth of the time at most */
+
+static const struct kho_version placeholder = {PLACEHOLDER_COUNTER, 0};
 
 /* One request, with the key and the intended outcome of each item. */
 struct batch {
@@ -35,11 +36,11 @@ struct revert {
     struct history *history;
     struct ledger *ledger;
     struct ops_error *error;
-    uint64_t now_ms, ledger_due_ms;
+    uint64_t now_ms;
     struct batch saved; /* its items own their values */
     size_t saved_bytes;
     struct batch look_ups, puts, deletes;
-    struct changed_key *committing; /* the object whose head is being written */
+    struct changed_key *committing; /* the object that is being written */
 };
 
 static struct object_name name_of(const struct changed_key *key)
@@ -125,8 +126,9 @@ static bool is_due(const struct revert *revert, const struct changed_key *key,
                    struct kho_version live)
 {
     return key->writer == WRITER_SELECTED &&
-           (live.counter == 0 ? !key->newest.has_value
-                              : history_compare(revert->history, live, key->newest.version) == 0);
+           (live.counter <= PLACEHOLDER_COUNTER
+                ? !key->newest.has_value
+                : history_compare(revert->history, live, key->newest.version) == 0);
 }
 
 /* Returns the outcome of a key that needs no write, and otherwise UNDO_PENDING. */
@@ -178,6 +180,21 @@ static int batch_write(struct revert *revert, struct batch *batch, enum kho_oper
     return rc;
 }
 
+static int ledger_refresh(struct revert *revert)
+{
+    const struct history *history = revert->history;
+    struct ops_error unused; /* the caller may retry, and describes a lasting error */
+    return ledger_follow(revert->ledger, remote_caught_up(history->remote),
+                         history->settings.dataset, &unused);
+}
+
+static int chunk_permit(void *arg)
+{
+    struct revert *revert = arg;
+    int rc = ledger_refresh(revert);
+    return rc == 0 && goal_of(revert, revert->committing) == UNDO_ERASED ? KHO_ENOUPLOAD : rc;
+}
+
 static int chunk_write(struct revert *revert, struct changed_key *key,
                        const struct object_key_fields *chunk, const struct kho_result *record)
 {
@@ -187,9 +204,9 @@ static int chunk_write(struct revert *revert, struct changed_key *key,
                  ? marker_create(store, chunk->name, object_id_is_multipart(&chunk->upload),
                                  &marker, &key->upload)
                  : 0;
-    key->sent = true;
+    revert->committing = key;
     if (rc == 0)
-        rc = chunk_copy(store, chunk, record, &key->upload, &key->uploaded);
+        rc = chunk_copy(store, chunk, record, &key->upload, &key->uploaded, chunk_permit, revert);
     return rc == KHO_ENOUPLOAD ? 0 : rc; /* the ledger will have the erasure that has ended it */
 }
 
@@ -236,10 +253,8 @@ static int key_settle(struct revert *revert, struct changed_key *key, struct kho
     const enum undo_outcome goal = goal_of(revert, key);
     const enum undo_outcome outcome = live->status == 0 ? goal : UNDO_UNDELETED;
     item.condition = live->status == 0 ? KHO_IF_VERSION : KHO_IF_ABSENT;
-    item.version = live->version.counter != 0 ? live->version : key->newest.version;
+    item.version = live->version.counter != 0 ? live->version : placeholder;
     key->outcome = judge(revert, key, live);
-    if (key->sent && key->outcome == UNDO_SUPPRESSED && has_saved_value(key, live))
-        key->outcome = UNDO_PENDING; /* this undo has brought the erased value back */
     if (key->outcome == UNDO_PENDING && history->options->plan)
         key->outcome = outcome;
     if (key->outcome != UNDO_PENDING)
@@ -253,7 +268,6 @@ static int key_settle(struct revert *revert, struct changed_key *key, struct kho
      * the record or a longer retention, and so delete a current record. */
     if (history->settings.expiry)
         item.expires_s = key->saved.expires_s;
-    key->sent = true;
     if (history->settings.objects)
         return head_write(revert, key, &item, outcome);
     batch_add(&revert->puts, key, item, outcome);
@@ -261,6 +275,27 @@ static int key_settle(struct revert *revert, struct changed_key *key, struct kho
 }
 
 /* --- Batches ---------------------------------------------------------------------------------- */
+
+/* Stores placeholders for the purged keys that may return, and then reads the ledger. */
+static int batch_guard(struct revert *revert, const struct kho_completion *found)
+{
+    struct batch *batch = &revert->deletes;
+    batch->count = 0;
+    for (size_t i = 0; i < found->count; i++) {
+        struct changed_key *key = revert->saved.keys[i];
+        const struct kho_result *live = &found->records[i];
+        if (live->status == KHO_ENOTFOUND && live->version.counter == 0 &&
+            judge(revert, key, live) == UNDO_PENDING)
+            batch_add(batch, key,
+                      (struct kho_item){.condition = KHO_IF_NEWER, .version = placeholder},
+                      UNDO_PENDING);
+    }
+    struct connection *connection = revert->history->remote->connection;
+    (void)kho_set_actor(connection->client, revert->history->actor);
+    int rc = ledger_put_placeholders(connection, revert->history->settings.name, batch->items,
+                                     batch->count);
+    return rc != 0 ? rc : ledger_refresh(revert);
+}
 
 static int batch_attempt(struct revert *revert)
 {
@@ -274,6 +309,8 @@ static int batch_attempt(struct revert *revert)
         return rc != 0 ? rc : KHO_ECOLLECTIONGONE;
     (void)object_call(&history->store, request, &found);
     rc = found.status < 0 ? found.status : 0;
+    if (rc == 0 && !history->options->plan)
+        rc = batch_guard(revert, &found);
     revert->puts.count = revert->deletes.count = 0;
     for (size_t i = 0; rc == 0 && i < found.count; i++) {
         const struct kho_result *live = &found.records[i];
@@ -287,23 +324,11 @@ static int batch_attempt(struct revert *revert)
     return rc != 0 ? rc : batch_write(revert, &revert->deletes, KHO_OP_DEL);
 }
 
-static int ledger_refresh(struct revert *revert)
-{
-    struct connection *connection = revert->history->remote->connection;
-    uint64_t began_ms = clock_ms();
-    int rc =
-        ledger_load(revert->ledger, connection, revert->history->settings.dataset, revert->error);
-    revert->ledger_due_ms = began_ms + LEDGER_PAUSE_FACTOR * (clock_ms() - began_ms);
-    return rc;
-}
-
 /* Settles the queued keys unless `rc` is an error, and empties the queue. Returns the first error.
  */
 static int queue_flush(struct revert *revert, int rc)
 {
     unsigned failures = 0;
-    if (rc == 0 && revert->saved.count > 0 && clock_ms() >= revert->ledger_due_ms)
-        rc = ledger_refresh(revert);
     if (rc == 0 && revert->saved.count > 0) {
         do /* a false condition follows the success of another writer */
             rc = batch_attempt(revert);
@@ -365,7 +390,7 @@ static int keys_revert(struct revert *revert)
 {
     const struct history *history = revert->history;
     bool needs_values = false;
-    int rc = ledger_refresh(revert);
+    int rc = describe(revert, ledger_refresh(revert));
     for (struct changed_key *key = history->keys; rc == 0 && key != NULL; key = key->next) {
         if (!key->affected)
             continue;
@@ -386,21 +411,14 @@ static int keys_revert(struct revert *revert)
     return queue_flush(revert, rc);
 }
 
-/* Deletes the values that were erased meanwhile, and leaves unused uploads to the sweep. */
-static int keys_finish(struct revert *revert)
+/* Leaves the unused uploads to the sweep. */
+static void uploads_abandon(struct history *history)
 {
-    struct history *history = revert->history;
-    int rc = ledger_refresh(revert);
-    for (struct changed_key *key = history->keys; rc == 0 && key != NULL; key = key->next) {
+    for (struct changed_key *key = history->keys; key != NULL; key = key->next) {
         bool committed = key->outcome == UNDO_REVERTED || key->outcome == UNDO_UNDELETED;
         if (!committed && !kho_id_is_zero(&key->upload))
             (void)marker_delete(&history->store, name_of(key), &key->upload);
-        if (key->sent && is_erased(revert, key, key->saved)) {
-            rc = queue_flush(revert, queue_add(revert, key, NULL, 0));
-            key->outcome = UNDO_SUPPRESSED; /* the receipt does not cover what was sent */
-        }
     }
-    return rc;
 }
 
 int revert_part(struct history *history, struct ledger *ledger, struct ops_error *error)
@@ -411,7 +429,7 @@ int revert_part(struct history *history, struct ledger *ledger, struct ops_error
     revert->error = error;
     revert->now_ms = connection_time_ms(history->remote->connection);
     int rc = revert->now_ms != 0 ? keys_revert(revert) : describe(revert, KHO_EUNAVAILABLE);
-    int finished = history->options->plan ? 0 : keys_finish(revert);
+    uploads_abandon(history);
     free(revert);
-    return finished != 0 ? finished : rc;
+    return rc;
 }

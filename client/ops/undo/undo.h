@@ -23,7 +23,7 @@ enum undo_outcome {
     /* An admin must look at the keys with these outcomes. */
     UNDO_UNSAVED,    /* no point has its earlier state */
     UNDO_GAP,        /* the archive may lack one of its writes */
-    UNDO_SUPPRESSED, /* it has, or has briefly had, a value that an erasure covers */
+    UNDO_SUPPRESSED, /* it has a value that an erasure covers */
     UNDO_OUTCOMES
 };
 

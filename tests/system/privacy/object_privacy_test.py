@@ -183,8 +183,8 @@ def test_the_restore_of_an_object_stops_at_its_erasure(main):
     restore.process.send_signal(signal.SIGSTOP)
     erase(main, "3/large")
     restore.process.send_signal(signal.SIGCONT)
-    assert "3/large was erased while it was being restored; erase it again" in restore.wait(expect=None).text
-    assert stored() <= 1  # One put may have been in flight.
+    assert "erased" in restore.wait(expect=None).text
+    assert stored() == 0
 
 
 def test_erased_chunks_return_with_no_restore_undrop_or_mirror(main, clusters):

@@ -200,16 +200,54 @@ def test_a_write_that_only_one_replica_has_is_reported_and_then_undone(office):
     assert office.kho("get", "people", "a").out.strip() == b"good"
 
 
-def test_an_import_takes_back_what_was_erased_meanwhile(office):
-    with subprocess.Popen([KHO, "--dir", office.cluster.dir, "import", "people", "-", "--format", "jsonl"],
-                          stdin=subprocess.PIPE, stderr=subprocess.PIPE, bufsize=0) as process:
+@pytest.mark.parametrize("options", ((), ("--no-compare",)))
+def test_a_killed_import_has_stored_nothing_that_was_erased_meanwhile(office, options):
+    with subprocess.Popen([KHO, "--dir", office.cluster.dir, "import", "people", "-", "--format", "jsonl", *options],
+                          stdin=subprocess.PIPE, bufsize=0) as process:
         process.stdin.write(b'{"id": "1/a"}\n{"id": "2/a"}\n')
         wait_for("the first records", lambda: len(office.people()) == 2)
         office.civil.erase_groups("people", ["2"])
         office.civil.put("people", "2/a", "new")
-        _, text = process.communicate(b'{"id": "2/b"}\n')
-    assert office.people().keys() == {"1/a", "2/a"}
-    assert process.returncode == PARTIAL and b"2/b was stored after its erasure" in text
+        process.stdin.write(b'{"id": "2/b"}\n{"id": "3/a"}\n')
+        wait_for("the last record", lambda: "3/a" in office.people())
+        process.kill()
+    assert office.people().keys() == {"1/a", "2/a", "3/a"}
+
+
+@pytest.mark.parametrize("command", ("import", "restore"))
+def test_an_erasure_prevails_at_any_moment_of_a_writer(office, command):
+    keys, erased = ["%d/a" % number for number in range(200)], set()
+    if command == "import":
+        with open(path("people.jsonl"), "w") as file:
+            file.writelines('{"id": "%s"}\n' % key for key in keys)
+        words = "import", "people", "people.jsonl", "--rate", "1000"
+    else:
+        office.begin(dict.fromkeys(keys, "good"))
+        office.tax.delete_batch("people", keys)
+        words = "restore", "backups", "people", *keys, *KEY_FILE, "--yes"
+    writer = office.cluster.kho_background(*words, "--deadline", "2m")
+    step = 0
+    while writer.running():
+        writer.process.send_signal(signal.SIGSTOP)
+        present = {key for key, record in zip(keys, office.civil.stat_batch("people", keys)) if record}
+        assert not present & erased
+        if present and step < 10:
+            office.civil.erase_groups("people", [key[:-2] for key in keys[step::20]])
+            erased.update(keys[step::20])
+            step += 1
+        writer.process.send_signal(signal.SIGCONT)
+        time.sleep(0.01)
+    assert office.people().keys() == set(keys) - erased
+
+
+def test_an_import_is_undone(office):
+    certs = office.cluster.issue("service", "loader")
+    office.cluster.grant("loader", "people", "list,write")
+    office.begin(good("1/a"))
+    office.kho("import", "people", "-", "--format", "jsonl", "--yes", "--certs", certs,
+               stdin=b'{"id": "1/a"}\n{"id": "2/a"}\n')
+    office.end()
+    assert office.undo(writer=("--service", "loader")) == {"1/a": "reverted", "2/a": "deleted"}
 
 
 def test_the_next_backup_removes_the_partial_files_of_reserved_collections(office):

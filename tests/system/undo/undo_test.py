@@ -10,7 +10,6 @@ import time
 import pytest
 
 import raw_objects
-from copies import forge_entry
 from harness import moment, path, wait_for
 from office import KEY_FILE, Office, outwait, store
 from passing_time import DAY, Clock
@@ -189,7 +188,7 @@ def test_nothing_erased_or_expired_returns(office):
     office.undo(writer=None)
     assert (office.people(), office.counts) == (good("kept"), {"erased": 3, "expired": 1, "reverted": 1})
 
-    office.civil.put("people", "1/a", "good")  # An undo that was killed could have left this behind.
+    office.civil.put("people", "1/a", "good")  # A service has stored the erased value again.
     assert office.undo(writer=None, expect=PARTIAL)["1/a"] == "suppressed"
 
 
@@ -252,16 +251,13 @@ def test_writes_and_erasures_during_the_undo_prevail(office):
     keys = ["%d/a" % number for number in range(6000)]
     undo = paused_undo(office, keys)
     present = office.people()
-    late, waiting = min(present), [key for key in keys if key not in present]
-    # This is an erasure that has found nothing to delete, and whose entry arrives after the undo's write.
-    version = office.civil.stat("people", late).version
-    forge_entry(office.civil, "people", late, type(version)(version.counter - (1 << 20), 0))
+    waiting = [key for key in keys if key not in present]
     erased, written = waiting[::200], waiting[1::20]
     office.civil.erase_groups("people", [key.split("/")[0] for key in erased])
     office.civil.put_batch("people", dict.fromkeys(written, "civil"))
     undo.process.send_signal(signal.SIGCONT)
-    assert "suppressed people " + late in undo.wait(expect=PARTIAL).text
-    assert office.people() == dict.fromkeys(set(keys) - {late, *erased}, "good") | dict.fromkeys(written, "civil")
+    undo.wait()
+    assert office.people() == dict.fromkeys(set(keys) - set(erased), "good") | dict.fromkeys(written, "civil")
 
 
 @pytest.mark.parametrize("new_chain", (False, True))

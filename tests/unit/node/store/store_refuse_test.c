@@ -3,6 +3,8 @@
 #include "node/store/format/manifest.h"
 #include "tests/lib/node/store_records.h"
 
+#include <internal/base/placeholder.h>
+
 #include <errno.h>
 
 /* Replaces the manifest of a stopped shard with this purge watermark and purge generation for every
@@ -235,6 +237,13 @@ static void memory_full(void **state)
     assert_int_equal(check(rig, 1, 4, 2, RIG_TOMBSTONE), 0);
     for (uint32_t i = 5; i < count; i += 97)
         assert_int_equal(check(rig, 1, i, 1, 30), 0);
+    /* A delete of a new key may use the erasures' reserve, but a placeholder may not. */
+    struct rig_key absent = rig_key(1, count + 1);
+    assert_int_equal(rig_put(rig, &absent, T0 + 1, 1, 30, false, NULL), KHO_EFULL);
+    rig->env.memory_max = rig->env.memory_bytes * 16 / 15 - 16;
+    assert_int_equal(rig_put(rig, &absent, PLACEHOLDER_COUNTER, 1, RIG_TOMBSTONE, false, NULL),
+                     KHO_EFULL);
+    put(rig, 1, count + 1, 1, RIG_TOMBSTONE);
     rig->env.memory_max *= 2;
     rig_pass(rig, 2000);
     put(rig, 1, count, 1, 30);

@@ -31,6 +31,29 @@ static void test_key_is_not_new(void **state)
     batch_destroy(batch);
 }
 
+/* A guarded put requires the tombstone that the batch has written. After an erasure has replaced
+ * that, the batch must pass the ledger again. */
+static void test_guard(void **state)
+{
+    (void)state;
+    struct batch *batch = batch_of_one(BATCH_CREATE);
+    batch->guarded = batch->grouped = true;
+    assert_int_equal(batch_collect_absent(batch), 1);
+    batch_apply_delete_results(batch, &(struct kho_result){.version = {1, 0}}, 1);
+    assert_int_equal(batch_collect_absent(batch), 0);
+    batch->checked = true;
+    assert_int_equal(batch_collect_waiting(batch), 1);
+    assert_int_equal(batch->items[0].version.counter, 1);
+    batch_apply_put_results(batch, &(struct kho_result){.status = KHO_ECHANGED}, 1);
+    assert_int_equal(batch_collect_waiting(batch), 1);
+    batch_apply_read_results(batch,
+                             &(struct kho_result){.status = KHO_ENOTFOUND, .version = {9, 0}}, 1);
+    assert_false(batch->checked);
+    assert_int_equal(batch_collect_waiting(batch), 1);
+    assert_int_equal(batch->items[0].version.counter, 9);
+    batch_destroy(batch);
+}
+
 /* A write that later ones have hidden is not repeated, and does not stop the import. */
 static void test_undecidable(void **state)
 {
@@ -146,9 +169,10 @@ static void test_crafted_key(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(test_crafted_key),    cmocka_unit_test(test_crafted_value),
-        cmocka_unit_test(test_key_is_not_new), cmocka_unit_test(test_undecidable),
-        cmocka_unit_test(test_in_doubt),       cmocka_unit_test(test_not_applied),
+        cmocka_unit_test(test_guard),         cmocka_unit_test(test_crafted_key),
+        cmocka_unit_test(test_crafted_value), cmocka_unit_test(test_key_is_not_new),
+        cmocka_unit_test(test_undecidable),   cmocka_unit_test(test_in_doubt),
+        cmocka_unit_test(test_not_applied),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }
