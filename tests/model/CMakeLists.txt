@@ -7,7 +7,8 @@ target_link_libraries(kho-models PRIVATE kho_flags_plain PkgConfig::XXHASH)
 
 # A model must hold with all its clauses, and must be violated if any one of them is disabled.
 foreach(model commits limits damage watermarks mapchange authority ballots ballots-large
-    disk-order rewrites erasure erasure-segments erasure-groups erasure-ledger clocks map-time
+    disk-order rewrites erasure erasure-segments erasure-groups erasure-ledger erasure-writer
+    clocks map-time
     dates objects rollback)
   kho_cpu_limited_test(model.${model} model 600 kho-models --model ${model})
 endforeach()

@@ -55,6 +55,7 @@ def test_a_rolled_back_node_is_refused_and_its_salvage_revives_no_erased_record(
         kept = sorted(file.read().split())
     assert kept == sorted("value-%d." % number for number in range(1, 31))
     wait_for("the recompaction", lambda: cluster.kho("receipt", "advance", "receipts", expect=None).code == 0)
+    assert not any(one["stats"]["erasure_pending_bytes"] for one in cluster.kho(*STATUS, "--json").json()["nodes"])
     node = cluster.members[2]
     found = Decoder(node.data, node.key_file).search(re.compile(rb"value-(\d+)\."))
     assert max(map(int, found)) <= 30
