@@ -160,7 +160,8 @@ typedef void (*kho_receipt_cb)(struct kho *client, int status, const struct kho_
  *   still has partitions);
  * - the status of a failed delete, or of a failed write to the ledger, which is KHO_EQUOTA if
  *   erasures have used up the share of the nodes' memory that services may take;
- * - if too few nodes sign: KHO_EHELD, KHO_EAUDIT, KHO_ENOTDELETED or KHO_EUNAVAILABLE. */
+ * - if too few nodes sign: KHO_EHELD, KHO_EAUDIT, KHO_ENOTDELETED, KHO_EUNAVAILABLE or -EBUSY (a
+ *   restore of the collection is unfinished). */
 KHO_API int kho_erase(struct kho *client, const struct kho_erasure *erasure, uint32_t deadline_ms,
                       kho_receipt_cb cb, void *arg, kho_call_id *ret_call);
 

@@ -3,7 +3,6 @@
 #include "client/cli/erasure/receipt_report.h"
 
 #include <errno.h>
-
 #include <string.h>
 
 #include "client/cli/output/print.h"

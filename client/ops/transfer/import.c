@@ -164,8 +164,6 @@ static void results_cb(struct kho *client, const struct kho_result *results, siz
     (void)client;
     if (!batch_writes(batch))
         batch_apply_read_results(batch, results, count);
-    else if (batch->guarded && !batch->checked)
-        batch_apply_delete_results(batch, results, count);
     else
         batch_apply_put_results(batch, results, count);
     batch_continue(batch);
@@ -192,20 +190,19 @@ static void capacity_cb(struct kho *client, int status, void *arg)
 static void batch_continue(struct batch *batch)
 {
     struct import *im = batch->owner;
-    if (batch_collect_waiting(batch) == 0) {
-        batch_finish(batch);
-        return;
-    }
-    bool guarding = batch->guarded && batch_writes(batch) && !batch->checked;
-    if (guarding && (!batch->grouped || batch_collect_absent(batch) == 0)) {
+    bool done = batch_collect_waiting(batch) == 0;
+    if (batch->guarded && (done ? batch->has_stored : batch_writes(batch) && !batch->checked)) {
         batch->next = im->unchecked;
         im->unchecked = batch;
         uv_stop(&im->connection->loop); /* the loop must return, and not block */
         return;
     }
+    if (done) {
+        batch_finish(batch);
+        return;
+    }
     struct kho *client = im->connection->client;
-    int rc = (guarding                   ? kho_del
-              : batch_writes(batch)      ? kho_put
+    int rc = (batch_writes(batch)        ? kho_put
               : batch->step == BATCH_GET ? kho_get
                                          : kho_stat)(client, im->options->collection, batch->items,
                                                      batch->item_count, im->connection->deadline_ms,
@@ -225,11 +222,66 @@ static void batch_continue(struct batch *batch)
         slot->state = SLOT_FAILED;
         slot->status = rc;
     }
+    batch_continue(batch);
+}
+
+static void taken_back_cb(struct kho *client, const struct kho_result *results, size_t count,
+                          void *waited)
+{
+    (void)count;
+    waited_status_cb(client, results[0].status, waited);
+}
+
+/* Deletes and reports a stored record of an erased key, unless the erasure has deleted it. */
+static void take_back(struct import *im, const struct batch *batch, const struct slot *slot)
+{
+    const struct kho_item item = {.key = batch->bytes + slot->key,
+                                  .key_len = slot->key_len,
+                                  .condition = KHO_IF_VERSION,
+                                  .version = slot->stored};
+    struct waited_status waited = {0};
+    struct ops_error failure;
+    struct key_text key;
+    int rc;
+    while ((rc = kho_del(im->connection->client, im->options->collection, &item, 1,
+                         im->connection->deadline_ms, taken_back_cb, &waited, NULL)) == KHO_EBUSY)
+        uv_run(&im->connection->loop, UV_RUN_ONCE);
+    rc = connection_await(im->connection, rc, &waited);
+    if (rc == KHO_ECHANGED)
+        return;
+    ops_fail(&failure, OPS_EUNHEALTHY, "%s was stored during its erasure, and %s; erase it again",
+             key_escape(item.key, item.key_len, &key),
+             rc == 0 ? "is now deleted without a receipt" : "could not be deleted");
+    im->options->failed(im->options->arg, &failure);
+}
+
+/* Applies the ledger to a batch whose puts have ended. */
+static void check_stored(struct import *im, struct batch *batch)
+{
+    for (const struct slot *slot = batch->slots; slot < batch->slots + batch->count; slot++)
+        if (slot->state == SLOT_STORED &&
+            im->options->is_erased(im->options->arg, batch->bytes + slot->key, slot->key_len))
+            take_back(im, batch, slot);
     batch_finish(batch);
 }
 
-/* Reads the ledger once for all batches that wait for it, and lets them write what is not erased.
- * It blocks, so no callback may call it. */
+/* Lets a batch write what is not erased. `status` is that of reading the ledger. */
+static void check_waiting(struct import *im, struct batch *batch, int status)
+{
+    for (struct slot *slot = batch->slots; slot < batch->slots + batch->count; slot++) {
+        if (slot->state != SLOT_WAITING)
+            continue;
+        slot->status = status;
+        if (status != 0)
+            slot->state = SLOT_FAILED;
+        else if (im->options->is_erased(im->options->arg, batch->bytes + slot->key, slot->key_len))
+            slot->state = SLOT_ERASED;
+    }
+    batch->checked = true;
+    batch_continue(batch);
+}
+
+/* Reads the ledger once for all batches that wait for it. It blocks, so no callback may call it. */
 static void check_erasures(struct import *im)
 {
     const struct import_options *options = im->options;
@@ -244,17 +296,10 @@ static void check_erasures(struct import *im)
     }
     for (struct batch *batch = next; batch != NULL; batch = next) {
         next = batch->next;
-        for (struct slot *slot = batch->slots; slot < batch->slots + batch->count; slot++) {
-            if (slot->state != SLOT_WAITING)
-                continue;
-            slot->status = rc;
-            if (rc != 0)
-                slot->state = SLOT_FAILED;
-            else if (options->is_erased(options->arg, batch->bytes + slot->key, slot->key_len))
-                slot->state = SLOT_ERASED;
-        }
-        batch->checked = true;
-        batch_continue(batch);
+        if (batch->item_count == 0)
+            check_stored(im, batch);
+        else
+            check_waiting(im, batch, rc);
     }
     advance(im);
 }
@@ -268,10 +313,7 @@ static void send_current(struct import *im)
     im->in_flight++;
     im->records_in_flight += batch->count;
     im->bytes_in_flight += batch->used;
-    const struct kho_collection_info *target =
-        connection_collection(im->connection, im->options->collection);
     batch->guarded = im->options->read_erasures != NULL;
-    batch->grouped = target == NULL || target->separator >= 0;
     batch->store_all = im->options->store_all;
     batch->step = batch->store_all && !batch->guarded ? BATCH_PUT
                   : im->keys_are_new                  ? BATCH_CREATE

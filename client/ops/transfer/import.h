@@ -23,12 +23,13 @@ struct import_options {
     bool create;           /* create the collection if it is missing */
     /* Returns true for a record that was erased and must be left out; NULL is allowed. */
     bool (*is_erased)(void *arg, const void *key, size_t key_len);
-    /* Brings `is_erased` up to date before each write (R14.11), and returns 0 or an error. It may
+    /* Brings `is_erased` up to date around each write (R14.11), and returns 0 or an error. It may
      * run the connection's loop. If it is NULL, the import can undo an erasure that overtakes it.
      */
     int (*read_erasures)(void *arg, struct connection *connection, struct ops_error *error);
     /* Is called for each failure that does not end the import. failure->status is OPS_EFAILED for
-     * an invalid record or a repeated key, and otherwise the error from writing the record. */
+     * an invalid record or a repeated key, OPS_EUNHEALTHY for a record that an erasure has
+     * overtaken, and otherwise the error from writing the record. */
     void (*failed)(void *arg, const struct ops_error *failure);
     void *arg;
     const struct ops_observer *observer;

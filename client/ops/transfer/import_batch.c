@@ -77,37 +77,6 @@ static void require_seen(struct kho_item *item, const struct slot *slot)
         item->version.counter = PLACEHOLDER_COUNTER; /* zero would accept any tombstone */
 }
 
-size_t batch_collect_absent(struct batch *batch)
-{
-    batch->item_count = 0;
-    for (size_t i = 0; i < batch->count; i++) {
-        const struct slot *slot = &batch->slots[i];
-        if (slot->state != SLOT_WAITING || slot->seen.counter != 0 || slot->condition == KHO_ALWAYS)
-            continue;
-        batch->slot_of[batch->item_count] = i;
-        batch->items[batch->item_count++] =
-            (struct kho_item){.key = batch->bytes + slot->key,
-                              .key_len = slot->key_len,
-                              .condition = KHO_IF_NEWER,
-                              .version.counter = PLACEHOLDER_COUNTER};
-    }
-    return batch->item_count;
-}
-
-void batch_apply_delete_results(struct batch *batch, const struct kho_result *results, size_t count)
-{
-    for (size_t i = 0; i < count; i++) {
-        struct slot *slot = &batch->slots[batch->slot_of[i]];
-        slot->status = results[i].status != KHO_ECHANGED ? results[i].status : 0;
-        slot->seen.counter = PLACEHOLDER_COUNTER; /* any other version fails the put */
-        if (slot->status != 0)
-            batch->step = BATCH_STAT;
-        if (slot->status != 0 && batch->tries + 1 >= BATCH_TRIES_MAX)
-            slot->state = SLOT_FAILED;
-    }
-    batch->tries += batch->step == BATCH_STAT;
-}
-
 size_t batch_collect_waiting(struct batch *batch)
 {
     batch->item_count = 0;
@@ -185,6 +154,7 @@ void batch_apply_put_results(struct batch *batch, const struct kho_result *resul
         slot->status = results[i].status;
         slot->has_token = results[i].outcome == KHO_IN_DOUBT;
         slot->token = results[i].token;
+        slot->stored = results[i].version;
         bool retry =
             slot->has_token || slot->status == KHO_ENOTAPPLIED || batch->step == BATCH_CREATE;
         /* Later writes hide the outcome. A repetition would undo them, even a deletion. */
@@ -192,6 +162,7 @@ void batch_apply_put_results(struct batch *batch, const struct kho_result *resul
         bool conflict = batch->guarded && slot->status == KHO_ECHANGED;
         if (conflict)
             slot->status = -EBUSY;
+        batch->has_stored |= slot->status == 0;
         if (slot->status == 0)
             slot->state = SLOT_STORED;
         else if (conflict ? batch->tries >= BATCH_CONFLICTS_MAX

@@ -6,7 +6,8 @@
  * trip. Only the records that it has not stored take the other steps.
  *
  * A *guarded* batch cannot revive an erased record (R14.11). Its puts require the versions that it
- * has seen before its owner's latest look at the ledger. */
+ * has seen before its owner's latest look at the ledger. The erasure of a group cannot find a key
+ * that is new, so the owner looks at the ledger again after the puts. */
 #ifndef KHO_CLIENT_OPS_TRANSFER_IMPORT_BATCH_H
 #define KHO_CLIENT_OPS_TRANSFER_IMPORT_BATCH_H
 
@@ -43,6 +44,7 @@ struct slot {
     bool may_replace;             /* the record may replace a different one */
     enum kho_condition condition; /* of a guarded put; KHO_ALWAYS if the key is unreadable */
     struct kho_version seen;      /* the key's record or tombstone, or zero */
+    struct kho_version stored;    /* the version of its put, in SLOT_STORED */
     bool has_token;
     struct kho_token token;
 };
@@ -61,11 +63,12 @@ struct batch {
     size_t item_count;
     enum batch_step step;
     unsigned tries;
-    bool resolving;        /* the writes in doubt are settled first, and a stat follows */
-    bool guarded, grouped; /* `grouped`: the collection has a separator */
-    bool store_all;        /* equal records are written too */
-    bool checked;          /* the owner has read the ledger since the latest stat or delete */
-    bool found_keys;       /* the cluster already had one of the keys */
+    bool resolving;  /* the writes in doubt are settled first, and a stat follows */
+    bool guarded;    /* see above */
+    bool store_all;  /* equal records are written too */
+    bool checked;    /* the owner has read the ledger since the latest stat */
+    bool has_stored; /* a put has succeeded */
+    bool found_keys; /* the cluster already had one of the keys */
 };
 
 struct batch *batch_create(void *owner, size_t capacity, uint64_t first);
@@ -81,11 +84,6 @@ static inline bool batch_writes(const struct batch *batch)
 
 /* Fills `items` from the slots that wait for the current step. Returns their number. */
 size_t batch_collect_waiting(struct batch *batch);
-/* Fills `items` with placeholders for the keys that have no version. Returns their number. */
-size_t batch_collect_absent(struct batch *batch);
-/* Applies the results of those deletes. If one has failed, the next step is a stat. */
-void batch_apply_delete_results(struct batch *batch, const struct kho_result *results,
-                                size_t count);
 /* Applies the results of a stat or a get, and selects the next step. A record that the cluster
  * already has with the same value is marked SLOT_SKIPPED, and is not written. One that it has with
  * another value fails with KHO_ECHANGED, unless `may_replace` is set. */

@@ -4,7 +4,8 @@
  * The group has one key, which starts with a value, a tombstone or nothing. The writer stores the
  * old value under a new version. The rule is checked in every state, so it also holds for a writer
  * that is paused or killed at any step. Each write is one step, because ballots.c covers the
- * replicas. No tombstone is purged meanwhile.
+ * replicas. No tombstone is purged meanwhile. An import stores no placeholders, so the scenario
+ * "absent" does not apply to it.
  *
  * The implementation is in client/lib/erasure/, and in the callers of ledger_follow(). */
 #include "tests/model/engine/models.h"

@@ -31,17 +31,13 @@ static void test_key_is_not_new(void **state)
     batch_destroy(batch);
 }
 
-/* A guarded put requires the tombstone that the batch has written. After an erasure has replaced
- * that, the batch must pass the ledger again. */
+/* A guarded put of a new key accepts no erasure's tombstone. After such a
+ * refusal, the batch must pass the ledger again. */
 static void test_guard(void **state)
 {
     (void)state;
     struct batch *batch = batch_of_one(BATCH_CREATE);
-    batch->guarded = batch->grouped = true;
-    assert_int_equal(batch_collect_absent(batch), 1);
-    batch_apply_delete_results(batch, &(struct kho_result){.version = {1, 0}}, 1);
-    assert_int_equal(batch_collect_absent(batch), 0);
-    batch->checked = true;
+    batch->guarded = batch->checked = true;
     assert_int_equal(batch_collect_waiting(batch), 1);
     assert_int_equal(batch->items[0].version.counter, 1);
     batch_apply_put_results(batch, &(struct kho_result){.status = KHO_ECHANGED}, 1);
