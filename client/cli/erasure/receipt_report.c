@@ -76,10 +76,10 @@ static void print_wait(const struct kho_receipt_node *node)
     case KHO_WAIT_STATEMENT:
         print_wrapped(stdout, 0, 4, "  waiting for node %s: a statement is missing; %s", node->name,
                       node->cause == KHO_EDENIED ? "check online with the right 'erase'"
-                      : node->cause == -EBUSY    ? "a restore of the collection must end first, or "
-                                                   "its incomplete copy must be dropped"
-                      : node->cause != 0         ? kho_strerror(node->cause)
-                                                 : "run 'kho receipt advance'");
+                      : node->cause == -EBUSY ? "a restore or a mirror's copy must end first, or "
+                                                "its incomplete collection must be dropped"
+                      : node->cause != 0      ? kho_strerror(node->cause)
+                                              : "run 'kho receipt advance'");
         break;
     case KHO_WAIT_DELETION:
         print_wrapped(stdout, 0, 4,

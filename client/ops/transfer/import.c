@@ -123,6 +123,19 @@ static void report_slot(struct import *im, const struct batch *batch, const stru
         im->options->failed(im->options->arg, &failure);
 }
 
+/* An import that was killed may have stored the record during its erasure. It may also have been
+ * stored on purpose, so it is not deleted. */
+static void report_survivor(struct import *im, const struct batch *batch, const struct slot *slot)
+{
+    struct ops_error failure;
+    struct key_text key;
+    ops_fail(&failure, OPS_EUNHEALTHY,
+             "%s was erased, but has this file's value; erase it again, or remove it from the file "
+             "if it was stored on purpose",
+             key_escape(batch->bytes + slot->key, slot->key_len, &key));
+    im->options->failed(im->options->arg, &failure);
+}
+
 static void batch_finish(struct batch *batch)
 {
     struct import *im = batch->owner;
@@ -138,6 +151,8 @@ static void batch_finish(struct batch *batch)
             break;
         case SLOT_ERASED:
             im->counts.erased++;
+            if (slot->survives)
+                report_survivor(im, batch, slot);
             break;
         case SLOT_REPEATED:
             break;
@@ -315,9 +330,10 @@ static void send_current(struct import *im)
     im->bytes_in_flight += batch->used;
     batch->guarded = im->options->read_erasures != NULL;
     batch->store_all = im->options->store_all;
-    batch->step = batch->store_all && !batch->guarded ? BATCH_PUT
-                  : im->keys_are_new                  ? BATCH_CREATE
-                                                      : BATCH_STAT;
+    batch->step = batch->has_erased                     ? BATCH_STAT
+                  : batch->store_all && !batch->guarded ? BATCH_PUT
+                  : im->keys_are_new                    ? BATCH_CREATE
+                                                        : BATCH_STAT;
     batch_continue(batch);
 }
 
@@ -406,21 +422,13 @@ static size_t batch_capacity(const struct import *im)
     return (size_t)capacity;
 }
 
-/* Returns true if the current record has been erased, and then counts it as erased. */
-static bool skip_erased(struct import *im)
-{
-    bool erased = im->options->is_erased != NULL &&
-                  im->options->is_erased(im->options->arg, im->record.key, im->record.key_len);
-    im->counts.erased += erased;
-    return erased;
-}
-
-/* Adds the current record to a batch, or skips it as erased or as a duplicate. Returns false if it
- * must wait. */
+/* Adds the current record to a batch, or skips it as a duplicate. Returns false if it must wait. */
 static bool add_to_batch(struct import *im)
 {
     uint64_t repeated = im->counts.repeated;
-    int decision = skip_erased(im) ? 0 : resolve_duplicate(im);
+    bool erased = im->options->is_erased != NULL &&
+                  im->options->is_erased(im->options->arg, im->record.key, im->record.key_len);
+    int decision = erased ? 1 : resolve_duplicate(im);
     if (decision < 0) {
         im->waits_for_batches = true;
         send_current(im);
@@ -437,9 +445,11 @@ static bool add_to_batch(struct import *im)
     if (im->options->drop_expiry)
         im->record.expires_s = 0;
     batch_add(im->current, &im->record, number);
+    struct slot *slot = &im->current->slots[im->current->count - 1];
+    slot->erased = erased;
+    im->current->has_erased |= erased;
     /* The record of a repeated key replaces one that this import has stored. */
-    im->current->slots[im->current->count - 1].may_replace =
-        im->options->replace || im->counts.repeated > repeated;
+    slot->may_replace = im->options->replace || im->counts.repeated > repeated;
     im->throttled_records++;
     if (batch_full(im->current))
         send_current(im);
@@ -794,7 +804,7 @@ int import_dry_run(const struct import_options *options, struct import_result *r
         if (entry->number != UINT64_MAX)
             count_duplicate(im, "an earlier");
         entry->number = im->counts.records++;
-        if (!skip_erased(im) && ret_result->key_count < IMPORT_PREVIEW_KEYS) {
+        if (ret_result->key_count < IMPORT_PREVIEW_KEYS) {
             size_t i = ret_result->key_count++;
             memcpy(ret_result->keys[i].bytes, im->record.key, im->record.key_len);
             ret_result->keys[i].len = im->record.key_len;

@@ -28,8 +28,8 @@ struct import_options {
      */
     int (*read_erasures)(void *arg, struct connection *connection, struct ops_error *error);
     /* Is called for each failure that does not end the import. failure->status is OPS_EFAILED for
-     * an invalid record or a repeated key, OPS_EUNHEALTHY for a record that an erasure has
-     * overtaken, and otherwise the error from writing the record. */
+     * an invalid record or a repeated key, OPS_EUNHEALTHY for a record that was stored
+     * despite its erasure, and otherwise the error from writing the record. */
     void (*failed)(void *arg, const struct ops_error *failure);
     void *arg;
     const struct ops_observer *observer;

@@ -122,24 +122,31 @@ void batch_apply_read_results(struct batch *batch, const struct kho_result *resu
     for (size_t i = 0; i < count && i < batch->item_count; i++) {
         struct slot *slot = &batch->slots[batch->slot_of[i]];
         int status = results[i].status;
+        if (status != 0 && status != KHO_ENOTFOUND && status != KHO_EDAMAGED &&
+            status != KHO_EUNKNOWN) {
+            slot->state = SLOT_FAILED;
+            slot->status = status;
+            continue;
+        }
+        if (slot->erased) {
+            slot->state = SLOT_ERASED;
+            slot->survives = status == 0 && same_content(batch, slot, &results[i]);
+            continue;
+        }
+        /* A record that is absent, different or damaged keeps waiting for the put. */
         slot->state = SLOT_WAITING;
         batch->found_keys |= status == 0;
         slot->condition = status == 0               ? KHO_IF_VERSION
                           : status == KHO_ENOTFOUND ? KHO_IF_ABSENT
                                                     : KHO_ALWAYS;
         slot->seen = slot->condition != KHO_ALWAYS ? results[i].version : (struct kho_version){0};
-        if (status == 0 && !batch->store_all && same_content(batch, slot, &results[i]))
+        if (status == 0 && !batch->store_all && same_content(batch, slot, &results[i])) {
             slot->state = batch->step == BATCH_GET ? SLOT_SKIPPED : SLOT_SAME_HASH;
-        else if (status == 0 && !slot->may_replace && !batch->store_all)
-            status = KHO_ECHANGED;
+        } else if (status == 0 && !slot->may_replace && !batch->store_all) {
+            slot->state = SLOT_FAILED;
+            slot->status = KHO_ECHANGED;
+        }
         needs_get |= slot->state == SLOT_SAME_HASH;
-        /* A record that is absent, different or damaged keeps waiting, and is written by the
-         * put. */
-        if (status == 0 || status == KHO_ENOTFOUND || status == KHO_EDAMAGED ||
-            status == KHO_EUNKNOWN)
-            continue;
-        slot->state = SLOT_FAILED;
-        slot->status = status;
     }
     batch->step = needs_get ? BATCH_GET : BATCH_PUT;
     batch->checked = false;

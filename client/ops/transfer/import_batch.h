@@ -29,7 +29,7 @@ enum slot_state {
     SLOT_STORED,
     SLOT_SKIPPED,  /* the cluster already has this value */
     SLOT_REPEATED, /* replaced by a later record with the same key */
-    SLOT_ERASED,   /* an erasure has overtaken it */
+    SLOT_ERASED,   /* the ledger has its key */
     SLOT_FAILED    /* `status` gives the reason */
 };
 
@@ -45,6 +45,8 @@ struct slot {
     enum kho_condition condition; /* of a guarded put; KHO_ALWAYS if the key is unreadable */
     struct kho_version seen;      /* the key's record or tombstone, or zero */
     struct kho_version stored;    /* the version of its put, in SLOT_STORED */
+    bool erased;                  /* it gets only a stat */
+    bool survives;                /* it is erased, but the stat has found its value */
     bool has_token;
     struct kho_token token;
 };
@@ -68,6 +70,7 @@ struct batch {
     bool store_all;  /* equal records are written too */
     bool checked;    /* the owner has read the ledger since the latest stat */
     bool has_stored; /* a put has succeeded */
+    bool has_erased; /* a slot is `erased`, so the first step must be a stat */
     bool found_keys; /* the cluster already had one of the keys */
 };
 

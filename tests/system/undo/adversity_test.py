@@ -265,6 +265,15 @@ def test_an_import_takes_back_a_new_key_that_was_in_flight_during_its_erasure(of
     assert process.returncode == PARTIAL and office.people().keys() == expected
 
 
+def test_a_repeated_import_reports_what_a_killed_one_has_stored_after_an_erasure(office):
+    words = "import", "people", "-", "--format", "jsonl"
+    office.civil.erase_groups("people", ["1", "2", "3"])
+    office.kho(*words, "--accept-erased", stdin=b'{"id": "1/a"}\n{"id": "2/a", "registered": "again"}\n')
+    text = office.kho(*words, stdin=b"".join(b'{"id": "%d/a"}\n' % n for n in (1, 2, 3, 4)), expect=PARTIAL).text
+    assert re.findall(r"\S+(?= was erased, but)", text) == ["1/a"] and "left out 3" in text
+    assert office.people().keys() == {"1/a", "2/a", "4/a"}
+
+
 def test_an_import_is_undone(office):
     certs = office.cluster.issue("service", "loader")
     office.cluster.grant("loader", "people", "list,write")
