@@ -428,6 +428,14 @@ int store_fence_collection(struct store *store, uint32_t collection, uint64_t be
     (void)collection;
     return store_fence(store, below, now);
 }
+void store_fence_outdated(struct store *store, uint32_t collection, uint64_t time_ms,
+                          struct kho_now now)
+{
+    (void)store;
+    (void)collection;
+    (void)time_ms;
+    (void)now;
+}
 uint64_t store_highest_promise(const struct store *store)
 {
     return store->promised;
@@ -772,6 +780,10 @@ int store_boundary_advance(struct store *store, struct store_boundary *boundary,
     (void)boundary;
     (void)now;
     return KHO_EREADONLY;
+}
+void store_erasure_repeat(struct store *store, struct kho_now now)
+{
+    store_erasure_start(store, now);
 }
 void store_erasure_start(struct store *store, struct kho_now now)
 {
