@@ -602,8 +602,7 @@ static void step_ended(struct client *client, struct erasure_call *call, struct 
 {
     do {
         int next = step_next(client, call, now);
-        if (next >= 0 && call->receipt != NULL &&
-            !erasure_is_supported(&client->map, &call->receipt->claim))
+        if (next >= 0 && !erasure_is_supported(&client->map, &call->receipt->claim))
             next = KHO_EFEATURE;
         if (next < 0 || next == ERASE_DONE) {
             attempt_ended(client, call, next < 0 ? next : 0, now);

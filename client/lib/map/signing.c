@@ -54,7 +54,7 @@ static uint64_t signing_time_ms(const struct client *client, struct kho_now now)
  * have reported recently. The result may be too early, which is harmless for a map's time. */
 static uint64_t signing_date_ms(const struct client *client, struct kho_now now)
 {
-    uint64_t sorted[KHO_MAP_NODES_MAX];
+    uint64_t sorted[KHO_MAP_NODES_MAX] = {0};
     uint32_t count = signing_add_node_times(client, sorted, 0, SIGNING_REPORT_AGE_MAX_NS, now);
     uint32_t majority = client->map.node_count / 2u + 1;
     if (KHO_MUTATION(map_own_clock))
