@@ -185,6 +185,7 @@ def test_an_expiry_after_the_period_is_undone(office):
 def test_a_write_that_only_one_replica_has_is_reported_and_then_undone(office):
     cluster = office.cluster
     office.begin(good("a"))
+    office.kho("repair")  # If c lacked the record, a read would rewrite it, and defeat the write in doubt.
     # The second node can promise the ballot, but cannot store the value.
     cluster.stop("c")
     resource.prlimit(cluster.pid("b"), resource.RLIMIT_FSIZE, (1 << 20, 1 << 20))
