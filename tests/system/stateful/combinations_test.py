@@ -124,6 +124,13 @@ def test_recovered_records_survive_all_copies_after_the_theft_of_an_erasers_key(
     assert set(main.collections[name].records) == {"1/a", "1/b"}
 
 
+@pytest.mark.parametrize("steps, kept", (("forge dpo orders 2/b; mirror; promote", True),
+                                         ("mirror; promote; erase lan orders 2/b", False)))
+def test_the_failback_of_a_drop_applies_only_new_entries(clusters, authority, steps, kept):
+    spare = play(clusters, authority, parse(steps + "; drop orders; mirror")).spare
+    assert ["2/b" in entry.records for entry in spare.trashed("orders")] == [kept]
+
+
 def test_a_quarantine_survives_a_failback_and_a_total_loss(clusters, authority):
     main = play(clusters, authority, parse(
         "hold case people 2; back_up; forge dpo people 1/a; mirror; promote; distrust people 1; mirror; promote;"

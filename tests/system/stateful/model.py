@@ -568,6 +568,9 @@ class Model:
         main, spare = self.main, self.spare
         for name in NAMES:
             self._mirror_generation(name)
+        # The site's own forged entries delete nothing if the mirror brings neither a copy nor further entries.
+        spared = ({name for name, _ in self.forged} - main.collections.keys()
+                  - {entry[0] for entry in main.ledger - spare.ledger})
         spare.ledger |= main.ledger
         for name in [name for name in spare.collections if name not in main.collections or name in self.outdated()]:
             spare.trash.append(spare.collections.pop(name))
@@ -598,7 +601,7 @@ class Model:
                 spare.holds[case].repeat_withdrawals(spare.holds[case], hold)
         for case in (main.released.keys() - main.holds.keys()) & spare.holds.keys():
             spare.released[case] = spare.holds.pop(case)
-        for name in NAMES:
+        for name in set(NAMES) - spared:
             spare.apply_ledger(name)
         spare.offered = deepcopy(dataclasses.replace(main, shared=None))
         return 0
