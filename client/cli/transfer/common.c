@@ -62,7 +62,7 @@ void record_failed_cb(void *arg, const struct ops_error *failure)
     /* Skip the generic OPS_EFAILED, so that the JSON output can report a more specific code. */
     if (failure->status != OPS_EFAILED)
         print_set_error(failure->status, failure->message);
-    if (++failures->count <= PRINTED_MAX)
+    if (failure->status == OPS_EUNHEALTHY || ++failures->count <= PRINTED_MAX)
         ops_warn(&terminal_observer, "%s", failure->message);
     else if (failures->count == PRINTED_MAX + 1)
         ops_warn(&terminal_observer, "further failed records are counted but not listed");

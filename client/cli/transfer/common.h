@@ -17,7 +17,8 @@ struct record_failures {
     uint64_t count;
     int exit_code; /* the most serious exit code among the failures */
 };
-/* Counts a failure in `arg`, which is a struct record_failures, and prints the first few. */
+/* Counts a failure in `arg`, which is a struct record_failures, and prints the first few. A record
+ * that exists despite its erasure (OPS_EUNHEALTHY) is always printed, and is not counted. */
 void record_failed_cb(void *arg, const struct ops_error *failure);
 
 #endif

@@ -338,7 +338,9 @@ const struct command command_import = {
         "6.\n\n"
         "Records that the cluster already has with the same value are skipped, so a second "
         "run resumes an interrupted one. A record with a different value is replaced only with "
-        "--yes. The import uses up to 48 bytes of memory per key.",
+        "--yes. The import uses up to 48 bytes of memory per key.\n\n"
+        "Erased keys are left out. Each one that nevertheless has the file's value is reported. "
+        "The exit code is then 8, unless a record has failed.",
     .examples = "kho import people people.csv --key id --plan\n"
                 "kho import people people.csv --key id --create\n"
                 "kho import notes notes.kho",

@@ -130,8 +130,8 @@ static void report_survivor(struct import *im, const struct batch *batch, const 
     struct ops_error failure;
     struct key_text key;
     ops_fail(&failure, OPS_EUNHEALTHY,
-             "%s was erased, but has this file's value; erase it again, or remove it from the file "
-             "if it was stored on purpose",
+             "%s was erased, but has this file's value; if it was stored again on purpose, remove "
+             "it from the file, and otherwise erase it again",
              key_escape(batch->bytes + slot->key, slot->key_len, &key));
     im->options->failed(im->options->arg, &failure);
 }

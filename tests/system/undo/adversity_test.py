@@ -275,6 +275,15 @@ def test_a_repeated_import_reports_what_a_killed_one_has_stored_after_an_erasure
     assert office.people().keys() == {"1/a", "2/a", "4/a"}
 
 
+def test_no_other_failure_of_an_import_hides_a_record_that_has_survived_its_erasure(office):
+    words, keys = ("import", "people", "-", "--format", "jsonl"), [f"1/{n}" for n in range(25)]
+    records = "".join(f'{{"id": "{key}"}}\n' for key in keys).encode()
+    office.civil.erase_groups("people", ["1"])
+    office.kho(*words, "--accept-erased", stdin=records)
+    text = office.kho(*words, stdin=b'{"no": "id"}\n' * 25 + records, expect=6).text
+    assert sorted(re.findall(r"\S+(?= was erased, but)", text)) == sorted(keys) and "not listed" in text
+
+
 def test_an_import_is_undone(office):
     certs = office.cluster.issue("service", "loader")
     office.cluster.grant("loader", "people", "list,write")
