@@ -61,4 +61,5 @@ def forge_entry(client, name, key, version, objects=False):
     separator = struct.pack("<H", 0x100 if objects else 0xFFFF)
     subject = hashlib.sha256(b"kho erased" + separator + key.encode()).digest()
     ledger = next(info.ledgers[0] for info in client.collections() if info.name == name)
-    client.put(ledger, subject + separator + struct.pack("<QI", version.counter, version.writer + 1), b"")
+    lead = 100 if objects else 1  # Each sweep can give an object's head the next higher version.
+    client.put(ledger, subject + separator + struct.pack("<QI", version.counter, version.writer + lead), b"")

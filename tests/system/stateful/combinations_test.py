@@ -209,6 +209,8 @@ REGRESSIONS = {
         "grant tax appeal read; mirror; promote; mirror; promote",
     "a sweep does not make an object newer than its erasure in the other site":
         "write registry orders 1/a; mirror; promote; erase dpo orders 1/a; sweep; mirror",
+    "a sweep does not make an object newer than a forged entry":
+        "write registry orders 2/b; forge dpo orders 2/b; sweep; mirror",
     "a wider grant is no withdrawal": "stop main b; grant tax people write",
     "a mirror narrows a narrowed grant and keeps a widened one":
         "mirror; promote; mirror; grant tax people list; grant registry people list; mirror",
