@@ -27,6 +27,12 @@ struct kho_now node_now(const struct node *node)
                             .wall_ms = cluster_wall_clock_ms(node->cluster, node->skew_ms)};
 }
 
+void node_set_skew(struct node *node, int64_t skew_ms)
+{
+    node->clock_changes += skew_ms != node->skew_ms;
+    node->skew_ms = skew_ms;
+}
+
 uint64_t monotonic_to_virtual(uint64_t mono_ns, struct kho_now now, uint64_t now_ns)
 {
     return mono_ns <= now.mono_ns ? now_ns : now_ns + (mono_ns - now.mono_ns);

@@ -177,7 +177,7 @@ struct node {
     bool accepts_paused;   /* its machine accepts connections while the process is suspended */
     int64_t skew_ms;
     uint64_t slow_ns;       /* when the workload last saw that the clock was far behind, or 0 */
-    uint64_t clock_changes; /* how often a fault has changed `skew_ms` */
+    uint64_t clock_changes; /* how often node_set_skew() has changed `skew_ms` */
     bool step_scheduled;
     uint64_t tick_at;
     char failure[320];      /* why the node cannot start, or else its last error */
@@ -304,6 +304,9 @@ bool node_serving(const struct node *node);
 /* Runs until the node serves, for at most `ns`. Returns true if it serves. */
 bool node_wait_serving(struct node *node, uint64_t ns);
 struct kho_now node_now(const struct node *node);
+/* Sets how far the node's wall clock is ahead. Workloads must use it, so that the checks notice a
+ * clock that changes and returns during one request. */
+void node_set_skew(struct node *node, int64_t skew_ms);
 /* Returns the sum of a statistic over the node's shards. */
 uint64_t node_stat(const struct node *node, enum wire_stat stat);
 

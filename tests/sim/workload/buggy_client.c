@@ -145,9 +145,10 @@ static uint64_t counter_ahead(const struct buggy_client *buggy_client, uint64_t 
 
 static void shift_clocks(const struct buggy_client *buggy_client, int64_t ms)
 {
+    struct cluster *cluster = buggy_client->w->cluster;
     access_note_clocks(buggy_client->w);
-    for (uint32_t n = 0; n < buggy_client->w->cluster->options.nodes; n++)
-        buggy_client->w->cluster->nodes[n].skew_ms += ms;
+    for (uint32_t n = 0; n < cluster->options.nodes; n++)
+        node_set_skew(&cluster->nodes[n], cluster->nodes[n].skew_ms + ms);
 }
 
 static struct node *replica(const struct buggy_client *buggy_client, const char *key, uint32_t k)

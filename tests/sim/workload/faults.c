@@ -274,8 +274,7 @@ static void inject_clock_fault(struct injector *injector)
     }
     sim_trace(w->sim, "fault: the clock of %s is off by %lld ms", node->name, (long long)skew);
     access_note_clocks(w);
-    node->skew_ms = skew;
-    node->clock_changes++;
+    node_set_skew(node, skew);
     w->skew_max_ms = kho_max(w->skew_max_ms, skew > 0 ? (uint64_t)skew : 0);
 }
 
@@ -298,10 +297,8 @@ static void set_all_clocks(struct workload *w, int64_t nodes_ms, int64_t clients
               (long long)nodes_ms, (long long)clients_ms);
     versions_note_clocks(w);
     access_note_clocks(w);
-    for (uint32_t i = 0; i < w->cluster->options.nodes; i++) {
-        w->cluster->nodes[i].skew_ms = nodes_ms;
-        w->cluster->nodes[i].clock_changes++;
-    }
+    for (uint32_t i = 0; i < w->cluster->options.nodes; i++)
+        node_set_skew(&w->cluster->nodes[i], nodes_ms);
     for (uint32_t i = 0; i < w->cluster->options.clients; i++)
         w->cluster->clients[i].skew_ms = clients_ms;
 }
@@ -512,7 +509,7 @@ static void node_heal(struct workload *w, struct node *node)
     disk_heal(node);
     access_note_clocks(w);
     versions_note_clocks(w);
-    node->skew_ms = 0;
+    node_set_skew(node, 0);
     node->crash_after_ops = 0;
     node->crash_on_zeroing = false;
     for (int ms = 0; node->stopping && ms < 60000 && !w->sim->failed; ms++)

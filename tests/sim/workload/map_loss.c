@@ -100,7 +100,7 @@ static bool map_loss_begin(struct map_loss *loss)
     /* A node whose clock is a day behind refuses signed maps, which would be a second failure. */
     for (uint32_t i = 0; i < w->cluster->options.nodes; i++)
         if (w->plan.security != RUN_SECURITY_OFF && w->cluster->nodes[i].skew_ms < 0)
-            w->cluster->nodes[i].skew_ms = 0;
+            node_set_skew(&w->cluster->nodes[i], 0);
     cluster_run(w->cluster, SIM_S);
     const struct map *map = workload_newest_map(w);
     if (map == NULL || map->replicas < 3 || w->plan.at_memory_limit)

@@ -626,7 +626,7 @@ static void unsurvivable_heal(struct workload *w)
         node->crash_after_ops = 0;
         /* A node whose clock is a day behind refuses signed maps, so the admin corrects it. */
         if (w->plan.security != RUN_SECURITY_OFF)
-            node->skew_ms = 0;
+            node_set_skew(node, 0);
         for (int ms = 0; node->stopping && ms < 60000 && !w->sim->failed; ms++)
             cluster_run(w->cluster, SIM_MS);
         /* A node that is read-only after a failed write needs a restart, because a get may have to
