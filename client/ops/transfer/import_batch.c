@@ -103,11 +103,11 @@ size_t batch_collect_waiting(struct batch *batch)
     return batch->item_count;
 }
 
-static bool same_content(const struct batch *batch, const struct slot *slot,
-                         const struct kho_result *result)
+static bool same_value(const struct batch *batch, const struct slot *slot,
+                       const struct kho_result *result)
 {
     XXH128_canonical_t hash;
-    if (result->value_len != slot->value_len || result->expires_s != slot->expires_s)
+    if (result->value_len != slot->value_len)
         return false;
     if (batch->step == BATCH_GET)
         return slot->value_len == 0 ||
@@ -130,7 +130,7 @@ void batch_apply_read_results(struct batch *batch, const struct kho_result *resu
         }
         if (slot->erased) {
             slot->state = SLOT_ERASED;
-            slot->survives = status == 0 && same_content(batch, slot, &results[i]);
+            slot->survives = status == 0 && same_value(batch, slot, &results[i]);
             continue;
         }
         /* A record that is absent, different or damaged keeps waiting for the put. */
@@ -140,7 +140,8 @@ void batch_apply_read_results(struct batch *batch, const struct kho_result *resu
                           : status == KHO_ENOTFOUND ? KHO_IF_ABSENT
                                                     : KHO_ALWAYS;
         slot->seen = slot->condition != KHO_ALWAYS ? results[i].version : (struct kho_version){0};
-        if (status == 0 && !batch->store_all && same_content(batch, slot, &results[i])) {
+        if (status == 0 && !batch->store_all && results[i].expires_s == slot->expires_s &&
+            same_value(batch, slot, &results[i])) {
             slot->state = batch->step == BATCH_GET ? SLOT_SKIPPED : SLOT_SAME_HASH;
         } else if (status == 0 && !slot->may_replace && !batch->store_all) {
             slot->state = SLOT_FAILED;

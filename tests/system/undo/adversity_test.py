@@ -284,6 +284,16 @@ def test_no_other_failure_of_an_import_hides_a_record_that_has_survived_its_eras
     assert sorted(re.findall(r"\S+(?= was erased, but)", text)) == sorted(keys) and "not listed" in text
 
 
+def test_no_expiry_time_hides_a_record_that_has_survived_its_erasure(office):
+    office.kho("collection", "set", "people", "--expiry", "on", "--yes")
+    office.civil.put("people", "1/a", "brief", expires=int(time.time()) + 3600)
+    office.kho("export", "people", path("people.kho"))
+    office.civil.erase_groups("people", ["1"])
+    words = "import", "people", path("people.kho")
+    office.kho(*words, "--accept-erased", "--no-expiry")
+    assert "1/a was erased, but" in office.kho(*words, expect=PARTIAL).text
+
+
 def test_an_import_is_undone(office):
     certs = office.cluster.issue("service", "loader")
     office.cluster.grant("loader", "people", "list,write")
