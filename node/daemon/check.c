@@ -11,13 +11,10 @@
 #include <errno.h>
 #include <fcntl.h>
 #include <libgen.h>
-#include <linux/capability.h>
 #include <pwd.h>
 #include <stdarg.h>
-#include <sys/resource.h>
 #include <sys/stat.h>
 #include <sys/statvfs.h>
-#include <sys/syscall.h>
 #include <sys/timex.h>
 #include <sys/utsname.h>
 #include <time.h>
@@ -31,6 +28,7 @@
 #include "node/daemon/master_keys.h"
 #include "node/daemon/sync_probe.h"
 #include "node/io/listen.h"
+#include "node/io/locked_memory.h"
 #include "node/io/loop.h"
 
 enum result { RESULT_OK, RESULT_WARNING, RESULT_FAILURE };
@@ -272,20 +270,11 @@ static void memory_check(struct check *check)
     report(check, "memory", fits ? RESULT_OK : RESULT_WARNING, "%s", text);
 }
 
-static bool may_lock_any_amount(void)
-{
-    struct __user_cap_header_struct header = {.version = _LINUX_CAPABILITY_VERSION_3};
-    struct __user_cap_data_struct data[_LINUX_CAPABILITY_U32S_3] = {{0}};
-    return syscall(SYS_capget, &header, data) == 0 && (data[0].effective >> CAP_IPC_LOCK & 1) != 0;
-}
-
 /* Compares the size of the I/O buffers with RLIMIT_MEMLOCK. It does not try to lock them, because a
  * running node of the same user would already use up a part of that limit. */
 static void locked_memory_check(struct check *check)
 {
-    struct io_area areas[IO_AREAS_MAX];
     struct shard *shard;
-    struct rlimit limit = {.rlim_cur = RLIM_INFINITY};
     char needed_text[UNITS_TEXT_SIZE], limit_text[UNITS_TEXT_SIZE];
     int code = shard_create(&check->shard, &shard);
     if (code == -EINVAL)
@@ -295,22 +284,20 @@ static void locked_memory_check(struct check *check)
                "cannot allocate the buffers of a shard: %s; free some memory", strerror(-code));
         return;
     }
-    uint64_t needed = 0;
-    for (uint32_t i = 0, count = shard_areas(shard, areas); i < count; i++)
-        needed += areas[i].bytes * shard_count(check);
+    uint64_t needed = locked_memory_needed(shard, shard_count(check));
+    uint64_t limit = locked_memory_limit();
     shard_destroy(shard);
-    getrlimit(RLIMIT_MEMLOCK, &limit);
     units_format_size(needed, needed_text);
     if (check->engine != NULL && io_engine_kind(check->engine) == IO_ENGINE_POSIX)
         report(check, "locked_memory", RESULT_OK, "the posix I/O engine locks no memory");
-    else if (limit.rlim_cur >= needed || may_lock_any_amount())
+    else if (limit >= needed)
         report(check, "locked_memory", RESULT_OK, "the I/O buffers of %s can be locked",
                needed_text);
     else
         report(check, "locked_memory", RESULT_WARNING,
                "the limit is %s, but the I/O buffers need %s, so writes will be slower; raise it "
                "with ulimit -l, or use the systemd unit, which sets LimitMEMLOCK",
-               units_format_size(limit.rlim_cur, limit_text), needed_text);
+               units_format_size(limit, limit_text), needed_text);
 }
 
 static void clock_check(struct check *check)

@@ -378,13 +378,15 @@ static int run(int argc, char **argv)
     int result = credentials_check(options);
     if (result != EXIT_DONE)
         return result;
-    huge_pages_disable();
     int listen_fd = listen_bind(options->listen, options_allow_remote(options), address,
                                 sizeof address, error, sizeof error);
     if (listen_fd < 0) {
         logger_write(LEVEL_ERROR, "%s", error);
         return listen_fd == -2 ? EXIT_USAGE : EXIT_FAILED;
     }
+    if (listen_is_loopback(listen_fd)) /* No other machine can use the node, so this is a trial. */
+        warnings_omit_tuning();
+    huge_pages_disable();
     result = keys_load(&settings);
     if (result == EXIT_DONE)
         result = datadir_run(&settings, listen_fd, address);

@@ -125,6 +125,14 @@ int listen_check(const char *text, bool allow_remote, char *error, size_t error_
     return 0;
 }
 
+bool listen_is_loopback(int fd)
+{
+    struct sockaddr_storage address = {0};
+    socklen_t len = sizeof address;
+    return getsockname(fd, (struct sockaddr *)&address, &len) == 0 &&
+           address_scope_socket((struct sockaddr *)&address) == ADDRESS_LOOPBACK;
+}
+
 int listen_start(int fd)
 {
     return listen(fd, SOMAXCONN) == 0 ? 0 : -errno;

@@ -21,6 +21,8 @@ int listen_bind(const char *text, bool allow_remote, char *ret_address, size_t a
 /* Tests whether listen_bind() would succeed, without waiting for a port that is in use. Returns 0,
  * LISTEN_IN_USE, or an error of listen_bind(). It does not disturb a node that uses the address. */
 int listen_check(const char *text, bool allow_remote, char *error, size_t error_size);
+/* Returns true if a descriptor from listen_bind() has a loopback address. */
+bool listen_is_loopback(int fd);
 /* Starts listening. Returns 0 or -errno. */
 int listen_start(int fd);
 

@@ -28,6 +28,7 @@
 #include "node/io/disk.h"
 #include "node/io/engine/io_engine.h"
 #include "node/io/file_watch.h"
+#include "node/io/locked_memory.h"
 #include "node/io/warnings.h"
 
 #define SECOND_NS ((uint64_t)1000000000)
@@ -378,18 +379,19 @@ static void await_pending_ops(struct driver *driver)
  * uses them unregistered. */
 static void areas_register(const struct driver *driver)
 {
-    struct io_area areas[IO_AREAS_MAX];
-    uint32_t count = shard_areas(driver->shard, areas);
-    int code = io_engine_register(driver->engine, areas, count);
-    if (code == 0)
+    if (io_engine_kind(driver->engine) != IO_ENGINE_URING)
         return;
-    uint64_t bytes = 0;
-    for (uint32_t i = 0; i < count; i++)
-        bytes += areas[i].bytes;
-    warnings_log(WARNING_BUFFERS,
-                 "shard %u cannot register its I/O buffers, so writes are slower: %s; raise "
-                 "RLIMIT_MEMLOCK (LimitMEMLOCK= in the systemd unit) by %llu KiB per shard",
-                 driver->options->shard.shard, strerror(-code), (unsigned long long)(bytes >> 10));
+    struct io_area areas[IO_AREAS_MAX];
+    const struct shard_options *options = &driver->options->shard;
+    uint64_t needed = locked_memory_needed(driver->shard, options->shard_count);
+    int code = -ENOMEM;
+    if (needed <= locked_memory_limit())
+        code = io_engine_register(driver->engine, areas, shard_areas(driver->shard, areas));
+    if (code != 0)
+        warnings_log(WARNING_BUFFERS,
+                     "shard %u cannot register its I/O buffers, so writes are slower: %s; raise "
+                     "RLIMIT_MEMLOCK (LimitMEMLOCK= in the systemd unit) to %llu MiB per node",
+                     options->shard, strerror(-code), (unsigned long long)(needed >> 20) + 1);
 }
 
 uint32_t loop_tasks_max(const struct shard_options *shard)

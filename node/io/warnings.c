@@ -12,10 +12,17 @@ enum { KEPT_MAX = WIRE_WARNINGS_MAX / WARNING_KINDS - 1 };
 
 static struct {
     pthread_mutex_t lock;
-    uint32_t kinds; /* a bit per kind that `text` has */
+    uint32_t kinds; /* a bit per kind that `text` has or omits */
     uint32_t len;
     char text[WIRE_WARNINGS_MAX];
 } kept = {.lock = PTHREAD_MUTEX_INITIALIZER};
+
+void warnings_omit_tuning(void)
+{
+    pthread_mutex_lock(&kept.lock);
+    kept.kinds |= UINT32_MAX << WARNING_TUNING_FIRST;
+    pthread_mutex_unlock(&kept.lock);
+}
 
 void warnings_log(enum warning_kind kind, const char *format, ...)
 {

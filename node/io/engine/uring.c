@@ -85,7 +85,8 @@ static bool refusal_explain(int code, char *error)
             strerror(-code));
     } else {
         snprintf(error, URING_ERROR_MAX, "cannot set up io_uring: %s%s", strerror(-code),
-                 code == -ENOMEM ? "; on kernels before 5.12 raise RLIMIT_MEMLOCK" : "");
+                 code == -ENOMEM ? "; raise RLIMIT_MEMLOCK (ulimit -l), or set KHO_IO_ENGINE=posix"
+                                 : "");
         return false;
     }
     return true;
