@@ -13,6 +13,10 @@
 
 #include <lz4.h>
 
+/* A page is not requested again after this timeout, because the source would only read it a second
+ * time, once it has finished the first. */
+#define STREAM_TIMEOUT_NS (2 * REQUEST_TIMEOUT_NS)
+
 enum {
     STREAM_PAGE_BYTES = 1 << 20, /* log bytes that the source scans per request */
     /* The next page is requested while fewer bytes than this are buffered. */
@@ -20,8 +24,8 @@ enum {
     STREAM_BUFFERED_BYTES_MAX = 16 << 20, /* limit on buffered bytes; larger than any valid page */
     /* Scanning this many log bytes costs as much as reading one record. */
     STREAM_RECORD_COST_BYTES = 8 << 10,
-    /* The source is abandoned when its failure score reaches this. A temporary refusal adds 1, and
-     * any other failure adds half of this limit. */
+    /* The source is abandoned when its failure score reaches this. A temporary refusal adds 1, a
+     * timeout adds this limit, and any other failure adds half of it. */
     STREAM_FAILURE_SCORE_MAX = 64,
     STREAM_PREFETCH_BATCH = 32 /* number of records whose lookups are prefetched together */
 };
@@ -130,6 +134,10 @@ static void stream_ended(struct client *client, struct request *request, int sta
 {
     struct kho_scan *scan = request->owner;
     scan_wake(client, scan, now);
+    if (status == KHO_EDEADLINE) {
+        scan->stream.failure_score += STREAM_FAILURE_SCORE_MAX;
+        return;
+    }
     if (status != 0) {
         bool transient = status == KHO_EBUSY || status == KHO_EEPOCHOLD;
         scan->stream.failure_score += transient ? 1 : STREAM_FAILURE_SCORE_MAX / 2;
@@ -158,8 +166,8 @@ static void stream_request(struct client *client, struct kho_scan *scan, struct 
                                      .count = 1,
                                      .body = scan->request_body,
                                      .body_len = scan_query_bytes(scan->partition_count),
-                                     .deadline_ns = now.mono_ns + REQUEST_TIMEOUT_NS,
-                                     .stall_ns = REQUEST_TIMEOUT_NS,
+                                     .deadline_ns = now.mono_ns + STREAM_TIMEOUT_NS,
+                                     .stall_ns = STREAM_TIMEOUT_NS,
                                      .frame = stream_frame,
                                      .end = stream_ended,
                                      .owner = scan};

@@ -143,8 +143,8 @@ static void test_put_with_dead_replica(void **state)
     story_end(s);
 }
 
-/* Begins a story in which the nodes' caches are empty, and a read from disk takes about 6 s. */
-static struct story *begin_slow_reads(uint64_t seed)
+/* Begins a story in which the nodes' caches are empty, and a read from disk takes `read_ns`. */
+static struct story *begin_slow_reads(uint64_t seed, uint64_t read_ns)
 {
     struct cluster_options options = story_options();
     options.footer_entries = 1; /* so that recovery does not read and cache the blocks */
@@ -158,7 +158,7 @@ static struct story *begin_slow_reads(uint64_t seed)
     }
     story_run_ms(s, 3000);
     for (unsigned i = 0; i < 3; i++)
-        vdisk_faults(s->nodes[i].disk)->read_ns = 6 * SIM_S;
+        vdisk_faults(s->nodes[i].disk)->read_delay_ns = read_ns;
     return s;
 }
 
@@ -179,14 +179,16 @@ static void test_list_on_slow_link(void **state)
     story_end(s);
 }
 
-/* Every read from disk takes 3 to 9 s, and a few take much longer. A scan always completes. If its
- * reads are among the faster ones, it does not spend its time on repeated requests. */
+/* Every read from disk takes the same time, from 3 to 9 s. A scan waits 6 s for its source, so it
+ * needs a single read if the disks are faster than that. Otherwise it turns to all replicas, and
+ * then needs at most one read per record. */
 static void test_scan_with_slow_disks(void **state)
 {
     (void)state;
-    uint64_t fastest_ns = UINT64_MAX;
+    const uint64_t source_timeout_ns = 6 * SIM_S, network_ns = SIM_S / 2;
     for (uint64_t seed = 1; seed <= 24; seed++) {
-        struct story *s = begin_slow_reads(seed);
+        uint64_t read_ns = (2875 + 250 * seed) * SIM_MS;
+        struct story *s = begin_slow_reads(seed, read_ns);
         struct kho_scan *scan;
         size_t records = 0;
         uint64_t began_ns = s->sim.now_ns;
@@ -200,10 +202,11 @@ static void test_scan_with_slow_disks(void **state)
             call_result_fini(&call);
         }
         assert_int_equal(records, 4);
-        fastest_ns = kho_min(fastest_ns, s->sim.now_ns - began_ns);
+        uint64_t bound_ns =
+            read_ns < source_timeout_ns ? read_ns : source_timeout_ns + records * read_ns;
+        assert_in_range(s->sim.now_ns - began_ns, read_ns, bound_ns + network_ns);
         story_end(s);
     }
-    assert_in_range(fastest_ns, 0, 12 * SIM_S);
 }
 
 static int create_collection(struct story *s)

@@ -92,6 +92,8 @@ static uint64_t op_latency(struct vdisk *disk, uint8_t kind)
 {
     uint64_t latency_ns = rng_delay(&disk->timing_rng,
                                     kind == OP_READ ? disk->faults.read_ns : disk->faults.write_ns);
+    if (kind == OP_READ)
+        latency_ns += disk->faults.read_delay_ns;
     struct kho_random *slow = &disk->rng[SIM_FAULT_slow_disk];
     if (rng_chance(slow, disk->faults.slow)) {
         sim_fault(disk->sim, SIM_FAULT_slow_disk);

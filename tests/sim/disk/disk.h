@@ -27,9 +27,10 @@ struct vdisk_faults {
     bool prefix_only;
     /* Chance that a power cut leaves random bytes in some sectors of a write in flight. */
     uint32_t garbage;
-    bool full;          /* a fault has lowered space_max */
-    uint64_t space_max; /* size of the file system in bytes */
-    uint64_t write_ns, read_ns;
+    bool full;                  /* a fault has lowered space_max */
+    uint64_t space_max;         /* size of the file system in bytes */
+    uint64_t write_ns, read_ns; /* typical latencies, which have a long tail */
+    uint64_t read_delay_ns;     /* added to every read, without any variation */
     /* The disk hangs until this time: operations that start earlier complete after it. */
     uint64_t hung_until_ns;
 };
