@@ -7,7 +7,6 @@ import pathlib
 import re
 import shutil
 import signal
-import struct
 import time
 
 import pytest
@@ -15,6 +14,7 @@ import pytest
 from clusters import issue
 from harness import AGENT, BIN, KHO, ROOT, Manager, path, run, start_subprocess, wait_for
 from members import free_ports
+from preloading import clock_ahead
 
 DIST = pathlib.Path(ROOT, "client/dist")
 ROLES = {"repair": "admin", "monitor": "monitor", "backup": "service", "mirror": "service", "audit": "auditor"}
@@ -148,20 +148,12 @@ def test_job_does_not_wait_for_a_local_cluster_whose_admin_certificate_is_invali
         assert "key.pem" in result.text, "the error names the file: %s" % result
 
 
-def shifted_clock(days):
-    """Returns the environment of a program whose wall clock is ahead by `days`."""
-    pathlib.Path(path("clock")).write_bytes(struct.pack("q", days * 86400 * 10 ** 9))
-    return {"LD_PRELOAD": os.path.join(os.path.dirname(BIN), "lib", "libclock_shift.so"),
-            "KHO_CLOCK_SHIFT": path("clock"),
-            "ASAN_OPTIONS": os.environ.get("ASAN_OPTIONS", "") + ":verify_asan_link_order=0"}
-
-
 @pytest.mark.parametrize("words", ["repair --certs", "monitor --certs", "backup dir --certs", "audit dir --certs",
                                    "mirror notes --to 127.0.0.1:2 --certs",
                                    "mirror notes --to 127.0.0.1:2 --to-certs"])
 def test_refused_certificate_has_an_exit_code_that_allows_a_restart(words):
     command = AGENT, "--cluster", NOWHERE, *words.split()
-    early = dict(shifted_clock(-3), KHO_CERTS="")
+    early = dict(clock_ahead(days=-3), KHO_CERTS="")
     assert "check the clock" in run(*command, issue("admin", "main"), environment=early, expect=10).text
     run(*command, issue("node", "a"), expect=10)
 
@@ -172,9 +164,9 @@ def test_auditors_clock_alone_does_not_expire_the_archive(clusters):
     collect = (KHO, "audit", "collect", "archive", "--retention", "1d", "--cluster", members[0].address,
                "--certs", issue("auditor", "main"))
     for days in 0, 2, 4:
-        run(*collect, environment=shifted_clock(days))
+        run(*collect, environment=clock_ahead(days=days))
     assert os.path.exists(path("archive", "0000000001.log"))
-    later = dict(os.environ, **shifted_clock(4))
+    later = dict(os.environ, **clock_ahead(days=4))
     for member in members[:2]:
         member.stop()
         member.environment = later

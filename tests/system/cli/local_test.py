@@ -9,13 +9,14 @@ import time
 
 import pytest
 
-from harness import KHO, Program, add_cleanup, path, run, say, wait_for
+from harness import KHO, STATUS, Program, add_cleanup, path, reserve_ports, run, say, wait_for
 
 
 @pytest.fixture
 def kho():
     """Runs kho on the directory `manual`, in which the test creates a cluster itself."""
     command = (KHO, "--dir", path("manual"))
+    reserve_ports(path("manual"))
     add_cleanup(lambda: run(*command, "local", "down", "--destroy", expect=None))
     return lambda *args, **options: run(*command, *args, **options)
 
@@ -226,3 +227,21 @@ def test_destroy_removes_its_own_files_and_hung_nodes_but_keeps_other_files(clus
     wait_for("no node runs", lambda: nodes_running(cluster) == 0)
     assert os.listdir(cluster.dir) == ["letter"] and "was not removed" in result.text, \
         "only the unrelated file remains: %s" % result
+
+
+def test_only_a_node_that_other_machines_can_reach_asks_for_tuning(clusters):
+    """Both clusters have the limits of an ordinary user."""
+    limits = ("prlimit", "--nofile=1024", "--memlock=%d" % (8 << 20),
+              *(("setpriv", "--bounding-set=-ipc_lock") if os.geteuid() == 0 else ()))
+    trial = clusters.local()
+    trial.kho("local", "down")
+    run(*limits, KHO, "--dir", trial.dir, "local", "up")
+    assert "the limit of open files is 1024" in trial.log("a")
+    assert trial.kho(*STATUS, "--json").json()["warnings"] == []
+
+    server = clusters.loopback("a", prefix=limits)
+    node, = server
+    node.kill()
+    node.address = "0.0.0.0:%d" % node.port
+    node.start()
+    assert "the limit of open files is 1024" in server.kho(*STATUS, "--json", expect=None).text

@@ -14,6 +14,7 @@ import time
 import pytest
 
 from harness import KHO, path, run, say
+from preloading import preloaded
 
 CHAINS, KEYS, STEP_MS, VALUE_SIZE = 5, 1000, 300000, 4000
 XXH, LZ4 = ctypes.CDLL("libxxhash.so.0"), ctypes.CDLL("liblz4.so.1")
@@ -99,7 +100,7 @@ def costs_of(cluster, chain):
     def measure(name, *words):
         began, cpu_s = time.monotonic(), sum(os.times()[2:4])
         result = run(KHO, *words, "--cluster", cluster.cluster,
-                     environment={"LD_PRELOAD": path("counter.so")}, within=300)
+                     environment=preloaded(path("counter.so")), within=300)
         with open(path("counts"), encoding="ascii") as file:
             costs[name] = json.load(file)
         say("%s, %d points: %s in %.1f s, with %.1f s of CPU" % (

@@ -8,7 +8,6 @@ import os
 import pty
 import shutil
 import signal
-import struct
 import time
 
 import pytest
@@ -16,7 +15,8 @@ import pytest
 from certs import CA
 from copies import check_equal, collections, load, records, refused
 from guide import Site, blocks
-from harness import AGENT, BIN, KHO, Program, moment, path, run, say, wait_for
+from harness import AGENT, KHO, Program, moment, path, run, say, wait_for
+from preloading import clock_ahead, preloaded
 
 DIR, KEY = "backup", ("--key-file", "backup.keys")  # in the directory of the test
 
@@ -90,14 +90,6 @@ def old(new):
 
 def points():
     return {name for name in os.listdir(path(DIR)) if name.endswith((".full", ".incremental"))}
-
-
-def shifted(seconds):
-    """Returns the environment of a program whose clock is ahead."""
-    with open(path("clock"), "wb") as file:
-        file.write(struct.pack("q", seconds * 10**9))
-    return {"LD_PRELOAD": os.path.join(os.path.dirname(BIN), "lib", "libclock_shift.so"),
-            "KHO_CLOCK_SHIFT": path("clock"), "ASAN_OPTIONS": "verify_asan_link_order=0"}
 
 
 def revoke_minh(cluster):
@@ -766,21 +758,21 @@ def test_a_slow_clock_restores_no_erased_record(old, new):
     erase(old, "k/1")
     old.back_up()
     target = new()
-    target.restore("people", "--point", "1", "--no-rules", environment=shifted(-1800))
+    target.restore("people", "--point", "1", "--no-rules", environment=clock_ahead(seconds=-1800))
     assert [target.reads("people", key, who="admin/lan") for key in ("k/1", "k/2")] == [1, 0]
 
 
 def test_one_wrong_clock_prunes_no_recent_point(old):
     old.back_up()
-    old.back_up("--full", environment=shifted(-1800))
+    old.back_up("--full", environment=clock_ahead(seconds=-1800))
     before = points()
-    run(KHO, "backup", "prune", DIR, *KEY, "--own-clock", "--retention", "1d", environment=shifted(86400 - 900))
+    run(KHO, "backup", "prune", DIR, *KEY, "--own-clock", "--retention", "1d", environment=clock_ahead(seconds=86400 - 900))
     assert points() == before, "a slow clock has dated the second chain"
-    old.kho("backup", "prune", DIR, *KEY, "--retention", "1d", who="service/backup", environment=shifted(3 * 86400))
+    old.kho("backup", "prune", DIR, *KEY, "--retention", "1d", who="service/backup", environment=clock_ahead(days=3))
     assert points() == before, "the command's clock is fast"
 
     job = Program(AGENT, *old.words("backup", DIR, *KEY, "--retention", "1d", who="service/backup"),
-                  environment=dict(os.environ, **shifted(3 * 86400)))
+                  environment=dict(os.environ, **clock_ahead(days=3)))
     wait_for("the check", lambda: os.path.exists(path(DIR, "checked")))
     job.stop()
     assert points() >= before, "the job's clock is fast"
@@ -798,7 +790,7 @@ def test_pruning_keeps_what_exists_nowhere_else(old, new):
     old.back_up()
     old.back_up("--full")
     assert prune() == set(), "the chains are recent"
-    later = {"environment": shifted(40 * 86400)}
+    later = {"environment": clock_ahead(days=40)}
 
     say("a damaged full point does not replace the chain before it")
     shutil.copy(path(DIR, "people.000003.full"), path("intact"))
@@ -820,7 +812,7 @@ def test_pruning_keeps_what_exists_nowhere_else(old, new):
 
 def test_pruning_removes_what_has_long_been_dropped_or_released(old, new):
     def prune(days):
-        run(KHO, "backup", "prune", DIR, *KEY, "--own-clock", "--retention", "30d", environment=shifted(days * 86400))
+        run(KHO, "backup", "prune", DIR, *KEY, "--own-clock", "--retention", "30d", environment=clock_ahead(days=days))
         return {name.split(".")[1 if name.startswith("kho.") else 0] for name in points()}
 
     for name in "drafts", "notes", "unrestored":
@@ -863,5 +855,5 @@ def test_backup_to_a_share_that_cannot_sync_a_directory(old):
         #include <sys/stat.h>
         int fsync(int fd) { struct stat s; errno = EINVAL; return fstat(fd, &s) != 0 || S_ISDIR(s.st_mode) ? -1 : 0; }"""
     run("cc", "-shared", "-fPIC", "-o", "share.so", "-x", "c", "-", stdin=source.encode())
-    old.back_up(environment={"LD_PRELOAD": path("share.so"), "ASAN_OPTIONS": "verify_asan_link_order=0"})
+    old.back_up(environment=preloaded(path("share.so")))
     assert points() == {"kho.policy.000001.full", "people.000001.full"}

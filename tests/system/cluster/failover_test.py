@@ -4,7 +4,6 @@ and back. Both clusters have one CA, and the services keep their certificates.""
 import os
 import re
 import shlex
-import struct
 import time
 
 import pytest
@@ -15,6 +14,7 @@ from decoder import Decoder
 from guide import blocks
 from harness import AGENT, BIN, Program, path, say, wait_for
 from members import free_ports
+from preloading import clock_ahead
 
 # A value other than the default for each option of `kho collection create` that is a setting. A flag
 # has None.
@@ -32,15 +32,6 @@ def site(clusters, names, **options):
     return cluster
 
 
-def clock(days):
-    """Sets a clock ahead, and returns the environment of a program that uses it."""
-    with open(os.open(path("clock"), os.O_WRONLY | os.O_CREAT), "wb") as file:
-        file.write(struct.pack("q", days * 86400 * 10 ** 9))
-    return {"LD_PRELOAD": os.path.join(os.path.dirname(BIN), "lib", "libclock_shift.so"),
-            "KHO_CLOCK_SHIFT": path("clock"),
-            "ASAN_OPTIONS": os.environ.get("ASAN_OPTIONS", "") + ":verify_asan_link_order=0"}
-
-
 @pytest.fixture
 def certs(main):
     return {name: issue("service", name) for name in ("mirror", "registry", "tax", "customs", "police", "dpo")}
@@ -48,7 +39,7 @@ def certs(main):
 
 @pytest.fixture
 def main(clusters, request):
-    main = site(clusters, "abc", **({"environment": clock(0)} if getattr(request, "param", None) == "clock" else {}))
+    main = site(clusters, "abc", **({"environment": clock_ahead(days=0)} if getattr(request, "param", None) == "clock" else {}))
     for name in "people", "orders":
         main.kho("collection", "create", name, "--separator", "/")
         main.kho("grant", "add", "mirror", name, "list", "--purpose", "mirror", "--until", "1y")
@@ -330,7 +321,7 @@ def test_a_new_copy_gets_only_the_grants_that_the_admin_adds(main, spare, certs,
         main.kho("grant", "rm", service, "people")
     main.kho("collection", "drop", "people", "--yes", *["--permanent"] * (how == "permanent"))
     if how == "expired":
-        daemon = Program(AGENT, "repair", "--cluster", main.cluster, environment=clock(8))
+        daemon = Program(AGENT, "repair", "--cluster", main.cluster, environment=clock_ahead(days=8))
         wait_for("the empty trash", lambda: main.kho("trash", "ls", "--json").json()["trash"] == [], 60)
         assert "in the trash is over: deleted" in daemon.stop().text
     mirror_once(spare, main, certs, "people")

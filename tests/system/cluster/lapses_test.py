@@ -6,15 +6,15 @@ import os
 import re
 import shlex
 import shutil
-import struct
 import urllib.request
 
 import pytest
 
 from advice import PATIENT, findings, snapshot
 from clusters import issue
-from harness import AGENT, BIN, KHO, ROOT, Program, path, run, say, wait_for
+from harness import AGENT, KHO, ROOT, Program, path, run, say, wait_for
 from members import free_ports
+from preloading import clock_ahead
 
 DAY_NS = 86400 * 10 ** 9
 
@@ -27,18 +27,9 @@ def cluster(clusters):
     return cluster
 
 
-def days_later(days):
-    """Returns the environment of a program whose clock is ahead."""
-    with open(path("clock"), "wb") as file:
-        file.write(struct.pack("=q", days * DAY_NS))
-    asan = ":".join(filter(None, (os.environ.get("ASAN_OPTIONS"), "verify_asan_link_order=0")))
-    return {"LD_PRELOAD": os.path.join(os.path.dirname(BIN), "lib", "libclock_shift.so"),
-            "KHO_CLOCK_SHIFT": path("clock"), "ASAN_OPTIONS": asan}
-
-
 def status_later(cluster, expect):
     return run(KHO, "--cluster", cluster.cluster, *PATIENT, "--no-probe", "--json",
-               environment=days_later(10), expect=expect).json()
+               environment=clock_ahead(days=10), expect=expect).json()
 
 
 def job(cluster, *args):
@@ -134,7 +125,7 @@ def test_status_page_and_alerts_show_every_dead_job(clusters, cluster):
     assert findings(status_later(spare, 8)) == ["mirror_lapsed mirror/records"], "the target shows it too"
     port, = free_ports(1)
     monitor = Program(AGENT, "monitor", "--cluster", cluster.cluster, "--listen", "127.0.0.1:%d" % port,
-                      "--no-probe", "--certs", issue("monitor", "watcher"), environment=days_later(10))
+                      "--no-probe", "--certs", issue("monitor", "watcher"), environment=clock_ahead(days=10))
     wait_for("the same findings on the page", lambda: findings(
         json.loads(fetch(port, "/status.json")).get("snapshot") or {"problems": []}) == lapses, 60)
     check_alerts(fetch(port, "/metrics"), report)

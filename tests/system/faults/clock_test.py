@@ -18,14 +18,14 @@ from unittest import mock
 import pytest
 
 from certs import CA, tls_context
-from harness import BIN, STATUS, connect, hello, path, receive, say
+from harness import STATUS, connect, hello, path, receive, say
 from history import OUTAGE_ERRORS, Story
 from members import free_ports
+from preloading import clock_from
 
 SECOND = 10 ** 9
 HOUR = 3600 * SECOND
 YEARS = 3652 * 24 * HOUR
-LIBRARY = os.path.join(os.path.dirname(BIN), "lib", "libclock_shift.so")
 JUMPS = {"hour_ahead": HOUR, "hour_back": -HOUR, "years_ahead": YEARS, "years_back": -YEARS,
          "to_now": 0}
 
@@ -37,10 +37,7 @@ class Clock:
         self.file = path("clock-" + name)
         self.offset_ns = 0
         self.move(0)
-        # Without this option, AddressSanitizer requires its library to be loaded first.
-        asan = ":".join(filter(None, (os.environ.get("ASAN_OPTIONS"), "verify_asan_link_order=0")))
-        self.environment = {"LD_PRELOAD": LIBRARY, "KHO_CLOCK_SHIFT": self.file,
-                            "ASAN_OPTIONS": asan}
+        self.environment = clock_from(self.file)
 
     def move(self, offset_ns):
         self.offset_ns = offset_ns
@@ -110,7 +107,6 @@ def test_versions_lead_only_as_far_as_most_clocks_did(clusters):
 def test_the_order_of_writes_does_not_depend_on_clocks(clusters, settings):
     opts = settings(jumps=20, seed=1, json="")
     random.seed(opts.seed)
-    assert os.path.exists(LIBRARY), "libclock_shift.so is built"
     clocks = {name: Clock(name) for name in "abc"}
     members = secured_cluster(clusters, clocks)
     client_clock = Clock("client")

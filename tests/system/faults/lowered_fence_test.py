@@ -13,7 +13,8 @@ import time
 import pytest
 
 from copies import check_equal, load, records
-from harness import AGENT, BIN, KHO, Program, path, start_subprocess, wait_for
+from harness import AGENT, KHO, Program, path, start_subprocess, wait_for
+from preloading import clock_ahead
 
 SLOW_S = 5  # Beyond LOGICAL_LEAD_MIN_MS, the logical clocks would correct the difference (R15).
 COUNTER_TIME_BITS = 20
@@ -22,12 +23,7 @@ COUNTER_TIME_BITS = 20
 @pytest.fixture
 def source(clusters):
     """The cluster with the slow clocks, and its empty collection `people`."""
-    with open(path("shift"), "wb") as file:
-        file.write(struct.pack("=q", -SLOW_S * 10 ** 9))
-    slow = {"LD_PRELOAD": os.path.join(os.path.dirname(BIN), "lib", "libclock_shift.so"),
-            "KHO_CLOCK_SHIFT": path("shift"),
-            "ASAN_OPTIONS": os.environ.get("ASAN_OPTIONS", "") + ":verify_asan_link_order=0"}
-    assert os.path.exists(slow["LD_PRELOAD"]), "libclock_shift.so is built"
+    slow = clock_ahead(seconds=-SLOW_S)
     members = [clusters.member(name, environment=slow if name in "de" else None) for name in "abcde"]
     return clusters.of(members, "people", partitions=64)
 

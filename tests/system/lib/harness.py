@@ -35,6 +35,11 @@ os.environ.pop("KHO_CLUSTER", None)
 os.environ.pop("KHO_ETCD", None)
 os.environ.pop("KHO_CERTS", None)
 os.environ.pop("KHO_ACTOR", None)
+# Nor may it lead an HTTP client to a proxy, or an S3 client to a real account.
+for _name in list(os.environ):
+    if _name.lower().endswith("_proxy") or _name.startswith("AWS_"):
+        del os.environ[_name]
+os.environ.update(AWS_CONFIG_FILE=os.devnull, AWS_SHARED_CREDENTIALS_FILE=os.devnull)
 
 sandboxes = []  # those that are open, with the innermost last
 
@@ -339,6 +344,32 @@ class Access:
         return self.as_service() if is_data_call else {}
 
 
+_reserved_ranges = set()
+
+
+def reserve_ports(directory):
+    """Waits until no parallel test uses the range of ports that `kho local up` derives from a directory
+    (first_port() in local_dir.c), and holds it until the sandbox closes. Without a network namespace,
+    one test could otherwise take the port of another test's stopped node."""
+    digest = 2166136261
+    for byte in os.fsencode(os.path.realpath(directory)):
+        digest = (digest ^ byte) * 16777619 % 2 ** 32
+    name = "\0kho-test-ports-%d" % (digest % 2000)  # Like a port, an abstract address belongs to a namespace.
+    if name in _reserved_ranges:
+        return
+    lock = socket.socket(socket.AF_UNIX)
+    add_cleanup(lock.close)
+
+    def acquire():
+        with contextlib.suppress(OSError):
+            lock.bind(name)
+        return lock.getsockname()
+
+    wait_for("another test releases the ports of " + directory, acquire, within=300)
+    _reserved_ranges.add(name)
+    add_cleanup(lambda: _reserved_ranges.remove(name))
+
+
 class Cluster(Access):
     """A three-node cluster that `kho local up` creates in its own directory. Tests get one from
     clusters.py."""
@@ -350,6 +381,7 @@ class Cluster(Access):
         self.ca = os.path.join(self.dir, "pki")
         self.admin = os.path.join(self.ca, "admin", "local")
         sandboxes[-1].clusters.append(self)
+        reserve_ports(self.dir)
         self.kho("local", "up", "--shards", str(shards), *(["--secure"] if secure else []))
         if secure and service:
             self.service = self.issue("service", self.SERVICE)

@@ -119,9 +119,6 @@ class Members(harness.Access):
     def __iter__(self):
         return iter(self.members)
 
-    def seeds(self):
-        return self.cluster
-
     def kho(self, *args, **options):
         return run(*self.prefix, KHO, "--cluster", self.cluster, *args,
                    environment=self.environment_for(args), **options)

@@ -7,7 +7,8 @@ import os
 import subprocess
 import time
 
-from harness import AGENT, BIN, add_cleanup, check, path
+from harness import AGENT, add_cleanup, check, path
+from preloading import clock_from
 
 MINUTE, HOUR, DAY = 60, 3600, 86400
 
@@ -19,9 +20,7 @@ class Clock:
         with open(path("clock"), "w+b") as file:
             file.truncate(16)
             self.offsets_ns = (ctypes.c_int64 * 2).from_buffer(mmap.mmap(file.fileno(), 16))
-        asan = ":".join(filter(None, (os.environ.get("ASAN_OPTIONS"), "verify_asan_link_order=0")))
-        os.environ.update(LD_PRELOAD=os.path.join(os.path.dirname(BIN), "lib", "libclock_shift.so"),
-                          KHO_CLOCK_SHIFT=path("clock"), ASAN_OPTIONS=asan)
+        os.environ.update(clock_from(path("clock")))
 
     def now(self):
         return time.time() + self.offsets_ns[0] / 1e9

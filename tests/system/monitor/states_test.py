@@ -26,6 +26,7 @@ from browser import DESKTOP, Browser
 from disks import disk, enter_mount_namespace, fill_disk, freeze
 from harness import AGENT, BIN, KHO, Program, flip_bit, path, say, wait_for
 from members import free_ports
+from preloading import clock_from
 
 pytestmark = pytest.mark.unsanitized
 
@@ -204,10 +205,7 @@ def site(clusters, opts):
     members = create(
         clusters, random.Random(opts.seed),
         dn1={"data": os.path.join(mount, "data"), "options": ("--reserve", "32M")},
-        dn2={"environment": {
-            "LD_PRELOAD": os.path.join(os.path.dirname(BIN), "lib", "libclock_shift.so"),
-            "KHO_CLOCK_SHIFT": path("clock"),
-            "ASAN_OPTIONS": os.environ.get("ASAN_OPTIONS", "") + ":verify_asan_link_order=0"}})
+        dn2={"environment": clock_from(path("clock"))})
     port = free_ports(1)[0]
     monitor = Program(AGENT, "--cluster", members.cluster, "monitor", "--listen", "127.0.0.1:%d" % port,
                       "--interval", "1s")

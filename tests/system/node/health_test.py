@@ -11,7 +11,8 @@ import subprocess
 
 import pytest
 
-from harness import AGENT, BIN, STATUS, Node, add_cleanup, fail, path, say, start_subprocess, wait_for
+from harness import AGENT, STATUS, Node, add_cleanup, fail, path, say, start_subprocess, wait_for
+from preloading import clock_from
 
 IGNORED = (signal.SIGHUP, signal.SIGUSR1, signal.SIGUSR2, signal.SIGALRM)
 SILENT = (signal.SIGPIPE, signal.SIGXFSZ)
@@ -72,9 +73,7 @@ def test_blocked_shard_thread_is_logged(clusters):
 def test_wrong_clock_is_reported_until_it_is_corrected(clusters):
     say("a node starts with a clock that is two days behind")
     shift_clock(-2 * 86400)
-    shifted = {"LD_PRELOAD": os.path.join(os.path.dirname(BIN), "lib", "libclock_shift.so"),
-               "KHO_CLOCK_SHIFT": path("clock"),
-               "ASAN_OPTIONS": os.environ.get("ASAN_OPTIONS", "") + ":verify_asan_link_order=0"}
+    shifted = clock_from(path("clock"))
     # A new certificate would not be valid yet on that clock.
     a, b, c = (clusters.member(name, environment=shifted if name == "c" else None, secure=False)
                for name in "abc")

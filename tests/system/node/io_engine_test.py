@@ -8,7 +8,8 @@ import sys
 
 import pytest
 
-from harness import BIN, NODE, ROOT, STATUS, path, run, wait_for
+from harness import NODE, ROOT, STATUS, path, run, wait_for
+from preloading import preloaded
 
 pytestmark = [pytest.mark.quick, pytest.mark.guard]
 
@@ -122,7 +123,7 @@ def test_posix_engine_syncs_before_it_acknowledges(clusters, syncs):
     trigger = pathlib.Path(path("power-fails"))
     members = clusters.loopback(environment={
         "KHO_IO_ENGINE": "posix", "KHO_VOLATILE": str(trigger),
-        "LD_PRELOAD": os.path.join(BIN, "..", "lib", "libvolatile_disk.so"),
+        **preloaded("libvolatile_disk.so"),
         **({} if syncs else {"KHO_VOLATILE_NO_SYNC": "1"})})
     members.kho("put", "records", "key", "old")
     trigger.touch()

@@ -8,7 +8,8 @@ import subprocess
 
 import pytest
 
-from harness import AGENT, BIN, Manager, path, run, start_subprocess, wait_for
+from harness import AGENT, Manager, path, run, start_subprocess, wait_for
+from preloading import preloaded
 
 
 def write(name, text):
@@ -45,9 +46,8 @@ def manager():
 def node(clusters, manager):
     """A node with two shards that has not started. The files `spin` and `sleep` make a shard hang."""
     write("node.conf", "")
-    environment = {"LD_PRELOAD": os.path.join(os.path.dirname(BIN), "lib", "libshard_hang.so"),
+    environment = {**preloaded("libshard_hang.so"),
                    "KHO_HANG_SPIN": path("spin"), "KHO_HANG_SLEEP": path("sleep"),
-                   "ASAN_OPTIONS": os.environ.get("ASAN_OPTIONS", "") + ":verify_asan_link_order=0",
                    **manager.environment}
     return clusters.member("a", shards=2, environment=environment,
                            options=("--config", path("node.conf"), "--scrub-days", "3"))

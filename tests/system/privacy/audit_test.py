@@ -17,7 +17,8 @@ import pytest
 
 from certs import tls_context
 from guide import Client, Site, blocks, hexed
-from harness import AGENT, BIN, KHO, Program, connect, hello, path, receive, run, say, wait_for
+from harness import AGENT, KHO, Program, connect, hello, path, receive, run, say, wait_for
+from preloading import clock_ahead
 
 pytestmark = pytest.mark.guard
 
@@ -114,25 +115,18 @@ def test_only_an_auditor_collects(site):
 
 
 def test_the_archive_forgets_times_from_a_clock_that_was_ahead(site):
-    def shifted(seconds):
-        with open(path("clock"), "wb") as file:
-            file.write(struct.pack("=q", seconds * 10 ** 9))
-        asan = ":".join(filter(None, (os.environ.get("ASAN_OPTIONS"), "verify_asan_link_order=0")))
-        return {"LD_PRELOAD": os.path.join(os.path.dirname(BIN), "lib", "libclock_shift.so"),
-                "KHO_CLOCK_SHIFT": path("clock"), "ASAN_OPTIONS": asan}
-
     def complete_until_ms(**options):
         return run(KHO, "audit", "who", "audit", "people", KEY, "--json", **options).json()["complete_until_ms"]
 
     say("the collector stops while its clock is ahead")
-    collect(site, environment=shifted(3600))
-    assert complete_until_ms(environment=shifted(3600)) > (time.time() + 3000) * 1000, "the clock was ahead"
+    collect(site, environment=clock_ahead(seconds=3600))
+    assert complete_until_ms(environment=clock_ahead(seconds=3600)) > (time.time() + 3000) * 1000, "the clock was ahead"
     assert complete_until_ms() == 0, "a search does not believe the time"
     assert verify()["complete_until_ms"] == 0, "a verification does not believe the time"
 
     say("the clock is corrected while the collector runs and a node is away")
     running = Program(AGENT, "--cluster", site.seeds, "audit", "audit", "--certs", AUDITOR,
-                      environment=shifted(3600))
+                      environment=clock_ahead(seconds=3600))
     site.kho("put", "people", KEY, VALUE, certs="pki/service/civil")
     wait_for("the collector to archive the put", lambda: summary(who()))
     site.nodes[2].stop()
@@ -142,7 +136,7 @@ def test_the_archive_forgets_times_from_a_clock_that_was_ahead(site):
              lambda: any(0 < shard["complete_until_ms"] < time.time() * 1000 for shard in who()["shards"]))
     running.process.kill()
     running.wait(expect=-9)
-    assert complete_until_ms(environment=shifted(7200)) == 0, "the time is not believed once it has passed"
+    assert complete_until_ms(environment=clock_ahead(seconds=7200)) == 0, "the time is not believed once it has passed"
 
     site.nodes[2].start()
     collect(site)

@@ -51,7 +51,7 @@ def on_disk(cluster, *names):
     return set().union(*(decoders[name].search(MARKER) for name in names))
 
 
-def add_node(clusters, cluster,name):
+def add_node(clusters, cluster, name):
     node = new_node(clusters, name).start()
     cluster.kho("node", "add", name, node.address, "--max-rate", "1G", "--json")
     cluster.members.append(node)
@@ -97,7 +97,7 @@ def test_receipt_completes_only_when_no_file_holds_an_erased_value(clusters, clu
     wait_for("a compaction on every node",
              lambda: all(node["stats"]["compacted_segments"] for node in cluster.status().values()))
     write(cluster, 2)
-    add_node(clusters, cluster,"d")
+    add_node(clusters, cluster, "d")
     write(cluster, 3)
     erased, kept = markers(ERASED, (1, 2, 3)), markers(set(map(str, PEOPLE)) - set(ERASED), (3,))
     assert erased | kept <= on_disk(cluster, *"abcd"), "the decoder finds every version before the erasure"
@@ -180,7 +180,7 @@ def test_node_is_not_removed_before_its_audit_log_is_collected(clusters, cluster
 
 def test_lost_data_directory_keeps_receipts_open_until_it_is_destroyed(clusters, cluster):
     write(cluster, 1)
-    e = add_node(clusters, cluster,"e")
+    e = add_node(clusters, cluster, "e")
     cluster.kho("node", "drain", "e", "--max-rate", "1G")
     e.kill()
     assert "kho node destroyed e" in cluster.kho("node", "rm", "e").text, "the removal warns"

@@ -3,12 +3,12 @@ with its grants, but without what was withdrawn or erased meanwhile."""
 
 import os
 import pathlib
-import struct
 
 import pytest
 
 from disks import disk, enter_mount_namespace, fill_disk
-from harness import AGENT, BIN, STATUS, Program, path, wait_for
+from harness import AGENT, STATUS, Program, path, wait_for
+from preloading import clock_ahead
 
 USAGE, NO_TARGET, DENIED = 2, 7, 10
 
@@ -180,22 +180,13 @@ def test_the_trash_works_on_a_full_disk(clusters):
     assert trash(cluster) == []
 
 
-def clock(name, days):
-    """Sets the clock `name` ahead, and returns the environment of a program that uses it."""
-    with open(os.open(path(name), os.O_WRONLY | os.O_CREAT), "wb") as file:
-        file.write(struct.pack("q", days * 86400 * 10 ** 9))
-    return {"LD_PRELOAD": os.path.join(os.path.dirname(BIN), "lib", "libclock_shift.so"),
-            "KHO_CLOCK_SHIFT": path(name),
-            "ASAN_OPTIONS": os.environ.get("ASAN_OPTIONS", "") + ":verify_asan_link_order=0"}
-
-
 def test_the_daemon_empties_the_trash_only_when_its_clock_and_the_nodes_agree(clusters):
-    cluster = clusters.loopback(environment=clock("nodes", 0))
+    cluster = clusters.loopback(environment=clock_ahead(days=0, name="nodes"))
     drop(cluster)
 
     def run_daemon(days, until):
         """Runs the daemon until `until()` holds, and returns its log."""
-        daemon = Program(AGENT, "repair", "--cluster", cluster.cluster, environment=clock("daemon", days))
+        daemon = Program(AGENT, "repair", "--cluster", cluster.cluster, environment=clock_ahead(days=days, name="daemon"))
         wait_for("the daemon", until)
         return daemon.stop().text
 
@@ -208,7 +199,7 @@ def test_the_daemon_empties_the_trash_only_when_its_clock_and_the_nodes_agree(cl
 
     cluster.kho("status")  # Its probe creates kho.health.
     for daemon_days, node_days in (8, 0), (6, 6), (6, 8):
-        clock("nodes", node_days)
+        clock_ahead(days=node_days, name="nodes")
         run_daemon(daemon_days, reports())
         assert len(trash(cluster)) == 1, (daemon_days, node_days)
     assert "in the trash is over: deleted" in run_daemon(8, lambda: trash(cluster) == [])

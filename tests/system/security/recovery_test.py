@@ -11,11 +11,11 @@ import pytest
 
 from guide import Client, Site, blocks, install, install_roots, installed
 from harness import BIN, KHO, NODE, Program, path, run, say, wait_for
+from preloading import clock_from
 
 pytestmark = [pytest.mark.unsanitized, pytest.mark.guard]
 
 RECORD = "people", "001099012345"
-LIBRARY = os.path.join(os.path.dirname(BIN), "lib", "libclock_shift.so")
 
 
 def advance(days):
@@ -68,9 +68,7 @@ def check_audit_job(site):
 @pytest.fixture
 def site(clusters):
     """A secured cluster with one record, which the service tax may read for 90 days."""
-    assert os.path.exists(LIBRARY), "libclock_shift.so is built"
-    os.environ.update(LD_PRELOAD=LIBRARY, KHO_CLOCK_SHIFT=path("clock"),
-                      ASAN_OPTIONS=os.environ.get("ASAN_OPTIONS", "") + ":verify_asan_link_order=0")
+    os.environ.update(clock_from(path("clock")))
     with open(path("clock"), "wb") as file:
         file.write(bytes(8))
     site = Site(clusters)

@@ -5,16 +5,16 @@ import os
 import re
 import resource
 import signal
-import struct
 import subprocess
 import time
 
 import pytest
 
 import raw_objects
-from harness import BIN, KHO, moment, path, run, wait_for
+from harness import KHO, moment, path, run, wait_for
 from office import KEY_FILE, store
 from passing_time import HOUR, Job
+from preloading import clock_ahead
 from undo_test import PARTIAL, USAGE, good, office, spoil  # noqa: F401 (a fixture)
 
 # Python cannot load an instrumented libkho.
@@ -25,10 +25,7 @@ IN_DOUBT = 4
 
 
 def with_clock(office, ahead_s, *words, **options):
-    with open(path("clock"), "wb") as file:
-        file.write(struct.pack("q", ahead_s * 10**9))
-    return run(KHO, "--dir", office.cluster.dir, *words, **options, environment={
-        "LD_PRELOAD": os.path.join(os.path.dirname(BIN), "lib", "libclock_shift.so"), "KHO_CLOCK_SHIFT": path("clock")})
+    return run(KHO, "--dir", office.cluster.dir, *words, **options, environment=clock_ahead(seconds=ahead_s))
 
 
 def test_a_slow_clock_or_a_misspelt_service_is_no_success(office):
