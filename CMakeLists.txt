@@ -1,6 +1,6 @@
 # kho: storage node, client library, command line and benchmark.
 #
-#   cmake -S . -B build && cmake --build build -j
+#   cmake -S . -B build && cmake --build build -j2
 #
 # Programs are written to build/bin, and libraries to build/lib. Options:
 #   KHO_NODE      OFF builds only libkho and the command line, which do not need liburing or zstd

@@ -1,14 +1,36 @@
 # Shell functions shared by tests/run, tests/fuzz/run and bench/quickstart. Sourced, not run.
+# shellcheck shell=bash
 
 # All source paths are absolute, so build directories with the same options can share ccache's objects.
 # In depend mode, a miss does not run the preprocessor a second time.
 export CCACHE_NOHASHDIR=1 CCACHE_DEPEND=1
 
+# Prints how many compilers or tests may run at once: one per core, if each gets 1 GiB. A container
+# sees all cores and all memory of its host, so the limits of its cgroup and their parents count too.
+job_count() {
+    local gib cores controllers group file limit
+    gib=$(awk '$1 == "MemTotal:" { print int($2 / 1048576 + 0.5) }' /proc/meminfo) cores=$(nproc)
+    while IFS=: read -r _ controllers group; do
+        case $controllers in
+        '') file=memory.max ;;
+        memory) file=memory.limit_in_bytes ;;
+        *) continue ;;
+        esac
+        while true; do
+            limit=$(cat "/sys/fs/cgroup/$controllers$group/$file" 2>/dev/null || true)
+            if [[ $limit =~ ^[0-9]+$ ]] && ((limit >> 30 < gib)); then gib=$((limit >> 30)); fi
+            [ -n "$group" ] || break
+            group=${group%/*}
+        done
+    done </proc/self/cgroup
+    echo $((gib < 1 ? 1 : gib < cores ? gib : cores))
+}
+
 # Configures and builds kho, with ccache if that is installed. TARGETS may be "" for all.
 #   build_verbosely DIRECTORY TARGETS CMAKE-OPTIONS…
 build_verbosely() {
     cmake -S "$KHO_ROOT" -B "$1" -G Ninja -DCMAKE_C_COMPILER_LAUNCHER="$(command -v ccache)" "${@:3}" &&
-        cmake --build "$1" ${2:+--target $2}
+        cmake --build "$1" --parallel "$(job_count)" ${2:+--target $2}
 }
 
 # Does the same, and prints the output only on failure.

@@ -1,30 +1,34 @@
 # The stages of tests/run, which sources this file and sets $tier. The stage NAME is the function
 # stage_NAME. It builds what it needs, and fails at its first failed command. A test that cannot run
 # prints a line of the form "SKIPPED test: reason".
+# shellcheck shell=bash disable=SC2034,SC2154 # tests/run reads STAGES, and sets tier
 
 STAGES='build             quick  the release build with all test programs
 core              quick  unit tests, scenarios, simulator, crash states and fuzz replays
 library           quick  the cores do no I/O; the installed library works
 system            quick  real processes, and the clients in all languages
-format            ci     clang-format, and the static checks of Go and Java
+format            ci     clang-format, and the static checks of shell, Python, Go and Java
 docs              ci     the guides build into a site without a broken link
 abi               ci     the binary interface of libkho is unchanged
-guards            ci     the system tests that guard durability and access
+newcomer          ci     the quick tier without privileges, in an awkward path and environment
+features          ci     the system tests of every feature
+upgrade           ci     an upgrade from the last release and back, under load
+models            ci     the exhaustive models of the protocol that take seconds
 asan              ci     unit tests and fuzz replays with ASan and UBSan
-system-long       full   the remaining system tests that need the release build
+tsan              ci     the tests of threads with ThreadSanitizer
+system-long       full   the slow system tests that need the release build
 year              full   a cluster and all jobs live through 400 days
 asan-system       full   all other system tests with ASan and UBSan
 posix             full   the tests of a single node and of TLS on the posix I/O engine
 asan-simulator    full   scenarios, simulator and crash states with ASan and UBSan
 failures          full   a failure of each allocation site and kind of I/O
-models            full   the exhaustive models of the protocol
+models-long       full   the models that take minutes
 mutations         full   the tests find every deliberate bug
 seeds             full   150 seeds that cover every fault, and 150 new ones
-tsan              full   the tests of threads with ThreadSanitizer
+coverage          full   the tests take 95 % of the branches of the critical modules
 fuzz              full   each fuzzer for three seconds
 tidy              full   clang-tidy
 portable          full   builds with Make, without the node, and for arm64
-upgrade           full   an upgrade to an imaginary next release and back, under load
 packages          full   the packages, the wheel, the jar, and the installation guide under systemd
 image             full   the container image under podman, with and without its seccomp profile
 deployment        full   the Ansible playbooks, on servers with systemd and under load'
@@ -38,27 +42,37 @@ export UBSAN_OPTIONS=print_stacktrace=1:halt_on_error=1
 
 # --- Builds and runners ---------------------------------------------------------------------------
 
-# The warnings of a newer compiler do not fail the quick tier. Only the full tier compiles the cores
-# again, with mutations and with the link-time optimisation of the packages.
+# The warnings of a newer compiler do not fail the quick tier, unless KHO_WERROR is ON. Only the full
+# tier compiles the cores again, with mutations and with the link-time optimisation of the packages.
 build_release() {
     local strict=ON full=OFF
-    [ "$tier" != quick ] || strict=OFF
+    [ "$tier" != quick ] || strict=${KHO_WERROR:-OFF}
     [ "$tier" != full ] || full=ON
     build_verbosely "$release" '' -DKHO_TESTS=ON -DCMAKE_BUILD_TYPE=Release -DKHO_WERROR=$strict \
         -DKHO_MUTATIONS=$full -DKHO_LTO=$full
 }
 
-# Only the full tier runs the programs and the simulator with sanitizers. The lock makes a stage wait
-# for the build that tests/run has started ahead.
+# Like build_verbosely, but first waits for the same build, if tests/run has started it ahead.
+build_locked() {
+    mkdir -p "$1"
+    {
+        flock 9
+        build_verbosely "$@"
+    } 9>"$1/lock"
+}
+
+# Only the full tier runs the programs and the simulator with ASan.
 build_asan() {
     local targets='tests/unit/all tests/fuzz/all'
     [ "$tier" != full ] || targets=''
-    mkdir -p "$asan"
-    {
-        flock 9
-        build_verbosely "$asan" "$targets" -DKHO_TESTS=ON -DCMAKE_C_COMPILER=clang -DCMAKE_BUILD_TYPE=Debug \
-            -DCMAKE_C_FLAGS_DEBUG='-O1 -gline-tables-only' -DKHO_SANITIZE=address,undefined
-    } 9>"$asan/lock"
+    build_locked "$asan" "$targets" --preset asan
+}
+
+build_tsan() {
+    local programs='kho_cli kho-node system_load system_queue example_service_uv example_service_blocking'
+    programs+=' example_service_epoll kho-s3 unit_api_test'
+    programs+=' unit_completion_queue_test unit_queue_backpressure_test unit_io_engine_test'
+    build_locked "$tsan" "$programs" --preset tsan
 }
 
 # Huge pages save 20 to 30 % in tests that start a process for each seed or failure.
@@ -66,7 +80,7 @@ with_huge_pages() { GLIBC_TUNABLES=glibc.malloc.hugetlb=1 "$@"; }
 
 # run_ctest BUILD OPTION...
 run_ctest() {
-    with_huge_pages ctest --test-dir "$1" -j "$(nproc)" --output-on-failure --no-tests=error "${@:2}"
+    with_huge_pages ctest --test-dir "$1" -j "$(job_count)" --output-on-failure --no-tests=error "${@:2}"
     sed -n '/^SKIPPED /p' "$1/Testing/Temporary/LastTest.log"
 }
 
@@ -100,13 +114,24 @@ stage_system() {
 
 # --- The tier of every change ---------------------------------------------------------------------
 
+# scripts SUFFIX INTERPRETER: prints the files with this suffix, or whose first line names this interpreter.
+# Both are regular expressions.
+scripts() {
+    find .ci include node client bench tests -type f ! -path 'tests/fuzz/*/*' ! -path '*/samples/*' -exec awk \
+        -v suffix="[.]($1)\$" -v first="^#!.*$2" 'FILENAME ~ suffix || $0 ~ first { print FILENAME } { nextfile }' {} +
+}
+
 stage_format() {
     if command -v clang-format-14 >/dev/null; then
         find include node client bench tests -name '*.[ch]' -print0 |
-            xargs -0 -n 100 -P "$(nproc)" clang-format-14 --dry-run -Werror
+            xargs -0 -n 100 -P "$(job_count)" clang-format-14 --dry-run -Werror
     else
         echo 'SKIPPED clang-format-14 is not installed, and other versions format differently'
     fi
+    scripts 'sh|bash' '[/ ](ba)?sh$' | xargs shellcheck --external-sources
+    # A private installation in PATH may have other versions and plugins.
+    scripts py python | PATH=/usr/bin:$PATH xargs flake8 --jobs "$(job_count)"
+    (cd client/bindings/python && PATH=/usr/bin:$PATH mypy --cache-dir "$release/mypy" src)
     local script reason
     export KHO_BINDINGS_BUILD=$release/bindings
     for script in tests/bindings/{go,java}/run; do
@@ -121,9 +146,21 @@ stage_abi() {
     tests/lib/abi "$release"
 }
 
-stage_guards() {
+stage_newcomer() { tests/lib/newcomer; }
+
+stage_features() {
     build_release
-    run_pytest "$release" 'guard and not quick'
+    run_pytest "$release" 'not (quick or slow or alone or year)'
+}
+
+stage_upgrade() {
+    build_release
+    tests/upgrade "$release"
+}
+
+stage_models() {
+    build_release
+    run_ctest "$release" -L model -LE model-long
 }
 
 stage_asan() {
@@ -131,11 +168,20 @@ stage_asan() {
     run_ctest "$asan" -L 'unit|fuzz'
 }
 
+stage_tsan() {
+    local files
+    mapfile -t files < <(grep -rl --include='*_test.py' 'mark\.threads' tests) # to collect fewer tests
+    build_tsan
+    run_ctest "$tsan" -L threads
+    run_pytest "$tsan" threads "${files[@]}"
+    KHO_IO_ENGINE=posix run_pytest "$tsan" threads "${files[@]}"
+}
+
 # --- The full tier --------------------------------------------------------------------------------
 
 stage_system_long() {
     build_release
-    run_pytest "$release" 'unsanitized and not guard and not quick and not alone and not year'
+    run_pytest "$release" 'unsanitized and slow and not alone and not year'
     KHO_BIN=$release/bin tests/system/run tests/system -m alone
 }
 
@@ -168,9 +214,9 @@ stage_failures() {
     run_ctest "$release" -L sites
 }
 
-stage_models() {
+stage_models_long() {
     build_release
-    run_ctest "$release" -L model
+    run_ctest "$release" -L model-long
 }
 
 stage_mutations() {
@@ -186,16 +232,7 @@ stage_seeds() {
     with_huge_pages "$release/bin/kho-sim" --seeds "$first..$((first + 149))"
 }
 
-stage_tsan() {
-    local programs='kho_cli kho-node system_load system_queue example_service_uv example_service_blocking'
-    programs+=' example_service_epoll kho-s3 unit_api_test'
-    programs+=' unit_completion_queue_test unit_queue_backpressure_test unit_io_engine_test'
-    build_verbosely "$tsan" "$programs" -DKHO_TESTS=ON -DCMAKE_BUILD_TYPE=Debug \
-        -DCMAKE_C_FLAGS_DEBUG='-O1 -g1' -DKHO_SANITIZE=thread
-    run_ctest "$tsan" -L threads
-    run_pytest "$tsan" threads
-    KHO_IO_ENGINE=posix run_pytest "$tsan" threads
-}
+stage_coverage() { tests/coverage; }
 
 stage_fuzz() { tests/fuzz/run --seconds 3; }
 
@@ -207,11 +244,6 @@ stage_tidy() {
 stage_portable() {
     tests/lib/make-build
     tests/lib/portable
-}
-
-stage_upgrade() {
-    build_release
-    tests/upgrade "$release"
 }
 
 stage_packages() {
