@@ -6,7 +6,8 @@ import time
 
 from copies import check_equal, delete, load, records, refused
 from harness import KHO, Program, path, say, wait_for
-from restore_test import DIR, KEY, ca, erase, holds, new, old, shifted  # noqa: F401 (fixtures)
+from preloading import clock_ahead
+from restore_test import DIR, KEY, ca, erase, holds, new, old  # noqa: F401 (fixtures)
 
 
 def moment():
@@ -54,7 +55,7 @@ def test_later_full_point_and_rename_hide_no_state_even_with_a_slow_clock(old, n
     expected, at = records(old, "people"), moment()
     load(old, "people", [2], "bad")
     delete(old, "people", [3])
-    old.back_up("--full", environment=shifted(-1800))
+    old.back_up("--full", environment=clock_ahead(seconds=-1800))
     old.kho("collection", "rename", "people", "citizens")
     old.back_up()
     target = new()

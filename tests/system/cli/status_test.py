@@ -12,7 +12,7 @@ import termios
 
 import pytest
 
-from harness import KHO, Program, add_cleanup, run, say, wait_for
+from harness import KHO, Program, add_cleanup, path, run, say, wait_for
 from members import free_ports
 
 NAMES = ("hn1", "hn2", "dn1", "dn2", "hcm1")
@@ -147,7 +147,7 @@ def test_watch_keeps_the_verdict_on_a_small_terminal(members):
     add_cleanup(lambda: os.close(master))
     fcntl.ioctl(terminal, termios.TIOCSWINSZ, struct.pack("4H", 8, 80, 0, 0))
     watcher = subprocess.Popen([KHO, "status", "--watch", *PATIENT], env=dict(os.environ, KHO_CLUSTER=members.cluster),
-                               stdin=subprocess.DEVNULL, stdout=terminal)
+                               stdin=subprocess.DEVNULL, stdout=terminal, cwd=path())
     add_cleanup(watcher.kill)
     os.close(terminal)
     shown = b""

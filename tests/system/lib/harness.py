@@ -218,7 +218,7 @@ def run(*args, environment=None, **options):
 def start_subprocess(args, **options):
     """Returns a subprocess.Popen that is killed when the sandbox closes. Unlike a Program, it leaves
     the standard streams to the caller."""
-    process = subprocess.Popen(args, **options)
+    process = subprocess.Popen(args, **{"cwd": path(), **options})
     add_cleanup(process.wait)
     add_cleanup(process.kill)
     return process
