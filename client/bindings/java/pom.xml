@@ -5,8 +5,7 @@
 
   <groupId>kho</groupId>
   <artifactId>kho-client</artifactId>
-  <!-- client/dist/build-clients puts kho's version here. -->
-  <version>0.0.0</version>
+  <version>0.2.0</version>
   <name>kho client</name>
   <description>The Java client of kho, a replicated key-value store.</description>
   <licenses>
