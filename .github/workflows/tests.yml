@@ -32,6 +32,8 @@ jobs:
           echo "127.0.0.1 localhost $(hostname)" > /etc/hosts # as on a Debian server
           echo 28 > /proc/sys/vm/mmap_rnd_bits # for the sanitizers of clang 14
       - uses: actions/checkout@v4
+        with:
+          fetch-depth: 0 # tests/upgrade builds the releases from the history
       - uses: actions/cache@v4
         with:
           path: /var/cache/ccache

@@ -100,13 +100,13 @@ class Member(harness.Node):
 class Members(harness.Access):
     """A cluster of Member nodes with one collection."""
 
-    def __init__(self, members, collection="records", prefix=(), zones=(), partitions=None):
-        self.members = members
+    def __init__(self, members, collection="records", prefix=(), zones=(), partitions=None, tool=KHO):
+        self.members, self.tool = members, tool
         self.prefix = list(prefix)
         self.cluster = ",".join(member.address for member in members)
         for member in members:
             member.start()
-        run(*self.prefix, KHO, "cluster", "init", "--names",
+        run(*self.prefix, self.tool, "cluster", "init", "--names",
             ",".join(member.name for member in members), "--out", path("map"),
             *(("--zones", ",".join(zones)) if zones else ()),
             *(("--partitions", str(partitions)) if partitions else ()),
@@ -120,7 +120,7 @@ class Members(harness.Access):
         return iter(self.members)
 
     def kho(self, *args, **options):
-        return run(*self.prefix, KHO, "--cluster", self.cluster, *args,
+        return run(*self.prefix, self.tool, "--cluster", self.cluster, *args,
                    environment=self.environment_for(args), **options)
 
     def status(self, expect=None):

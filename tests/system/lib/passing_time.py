@@ -34,14 +34,14 @@ class Clock:
 class Job:
     """A job of kho-agent. All its processes append to one log."""
 
-    def __init__(self, name, *args):
-        self.name, self.args, self.process = name, args, None
+    def __init__(self, name, *args, program=AGENT):
+        self.name, self.args, self.program, self.process = name, args, program, None
         self.log_path = path(name + ".log")
         add_cleanup(self.kill, before_processes=True)
 
     def start(self):
         with open(self.log_path, "ab") as log:
-            self.process = subprocess.Popen([AGENT, *self.args, "--json"], stdout=log, stderr=log)
+            self.process = subprocess.Popen([self.program, *self.args, "--json"], stdout=log, stderr=log)
         return self
 
     def running(self):

@@ -1,22 +1,34 @@
-"""Creates the samples of this version, which samples_test.py reads. Run it once for each release that
-changes the format of a backup, an audit archive or a receipt, and commit the new directory:
+"""Lets the programs of a release write its samples. `tests/upgrade --freeze VERSION` runs this file once.
 
-    tests/system/run tests/system/upgrade/create_samples.py
-
-The certificates expire within minutes, so the samples also show that nothing depends on their validity.
+The keys in the samples protect nothing but the samples.
 """
 
+import json
 import os
-import pathlib
+import random
 import shutil
+import time
+from pathlib import Path
 
+import names
 from certs import CA
-from harness import KHO, path, run, wait_for
+from harness import BIN, KHO, Sandbox, moment, path, run, say, wait_for
+from passing_time import Job
+from released import MODEST, SAMPLES, digest
+from tour import Tour
+from wire import Proxy
+
+SOURCE = Path(BIN).parent / "source"
+GRANT = "--purpose", "test", "--until", "20y"
+ROWS = {"%d/name" % number: "citizen %d " % number * 30 for number in range(100)}
 
 
-def test_create_samples(clusters):
-    target = pathlib.Path(__file__).parent / "samples" / run(KHO, "version", "--json").json()["version"]
-    assert not target.exists(), "the samples of a release never change"
+def kho(*args, **options):
+    return run(KHO, *args, **options)
+
+
+def create_archives(clusters, target):
+    """The certificates expire within minutes, which shows that no archive depends on their validity."""
     ca = CA(lifetime="3min")
     node, auditor, service, os.environ["KHO_CERTS"] = (ca.issue(*who, lifetime="2min") for who in (
         ("node", "a"), ("auditor", "main"), ("service", "registry"), ("admin", "lan")))
@@ -42,4 +54,158 @@ def test_create_samples(clusters):
     wait_for("a complete receipt", lambda: kho("receipt", "advance", "sample/receipts", expect=None).code == 0, 60)
     kho(*back_up)
     kho("audit", "collect", "sample/audit", "--certs", auditor)
-    shutil.copytree(path("sample"), target)
+    shutil.copytree(path("sample"), target, dirs_exist_ok=True)
+
+
+def create_pki():
+    ca = CA(lifetime="30y")
+    for principal in "node/a", "node/b", "node/c", "admin/lan", "auditor/main", "service/registry":
+        ca.issue(*principal.split("/"), lifetime="20y")
+    os.environ["KHO_CERTS"] = path("pki/admin/lan")
+
+
+def start_node(clusters, name, secured=True):
+    certs = path("pki/node", name) if secured else None
+    return clusters.member(name, secure=secured, certs=certs, shards=2, options=(*MODEST, "--machine", name)).start()
+
+
+def keep_node(node):
+    """Copies the files of a stopped node. Its preallocated space becomes holes, which keeps the archive small."""
+    os.makedirs(path("kept"), exist_ok=True)
+    run("cp", "-a", "--sparse=always", node.data, "kept/data")
+    if node.security:
+        run("cp", "-a", node.key_file, "pki", "kept")
+
+
+def pack(archive, **facts):
+    """An archive keeps the holes and the modes of files, which git would lose."""
+    Path(path("kept/facts.json")).write_text(json.dumps(facts, indent=1))
+    run("tar", "--create", "--xz", "--sparse", "--owner=0", "--group=0", "--file", str(archive), "-C", "kept",
+        *sorted(os.listdir(path("kept"))))
+
+
+def fill():
+    """Stores records in blocks, single ones, compressed ones, a tombstone and an object."""
+    Path(path("rows.csv")).write_text("id,name\n" + "".join("%s,%s\n" % row for row in ROWS.items()))
+    kho("collection", "create", "people", "--separator", "/", "--expiry", "on", "--keep-deletes", "20y",
+        "--compression", "zstd", "--quota", "1G")
+    kho("collection", "create", "scans", "--objects")
+    kho("import", "people", "rows.csv", "--key", "id")
+    kho("put", "people", "1/photo", "pixel" * 20000, "--expires", "30y")
+    kho("put", "people", "2/name", "changed")
+    kho("del", "people", "3/name")
+    kho("put", "scans", "passport", "-", stdin=b"page" * 10000)
+
+
+def erase():
+    kho("erase", "people", "4", "--group", "--receipt", "receipts", "--now")
+
+
+def create_directory(clusters, archive, secured):
+    """A node's directory after a restart and a crash, with the certificates, a cursor and the tokens for it."""
+    if secured:
+        create_pki()
+    node = start_node(clusters, "a", secured)
+    proxy = Proxy(node)
+    kho("cluster", "init", proxy.address, "--names", "a", "--partitions", "8", "--out", "map")
+    os.environ["KHO_CLUSTER"] = proxy.address
+    if secured:
+        kho("auditor", "add", "main")
+    fill()
+    if secured:
+        kho("grant", "add", "registry", "people", "list,write", *GRANT)
+        kho("get", "people", "1/name", "--actor", "clerk-7")
+        erase()  # Compaction rewrites the records.
+        wait_for("a complete receipt", lambda: kho("receipt", "advance", "receipts", expect=None).code == 0, 60)
+    kho("collection", "create", "more")  # After a change of the map, the shards write footers.
+    for number in range(8):
+        kho("put", "more", str(number), "value")
+    node.stop()
+    assert any(b"khoF" in Path(segment).read_bytes() for segment in node.segments())
+    node.start()
+    os.mkdir(path("kept"))
+    time.sleep(3)  # A feed may repeat the changes of the last moments.
+    kho("feed", "people", "--cursor", "kept/cursor")
+    kho("del", "people", "5/name")
+    tokens = {}
+    for key, lost in ("applied", "response"), ("unsent", "request"):
+        with proxy.losing(lost):
+            tokens[key] = kho("put", "people", key, "value", "--json", "--deadline", "3s", expect=4).json()["token"]
+    moment()
+    records = list(map(json.loads, kho("feed", "people").out.splitlines()))
+    node.kill()
+    keep_node(node)
+    pack(archive, time=time.time(), tokens=tokens, records=records)
+
+
+def create_plain(clusters, target):
+    create_directory(clusters, target / "plain.tar.xz", secured=False)
+
+
+def create_secured(clusters, target):
+    create_directory(clusters, target / "secured.tar.xz", secured=True)
+
+
+def create_wire(clusters, target):
+    """An empty node, and all that it then exchanges with clients as one of three."""
+    create_pki()
+    a, b, c = (start_node(clusters, name) for name in "abc")
+    a.stop()
+    keep_node(a)
+    started = time.time()
+    proxy = Proxy(a.start())
+    kho("cluster", "init", proxy.address, "--names", "a", "--partitions", "4", "--out", "map")
+    os.environ["KHO_CLUSTER"] = proxy.address
+    kho("auditor", "add", "main")
+    fill()
+    kho("grant", "add", "registry", "people", "read", *GRANT)
+    job = Job("repair", "repair").start()
+    wait_for("the repair job's lease", lambda: job.events("watching"))
+    job.stop()
+    # The pattern is too long for LZ4, so the value needs several frames. xz stores the pattern only once.
+    kho("put", "people", "large", "-", stdin=random.Random(1).randbytes(66000) * 4)
+    for command in ("get people large", "get people 1/photo", "stat people 2/name", "ls people", "ls people --group 1",
+                    "ls scans", "export people people.kho", f"node add b {b.address} c {c.address}",
+                    "cluster set-replicas 3", "get people 2/name", "stat people " + " ".join(list(ROWS)[10:30])):
+        kho(*command.split())
+    proxy.is_cut = True
+    for key in "missed", "repaired":
+        kho("put", "people", key, "value", "--cluster", b.address)
+    proxy.is_cut = False
+    c.stop()
+    proxy.principal = "service/registry"
+    kho("get", "people", "missed", "--certs", "pki/service/registry")  # A reader needs attestations to rewrite it.
+    proxy.principal = "admin/lan"
+    c.start()
+    kho("repair")
+    kho("status", "--no-probe", expect=None)
+    erase()
+    kho("feed", "people")
+    proxy.principal = "auditor/main"
+    kho("audit", "collect", "audit", "--certs", "pki/auditor/main")
+    pack(target / "wire.tar.xz", time=started, exchanges=proxy.exchanges)
+
+
+def create_names(clusters, target):
+    """The tour is repeated, so that a name which appears only by chance is not demanded for ever."""
+    (target / "names").mkdir()
+    for interface in names.INTERFACES:
+        with Sandbox():
+            names.save(target / "names" / interface.__name__, interface(SOURCE))
+    with Sandbox():
+        toured = Tour(clusters).take()
+    by_chance = names.missing(toured, Tour(clusters).take())
+    say("These names appeared only in the first tour: %s" % sorted(by_chance))
+    toured -= by_chance
+    names.save(target / "names/output", toured)
+    names.save(target / "names/rare", names.rare(SOURCE, toured))
+
+
+def test_create_samples(clusters):
+    version, target = kho("version", "--json").json()["version"], Path(path("samples"))
+    assert not (SAMPLES / version).exists(), "the samples of a release never change"
+    for create in create_archives, create_plain, create_secured, create_wire, create_names:
+        with Sandbox():
+            create(clusters, target)
+    shutil.copytree(target, SAMPLES / version)
+    say(f"Append {digest(version)} to the line of {version} in releases.txt.")

@@ -1,23 +1,27 @@
-"""The backups, audit archives and receipts of every release stay readable.
+"""The files, certificates, cursors, tokens and requests of every release stay valid.
 
 create_samples.py has made the files. If a test fails, correct the product, and never the samples.
 """
 
+import json
+import lzma
 import os
 import pathlib
 import shutil
 
 import pytest
 
-from harness import KHO, path, run
+from harness import KHO, STATUS, path, run
+from passing_time import DAY, Clock
+from released import MODEST, ROWS, SAMPLES, VERSIONS, digest
+from wire import replay
 
 pytestmark = pytest.mark.quick
 
-SAMPLES = pathlib.Path(__file__).parent / "samples"
 BACKUP = ("sample/backup", "--key-file", "sample/backup.keys")
 
 
-@pytest.fixture(autouse=True, params=sorted(os.listdir(SAMPLES)))
+@pytest.fixture(autouse=True, params=VERSIONS)
 def sample(request, clusters):
     shutil.copytree(SAMPLES / request.param, path("sample"))
     os.chmod(path("sample/backup.keys"), 0o600)
@@ -27,7 +31,85 @@ def keys(listing):
     return sorted(line.split()[-1] for line in listing.out.splitlines())
 
 
-def test_backup_is_restored_with_its_rules(clusters):
+def unpack(name):
+    """Unpacks an archive into the sandbox, and returns the facts that were noted with it."""
+    # Unlike tar, Python needs no further package for xz.
+    archive = lzma.decompress(pathlib.Path(path("sample", name + ".tar.xz")).read_bytes())
+    run("tar", "--extract", "--file=-", "--same-permissions", "--no-same-owner", "--touch", stdin=archive)
+    return json.loads(pathlib.Path(path("facts.json")).read_text())
+
+
+def set_date(seconds):
+    """Returns a clock that gives the programs this date, whatever the machine's date is."""
+    clock = Clock()
+    clock.offsets_ns[0] = int(seconds * 1e9) - int(run("date", "+%s%N").out)
+    return clock
+
+
+@pytest.fixture
+def ten_years_later(sample):
+    set_date(unpack("plain")["time"] + 3653 * DAY)
+
+
+def start_node(clusters):
+    """Starts a node in the unpacked directory."""
+    node = clusters.member("a", secure=False, options=(*MODEST, "--machine", "a"))
+    node.data = path("data")
+    if os.path.exists(path("pki")):
+        node.security = "--certs", path("pki/node/a"), "--key-file", path("master-key")
+        os.environ["KHO_CERTS"] = path("pki/admin/lan")
+    os.environ["KHO_CLUSTER"] = node.address
+    return node.start()
+
+
+def changes(*options):
+    return {change["key"]: change for change in map(json.loads, run(KHO, "feed", "people", *options).out.splitlines())}
+
+
+def test_no_sample_has_changed():
+    assert {version: [digest(version)] for version in os.listdir(SAMPLES)} == {row[0]: row[2:] for row in ROWS}, \
+        "only a release can write its samples, so restore them from the history"
+
+
+@pytest.mark.parametrize("kind, days_later", [("plain", 0), ("secured", 0), ("secured", 3653)])
+def test_data_directory_is_served_with_its_certificates_cursor_and_tokens(clusters, kind, days_later):
+    facts = unpack(kind)
+    set_date(facts["time"] + 60 + days_later * DAY)
+    node = start_node(clusters)
+    run(KHO, "node", "set-address", "--all")
+    service = ("--certs", "pki/service/registry") if node.security else ()
+
+    found = changes(*service)
+    assert found.keys() == {record["key"] for record in facts["records"]}
+    assert [record for record in facts["records"] if not record.items() <= found[record["key"]].items()] == []
+    assert run(KHO, "get", "people", "1/photo", *service).out == b"pixel" * 20000
+    assert run(KHO, "get", "scans", "passport").out == b"page" * 10000
+    run(KHO, "verify", "--deep")
+    stats = run(KHO, *STATUS, "--json", expect=None).json()["nodes"][0]["stats"]
+    assert (stats["damaged_blocks"], stats["damage_markers"], bool(stats["encrypted"])) == (0, 0, kind == "secured")
+    assert changes("--cursor", "cursor", *service).keys() == {"5/name", "applied"}
+
+    def retry(key):
+        return run(KHO, "put", "people", key, "value", "--token", facts["tokens"][key], "--json", *service,
+                   expect=None).json()
+
+    assert retry("applied")["version"] == found["applied"]["version"]
+    assert retry("unsent")["code"] == "ENOTAPPLIED"
+
+    if node.security:
+        run(KHO, "audit", "collect", "audit", "--certs", "pki/auditor/main")
+        assert "clerk-7" in run(KHO, "audit", "who", "audit", "people", "1/name", "--json").text
+        run(KHO, "cert", "issue", "service", "registry", "--ca", "pki", "--renew")
+    run(KHO, "put", "people", "new", "value", *service)
+
+
+def test_recorded_requests_get_the_recorded_responses(clusters):
+    facts = unpack("wire")
+    clock = set_date(facts["time"])
+    replay(facts["exchanges"], start_node(clusters), clock)
+
+
+def test_backup_is_restored_with_its_rules(ten_years_later, clusters):
     run(KHO, "backup", "verify", *BACKUP)
     kho = clusters.of([clusters.member("a")], "other", partitions=16).kho
     with open(os.path.join(os.environ["KHO_CERTS"], "ca.pem"), "a") as roots:
@@ -41,12 +123,12 @@ def test_backup_is_restored_with_its_rules(clusters):
     assert keys(kho("ls", "earlier")) == [b"changed", b"deleted", b"kept"], "the ledger applies"
 
 
-def test_audit_archive_is_verified_and_searched():
+def test_audit_archive_is_verified_and_searched(ten_years_later):
     run(KHO, "audit", "verify", "sample/audit", "--ca", "sample/ca.pem")
     accesses = run(KHO, "audit", "who", "sample/audit", "people", "kept", "--json").text
     assert "registry" in accesses and "clerk-7" in accesses
 
 
-def test_receipt_is_verified():
+def test_receipt_is_verified(ten_years_later):
     result = run(KHO, "receipt", "verify", "sample/receipts", "--ca", "sample/ca.pem", "--show-keys", "--json")
     assert '"complete"' in result.text and '"erased"' in result.text

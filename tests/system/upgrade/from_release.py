@@ -1,0 +1,107 @@
+"""A cluster of a real release is upgraded to this tree and rolled back, as node/doc/upgrade.md describes.
+
+pytest runs this file only if it is named. tests/upgrade builds the releases, and lists them in KHO_RELEASES.
+"""
+
+import glob
+import os
+
+import pytest
+
+from harness import BIN, ROOT, path, wait_for
+from tour import Tour
+from two_versions import Load, Site, Version, certs, refuses, start_jobs
+
+PRESENT = Version(BIN, ROOT)
+
+
+@pytest.fixture(params=os.environ["KHO_RELEASES"].split())
+def release(request):
+    build = f"{ROOT}/build-{request.param}"
+    release = Version(build + "/bin", build + "/source")
+    assert release.number == request.param != PRESENT.number
+    return release
+
+
+def check_jobs(site, spare, jobs, name):
+    """The running jobs back up, mirror and audit a new collection."""
+    site.next("collection", "create", name)
+    site.next("put", name, "key", "value")
+    wait_for("the mirror's copy", lambda: spare.kho("get", name, "key", expect=None).code == 0, 120)
+    wait_for("the backup", lambda: glob.glob(name + ".*.full", root_dir=path("backup")), 120)
+    wait_for("the audit entry", lambda: '"lan"' in site.old(
+        "audit", "who", path("audit"), name, "key", "--json", expect=None).text, 120)
+    assert [job.name for job in jobs.values() if not job.running()] == []
+
+
+def restart_jobs(jobs, version):
+    for job in jobs.values():
+        job.stop()
+        job.program = version.agent
+        job.start()
+
+
+def roll(site, load, version):
+    """Installs a version on one node after the other."""
+    for node in site.nodes:
+        site.install(node, version.node, load.advance)
+        load.advance()
+        versions = {one.name: (PRESENT if one.program == PRESENT.node else site.older).number for one in site.nodes}
+        status = site.status()
+        assert {one["name"]: one["version"] for one in status["nodes"]} == versions
+        assert any(one["code"] == "versions_mixed" for one in status["warnings"]) == (node is not site.nodes[-1])
+        if site.older.number in versions.values():
+            for feature in site.new_features():
+                refuses(site.next, "feature", "enable", feature, "--yes")
+
+
+def test_upgrade_rollback_and_features_fail_no_call(clusters, release):
+    """The old library and gateway run throughout."""
+    site = Site(clusters, release, PRESENT)
+    spare = site.form([site.member("m")], "other")
+    load, jobs = Load(site), start_jobs(site, spare)
+    load.advance()
+
+    roll(site, load, PRESENT)
+    check_jobs(site, spare, jobs, "upgraded")
+    for name in "registry", "gateway":
+        assert f"service {name} ({release.number})" in site.warnings()["libraries_old"]
+
+    # Whatever the new tools, jobs and nodes write must leave the way back open.
+    restart_jobs(jobs, PRESENT)
+    site.next("grant", "add", "registry", "upgraded", "list", "--purpose", "test", "--until", "1y")
+    site.next("put", "scans", "new-object", "-", stdin=b"page" * 10000)
+    site.next("erase", "upgraded", "key", "--receipt", path("receipts"), "--now")
+    wait_for("a complete receipt", lambda: site.next("receipt", "advance", "receipts", expect=None).code == 0, 120)
+    check_jobs(site, spare, jobs, "new-jobs")
+    restart_jobs(jobs, release)
+    roll(site, load, release)
+    check_jobs(site, spare, jobs, "rolled-back")
+    assert site.old("get", "scans", "new-object").out == b"page" * 10000
+    site.old("get", "upgraded", "key", *certs("service", "registry"), expect=1)
+    for job in jobs.values():
+        job.stop()
+    for command in ("backup", "verify", *site.backup), ("audit", "verify", "audit"), ("receipt", "verify", "receipts"):
+        site.old(*command)
+
+    roll(site, load, PRESENT)
+    for feature in site.new_features():
+        site.next("feature", "enable", feature, "--yes")
+        load.advance()
+    assert set(site.features().values()) <= {"on"}
+    site.install(site.nodes[0], PRESENT.node, load.advance)
+    load.stop()
+    site.repair(site.next)
+    site.next("verify", "--deep")
+
+    # The old binding also connects afresh, with its own library and with the new one.
+    for version in release, PRESENT:
+        assert load.get("registry", "people", "library/0", KHO_LIBRARY=version.library).code == 0
+
+
+def test_old_tools_manage_new_nodes(clusters, release):
+    Tour(clusters, tools=release.bin).take()
+
+
+def test_new_tools_manage_old_nodes(clusters, release):
+    Tour(clusters, nodes=release.bin).take()
