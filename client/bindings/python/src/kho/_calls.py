@@ -215,7 +215,8 @@ def _results(completion: CData) -> list[CData]:
 def _value(result: CData) -> bytes:
     """Copy the value of a struct kho_result. An empty one may be NULL."""
     length = result.value_len
-    return ffi.unpack(result.value, length) if length else b""
+    value: bytes = ffi.unpack(result.value, length) if length else b""
+    return value
 
 
 def _record(
@@ -653,7 +654,7 @@ class WriteBatch(_BatchCall[list[Record]]):
         attach_results(interruption, cast(list[Record | Error], results))
 
     def _decode(self, completion: CData) -> list[Record] | Error:
-        results = [
+        results: list[Record | Error] = [
             _write_failure(result, self._operation, self._collection, value)
             if result.status
             else _record(result, False, key)
@@ -753,7 +754,7 @@ class ReadPage(_GeneralCall[Page]):
             self.request.flags |= native.REQUEST_REVERSE if order.reverse else 0
 
     def _decode(self, completion: CData) -> Page:
-        results = [
+        results: list[Record | Error] = [
             _error(record) if record.status else _record(record, self._values)
             for record in _results(completion)
         ]

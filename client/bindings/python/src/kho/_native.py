@@ -9,7 +9,7 @@ import os
 import struct
 from typing import Any, TypeAlias
 
-import cffi  # type: ignore[import-untyped, unused-ignore]
+import cffi
 
 # A C value. Its members exist only at run time.
 CData: TypeAlias = Any

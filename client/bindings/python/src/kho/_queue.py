@@ -28,7 +28,7 @@ def open_queue(cluster: str | None, options: Mapping[str, Option]) -> CData:
     """Create a queue, which starts to connect."""
     lib = library()
     with ffi.gc(lib.kho_options_create(), lib.kho_options_destroy) as handle:
-        for name, value in {"cluster": cluster, **options}.items():
+        for name, value in [("cluster", cluster), *options.items()]:
             if value is None:
                 continue
             if isinstance(value, os.PathLike):
