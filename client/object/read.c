@@ -85,21 +85,48 @@ int object_part_checksums(struct object_store *store, const struct object *objec
     return status;
 }
 
+size_t object_chunk_locate(const struct object_head *head, uint64_t offset,
+                           struct object_chunk_cursor *ret_cursor)
+{
+    uint32_t run = 0;
+    while (run < head->run_count && offset >= object_head_run(head, run).size)
+        offset -= object_head_run(head, run++).size;
+    *ret_cursor = (struct object_chunk_cursor){run, (uint32_t)(offset / OBJECT_CHUNK_SIZE)};
+    /* A record has no chunks, and may be longer than one. */
+    return head->run_count > 0 ? offset % OBJECT_CHUNK_SIZE : offset;
+}
+
+int object_chunk_start(struct object_store *store, const struct object *object,
+                       struct object_chunk_cursor *cursor, uint64_t *ret_tag)
+{
+    struct object_key key;
+    size_t len =
+        object_head_next_chunk(&object->head, object->name, store->separator, cursor, &key);
+    KHO_ASSERT(len > 0);
+    const struct kho_item item = {.key = key.bytes, .key_len = key.len, .value_len = len};
+    const struct kho_request get = {.operation = KHO_OP_GET, .items = &item, .count = 1};
+    int status = object_call_start(store, get, ret_tag);
+    return status != 0 ? status : (int)len;
+}
+
+int object_chunk_finish(struct object_store *store, uint64_t tag, size_t len,
+                        struct kho_completion *ret_chunk)
+{
+    return chunk_status(object_call_finish(store, tag, ret_chunk), ret_chunk, len);
+}
+
 /* --- Streaming -------------------------------------------------------------------------------- */
 
 void object_reader_init(struct object_reader *reader, struct object_store *store,
                         const struct object *object, uint64_t offset, uint64_t len)
 {
     const struct object_head *head = &object->head;
-    uint32_t run = 0;
+    struct object_chunk_cursor cursor;
     KHO_ASSERT(offset <= head->info.size && len <= head->info.size - offset);
-    while (run < head->run_count && offset >= object_head_run(head, run).size)
-        offset -= object_head_run(head, run++).size;
-    /* A record has no chunks, and may be longer than one. */
-    size_t skip = head->run_count > 0 ? offset % OBJECT_CHUNK_SIZE : offset;
+    size_t skip = object_chunk_locate(head, offset, &cursor);
     *reader = (struct object_reader){.store = store,
                                      .object = object,
-                                     .cursor = {run, (uint32_t)(offset / OBJECT_CHUNK_SIZE)},
+                                     .cursor = cursor,
                                      .skip = skip,
                                      .left = len,
                                      .unrequested = skip + len};
@@ -111,17 +138,13 @@ static void window_fill(struct object_reader *reader)
     struct object_store *store = reader->store;
     while (reader->unrequested > 0 && reader->requested - reader->returned < object_window(store)) {
         uint32_t slot = reader->requested % OBJECT_WINDOW_MAX;
-        struct object_key key;
-        size_t len = object_head_next_chunk(&reader->object->head, reader->object->name,
-                                            store->separator, &reader->cursor, &key);
-        KHO_ASSERT(len > 0);
-        reader->lens[slot] = len;
-        reader->unrequested -= kho_min(len, reader->unrequested);
-        const struct kho_item item = {.key = key.bytes, .key_len = key.len, .value_len = len};
-        const struct kho_request get = {.operation = KHO_OP_GET, .items = &item, .count = 1};
-        reader->status = object_call_start(store, get, &reader->tags[slot]);
-        if (reader->status != 0)
+        int len = object_chunk_start(store, reader->object, &reader->cursor, &reader->tags[slot]);
+        if (len < 0) {
+            reader->status = len;
             return;
+        }
+        reader->lens[slot] = (size_t)len;
+        reader->unrequested -= kho_min(reader->lens[slot], reader->unrequested);
         reader->requested++;
     }
 }
@@ -138,8 +161,8 @@ int object_reader_next(struct object_reader *reader, const void **ret_bytes)
         if (reader->status != 0)
             return reader->status;
         uint32_t slot = reader->returned++ % OBJECT_WINDOW_MAX;
-        int status = object_call_finish(reader->store, reader->tags[slot], &reader->current);
-        reader->status = chunk_status(status, &reader->current, reader->lens[slot]);
+        reader->status = object_chunk_finish(reader->store, reader->tags[slot], reader->lens[slot],
+                                             &reader->current);
         if (reader->status != 0)
             return reader->status;
         bytes = reader->current.records->value;

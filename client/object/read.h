@@ -37,6 +37,19 @@ int object_chunks_find(struct object_store *store, struct object_name name,
 int object_part_checksums(struct object_store *store, const struct object *object,
                           struct object_checksum *ret_checksums);
 
+/* Finds the chunk that contains `offset`, and returns how many of its bytes precede that offset. If
+ * the head has no chunks, it returns `offset`. */
+size_t object_chunk_locate(const struct object_head *head, uint64_t offset,
+                           struct object_chunk_cursor *ret_cursor);
+/* Starts the get of the chunk at `cursor`, which must exist, and advances the cursor. Returns the
+ * length that the chunk must have, or an error. */
+int object_chunk_start(struct object_store *store, const struct object *object,
+                       struct object_chunk_cursor *cursor, uint64_t *ret_tag);
+/* Waits for that get. Returns 0, KHO_EOBJECTCHUNK if the chunk is missing or does not have `len`
+ * bytes, or another error. The caller releases *ret_chunk in any case. */
+int object_chunk_finish(struct object_store *store, uint64_t tag, size_t len,
+                        struct kho_completion *ret_chunk);
+
 /* Its members are private. */
 struct object_reader {
     struct object_store *store;

@@ -64,7 +64,10 @@ struct kho_object_info {
 KHO_API int kho_object_open(struct kho_queue *queue, const struct kho_object_request *request,
                             struct kho_object **ret_object);
 /* Frees a handle. It first tries to delete the data that was written but not committed. The repair
- * daemon deletes what remains of that after seven days. NULL is allowed. */
+ * daemon deletes what remains of that after seven days. NULL is allowed.
+ *
+ * If it discards data although no write has failed, the queue gets the event "object_discarded"
+ * (observe.h). To discard data on purpose, call kho_object_cancel first. */
 KHO_API void kho_object_close(struct kho_object *object);
 
 /* Appends bytes to the new object, which stays invisible. They are sent while the caller continues,
@@ -76,14 +79,15 @@ KHO_API int kho_object_write(struct kho_object *object, const void *bytes, size_
 KHO_API int kho_object_commit(struct kho_object *object, const struct kho_object_info **ret_info);
 
 /* Copies up to `capacity` bytes from `offset` to `buffer`. `end` is the end of the range that the
- * caller is going to read, or UINT64_MAX. The handle fetches ahead within that range.
+ * caller is going to read, or UINT64_MAX. While the reads are sequential, the handle fetches
+ * ahead within that range. It keeps up to 8 MiB of recent data, so returning there costs nothing.
  *
  * The first call selects the current version, even if `capacity` is 0, and all later calls read
  * that version. It stays readable for an hour after it has been replaced or deleted.
  *
  * Returns the number of bytes, which is at most 1 MiB, and 0 at the end of the range or the object.
- * Errors include KHO_ENOTFOUND, KHO_EOBJECTHEAD and KHO_EOBJECTCHUNK. A failed call may be
- * repeated. */
+ * Unlike pread, it can return fewer bytes than `capacity` before the end. Errors include
+ * KHO_ENOTFOUND, KHO_EOBJECTHEAD and KHO_EOBJECTCHUNK. A failed call may be repeated. */
 KHO_API int kho_object_read(struct kho_object *object, uint64_t offset, uint64_t end, void *buffer,
                             size_t capacity);
 /* Describes the version that the handle is reading, or else the current one. The latter needs the

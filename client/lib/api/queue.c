@@ -23,6 +23,8 @@
 #include <sys/eventfd.h>
 #include <unistd.h>
 
+#include <internal/api/event.h>
+
 #include "client/lib/api/options.h"
 #include "client/lib/api/queue_internal.h"
 #include "client/lib/io/os.h"
@@ -457,8 +459,10 @@ static struct ticket *first_ticket(const struct queue *list)
     return KHO_CONTAINER_OF(list->next, struct ticket, link);
 }
 
-void queue_publish_event(struct kho_queue *q, const struct kho_event *event)
+void kho_queue_report(struct kho_queue *q, const struct kho_event *event)
 {
+    if (!usable(q))
+        return;
     lock(q);
     struct ticket *ticket = ticket_create(q, 0, KHO_OP_EVENT);
     struct kho_event *copy =

@@ -83,8 +83,6 @@ void queue_collect_work(struct kho_queue *q, struct queue_work *ret_work);
 size_t queue_publish(struct kho_queue *q, struct queue *ended);
 /* Ends the wait for a burst of requests, so that each request wakes the client's thread again. */
 void queue_end_burst(struct kho_queue *q);
-/* Adds a copy of the event to the completions. It is dropped if memory runs out. */
-void queue_publish_event(struct kho_queue *q, const struct kho_event *event);
 /* Reports that the client has closed. */
 void queue_publish_closed(struct kho_queue *q);
 

@@ -12,6 +12,8 @@
 #include <signal.h>
 #include <unistd.h>
 
+#include <internal/api/event.h>
+
 #include "client/lib/admin/verify/verify.h"
 #include "client/lib/api/async.h"
 #include "client/lib/api/queue_internal.h"
@@ -572,7 +574,7 @@ static void on_delivered(struct kho *client, int status, void *arg)
 static void on_event(struct kho *client, const struct kho_event *event, void *arg)
 {
     (void)client;
-    queue_publish_event(arg, event);
+    kho_queue_report(arg, event);
 }
 
 static void thread_close_handles(struct queue_thread *thread)

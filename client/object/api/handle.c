@@ -1,14 +1,15 @@
-/* handle.c: the functions of <kho/object.h>, which wrap client/object's reader, writer and
- * listing.
+/* handle.c: the functions of <kho/object.h>, which wrap client/object's cache, writer and listing.
  *
  * A handle owns a copy of its request. Its first call looks up the collection, and fixes its task.
  * Every failure of a write is remembered, so that no commit can follow a gap in the data. */
 #include <errno.h>
 #include <stdlib.h>
 
+#include <internal/api/event.h>
 #include <internal/base/clock.h>
 #include <kho/object.h>
 
+#include "client/object/cache.h"
 #include "client/object/list.h"
 #include "client/object/write.h"
 
@@ -26,12 +27,10 @@ struct kho_object {
     char metadata[OBJECT_METADATA_MAX];
     struct object_writer *writer;
     int write_status;
+    bool has_data;
 
     struct object source; /* the version that is being read; zero before the first read */
-    struct object_reader reader;
-    uint64_t offset, end; /* the part of the reader's range that the caller has yet to get */
-    const void *unread;   /* the bytes from `offset` on that the reader has already returned */
-    size_t unread_len;
+    struct object_cache cache;
 
     struct object_listing listing;
     int names_pending; /* names of the listing that are not looked up yet, or its error */
@@ -156,6 +155,7 @@ int kho_object_open(struct kho_queue *queue, const struct kho_object_request *re
     object->if_etag = string_copy(&at, request->if_etag);
     if (request->name != NULL)
         object->name = (struct object_name){string_copy(&at, request->name), strlen(request->name)};
+    object_cache_init(&object->cache, &object->store, &object->source);
     object->listing.store = &object->store;
     object->listing.group = object->name;
     object->options.metadata.bytes = object->metadata;
@@ -172,13 +172,31 @@ int kho_object_open(struct kho_queue *queue, const struct kho_object_request *re
     return 0;
 }
 
+/* Warns if the caller may believe that the data which the handle is about to discard is stored. */
+static void discard_report(const struct kho_object *object)
+{
+    if (object->task != TASK_WRITE || !object->has_data || object->write_status != 0 ||
+        object->cancellation.requested)
+        return;
+    struct kho_event event = {.time_ms = wall_clock_ms(),
+                              .level = KHO_EVENT_WARNING,
+                              .error = KHO_ECANCELED,
+                              .code = "object_discarded"};
+    snprintf(event.message, sizeof event.message,
+             "an object for collection '%s' was written but not committed; commit it before you "
+             "close it",
+             object->store.collection);
+    kho_queue_report(object->store.queue, &event);
+}
+
 void kho_object_close(struct kho_object *object)
 {
     if (object == NULL)
         return;
+    discard_report(object);
     object->store.cancellation = NULL; /* a cancelled writer must still free its quota */
     object_writer_destroy(object->writer);
-    object_reader_fini(&object->reader);
+    object_cache_fini(&object->cache);
     object_fini(&object->source);
     if (object->task == TASK_LIST)
         object_listing_fini(&object->listing);
@@ -244,6 +262,7 @@ int kho_object_write(struct kho_object *object, const void *bytes, size_t len)
     if (status == 0)
         status = object_writer_write(object->writer, bytes, len);
     object->write_status = status;
+    object->has_data |= len > 0;
     return status;
 }
 
@@ -298,22 +317,6 @@ static int source_select(struct kho_object *object)
     return status;
 }
 
-/* Moves to `offset`. It keeps what the reader has fetched if the new position is within that. */
-static void reader_seek(struct kho_object *object, uint64_t offset, uint64_t end)
-{
-    uint64_t ahead = offset - object->offset;
-    if (end == object->end && offset >= object->offset && ahead <= object->unread_len) {
-        object->unread = (const uint8_t *)object->unread + ahead;
-        object->unread_len -= ahead;
-    } else {
-        object_reader_fini(&object->reader);
-        object_reader_init(&object->reader, &object->store, &object->source, offset, end - offset);
-        object->unread_len = 0;
-    }
-    object->offset = offset;
-    object->end = end;
-}
-
 int kho_object_read(struct kho_object *object, uint64_t offset, uint64_t end, void *buffer,
                     size_t capacity)
 {
@@ -323,18 +326,7 @@ int kho_object_read(struct kho_object *object, uint64_t offset, uint64_t end, vo
     end = kho_min(end, object->source.head.info.size);
     if (status != 0 || offset >= end || capacity == 0)
         return status;
-    reader_seek(object, offset, end);
-    if (object->unread_len == 0) {
-        status = object_reader_next(&object->reader, &object->unread);
-        if (status < 0) {
-            object->end = 0; /* the next call replaces the reader */
-            return status;
-        }
-        object->unread_len = (size_t)status;
-    }
-    size_t len = kho_min(capacity, object->unread_len);
-    memcpy(buffer, object->unread, len);
-    return (int)len;
+    return object_cache_read(&object->cache, offset, end, buffer, capacity);
 }
 
 int kho_object_stat(struct kho_object *object, const struct kho_object_info **ret_info)

@@ -9,6 +9,7 @@
 
 #include <cmocka.h>
 
+#include <internal/api/event.h>
 #include <internal/api/repair.h>
 #include <internal/base/clock.h>
 #include <internal/base/object_summary.h>
@@ -46,7 +47,7 @@ static struct cluster {
     uint64_t age_ms; /* the nodes' time, and so new versions, lie this far in the past */
     struct kho_collection_info collection;
     struct kho_completion calls[CALLS_MAX];
-    unsigned requests, full_listings;
+    unsigned requests, full_listings, gets, discard_events;
     unsigned at; /* the request with this number gets `fault`, or is preceded by `intruder` */
     enum fault fault;
     void (*intruder)(void);
@@ -189,6 +190,7 @@ int kho_queue_submit(struct kho_queue *queue, const struct kho_request *request)
     (void)queue;
     if (chosen && cluster.intruder != NULL)
         cluster.intruder();
+    cluster.gets += request->operation == KHO_OP_GET;
     *call_find(0) = request_perform(request, chosen ? cluster.fault : FAULT_NONE);
     return 0;
 }
@@ -223,6 +225,14 @@ void kho_queue_cancel(struct kho_queue *queue, uint64_t tag)
 {
     (void)queue;
     (void)tag;
+}
+
+void kho_queue_report(struct kho_queue *queue, const struct kho_event *event)
+{
+    (void)queue;
+    assert_string_equal(event->code, "object_discarded");
+    assert_null(strstr(event->message, NAME.bytes));
+    cluster.discard_events++;
 }
 
 void kho_queue_scan_close(struct kho_queue *queue, uint64_t scan)
@@ -686,6 +696,106 @@ static void test_a_handle_continues_after_a_failure(void **state)
     }
 }
 
+/* Stores the same `size` bytes as an object and in a temporary file, which it returns. */
+static FILE *twins_create(size_t size)
+{
+    struct kho_object *writer = handle_open(NAME.bytes);
+    FILE *file = tmpfile();
+    assert_non_null(file);
+    for (size_t done = 0; done < size;) {
+        size_t len = kho_min(size - done, sizeof data - 1); /* so no two chunks are equal */
+        assert_int_equal(kho_object_write(writer, data, len), 0);
+        assert_int_equal(write(fileno(file), data, len), len);
+        done += len;
+    }
+    assert_int_equal(kho_object_commit(writer, NULL), 0);
+    kho_object_close(writer);
+    return file;
+}
+
+/* Reads `len` bytes of a range from both twins, and compares the results. */
+static void twins_read(struct kho_object *reader, FILE *file, uint64_t offset, uint64_t end,
+                       size_t len)
+{
+    static uint8_t got[2 * MIB], expected[2 * MIB];
+    size_t done = 0, in_range = offset < end ? kho_min(len, end - offset) : 0;
+    int count;
+    while ((count = kho_object_read(reader, offset + done, end, got + done, len - done)) > 0)
+        done += (size_t)count;
+    assert_int_equal(count, 0);
+    assert_int_equal(done, pread(fileno(file), expected, in_range, (off_t)offset));
+    assert_true(memcmp(got, expected, done) == 0);
+}
+
+/* Random reads of whole objects and of ranges return what pread() returns. */
+static void test_a_handle_reads_like_a_file(void **state)
+{
+    const size_t sizes[] = {0, 1, OBJECT_INLINE_MAX, OBJECT_INLINE_MAX + 1, 11 * MIB + 5};
+    const size_t lens[] = {2, 100, 70000, 2 * MIB};
+    uint64_t seed = 1;
+    (void)state;
+    for (size_t i = 0; i < KHO_COUNT_OF(sizes); i++) {
+        FILE *file = twins_create(sizes[i]);
+        struct kho_object *reader = handle_open(NAME.bytes);
+        uint64_t offset = 0;
+        for (unsigned step = 0; step < 300; step++) {
+            uint64_t end = step % 3 == 0 ? kho_splitmix(&seed) % (sizes[i] + 2) : UINT64_MAX;
+            size_t len_max = lens[kho_splitmix(&seed) % KHO_COUNT_OF(lens)];
+            size_t len = kho_splitmix(&seed) % len_max;
+            twins_read(reader, file, offset, end, len);
+            offset = step % 5 < 3 ? offset + len : kho_splitmix(&seed) % (sizes[i] + 2);
+        }
+        kho_object_close(reader);
+        fclose(file);
+    }
+}
+
+/* A handle keeps its recent chunks, and reads ahead only while its reads are sequential. */
+static void test_a_handle_fetches_what_its_caller_needs(void **state)
+{
+    FILE *file = twins_create(16 * MIB);
+    struct kho_object *reader = handle_open(NAME.bytes);
+    (void)state;
+    cluster.gets = 0;
+    for (uint64_t i = 0; i < 80; i++)
+        twins_read(reader, file, i % 8 * 2 * MIB, UINT64_MAX, 8192);
+    assert_int_equal(cluster.gets, 1 + 8); /* the head, and each chunk once */
+    kho_object_close(reader);
+
+    /* A download has a full window from its first read. After a jump, it must earn that. */
+    for (unsigned jumps = 0; jumps <= 1; jumps++) {
+        reader = handle_open(NAME.bytes);
+        twins_read(reader, file, 15 * MIB, UINT64_MAX, jumps);
+        cluster.gets = 0;
+        for (uint64_t offset = 0; offset < 12 * MIB; offset += 65536) {
+            twins_read(reader, file, offset, 12 * MIB, 65536);
+            if (jumps == 0 || offset >= 4 * MIB)
+                assert_int_equal(cluster.gets, kho_min(offset / MIB + 1 + OBJECT_WINDOW_MAX, 12));
+            else if (offset == 0)
+                assert_int_equal(cluster.gets, 1);
+        }
+        kho_object_close(reader);
+    }
+    fclose(file);
+}
+
+/* Closing a writer reports an event only if that discards data without the caller's knowledge. */
+static void test_a_forgotten_commit_is_reported(void **state)
+{
+    enum { EMPTY, COMMITTED, CANCELLED, FORGOTTEN };
+    (void)state;
+    for (int ending = EMPTY; ending <= FORGOTTEN; ending++) {
+        struct kho_object *writer = handle_open(NAME.bytes);
+        assert_int_equal(kho_object_write(writer, data, ending == EMPTY ? 0 : 1), 0);
+        if (ending == COMMITTED)
+            assert_int_equal(kho_object_commit(writer, NULL), 0);
+        if (ending == CANCELLED)
+            kho_object_cancel(writer);
+        kho_object_close(writer);
+        assert_int_equal(cluster.discard_events, ending == FORGOTTEN);
+    }
+}
+
 int main(void)
 {
     uint64_t seed = 1;
@@ -699,6 +809,9 @@ int main(void)
                                        TEST(test_each_request_fails),
                                        TEST(test_a_handle_commits_all_or_nothing),
                                        TEST(test_a_handle_continues_after_a_failure),
+                                       TEST(test_a_handle_reads_like_a_file),
+                                       TEST(test_a_handle_fetches_what_its_caller_needs),
+                                       TEST(test_a_forgotten_commit_is_reported),
                                        TEST(test_a_sweep_precedes_each_request),
                                        TEST(test_a_change_precedes_each_request_of_a_sweep),
                                        TEST(test_grace_periods),
