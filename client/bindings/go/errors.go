@@ -9,6 +9,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io/fs"
 	"syscall"
 )
 
@@ -125,9 +126,14 @@ func (e *Error) Error() string { return "kho: " + e.Message }
 // Unwrap returns the code.
 func (e *Error) Unwrap() error { return e.Code }
 
-// Is reports whether target is the error's class, or the corresponding error of package context.
+// Is reports whether target is the error's class, or the corresponding error of the packages
+// context, io/fs and syscall.
 func (e *Error) Is(target error) bool {
 	return target == e.Class ||
+		e.Code == ErrNotFound && target == fs.ErrNotExist ||
+		e.Code == ErrDenied && target == fs.ErrPermission ||
+		e.Code == ErrClosed && target == fs.ErrClosed ||
+		e.Code == ErrInvalid && target == syscall.EINVAL ||
 		e.Code == ErrCanceled && target == context.Canceled ||
 		e.Code == ErrDeadline && target == context.DeadlineExceeded
 }

@@ -10,6 +10,7 @@ import "C"
 import (
 	"context"
 	"io"
+	"log"
 	"math"
 	"runtime"
 	"sync"
@@ -44,6 +45,19 @@ type object struct {
 	mu      sync.Mutex
 	handle  *C.struct_abi_object // nil once it is closed
 	stop    chan struct{}        // ends the goroutine that waits for the context
+	warning *discardWarning      // nil until data has been written
+}
+
+// A discardWarning reports a writer whose data was neither committed nor aborted. It uses the standard
+// logger, because a deferred Close hides its error, and the program may not listen to events. It does
+// not name the object, because that name may identify a person.
+type discardWarning struct{ collection string }
+
+func (w *discardWarning) end(q *queue, intended bool) {
+	if _, pending := q.uncommitted.LoadAndDelete(w); pending && !intended {
+		log.Printf("kho: object_discarded: an object for collection '%s' was written but not committed; "+
+			"call Commit to store it, or Abort to discard it", w.collection)
+	}
 }
 
 // openObject creates a handle. A nil name selects the whole collection for a listing.
@@ -84,21 +98,31 @@ func (c *Client) openObject(subject call, name *string, options ObjectOptions) (
 		return nil, err
 	}
 	go cancelObjectAfter(subject.ctx, o.handle, o.stop)
-	runtime.SetFinalizer(o, func(o *object) { go o.close() })
+	runtime.SetFinalizer(o, func(o *object) { go o.close(false) })
 	return o, nil
 }
 
-// close frees the handle, and reports whether it was open.
-func (o *object) close() bool {
+// close frees the handle, and reports whether it was open. It warns if it discards data, unless that
+// is intended.
+func (o *object) close(intended bool) bool {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	if o.handle == nil {
 		return false
 	}
 	o.stop <- struct{}{}
-	o.client.queue.closeObject(o.handle)
+	if o.warning != nil {
+		o.warning.end(o.client.queue, intended)
+	}
+	o.client.queue.closeObject(o.handle, intended)
 	o.handle = nil
 	return true
+}
+
+func (o *object) closed() bool {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	return o.handle == nil
 }
 
 // run makes a call, and returns its count and the properties that it has given.
@@ -114,6 +138,10 @@ func (o *object) run(step objectStep) (int, ObjectInfo, error) {
 	status, from := step.run(o.handle)
 	if status < 0 {
 		return 0, ObjectInfo{}, o.subject.failure(Code(status), objectDetail(o.handle))
+	}
+	if step.verb == objectWrite && len(step.bytes) > 0 && o.warning == nil {
+		o.warning = &discardWarning{o.subject.collection}
+		o.client.queue.uncommitted.Store(o.warning, nil)
 	}
 	if from == nil {
 		return int(status), ObjectInfo{}, nil
@@ -132,22 +160,39 @@ func (o *object) run(step objectStep) (int, ObjectInfo, error) {
 
 // finish makes the handle's last call.
 func (o *object) finish(verb objectVerb) (ObjectInfo, error) {
-	defer o.close()
+	defer o.close(true)
 	_, info, err := o.run(objectStep{verb: verb})
 	return info, err
 }
 
-// An ObjectWriter is an [io.WriteCloser] whose data stays invisible until it is committed.
+// An ObjectWriter is an [io.WriteCloser] whose data stays invisible until it is committed. If a
+// writer with data is neither committed nor aborted, the standard logger gets a warning.
 type ObjectWriter struct{ object *object }
 
 // CreateObject begins to write an object of up to 64 GiB. The context applies to the whole transfer,
 // and the option deadline_ms to each request. Defer Close, and call Commit after the last write.
+// [Client.WriteObject] does both for you.
 func (c *Client) CreateObject(ctx context.Context, collection, name string, options ObjectOptions) (*ObjectWriter, error) {
 	o, err := c.openObject(call{ctx: ctx, op: opPut, collection: collection}, &name, options)
 	if err != nil {
 		return nil, err
 	}
 	return &ObjectWriter{o}, nil
+}
+
+// WriteObject lends a writer to write, and commits the object if that returns nil. After an error or a
+// panic in write, nothing is stored. write must close any wrapper, such as a gzip.Writer.
+func (c *Client) WriteObject(ctx context.Context, collection, name string, options ObjectOptions, write func(io.Writer) error) (ObjectInfo, error) {
+	w, err := c.CreateObject(ctx, collection, name, options)
+	if err != nil {
+		return ObjectInfo{}, err
+	}
+	defer w.Abort()
+	// The struct hides Close from wrappers that would call it.
+	if err := write(struct{ io.Writer }{w}); err != nil {
+		return ObjectInfo{}, err
+	}
+	return w.Commit()
 }
 
 // Write appends bytes. An error may belong to earlier bytes, and makes Commit fail too.
@@ -162,21 +207,30 @@ func (w *ObjectWriter) Write(p []byte) (int, error) {
 // object may have been stored. There is no token, so examine the object or write it again.
 func (w *ObjectWriter) Commit() (ObjectInfo, error) { return w.object.finish(objectCommit) }
 
-// Close has no effect after Commit. Otherwise it discards the data, and returns [ErrCanceled].
+// Abort closes the writer, and discards its data unless it was committed.
+func (w *ObjectWriter) Abort() { w.object.close(true) }
+
+// Close has no effect after Commit or Abort. Otherwise it discards the data, and returns [ErrCanceled].
 func (w *ObjectWriter) Close() error {
-	if w.object.close() {
+	if w.object.close(false) {
 		return errorf(ErrCanceled, "the object was discarded; call Commit to store it")
 	}
 	return nil
 }
 
-// An ObjectReader is an [io.ReadSeekCloser] for one version of an object, which stays readable for
-// an hour after it has been replaced or deleted. Positions count from the start of the object.
+// An ObjectReader is an [io.ReadSeekCloser] and an [io.ReaderAt] for one version of an object, which
+// stays readable for an hour after it has been replaced or deleted. It is safe for concurrent use.
+//
+// Positions count from the start of the object, and those before the reader's range are invalid.
+// [io.NewSectionReader] gives a range whose positions count from 0.
 type ObjectReader struct {
 	Info ObjectInfo
 
-	object        *object
-	position, end int64
+	object     *object
+	start, end int64
+
+	mu       sync.Mutex
+	position int64
 }
 
 // OpenObject begins to read an object, or fails with [ErrNotFound]. The context applies to the whole
@@ -199,38 +253,73 @@ func (c *Client) OpenObjectRange(ctx context.Context, collection, name string, o
 		_, r.Info, err = o.run(objectStep{verb: objectStat})
 	}
 	if err != nil {
-		o.close()
+		o.close(true)
 		return nil, err
 	}
 	if r.end = r.Info.Size; length < r.end-offset {
 		r.end = offset + length
 	}
+	if r.start = offset; offset > r.end {
+		r.start = r.end
+	}
 	return r, nil
 }
 
-// Read reads the next bytes. After an error, it may be repeated.
+// Read fills p, or reads all bytes that remain, as a file does. After an error, it may be repeated.
 func (r *ObjectReader) Read(p []byte) (int, error) {
-	count, _, err := r.object.run(objectStep{objectRead, p, r.position, r.end})
-	if err == nil && r.position >= r.end {
-		return 0, io.EOF
-	}
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	count, err := r.ReadAt(p, r.position)
 	r.position += int64(count)
+	if count > 0 && err == io.EOF {
+		return count, nil
+	}
 	return count, err
+}
+
+// ReadAt fills p from a position, or returns an error such as [io.EOF]. It does not affect Read.
+func (r *ObjectReader) ReadAt(p []byte, position int64) (int, error) {
+	if position < r.start {
+		return 0, r.positionError(position)
+	}
+	for done := 0; ; {
+		count, _, err := r.object.run(objectStep{objectRead, p[done:], position + int64(done), r.end})
+		if done += count; err != nil || done == len(p) {
+			return done, err
+		}
+		if count == 0 {
+			return done, io.EOF
+		}
+	}
 }
 
 // Seek sets the position of the next read, without any I/O.
 func (r *ObjectReader) Seek(offset int64, whence int) (int64, error) {
-	origins := []int64{io.SeekStart: 0, io.SeekCurrent: r.position, io.SeekEnd: r.end}
-	if whence < 0 || whence >= len(origins) || origins[whence]+offset < 0 {
-		return 0, errorf(ErrInvalid, "invalid position %d from the origin %d", offset, whence)
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if r.object.closed() {
+		return 0, errorf(ErrClosed, "the object is closed")
 	}
-	r.position = origins[whence] + offset
-	return r.position, nil
+	origins := []int64{io.SeekStart: 0, io.SeekCurrent: r.position, io.SeekEnd: r.end}
+	if whence < 0 || whence >= len(origins) {
+		return 0, errorf(ErrInvalid, "invalid origin %d: use io.SeekStart, io.SeekCurrent or io.SeekEnd", whence)
+	}
+	position := origins[whence] + offset
+	if position < r.start {
+		return 0, r.positionError(position)
+	}
+	r.position = position
+	return position, nil
+}
+
+func (r *ObjectReader) positionError(position int64) error {
+	return errorf(ErrInvalid, "invalid position %d: the range begins at %d, counted from the start of the object",
+		position, r.start)
 }
 
 // Close frees the reader, and always returns nil.
 func (r *ObjectReader) Close() error {
-	r.object.close()
+	r.object.close(true)
 	return nil
 }
 
@@ -268,7 +357,7 @@ func (c *Client) listObjects(ctx context.Context, collection string, group *stri
 	if err != nil {
 		return err
 	}
-	defer o.close()
+	defer o.close(true)
 	for {
 		count, info, err := o.run(objectStep{verb: objectList})
 		if count == 0 {

@@ -111,6 +111,8 @@ type queue struct {
 	events    chan Event    // nil if nobody listens
 	destroyed chan struct{}
 
+	uncommitted sync.Map // has a *discardWarning as the key for each open writer with data
+
 	mu      sync.Mutex
 	handle  *C.struct_abi_queue   // nil once the queue has closed
 	closed  *C.struct_abi_queue   // the handle from then on, until no object uses it
@@ -199,6 +201,11 @@ func (q *queue) dispatch(ready *os.File) {
 	q.closed, q.handle = q.handle, nil
 	q.destroyIfUnused()
 	q.mu.Unlock()
+	// No commit can follow, and a program that exits runs no finalizers.
+	q.uncommitted.Range(func(warning, _ any) bool {
+		warning.(*discardWarning).end(q, false)
+		return true
+	})
 	if q.events != nil {
 		close(q.events)
 	}
@@ -487,7 +494,11 @@ func (q *queue) openObject(subject *call, request C.struct_abi_object_request, m
 	return handle, nil
 }
 
-func (q *queue) closeObject(handle *C.struct_abi_object) {
+// closeObject frees a handle. Unless that is intended, libkho reports discarded data as an event.
+func (q *queue) closeObject(handle *C.struct_abi_object, intended bool) {
+	if intended {
+		C.shim_object_cancel(handle)
+	}
 	C.shim_object_close(handle)
 	q.mu.Lock()
 	defer q.mu.Unlock()

@@ -30,6 +30,7 @@ AsyncClient, which has the same calls for asyncio. These rules apply to both:
 """
 
 from ._async import AsyncClient, AsyncFeed, AsyncPages, connect_async
+from ._async_objects import AsyncObject
 from ._calls import acting_as
 from ._errors import (
     BatchError,
@@ -41,7 +42,7 @@ from ._errors import (
     interrupted_results,
 )
 from ._native import BATCH_MAX, KEY_MAX, VALUE_MAX
-from ._objects import AsyncObject, ObjectReader, ObjectWriter
+from ._objects import ObjectReader, ObjectWriter
 from ._sync import Client, Feed, Pages, connect
 from ._types import (
     DELETE,

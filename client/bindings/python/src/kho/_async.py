@@ -3,7 +3,7 @@
 The event loop watches the queue's file descriptor. If it is readable, the
 dispatcher takes a batch of completions and resumes their tasks. The calls that
 these tasks make next are submitted in one burst, which wakes libkho's thread
-less often and fills its messages. The client has no Python thread or timer.
+less often and fills its messages. Only calls on objects use Python threads.
 """
 
 import asyncio
@@ -11,7 +11,14 @@ import functools
 import os
 import weakref
 from collections import deque
-from collections.abc import Awaitable, Callable, Coroutine, Generator
+from collections.abc import (
+    AsyncIterator,
+    Awaitable,
+    Callable,
+    Coroutine,
+    Generator,
+    Mapping,
+)
 from contextlib import suppress
 from contextvars import Context
 from typing import Any, Concatenate, Generic, ParamSpec, Self, TypeVar, cast
@@ -19,19 +26,20 @@ from typing import Any, Concatenate, Generic, ParamSpec, Self, TypeVar, cast
 from . import _calls as calls
 from . import _native as native
 from . import _retries as retries
+from ._async_objects import AsyncObject, ObjectThreads, async_listing
 from ._errors import Error
 from ._native import CData, ffi, library
-from ._objects import AsyncObject, async_listing
+from ._objects import Handle, ObjectReader, ObjectWriter
 from ._pages import FeedPager, Pager, RecordPager
 from ._queue import Option, event_logger, open_queue
 from ._sync import Client
-from ._types import OMITTED, Data, FeedPage, Omitted, Record
+from ._types import OMITTED, Data, FeedPage, ObjectInfo, Omitted, Record
 
 P = ParamSpec("P")
 T = TypeVar("T")
-U = TypeVar("U")
 
 _COMPLETIONS_MAX = 512  # per iteration of the event loop
+_DEADLINE_MS = 10_000  # the default of the option deadline_ms
 _SEEN = 2**64 - 1  # a tag that no call has
 
 
@@ -46,7 +54,9 @@ async def connect_async(
         async with await kho.connect_async("127.0.0.1:7701") as client:
             await client.put("notes", "greeting", "xin chào")
     """
-    client = AsyncClient(open_queue(cluster, options))
+    queue = open_queue(cluster, options)
+    deadline_ms = options.get("deadline_ms") or _DEADLINE_MS
+    client = AsyncClient(queue, int(str(deadline_ms)) / 1000)
     try:
         await client._run(calls.Command(native.OP_CONNECT, timeout))
     except BaseException:
@@ -216,19 +226,6 @@ def _coroutine(
     return run
 
 
-def _threaded(
-    method: Callable[Concatenate[Client, P], T], convert: Callable[[T], U]
-) -> Callable[Concatenate["AsyncClient", P], Coroutine[Any, Any, U]]:
-    """Share a method on objects, which runs to its end in another thread."""
-
-    @functools.wraps(method, assigned=("__name__", "__doc__"))
-    async def run(self: Any, /, *args: P.args, **kwargs: P.kwargs) -> U:
-        view = Client(self._dispatcher.queue)
-        return convert(await asyncio.to_thread(method, view, *args, **kwargs))
-
-    return run
-
-
 class AsyncClient:
     """A client for asyncio. connect_async() creates it.
 
@@ -237,8 +234,9 @@ class AsyncClient:
     statement, or await close().
     """
 
-    def __init__(self, queue: CData) -> None:
+    def __init__(self, queue: CData, default_timeout: float) -> None:
         self._dispatcher = _Dispatcher(queue)
+        self._threads = ObjectThreads(default_timeout)
         self._turns = retries.Turns()
         self._shut_down = weakref.finalize(self, self._dispatcher.shut_down)
 
@@ -253,8 +251,12 @@ class AsyncClient:
         if asyncio.get_running_loop() is not self._dispatcher.loop:
             self._shut_down()
             return
-        self._dispatcher.submit_burst()
-        self._shut_down()
+        try:
+            await self._threads.wait_for_closings()
+        finally:
+            self._threads.shut_down()
+            self._dispatcher.submit_burst()
+            self._shut_down()
         await self._dispatcher.closed.wait()
 
     put = _coroutine(Client.put)
@@ -276,11 +278,69 @@ class AsyncClient:
     create_collection = _coroutine(Client.create_collection)
     collections = _coroutine(Client.collections)
     counters = _coroutine(Client.counters)
-    create_object = _threaded(Client.create_object, AsyncObject)
-    open_object = _threaded(Client.open_object, AsyncObject)
-    stat_object = _threaded(Client.stat_object, lambda info: info)
-    delete_object = _threaded(Client.delete_object, lambda none: none)
-    list_objects = _threaded(Client.list_objects, async_listing)
+
+    async def create_object(
+        self,
+        collection: str,
+        name: str,
+        *,
+        metadata: Mapping[str, str] | None = None,
+        if_etag: str | Omitted = OMITTED,
+        if_absent: bool = False,
+        expires: float | None = None,
+        timeout: float | None = None,
+    ) -> AsyncObject:
+        """See Client.create_object()."""
+        terms = timeout, if_etag, if_absent, metadata, expires
+        handle = Handle(self._dispatcher.queue, collection, name, *terms)
+        return AsyncObject(ObjectWriter(handle), self._threads)
+
+    async def open_object(
+        self,
+        collection: str,
+        name: str,
+        *,
+        offset: int = 0,
+        length: int | None = None,
+        timeout: float | None = None,
+    ) -> AsyncObject:
+        """See Client.open_object()."""
+        handle = Handle(self._dispatcher.queue, collection, name, timeout)
+        reader = await self._threads.run(
+            handle, lambda: ObjectReader(handle, offset, length), abandon=True
+        )
+        return AsyncObject(reader, self._threads)
+
+    async def stat_object(
+        self, collection: str, name: str, *, timeout: float | None = None
+    ) -> ObjectInfo | None:
+        """See Client.stat_object()."""
+        handle = Handle(self._dispatcher.queue, collection, name, timeout)
+        return await self._threads.run(handle, handle.stat, abandon=True)
+
+    async def delete_object(
+        self,
+        collection: str,
+        name: str,
+        *,
+        if_etag: str | Omitted = OMITTED,
+        timeout: float | None = None,
+    ) -> None:
+        """See Client.delete_object()."""
+        queue = self._dispatcher.queue
+        handle = Handle(queue, collection, name, timeout, if_etag)
+        await self._threads.run(handle, handle.delete)
+
+    async def list_objects(
+        self,
+        collection: str,
+        *,
+        group: str | Omitted = OMITTED,
+        timeout: float | None = None,
+    ) -> AsyncIterator[ObjectInfo]:
+        """See Client.list_objects()."""
+        handle = Handle(self._dispatcher.queue, collection, group, timeout)
+        return async_listing(handle, self._threads)
 
     async def update(
         self,

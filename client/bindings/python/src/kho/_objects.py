@@ -1,24 +1,24 @@
 """The file objects that stream objects, on the handles of kho/object.h.
 
 A call waits inside libkho without the GIL, so a signal handler runs only after
-the current request to the nodes. For asyncio, the calls run in its threads.
+the current request to the nodes.
 """
 
-import asyncio
+import errno
 import io
+import logging
 import math
+import os
 import threading
 import weakref
-from collections.abc import AsyncIterator, Callable, Iterator, Mapping
-from typing import Any, Self, TypeVar
+from collections.abc import Callable, Mapping
+from typing import Any, Self
 
 from . import _native as native
 from ._calls import _actor, _seconds, unsigned
 from ._errors import ChangedError, DeniedError, Error
 from ._native import CData, ffi, from_c_string, library, to_c_string
 from ._types import OMITTED, ObjectInfo, Omitted, Version
-
-T = TypeVar("T")
 
 _PIECE = 1 << 20  # the most bytes per call of libkho
 
@@ -27,6 +27,40 @@ def _error(status: int, detail: str = "") -> Error:
     if status == native.ECHANGED:
         return ChangedError(Version(0, 0))
     return (DeniedError if status == native.EDENIED else Error)(status, detail)
+
+
+def _check_open(file: io.IOBase) -> None:
+    if file.closed:
+        raise ValueError("the object is closed")
+
+
+def _close_handle(pointer: CData, _queue: CData) -> None:
+    # ObjectWriter has its own warning, which also works without a client.
+    # Cancelling keeps libkho from repeating it.
+    library().kho_object_cancel(pointer)
+    library().kho_object_close(pointer)
+
+
+class _DiscardWarning:
+    """Reports lost data once. It omits the name, which may be personal."""
+
+    def __init__(self, subject: str) -> None:
+        self.has_data = self.dismissed = False
+        self._subject, self._pid = subject, os.getpid()
+
+    def log(self) -> None:
+        # After a fork, the parent may still commit.
+        if self.has_data and not self.dismissed and self._pid == os.getpid():
+            self.dismissed = True
+            logging.getLogger("kho").warning(
+                f"an object for {self._subject} was written but not "
+                "committed; call commit() to store it, or abort() to discard it",
+                extra={"kho_event": "object_discarded", "kho_node": ""},
+            )
+
+
+class _SeekError(OSError, ValueError):
+    """A file raises OSError, and kho's invalid arguments raise ValueError."""
 
 
 class Handle:
@@ -65,11 +99,11 @@ class Handle:
         opened, lib = ffi.new("struct kho_object **"), library()
         if status := lib.kho_object_open(queue, request, opened):
             raise Error(status)
-        self._pointer, self._subject = opened[0], f"collection {collection!r}"
+        self._pointer, self.subject = opened[0], f"collection {collection!r}"
         self.calling, self._closing = threading.RLock(), threading.RLock()
-        self._free = weakref.finalize(
-            self, lambda _queue: lib.kho_object_close(opened[0]), queue
-        )
+        self.timeout = timeout
+        self._cancellable = True
+        self._free = weakref.finalize(self, _close_handle, opened[0], queue)
         self._free.atexit = False  # A daemon thread may be in a call.
 
     def call(self, function: Callable[..., int], *arguments: object) -> int:
@@ -78,7 +112,7 @@ class Handle:
                 raise ValueError("the object is closed")
             if (status := function(self._pointer, *arguments)) < 0:
                 detail = library().kho_object_detail(self._pointer)
-                raise _error(status, from_c_string(detail) or self._subject)
+                raise _error(status, from_c_string(detail) or self.subject)
             return status
 
     def describe(self, function: Callable[..., int]) -> ObjectInfo | None:
@@ -100,13 +134,29 @@ class Handle:
                 dict(zip(texts[::2], texts[1::2])),
             )
 
+    def stat(self) -> ObjectInfo | None:
+        try:
+            return self.describe(library().kho_object_stat)
+        except Error as error:
+            if error.code != native.ENOTFOUND:
+                raise
+            return None
+
+    def delete(self) -> None:
+        self.call(library().kho_object_delete)
+
+    def list_next(self) -> ObjectInfo | None:
+        return self.describe(library().kho_object_list)
+
     def cancel(self) -> None:
         with self._closing:
-            if self._free.alive:
+            if self._cancellable and self._free.alive:
                 library().kho_object_cancel(self._pointer)
 
     def close(self) -> None:
-        with self.calling, self._closing:
+        with self.calling:
+            with self._closing:  # cancel() must not wait for the nodes.
+                self._cancellable = False
             self._free()
 
 
@@ -115,22 +165,29 @@ class ObjectWriter(io.BufferedIOBase):
 
     A `with` statement commits it if the block ends without an exception, and
     otherwise aborts it. Without one, call commit(). Nothing else exposes any
-    data, not even a wrapper that closes this file.
+    data, not even a wrapper that closes this file. If a file with data is
+    neither committed nor aborted, the logger "kho" gets a warning.
 
     Attributes:
         info: The properties of the object once it is committed, or None.
     """
+
+    mode = "wb"
 
     def __init__(self, handle: Handle) -> None:
         self.info: ObjectInfo | None = None
         self._handle = handle
         self._size = 0
         self._entered = self._ended = False
+        self._warning = _DiscardWarning(handle.subject)
+        weakref.finalize(self, self._warning.log)  # This also runs at exit.
 
     def writable(self) -> bool:
+        _check_open(self)
         return True
 
     def tell(self) -> int:
+        _check_open(self)
         return self._size
 
     def write(self, data: Any) -> int:
@@ -141,10 +198,10 @@ class ObjectWriter(io.BufferedIOBase):
 
     def _write_pieces(self, data: Any) -> int:
         try:
-            if self.closed:
-                raise ValueError("the object is closed")
+            _check_open(self)
             with ffi.from_buffer(memoryview(data)) as start:
                 write, size = library().kho_object_write, len(start)
+                self._warning.has_data |= size > 0
                 for at in range(0, size, _PIECE):
                     length = min(size - at, _PIECE)
                     self._handle.call(write, start + at, length)
@@ -171,18 +228,24 @@ class ObjectWriter(io.BufferedIOBase):
 
     def abort(self) -> None:
         """Close this file, and discard its data unless it was committed."""
-        self._ended = True
+        self._end()
         self._handle.close()
+
+    def _end(self) -> None:
+        self._ended = True
+        self._warning.dismissed = True
         super().close()
 
     def close(self) -> None:
         """Close this file. If no commit can follow, raise ECANCELED."""
         super().close()
         if not (self._entered or self._ended):
+            self._warning.log()  # A wrapper's finalizer hides the exception.
             self.abort()
             raise Error(native.ECANCELED, "call commit() to store the object")
 
     def __enter__(self) -> Self:
+        _check_open(self)
         self._entered = True
         return self
 
@@ -192,23 +255,37 @@ class ObjectWriter(io.BufferedIOBase):
         self.abort()
 
     def __del__(self) -> None:
-        self.abort()
+        """Do not call close(). The handle and the warning have finalizers."""
 
 
 class _RawReader(io.RawIOBase):
-    def __init__(self, handle: Handle, position: int, end: int) -> None:
-        self._handle, self._position, self._end = handle, position, end
+    mode = "rb"
+
+    def __init__(self, handle: Handle, start: int, end: int) -> None:
+        self._handle, self._position = handle, start
+        self._start, self._end = min(start, end), end
 
     def readable(self) -> bool:
+        _check_open(self)
         return True
 
     def seekable(self) -> bool:
+        _check_open(self)
         return True
 
     def seek(self, offset: int, whence: int = io.SEEK_SET) -> int:
-        origin = (0, self._position, self._end)[whence]
-        self._position = unsigned(origin + offset, "a position", 63)
-        return self._position
+        _check_open(self)
+        if whence not in (io.SEEK_SET, io.SEEK_CUR, io.SEEK_END):
+            raise _SeekError(errno.EINVAL, f"whence {whence} is not 0, 1 or 2")
+        position = (0, self._position, self._end)[whence] + offset
+        if not self._start <= position < 2**63:
+            raise _SeekError(
+                errno.EINVAL,
+                f"invalid position {position}: the range begins at "
+                f"{self._start}, counted from the start of the object",
+            )
+        self._position = position
+        return position
 
     def readinto(self, buffer: Any) -> int:
         read, at = library().kho_object_read, self._position
@@ -228,9 +305,10 @@ class _RawReader(io.RawIOBase):
 class ObjectReader(io.BufferedReader):
     """A seekable binary file with one version of an object.
 
-    Positions count from the start of the object. That version stays readable
-    for an hour after it has been replaced or deleted. If a read fails, it may
-    have consumed bytes, so seek before you repeat it.
+    That version stays readable for an hour after it has been replaced or
+    deleted. Positions count from the start of the object, and a seek to before
+    the range raises OSError. If a read fails, it may have consumed bytes, so
+    seek before you repeat it.
 
     Attributes:
         info: The properties of that version.
@@ -244,53 +322,3 @@ class ObjectReader(io.BufferedReader):
         end = unsigned(start, "offset", 63) + unsigned(length, "length", 63)
         super().__init__(_RawReader(handle, start, min(end, info.size)))
         self.info, self._handle = info, handle
-
-
-class AsyncObject:
-    """An ObjectReader or an ObjectWriter for `async with`.
-
-    Its methods are those of that class. Cancelling one cancels the transfer,
-    but a commit that has begun may still take effect.
-    """
-
-    def __init__(self, file: ObjectReader | ObjectWriter) -> None:
-        self._file = file
-
-    @property
-    def info(self) -> ObjectInfo | None:
-        return self._file.info
-
-    async def read(self, size: int = -1) -> bytes:
-        return await self._run(self._file.read, size)
-
-    async def write(self, data: bytes | bytearray | memoryview) -> int:
-        return await self._run(self._file.write, data)
-
-    async def seek(self, offset: int, whence: int = io.SEEK_SET) -> int:
-        return await self._run(self._file.seek, offset, whence)
-
-    async def commit(self) -> ObjectInfo:
-        return await self._run(self._file.commit)
-
-    async def abort(self) -> None:
-        await self._run(self._file.abort)
-
-    async def __aenter__(self) -> Self:
-        return self
-
-    async def __aexit__(self, *exc_info: object) -> None:
-        await self._run(self._file.__exit__, *exc_info)
-
-    async def _run(self, method: Callable[..., T], *arguments: object) -> T:
-        try:
-            return await asyncio.to_thread(method, *arguments)
-        except asyncio.CancelledError:
-            self._file._handle.cancel()
-            raise
-
-
-async def async_listing(
-    listing: Iterator[ObjectInfo],
-) -> AsyncIterator[ObjectInfo]:
-    while info := await asyncio.to_thread(next, listing, None):
-        yield info

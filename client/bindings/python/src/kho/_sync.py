@@ -357,13 +357,7 @@ class Client:
         self, collection: str, name: str, *, timeout: float | None = None
     ) -> ObjectInfo | None:
         """Describe an object, or return None. It is audited as a look-up."""
-        handle = Handle(self._queue, collection, name, timeout)
-        try:
-            return handle.describe(library().kho_object_stat)
-        except Error as error:
-            if error.code != native.ENOTFOUND:
-                raise
-            return None
+        return Handle(self._queue, collection, name, timeout).stat()
 
     def delete_object(
         self,
@@ -374,8 +368,7 @@ class Client:
         timeout: float | None = None,
     ) -> None:
         """Delete an object, if it exists. See ObjectWriter.commit()."""
-        handle = Handle(self._queue, collection, name, timeout, if_etag)
-        handle.call(library().kho_object_delete)
+        Handle(self._queue, collection, name, timeout, if_etag).delete()
 
     def list_objects(
         self,
@@ -386,7 +379,7 @@ class Client:
     ) -> Iterator[ObjectInfo]:
         """Iterate over all objects in any order, or over a group by name."""
         handle = Handle(self._queue, collection, group, timeout)
-        return iter(lambda: handle.describe(library().kho_object_list), None)
+        return iter(handle.list_next, None)
 
     def erase(
         self,

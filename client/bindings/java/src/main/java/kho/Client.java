@@ -2,6 +2,7 @@ package kho;
 
 import static java.util.Objects.requireNonNull;
 
+import java.io.IOException;
 import java.lang.ref.Cleaner;
 import java.lang.ref.Reference;
 import java.time.Duration;
@@ -564,7 +565,25 @@ public final class Client implements AutoCloseable {
      * each request to the nodes, and an interrupt takes effect in the stream's next call.
      */
     public ObjectWriter createObject(String collection, String name, ObjectOptions options) {
-        return new ObjectWriter(object(Op.PUT, collection, name, options));
+        return new ObjectWriter(object(Op.PUT, collection, name, options), collection);
+    }
+
+    /**
+     * Lends a stream to {@code content}, which may close it, and commits the object when that returns.
+     * If {@code content} throws or a write has failed, nothing is stored.
+     *
+     * @throws IOException if {@code content} throws it
+     * @throws KhoException if the {@linkplain ObjectWriter#commit commit} fails
+     */
+    public ObjectInfo writeObject(String collection, String name, ObjectOptions options,
+            ObjectWriter.Content content) throws IOException {
+        ObjectWriter writer = createObject(collection, name, options);
+        try {
+            content.writeTo(writer.stream());
+            return writer.commit();
+        } finally {
+            writer.abort();
+        }
     }
 
     /** Begins to read an object, or fails with {@code ENOTFOUND}. */

@@ -59,6 +59,7 @@ final class NativeObject implements AutoCloseable {
         this.client = client;
         this.subject = subject;
         this.cleanable = Client.CLEANER.register(this, () -> {
+            Libkho.kho_object_cancel(opened); // Otherwise libkho would repeat a DiscardWarning.
             queue.closeObject(opened);
             Native.free(allocated);
         });

@@ -13,6 +13,7 @@ public final class ObjectReader extends InputStream {
     private final ObjectInfo info;
     private final long end;
     private long position;
+    private volatile boolean closed;
 
     ObjectReader(NativeObject object, long offset, long length) {
         this.object = object;
@@ -38,32 +39,65 @@ public final class ObjectReader extends InputStream {
         return read(one) < 0 ? -1 : Byte.toUnsignedInt(one[0]);
     }
 
+    /** Reads {@code length} bytes, or all that remain, as a file does. A failure consumes none. */
     @Override
-    public int read(byte[] bytes, int offset, int length) throws IOException {
+    public synchronized int read(byte[] bytes, int offset, int length) throws IOException {
         Objects.checkFromIndexSize(offset, length, bytes.length);
+        int done = 0;
+        while (done < length) {
+            int count = readPiece(position + done, bytes, offset + done, length - done);
+            if (count == 0) {
+                break;
+            }
+            done += count;
+        }
+        position += done;
+        return done == 0 && length > 0 ? -1 : done;
+    }
+
+    private int readPiece(long from, byte[] bytes, int offset, int length) throws IOException {
         int capacity = Math.min(length, NativeObject.BUFFER_SIZE);
         try {
-            int count = object.call(handle -> {
-                int status = Libkho.kho_object_read(handle, position, end, object.buffer, capacity);
+            return object.call(handle -> {
+                int status = Libkho.kho_object_read(handle, from, end, object.buffer, capacity);
                 CMemory.view(object.buffer, capacity).get(bytes, offset, Math.max(status, 0));
                 return status;
             });
-            position += count;
-            return count == 0 && length > 0 ? -1 : count;
         } catch (KhoException e) {
             throw new IOException(e);
         }
     }
 
+    /** Returns the number of bytes that remain, as a file does, but at most {@link Integer#MAX_VALUE}. */
     @Override
-    public long skip(long count) {
+    public synchronized int available() throws IOException {
+        checkOpen();
+        return (int) Math.min(end - position, Integer.MAX_VALUE);
+    }
+
+    /**
+     * Skips bytes without any I/O, but neither backwards nor beyond the end. If the stream is closed,
+     * it throws the {@link IOException} that {@link InputStream#skip} declares.
+     */
+    @Override
+    public synchronized long skip(long count) {
+        checkOpen();
         long skipped = Math.max(0, Math.min(count, end - position));
         position += skipped;
         return skipped;
     }
 
+    /** Throws an undeclared IOException, because callers of skip() must compile without handling one. */
+    @SuppressWarnings("unchecked")
+    private <E extends Exception> void checkOpen() throws E {
+        if (closed) {
+            throw (E) new IOException("the object is closed");
+        }
+    }
+
     @Override
     public void close() {
+        closed = true;
         object.close();
     }
 }

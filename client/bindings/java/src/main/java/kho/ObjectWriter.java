@@ -7,13 +7,26 @@ import java.util.Objects;
 /**
  * A stream that becomes an object when it is committed. Nothing else exposes any data. The cause of
  * a failed write is a {@link KhoException}, which the commit then throws too.
+ *
+ * <p>Prefer {@link Client#writeObject}, which cannot forget the commit. If a writer with data is
+ * neither committed nor aborted, the logger {@code kho} gets a warning.
  */
 public final class ObjectWriter extends OutputStream {
+    /** The function of {@link Client#writeObject}. */
+    @FunctionalInterface
+    public interface Content {
+        /** Writes all data. It must close any wrapper that it puts around the stream. */
+        void writeTo(OutputStream stream) throws IOException;
+    }
+
     private final NativeObject object;
+    private final String collection;
+    private DiscardWarning warning; // null until there is data
     private boolean ended;
 
-    ObjectWriter(NativeObject object) {
+    ObjectWriter(NativeObject object, String collection) {
         this.object = object;
+        this.collection = collection;
     }
 
     @Override
@@ -22,8 +35,11 @@ public final class ObjectWriter extends OutputStream {
     }
 
     @Override
-    public void write(byte[] bytes, int offset, int length) throws IOException {
+    public synchronized void write(byte[] bytes, int offset, int length) throws IOException {
         Objects.checkFromIndexSize(offset, length, bytes.length);
+        if (warning == null && length > 0 && !ended) {
+            warning = new DiscardWarning(this, collection);
+        }
         try {
             for (int done = 0; done < length; ) {
                 int from = offset + done, count = Math.min(length - done, NativeObject.BUFFER_SIZE);
@@ -39,25 +55,70 @@ public final class ObjectWriter extends OutputStream {
     }
 
     /**
-     * Creates or replaces the object atomically, and closes the stream. Flush any wrapper first.
+     * Returns a stream that writes to this object, and whose {@code close} neither commits nor
+     * discards it. Give it to a wrapper such as {@code GZIPOutputStream}.
+     */
+    public OutputStream stream() {
+        return new BorrowedStream();
+    }
+
+    /**
+     * Creates or replaces the object atomically, and closes the stream. First close any wrapper
+     * around {@link #stream}. Flushing is not enough, because many write their last bytes on closing.
      *
      * @throws KhoException after {@code EINDOUBT}, the object may have been stored. There is no
      *     token, so examine the object or write it again.
      */
-    public ObjectInfo commit() {
-        ended = true;
+    public synchronized ObjectInfo commit() {
+        end(true);
         try (object) {
             return object.describe(Libkho::kho_object_commit);
         }
     }
 
-    /** Has no effect after {@link #commit}. Otherwise it discards the data, and throws to say so. */
+    /** Closes the stream, and discards its data unless it was committed. */
+    public synchronized void abort() {
+        end(true);
+        object.close();
+    }
+
+    /** Has no effect after a commit or an abort. Otherwise it discards the data, and throws to say so. */
     @Override
-    public void close() throws IOException {
+    public synchronized void close() throws IOException {
         if (!ended) {
-            ended = true;
+            end(false); // A PrintWriter would hide the exception.
             object.close();
-            throw new IOException("the object was discarded; call commit() to store it");
+            throw new IOException("the object was closed before commit(), and so discarded; use Client.writeObject()");
+        }
+    }
+
+    private void end(boolean intended) {
+        ended = true;
+        if (warning != null) {
+            warning.end(intended);
+        }
+    }
+
+    private final class BorrowedStream extends OutputStream {
+        private volatile boolean closed;
+
+        @Override
+        public void write(int value) throws IOException {
+            write(new byte[] {(byte) value});
+        }
+
+        @Override
+        public void write(byte[] bytes, int offset, int length) throws IOException {
+            Objects.checkFromIndexSize(offset, length, bytes.length);
+            if (closed && length > 0) {
+                throw new IOException("the stream is closed");
+            }
+            ObjectWriter.this.write(bytes, offset, length);
+        }
+
+        @Override
+        public void close() {
+            closed = true;
         }
     }
 }

@@ -1,0 +1,216 @@
+"""Objects for asyncio.
+
+libkho's calls on objects block, so each client runs them in its own threads.
+The event loop's default threads stay free, because name look-ups need them.
+"""
+
+import asyncio
+import io
+import os
+import weakref
+from collections.abc import AsyncIterator, Callable
+from concurrent.futures import Future, ThreadPoolExecutor
+from contextlib import suppress
+from typing import Any, Self, TypeVar
+
+from . import _native as native
+from ._errors import Error
+from ._objects import Handle, ObjectReader, ObjectWriter
+from ._types import ObjectInfo
+
+T = TypeVar("T")
+
+_THREADS_MAX = 64
+
+
+class ObjectThreads:
+    """The threads of one client, which start when they are needed."""
+
+    def __init__(self, default_timeout: float) -> None:
+        self._default_timeout = default_timeout
+        self._executor = ThreadPoolExecutor(_THREADS_MAX, "kho-object")
+        self._pid = os.getpid()
+        self._jobs: set[Future[Any]] = set()  # running or waiting
+        self._closings: set[Future[None]] = set()
+        self._successes = 0
+
+    async def run(
+        self, handle: Handle, call: Callable[[], T], *, abandon: bool = False
+    ) -> T:
+        """Make a call, or fail with EDEADLINE if it gets no thread in time.
+
+        A call that has begun runs to its end, because its outcome matters. With
+        `abandon`, one that has begun late is cancelled at the deadline.
+        """
+        must_wait = len(self._jobs) >= _THREADS_MAX
+        job = self._submit(call)
+        outcome = asyncio.wrap_future(job)
+        try:
+            if must_wait and not await self._wait(outcome, handle.timeout):
+                if abandon:
+                    handle.cancel()
+                if job.cancel() or abandon:
+                    cause = f"it waited for {_THREADS_MAX} calls on objects"
+                    raise Error(native.EDEADLINE, cause)
+            result = await outcome
+        except asyncio.CancelledError:
+            handle.cancel()
+            raise
+        finally:
+            outcome.cancel()
+        self._successes += 1
+        return result
+
+    def close_later(self, handle: Handle) -> None:
+        """Close a handle in a thread, since a writer must delete its data."""
+        handle.cancel()
+        job = self._submit(handle.close)
+        self._closings.add(job)
+        job.add_done_callback(self._closings.discard)
+
+    async def wait_for_closings(self, timeout: float | None = None) -> None:
+        """Give the discarded writers one deadline to delete their data."""
+        if jobs := [asyncio.wrap_future(job) for job in self._closings.copy()]:
+            await asyncio.wait(jobs, timeout=timeout or self._default_timeout)
+
+    def shut_down(self) -> None:
+        """Let the threads end after their calls."""
+        self._executor.shutdown(wait=False)
+        # Files that outlive their client must still be able to close.
+        self._executor = ThreadPoolExecutor(1, "kho-object")
+
+    def _submit(self, call: Callable[[], T]) -> Future[T]:
+        if self._pid != os.getpid():
+            raise Error(native.EFORKED)
+        job = self._executor.submit(call)
+        self._jobs.add(job)
+        job.add_done_callback(self._jobs.discard)
+        return job
+
+    async def _wait(
+        self, outcome: asyncio.Future[T], timeout: float | None
+    ) -> bool:
+        """Return whether a call has ended by its deadline.
+
+        The default deadline starts again as long as other calls succeed, so
+        that a program may begin any number of transfers at once.
+        """
+        seconds = timeout or self._default_timeout
+        while True:
+            successes = self._successes
+            await asyncio.wait([outcome], timeout=seconds)
+            if outcome.done() or timeout or successes == self._successes:
+                return outcome.done()
+
+
+class AsyncObject:
+    """An ObjectReader or an ObjectWriter for `async with` and `async for`.
+
+    Its methods are those of that class. Cancelling one cancels the transfer,
+    but a commit that has begun may still take effect.
+    """
+
+    def __init__(
+        self, file: ObjectReader | ObjectWriter, threads: ObjectThreads
+    ) -> None:
+        self._file, self._handle, self._threads = file, file._handle, threads
+        loop = asyncio.get_running_loop()
+        self._open = weakref.finalize(
+            self, _close_forgotten, loop, threads, self._handle
+        )
+        self._open.atexit = False
+
+    @property
+    def info(self) -> ObjectInfo | None:
+        return self._file.info
+
+    @property
+    def closed(self) -> bool:
+        return not self._open.alive or self._file.closed
+
+    async def read(self, size: int | None = -1) -> bytes:
+        return await self._run(lambda: self._file.read(size))
+
+    async def readline(self, size: int | None = -1) -> bytes:
+        return await self._run(lambda: self._file.readline(size))
+
+    async def write(self, data: bytes | bytearray | memoryview) -> int:
+        writer = self._writer()
+        try:
+            return await self._run(lambda: writer.write(data))
+        except Error:
+            self._handle.cancel()  # The write may not have reached the file.
+            raise
+
+    async def seek(self, offset: int, whence: int = io.SEEK_SET) -> int:
+        return await self._run(lambda: self._file.seek(offset, whence))
+
+    async def tell(self) -> int:
+        return await self._run(self._file.tell)
+
+    async def commit(self) -> ObjectInfo:
+        writer = self._writer()
+        try:
+            return await self._run(writer.commit)
+        finally:
+            self._release()
+
+    async def abort(self) -> None:
+        self._writer()  # A reader has nothing to abort.
+        self._release()
+        await self._threads.wait_for_closings(self._handle.timeout)
+
+    async def close(self) -> None:
+        if isinstance(self._file, ObjectReader):
+            self._release()
+        elif not self.closed:
+            await self._run(self._file.close)
+
+    async def __aenter__(self) -> Self:
+        self._file.__enter__()
+        return self
+
+    async def __aexit__(self, error_type: object, *exc_info: object) -> None:
+        is_writer = isinstance(self._file, ObjectWriter)
+        if is_writer and self._open.alive and error_type is None:
+            await self.commit()
+        self._release()
+
+    async def __aiter__(self) -> AsyncIterator[bytes]:
+        while line := await self.readline():
+            yield line
+
+    def _writer(self) -> ObjectWriter:
+        if not isinstance(self._file, ObjectWriter):
+            raise io.UnsupportedOperation("the object is open for reading")
+        return self._file
+
+    def _release(self) -> None:
+        """End the transfer, without waiting for a thread or for the nodes."""
+        if isinstance(self._file, ObjectWriter):
+            self._file._end()
+        if self._open.detach():
+            self._threads.close_later(self._handle)
+
+    async def _run(self, call: Callable[[], T]) -> T:
+        if not self._open.alive:
+            raise ValueError("the object is closed")
+        return await self._threads.run(self._handle, call)
+
+
+def _close_forgotten(
+    loop: asyncio.AbstractEventLoop, threads: ObjectThreads, handle: Handle
+) -> None:
+    """Keep the garbage collector from blocking the loop, unless it is closed.
+
+    The collector may have interrupted the executor, so this must not use it.
+    """
+    with suppress(RuntimeError):
+        loop.call_soon_threadsafe(threads.close_later, handle)
+
+
+async def async_listing(
+    handle: Handle, threads: ObjectThreads
+) -> AsyncIterator[ObjectInfo]:
+    while info := await threads.run(handle, handle.list_next, abandon=True):
+        yield info

@@ -1,0 +1,304 @@
+"""An object behaves like a file of its language, also under that language's libraries."""
+
+import asyncio
+import gzip
+import inspect
+import io
+import os
+import random
+import signal
+import socket
+import sys
+import tarfile
+import threading
+import wsgiref.handlers
+import zipfile
+import zlib
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import contextmanager
+from pathlib import Path
+
+import pytest
+
+from gateway import Gateway
+from harness import BIN, ROOT, path, run
+from raw_objects import CHUNK, connect
+
+import kho  # raw_objects has added it to the path.
+from kho import _async_objects
+
+pytestmark = pytest.mark.unsanitized
+
+DATA = random.Random(1).randbytes(2 * CHUNK + 5)
+WARNING = "an object for collection 'scans' was written but not committed"
+VENV = Path(os.environ.get("KHO_TOOLS") or f"{ROOT}/build-tools", "python")
+
+
+@pytest.fixture(scope="module")
+def site(clusters):
+    site = clusters.local(None)
+    site.kho("collection", "create", "scans", "--objects", "--separator", "/")
+    site.admit("scans")
+    site.client = connect(site, site.service, refuse_objects=None)
+    site.variables = {"KHO_CLUSTER": site.seeds(), "KHO_CERTS": site.service,
+                      "KHO_LIBRARY": f"{BIN}/../lib/libkho.so.1",
+                      "PYTHONPATH": f"{ROOT}/client/bindings/python/src"}
+    return site
+
+
+def create(site):
+    return site.client.create_object("scans", "1/a")
+
+
+def reopen(site, **bounds):
+    return site.client.open_object("scans", "1/a", **bounds)
+
+
+def store(site, data):
+    with create(site) as file:
+        file.write(data)
+
+
+def in_asyncio(site, main, **options):
+    async def connected():
+        async with await kho.connect_async(site.seeds(), certs=site.service, **options) as client:
+            await main(client)
+
+    asyncio.run(connected())
+
+
+@pytest.mark.timeout(1200)  # The test may have to build its language.
+@pytest.mark.parametrize("language", ["go", "java"])
+def test_streams_of(site, script, language):
+    text = run(script, "streams", environment=site.variables, within=600).text
+    assert text.count(WARNING) == (language == "java"), "only Java's test exits with an open writer"
+
+
+async def outcome(file, method, *arguments):
+    """Returns the result or the exception of a blocking or an asynchronous call."""
+    try:
+        result = getattr(file, method)(*arguments)
+        return await result if inspect.isawaitable(result) else result
+    except (OSError, ValueError, TypeError) as error:
+        return error
+
+
+async def compare(file, twin, calls, base=0):
+    """Makes the calls on an object, whose first byte has the position `base`, and on a local file."""
+    for step, (method, *arguments) in enumerate(calls):
+        if isinstance(file, kho.AsyncObject) and not hasattr(file, method):
+            continue
+        own = [bytearray(argument) if isinstance(argument, bytearray) else argument for argument in arguments]
+        if method == "seek" and own[1] == io.SEEK_SET:
+            own[0] += base
+        got, expected = await outcome(file, method, *own), await outcome(twin, method, *arguments)
+        if isinstance(expected, Exception):
+            agree = isinstance(got, type(expected)) and (type(expected) is not OSError or got.errno == expected.errno)
+        elif method in ("seek", "tell"):
+            agree = got == expected + base
+        else:
+            agree = got == expected and own == arguments
+        assert agree and file.closed == twin.closed, f"step {step}: {method} gave {got!r:.80}, not {expected!r:.80}"
+
+
+def random_reads(draw, size):
+    yield "read", "1"
+    for step in range(200):
+        count = draw.randrange(draw.choice([2, 100, 70000, CHUNK + 9]))
+        seek = "seek", draw.randint(-size - 2, size + 2), draw.randrange(3)
+        yield ("close",) if step in (160, 190) else draw.choice([
+            seek, seek, seek, ("seek", 0, 7), ("tell",), ("read", count), ("read", draw.choice([-2, -1, None])),
+            ("readinto", bytearray(count)), ("readline", count - 1), ("readlines", 500), ("readable",), ("seekable",),
+            ("isatty",), ("write", b"x")])
+
+
+@pytest.mark.parametrize("size", [0, 1, 16385, len(DATA)])
+def test_a_reader_agrees_with_a_file(site, size):
+    async def main(client):
+        for start, length in (0, None), (size // 3, size // 2), (size // 2, 0), (size // 2, size + 9), (size, 1):
+            Path(path("twin")).write_bytes(content := DATA[start:size][:length])
+            bounds = {"offset": start, "length": length}
+            for file in reopen(site, **bounds), await client.open_object("scans", "1/a", **bounds):
+                with open(path("twin"), "rb") as twin:
+                    await compare(file, twin, random_reads(random.Random(size + start), len(content)), start)
+
+    store(site, DATA[:size])
+    in_asyncio(site, main)
+    with reopen(site, offset=size + 5) as file:
+        assert (file.read(), file.seek(0, io.SEEK_END), file.read()) == (b"", size, b"")
+
+
+@pytest.mark.parametrize("limit", [1, 3, 2000, 300000])
+def test_a_writer_agrees_with_a_file(site, limit):
+    def calls():
+        for step in range(40):
+            piece = DATA[step:step + draw.randrange(limit)]
+            yield draw.choice([("write", piece), ("write", memoryview(piece * 2).cast("H") if piece else bytearray()),
+                               ("writelines", [piece, b""]), ("tell",), ("flush",), ("writable",), ("read", 1)])
+
+    async def main(client):
+        for file in create(site), await client.create_object("scans", "1/a"):
+            with open(path("twin"), "wb") as twin:
+                await compare(file, twin, calls())
+            info = await outcome(file, "commit")
+            await compare(file, twin, [call for call in calls() if call[0] != "read"] + [("close",)])
+            assert (reopen(site).info, reopen(site).read()) == (info, Path(path("twin")).read_bytes())
+
+    draw = random.Random(limit)
+    in_asyncio(site, main)
+
+
+def test_seeks_cross_the_uneven_parts_of_an_upload(site):
+    s3, parts = Gateway(site).s3, [DATA * 3, DATA[7:] * 3, b"end"]
+    target = {"Bucket": "scans", "Key": "1/a"}
+    target["UploadId"] = s3.create_multipart_upload(**target)["UploadId"]
+    s3.complete_multipart_upload(**target, MultipartUpload={"Parts": [
+        {"PartNumber": number, "ETag": s3.upload_part(**target, PartNumber=number, Body=part)["ETag"]}
+        for number, part in enumerate(parts, 1)]})
+    whole = b"".join(parts)
+    with reopen(site) as file:
+        for at in len(whole) - 5, len(parts[0]) - 20, 0, len(parts[0]), len(parts[0]) + CHUNK - 1:
+            assert file.seek(at) == at and zlib.crc32(file.read()) == zlib.crc32(whole[at:])
+
+
+def test_zip_and_gzip(site):
+    with create(site) as file:
+        file.write(b"prefix")
+        with zipfile.ZipFile(file, "w") as archive:
+            archive.writestr("scan", DATA)
+    assert zipfile.ZipFile(reopen(site, offset=6)).read("scan") == DATA
+    with create(site) as file:
+        zipfile.ZipFile(file, "w").close()
+    assert zipfile.ZipFile(reopen(site)).namelist() == [], "zipfile seeks to before the start of a tiny file"
+
+    with create(site) as file:
+        for member in DATA[:500], DATA[500:]:
+            with gzip.open(file, "wb", compresslevel=1) as compressor:
+                compressor.write(member)
+    with gzip.open(reopen(site)) as file:
+        assert file.read() == DATA and file.seek(499) == 499 and file.read(2) == DATA[499:501]
+
+
+def test_listing_a_tar_fetches_each_chunk_once(site):
+    with create(site) as file, tarfile.open(fileobj=file, mode="w") as archive:
+        for number in range(60):
+            member = tarfile.TarInfo(str(number))
+            member.size = 160000
+            archive.addfile(member, io.BytesIO(DATA[number:]))
+    before = site.client.counters()["get.calls"]
+    with reopen(site) as file, tarfile.open(fileobj=file) as archive:
+        assert len(archive.getnames()) == 60 and archive.extractfile("40").read() == DATA[40:160040]
+    assert site.client.counters()["get.calls"] - before == 1 + 10, "the head and the chunks"
+
+
+def test_http_code_serves_a_range(site):
+    def application(environ, start_response):
+        start_response("200 OK", [])
+        return environ["wsgi.file_wrapper"](file)
+
+    store(site, DATA)
+    file, response = reopen(site, offset=7, length=CHUNK), io.BytesIO()
+    wsgiref.handlers.SimpleHandler(io.BytesIO(), response, sys.stderr, {"SERVER_PROTOCOL": "HTTP/1.0"}).run(application)
+    assert response.getvalue().partition(b"\r\n\r\n")[2] == DATA[7:7 + CHUNK] and file.closed
+    sender, receiver = socket.socketpair()
+    with sender, receiver:
+        assert sender.sendfile(reopen(site), CHUNK - 3, 9) == 9 and receiver.recv(99) == DATA[CHUNK - 3:CHUNK + 6]
+
+
+def test_parquet(site):
+    if not any(VENV.glob("lib/*/site-packages/pyarrow")):
+        pytest.skip("pyarrow is missing; run tests/lib/install-deps --s3-tools")
+    run(str(VENV / "bin/python"), "-c", inspect.cleandoc("""
+        import os, kho, pyarrow, pyarrow.parquet as parquet
+        table = pyarrow.table({"id": range(3000), "scan": [os.urandom(1000) for _ in range(3000)]})
+        with kho.connect() as client:
+            with client.create_object("scans", "1/a") as file:
+                parquet.write_table(table, file, row_group_size=500)
+            with client.open_object("scans", "1/a") as file:
+                stored = parquet.ParquetFile(file)
+                assert stored.read() == table
+                assert stored.read_row_group(4, ["id"]) == table.select(["id"]).slice(2000, 500)
+        """), environment=site.variables)
+
+
+@pytest.mark.parametrize("warnings, program", [
+    (0, "new(); new().write(b''); f = begun(); f.commit(); f = begun(); f.abort()\n"
+        "with contextlib.suppress(KeyError), begun(): raise KeyError"),
+    (0, "f = begun(); os.fork() or sys.exit(); os.wait(); f.commit()"),
+    (3, "begun(); begun().__enter__(); f = begun(); f.cycle = f; del f; gc.collect(); os._exit(0)"),
+    (1, "f = begun(); client.close()"),
+    (2, "io.TextIOWrapper(new()).write('x'); text = io.TextIOWrapper(new()); text.write('x')"),
+    (1, "async def main():\n"
+        "    async with await kho.connect_async() as aio:\n"
+        "        await (await aio.create_object('scans', '1/a')).write(b'x')\n"
+        "asyncio.run(main())"),
+], ids=["intended", "forked", "collected", "exit", "wrapped", "asyncio"])
+def test_a_forgotten_writer_is_reported(site, warnings, program):
+    prelude = ("import asyncio, contextlib, gc, io, os, sys, kho\nclient = kho.connect()\n"
+               "def new(): return client.create_object('scans', '1/a')\n"
+               "def begun(): f = new(); f.write(b'x'); return f\n")
+    text = run(sys.executable, "-c", prelude + program, environment=site.variables).text
+    assert text.count(WARNING) == warnings and "1/a" not in text
+
+
+@contextmanager
+def hanging_quorum(site):
+    for node in "ab":
+        site.signal(node, signal.SIGSTOP)
+    try:
+        yield
+    finally:
+        for node in "ab":
+            site.signal(node, signal.SIGCONT)
+
+
+def test_hanging_calls_hold_up_neither_the_loop_nor_other_timeouts(site):
+    """The hanging calls have a deadline of an hour, so the test never ends if anything waits for them."""
+    async def main(client):
+        asyncio.get_running_loop().set_default_executor(ThreadPoolExecutor(1))
+        hasty = await client.create_object("scans", "2/a", timeout=0.05)
+        failing, forgotten = [await client.create_object("scans", "2/a") for _ in range(2)]
+        await asyncio.gather(failing.write(DATA), forgotten.write(DATA))
+        with hanging_quorum(site):
+            with pytest.raises(TimeoutError):
+                async with asyncio.timeout(0.05), failing:
+                    await failing.write(DATA * 4)
+            del forgotten
+            hanging = asyncio.gather(*(client.stat_object("scans", "2/a") for _ in range(200)))
+            await asyncio.sleep(0)
+            await asyncio.get_running_loop().getaddrinfo("127.0.0.1", 80)
+            calls = [call("scans", "2/a", timeout=0.05)
+                     for call in (client.stat_object, client.open_object, client.delete_object)]
+            calls += hasty.write(b"x"), anext(await client.list_objects("scans", timeout=0.05))
+            assert [error.name for error in await asyncio.gather(*calls, return_exceptions=True)] == ["EDEADLINE"] * 5
+            assert threading.active_count() < 100 and not hanging.done()
+        assert await hanging == [None] * 200
+        with pytest.raises(kho.Error, match="ECANCELED"):
+            await hasty.commit()
+
+    in_asyncio(site, main, deadline_ms=3600000, unavailable_after_ms=3600000)
+    assert [record.key for page in connect(site).list("scans", group="2") for record in page] == []
+
+
+def test_the_default_deadline_ends_a_wait_only_if_no_call_succeeds(monkeypatch):
+    async def main():
+        threads, waits = _async_objects.ObjectThreads(10), []
+
+        async def one_deadline(_outcomes, timeout):
+            waits.append(timeout)
+            threads._successes += len(waits) < 3
+
+        monkeypatch.setattr(asyncio, "wait", one_deadline)
+        assert not await threads._wait(asyncio.Future(), 5) and waits == [5]
+        assert not await threads._wait(asyncio.Future(), None) and waits == [5, 10, 10]
+
+    asyncio.run(main())
+
+
+def test_asyncio_iterates_over_lines(site):
+    async def main(client):
+        async with await client.open_object("scans", "1/a") as file:
+            assert [line async for line in file] == [b"one\n", b"two"] and await file.tell() == 7
+
+    store(site, b"one\ntwo")
+    in_asyncio(site, main)
