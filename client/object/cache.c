@@ -4,8 +4,8 @@
  * only for its own. A new chunk replaces the least recently used one. Chunks never change, so none
  * can become stale.
  *
- * Failure: a failed read cancels all gets in flight. They have probably failed for the same reason,
- * and would otherwise report that to later reads, after the cluster has recovered. */
+ * Failure: a read reports only what fails while it runs. A get that failed earlier is repeated,
+ * because the cluster may have recovered since. */
 #include "client/object/cache.h"
 
 enum {
@@ -93,11 +93,15 @@ static int chunk_await(struct object_cache *cache, struct object_cached_chunk *c
     return status;
 }
 
-static void gets_cancel(struct object_cache *cache)
+/* Takes the result of a chunk's get if that has ended, and evicts the chunk if it has failed. */
+static void chunk_poll(struct object_cache *cache, struct object_cached_chunk *chunk)
 {
-    for (size_t i = 0; i < OBJECT_CACHE_CHUNKS; i++)
-        if (cache->chunks[i].tag != 0)
-            chunk_evict(cache, &cache->chunks[i]);
+    struct kho_completion *get = &chunk->completion;
+    if (chunk->tag == 0 || kho_queue_wait(cache->store->queue, chunk->tag, 0, get) != 0)
+        return;
+    chunk->tag = 0;
+    if (get->status != 0 || get->records->value_len != chunk->end - chunk->start)
+        chunk_evict(cache, chunk);
 }
 
 /* --- Reading ahead ---------------------------------------------------------------------------- */
@@ -144,14 +148,13 @@ int object_cache_read(struct object_cache *cache, uint64_t offset, uint64_t end,
     }
 
     streak_update(cache, offset);
+    chunk_poll(cache, slot_find(cache, offset));
     int status = chunks_request(cache, offset, kho_min(read_ahead_end(cache, offset, len), end));
     struct object_cached_chunk *chunk = slot_find(cache, offset);
     if (status == 0)
         status = chunk_await(cache, chunk);
-    if (status != 0) {
-        gets_cancel(cache);
+    if (status != 0)
         return status;
-    }
 
     KHO_ASSERT(chunk_contains(chunk, offset));
     const uint8_t *bytes = chunk->completion.records->value;

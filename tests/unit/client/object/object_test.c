@@ -779,6 +779,23 @@ static void test_a_handle_fetches_what_its_caller_needs(void **state)
     fclose(file);
 }
 
+/* A get that failed while it was reading ahead is repeated, and fails no later read. */
+static void test_a_handle_forgets_a_past_outage(void **state)
+{
+    FILE *file = twins_create(4 * MIB);
+    struct kho_object *reader = handle_open(NAME.bytes);
+    (void)state;
+    twins_read(reader, file, 0, UINT64_MAX, 1);
+    cluster.gets = 0;
+    cluster.fault = FAULT_TIMEOUT;
+    cluster.at = cluster.requests + 2;
+    for (uint64_t offset = 0; offset < 4 * MIB; offset += MIB)
+        twins_read(reader, file, offset, UINT64_MAX, MIB);
+    assert_int_equal(cluster.gets, 3 + 1);
+    kho_object_close(reader);
+    fclose(file);
+}
+
 /* Closing a writer reports an event only if that discards data without the caller's knowledge. */
 static void test_a_forgotten_commit_is_reported(void **state)
 {
@@ -811,6 +828,7 @@ int main(void)
                                        TEST(test_a_handle_continues_after_a_failure),
                                        TEST(test_a_handle_reads_like_a_file),
                                        TEST(test_a_handle_fetches_what_its_caller_needs),
+                                       TEST(test_a_handle_forgets_a_past_outage),
                                        TEST(test_a_forgotten_commit_is_reported),
                                        TEST(test_a_sweep_precedes_each_request),
                                        TEST(test_a_change_precedes_each_request_of_a_sweep),
