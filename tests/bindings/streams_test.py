@@ -17,6 +17,7 @@ import zlib
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager
 from pathlib import Path
+from types import SimpleNamespace
 
 import pytest
 
@@ -88,6 +89,8 @@ async def compare(file, twin, calls, base=0):
     for step, (method, *arguments) in enumerate(calls):
         if isinstance(file, kho.AsyncObject) and not hasattr(file, method):
             continue
+        if method == "tell" and twin.closed and not isinstance(file, kho.AsyncObject):
+            continue  # See test_a_closed_file_tells_its_position.
         own = [bytearray(argument) if isinstance(argument, bytearray) else argument for argument in arguments]
         if method == "seek" and own[1] == io.SEEK_SET:
             own[0] += base
@@ -146,6 +149,15 @@ def test_a_writer_agrees_with_a_file(site, limit):
 
     draw = random.Random(limit)
     in_asyncio(site, main)
+
+
+def test_a_closed_file_tells_its_position(site):
+    """Programs for 0.1.0 may count their bytes in this way."""
+    with create(site) as writer:
+        writer.write(b"scan")
+    with reopen(site) as reader:
+        reader.read()
+    assert (writer.tell(), reader.tell()) == (4, 4)
 
 
 def test_seeks_cross_the_uneven_parts_of_an_upload(site):
@@ -280,19 +292,45 @@ def test_hanging_calls_hold_up_neither_the_loop_nor_other_timeouts(site):
     assert [record.key for page in connect(site).list("scans", group="2") for record in page] == []
 
 
-def test_the_default_deadline_ends_a_wait_only_if_no_call_succeeds(monkeypatch):
-    async def main():
-        threads, waits = _async_objects.ObjectThreads(10), []
+@pytest.mark.parametrize("method", ["stat_object", "open_object", "delete_object"])
+def test_a_call_that_begins_late_gets_no_second_timeout(site, monkeypatch, method):
+    """The call's hour is over when it gets its thread, so the test never ends if it gets another."""
+    async def expire_once_begun(threads, _outcome, _timeout):
+        while not any(job.running() for job in threads._jobs.copy()):
+            await asyncio.sleep(0.001)
+        return False
 
-        async def one_deadline(_outcomes, timeout):
+    async def main(client):
+        monkeypatch.setattr(_async_objects, "_THREADS_MAX", 0)
+        monkeypatch.setattr(_async_objects.ObjectThreads, "_wait", expire_once_begun)
+        with hanging_quorum(site), pytest.raises(kho.Error, match="EDEADLINE"):
+            await getattr(client, method)("scans", "2/a", timeout=3600)
+
+    in_asyncio(site, main, unavailable_after_ms=3600000)
+
+
+def test_the_default_deadline_counts_from_the_last_progress_of_any_call(site, monkeypatch):
+    """A long transfer receives a piece one second into each of the first two waits, and then stalls."""
+    async def main(client):
+        file, waits = await client.open_object("scans", "1/a"), []
+
+        async def wait(_outcomes, timeout):
             waits.append(timeout)
-            threads._successes += len(waits) < 3
+            clock.now += 1
+            if len(waits) <= 2:
+                file._file.read(CHUNK)
+            clock.now += timeout - 1
 
-        monkeypatch.setattr(asyncio, "wait", one_deadline)
-        assert not await threads._wait(asyncio.Future(), 5) and waits == [5]
-        assert not await threads._wait(asyncio.Future(), None) and waits == [5, 10, 10]
+        with monkeypatch.context() as patch:
+            patch.setattr(asyncio, "wait", wait)
+            assert not await client._threads._wait(asyncio.Future(), None) and waits == [10, 1, 10]
+            waits.clear()
+            assert not await client._threads._wait(asyncio.Future(), 5) and waits == [5]
 
-    asyncio.run(main())
+    clock = SimpleNamespace(now=0, monotonic=lambda: clock.now)
+    monkeypatch.setattr(_async_objects, "time", clock)
+    store(site, DATA)
+    in_asyncio(site, main)
 
 
 def test_asyncio_iterates_over_lines(site):

@@ -119,12 +119,6 @@ func (o *object) close(intended bool) bool {
 	return true
 }
 
-func (o *object) closed() bool {
-	o.mu.Lock()
-	defer o.mu.Unlock()
-	return o.handle == nil
-}
-
 // run makes a call, and returns its count and the properties that it has given.
 func (o *object) run(step objectStep) (int, ObjectInfo, error) {
 	o.mu.Lock()
@@ -293,13 +287,10 @@ func (r *ObjectReader) ReadAt(p []byte, position int64) (int, error) {
 	}
 }
 
-// Seek sets the position of the next read, without any I/O.
+// Seek sets the position of the next read, without any I/O. It also works after Close.
 func (r *ObjectReader) Seek(offset int64, whence int) (int64, error) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	if r.object.closed() {
-		return 0, errorf(ErrClosed, "the object is closed")
-	}
 	origins := []int64{io.SeekStart: 0, io.SeekCurrent: r.position, io.SeekEnd: r.end}
 	if whence < 0 || whence >= len(origins) {
 		return 0, errorf(ErrInvalid, "invalid origin %d: use io.SeekStart, io.SeekCurrent or io.SeekEnd", whence)

@@ -93,6 +93,9 @@ func randomCalls(seed int64, f file, base, size int64) (outcomes []string) {
 		case 1:
 			result = "ReadAt " + outcome(f.ReadAt(p, base+random.Int63n(size+2)))
 		default:
+			if step >= 90 {
+				continue // Only a file refuses to seek once it is closed.
+			}
 			offset, whence := random.Int63n(2*size+5)-size-2, random.Intn(3)
 			if whence == io.SeekStart {
 				offset += base
@@ -118,6 +121,7 @@ func TestAReaderAgreesWithAFile(t *testing.T) {
 			for step, got := range randomCalls(seed, reader, start, length) {
 				same(t, fmt.Sprintf("range %v of %d, step %d", bounds, size, step), got, want[step])
 			}
+			same(t, "Seek after Close", must(reader.Seek(0, io.SeekEnd)), start+length)
 		}
 	}
 	same(t, "absent", outcome(client.OpenObject(ctx, "scans", "go/absent")), outcome(os.Open(path+".absent")))

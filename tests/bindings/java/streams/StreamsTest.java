@@ -97,8 +97,8 @@ final class StreamsTest {
                 case 2 -> in.read(bytes, random.nextInt(3), bytes.length - 1);
                 case 3 -> in.readNBytes(bytes, 0, bytes.length);
                 case 4 -> in.available();
-                // Only a file skips beyond its end.
-                case 5 -> in.skip(closed || in instanceof ObjectReader ? bytes.length : Math.min(bytes.length, in.available()));
+                // Only a file skips beyond its end, or refuses to skip once it is closed.
+                case 5 -> closed ? 0 : in.skip(in instanceof ObjectReader ? bytes.length : Math.min(bytes.length, in.available()));
                 case 6 -> in.markSupported();
                 case 7 -> Arrays.hashCode(in.readAllBytes());
                 default -> in.transferTo(OutputStream.nullOutputStream());
@@ -118,6 +118,7 @@ final class StreamsTest {
                 same("skipping to before the range", reader.skip(-1), 0L);
                 same(Arrays.toString(range) + " of " + size, randomReads(seed, reader, length),
                         randomReads(seed, new FileInputStream(twin.toFile()), length));
+                same("skipping after closing", reader.skip(0), 0L);
             }
         }
     }

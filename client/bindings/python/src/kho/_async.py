@@ -307,7 +307,7 @@ class AsyncClient:
         """See Client.open_object()."""
         handle = Handle(self._dispatcher.queue, collection, name, timeout)
         reader = await self._threads.run(
-            handle, lambda: ObjectReader(handle, offset, length), abandon=True
+            handle, lambda: ObjectReader(handle, offset, length)
         )
         return AsyncObject(reader, self._threads)
 
@@ -316,7 +316,7 @@ class AsyncClient:
     ) -> ObjectInfo | None:
         """See Client.stat_object()."""
         handle = Handle(self._dispatcher.queue, collection, name, timeout)
-        return await self._threads.run(handle, handle.stat, abandon=True)
+        return await self._threads.run(handle, handle.stat)
 
     async def delete_object(
         self,

@@ -7,6 +7,7 @@ The event loop's default threads stay free, because name look-ups need them.
 import asyncio
 import io
 import os
+import time
 import weakref
 from collections.abc import AsyncIterator, Callable
 from concurrent.futures import Future, ThreadPoolExecutor
@@ -21,6 +22,7 @@ from ._types import ObjectInfo
 T = TypeVar("T")
 
 _THREADS_MAX = 64
+_WAITED = f"it waited for {_THREADS_MAX} other calls on objects"
 
 
 class ObjectThreads:
@@ -32,34 +34,37 @@ class ObjectThreads:
         self._pid = os.getpid()
         self._jobs: set[Future[Any]] = set()  # running or waiting
         self._closings: set[Future[None]] = set()
-        self._successes = 0
+        self._last_progress = 0.0
 
     async def run(
-        self, handle: Handle, call: Callable[[], T], *, abandon: bool = False
+        self, handle: Handle, call: Callable[[], T], *, transfer: bool = False
     ) -> T:
-        """Make a call, or fail with EDEADLINE if it gets no thread in time.
+        """Make a call, whose deadline includes any wait for a thread.
 
-        A call that has begun runs to its end, because its outcome matters. With
-        `abandon`, one that has begun late is cancelled at the deadline.
+        A `transfer` that has begun runs to its end. It may need any number of
+        requests, each of which has its own deadline.
         """
-        must_wait = len(self._jobs) >= _THREADS_MAX
+        handle.on_progress = self._note_progress
+        must_wait, expired = len(self._jobs) >= _THREADS_MAX, False
         job = self._submit(call)
         outcome = asyncio.wrap_future(job)
         try:
             if must_wait and not await self._wait(outcome, handle.timeout):
-                if abandon:
-                    handle.cancel()
-                if job.cancel() or abandon:
-                    cause = f"it waited for {_THREADS_MAX} calls on objects"
-                    raise Error(native.EDEADLINE, cause)
-            result = await outcome
+                if job.cancel():
+                    raise Error(native.EDEADLINE, _WAITED)
+                if not transfer:
+                    expired = True
+                    handle.cancel()  # A deletion still reports its outcome.
+            return await outcome
+        except Error as error:
+            if expired and error.code == native.ECANCELED:
+                raise Error(native.EDEADLINE, _WAITED) from None
+            raise
         except asyncio.CancelledError:
             handle.cancel()
             raise
         finally:
             outcome.cancel()
-        self._successes += 1
-        return result
 
     def close_later(self, handle: Handle) -> None:
         """Close a handle in a thread, since a writer must delete its data."""
@@ -79,6 +84,9 @@ class ObjectThreads:
         # Files that outlive their client must still be able to close.
         self._executor = ThreadPoolExecutor(1, "kho-object")
 
+    def _note_progress(self) -> None:
+        self._last_progress = time.monotonic()
+
     def _submit(self, call: Callable[[], T]) -> Future[T]:
         if self._pid != os.getpid():
             raise Error(native.EFORKED)
@@ -92,14 +100,15 @@ class ObjectThreads:
     ) -> bool:
         """Return whether a call has ended by its deadline.
 
-        The default deadline starts again as long as other calls succeed, so
+        The default deadline starts again whenever any call makes progress, so
         that a program may begin any number of transfers at once.
         """
-        seconds = timeout or self._default_timeout
+        left = timeout or self._default_timeout
         while True:
-            successes = self._successes
-            await asyncio.wait([outcome], timeout=seconds)
-            if outcome.done() or timeout or successes == self._successes:
+            await asyncio.wait([outcome], timeout=left)
+            stalled = time.monotonic() - self._last_progress
+            left = self._default_timeout - stalled
+            if outcome.done() or timeout or left <= 0:
                 return outcome.done()
 
 
@@ -195,7 +204,7 @@ class AsyncObject:
     async def _run(self, call: Callable[[], T]) -> T:
         if not self._open.alive:
             raise ValueError("the object is closed")
-        return await self._threads.run(self._handle, call)
+        return await self._threads.run(self._handle, call, transfer=True)
 
 
 def _close_forgotten(
@@ -212,5 +221,5 @@ def _close_forgotten(
 async def async_listing(
     handle: Handle, threads: ObjectThreads
 ) -> AsyncIterator[ObjectInfo]:
-    while info := await threads.run(handle, handle.list_next, abandon=True):
+    while info := await threads.run(handle, handle.list_next):
         yield info

@@ -102,6 +102,7 @@ class Handle:
         self._pointer, self.subject = opened[0], f"collection {collection!r}"
         self.calling, self._closing = threading.RLock(), threading.RLock()
         self.timeout = timeout
+        self.on_progress: Callable[[], None] = lambda: None
         self._cancellable = True
         self._free = weakref.finalize(self, _close_handle, opened[0], queue)
         self._free.atexit = False  # A daemon thread may be in a call.
@@ -113,6 +114,7 @@ class Handle:
             if (status := function(self._pointer, *arguments)) < 0:
                 detail = library().kho_object_detail(self._pointer)
                 raise _error(status, from_c_string(detail) or self.subject)
+            self.on_progress()
             return status
 
     def describe(self, function: Callable[..., int]) -> ObjectInfo | None:
@@ -187,7 +189,6 @@ class ObjectWriter(io.BufferedIOBase):
         return True
 
     def tell(self) -> int:
-        _check_open(self)
         return self._size
 
     def write(self, data: Any) -> int:
@@ -274,7 +275,6 @@ class _RawReader(io.RawIOBase):
         return True
 
     def seek(self, offset: int, whence: int = io.SEEK_SET) -> int:
-        _check_open(self)
         if whence not in (io.SEEK_SET, io.SEEK_CUR, io.SEEK_END):
             raise _SeekError(errno.EINVAL, f"whence {whence} is not 0, 1 or 2")
         position = (0, self._position, self._end)[whence] + offset

@@ -71,28 +71,18 @@ public final class ObjectReader extends InputStream {
     /** Returns the number of bytes that remain, as a file does, but at most {@link Integer#MAX_VALUE}. */
     @Override
     public synchronized int available() throws IOException {
-        checkOpen();
+        if (closed) {
+            throw new IOException("the object is closed");
+        }
         return (int) Math.min(end - position, Integer.MAX_VALUE);
     }
 
-    /**
-     * Skips bytes without any I/O, but neither backwards nor beyond the end. If the stream is closed,
-     * it throws the {@link IOException} that {@link InputStream#skip} declares.
-     */
+    /** Skips bytes without any I/O, but neither backwards nor beyond the end. */
     @Override
     public synchronized long skip(long count) {
-        checkOpen();
         long skipped = Math.max(0, Math.min(count, end - position));
         position += skipped;
         return skipped;
-    }
-
-    /** Throws an undeclared IOException, because callers of skip() must compile without handling one. */
-    @SuppressWarnings("unchecked")
-    private <E extends Exception> void checkOpen() throws E {
-        if (closed) {
-            throw (E) new IOException("the object is closed");
-        }
     }
 
     @Override
