@@ -142,10 +142,11 @@ static int check_loaded(const struct collections *collections, struct connection
 static int grant(struct connection *connection, const char *service, const char *name)
 {
     bool changed;
-    struct kho_security_change change = {.action = KHO_SECURITY_GRANT,
-                                         .grant = {.purpose = "benchmark",
-                                                   .rights = KHO_RIGHTS_ALL,
-                                                   .until_s = (uint64_t)time(NULL) + GRANT_S}};
+    struct kho_security_change change = {
+        .action = KHO_SECURITY_GRANT,
+        .grant = {.purpose = "benchmark",
+                  .rights = KHO_RIGHT_LIST | KHO_RIGHT_WRITE | KHO_RIGHT_ERASE,
+                  .until_s = (uint64_t)time(NULL) + GRANT_S}};
     snprintf(change.grant.service, sizeof change.grant.service, "%s", service);
     return policy_commit_grant(connection, &change, name, &changed, NULL);
 }

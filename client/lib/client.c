@@ -423,7 +423,7 @@ void client_denial(const struct client *client, const struct client_done *done,
                    char ret_text[CLIENT_DENIAL_SIZE])
 {
     KHO_ASSERT(done->status == KHO_EDENIED);
-    denial_describe(client, done->verb, done->collection, ret_text);
+    denial_describe(client, done->verb, done->collection, done->of_group, ret_text);
 }
 
 /* Takes the next result. A call that a callback submits is delivered only after the next step, even

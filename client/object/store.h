@@ -8,7 +8,7 @@
  * that may have taken effect returns KHO_EINDOUBT. After any other error, it has had none.
  *
  * Reading needs the right `read`. Writing, deleting and all steps of a multipart upload need only
- * `write`. Listing needs `list`, and the sweep needs `list` and `write`. */
+ * `write`. Listing needs `list`, or `group` for one group. The sweep needs `list` and `write`. */
 #ifndef KHO_CLIENT_OBJECT_STORE_H
 #define KHO_CLIENT_OBJECT_STORE_H
 

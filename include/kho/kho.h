@@ -327,6 +327,9 @@ struct kho_range {
  * If `range` is NULL, the order is that of kho_list. All pages together then read little more than
  * the group, and a damaged record that may belong to it is returned as by kho_list.
  *
+ * A service needs the right `group` or `list`. With only `group`, a page in either order fails with
+ * KHO_EDAMAGED unless a quorum of replicas can read all records that may belong to the group.
+ *
  * The call can also return KHO_EKEYSIZE. */
 KHO_API int kho_list_group(struct kho *client, const char *collection, const void *key,
                            size_t key_len, const struct kho_range *range,

@@ -95,9 +95,9 @@ KHO_API int kho_object_read(struct kho_object *object, uint64_t offset, uint64_t
 KHO_API int kho_object_stat(struct kho_object *object, const struct kho_object_info **ret_info);
 /* Deletes the object. Deleting an absent one succeeds. Returns 0 or KHO_ECHANGED. */
 KHO_API int kho_object_delete(struct kho_object *object);
-/* Gets the next object of a listing, which needs the right `list`. A group is listed in the order
- * of its names, and a whole collection in any order. An object that exists throughout appears
- * exactly once. A record that is no valid object has an empty ETag.
+/* Gets the next object of a listing. A group needs the right `group` or `list`, and is listed in
+ * the order of its names. A whole collection needs `list`, and is listed in any order. An object
+ * that exists throughout appears exactly once. A record that is no valid object has an empty ETag.
  *
  * Returns 1, or 0 at the end, or KHO_ENOGROUPS for a group in a collection without a separator. A
  * failed call may be repeated, and skips nothing. */

@@ -12,6 +12,7 @@
 
 #include <internal/base/lineage.h>
 #include <internal/proto/erasure.h>
+#include <internal/proto/map_grants.h>
 #include <stdio.h>
 
 #define ROLE(name) (1u << KHO_ROLE_##name)
@@ -63,7 +64,7 @@ static const struct kind {
     [ACCESS_WRITE] = {0, KHO_RIGHT_WRITE, "put records"},
     [ACCESS_DELETE] = {0, KHO_RIGHT_WRITE | KHO_RIGHT_ERASE, "change records"},
     [ACCESS_COPY] = {0, 0, "copy records without an attestation"},
-    [ACCESS_GROUP] = {0, KHO_RIGHT_LIST | KHO_RIGHT_ERASE | RIGHT_FIND_HELD,
+    [ACCESS_GROUP] = {0, KHO_RIGHT_GROUP | KHO_RIGHT_ERASE | RIGHT_FIND_HELD,
                       "list the keys of a group"},
     [ACCESS_ERASE] = {0, KHO_RIGHT_ERASE, "erase records"},
     [ACCESS_PROGRESS] = {ROLE(AUDITOR), KHO_RIGHT_ERASE, "check erasures"},
@@ -271,8 +272,8 @@ static uint32_t rights_of_job(const struct conn *conn, const struct map *map, ui
                               uint64_t purpose, const char *job, uint64_t now_s)
 {
     uint64_t id = job_purpose(job, purpose);
-    uint32_t possible = id != 0 ? KHO_RIGHT_READ | KHO_RIGHT_LIST : 0u;
-    return possible & map_granted(&map->security, conn->peer.name, id, collection, now_s);
+    uint32_t possible = id != 0 ? KHO_RIGHTS_READING : 0u;
+    return possible & map_granted(map, conn->peer.name, id, collection, now_s);
 }
 
 /* Returns the rights that a service's grants name on a collection, whatever its state. Unless
@@ -284,9 +285,8 @@ static uint32_t rights_granted(const struct conn *conn, const struct map *map, u
     struct map_collection settings = {0};
     if (map_find_collection(map, collection, &settings) && settings.fenced)
         return rights_of_job(conn, map, collection, purpose, KHO_PURPOSE_MIRROR, now_s);
-    uint32_t rights =
-        map_granted(&map->security, conn->peer.name, KHO_MUTATION(purpose_ignored) ? 0 : purpose,
-                    collection, KHO_MUTATION(grant_never_ends) ? 0 : now_s);
+    uint32_t rights = map_granted(map, conn->peer.name, KHO_MUTATION(purpose_ignored) ? 0 : purpose,
+                                  collection, KHO_MUTATION(grant_never_ends) ? 0 : now_s);
     if (!settings.quarantined)
         return rights;
     return (rights & KHO_RIGHT_ERASE) |
@@ -332,7 +332,7 @@ static uint32_t rights_on_ledger(uint32_t on_dataset)
 {
     if (KHO_MUTATION(ledger_open_to_all) && on_dataset != 0)
         on_dataset = KHO_RIGHTS_ALL;
-    return ((on_dataset & KHO_RIGHT_LIST) != 0 ? KHO_RIGHT_LIST | KHO_RIGHT_READ : 0u) |
+    return ((on_dataset & KHO_RIGHT_LIST) != 0 ? KHO_RIGHTS_READING : 0u) |
            ((on_dataset & KHO_RIGHT_ERASE) != 0 ? KHO_RIGHT_WRITE : 0u);
 }
 
@@ -365,7 +365,6 @@ static bool hold_is_fenced(const struct map *map, const struct map_collection *h
 static uint32_t rights_on_hold(const struct conn *conn, const struct map *map,
                                const struct map_collection *hold, uint64_t now_s)
 {
-    const uint32_t reading = KHO_RIGHT_READ | KHO_RIGHT_LIST;
     if (!map_collection_is_sealed(hold))
         return 0;
     uint32_t rights = rights_granted(conn, map, hold->id, conn->purpose, now_s);
@@ -375,10 +374,10 @@ static uint32_t rights_on_hold(const struct conn *conn, const struct map *map,
         rights &= rights_granted(conn, map, hold->id, mirror, now_s);
     }
     if (!KHO_MUTATION(held_written))
-        rights &= reading;
+        rights &= KHO_RIGHTS_READING;
     if (lists_dataset_for(conn, map, hold->dataset, KHO_PURPOSE_BACKUP, now_s) ||
         lists_dataset_for(conn, map, hold->dataset, KHO_PURPOSE_MIRROR, now_s))
-        rights |= reading;
+        rights |= KHO_RIGHTS_READING;
     if ((rights_on_dataset(conn, map, hold->dataset, conn->purpose, now_s) & KHO_RIGHT_ERASE) != 0)
         rights |= RIGHT_FIND_HELD;
     return rights;
@@ -404,7 +403,7 @@ static uint32_t rights_of_service(const struct conn *conn, const struct map *map
     if (collection.state == KHO_COLLECTION_LIVE || KHO_MUTATION(state_ignored))
         return rights | from_originals;
     if (collection.state == KHO_COLLECTION_MIRRORED)
-        return rights & (KHO_RIGHT_READ | KHO_RIGHT_LIST);
+        return rights & KHO_RIGHTS_READING;
     if (!map_collection_is_erasable(&collection))
         return 0;
     /* An erasure must reach every copy that is out of use. */
@@ -420,7 +419,7 @@ static uint32_t rights_look_up(const struct conn *conn, const struct map *map, u
     int index = map_collection_by_id(map, collection);
     bool health = (KINDS[ACCESS_OBSERVE].roles >> conn->peer.role & 1) != 0 && index >= 0 &&
                   index == map_collection_by_name(map, HEALTH_COLLECTION);
-    return health ? KHO_RIGHT_READ | KHO_RIGHT_LIST | KHO_RIGHT_WRITE : 0;
+    return health ? KHO_RIGHTS_READING | KHO_RIGHT_WRITE : 0;
 }
 
 /* Returns the client's rights on a collection. Grants end at whole seconds, so the connection

@@ -411,7 +411,7 @@ class Nodes:
 
     def start_restricted(self):
         """Starts a cluster of one node. The service `tax` may read the collection `people` for the
-        purpose `assessment`. Returns the node's address."""
+        purpose `assessment`, and list the groups of `phones`. Returns the node's address."""
         ca = CA("pki")
         admin = ca.issue("admin", "lan")
         ca.issue("service", "tax")
@@ -421,7 +421,9 @@ class Nodes:
         self.admin = (KHO, "--cluster", address, "--certs", admin)
         run(KHO, "cluster", "init", address, "--partitions", "4", "--certs", admin)
         for command in ("collection create people", "put people an Hanoi",
-                        "grant add tax people read --purpose assessment --until 1d"):
+                        "grant add tax people read --purpose assessment --until 1d",
+                        "collection create phones --separator /", "put phones 0901/an x", "put phones 0902/binh y",
+                        "grant add tax phones group --purpose assessment --until 1d"):
             run(*self.admin, *command.split())
         return address
 

@@ -5,6 +5,7 @@
 #include "tests/fuzz/lib/fuzz.h"
 
 #include <internal/proto/map_changes.h>
+#include <internal/proto/map_grants.h>
 #include <internal/proto/map_signature.h>
 
 #include "client/lib/base/quorum.h"
@@ -118,16 +119,18 @@ static void check_placement(const struct map *map)
 }
 
 /* Checks that every entry can be found, and that no grant outlasts its end. */
-static void read_security(const struct map_security *s)
+static void read_security(const struct map *map)
 {
+    const struct map_security *s = &map->security;
+    uint32_t available = map_rights_available(&map->additions);
     for (uint32_t i = 0; i < s->grant_count; i++) {
         struct kho_grant grant;
         map_grant(s, i, &grant);
         uint64_t purpose = purpose_id(grant.purpose, strlen(grant.purpose));
-        uint32_t rights = map_granted(s, grant.service, purpose, grant.collection, NOW_S);
+        uint32_t rights = map_granted(map, grant.service, purpose, grant.collection, NOW_S);
         KHO_ASSERT(purpose != 0 && (rights & ~KHO_RIGHTS_ALL) == 0);
-        KHO_ASSERT(grant.until_s <= NOW_S || (grant.rights & KHO_RIGHTS_ALL & ~rights) == 0);
-        KHO_ASSERT(map_granted(s, "", 0, grant.collection, NOW_S) == 0);
+        KHO_ASSERT(grant.until_s <= NOW_S || (grant.rights & available & ~rights) == 0);
+        KHO_ASSERT(map_granted(map, "", 0, grant.collection, NOW_S) == 0);
     }
     for (uint32_t i = 0; i < s->limit_count; i++) {
         struct kho_limit limit;
@@ -191,7 +194,7 @@ static void check_input(const uint8_t *bytes, size_t len)
         return;
     read_all(&map);
     encode_again(&map);
-    read_security(&map.security);
+    read_security(&map);
     check_succession(&map);
     hold(&map);
     check_placement(&map);

@@ -43,6 +43,10 @@ foreach(name clock_shift shard_hang volatile_disk)
   target_link_libraries(${name} PRIVATE kho_flags_plain)
 endforeach()
 
+# A node that supports no feature. A cluster that is created with it resembles an upgraded one.
+add_executable(featureless-kho-node ${PROJECT_SOURCE_DIR}/node/daemon/main.c lib/featureless.c)
+target_link_libraries(featureless-kho-node PRIVATE kho_flags kho_node_driver)
+
 # The programs of an imaginary next release (upgrade/next/next.h), which only tests/upgrade builds.
 # libkho.a hides its internal symbols, so the clients link its objects instead.
 add_executable(next-kho-node EXCLUDE_FROM_ALL ${PROJECT_SOURCE_DIR}/node/daemon/main.c

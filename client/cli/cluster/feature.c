@@ -51,10 +51,8 @@ static void features_print(const struct snapshot *snapshot, const struct additio
     }
     if (json)
         print_json_result(json_pack("{s:O}", "features", list), true);
-    else if (table.count > 0)
-        table_print(&table);
     else
-        printf("no feature is on, and kho %s has none to turn on\n", this_release.version);
+        table_print(&table);
     json_decref(list);
     table_fini(&table);
 }
@@ -133,7 +131,8 @@ const struct command command_feature_ls = {
     .arguments = "",
     .summary = "List the features that upgrades have brought.",
     .details = "A feature is a change of the formats. It is available if all nodes respond and "
-               "support it, and is not used until 'kho feature enable' turns it on.",
+               "support it, and is not used until 'kho feature enable' turns it on. A new cluster "
+               "starts with all features that its nodes support.",
     .examples = "kho feature ls",
     .run = feature_ls_run,
 };
@@ -146,7 +145,7 @@ const struct command command_feature_enable = {
     .summary = "Turn on a feature that all nodes support.",
     .details = "This cannot be undone, and older nodes can no longer start or join. Upgrade the "
                "jobs first. The command names the connected clients that lack the feature.",
-    .examples = "kho feature enable NAME --yes",
+    .examples = "kho feature enable grants --yes",
     .options = enable_options,
     .run = feature_enable_run,
 };

@@ -247,7 +247,8 @@ static int ls_run(const struct args *args)
     if (listing.status != 0) {
         report_error(listing.status, "%s: %s", args->words[0], ops_strerror(listing.status));
         if (listing.ordered && (listing.status == KHO_EDAMAGED || listing.status == KHO_EDEADLINE))
-            report_message("--unordered can list a group that is damaged or very large");
+            report_message(
+                "--unordered can list a very large group, or a damaged one with the right 'list'");
         listing.exit = more_serious_exit_code(listing.exit, exit_code_for_status(listing.status));
     }
     connection_close(connection);

@@ -172,7 +172,8 @@ static int grant_add_run(const struct args *args)
         return report_error(OPS_EUSAGE, "a grant needs --purpose and --until");
     if (!policy_parse_rights(args->words[2], &change.grant.rights))
         return report_error(
-            OPS_EUSAGE, "invalid rights '%s': use read, list, write or erase, separated by commas",
+            OPS_EUSAGE,
+            "invalid rights '%s': use read, group, list, write or erase, separated by commas",
             args->words[2]);
     if (!parse_until(args_text(args, "until"), &change.grant.until_s))
         return EXIT_USAGE;
@@ -285,7 +286,8 @@ const struct command command_grant_add = {
     .details = "SERVICE is the name in the service's certificate. RIGHTS is a list of these, "
                "separated by commas:\n"
                "read\tGet records by key.\n"
-               "list\tRead, and also list, export and follow the change feed.\n"
+               "group\tRead, and also list one group that the service names.\n"
+               "list\tRead, and also list everything, export and follow the change feed.\n"
                "write\tRead, and also put and delete.\n"
                "erase\tDelete records without seeing their values.\n\n"
                "Both options are required. A grant for the same service, collection and purpose is "

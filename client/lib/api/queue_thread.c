@@ -318,9 +318,13 @@ static bool collection_is_wanted(const struct ticket *ticket, const struct kho *
                                  const struct kho_collection_info *collection)
 {
     const char *name = ticket->request.collection;
-    return ticket->request.operation == KHO_OP_COLLECTIONS ||
-           ((name == NULL || strcmp(name, collection->name) == 0) &&
-            client_is_granted(client->core, collection->id, os_now()));
+    if (ticket->request.operation == KHO_OP_COLLECTIONS)
+        return true;
+    if (name != NULL && strcmp(name, collection->name) != 0)
+        return false;
+    if ((ticket->request.flags & REQUEST_GROUPS_ONLY) != 0)
+        return client_lists_only_groups(client->core, collection->id, os_now());
+    return client_is_granted(client->core, collection->id, os_now());
 }
 
 static int collections_store(struct ticket *ticket, struct kho *client)

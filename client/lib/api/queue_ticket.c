@@ -21,7 +21,7 @@ enum {
                   KHO_REQUEST_KEPT_EXPIRY | KHO_REQUEST_ORDERED | KHO_REQUEST_REVERSE |
                   KHO_REQUEST_OBJECTS | KHO_REQUEST_HEADERS_ONLY | KHO_REQUEST_DISK_ORDER |
                   KHO_REQUEST_RESOLVE | REQUEST_OBJECT_RECORDS | REQUEST_HEADS_ONLY |
-                  REQUEST_BORROW_VALUES,
+                  REQUEST_GROUPS_ONLY | REQUEST_BORROW_VALUES,
     EXPIRY_LATE_MAX_S = 60,
     /* A period in a larger unit than seconds, or a small number of nanoseconds, is below this. */
     PERIOD_MIN_S = 86400

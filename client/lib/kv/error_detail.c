@@ -152,7 +152,7 @@ static const char *detail_denial(struct client *client, struct kv_call *call)
 {
     char *text = call->denial == NULL ? detail_allocate(client, call, CLIENT_DENIAL_SIZE) : NULL;
     if (text != NULL) {
-        denial_describe(client, call->verb, call->collection, text);
+        denial_describe(client, call->verb, call->collection, false, text);
         call->denial = text;
     }
     return call->denial;

@@ -263,24 +263,16 @@ static void signing_list_lost(const struct map *current, struct map_parts *parts
     parts->security.lost_count = count;
 }
 
-/* Returns the size of a map's revocations, signer's chain and signature, which may use the space
- * that SIGNING_RESERVE_BYTES keeps free. */
-static size_t signing_reserve_bytes(const struct map_security *s)
-{
-    return (size_t)s->revocation_count * MAP_REVOCATION + s->chain_len + s->signature_len;
-}
-
 static bool signing_fits(const struct map *current, const struct map_parts *parts)
 {
     const struct map_security *s = &parts->security;
-    size_t size = map_size(parts);
-    size_t rules = (size_t)s->grant_count * MAP_GRANT + (size_t)s->limit_count * MAP_LIMIT;
-    bool grows = size - signing_reserve_bytes(s) >
-                 current->length - signing_reserve_bytes(&current->security);
+    struct map_usage usage =
+        map_usage_divide(map_size(parts), parts->previous_count * map_row_size(parts->width), s);
     /* Readmitting a node lists its old data directory as lost. That must work even if the map is
-     * full, so the entry may use half of SIGNING_RESERVE_BYTES. */
-    size_t extra = s->lost_count > current->security.lost_count ? SIGNING_RESERVE_BYTES / 2 : 0;
-    return !grows || (rules <= MAP_RULES_BYTES_MAX && size <= signing_size_max(parts) + extra);
+     * full, so the entry may use half of the reserve. */
+    size_t reserve_bytes =
+        MAP_RESERVE_BYTES / (s->lost_count > current->security.lost_count ? 2 : 1);
+    return map_excess(map_usage_of(current), usage, &parts->additions, reserve_bytes) == 0;
 }
 
 int signing_complete(const struct client *client, struct map_parts *parts,

@@ -2,11 +2,10 @@
 #ifndef KHO_CLIENT_LIB_MAP_SIGNING_H
 #define KHO_CLIENT_LIB_MAP_SIGNING_H
 
+#include <internal/proto/map_grants.h>
 #include <internal/proto/map_signature.h>
 
 #include "client/lib/base/context.h"
-
-#define SIGNING_RESERVE_BYTES (4u << 10) /* space in a map that is kept free for revocations */
 
 /* Editable copies of a map's security entries, encoded as in map_security.h. Each array has room
  * for the entries that the edit adds, and `lost` for one more per node. `grants` is the start of
@@ -23,8 +22,7 @@ static inline bool signing_is_admin(const struct client *client)
 /* Returns the size to which an edit may let a map grow. */
 static inline size_t signing_size_max(const struct map_parts *parts)
 {
-    return KHO_MAP_SIZE_MAX -
-           (parts->security.level != KHO_SECURITY_OFF ? SIGNING_RESERVE_BYTES : 0);
+    return KHO_MAP_SIZE_MAX - (parts->security.level != KHO_SECURITY_OFF ? MAP_RESERVE_BYTES : 0);
 }
 
 /* Returns 0 if the node that sent this HELLO can hold a signed map and keep an audit log, else

@@ -200,7 +200,11 @@ int fetch_start(struct client *client, struct fetch *fetch, const struct fetch_k
                 uint32_t count, struct kho_now now)
 {
     KHO_ASSERT(!fetch->active && count > 0 && count <= FETCH_MAX);
-    fetch->body = client_allocate(client, (size_t)count * WIRE_READ_REQUEST);
+    uint32_t len = count * WIRE_READ_REQUEST;
+    for (uint32_t i = 0; i < count; i++)
+        len += keys[i].key_len;
+    KHO_ASSERT(KHO_FRAME_HEADER + len + WIRE_LABEL_MAX <= KHO_FRAME_MAX);
+    uint8_t *to = fetch->body = client_allocate(client, len);
     if (fetch->body == NULL)
         return -ENOMEM;
     uint32_t shard = routing_shard(client, fetch->node, keys[0].partition);
@@ -212,9 +216,12 @@ int fetch_start(struct client *client, struct fetch *fetch, const struct fetch_k
             .partition = keys[i].partition,
             .hash = {.low = (uint64_t)keys[i].fingerprint.low << 56,
                      .high = keys[i].fingerprint.high},
+            .key = keys[i].key,
+            .key_len = keys[i].key_len,
         };
         KHO_ASSERT(routing_shard(client, fetch->node, keys[i].partition) == shard);
-        wire_read_request_encode(&query, fetch->body + (size_t)i * WIRE_READ_REQUEST);
+        wire_read_request_encode(&query, to);
+        to += WIRE_READ_REQUEST + query.key_len;
         fetch->keys[i] = keys[i];
         fetch->responded[i] = false;
     }
@@ -224,7 +231,7 @@ int fetch_start(struct client *client, struct fetch *fetch, const struct fetch_k
         .type = WIRE_READ,
         .count = (uint16_t)count,
         .body = fetch->body,
-        .body_len = count * WIRE_READ_REQUEST,
+        .body_len = len,
         .deadline_ns = fetch->deadline_ns,
         .stall_ns = fetch->stall_ns,
         .strict = fetch->strict,

@@ -13,6 +13,10 @@ struct fetch;
 struct fetch_key {
     uint32_t partition;
     struct key_fingerprint fingerprint;
+    /* NULL, or the key that has this fingerprint, which fetch_start() copies. A request that names
+     * the key needs no right to list. */
+    const uint8_t *key;
+    uint16_t key_len;
     bool header_only; /* read the record without its value */
     uint32_t tag;     /* chosen by the owner to identify the key, and passed to the callback */
 };
@@ -60,8 +64,8 @@ struct fetch {
     uint8_t large_state;
 };
 
-/* Requests `count` keys (1 to FETCH_MAX), which must all belong to one shard of the node. Returns
- * 0, or -ENOMEM with no request in flight. */
+/* Requests `count` keys (1 to FETCH_MAX), which must all belong to one shard of the node, and fit
+ * into one frame. Returns 0, or -ENOMEM with no request in flight. */
 int fetch_start(struct client *client, struct fetch *fetch, const struct fetch_key *keys,
                 uint32_t count, struct kho_now now);
 /* Cancels the request in flight and frees its memory. A zeroed struct is allowed. */

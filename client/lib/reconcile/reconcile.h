@@ -25,11 +25,14 @@
 struct reconcile;
 struct reconcile_slot;
 
-/* One key. The owner sets `position`, and the other fields receive the result. A repair also
- * presets the result of its own listing: `version`, `state`, `have`, and the record if the listing
- * included it. */
+/* One key. The owner sets `position` and `key`, and the other fields receive the result. A repair
+ * also presets the result of its own listing: `version`, `state`, `have`, and the record if the
+ * listing included it. */
 struct reconcile_entry {
     struct position position;
+    /* NULL, or the key to name in reads (fetch.h). It is borrowed until the reconciliation ends. */
+    const uint8_t *key;
+    uint16_t key_len;
     /* 0, the error of a refused write, KHO_EDAMAGED if no replica has the newest value,
      * KHO_EUNAVAILABLE if a majority or the replicas with the value are unreachable, or
      * KHO_EUNKNOWN if damage markers leave too few votes. It can also be an error of a get. */

@@ -137,10 +137,12 @@ static uint32_t reconcile_read_keys(const struct reconcile *reconcile, uint32_t 
         if (slot->finished || slot->len > 0 || sources == 0 ||
             (uint32_t)__builtin_ctz(sources) != k)
             continue;
-        struct position position = reconcile->entries[reconcile->first + i].position;
+        const struct reconcile_entry *entry = &reconcile->entries[reconcile->first + i];
         keys[count++] = (struct fetch_key){
-            .partition = position.partition,
-            .fingerprint = position.fingerprint,
+            .partition = entry->position.partition,
+            .fingerprint = entry->position.fingerprint,
+            .key = entry->key,
+            .key_len = entry->key_len,
             .header_only = slot->must_settle || (reconcile->headers_only && slot->targets == 0),
             .tag = i};
     }

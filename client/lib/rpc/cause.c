@@ -162,6 +162,7 @@ static void denial_add_rights(char text[CLIENT_DENIAL_SIZE], uint32_t rights)
         uint32_t right;
         const char *name;
     } names[] = {{KHO_RIGHT_READ, "read"},
+                 {KHO_RIGHT_GROUP, "group"},
                  {KHO_RIGHT_LIST, "list"},
                  {KHO_RIGHT_WRITE, "write"},
                  {KHO_RIGHT_ERASE, "erase"}};
@@ -236,7 +237,7 @@ static struct map_collection current_collection(const struct map *map,
 }
 
 static void denial_add_right(const struct client *client, enum client_verb verb,
-                             uint32_t collection_id, char text[CLIENT_DENIAL_SIZE])
+                             uint32_t collection_id, bool of_group, char text[CLIENT_DENIAL_SIZE])
 {
     static const struct need needs[] = {
         [CLIENT_PUT] = {KHO_RIGHT_WRITE, KHO_RIGHT_WRITE},
@@ -271,13 +272,16 @@ static void denial_add_right(const struct client *client, enum client_verb verb,
                    collection.name);
         return;
     }
+    struct need need = needs[verb];
+    if (of_group && feature_is_on(&client->map.additions, FEATURE_GRANTS))
+        need = (struct need){KHO_RIGHT_GROUP, KHO_RIGHT_GROUP | KHO_RIGHT_LIST};
     denial_add(text, " lacks the right '");
-    denial_add_rights(text, needs[verb].right);
+    denial_add_rights(text, need.right);
     denial_add(text, "' on the collection '%s'", collection.name);
     if (client->purpose[0] != '\0')
         denial_add(text, " for the purpose '%s'", client->purpose);
     if (has_role(client, KHO_ROLE_SERVICE))
-        denial_add_grant(client, &collection, needs[verb], text);
+        denial_add_grant(client, &collection, need, text);
     else
         denial_add(text, "; use the certificate of an admin, or of a service that has a grant");
 }
@@ -300,7 +304,7 @@ static void denial_add_role(const struct client *client, enum client_verb verb,
 }
 
 void denial_describe(const struct client *client, enum client_verb verb, uint32_t collection_id,
-                     char ret_text[CLIENT_DENIAL_SIZE])
+                     bool of_group, char ret_text[CLIENT_DENIAL_SIZE])
 {
     const struct principal *self = client->crypto != NULL ? &client->crypto->self : NULL;
     ret_text[0] = '\0';
@@ -313,7 +317,7 @@ void denial_describe(const struct client *client, enum client_verb verb, uint32_
     else if (verb > CLIENT_SCAN && (verb != CLIENT_ERASE || collection_id == KHO_ALL))
         denial_add_role(client, verb, ret_text);
     else
-        denial_add_right(client, verb, collection_id, ret_text);
+        denial_add_right(client, verb, collection_id, of_group, ret_text);
 }
 
 /* --- Limits ----------------------------------------------------------------------------------- */

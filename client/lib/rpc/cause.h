@@ -33,9 +33,10 @@ int nodes_refusal(const struct client *client);
  * then fail at once, because it would otherwise report the nodes as unreachable. */
 bool denial_certain(const struct client *client, enum client_verb verb);
 /* Writes who lacks which right or role, for a call that has ended with KHO_EDENIED. The remedy
- * follows a semicolon. The collection is ignored for admin calls. */
+ * follows a semicolon. The collection is ignored for admin calls. `of_group` is true for the
+ * listing of one group. */
 void denial_describe(const struct client *client, enum client_verb verb, uint32_t collection_id,
-                     char ret_text[CLIENT_DENIAL_SIZE]);
+                     bool of_group, char ret_text[CLIENT_DENIAL_SIZE]);
 
 /* Returns true if the map has a rate limit for this client's service. */
 bool own_limit(const struct client *client, struct kho_limit *ret_limit);

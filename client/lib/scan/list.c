@@ -16,6 +16,10 @@
  * list a group's keys past a record that it cannot read. If that leaves too few votes, the first
  * stage lists the index instead, and reads each key by its fingerprint.
  *
+ * A client with only the right `group` may neither list the index nor read by fingerprint. Its
+ * listing is *confined*: in either order, the replicas list the group's keys, and each record is
+ * then read by its key. If too few replicas can list all keys, the page fails with KHO_EDAMAGED.
+ *
  * A result shows the record's origin. A version that too few replicas have is not written back, but
  * rewritten (R8).
  *
@@ -32,6 +36,7 @@
 
 #include "client/lib/base/arena.h"
 #include "client/lib/base/quorum.h"
+#include "client/lib/kv/replica/proof.h"
 #include "client/lib/reconcile/reconcile.h"
 #include "client/lib/rpc/routing.h"
 #include "client/lib/scan/list_cursor.h"
@@ -57,6 +62,8 @@
 #define LIST_PAUSE_NS              (100 * CLIENT_MS_NS)
 #define LIST_HEDGE_NS              (500 * CLIENT_MS_NS)
 #define LIST_TIMEOUT_DOUBLINGS_MAX 10u
+/* With this many entries per replica, a merge keeps every key, as a confined listing needs. */
+#define LIST_CONFINED_ENTRIES (MERGE_RECORD_BYTES_MAX / REPLICA_INDEXES_MAX / KHO_RECORD_PREFIX_MAX)
 
 enum list_phase { LIST_WAIT, LIST_MERGE, LIST_RECONCILE, LIST_ENDED };
 
@@ -84,6 +91,7 @@ struct list {
     struct list_order *order;
     bool selecting;    /* the page is in its first stage, which has no results */
     bool keys_by_read; /* the first stage lists the index, and reads the keys */
+    bool confined;     /* the requests of the current range must name the group or a key */
 
     struct position from; /* where the page began */
     /* All entries before this position are complete: each has its final result or was skipped. A
@@ -252,6 +260,7 @@ static void list_end(struct client *client, struct list *list, int status)
         if (list->results[i].status != KHO_ENOTFOUND)
             list->results[kept++] = list->results[i];
     list->call.done.collection = list->collection;
+    list->call.done.of_group = list->group.key_len > 0;
     list->call.done.records.results = list->results;
     list->call.done.records.count = kept;
     uint16_t id = list->label.sent ? (uint16_t)list->label.call : 0;
@@ -314,13 +323,15 @@ static void list_retry(struct client *client, struct list *list, int status, str
     bool refused = status == KHO_EFULL || status == KHO_ENOSPACE || status == KHO_EREADONLY;
     list->refusal = refused ? status : 0;
     bool fresh_map = status == KHO_EEPOCHOLD, returning = false;
+    bool needs_repair = (status == KHO_EUNKNOWN && list->range_partitions == 1) ||
+                        (status == KHO_EDAMAGED && list->confined);
     if (status == -ENOMEM) {
         list_end(client, list, status);
     } else if (status == KHO_EDENIED ||
                (!fresh_map && !list_quorum_reachable(client, list, now, &returning) &&
                 !epoch_check(client, list->call.deadline_ns, now))) {
         list_give_up(client, list, status == KHO_EDENIED ? status : KHO_EUNAVAILABLE);
-    } else if (status == KHO_EUNKNOWN && list->range_partitions == 1 && !late && !returning) {
+    } else if (needs_repair && !late && !returning) {
         list_give_up(client, list, status);
     } else {
         bool narrower = status == KHO_EUNKNOWN && list->range_partitions > 1;
@@ -430,12 +441,21 @@ static bool list_decode_record(const struct client *client, const struct list *l
                                const struct merge_entry *entry, struct record *ret)
 {
     return entry->record != NULL &&
-           (list->selecting || !list->with_values
+           (list->selecting || list->confined || !list->with_values
                 ? record_decode_header(entry->record, entry->record_len, ret)
                 : record_decode(entry->record, entry->record_len, ret)) == (int)entry->record_len &&
            version_compare(ret->version, entry->version) == 0 &&
            fetch_check(client, list->collection, entry->position.partition,
                        entry->position.fingerprint, ret) == 0;
+}
+
+/* Returns the entry with which a record is reconciled. `key` is NULL if it is unknown. */
+static struct reconcile_entry list_batch_entry(const struct list *list, struct position position,
+                                               const uint8_t *key, uint16_t key_len)
+{
+    if (!list->confined || key == NULL)
+        return (struct reconcile_entry){.position = position};
+    return (struct reconcile_entry){.position = position, .key = key, .key_len = key_len};
 }
 
 enum list_verdict { LIST_RETURNED, LIST_SKIPPED, LIST_UNSETTLED, LIST_NO_MEMORY };
@@ -452,10 +472,11 @@ static enum list_verdict list_process_entry(struct client *client, struct list *
         list->skipped++;
         return LIST_SKIPPED;
     }
-    /* The first stage needs only the key, because the second one settles the version. */
-    bool known = settled || (list->selecting && entry->state == WIRE_PRESENT);
-    bool decoded = known && list_decode_record(client, list, entry, &record);
-    if (decoded && list->selecting)
+    /* The first stage needs only the key, because the second one settles the version. A
+     * confined listing has received neither the value nor its hash. */
+    bool known = list->selecting ? entry->state == WIRE_PRESENT : settled && !list->confined;
+    bool decoded = (known || list->confined) && list_decode_record(client, list, entry, &record);
+    if (known && decoded && list->selecting)
         return list_select(client, list, &record, entry->position) ? LIST_SKIPPED : LIST_NO_MEMORY;
     if (decoded && list_group_excludes(&list->group, &record)) {
         list->skipped++;
@@ -463,9 +484,10 @@ static enum list_verdict list_process_entry(struct client *client, struct list *
     }
     if (!list->selecting && !list_append_result(client, list, &index))
         return LIST_NO_MEMORY;
-    if (decoded)
+    if (known && decoded)
         return list_fill_result(client, list, index, &record) ? LIST_RETURNED : LIST_NO_MEMORY;
-    list->batch[list->batch_count] = (struct reconcile_entry){.position = entry->position};
+    list->batch[list->batch_count] =
+        list_batch_entry(list, entry->position, decoded ? record.key : NULL, record.key_len);
     list->batch_results[list->batch_count++] = index;
     return LIST_UNSETTLED;
 }
@@ -537,7 +559,8 @@ static void list_read_selected(struct client *client, struct list *list, struct 
          list->batch_count++) {
         const struct order_key *key = order->keys[list->count];
         bytes += key->len + (list->with_values ? key->value_len : 0);
-        list->batch[list->batch_count] = (struct reconcile_entry){.position = key->position};
+        list->batch[list->batch_count] =
+            list_batch_entry(list, key->position, key->bytes, key->len);
         if (!list_append_result(client, list, &list->batch_results[list->batch_count])) {
             list_end(client, list, -ENOMEM);
             return;
@@ -603,16 +626,26 @@ static void list_merged(struct client *client, struct merge *merge, int status, 
 
 /* --- Ranges ----------------------------------------------------------------------------------- */
 
+bool client_lists_only_groups(const struct client *client, uint32_t collection, struct kho_now now)
+{
+    return !client_has_right(client, collection, KHO_RIGHT_LIST, now) &&
+           client_has_right(client, collection, KHO_RIGHT_GROUP, now);
+}
+
 /* Moves the cursor to the group's first position if it is before that. It also does so if no range
  * has been listed yet, because the cursor may then come from another collection of the same
- * name. */
-static void list_enter_group(struct list *list, const struct map *map, uint32_t collection)
+ * name. It then chooses the requests that the current map allows. */
+static void list_enter_group(const struct client *client, struct list *list, uint32_t collection,
+                             struct kho_now now)
 {
-    struct key_scheme scheme = map_key_scheme(map, collection);
+    struct key_scheme scheme = map_key_scheme(&client->map, collection);
     list_group_locate(&list->group, &scheme);
     if (list->collection_tag == 0 || position_compare(list->cursor, list->group.first) < 0)
         list->cursor = list->group.first;
     list->range_partitions = 1;
+    list->confined = client_lists_only_groups(client, collection, now);
+    if (list->confined)
+        list->range_entries = (uint32_t)kho_min(list->range_entries, LIST_CONFINED_ENTRIES);
 }
 
 static void list_start_range(struct client *client, struct list *list, struct kho_now now)
@@ -657,7 +690,7 @@ static void list_start_range(struct client *client, struct list *list, struct kh
         return;
     }
     if (list->group.key_len > 0)
-        list_enter_group(list, map, collection.id);
+        list_enter_group(client, list, collection.id, now);
     list->collection = collection.id;
     list->replicas = collection.replicas;
     list_set_phase(list, LIST_MERGE);
@@ -669,7 +702,8 @@ static void list_start_range(struct client *client, struct list *list, struct kh
         return;
     }
     merge->collection = collection.id;
-    merge->group = list->selecting && !list->keys_by_read ? list->group.key : NULL;
+    merge->group =
+        list->confined || (list->selecting && !list->keys_by_read) ? list->group.key : NULL;
     merge->group_len = list->group.placement_len;
     merge->from = list->cursor;
     merge->partition_to =
@@ -683,8 +717,8 @@ static void list_start_range(struct client *client, struct list *list, struct kh
     merge->span =
         1 + (uint32_t)(list->entry_distance * kho_max(merge->limit, LIST_SPAN_ENTRIES_MIN) >> 32);
     merge->by_quorum = true;
-    merge->with_records = !list->selecting;
-    merge->brief = list->selecting ? list->heads_only : !list->with_values;
+    merge->with_records = !list->selecting && !list->confined;
+    merge->brief = merge->with_records ? !list->with_values : list->heads_only;
     merge->stall_ns = REQUEST_TIMEOUT_NS << list->timeouts;
     merge->deadline_ns = now.mono_ns + merge->stall_ns;
     merge->end = list_merged;

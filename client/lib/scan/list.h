@@ -11,5 +11,8 @@ int client_list_group(struct client *client, const char *collection, const void 
                       size_t key_len, const struct kho_range *range, const struct kho_cursor *from,
                       size_t limit, unsigned flags, uint32_t deadline_ms, void *context,
                       struct kho_now now, kho_call_id *ret_call);
+/* Returns true if the current map gives the client the right `group` on the collection with this
+ * id, but not `list`. */
+bool client_lists_only_groups(const struct client *client, uint32_t collection, struct kho_now now);
 
 #endif

@@ -169,6 +169,21 @@ static void want_grants(struct promotion *promotion, const struct kho_policy *ta
     }
 }
 
+/* Narrows the wanted grants to the rights that the target has. A failover must not depend on
+ * turning a feature on, because that needs every node. */
+static void adapt_grants(struct promotion *promotion)
+{
+    const struct kho_map map = policy_map(promotion->holder.target->connection);
+    for (size_t i = 0; i < promotion->wanted.grant_count; i++) {
+        struct kho_policy_grant *one = &promotion->wanted.grants[i];
+        if (policy_grant_adapt(&one->grant, &map.additions))
+            ops_warn(promotion->options->observer,
+                     "warning: %s gets 'read' on %s, because " POLICY_GROUP_IS_OFF
+                     "; then grant 'group' again",
+                     one->grant.service, one->collection);
+    }
+}
+
 /* Adds a copy as a LIVE collection. If the source has dropped it, its grants went with it. */
 static void want_copy(struct promotion *promotion, const struct kho_policy *target,
                       const struct kho_policy *source, const char *name)
@@ -344,6 +359,7 @@ int promotion_init(struct promotion *promotion, struct remote *remote,
         want_cluster_wide(promotion, &target, &source);
         want_auditors(promotion, &target, &source);
         want_reports(promotion, &target, &source);
+        adapt_grants(promotion);
         uv_update_time(&remote->connection->loop);
         rc = policy_plan_init(&promotion->plan, remote->connection, &promotion->wanted,
                               POLICY_SET_STATES | POLICY_REPLACE_CLUSTER_WIDE, error);

@@ -15,6 +15,7 @@
 #include "client/ops/cluster/trash.h"
 #include "client/ops/copy/copy.h"
 #include "client/ops/policy/plan.h"
+#include "client/ops/policy/policy.h"
 
 /* --- The policy ------------------------------------------------------------------------------- */
 
@@ -96,6 +97,9 @@ static int match_rules(struct track *track, const struct side *previous,
         if ((previous == target || policy_grant_narrows(find_grant(previous, copy, own), now)) &&
             policy_grant_narrows(own, now)) {
             const char *effect = policy_grant_restrict(own, now) ? "narrowed" : "removed";
+            /* A withdrawal must not wait until the target has the source's features. */
+            const struct kho_map map = policy_map(target->remote.connection);
+            (void)policy_grant_adapt(own, &map.additions);
             ops_warn(mirror->options->observer,
                      "the target's grant to %s on %s for '%s' is %s to match the source",
                      own->service, copy->name, own->purpose, effect);

@@ -5,7 +5,7 @@
 #include <stdlib.h>
 
 #include <internal/base/lineage.h>
-#include <internal/proto/map.h>
+#include <internal/proto/map_grants.h>
 
 #include "client/ops/base/memory.h"
 #include "client/ops/cluster/trash.h"
@@ -119,27 +119,33 @@ struct kho_grant *policy_grant(const struct kho_policy *policy, const char *name
     return NULL;
 }
 
-static uint32_t implied_rights(const struct kho_grant *grant)
-{
-    bool reads = (grant->rights & (KHO_RIGHT_LIST | KHO_RIGHT_WRITE)) != 0;
-    return grant->rights | (reads ? KHO_RIGHT_READ : 0u);
-}
-
 bool policy_grant_narrows(const struct kho_grant *before, const struct kho_grant *after)
 {
     if (before == NULL || after == NULL)
         return before != NULL && before->rights != 0;
-    return (before->rights & ~implied_rights(after)) != 0 || after->until_s < before->until_s;
+    return (before->rights & ~kho_rights_implied(after->rights)) != 0 ||
+           after->until_s < before->until_s;
 }
 
 bool policy_grant_restrict(struct kho_grant *grant, const struct kho_grant *bound)
 {
     bound = bound != NULL ? bound : &(struct kho_grant){.rights = 0};
-    uint32_t common = implied_rights(grant) & implied_rights(bound);
+    uint32_t common = kho_rights_implied(grant->rights) & kho_rights_implied(bound->rights);
     grant->rights = common & (grant->rights | bound->rights);
-    grant->rights |= common & ~implied_rights(grant); /* 'list' and 'write' share 'read' */
+    grant->rights |=
+        common & ~kho_rights_implied(grant->rights); /* 'list' and 'write' share 'read' */
     grant->until_s = kho_min(grant->until_s, bound->until_s);
     return grant->rights != 0;
+}
+
+bool policy_grant_adapt(struct kho_grant *grant, const struct additions *features)
+{
+    uint32_t off = grant->rights & KHO_RIGHTS_ALL & ~map_rights_available(features);
+    uint32_t before = kho_rights_implied(grant->rights);
+    grant->rights &= ~off;
+    uint32_t lost = before & ~kho_rights_implied(grant->rights);
+    grant->rights |= lost & ~off;
+    return lost != 0;
 }
 
 struct kho_collection_info *policy_add_collection(struct kho_policy *policy,

@@ -325,7 +325,7 @@ static const char *grant_parse(struct kho_policy *policy, const char *collection
     if (!fields_split(text, labels, values) || !kho_principal_name_valid(values[0]) ||
         !kho_purpose_valid(values[1]) || !policy_parse_rights(values[2], &grant->rights) ||
         !until_parse(values[3], &grant->until_s))
-        return "'SERVICE purpose=TEXT rights=read,list,write,erase until=DATE'; " UNTIL_FORMS;
+        return "'SERVICE purpose=TEXT rights=read,group,list,write,erase until=DATE'; " UNTIL_FORMS;
     snprintf(named.collection, sizeof named.collection, "%s", collection);
     snprintf(grant->service, sizeof grant->service, "%s", values[0]);
     snprintf(grant->purpose, sizeof grant->purpose, "%s", values[1]);

@@ -11,6 +11,7 @@
 
 #include "client/ops/base/memory.h"
 #include "client/ops/cluster/reserved.h"
+#include "client/ops/policy/fit.h"
 #include "client/ops/policy/revocation.h"
 
 /* --- Merging ---------------------------------------------------------------------------------- */
@@ -246,6 +247,8 @@ int policy_plan_init(struct policy_plan *plan, struct connection *connection,
     list_left(plan, after);
     free(before.items);
     free(after.items);
+    if (rc == 0 && plan->change_count > 0)
+        rc = fit_check(plan, connection, error);
     size_t known = plan->current.revocation_count;
     if (rc == 0 && plan->result.revocation_count > known)
         rc = revocations_check_unused(connection, plan->result.revocations + known,

@@ -11,6 +11,7 @@
 #include "client/ops/cluster/trash.h"
 
 const struct policy_right policy_rights[] = {{"read", KHO_RIGHT_READ},
+                                             {"group", KHO_RIGHT_GROUP},
                                              {"list", KHO_RIGHT_LIST},
                                              {"write", KHO_RIGHT_WRITE},
                                              {"erase", KHO_RIGHT_ERASE}};
@@ -47,6 +48,17 @@ const char *policy_rights_text(uint32_t granted, struct small_text *text)
     return text->text;
 }
 
+const char *policy_room_advice(const struct additions *features, bool rebalancing)
+{
+    if (!feature_is_on(features, FEATURE_GRANTS))
+        return "the cluster map is full, or its grants and limits would exceed 64 KiB; remove "
+               "unused grants with 'kho grant rm', or run 'kho feature enable grants'";
+    if (rebalancing)
+        return "the cluster map is full; let the rebalance finish, or remove unused grants with "
+               "'kho grant rm'";
+    return "the cluster map is full; remove unused grants with 'kho grant rm', or empty the trash";
+}
+
 struct kho_map policy_map(const struct connection *connection)
 {
     struct kho_map map;
@@ -72,8 +84,11 @@ static const char *policy_strerror(const struct connection *connection,
         if (change->action == KHO_SECURITY_ADD_AUDITOR &&
             kho_map_auditor_count(&map) == KHO_AUDITORS_MAX)
             return "the map already lists 8 auditors; remove one with 'kho auditor rm'";
-        return "the cluster map is full, or its grants and limits would exceed 64 KiB; remove "
-               "unused grants with 'kho grant rm'";
+        return policy_room_advice(&map.additions, map.partitions_rebalancing > 0);
+    case KHO_EFEATURE:
+        if (change->action == KHO_SECURITY_GRANT && features_known(&map.additions))
+            return POLICY_GROUP_IS_OFF;
+        return ops_strerror(status);
     case -EPERM:
         return "an admin cannot revoke its own key; use another admin's certificate";
     default:

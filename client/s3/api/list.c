@@ -2,13 +2,15 @@
  *
  * A listing parses its parameters, selects a page from the bucket's key table, and writes it as
  * XML. In between, it looks up the heads of objects, and audits the other entries. A page continues
- * after a key or a common prefix, so any gateway can serve the next one.
+ * after a key or a common prefix, so any gateway can serve the next one. A gateway that may list
+ * only groups has no table, and selects the page from the group that the prefix names.
  *
  * If the table cannot catch up or a head cannot be read, the listing fails. It is never stale. */
 #include "client/s3/api/operations.h"
 
 #include "client/ops/base/escape.h"
 #include "client/s3/api/properties.h"
+#include "client/s3/listing/group_keys.h"
 #include "client/s3/listing/key_tables.h"
 #include "client/s3/protocol/budget.h"
 
@@ -147,7 +149,8 @@ static bool page_visit(const struct key_row *row, void *arg)
     return false;
 }
 
-static int page_select(struct listing *listing, struct key_slot *slot)
+/* Selects the page from a table, or from `group` if `slot` is NULL. */
+static int page_select(struct listing *listing, struct key_slot *slot, struct group_keys *group)
 {
     int error = 0;
     listing->entries =
@@ -156,7 +159,10 @@ static int page_select(struct listing *listing, struct key_slot *slot)
          text_compare(listing->after, listing->prefix) > 0 ? listing->after : listing->prefix);
     while (error == 0 && listing->scan_again && listing->entries_max > 0) {
         listing->scan_again = false;
-        error = key_slot_scan(slot, listing->from, listing->from_len, page_visit, listing);
+        if (slot != NULL)
+            error = key_slot_scan(slot, listing->from, listing->from_len, page_visit, listing);
+        else
+            error = group_keys_scan(group, listing->from, listing->from_len, page_visit, listing);
     }
     return error;
 }
@@ -331,7 +337,8 @@ bool list_fail(struct s3_request *request, int error)
 {
     if (error == KHO_EDENIED)
         return s3_fail_with(request, S3_ACCESS_DENIED,
-                            "The gateway lacks the right 'list' on this bucket.");
+                            "The gateway lacks the right 'list' on this bucket. The right 'group' "
+                            "lists only keys with a prefix that includes the bucket's separator.");
     if (error == KHO_ENOCOLLECTION || error == KHO_ECOLLECTIONGONE)
         return s3_fail(request, S3_NO_SUCH_BUCKET);
     if (error == -EBUSY)
@@ -343,21 +350,25 @@ bool list_fail(struct s3_request *request, int error)
 }
 
 /* Selects the page. It reserves memory only after the catch-up, which may take long. */
-static bool page_collect(struct listing *listing, struct key_tables *tables,
-                         const struct kho_collection_info *bucket)
+static bool page_collect(struct listing *listing, struct key_tables *tables, struct bucket *bucket)
 {
-    struct key_slot *slot;
-    int error = key_tables_acquire(tables, bucket, &slot);
+    struct group_keys group = {.store = &bucket->store, .prefix = listing->prefix};
+    struct key_slot *slot = NULL;
+    int error = group_keys_needed(&group) ? 0 : key_tables_acquire(tables, &bucket->info, &slot);
     if (error != 0)
         return list_fail(listing->request, error);
     size_t keys_max = (size_t)listing->entries_max * KHO_KEY_MAX;
+    if (slot == NULL) /* libkho holds each key twice while the previous batch still exists. */
+        keys_max += (size_t)3 * GROUP_KEYS_BATCH * KHO_KEY_MAX;
     bool reserved =
         s3_reserve(listing->request, keys_max + listing->entries_max * sizeof(struct entry));
     if (reserved) {
-        error = page_select(listing, slot);
+        error = page_select(listing, slot, &group);
+        group_keys_fini(&group);
         s3_unreserve(listing->request, keys_max - listing->key_bytes);
     }
-    key_slot_release(slot);
+    if (slot != NULL)
+        key_slot_release(slot);
     return error != 0 ? list_fail(listing->request, error) : reserved;
 }
 
@@ -372,7 +383,7 @@ bool list_keys(struct call *call)
                                           : LISTING_OBJECTS,
                               .entries_max = PAGE_ENTRIES_MAX};
     struct xml xml;
-    if (!parse(call, &listing) || !page_collect(&listing, call->api->tables, bucket))
+    if (!parse(call, &listing) || !page_collect(&listing, call->api->tables, &call->bucket))
         return false;
     /* The heads are freed before the document is written, so they share one reservation. */
     size_t bytes = kho_max(listing.count * ENTRY_XML_MAX + 5 * listing.key_bytes,

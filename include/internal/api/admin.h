@@ -607,8 +607,9 @@ struct kho_security_change {
  * - KHO_ECERTEXPIRED, KHO_ECERTREVOKED: the nodes would refuse this admin's signature.
  * - KHO_EUNSIGNED: the cluster is insecure, or too few nodes hold the map (see `force`).
  * - KHO_ENOCOLLECTION: the grant's collection does not exist.
- * - KHO_ETOOLARGE: grants and limits would exceed 64 KiB, the map already lists KHO_AUDITORS_MAX
- *   auditors, or it is full.
+ * - KHO_EFEATURE: `grant` has a right whose feature is off.
+ * - KHO_ETOOLARGE: grants and limits would exceed their room (proto/map_grants.h), the map already
+ *   lists KHO_AUDITORS_MAX auditors, or it is full.
  * - -EPERM: the revocation names this client's own key.
  *
  * The errors about this client's certificate apply to every call that changes a signed map. */

@@ -61,11 +61,25 @@ enum kho_security {
 
 /* The right to write includes the right to read, because a writer could confirm a guessed value
  * anyway, from the response to a conflicting write. */
-#define KHO_RIGHT_READ  1u /* get records by key */
-#define KHO_RIGHT_LIST  2u /* list, scan and follow the change feed; includes KHO_RIGHT_READ */
-#define KHO_RIGHT_WRITE 4u /* put and delete; includes KHO_RIGHT_READ */
-#define KHO_RIGHT_ERASE 8u /* delete, erase, list one group, and read headers without hashes */
-#define KHO_RIGHTS_ALL  15u
+#define KHO_RIGHT_READ  1u  /* get records by key */
+#define KHO_RIGHT_LIST  2u  /* list, scan and follow the change feed; includes KHO_RIGHT_GROUP */
+#define KHO_RIGHT_WRITE 4u  /* put and delete; includes KHO_RIGHT_READ */
+#define KHO_RIGHT_ERASE 8u  /* delete, erase, list one group, and read headers without hashes */
+#define KHO_RIGHT_GROUP 16u /* list a group that the caller names; includes KHO_RIGHT_READ */
+#define KHO_RIGHTS_ALL  31u
+
+/* The rights that change nothing. */
+#define KHO_RIGHTS_READING (KHO_RIGHT_READ | KHO_RIGHT_GROUP | KHO_RIGHT_LIST)
+
+/* Returns `rights` together with the rights that they include. */
+static inline uint32_t kho_rights_implied(uint32_t rights)
+{
+    if ((rights & KHO_RIGHT_LIST) != 0)
+        rights |= KHO_RIGHT_GROUP;
+    if ((rights & (KHO_RIGHT_GROUP | KHO_RIGHT_WRITE)) != 0)
+        rights |= KHO_RIGHT_READ;
+    return rights;
+}
 
 /* Gives a service rights on a collection. The service, the collection and the purpose identify a
  * grant. */

@@ -6,7 +6,8 @@
  *
  * A feature is *on* if the cluster map has an *addition* for it. Until then, nobody sends or stores
  * anything that belongs to it, so an upgrade can be rolled back. Additions also hold all new
- * settings: the map's other fields never get new values, apart from the bits of new rights.
+ * settings: the map's other fields never get new values, apart from the bits of new rights. A new
+ * cluster starts with all features that its nodes and its creator support.
  *
  * Addition
  *   off len field
@@ -97,6 +98,15 @@ static inline bool additions_append(struct additions *all, struct addition one,
     if (one.value_len > 0)
         memcpy(to + ADDITION_HEADER, one.value, one.value_len);
     return additions_decode(buffer, (uint16_t)len, all);
+}
+
+/* Appends the addition that turns a feature of this release on, like additions_append(). */
+static inline bool feature_turn_on(struct additions *all, uint16_t feature,
+                                   uint8_t buffer[UINT16_MAX])
+{
+    const struct addition on = {.feature = feature,
+                                .required_of = this_release.features[feature - 1].required_of};
+    return additions_append(all, on, buffer);
 }
 
 static inline bool feature_is_on(const struct additions *all, unsigned feature)

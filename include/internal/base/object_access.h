@@ -15,7 +15,9 @@ enum {
     /* A listing of a group in key order may omit all records but the heads. */
     REQUEST_HEADS_ONLY = 1 << 29,
     /* The queue does not copy the items' values, but borrows them until the completion. */
-    REQUEST_BORROW_VALUES = 1 << 28
+    REQUEST_BORROW_VALUES = 1 << 28,
+    /* KHO_OP_COLLECTIONS_GRANTED returns only those with the right `group` but without `list`. */
+    REQUEST_GROUPS_ONLY = 1 << 27
 };
 
 enum {

@@ -1,5 +1,10 @@
-/* release.c: describes this release. It has no features, because its formats are the first ones.
+/* release.c: describes this release and its features.
  * tests/upgrade links a replacement for this file, so it must define nothing else. */
 #include <internal/base/release.h>
 
-const struct release this_release = {.version = KHO_VERSION};
+#include <internal/base/base.h>
+
+static const struct feature features[] = {
+    [FEATURE_GRANTS - 1] = {"grants", "The right 'group', and more than 682 grants.", 0}};
+
+const struct release this_release = {KHO_VERSION, KHO_COUNT_OF(features), features};

@@ -6,6 +6,11 @@
 #include <stdio.h>
 #include <stdlib.h>
 
+/* The numbers of the features. They never change. */
+enum {
+    FEATURE_GRANTS = 1 /* the right `group`, and over 64 KiB of grants (proto/map_grants.h) */
+};
+
 struct feature {
     const char *name, *summary;
     uint16_t required_of; /* FEATURE_*: who else must support it as soon as it is on */

@@ -212,6 +212,10 @@ static void grant_describe(struct changes *changes, const struct map *map, uint3
 static void grants_compare(struct changes *changes)
 {
     const struct map_security *old = &changes->before->security, *s = &changes->after->security;
+    /* The search below takes quadratic time, and most maps change no grant. */
+    if (kho_bytes_equal(old->grants, (size_t)old->grant_count * MAP_GRANT, s->grants,
+                        (size_t)s->grant_count * MAP_GRANT))
+        return;
     for (uint32_t i = 0; i < s->grant_count; i++) {
         const uint8_t *grant = s->grants + (size_t)i * MAP_GRANT;
         const uint8_t *same =

@@ -49,7 +49,6 @@
 #define MAP_SECURITY_HEADER 16u
 #define MAP_GRANT           96u
 #define MAP_LIMIT           48u
-#define MAP_RULES_BYTES_MAX (64u << 10) /* the most bytes to which grants and limits may grow */
 #define MAP_REVOCATION      40u
 #define MAP_AUDITOR         32u
 #define MAP_LOST            56u
@@ -281,26 +280,6 @@ static inline void map_security_encode(const struct map_security *s, uint8_t *to
     to = map_put_bytes(to, s->auditors, (size_t)s->auditor_count * MAP_AUDITOR);
     to = map_put_bytes(to, s->lost, (size_t)s->lost_count * MAP_LOST);
     map_put_bytes(to, s->chain, s->chain_len);
-}
-
-/* Returns the rights (KHO_RIGHT_*) that the grants give a service on a collection at `time_s`,
- * including the implied right to read. If `purpose` is not 0, only the grants with that
- * purpose_id() count. */
-static inline uint32_t map_granted(const struct map_security *s, const char *service,
-                                   uint64_t purpose, uint32_t collection, uint64_t time_s)
-{
-    uint32_t rights = 0;
-    for (uint32_t i = 0; i < s->grant_count; i++) {
-        if (kho_load32(s->grants + (size_t)i * MAP_GRANT + 80) != collection)
-            continue;
-        struct kho_grant grant;
-        map_grant(s, i, &grant);
-        if (strcmp(grant.service, service) != 0 || grant.until_s <= time_s ||
-            (purpose != 0 && purpose != purpose_id(grant.purpose, strlen(grant.purpose))))
-            continue;
-        rights |= grant.rights & KHO_RIGHTS_ALL;
-    }
-    return (rights & (KHO_RIGHT_LIST | KHO_RIGHT_WRITE)) != 0 ? rights | KHO_RIGHT_READ : rights;
 }
 
 #endif

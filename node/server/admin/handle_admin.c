@@ -18,6 +18,7 @@
 #include "node/server/data/quota.h"
 
 #include <errno.h>
+#include <internal/proto/map_grants.h>
 #include <internal/proto/map_signature.h>
 
 enum { OTHER_FILES = 16 }; /* what a shard keeps open, apart from segments and connections */
@@ -26,11 +27,10 @@ enum { OTHER_FILES = 16 }; /* what a shard keeps open, apart from segments and c
  * because a rebalance uses whatever space is free. */
 static uint64_t map_percent(const struct map *map)
 {
-    uint64_t rules = map->security.grant_count * MAP_GRANT + map->security.limit_count * MAP_LIMIT;
-    uint64_t bytes = map->length - map->previous_count * map_row_size(map->width);
-    return kho_max(
-        stat_percent(map->collection_count, KHO_MAP_COLLECTIONS_MAX),
-        kho_max(stat_percent(rules, MAP_RULES_BYTES_MAX), stat_percent(bytes, KHO_MAP_SIZE_MAX)));
+    struct map_usage usage = map_usage_of(map);
+    return kho_max(stat_percent(map->collection_count, KHO_MAP_COLLECTIONS_MAX),
+                   kho_max(stat_percent(usage.rules, map_rules_room(usage, &map->additions)),
+                           stat_percent(map->length - usage.rebalance, KHO_MAP_SIZE_MAX)));
 }
 
 void handle_status_stats(const struct server *server, uint64_t *stats)

@@ -1,5 +1,5 @@
 /* handle_group.c: LIST with KHO_LIST_GROUP, which returns the keys of one group, so that a client
- * can erase them without the right to read or list anything else (R14).
+ * can read them (R12.7) or erase them (R14) without the right to list anything else.
  *
  * The index has no keys, so a coroutine reads each record that may belong to the group, and
  * compares its placement key. Those are the records in one short range of fingerprints (key.h).

@@ -654,8 +654,7 @@ static void test_full_round_leaves_space(void **state)
     struct call_result a = {0};
     struct kho_node_change add = {.verb = KHO_NODE_ADD, .name = "n4", .address = "n4:7004"};
     assert_int_equal(story_change(s, add), 0);
-    assert_true(client_map(s->admin->client)->length >
-                KHO_MAP_SIZE_MAX - SIGNING_RESERVE_BYTES - 4096);
+    assert_true(client_map(s->admin->client)->length > KHO_MAP_SIZE_MAX - MAP_RESERVE_BYTES - 4096);
     assert_int_equal(story_finish(s, &a, submit_collection_create(&a, s->admin, "second", 5000)),
                      0);
     story_end(s);

@@ -665,7 +665,7 @@ static void fill_with_grants(struct story *s)
     assert_int_equal(status, KHO_ETOOLARGE);
 }
 
-/* Grants stop at 64 KiB, and a key can still be revoked then. */
+/* Without FEATURE_GRANTS, grants stop at 64 KiB, and a key can still be revoked then. */
 static void test_grants_are_bounded(void **state)
 {
     (void)state;

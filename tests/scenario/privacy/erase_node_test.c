@@ -13,7 +13,7 @@ struct scene {
 static void scene_begin(struct scene *scene, uint32_t rights)
 {
     struct cluster_options options = secured(KHO_SECURITY_ENFORCED);
-    options.has_separator = true;
+    options.has_separator = options.has_features = true;
     options.partitions = 1;
     options.clients = 3;
     scene->s = story_begin(&options, 5);
@@ -150,13 +150,11 @@ static const char *neighbour_key(const struct story *s)
     return key;
 }
 
-/* With any page size, a listing has the group's keys and nothing else. */
-static void a_group_reveals_only_its_keys(void **state)
+static void check_group(uint32_t right)
 {
     static const char *const keys[] = {"ann", "ann/a", "ann/b", "ann/x", "anna/a", "an/n", "bob/a"};
-    (void)state;
     struct scene scene;
-    scene_begin(&scene, KHO_RIGHT_ERASE);
+    scene_begin(&scene, right);
     story_fill(scene.s, "other", 100);
     story_put(scene.s, neighbour_key(scene.s), "secret");
     for (size_t i = 0; i < KHO_COUNT_OF(keys); i++)
@@ -171,7 +169,26 @@ static void a_group_reveals_only_its_keys(void **state)
     }
     struct message m = group_of(scene.s, RECORDS, "ann/a", 0);
     assert_int_equal(ask(&scene.raw, &m).header.status, KHO_EMALFORMED);
+    m = group_of(scene.s, RECORDS, "", 0);
+    struct reply reply = ask(&scene.raw, &m);
+    assert_true(reply.header.status == 0 && reply.header.count == 0);
+    const char *others[] = {neighbour_key(scene.s), "anna/a", "an/n", "bob/a"};
+    for (size_t i = 0; i < KHO_COUNT_OF(others); i++) {
+        m = group_of(scene.s, RECORDS, "ann", 1);
+        kho_store64(m.body + 16, locate(scene.s, RECORDS, others[i]).hash.high);
+        for (bool done = false; !done;)
+            (void)check_page(&scene, &m, &done);
+    }
     scene_end(&scene);
+}
+
+/* A listing has the group's keys and nothing else, with any page size, and even if its cursor
+ * points at another group's key. An empty name does not stand for all groups. */
+static void a_group_reveals_only_its_keys(void **state)
+{
+    (void)state;
+    check_group(KHO_RIGHT_ERASE);
+    check_group(KHO_RIGHT_GROUP);
 }
 
 /* A record that cannot be read may belong to the group. The listing says so, but not which it is.

@@ -1,10 +1,13 @@
 /* group_test.c: the listing of a group returns exactly the records of one placement key, in key
- * order if it has a range, and reads little else. */
+ * order if it has a range, and reads little else. That holds with the right `list`, and with only
+ * `group`. */
 #include "tests/scenario/lib/story.h"
 
 #include <internal/proto/key.h>
 
 enum { GROUPS = 60, SMALL = 5, LARGE = 700, VALUE_LEN = 64 };
+
+static uint32_t right = KHO_RIGHT_LIST; /* with which the service lists */
 
 /* Creates a cluster with a single partition, so that all groups share one table. */
 static struct story *begin(int separator)
@@ -13,11 +16,12 @@ static struct story *begin(int separator)
     struct call_result r = {0};
     const struct kho_collection_info settings = {.name = "records", .separator = separator};
     options.partitions = 1;
+    options.has_features = right == KHO_RIGHT_GROUP;
     struct story *s = story_begin(&options, 1);
     story_await(s, &r, submit_collection_drop(&r, s->admin, "records", 0));
     story_await(s, &r, submit_collection_create_with(&r, s->admin, &settings, 0));
     assert_int_equal(r.status, 0);
-    story_admit(s, "records");
+    story_grant(s, CLUSTER_SERVICE, client_map(s->admin->client)->last_id, right | KHO_RIGHT_WRITE);
     return s;
 }
 
@@ -182,6 +186,14 @@ static void test_order_with_damage(void **state)
     (void)state;
     const struct kho_range all = {0};
     struct story *s = begin_damaged();
+    if (right == KHO_RIGHT_GROUP) { /* The service may not ask which records are unreadable. */
+        struct call_result r = {0};
+        assert_int_equal(expect_page(s, "4", all, 9, ""), KHO_EDAMAGED);
+        story_await(s, &r, submit_list_group(&r, s->client, "records", "4", NULL, NULL, 9, 0, 0));
+        assert_int_equal(r.status, KHO_EDAMAGED);
+        call_result_fini(&r);
+        assert_int_equal(story_repair(s, NULL), 0);
+    }
     assert_int_equal(expect_page(s, "4", all, 9, "4/a0 4/b0 4/c0 "), 1);
     story_end(s);
 
@@ -190,6 +202,22 @@ static void test_order_with_damage(void **state)
     corrupt(s, 2, "4/b");
     assert_int_equal(expect_page(s, "4", all, 1, ""), KHO_EDAMAGED);
     story_end(s);
+}
+
+/* Damage on any one replica goes unnoticed, in both orders. */
+static void test_one_damaged_replica(void **state)
+{
+    (void)state;
+    for (unsigned node = 0; node < 3; node++) {
+        struct story *s = begin('/');
+        story_fill(s, "4/", 1);
+        story_flush(s);
+        story_run_ms(s, 500);
+        corrupt(s, node, "4/");
+        assert_int_equal(list_group(s, "4", "4/", 9), 1);
+        assert_int_equal(expect_page(s, "4", (struct kho_range){0}, 9, "4/0 "), 1);
+        story_end(s);
+    }
 }
 
 /* A page in key order is never empty before the end, even if the only key that it has selected is
@@ -261,9 +289,12 @@ int main(void)
         cmocka_unit_test(test_complete),
         cmocka_unit_test(test_reads_little),
         cmocka_unit_test(test_order_with_damage),
+        cmocka_unit_test(test_one_damaged_replica),
         cmocka_unit_test(test_order_with_concurrent_delete),
         cmocka_unit_test(test_order_with_large_values),
         cmocka_unit_test(test_no_separator),
     };
-    return cmocka_run_group_tests(tests, NULL, NULL);
+    int failed = cmocka_run_group_tests_name("list", tests, NULL, NULL);
+    right = KHO_RIGHT_GROUP;
+    return failed + cmocka_run_group_tests_name("group", tests, NULL, NULL);
 }

@@ -38,6 +38,7 @@ static inline struct cluster_options secured(enum kho_security level)
 static inline struct story *begin(enum kho_security level, uint64_t seed)
 {
     struct cluster_options options = secured(level);
+    options.has_features = true;
     return story_begin(&options, seed);
 }
 

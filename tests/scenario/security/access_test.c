@@ -19,6 +19,7 @@ static const struct sender {
     {'U', KHO_ROLE_AUDITOR, "lister", 0},
     {'n', KHO_ROLE_SERVICE, "stranger", 0},
     {'r', KHO_ROLE_SERVICE, "reader", KHO_RIGHT_READ},
+    {'g', KHO_ROLE_SERVICE, "desk", KHO_RIGHT_GROUP},
     {'l', KHO_ROLE_SERVICE, "lister", KHO_RIGHT_LIST},
     {'w', KHO_ROLE_SERVICE, "writer", KHO_RIGHT_WRITE},
     {'e', KHO_ROLE_SERVICE, "eraser", KHO_RIGHT_ERASE},
@@ -51,22 +52,22 @@ static const struct row {
     enum variant variant;
     const char *allowed; /* the letters of the senders */
 } rows[] = {
-    {WIRE_MAP, PLAIN, "AMUnrlwe"},
-    {WIRE_FLUSH, PLAIN, "AMUnrlwe"},
-    {WIRE_CLOCK, PLAIN, "AMUnrlwe"},
-    {WIRE_PROBE, EMPTY, "AMUnrlwe"},
-    {WIRE_MAP_PUSH, RELAY, "AMUnrlwe"},
-    {WIRE_PROBE, PLAIN, "Arlwe"},
-    {WIRE_READ, HEADER, "Arlwe"},
-    {WIRE_READ, PLAIN, "Arlw"},
-    {WIRE_READ, ATTESTED, "Arlw"},
-    {WIRE_PREPARE, ATTESTED, "Arlw"},
-    {WIRE_WRITE, ATTESTED, "Arlw"},
+    {WIRE_MAP, PLAIN, "AMUnrglwe"},
+    {WIRE_FLUSH, PLAIN, "AMUnrglwe"},
+    {WIRE_CLOCK, PLAIN, "AMUnrglwe"},
+    {WIRE_PROBE, EMPTY, "AMUnrglwe"},
+    {WIRE_MAP_PUSH, RELAY, "AMUnrglwe"},
+    {WIRE_PROBE, PLAIN, "Arglwe"},
+    {WIRE_READ, HEADER, "Arglwe"},
+    {WIRE_READ, PLAIN, "Arglw"},
+    {WIRE_READ, ATTESTED, "Arglw"},
+    {WIRE_PREPARE, ATTESTED, "Arglw"},
+    {WIRE_WRITE, ATTESTED, "Arglw"},
     {WIRE_READ, FINGERPRINT, "Al"},
     {WIRE_READ, HEADER_BY_FINGERPRINT, "Al"},
     {WIRE_LIST, PLAIN, "Al"},
     {WIRE_LIST, WITH_RECORDS, "Al"},
-    {WIRE_LIST, GROUP, "Ale"},
+    {WIRE_LIST, GROUP, "Agle"},
     {WIRE_ERASE, PLAIN, "Ae"},
     {WIRE_ERASE, PROGRESS, "AUe"},
     {WIRE_ERASE, AT_ONCE, "A"},
@@ -350,6 +351,64 @@ static void a_state_limits_the_rights(void **state)
     check_state(KHO_COLLECTION_TRASHED);
     check_state(KHO_COLLECTION_FILLING);
     check_state(KHO_COLLECTION_MIRRORED);
+}
+
+/* The right `group` remains in a mirrored collection, but in none that is out of service. */
+static void a_state_limits_the_right_for_a_group(void **state)
+{
+    static const struct {
+        struct kho_collection_info settings;
+        unsigned flag;
+        int status;
+    } cases[] = {{{.name = "records", .state = KHO_COLLECTION_MIRRORED}, KHO_SET_STATE, 0},
+                 {{.name = "records", .state = KHO_COLLECTION_FILLING}, KHO_SET_STATE, KHO_EDENIED},
+                 {{.name = "records", .fenced = 1}, KHO_SET_FENCED, KHO_EDENIED},
+                 {{.name = "records", .quarantined = 1}, KHO_SET_QUARANTINED, KHO_EDENIED}};
+    (void)state;
+    for (size_t i = 0; i < KHO_COUNT_OF(cases); i++) {
+        struct story *s = begin(KHO_SECURITY_ENFORCED, 1);
+        struct call_result r = {0};
+        struct fake_crypto desk;
+        struct raw raw;
+        story_grant(s, "desk", RECORDS, KHO_RIGHT_GROUP);
+        int rc = submit_collection_set(&r, s->client, &cases[i].settings, cases[i].flag, 0);
+        assert_int_equal(wait_status(s->client, &r, rc), 0);
+        story_run_ms(s, 100);
+        fake_crypto_init(&desk, KHO_ROLE_SERVICE, "desk", 0);
+        open_as(s, &raw, &desk);
+        const struct message m = group_of(s, RECORDS, "k", 0);
+        assert_int_equal(ask(&raw, &m).header.status, cases[i].status);
+        raw_close(&raw);
+        story_end(s);
+    }
+}
+
+/* An older tool may copy a grant of `group` into a cluster whose feature is off. It allows nothing
+ * there, on old and new nodes alike. */
+static void the_right_for_a_group_waits_for_its_feature(void **state)
+{
+    struct cluster_options options = secured(KHO_SECURITY_ENFORCED);
+    struct story *s = story_begin(&options, 1);
+    struct kho_policy_grant copied = {
+        .collection = "records",
+        .grant = {"desk", "test", RECORDS, KHO_RIGHT_GROUP, FAKE_FOREVER_S}};
+    const struct kho_policy policy = {.grants = &copied, .grant_count = 1};
+    const struct kho_security_change changes[] = {
+        {.action = KHO_SECURITY_POLICY, .policy = &policy, .map_hash = first_map(s->cluster)->hash},
+        {.action = KHO_SECURITY_FEATURE, .feature = FEATURE_GRANTS}};
+    struct fake_crypto desk;
+    (void)state;
+    fake_crypto_init(&desk, KHO_ROLE_SERVICE, "desk", 0);
+    for (size_t i = 0; i < KHO_COUNT_OF(changes); i++) {
+        struct raw raw;
+        assert_int_equal(story_security_change(s->admin, changes[i]), 0);
+        story_run_ms(s, 100);
+        open_as(s, &raw, &desk);
+        const struct message m = group_of(s, RECORDS, "k", 0);
+        assert_int_equal(ask(&raw, &m).header.status, i == 0 ? KHO_EDENIED : 0);
+        raw_close(&raw);
+    }
+    story_end(s);
 }
 
 /* --- Rights ----------------------------------------------------------------------------------- */
@@ -869,6 +928,8 @@ int main(void)
         cmocka_unit_test(a_secured_node_follows_the_table),
         cmocka_unit_test(an_insecure_node_allows_everything),
         cmocka_unit_test(a_state_limits_the_rights),
+        cmocka_unit_test(a_state_limits_the_right_for_a_group),
+        cmocka_unit_test(the_right_for_a_group_waits_for_its_feature),
         cmocka_unit_test(a_frame_may_mix_collections),
         cmocka_unit_test(a_hash_does_not_reach_another_collection),
         cmocka_unit_test(erase_learns_nothing_about_values),

@@ -86,6 +86,7 @@ struct cluster_options {
     uint32_t hedge_ms;
     uint64_t inflight_bytes_max, retained_bytes_max;
     struct vnet_options net;
+    bool has_features;   /* the first map has all features of this release, like a new cluster */
     bool push_first_map; /* push a first map to the nodes at creation */
     /* In a secured cluster, each node has a certificate and a master key of its own. Clients and
      * raw connections start with the admin's certificate. */

@@ -133,6 +133,9 @@ uint8_t *cluster_map_make(struct cluster *cluster, uint64_t epoch, size_t *ret_l
                               .collections = collections,
                               .table = table,
                               .since = since};
+    uint8_t additions[UINT16_MAX];
+    for (uint16_t n = 1; o->has_features && n <= this_release.feature_level; n++)
+        KHO_ASSERT(feature_turn_on(&parts.additions, n, additions));
     parts.security.level = (uint8_t)o->level;
     uint8_t grants[CLUSTER_COLLECTIONS * MAP_GRANT];
     if (o->has_service)

@@ -93,6 +93,7 @@ static void records_plan(const struct sim *sim, struct plan *p, struct cluster_o
     if (p->at_memory_limit)
         return;
     o->has_separator = one_in(sim, "separator", 3);
+    o->has_features = o->has_separator; /* The other runs have an upgraded cluster. */
     if (o->has_separator && p->list_ppm == 0)
         p->list_ppm = 50000;
     if (one_in(sim, "keep deletes", 5))

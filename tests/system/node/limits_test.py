@@ -227,18 +227,20 @@ def test_segments_and_connections_count_towards_the_limit_on_open_files(clusters
 
 def test_map_warns_before_it_is_full_of_grants_and_a_removal_makes_room(clusters):
     cluster = clusters.loopback("a")
+    assert limits(cluster) == []
     policy = cluster.kho("policy", "export").out.decode()
     grant = re.search(r"^grant = application .*\n", policy, re.M)[0]
 
-    def apply(count):
+    def apply(count, *options, expect=0):
         pathlib.Path(path("policy")).write_text(policy.replace(grant, grant + "".join(
             grant.replace("application", "s%d" % number) for number in range(count - 1))))
-        cluster.kho("policy", "apply", "policy")
-    apply(614)
+        return cluster.kho("policy", "apply", "policy", *options, expect=expect)
+    room = 3000 - int(re.search(r"(\d+) of its 3000 grants", apply(3000, "--plan", expect=None).text)[1])
+    apply(room * 9 // 10 - 2)
     assert limits(cluster) == []
-    apply(615)
+    apply(room * 9 // 10 + 2)
     assert limits(cluster) == ["map_filling"]
-    apply(682)
+    apply(room)
     more = "grant", "add", "more", "records", "read", "--purpose", "test", "--until", "1y"
     assert not succeeds(cluster, *more)
     cluster.kho("grant", "rm", "s0", "records")

@@ -104,6 +104,8 @@ static int security_grant(const struct map *map, const struct kho_grant *grant,
         return KHO_ENOCOLLECTION;
     if (collection.kind == KHO_COLLECTION_LEDGER)
         return -EPERM;
+    if ((grant->rights & ~map_rights_available(&map->additions)) != 0)
+        return KHO_EFEATURE;
     map_grant_encode(grant, entry);
     /* The grant replaces one that is in the trash, which may have more rights. */
     int replaced = security_remove_grant(map, grant, false, parts);
@@ -168,9 +170,8 @@ static int security_feature(struct client *client, uint16_t feature, struct map_
         else if (session->hello.feature_level < feature)
             return KHO_EFEATURE;
     }
-    const struct addition on = {.feature = feature,
-                                .required_of = this_release.features[feature - 1].required_of};
-    return additions_append(&parts->parts.additions, on, parts->additions) ? status : KHO_ETOOLARGE;
+    return feature_turn_on(&parts->parts.additions, feature, parts->additions) ? status
+                                                                               : KHO_ETOOLARGE;
 }
 
 static int security_edit(struct client *client, struct map_update *change,

@@ -9,6 +9,8 @@
  * The only possible failure is lack of memory. */
 #include "client/lib/kv/replica/proof.h"
 
+#include <internal/proto/map_grants.h>
+
 /* The attestations of a rewrite. It is stored among the call's values, so it may be unaligned. */
 struct proof {
     uint8_t record[ATTESTATION_SIZE];   /* attests the record that the key op holds */
@@ -29,12 +31,12 @@ bool client_has_right(const struct client *client, uint32_t collection, uint32_t
     struct map_collection settings;
     if (map_find_collection(&client->map, collection, &settings) &&
         settings.kind == KHO_COLLECTION_HOLD)
-        rights &= KHO_RIGHT_READ | KHO_RIGHT_LIST;
+        rights &= KHO_RIGHTS_READING;
     const struct principal *self = &client->crypto->self;
     uint64_t purpose = purpose_id(client->purpose, strlen(client->purpose));
-    return self->role == KHO_ROLE_SERVICE && (map_granted(&client->map.security, self->name,
-                                                          purpose, collection, now.wall_ms / 1000) &
-                                              rights) != 0;
+    return self->role == KHO_ROLE_SERVICE &&
+           (map_granted(&client->map, self->name, purpose, collection, now.wall_ms / 1000) &
+            rights) != 0;
 }
 
 int proof_begin(struct client *client, struct key_op *key_op)

@@ -177,6 +177,29 @@ static bool keys_response_check(struct hostile *h, const struct probe_attack *a,
 
 /* --- Other requests --------------------------------------------------------------------------- */
 
+/* Lists the group of some key. The cursor may lie anywhere, and the name may be empty or cut. */
+static void group_request_make(struct hostile *h, struct probe_attack *a)
+{
+    struct target target;
+    uint32_t collection = hostile_one_in(h, 4) ? SECRET_COLLECTION : OPEN_COLLECTION;
+    hostile_locate(h, hostile_pick_key(h, collection), &target);
+    struct wire_list_request query = {.collection = collection,
+                                      .partition_to = h->w->cluster->options.partitions,
+                                      .mode = KHO_LIST_GROUP};
+    query.limit = (uint32_t)rng_below(&h->rng, 3);
+    if (hostile_one_in(h, 2)) {
+        query.partition_from = target.place.partition;
+        query.fingerprint.high = rng_below(&h->rng, UINT64_MAX);
+    }
+    size_t len = key_placement_len(CLUSTER_SEPARATOR, target.key.bytes, target.key.len);
+    if (hostile_one_in(h, 4))
+        len = (size_t)rng_below(&h->rng, len + 1);
+    wire_list_request_encode(&query, body_extend(a, WIRE_LIST_REQUEST));
+    memcpy(body_extend(a, len), target.key.bytes, len);
+    a->shard = target.shards[0];
+    a->needs[0] = (struct access_need){collection, KHO_RIGHT_GROUP | KHO_RIGHT_LIST};
+}
+
 static void range_request_make(struct hostile *h, struct probe_attack *a)
 {
     static const uint32_t collections[] = {OPEN_COLLECTION, OPEN_COLLECTION, SECRET_COLLECTION,
@@ -310,6 +333,8 @@ void attack_with_request(struct hostile *h)
     a.request.type = type;
     if (has_keys(type))
         keys_request_make(h, &a);
+    else if (type == WIRE_LIST && h->w->cluster->options.has_separator && hostile_one_in(h, 2))
+        group_request_make(h, &a);
     else if (has_range(type))
         range_request_make(h, &a);
     else

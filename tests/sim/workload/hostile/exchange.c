@@ -221,6 +221,31 @@ static void response_receive(struct watch *watch, struct response *response)
     }
 }
 
+/* Fails the run unless a listing of a group has only that group's keys, without values or hashes.
+ */
+static void group_check(struct hostile *h, const struct hostile_request *request,
+                        const struct response *response)
+{
+    struct wire_list_entry entry;
+    for (size_t at = 0; at < response->len; at += WIRE_LIST_ENTRY + entry.record_len) {
+        struct record r = {0};
+        wire_list_entry_decode(response->entries + at, &entry);
+        if (entry.record_len == 0)
+            continue;
+        int len =
+            record_decode_header(response->entries + at + WIRE_LIST_ENTRY, entry.record_len, &r);
+        if (len != (int)entry.record_len || !kho_id_is_zero(&r.hash) ||
+            !kho_bytes_equal(r.key, key_placement_len(CLUSTER_SEPARATOR, r.key, r.key_len),
+                             request->body + WIRE_LIST_REQUEST, request->len - WIRE_LIST_REQUEST)) {
+            sim_fail(h->w->sim, "the listing of a group has more than the keys of that group");
+            return;
+        }
+        exchange_require(h, response,
+                         (struct access_need){r.collection, KHO_RIGHT_GROUP | KHO_RIGHT_LIST},
+                         "lists a group");
+    }
+}
+
 bool exchange(struct hostile *h, struct node_shard *shard, const struct hostile_request *request,
               struct response *ret)
 {
@@ -243,7 +268,11 @@ bool exchange(struct hostile *h, struct node_shard *shard, const struct hostile_
               request->type, request->flags, shard->node->name, shard->number,
               kho_role_name(link->identity.principal->role),
               ret->complete ? "answered" : "no answer", ret->status, ret->len);
-    secrets_check_records(h, request->type, (request->flags & KHO_FRAME_ATTESTED) != 0, ret);
+    if (request->type == WIRE_LIST && request->len >= WIRE_LIST_REQUEST &&
+        request->body[13] == KHO_LIST_GROUP)
+        group_check(h, request, ret);
+    else
+        secrets_check_records(h, request->type, (request->flags & KHO_FRAME_ATTESTED) != 0, ret);
     if (!ret->complete)
         link_close(h, link);
     return ret->complete && ret->status == 0;

@@ -2,7 +2,7 @@
  * refused. */
 #include "tests/lib/unit.h"
 
-#include <internal/proto/map.h>
+#include <internal/proto/map_grants.h>
 
 struct made {
     struct map_node nodes[4];
@@ -446,6 +446,33 @@ static void test_additions(void **state)
     free(made.bytes);
 }
 
+/* Returns how many grants fit into the cluster of node/doc/sizing.md, with this placement. */
+static size_t grants_max(size_t partitions, size_t replicas, const struct additions *features)
+{
+    const struct map_usage usage = {.other = KHO_MAP_HEADER + 24 * (KHO_MAP_NODE + 20) +
+                                             55 * KHO_MAP_COLLECTION + partitions * replicas * 6};
+    return map_rules_room(usage, features) / MAP_GRANT;
+}
+
+/* Grants have the room that the sizing guide states, and can always be withdrawn. */
+static void test_room_for_grants(void **state)
+{
+    static uint8_t buffer[UINT16_MAX];
+    struct additions features = {0};
+    (void)state;
+    assert_int_equal(grants_max(4096, 3, &features), 682);
+    assert_true(feature_turn_on(&features, FEATURE_GRANTS, buffer));
+    assert_in_range(grants_max(4096, 3, &features), 1590, 1599);
+    assert_in_range(grants_max(4096, 5, &features), 1080, 1089);
+    assert_in_range(grants_max(8192, 3, &features), 820, 829);
+    assert_int_equal(grants_max(4096, 7, &features), 682);
+    assert_int_equal(grants_max(8192, 5, &features), 0);
+    const struct map_usage full = {.rules = 160000, .other = 100000};
+    const struct map_usage less = {.rules = full.rules - MAP_GRANT, .other = full.other};
+    assert_int_equal(map_excess(full, less, &features, MAP_RESERVE_BYTES), 0);
+    assert_true(map_excess(less, full, &features, MAP_RESERVE_BYTES) > 0);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -460,6 +487,7 @@ int main(void)
         cmocka_unit_test(test_watermark),
         cmocka_unit_test(test_long_hosts),
         cmocka_unit_test(test_additions),
+        cmocka_unit_test(test_room_for_grants),
     };
     return cmocka_run_group_tests_name("map", tests, NULL, NULL);
 }

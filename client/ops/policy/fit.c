@@ -1,0 +1,109 @@
+/* fit.c: computes the size of the map that a plan would commit, and applies the limits of
+ * proto/map_grants.h to it (fit.h). It contacts no node. */
+#include "client/ops/policy/fit.h"
+
+#include <time.h>
+
+#include <internal/proto/map_grants.h>
+#include <internal/proto/map_signature.h>
+
+#include "client/ops/policy/policy.h"
+
+static int check_rights(const struct policy_plan *plan, const struct map *map,
+                        struct ops_error *error)
+{
+    uint32_t off = KHO_RIGHTS_ALL & ~map_rights_available(&map->additions);
+    for (size_t i = 0; i < plan->result.grant_count; i++) {
+        const struct kho_policy_grant *one = &plan->result.grants[i];
+        if ((one->grant.rights & off) == 0)
+            continue;
+        /* An older tool may have copied the right from another cluster. It then allows nothing. */
+        const struct kho_grant *old = policy_grant(&plan->current, one->collection, &one->grant);
+        if (old == NULL || (old->rights & off) == 0)
+            return ops_fail(error, KHO_EFEATURE,
+                            "cannot give %s its grant on '%s': " POLICY_GROUP_IS_OFF,
+                            one->grant.service, one->collection);
+    }
+    return 0;
+}
+
+static bool has_eraser(const struct kho_policy *policy, const struct kho_collection_info *one)
+{
+    for (size_t i = 0; one->kind == KHO_COLLECTION_ORDINARY && i < policy->grant_count; i++)
+        if ((policy->grants[i].grant.rights & KHO_RIGHT_ERASE) != 0 &&
+            strcmp(policy->grants[i].collection, one->name) == 0)
+            return true;
+    return false;
+}
+
+/* Returns true if the commit adds a ledger for this collection of the policy. A data set gets one
+ * with its first grant of `erase`. A new collection's `dataset` may be 0, for a new data set. */
+static bool gets_ledger(const struct kho_policy *policy, const struct kho_collection_info *one)
+{
+    for (size_t i = 0; one->dataset != 0 && i < policy->collection_count; i++) {
+        const struct kho_collection_info *other = &policy->collections[i];
+        if (other->dataset == one->dataset &&
+            (other->kind == KHO_COLLECTION_LEDGER || (other < one && has_eraser(policy, other))))
+            return false;
+    }
+    return has_eraser(policy, one);
+}
+
+/* Returns the usage of `map` once it has the policy, and this number of collections. */
+static struct map_usage usage_after(const struct map *map, const struct kho_policy *policy,
+                                    size_t collection_count)
+{
+    struct map_usage usage = map_usage_of(map);
+    usage.rules = policy->grant_count * MAP_GRANT + policy->limit_count * MAP_LIMIT;
+    usage.revocations = policy->revocation_count * MAP_REVOCATION;
+    usage.other += (collection_count - map->collection_count) * KHO_MAP_COLLECTION;
+    usage.other += policy->auditor_count * MAP_AUDITOR;
+    usage.other -= (size_t)map->security.auditor_count * MAP_AUDITOR;
+    /* The commit removes the revocations of expired certificates if there are too many. */
+    size_t rest = usage.rules + usage.rebalance + usage.signer + usage.other + MAP_RESERVE_BYTES;
+    for (size_t i = 0; i < policy->revocation_count; i++)
+        if ((usage.revocations / MAP_REVOCATION > MAP_REVOCATIONS_KEPT ||
+             rest + usage.revocations > KHO_MAP_SIZE_MAX) &&
+            map_time_outlives((uint64_t)time(NULL) * 1000, policy->revocations[i].until_s))
+            usage.revocations -= MAP_REVOCATION;
+    return usage;
+}
+
+static int check_room(const struct kho_policy *policy, const struct map *map,
+                      struct ops_error *error)
+{
+    size_t collection_count = policy->collection_count;
+    for (size_t i = 0; i < policy->collection_count; i++)
+        collection_count += gets_ledger(policy, &policy->collections[i]);
+    if (collection_count > KHO_MAP_COLLECTIONS_MAX)
+        return ops_fail(error, KHO_ETOOLARGE,
+                        "the policy needs %zu collections with the ledgers, holds and trash, but "
+                        "the limit is 1,024; remove some, or empty the trash",
+                        collection_count);
+    if (policy->auditor_count > KHO_AUDITORS_MAX)
+        return ops_fail(error, KHO_ETOOLARGE,
+                        "the policy has %zu auditors, but the limit is %d; remove some",
+                        policy->auditor_count, KHO_AUDITORS_MAX);
+    size_t excess = map_excess(map_usage_of(map), usage_after(map, policy, collection_count),
+                               &map->additions, map_is_signed(map) ? MAP_RESERVE_BYTES : 0);
+    if (excess == 0)
+        return 0;
+    return ops_fail(error, KHO_ETOOLARGE,
+                    "the policy is too large by %zu bytes, or %zu of its %zu grants: %s", excess,
+                    (excess + MAP_GRANT - 1) / MAP_GRANT, policy->grant_count,
+                    policy_room_advice(&map->additions, map->previous_count > 0));
+}
+
+int fit_check(const struct policy_plan *plan, const struct connection *connection,
+              struct ops_error *error)
+{
+    const void *bytes;
+    size_t len;
+    struct map map;
+    int rc = kho_map_export(connection->client, &bytes, &len);
+    if (rc == 0)
+        rc = map_decode(bytes, len, &map);
+    KHO_ASSERT(rc == 0);
+    rc = check_rights(plan, &map, error);
+    return rc != 0 ? rc : check_room(&plan->result, &map, error);
+}

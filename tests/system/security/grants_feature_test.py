@@ -1,0 +1,113 @@
+"""The feature `grants`: the room that it gives, and what happens in a cluster that lacks it."""
+
+import os
+import pathlib
+import re
+
+import pytest
+
+from clusters import issue
+from copies import refused
+from harness import BIN, NODE, path
+
+ENABLE = "kho feature enable grants"
+
+
+def apply(cluster, count, *options, rights="list,write,erase", expect=0):
+    """Applies a policy that spreads `count` grants over 27 collections."""
+    lines = []
+    for collection in range(27):
+        lines.append(f"[collection c{collection}]")
+        lines += [f"grant = s{number // 27} purpose=work rights={rights} until=2090-01-01"
+                  for number in range(collection, count, 27)]
+    pathlib.Path(path("policy")).write_text("\n".join([*lines, "[end]\n"]))
+    return cluster.kho("policy", "apply", "policy", "--yes", "--json", *options, expect=expect)
+
+
+def try_grant(cluster, rights):
+    return cluster.kho("grant", "add", "tax", "records", rights, "--purpose", "test", "--until", "1y", "--json",
+                       expect=None)
+
+
+def rights_of_tax(cluster):
+    return [grant["rights"] for grant in cluster.kho("grant", "ls", "tax", "--json").json()["grants"]]
+
+
+def state(cluster):
+    return cluster.kho("feature", "ls", "--json").json()["features"][0]["state"]
+
+
+@pytest.fixture
+def upgraded(clusters):
+    """A cluster whose node lacked the feature when the cluster was created."""
+    node = clusters.member("u", program=os.path.join(BIN, "featureless-kho-node"))
+    cluster = clusters.of([node], partitions=16)
+    assert state(cluster) == "unavailable"
+    node.stop()
+    node.program = NODE
+    node.start()
+    assert state(cluster) == "available"
+    return cluster
+
+
+@pytest.fixture
+def new(clusters):
+    cluster = clusters.of([clusters.member("n")], "people", partitions=16)
+    assert state(cluster) == "on"
+    cluster.kho("put", "people", "1", "An")
+    cluster.grant("tax", "people", "group")
+    return cluster
+
+
+def test_plan_knows_the_room_and_a_full_map_can_revoke_and_rebalance(clusters):
+    cluster = clusters.loopback()
+    room = 3000 - int(re.search(r"(\d+) of its 3000 grants", apply(cluster, 3000, "--plan", expect=None).text)[1])
+    # The sizing guide's cluster has 21 more nodes, each of which takes less than two grants do.
+    assert 1550 < room - 21 * 2 < 1600
+    refused(apply(cluster, room + 1, "--plan", expect=None), "ETOOLARGE", "or 1 of its")
+    apply(cluster, room)
+    refused(try_grant(cluster, "read"), "ETOOLARGE", "kho grant rm")
+
+    revocations = "".join("revoke = %064x until=2090-01-01\n" % number for number in range(1, 256))
+    policy = pathlib.Path(path("policy")).read_text()
+    cluster.kho("policy", "apply", "-", stdin=f"[cluster]\n{revocations}{policy}".encode())
+    cluster.kho("cert", "revoke", issue("service", "s0"))
+    cluster.kho("node", "add", "d", clusters.member("d").start().address, "--weight", "10", within=300)
+    assert len(cluster.kho("grant", "ls", "--json").json()["grants"]) == room
+
+
+def test_upgraded_cluster_needs_the_feature_for_the_right_and_the_room(upgraded):
+    refused(try_grant(upgraded, "group"), "EFEATURE", ENABLE)
+    refused(apply(upgraded, 1, "--plan", rights="group", expect=None), "EFEATURE", "s0", ENABLE)
+    refused(apply(upgraded, 683, "--plan", expect=None), "ETOOLARGE", ENABLE)
+    apply(upgraded, 682)
+    refused(try_grant(upgraded, "read"), "ETOOLARGE", ENABLE)
+    upgraded.kho("feature", "enable", "grants", "--yes")
+    apply(upgraded, 683, rights="group")
+    assert upgraded.kho("policy", "export").text.count(" rights=group ") == 683
+
+
+def test_restore_asks_for_the_feature_before_it_changes_anything(new, upgraded):
+    new.kho("backup", "create", "backup", "--unencrypted")
+    before = upgraded.kho("policy", "export").out
+    refused(upgraded.kho("restore", "backup", "--yes", "--json", expect=None), "EFEATURE", ENABLE)
+    assert upgraded.kho("policy", "export").out == before
+    upgraded.kho("feature", "enable", "grants", "--yes")
+    upgraded.kho("restore", "backup", "--yes")
+    assert rights_of_tax(upgraded) == [["group"]]
+
+
+@pytest.mark.parametrize("right", ["read", "group"])
+def test_mirror_narrows_and_promotes_with_or_without_the_feature(new, upgraded, right):
+    sync = "mirror", "sync", "people", "--to", upgraded.cluster, "--to-certs", os.environ["KHO_CERTS"]
+    if right == "group":
+        upgraded.kho("feature", "enable", "grants", "--yes")
+    new.grant("tax", "people", "list")
+    new.kho(*sync)
+    upgraded.grant("tax", "people", "list")
+    new.grant("tax", "people", "group")
+    new.kho(*sync)
+    assert rights_of_tax(upgraded) == [[right]]
+    upgraded.kho("grant", "rm", "tax", "people")
+    assert (ENABLE in upgraded.kho("mirror", "promote", "--accept-grants", "--yes").text) == (right == "read")
+    assert rights_of_tax(upgraded) == [[right]]
