@@ -186,14 +186,14 @@ static void used_part_key(const void *arg, size_t index, struct object_key *ret_
 
 int object_upload_complete(const struct object_upload *upload, const struct object_part *parts,
                            size_t count, const struct object_checksum *checksum,
-                           const struct object_condition *condition, struct object_info *ret_info)
+                           const struct object_write_options *options, struct object_info *ret_info)
 {
     KHO_ASSERT(count >= 1 && count <= OBJECT_PARTS_MAX);
     uint8_t *runs = malloc(count * (OBJECT_RUN_SIZE + OBJECT_CHECKSUM_MAX));
     if (runs == NULL)
         return -ENOMEM;
     uint8_t *buffer = runs + count * OBJECT_RUN_SIZE; /* for the MD5s, and then the checksums */
-    struct object_write_options options = {0};
+    const struct object_write_options defaults = {0};
     struct object_head head = {.info = {.time_ms = wall_clock_ms(), .parts = (uint16_t)count},
                                .metadata = upload->marker.metadata,
                                .upload = upload->id,
@@ -201,13 +201,12 @@ int object_upload_complete(const struct object_upload *upload, const struct obje
                                .body = runs};
     if (checksum != NULL)
         head.info.checksum = *checksum;
-    if (condition != NULL)
-        options.condition = *condition;
     int status = parts_join(parts, &head.info, runs, buffer);
     if (status == 0)
         status = checksums_store(upload, parts, &head, buffer);
     if (status == 0)
-        status = head_commit(upload->store, upload->name, &head, &options);
+        status =
+            head_commit(upload->store, upload->name, &head, options != NULL ? options : &defaults);
     free(runs);
     if (status != 0)
         return status;

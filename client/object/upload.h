@@ -48,11 +48,13 @@ int object_parts_list(const struct object_upload *upload, unsigned after,
 
 /* Makes an object of 1 to OBJECT_PARTS_MAX parts from object_parts_get(), which are present and in
  * strictly ascending order. It keeps their checksums if all have the algorithm and the length of
- * `checksum`. `checksum` and `condition` may be NULL. If the condition is false, the upload stays.
- * Returns 0, KHO_ENOUPLOAD, KHO_EOBJECTSIZE or another error. */
+ * `checksum`. `checksum` and `options` may be NULL, and the latter's metadata is ignored. If the
+ * condition is false, the upload stays. Returns 0, KHO_ENOUPLOAD, KHO_EOBJECTSIZE or another error.
+ */
 int object_upload_complete(const struct object_upload *upload, const struct object_part *parts,
                            size_t count, const struct object_checksum *checksum,
-                           const struct object_condition *condition, struct object_info *ret_info);
+                           const struct object_write_options *options,
+                           struct object_info *ret_info);
 /* Returns 0 if the current object is the result of this upload, or else KHO_ENOUPLOAD or another
  * error. A client may repeat a completion, so ask this if the upload or a part is missing. */
 int object_upload_completed(struct object_store *store, struct object_name name,

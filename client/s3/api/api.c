@@ -12,6 +12,7 @@
 
 #include "client/ops/base/text.h"
 #include "client/s3/api/operations.h"
+#include "client/s3/api/properties.h"
 #include "client/s3/api/transfer.h"
 
 /* After a body has taken this long, the bucket is looked up again. */
@@ -112,6 +113,13 @@ static bool header_is_honoured(const struct call *call, const struct s3_field *h
     const struct route *route = call->route;
     if (fnmatch("x-amz-meta-*", header->name, 0) == 0)
         return true;
+    bool writes = is_conditional(route) && !is_read(route);
+    if (strcmp(header->name, IF_VERSION_HEADER) == 0)
+        return writes;
+    if (strcmp(header->name, EXPIRES_HEADER) == 0)
+        return writes && route->method != S3_DELETE;
+    if (fnmatch("x-amz-kho-*", header->name, 0) == 0) /* it may be a misspelt condition */
+        return strcmp(header->name, "x-amz-kho-actor") == 0;
     for (size_t i = 0; i < KHO_COUNT_OF(FEATURES); i++)
         if (fnmatch(FEATURES[i].pattern, header->name, 0) == 0)
             return header->value_len == 0 || name_list_has(FEATURES[i].satisfied, header->value);
@@ -234,7 +242,8 @@ void api_begin(struct api *api, struct s3_request *request)
                       .modified_at = s3_header(request, "x-amz-if-match-last-modified-time")}};
     request->state = call;
     request->release = call_release;
-    if (!call_permit(call, route->right, request->bucket) || !headers_check(call))
+    if (!call_permit(call, route->right, request->bucket) || !headers_check(call) ||
+        !version_from_headers(call))
         return;
     if (request->credential->only == S3_CREATE)
         call->condition.none_match = "*";

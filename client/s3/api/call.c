@@ -67,6 +67,10 @@ enum s3_error call_error(int status, const char **ret_message)
         {KHO_EOBJECTSIZE, S3_ENTITY_TOO_LARGE, "An object has at most 64 GiB."},
         {KHO_EOBJECTNAME, S3_INVALID_ARGUMENT,
          "A key must be UTF-8, and that of an object must not contain the byte 0."},
+        {KHO_ENOEXPIRY, S3_INVALID_REQUEST,
+         "The bucket allows no expiry times. Run 'kho collection set NAME --expiry on'."},
+        {-ETIME, S3_INVALID_ARGUMENT,
+         "The expiry time is in the past. Give seconds since 1970, not a lifetime."},
         {KHO_ENOUPLOAD, S3_NO_SUCH_UPLOAD, NULL},
     };
     KHO_ASSERT(status < 0);

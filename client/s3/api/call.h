@@ -25,6 +25,8 @@ struct call {
     uint64_t bucket_found_ns; /* when `bucket` was looked up */
     struct object_name name;  /* the request's key */
     struct condition condition;
+    uint32_t expires_s;         /* for what the call writes, as in struct kho_item */
+    struct kho_version written; /* the version that it has written, or zero */
     /* call_release() frees the following members, if the operation has used them. */
     struct object source; /* what a get or a copy reads */
     struct object_reader reader;

@@ -49,7 +49,8 @@ static bool etag_listed(const char *list, const struct object_info *current, boo
 bool condition_is_set(const struct condition *c)
 {
     return c->match != NULL || c->none_match != NULL || c->modified_since != NULL ||
-           c->unmodified_since != NULL || c->size != NULL || c->modified_at != NULL;
+           c->unmodified_since != NULL || c->size != NULL || c->modified_at != NULL ||
+           c->version.counter != 0;
 }
 
 bool condition_is_valid(const struct condition *c)

@@ -3,7 +3,7 @@
 #ifndef KHO_CLIENT_S3_API_CONDITION_H
 #define KHO_CLIENT_S3_API_CONDITION_H
 
-#include "client/object/head.h"
+#include "client/object/read.h"
 
 enum { HTTP_DATE_SIZE = 40 };
 /* Formats milliseconds since 1970 as "Sat, 31 Jan 2026 12:00:00 GMT", and returns `ret_text`. */
@@ -14,8 +14,10 @@ struct condition {
     const char *match, *none_match;                /* "*", or a list of ETags */
     const char *modified_since, *unmodified_since; /* a malformed date does not apply */
     const char *size, *modified_at; /* S3's additions for deletes; a malformed one is false */
-    /* The metadata that a write must find, besides `match`. Only record_condition() checks it. */
-    const struct object_metadata *metadata;
+    /* Only record_condition() checks the following members. */
+    struct kho_version version;  /* the version that a write must find, unless it is zero */
+    uint32_t expired_s;          /* an expiry time in the past, which a write may only keep; or 0 */
+    const struct object *source; /* a write must find its metadata and expiry, besides `match` */
 };
 
 enum condition_result {

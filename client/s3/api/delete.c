@@ -25,17 +25,17 @@ struct batch {
     struct deletion *item_deletions[KEYS_MAX];
 };
 
-static int delete_key(struct bucket *bucket, struct object_name key, struct condition *condition)
+static int delete_key(struct call *call, struct object_name key, struct condition *condition)
 {
     const struct object_condition check = record_condition(condition);
     const struct kho_item item = {.key = key.bytes, .key_len = key.len};
-    return bucket->info.objects ? object_delete(&bucket->store, key, &check)
-                                : record_write(bucket, KHO_OP_DEL, item, condition, NULL);
+    return call->bucket.info.objects ? object_delete(&call->bucket.store, key, &check)
+                                     : record_write(call, KHO_OP_DEL, item, condition, NULL);
 }
 
 bool delete_object(struct call *call)
 {
-    return call_check(call, delete_key(&call->bucket, call->name, &call->condition)) &&
+    return call_check(call, delete_key(call, call->name, &call->condition)) &&
            s3_respond(call->request, 204);
 }
 
@@ -76,7 +76,7 @@ static void deletion_start(struct batch *batch, struct deletion *deletion)
     if (deletion->status != 0)
         return;
     if (condition_is_set(&deletion->condition)) {
-        deletion->status = delete_key(bucket, key, &deletion->condition);
+        deletion->status = delete_key(batch->call, key, &deletion->condition);
         return;
     }
     batch->items[batch->item_count] = (struct kho_item){.key = key.bytes, .key_len = key.len};

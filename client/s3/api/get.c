@@ -23,6 +23,7 @@ static void validators_add(struct call *call)
     char date[HTTP_DATE_SIZE];
     const struct object_info *info = &call->source.head.info;
     etag_add_header(call, info);
+    version_add_headers(call, call->source.version, call->source.expires_s);
     s3_add_header(call->request, "Last-Modified", "%s", http_date_format(info->time_ms, date));
 }
 

@@ -303,7 +303,7 @@ static bool result_check(struct s3_request *request, const struct part_list *lis
 
 bool multipart_complete(struct call *call)
 {
-    const struct object_condition condition = record_condition(&call->condition);
+    const struct object_write_options options = record_write_options(call);
     struct object_info info;
     struct part_list list;
     struct kho_id id;
@@ -326,12 +326,13 @@ bool multipart_complete(struct call *call)
         if (!list_check(call, &list, &whole.size) || !whole_check(call->request, &whole))
             return false;
         status = object_upload_complete(&call->upload, list.parts, list.count, &whole.checksum,
-                                        &condition, &info);
+                                        &options, &info);
     }
     if (status == KHO_ENOUPLOAD)
         status = object_upload_completed(&call->bucket.store, call->name, &id, &info);
     if (!call_check(call, status) || !result_check(call->request, &list, &info))
         return false;
+    version_add_headers(call, call->written, call->expires_s);
     struct xml xml;
     result_begin(call, &xml, "CompleteMultipartUploadResult");
     xml_text(&xml, "Location", call->request->raw_path);

@@ -2,7 +2,15 @@
 #include "client/s3/api/properties.h"
 
 #include <errno.h>
+#include <inttypes.h>
 #include <strings.h>
+
+#include <internal/base/clock.h>
+
+#include "client/ops/base/text.h"
+#include "client/s3/protocol/header_text.h"
+
+enum { EXPIRY_LATE_MAX_S = 60 }; /* as in libkho */
 
 /* --- Metadata --------------------------------------------------------------------------------- */
 
@@ -37,7 +45,8 @@ bool metadata_from_headers(struct call *call, struct object_metadata *ret_metada
     for (size_t i = 0; i < request->header_count && status == 0; i++) {
         const struct s3_field *header = &request->headers[i];
         if (object_header_is_users(header->name))
-            status = object_metadata_add(bytes, &len, header->name, header->value);
+            status = object_metadata_add(bytes, &len, header->name,
+                                         header_words_decode(request, header->value));
     }
     if (status == -E2BIG)
         return s3_fail_with(request, S3_METADATA_TOO_LARGE, "The metadata exceeds 8 KiB.");
@@ -79,11 +88,44 @@ void metadata_add_headers(struct call *call, struct object_metadata metadata)
         snprintf(override, sizeof override, "response-%s", name);
         if ((value = call_parameter(call, override)) != NULL ||
             (value = metadata_find(metadata, name)) != NULL)
-            s3_add_header(call->request, name, "%s", value);
+            s3_add_header(call->request, name, "%s",
+                          header_parameters_encode(call->request, value));
     }
     while (object_metadata_next(&metadata, &name, &value))
         if (object_header_is_users(name))
-            s3_add_header(call->request, name, "%s", value);
+            s3_add_header(call->request, name, "%s", header_words_encode(call->request, value));
+}
+
+/* --- Versions and expiry times ---------------------------------------------------------------- */
+
+bool version_from_headers(struct call *call)
+{
+    const char *version = s3_header(call->request, IF_VERSION_HEADER);
+    const char *expires = s3_header(call->request, EXPIRES_HEADER);
+    uint64_t expires_s = 0;
+    if (version != NULL && !version_parse(version, &call->condition.version))
+        return s3_fail_with(call->request, S3_INVALID_ARGUMENT,
+                            IF_VERSION_HEADER " must be a value of x-amz-kho-version.");
+    if (expires != NULL && (!s3_parse_number(expires, &expires_s) || expires_s > UINT32_MAX))
+        return s3_fail_with(call->request, S3_INVALID_ARGUMENT,
+                            EXPIRES_HEADER " must be whole seconds since 1970, or 0 for never.");
+    call->expires_s = (uint32_t)expires_s;
+    if (expires_s == 0 || expires_s + EXPIRY_LATE_MAX_S >= wall_clock_ms() / 1000)
+        return true;
+    /* A time in the past is a mistake that would delete the record, unless an update has read it.
+     */
+    call->condition.expired_s = call->expires_s;
+    return call_check(call, condition_is_set(&call->condition) ? 0 : -ETIME);
+}
+
+void version_add_headers(struct call *call, struct kho_version version, uint32_t expires_s)
+{
+    struct small_text text;
+    if (version.counter == 0)
+        return;
+    s3_add_header(call->request, "x-amz-kho-version", "%s", version_text(version, &text));
+    if (expires_s != 0)
+        s3_add_header(call->request, EXPIRES_HEADER, "%" PRIu32, expires_s);
 }
 
 /* --- ETags ------------------------------------------------------------------------------------ */

@@ -1,4 +1,5 @@
-/* properties.h: converts an object's metadata, ETag and checksum from and to headers and XML. */
+/* properties.h: converts an object's metadata, version, expiry, ETag and checksum from and to
+ * headers and XML. */
 #ifndef KHO_CLIENT_S3_API_PROPERTIES_H
 #define KHO_CLIENT_S3_API_PROPERTIES_H
 
@@ -11,6 +12,14 @@ bool metadata_from_headers(struct call *call, struct object_metadata *ret_metada
 bool metadata_drop(struct call *call, struct object_metadata metadata);
 /* Adds the headers of stored metadata. The request's response-* parameters override them. */
 void metadata_add_headers(struct call *call, struct object_metadata metadata);
+
+#define IF_VERSION_HEADER "x-amz-kho-if-version"
+#define EXPIRES_HEADER    "x-amz-kho-expires"
+
+/* Adds these two headers, if the request has them, to the call's condition and expiry time. */
+bool version_from_headers(struct call *call);
+/* Adds the headers with a version and its expiry time, unless the version is zero. */
+void version_add_headers(struct call *call, struct kho_version version, uint32_t expires_s);
 
 void etag_add_header(struct call *call, const struct object_info *info);
 void etag_add_element(struct xml *xml, const struct object_info *info);

@@ -43,8 +43,8 @@ static bool part_writer_create(struct call *call, bool md5_by_caller, enum s3_al
 static bool writer_create(struct call *call, const struct object_metadata *metadata,
                           bool md5_by_caller)
 {
-    struct object_write_options options = {.condition = record_condition(&call->condition),
-                                           .md5_by_caller = md5_by_caller};
+    struct object_write_options options = record_write_options(call);
+    options.md5_by_caller = md5_by_caller;
     if (metadata != NULL)
         options.metadata = *metadata;
     else if (!metadata_from_headers(call, &options.metadata))
@@ -60,18 +60,22 @@ static bool commit(struct call *call, const void *bytes, size_t len, const uint8
                    const struct s3_checksum *checksum, struct object_info *ret_info)
 {
     const struct object_checksum stored = checksum_store(checksum, false);
-    const struct kho_item item = {
-        .key = call->name.bytes, .key_len = call->name.len, .value = bytes, .value_len = len};
+    const struct kho_item item = {.key = call->name.bytes,
+                                  .key_len = call->name.len,
+                                  .value = bytes,
+                                  .value_len = len,
+                                  .expires_s = call->expires_s};
     if (call->writer == NULL)
         transfer_choose_client(call, &call->bucket, len);
     transfer_begin_turn(call, call->writer != NULL ? call->unsent_len : len);
     int status = call->writer != NULL
                      ? object_writer_commit(call->writer, md5, &stored, ret_info)
-                     : record_write(&call->bucket, KHO_OP_PUT, item, &call->condition, ret_info);
+                     : record_write(call, KHO_OP_PUT, item, &call->condition, ret_info);
     transfer_end_turn(call);
     if (status == KHO_ENOUPLOAD && !is_part(call))
         status = CALL_STATUS(S3_OPERATION_ABORTED);
     ret_info->checksum = stored;
+    version_add_headers(call, call->written, call->expires_s);
     return call_check(call, status);
 }
 
@@ -137,10 +141,11 @@ static bool copy_prepare(struct call *call, bool onto_itself, enum s3_algorithm 
                             "x-amz-metadata-directive must be COPY or REPLACE.");
     if (!checksum_requested(call, algorithm))
         return false;
-    if (onto_itself && !replace && *algorithm == S3_NO_CHECKSUM &&
+    bool sets_expiry = s3_header(call->request, EXPIRES_HEADER) != NULL;
+    if (onto_itself && !replace && !sets_expiry && *algorithm == S3_NO_CHECKSUM &&
         s3_header(call->request, "x-amz-server-side-encryption") == NULL)
         return s3_fail_with(call->request, S3_INVALID_REQUEST,
-                            "A copy onto itself must change the metadata or the checksum.");
+                            "A copy onto itself must change the metadata, checksum or expiry.");
     if (*algorithm == S3_NO_CHECKSUM)
         *algorithm = checksum_load(&source->info.checksum).algorithm;
     if (!call->bucket.info.objects && source->info.size > KHO_VALUE_MAX)
@@ -151,7 +156,9 @@ static bool copy_prepare(struct call *call, bool onto_itself, enum s3_algorithm 
         call->condition.match =
             object_etag(&source->info, s3_allocate(call->request, OBJECT_ETAG_SIZE));
     if (onto_itself)
-        call->condition.metadata = &source->metadata; /* the ETag does not cover it */
+        call->condition.source = &call->source; /* the ETag covers only the data */
+    if (onto_itself && !sets_expiry && call->bucket.info.expiry)
+        call->expires_s = call->source.expires_s;
     return writer_create(call, replace ? NULL : &source->metadata, false);
 }
 

@@ -5,6 +5,8 @@
  * seen in their collection. Every get is limited to the length that it has room for. */
 #include "client/s3/api/record.h"
 
+#include <errno.h>
+
 #include "client/s3/api/transfer.h"
 #include "client/s3/protocol/budget.h"
 
@@ -32,6 +34,7 @@ static int record_read(struct bucket *bucket, struct object_name key, size_t len
         const struct kho_result *record = object->completion.records;
         object->head = (struct object_head){.info = info_of(record), .body = record->value};
         object->version = record->version;
+        object->expires_s = record->expires_s;
     }
     return status;
 }
@@ -84,12 +87,21 @@ static int condition_check(const struct object *current, void *arg)
     const struct condition *condition = arg;
     enum condition_result result =
         condition_evaluate(condition, current != NULL ? &current->head.info : NULL);
-    if (current != NULL && condition->metadata != NULL &&
-        !kho_bytes_equal(current->head.metadata.bytes, current->head.metadata.len,
-                         condition->metadata->bytes, condition->metadata->len))
+    const struct object *source = condition->source;
+    const struct kho_version version = condition->version;
+    if (current != NULL && source != NULL &&
+        (current->expires_s != source->expires_s ||
+         !kho_bytes_equal(current->head.metadata.bytes, current->head.metadata.len,
+                          source->head.metadata.bytes, source->head.metadata.len)))
         result = CONDITION_FALSE;
+    if (version.counter != 0 && current == NULL)
+        result = CONDITION_ABSENT;
+    else if (version.counter != 0 && (current->version.counter != version.counter ||
+                                      current->version.writer != version.writer))
+        result = CONDITION_FALSE;
+    bool keeps_expiry = current != NULL && current->expires_s == condition->expired_s;
     if (result == CONDITION_TRUE)
-        return 0;
+        return condition->expired_s == 0 || keeps_expiry ? 0 : -ETIME;
     return CALL_STATUS(result == CONDITION_ABSENT ? S3_NO_SUCH_KEY : S3_PRECONDITION_FAILED);
 }
 
@@ -97,6 +109,13 @@ struct object_condition record_condition(struct condition *condition)
 {
     return (struct object_condition){condition_is_set(condition) ? condition_check : NULL,
                                      condition};
+}
+
+struct object_write_options record_write_options(struct call *call)
+{
+    return (struct object_write_options){.condition = record_condition(&call->condition),
+                                         .expires_s = call->expires_s,
+                                         .ret_version = &call->written};
 }
 
 /* Checks the condition, and makes the item depend on the version that it was checked with. */
@@ -113,9 +132,10 @@ static int item_make_conditional(struct bucket *bucket, struct condition *condit
     return status;
 }
 
-int record_write(struct bucket *bucket, enum kho_operation operation, struct kho_item item,
+int record_write(struct call *call, enum kho_operation operation, struct kho_item item,
                  struct condition *condition, struct object_info *ret_info)
 {
+    struct bucket *bucket = &call->bucket;
     struct kho_result result;
     int status = KHO_ECHANGED;
     for (int attempt = 0; attempt < WRITE_ATTEMPTS_MAX && status == KHO_ECHANGED; attempt++) {
@@ -123,6 +143,8 @@ int record_write(struct bucket *bucket, enum kho_operation operation, struct kho
         if (status == 0)
             status = object_record_write(&bucket->store, operation, &item, &result);
     }
+    if (status == 0)
+        call->written = result.version;
     if (status == 0 && ret_info != NULL)
         *ret_info = info_of(&result);
     return status;

@@ -16,9 +16,12 @@ bool record_open(struct call *call, struct bucket *bucket, struct object_name ke
  * condition is false returns the status of NoSuchKey or PreconditionFailed. */
 struct object_condition record_condition(struct condition *condition);
 
-/* Puts or deletes a record if `condition` is true, atomically. Returns a status. `ret_info` may be
- * NULL. */
-int record_write(struct bucket *bucket, enum kho_operation operation, struct kho_item item,
+/* Returns the options with which the call writes an object, apart from its metadata. */
+struct object_write_options record_write_options(struct call *call);
+
+/* Puts or deletes a record of the call's bucket if `condition` is true, atomically. Returns a
+ * status, and sets call->written. `ret_info` may be NULL. */
+int record_write(struct call *call, enum kho_operation operation, struct kho_item item,
                  struct condition *condition, struct object_info *ret_info);
 
 #endif
