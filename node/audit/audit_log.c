@@ -417,9 +417,13 @@ static bool was_unaudited(const struct audit_log *log, uint32_t id)
     return before.unaudited;
 }
 
+/* A map that skips epochs can turn objects into records or back (map_limits.c). Chunks are then
+ * logged under other fingerprints than a search for a key expects. */
 static bool setting_changed(const struct audit_log *log, const struct map_collection *collection)
 {
-    return was_unaudited(log, collection->id) != collection->unaudited;
+    struct map_collection before = {.objects = collection->objects};
+    map_find_collection(&log->map, collection->id, &before);
+    return before.unaudited != collection->unaudited || before.objects != collection->objects;
 }
 
 bool audit_log_noted_off(const struct audit_log *log, const struct map *map, uint32_t collection)
@@ -439,7 +443,7 @@ static uint32_t map_log_bytes(const struct audit_log *log, const struct map *map
     return bytes;
 }
 
-/* Logs a note for each collection whose auditing was turned on or off. The note has the
+/* Logs a note for each collection whose auditing has changed. The note has the
  * collection's id, so a search for accesses to that collection shows it. Without a previous map,
  * the note names no signer, because it is unknown who made the change. */
 static void settings_log(struct audit_log *log, const struct map *map,
@@ -452,8 +456,12 @@ static void settings_log(struct audit_log *log, const struct map *map,
         map_collection(map, i, &collection);
         if (!setting_changed(log, &collection))
             continue;
-        snprintf(text, sizeof text, "auditing of '%s' %s %s", collection.name,
-                 compared ? "was turned" : "is", collection.unaudited ? "off" : "on");
+        if (was_unaudited(log, collection.id) == collection.unaudited)
+            snprintf(text, sizeof text, "'%s' is now audited as %s", collection.name,
+                     collection.objects ? "objects" : "records");
+        else
+            snprintf(text, sizeof text, "auditing of '%s' %s %s", collection.name,
+                     compared ? "was turned" : "is", collection.unaudited ? "off" : "on");
         audit_buffer_add_event(&log->buffer, AUDIT_ACTION_NOTE, compared ? signer : NULL,
                                collection.id, text, now);
         log->entries++;

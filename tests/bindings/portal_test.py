@@ -73,11 +73,10 @@ def test_from_registration_to_erasure(python, settings):
         "frames[0].document.querySelector('ul') && [...frames[0].document.querySelectorAll('tbody tr')]"
         ".map(row => [...row.cells].slice(1).map(cell => cell.innerText))"))
     # On a busy machine, a note about a hedged read may follow the verb.
-    assert [row[:-1] + [verb[0]] for row in rows if (verb := re.match("read|wrote", row[-1]))] == [
+    assert [row[:-1] + re.findall("read|wrote", row[-1]) for row in rows] == [
         ["citizens", "registry", "registration", LAN, "wrote"],
         ["scans", "registry", "registration", "upload: " + LAN, "wrote"],
-        ["citizens", "tax", "assessment", HUNG, "read"],
-        ["scans", "tax", "assessment", HUNG, "read"]], rows
+        ["citizens, scans", "tax", "assessment", HUNG, "read", "read"]], rows
 
     scan_url = browser.evaluate("document.images[0].src")
     assert fetch("POST", address[0] + "erase?citizen=001099012345") == 403, "another origin cannot erase"
@@ -89,7 +88,7 @@ def test_from_registration_to_erasure(python, settings):
 
     assert submit("erase").endswith("citizens.receipt scans.receipt")
     submit("accesses")
-    assert browser.evaluate("document.querySelector('iframe').srcdoc").count(f"{HOA}<td>erased") == 2
+    assert browser.evaluate("document.querySelector('iframe').srcdoc").split(f"{HOA}<td>")[1].count(": erased") == 2
     assert "upload: Lan %41<td>" in browser.evaluate("document.querySelector('iframe').srcdoc")
     if screenshots := settings(screenshots="").screenshots:
         browser.screenshots(screenshots, "portal")

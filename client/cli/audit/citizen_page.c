@@ -72,25 +72,74 @@ static void cell_print(const struct page *page, const char *text, bool secret)
         escaped_print(text);
 }
 
+/* Returns the next access that shares a row with this one, or NULL. */
+static const struct access *row_next(const struct page *page, const struct access *access)
+{
+    const struct access *end = page->search->accesses + page->search->access_count;
+    for (const struct access *next = access + 1; next < end; next++)
+        if (next->section == access->section)
+            return next->continues ? next : NULL;
+    return NULL;
+}
+
+static const char *collection_of(const struct page *page, const struct access *access)
+{
+    const char *name = search_given_name(page->search, access->collection);
+    return name != NULL ? name : SAY(page, "all", "tất cả");
+}
+
+/* Prints a cell that names each collection of a row once, and returns their number. */
+static size_t collections_print(const struct page *page, const struct access *row)
+{
+    size_t count = 0;
+    for (const struct access *part = row; part != NULL; part = row_next(page, part)) {
+        const struct access *first = row;
+        while (first != part && strcmp(collection_of(page, first), collection_of(page, part)) != 0)
+            first = row_next(page, first);
+        if (first != part)
+            continue;
+        fputs(count++ == 0 ? "<td>" : ", ", stdout);
+        escaped_print(collection_of(page, part));
+    }
+    return count;
+}
+
+static void deeds_print(const struct page *page, const struct access *row, bool with_collections)
+{
+    for (const struct access *part = row; part != NULL; part = row_next(page, part)) {
+        struct small_text until;
+        struct access shown = *part;
+        shown.time_ms = row->time_ms; /* so that a later part states its time */
+        char *deeds =
+            access_describe(&shown, page->language, time_text(page, part->until_ms, &until));
+        fputs(part == row ? "<td>" : "<br>", stdout);
+        if (with_collections)
+            escaped_print(collection_of(page, part));
+        printf("%s%s", with_collections ? ": " : "", deeds);
+        free(deeds);
+    }
+    putchar('\n');
+}
+
 static void row_print(const struct page *page, const struct access *access)
 {
     struct sender sender = access_sender(access);
-    struct small_text time, until;
-    char *deeds =
-        access_describe(access, page->language, time_text(page, access->until_ms, &until));
+    struct small_text time;
     printf("<tr><td>%s", time_text(page, access->time_ms, &time));
-    const char *name = search_given_name(page->search, access->collection);
-    fputs("<td>", stdout);
-    escaped_print(name != NULL ? name : SAY(page, "all", "tất cả"));
-    cell_print(page, sender.name.text, false);
-    if (strcmp(sender.role, kho_role_name(KHO_ROLE_ADMIN)) == 0)
+    size_t collections = collections_print(page, access);
+    if (strcmp(sender.role, kho_role_name(KHO_ROLE_ADMIN)) == 0) {
+        /* Admins choose the ids of cases, so those must not hide an admin's name. */
+        fputs("<td>", stdout);
+        escaped_print(sender.name.text);
         printf(" (%s)", SAY(page, "administrator", "quản trị viên"));
+    } else {
+        cell_print(page, sender.name.text, false);
+    }
     /* A purpose that no grant has is known only by its hash, which tells the reader nothing. */
     cell_print(page, sender.purpose.text, sender.purpose.text[0] == '#');
     /* The actor of an uncertain access may name another citizen's case. */
     cell_print(page, sender.actor.text, access->uncertain);
-    printf("<td>%s\n", deeds);
-    free(deeds);
+    deeds_print(page, access, collections > 1);
 }
 
 static void section_print(const struct page *page, enum access_section section)
@@ -106,17 +155,17 @@ static void section_print(const struct page *page, enum access_section section)
              "backup does. One that has read your record may still have been aimed at it.",
              "Các yêu cầu này đọc phần lớn hoặc toàn bộ cơ sở dữ liệu, chẳng hạn để "
              "trích xuất hoặc sao lưu. Yêu cầu đã đọc hồ sơ vẫn có thể nhằm riêng vào hồ sơ đó."},
-        [SECTION_MAINTENANCE] = {"The system checks its copies, and looks for records whose "
-                                 "retention period has ended.",
-                                 "Hệ thống kiểm tra các bản sao và rà soát những bản ghi đã hết "
-                                 "thời hạn lưu trữ."}};
+        [SECTION_MAINTENANCE] = {
+            "An administrator has declared these requests to be checks or repairs of the system's "
+            "copies. They did not return the contents of your records.",
+            "Quản trị viên khai báo các yêu cầu này là để kiểm tra hoặc sửa các bản sao của hệ "
+            "thống. Các yêu cầu này không trả về nội dung bản ghi của Ông/Bà."}};
     size_t rows = 0;
     printf("<section><h2>%s</h2>\n<p>%s\n", section_title(section, page->language),
            explanations[section][page->language]);
     for (size_t i = 0; i < page->search->access_count; i++) {
         const struct access *access = &page->search->accesses[i];
-        const struct known_collection *known = search_collection(page->search, access->collection);
-        if (access->section != section || (known != NULL && known->kind == KHO_COLLECTION_HOLD))
+        if (access->section != section || access->continues)
             continue;
         if (rows++ == 0)
             printf("<table><thead><tr>%s<tbody>\n",
@@ -168,11 +217,11 @@ static size_t omissions_print(const struct page *page)
             search->unaudited[i].from_ms, search->unaudited[i].until_ms);
     /* The archive has no map from a time without auditing that the collector has slept through. */
     if (search->note_count > 0)
-        count += omission_print(page,
-                                SAY(page, "Logging was turned off or on at least once",
-                                    "Việc ghi nhật ký đã được tắt hoặc bật ít nhất một lần"),
-                                search->notes[0].time_ms,
-                                search->notes[search->note_count - 1].until_ms);
+        count += omission_print(
+            page,
+            SAY(page, "Logging was turned off, turned on or changed at least once",
+                "Việc ghi nhật ký đã được tắt, bật hoặc thay đổi ít nhất một lần"),
+            search->notes[0].time_ms, search->notes[search->note_count - 1].until_ms);
     if (search->damaged_volumes > 0)
         printf("<li><b>%s</b>\n", SAY(page, "Parts of the log are missing or unreadable.",
                                       "Một phần nhật ký bị mất hoặc không đọc được."));
@@ -191,25 +240,31 @@ static void limits_print(const struct page *page, uint64_t complete_ms)
         printf("<li>%s\n",
                SAY(page, "The log has no known gap in this period.",
                    "Không phát hiện gián đoạn nào của nhật ký trong khoảng thời gian này."));
-    puts(
-        SAY(page,
-            "<li>The purpose, the official and the case are as the service has stated them. The "
-            "system has not verified the official or the case.\n"
-            "<li>Repeated bulk reads or maintenance share one line per service and purpose. "
-            "Each other line is one operation. It can be served several times, for example after a "
-            "network fault. An “uncertain” line may concern another person.\n"
-            "<li>The log does not show what was later done with data that had been read, exported "
-            "or backed up. This page never shows whether a copy is kept for legal proceedings, or "
-            "who has used it.",
-            "<li>Mục đích, tên cán bộ và hồ sơ do bên truy cập tự khai báo. Hệ thống không xác "
-            "minh tên cán bộ và hồ sơ.\n"
-            "<li>Các lượt đọc hàng loạt hoặc bảo trì lặp lại được gộp theo bên truy cập và "
-            "mục đích. Mỗi dòng còn lại là một thao tác. "
-            "Một thao tác có thể được thực hiện nhiều lần, chẳng hạn "
-            "khi mạng gặp sự cố. Dòng ghi “chưa chắc chắn” có thể liên quan đến người khác.\n"
-            "<li>Nhật ký không cho biết dữ liệu được sử dụng ra sao sau khi đã được xem, trích "
-            "xuất hoặc sao lưu. Trang này không cho biết có bản sao được bảo lưu phục vụ tố tụng "
-            "hay không, và ai đã sử dụng bản sao đó."));
+    puts(SAY(page,
+             "<li>The purpose, the official and the case are as the service has stated them. The "
+             "system has not verified the official or the case.\n"
+             "<li>Consecutive direct accesses of the same service, purpose and official share one "
+             "line, and so do repeated bulk reads or maintenance. An operation counts each time "
+             "that it was served, for example again after a network fault. An “uncertain” line may "
+             "concern another person.\n"
+             "<li>A look-up or a listing can show a record's properties: its name, size and dates, "
+             "and a file's description. It can also show a checksum. <b>With the checksum, "
+             "contents that are easy to guess, such as a date of birth, can be worked out.</b>\n"
+             "<li>The log does not show what was later done with data that had been read, exported "
+             "or backed up. This page never shows whether a copy is kept for legal proceedings, or "
+             "who has used it.",
+             "<li>Mục đích, tên cán bộ và hồ sơ do bên truy cập tự khai báo. Hệ thống không xác "
+             "minh tên cán bộ và hồ sơ.\n"
+             "<li>Các lượt truy cập trực tiếp liền nhau của cùng bên truy cập, mục đích và cán bộ "
+             "được gộp thành một dòng; các lượt đọc hàng loạt hoặc bảo trì lặp lại cũng vậy. Một "
+             "thao tác có thể được tính nhiều lần, chẳng hạn khi mạng gặp sự cố. Dòng ghi “chưa "
+             "chắc chắn” có thể liên quan đến người khác.\n"
+             "<li>Khi tra cứu hoặc liệt kê, bên truy cập có thể thấy thuộc tính của bản ghi (tên, "
+             "kích thước, các mốc thời gian, phần mô tả tệp) và mã kiểm tra. <b>Từ mã kiểm tra có "
+             "thể suy ra những nội dung dễ đoán, chẳng hạn ngày sinh.</b>\n"
+             "<li>Nhật ký không cho biết dữ liệu được sử dụng ra sao sau khi đã được xem, trích "
+             "xuất hoặc sao lưu. Trang này không cho biết có bản sao được bảo lưu phục vụ tố tụng "
+             "hay không, và ai đã sử dụng bản sao đó."));
     puts("</ul></section>");
 }
 

@@ -7,7 +7,7 @@
 
 /* Prints an HTML page that needs no other file and runs no script. `key` is the key or the `group`
  * that was searched for. The page names the collections as they were given. It names no node, and
- * shows neither a hold's accesses nor its case id. */
+ * withholds the ids of cases. Call search_omit_holds() and then accesses_summarise() first. */
 void citizen_page_print(const struct search *search, const char *key, bool group,
                         enum language language);
 

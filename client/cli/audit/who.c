@@ -36,12 +36,13 @@ static json_t *details_json(const struct search *search, const struct access *ac
     for (enum verb verb = 0; verb < VERBS; verb++)
         if ((access->verbs >> verb & 1) != 0)
             json_array_append_new(actions, json_string(verb_code(verb)));
-    return json_pack("{s:O, s:o, s:s, s:I, s:I, s:b, s:b, s:b}", "action",
+    return json_pack("{s:O, s:o, s:s, s:I, s:I, s:b, s:b, s:b, s:b, s:I}", "action",
                      json_array_get(actions, 0), "actions", actions, "collection",
                      collection_name(search, access), "collection_id",
                      (json_int_t)access->collection, "records", (json_int_t)access->records,
                      "uncertain", access->uncertain, "claims_rewrite", access->claims_rewrite,
-                     "upload_only", access->upload != 0);
+                     "upload_only", access->upload != 0, "saw_metadata", access->saw_metadata,
+                     "chunks", (json_int_t)access->chunks);
 }
 
 static json_t *access_json(const struct search *search, const struct access *access)
@@ -267,12 +268,15 @@ static enum language language_of(const struct args *args)
 
 static int search_report(struct search *search, const struct args *args)
 {
+    bool page = !search->events && args_flag(args, "html");
     search_run(search);
-    if (!args_flag(args, "json"))
+    if (page) /* Omit them first, or a break between two lines would reveal one. */
+        search_omit_holds(search);
+    if (!search->events && !args_flag(args, "json"))
         search->access_count = accesses_summarise(search->accesses, search->access_count);
     if (args_flag(args, "json"))
         result_print_json(search);
-    else if (!search->events && args_flag(args, "html"))
+    else if (page)
         citizen_page_print(search, args->words[2], args_flag(args, "group"), language_of(args));
     else
         result_print(search);
@@ -346,13 +350,13 @@ const struct command command_audit_who = {
     .details =
         "Searches the archive of 'kho audit collect', and needs neither a cluster nor a "
         "certificate. COLLECTIONS has current or former names, separated by commas. Their "
-        "predecessors and legal holds are searched too. Each call is one line, in one of three "
-        "lists:\n"
+        "predecessors and legal holds are searched too. Adjacent calls of the same service, "
+        "purpose and actor share a line, except in JSON. There are three lists:\n"
         "Direct\tThe call has named the key or its group, or has listed only a small range.\n"
         "Bulk\tAn export, a feed, a backup or a mirror has covered much of the collection.\n"
-        "Maintenance\tAn admin's repair, verification or expiry pass has covered the key.\n\n"
+        "Maintenance\tAn admin's repair or check has covered the key, and got no value.\n\n"
         "A listing appears if it has covered the key's position, whether or not the key existed. "
-        "'3 times' means that the call was served repeatedly, which a retry can cause. With "
+        "'3 times' counts all that the nodes have served, including retries. With "
         "--group, a line is marked as uncertain if it may concern another group. The last "
         "lines say how recent the archive is, and which gaps it has in the period. The command "
         "checks no signatures, so run 'kho audit verify' before you rely on its answer.",

@@ -20,13 +20,12 @@ static const struct {
     [VERB_REFUSED_READ] = {"refused_read", {"was refused a read", "bị từ chối xem"}},
     /* A get that is denied may end before its READ has been sent, so both are called the same. */
     [VERB_REFUSED_LOOKUP] = {"refused_read", {"was refused a read", "bị từ chối xem"}},
-    [VERB_LISTED] = {"listed", {"listed without contents", "đã liệt kê, không xem nội dung"}},
+    [VERB_LISTED] = {"listed", {"listed", "đã liệt kê"}},
     [VERB_FOLLOWED] = {"followed", {"checked for changes", "đã kiểm tra thay đổi"}},
     [VERB_FOUND_NOTHING] = {"found_nothing", {"found no record", "đã tìm nhưng không có dữ liệu"}},
     [VERB_FAILED_CHANGE] = {"failed_change",
                             {"failed to write or delete", "sửa hoặc xóa không thành công"}},
-    [VERB_LOOKED_UP] = {"looked_up",
-                        {"checked whether it exists", "đã kiểm tra có dữ liệu hay không"}},
+    [VERB_LOOKED_UP] = {"looked_up", {"looked up", "đã tra cứu"}},
     [VERB_FAILED] = {"failed", {"asked without success", "yêu cầu không thành công"}},
 };
 
@@ -50,10 +49,32 @@ static const char *remark(unsigned *count)
     return (*count)++ == 0 ? " (" : "; ";
 }
 
+/* Prints the remarks that say how much was accessed, and how often. */
+static void amounts_print(FILE *out, const struct access *access, bool english, unsigned *remarks)
+{
+    const char *at_least = english ? "at least " : "ít nhất ";
+    if (access->records > 1)
+        fprintf(out, "%s%s%" PRIu32 " %s", remark(remarks), access->combined ? at_least : "",
+                access->records, english ? "records" : "bản ghi");
+    if (access->times > 1 && access->hedged)
+        fprintf(out, english ? "%sfrom %" PRIu32 " servers" : "%stừ %" PRIu32 " máy chủ",
+                remark(remarks), access->times);
+    else if (access->combined && __builtin_popcount(access->verbs) > 1)
+        fprintf(out, "%s%" PRIu32 " %s", remark(remarks), access->times,
+                english ? "operations" : "thao tác");
+    else if (access->times > 1)
+        fprintf(out, "%s%" PRIu32 " %s", remark(remarks), access->times, english ? "times" : "lần");
+    if (access->chunks > 0)
+        fprintf(out,
+                english ? "%sblocks of files downloaded: %" PRIu64
+                        : "%sđã tải %" PRIu64 " khối dữ liệu của tệp",
+                remark(remarks), access->chunks);
+}
+
 char *access_describe(const struct access *access, enum language language, const char *until)
 {
     bool english = language == LANGUAGE_ENGLISH;
-    bool lasted = access->until_ms - access->time_ms >= 5000;
+    bool only_read = (access->verbs & ~(1u << VERB_READ | 1u << VERB_SCANNED)) == 0;
     unsigned verbs = 0, remarks = 0;
     char *text;
     size_t len;
@@ -61,22 +82,18 @@ char *access_describe(const struct access *access, enum language language, const
     for (enum verb verb = 0; verb < VERBS; verb++)
         if ((access->verbs >> verb & 1) != 0)
             fprintf(out, "%s%s", verbs++ > 0 ? ", " : "", VERB_WORDS[verb].text[language]);
-    if (access->records > 1)
-        fprintf(out, "%s%" PRIu32 " %s", remark(&remarks), access->records,
-                english ? "records" : "bản ghi");
-    if (access->times > 1 && access->hedged && !lasted)
-        fprintf(out, english ? "%sfrom %" PRIu32 " servers" : "%stừ %" PRIu32 " máy chủ",
-                remark(&remarks), access->times);
-    else if (access->times > 1)
-        fprintf(out, "%s%" PRIu32 " %s", remark(&remarks), access->times,
-                english ? "times" : "lần");
+    amounts_print(out, access, english, &remarks);
+    if (access->saw_metadata && !only_read)
+        fprintf(out, "%s%s", remark(&remarks),
+                english ? "could see properties and checksum"
+                        : "có thể thấy thuộc tính và mã kiểm tra");
     if (access->claims_rewrite)
         fprintf(out, "%s%s", remark(&remarks),
                 english ? "claimed to change nothing" : "tự khai là không thay đổi dữ liệu");
-    if (access->upload != 0)
+    if (access->upload != 0 && access->chunks == 0)
         fprintf(out, "%s%s", remark(&remarks),
                 english ? "only an upload's records" : "chỉ dữ liệu của một lần tải lên");
-    if (lasted)
+    if (access_lasted(access))
         fprintf(out, "%s%s %s", remark(&remarks), english ? "until" : "đến", until);
     if (access->uncertain)
         fprintf(out, "%s%s", remark(&remarks), english ? "uncertain" : "chưa chắc chắn");

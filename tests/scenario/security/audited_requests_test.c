@@ -5,6 +5,7 @@
 
 #include <internal/proto/audit.h>
 #include <internal/proto/erasure.h>
+#include <internal/proto/map_signature.h>
 
 enum { LIMIT = 1 << 20, FLOOD_KEYS = 250 };
 
@@ -535,6 +536,28 @@ static void turning_auditing_off_is_noted(void **state)
     scene_end(t);
 }
 
+/* An admin skips an epoch and renames a collection, so that the node accepts it with objects. */
+static void turning_records_into_objects_is_noted(void **state)
+{
+    enum { EPOCH_AT = 24, OBJECTS_AT = 69, SEPARATOR_AT = 70 };
+    struct scene *t = scene_begin();
+    const struct map *map = first_map(t->s->cluster);
+    struct message push = {.type = WIRE_MAP_PUSH};
+    (void)state;
+    add_entry(&push, WIRE_MAP_PUSH_HEADER);
+    uint8_t *forged = memcpy(add_bytes(&push, map->length), map->bytes, map->length);
+    uint8_t *collection = forged + (map->collections - map->bytes) +
+                          (size_t)map_collection_by_id(map, RECORDS) * KHO_MAP_COLLECTION;
+    collection[1] = 'z';
+    collection[OBJECTS_AT] = 1;
+    kho_store16(collection + SEPARATOR_AT, '/');
+    kho_store64(forged + EPOCH_AT, map->epoch + 2);
+    assert_int_equal(map_sign(&t->s->cluster->admin.crypto, forged, map->length), 0);
+    assert_int_equal(status_of(ask(&t->admin, &push), 0), 0);
+    assert_int_equal(LOGGED(t, NOTE, .collection = RECORDS, .text = "audited as objects"), 1);
+    scene_end(t);
+}
+
 static void log_find(void *ret_log, const struct node_shard *shard, const struct op *op)
 {
     if (shard->node->index == 0 && op->kind == OP_WRITE && op->name.kind == FILE_AUDIT)
@@ -764,6 +787,7 @@ int main(void)
         cmocka_unit_test(a_cursor_does_not_reveal_the_next_key),
         cmocka_unit_test(an_admin_is_audited),
         cmocka_unit_test(turning_auditing_off_is_noted),
+        cmocka_unit_test(turning_records_into_objects_is_noted),
         cmocka_unit_test(auditing_stays_on_until_the_note_is_logged),
         cmocka_unit_test(a_full_log_serves_nothing_audited),
         cmocka_unit_test(an_auditor_cannot_fill_the_log),

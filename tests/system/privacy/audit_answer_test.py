@@ -1,6 +1,7 @@
 """`kho audit who` shows each call once, with its actor, whatever a hostile client claims. Its page
 for the citizen is safe to open and to hand out. `--set screenshots=DIR` saves images of the page."""
 
+import itertools
 import os
 import re
 import struct
@@ -54,11 +55,12 @@ def test_each_call_is_one_line(site):
             ("reader", "", "", "read"), ("reader", "", "", "read"), ("reader", "", "", "refused_change"),
             ("outsider", "", "", "refused_read"), ("civil", "", "Hoa", "erased")]
         assert lines(answer["bulk"]) == [("civil", "", "export", "scanned"), ("civil", "", "ls", "listed"),
-                                         ("civil", "", "backup", "read")]
-        assert lines(answer["maintenance"]) == [("lan", "", "kho expiry", "scanned"), ("lan", "", "", "scanned")]
+                                         ("civil", "", "backup", "read"), ("lan", "", "kho expiry", "scanned"),
+                                         ("lan", "", "", "scanned")]
+        assert answer["maintenance"] == []
 
 
-def test_rewrite_belongs_to_its_read_and_repair_is_maintenance(site):
+def test_rewrite_belongs_to_its_read_and_repair_shows_its_read(site):
     other = CITIZEN + "/tax"
     site.nodes[2].stop()
     for key in KEY, other:
@@ -70,11 +72,12 @@ def test_rewrite_belongs_to_its_read_and_repair_is_maintenance(site):
     site.kho("repair")
     collect(site)
     answer = who()
-    assert lines(answer["accesses"]) == [("civil", "", "", "wrote"), ("reader", "", LAN, "read")]
+    repair = "lan", "", "", "read", "copied"
+    assert lines(answer["accesses"]) == [("civil", "", "", "wrote"), ("reader", "", LAN, "read"), repair]
     assert answer["accesses"][1]["nodes"] == ["b", "c"] and answer["accesses"][1]["entries"] > 4
     answer = who(other)
-    assert lines(answer["accesses"]) == [("civil", "", "", "wrote")]
-    assert lines(answer["maintenance"]) == [("lan", "", "", "read", "copied")]
+    assert lines(answer["accesses"]) == [("civil", "", "", "wrote"), repair]
+    assert answer["maintenance"] == []
 
 
 @pytest.mark.guard
@@ -125,8 +128,9 @@ def test_the_page_summarises_bulk_reads_per_service_and_purpose(site):
     collect(site)
     assert len(who()["bulk"]) == 6, "the JSON output has each call"
     direct, bulk = run(KHO, "audit", "who", "audit", "people", KEY, "--html", "--lang", "en").text.split("<section>")[1:3]
-    assert direct.count("<td>read") == 5
-    assert re.findall(r"<td>civil<td>([\w-]+)<td>(.*)<td>listed without contents(?: \((\d) times)?", bulk) == [
+    times = sum(row["times"] for row in who()["accesses"])
+    assert len(who()["accesses"]) == 6 and re.findall(r"<td>read, wrote \((\d+) operations", direct) == [str(times)]
+    assert re.findall(r"<td>civil<td>([\w-]+)<td>(.*)<td>listed(?: \((\d) times)?", bulk) == [
         ("civil-work", "<i>not stated</i>", "3"), ("census", "<i>not stated</i>", "2"), ("census", "desk", "")]
 
 
@@ -147,7 +151,40 @@ def test_a_chunk_that_is_read_without_its_key_appears_under_its_object(site):
     collect(site)
     assert [(row["actor"], row["action"], row["uncertain"]) for row in who(collection="scans")["accesses"][1:3]] == [
         ("head", "read", False), ("by fingerprint", "read", True)]
-    assert [(row["actor"], row["action"]) for row in who(collection="scans")["accesses"][3:]] == [("by range", "scanned")]
+    # A sibling's name can be crafted to have the fingerprint of a chunk.
+    assert [(row["actor"], row["action"], row["uncertain"]) for row in who(collection="scans")["accesses"][3:]] == [
+        ("by range", "scanned", True), ("sibling", "read", True)]
+
+
+def test_the_page_merges_adjacent_lines_and_says_what_was_seen(site):
+    site.kho("collection", "create", "scans", "--objects", "--separator", "/")
+    site.kho("grant", "add", "civil", "scans", "write", "--purpose", "civil-work", "--until", "1d")
+    for actor, verb, collection, *value in [
+            ("Lan", "put", "people", VALUE), ("Lan", "put", "scans", "x" * 20000), ("Lan", "get", "people"),
+            ("Lan", "get", "scans"), ("Minh", "stat", "people"), ("Lan", "get", "people")]:
+        service(site, "civil", verb, collection, KEY, *value, "--actor", actor)
+    collect(site)
+    assert len(who("--group", CITIZEN, collection="people,scans")["accesses"]) == 6
+
+    def page():
+        text = run(KHO, "audit", "who", "audit", "people,scans", "--group", CITIZEN, "--html", "--lang", "en").text
+        assert "such as a date of birth, can be worked out" in text
+        return [row.split("<td>")[1:] for row in re.findall("<tr><td>(.*)", text.split("<section>")[1])]
+
+    rows = page()
+    assert [(row[0], row[3], re.sub(r" \(.*?\)", "", row[4])) for row in rows] == [
+        ("people, scans", "Lan", "people: read, wrote<br>scans: read, wrote"), ("people", "Minh", "looked up"),
+        ("people", "Lan", "read")]
+    assert "blocks of files downloaded" in rows[0][4] and "could see properties and checksum" in rows[1][4]
+
+    site.kho("hold", "add", "lan", "people", KEY)
+    collect(site)
+    hold, = {row["collection"] for row in who()["accesses"]} - {"people"}
+    for collection, actor in ("people", "Hoa"), (hold, "Judge"), ("people", "Hoa"):
+        site.kho("get", collection, KEY, "--actor", actor)
+    collect(site)
+    assert [row[1] for row in page() if row[3] == "Hoa"] == ["lan (administrator)"], \
+        "a hold neither splits a line nor hides an admin's name"
 
 
 def test_blocking_calls_keep_their_actors_and_their_order(site):
@@ -220,8 +257,9 @@ def test_page_for_the_citizen(site, settings):
         text = browser.text("body")
         for phrase in (*phrases, CITIZEN, LAN, MARKUP, "civil-work", "reader", "UTC+07:00"):
             assert phrase in text
-        assert browser.evaluate("document.querySelectorAll('tbody tr').length") == sum(
-            row["collection"] == "people" for section in SECTIONS for row in who("--group", CITIZEN)[section])
+        assert browser.evaluate("document.querySelectorAll('tbody tr').length") == len(list(itertools.groupby(
+            (section, row["service"], row["purpose"], row["actor"]) for section in SECTIONS
+            for row in who("--group", CITIZEN)[section] if row["collection"] == "people")))
         for secret in "9917", "Binh", "kho.hold":
             assert secret not in browser.evaluate("document.documentElement.outerHTML")
         assert browser.evaluate("[document.documentElement.lang, document.scripts.length]") == [language, 0]

@@ -297,4 +297,6 @@ def test_a_transfer_is_one_line_of_the_audit_log(main):
     assert group["accesses"] == [wrote, read, wrote, read, wrote, read, read, line("deleted"), *ending]
     assert [row[:2] for row in group["bulk"]] == [("saver", "read")]
     page = main.kho("audit", "who", "audit", "scans", "--group", "4", "--html", "--lang", "en").out.decode()
-    assert (page.count(main.SERVICE), page.count("only an upload")) == (9, 2)
+    assert (page.count(main.SERVICE), page.count("only an upload")) == (1, 1)
+    assert "<td>read, deleted, wrote (" in page
+    assert "blocks of files downloaded" in page.split("<td>spy")[1].split("\n")[0]

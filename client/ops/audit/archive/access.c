@@ -6,11 +6,13 @@
  *
  * The client chooses the call id and the actor, so neither can make an access disappear. Different
  * deeds under one id keep their verbs, repetitions are counted, and a later use of the id is a new
- * access. The section rests on what the nodes saw: a request that names a key is never bulk or
- * maintenance, and neither is a listing that fetched values from only a small range.
+ * access. A request that names a key is never bulk or maintenance, and neither is a listing that
+ * fetched values from only a small range. Maintenance is only an admin's claim, so it never
+ * includes a call that has received a value.
  *
  * The transfer of an object is many calls. Those for the records of an upload are added to the line
- * of the transfer, but only where that already says what they have done with the object's data. */
+ * of the transfer, but only where that already says what they have done with the object's data. The
+ * line counts the chunks that were sent, because the log cannot tell one chunk from another. */
 #include "client/ops/audit/archive/access.h"
 
 #include <inttypes.h>
@@ -34,10 +36,12 @@ enum {
 #define STEPS        (LOOKUPS | VERB(FOUND_NOTHING) | VERB(FAILED_CHANGE))
 #define UPLOAD_FLAGS (AUDIT_ENTRY_CHUNK | AUDIT_ENTRY_UPLOAD)
 #define LISTINGS     (VERB(LISTED) | VERB(FOLLOWED))
+#define VALUES       (VERB(READ) | VERB(SCANNED))
+#define CHANGES      (VERB(WROTE) | VERB(DELETED) | VERB(ERASED))
 
 /* For each verb, the later ones that it hides. */
 static const uint32_t HIDDEN_BY[VERBS] = {
-    [VERB_READ] = STEPS | LISTINGS | VERB(SCANNED),
+    [VERB_READ] = STEPS | LISTINGS,
     [VERB_SCANNED] = STEPS | LISTINGS,
     [VERB_ERASED] = STEPS | VERB(LISTED) | VERB(DELETED),
     [VERB_DELETED] = STEPS | VERB(LISTED),
@@ -90,6 +94,15 @@ static bool is_targeted(const struct access *entry)
         (entry->flags & AUDIT_ENTRY_NO_KEY) != 0 || entry->action == AUDIT_ACTION_PROBE ||
         entry->action == AUDIT_ACTION_PREPARE || entry->action == AUDIT_ACTION_COPY;
     return !by_fingerprint || entry->outcome == AUDIT_DENIED;
+}
+
+/* Returns true if the response may have had a record's header or an object's summary. The listing
+ * of a group has no checksums. */
+static bool shows_metadata(const struct access *entry)
+{
+    if (entry->action == AUDIT_ACTION_STAT)
+        return entry->outcome == AUDIT_OK && (entry->flags & AUDIT_ENTRY_UPLOAD) == 0;
+    return entry->action == AUDIT_ACTION_LIST && !entry->of_group;
 }
 
 static bool is_by_admin(const struct access *access)
@@ -173,6 +186,8 @@ static int by_step(const void *left, const void *right)
                                  {a->fingerprint.high, b->fingerprint.high},
                                  {a->fingerprint.low, b->fingerprint.low},
                                  {verb_of(a), verb_of(b)},
+                                 {a->from.high, b->from.high},
+                                 {a->from.low, b->from.low},
                                  {a->version.counter, b->version.counter},
                                  {a->version.writer, b->version.writer},
                                  {a->sources[0], b->sources[0]}};
@@ -190,8 +205,13 @@ static uint32_t step_count(const struct access *entry, const struct access *prev
                 key_fingerprint_compare(previous->fingerprint, entry->fingerprint) == 0;
     if (!same)
         count = 0;
-    if (entry->kind == AUDIT_RANGE && ((entry->flags & AUDIT_ENTRY_PAGE) != 0 || entry->uncertain))
-        return count; /* the next part of a listing is no repetition */
+    /* The next page or part of a listing is no repetition, unless it returns values again. */
+    bool overlaps =
+        same && verb == VERB_SCANNED && key_fingerprint_compare(entry->from, previous->to) <= 0;
+    if (entry->kind == AUDIT_RANGE && (entry->flags & AUDIT_ENTRY_PAGE) != 0)
+        return count;
+    if (entry->kind == AUDIT_RANGE && entry->uncertain && same && !overlaps)
+        return count;
     if (entry->kind != AUDIT_EVENT && (verb == VERB_READ || verb == VERB_SCANNED))
         return count + 1;
     if (same && action_stores(entry->action))
@@ -209,6 +229,9 @@ static void verbs_choose(struct access *access, uint32_t verbs, uint32_t counts[
     counts[VERB_READ] += counts[VERB_SCANNED];
     for (enum verb verb = 0; verb < VERBS; verb++)
         hidden |= (verbs >> verb & 1) != 0 && (hidden >> verb & 1) == 0 ? HIDDEN_BY[verb] : 0;
+    /* A look-up that has succeeded must not pass for a refusal, or for a search in vain. */
+    if (access->saw_metadata && (verbs & (VALUES | CHANGES | LISTINGS)) == 0)
+        hidden &= ~VERB(LOOKED_UP);
     for (enum verb verb = 0; verb < VERBS; verb++) {
         bool excessive = counts[verb] > STEPS_HIDDEN_MAX && (STEPS >> verb & 1) != 0;
         if ((verbs >> verb & 1) == 0 || ((hidden >> verb & 1) != 0 && !excessive))
@@ -226,11 +249,10 @@ static bool actor_is(const struct access *access, const char *text)
 static enum access_section section_of(const struct access *access, uint32_t verbs)
 {
     bool broad = 2 * __builtin_popcount(access->witnesses) >= ACCESS_WITNESSES;
-    bool took_value = (verbs & (VERB(READ) | VERB(SCANNED))) != 0 && (verbs & VERB(COPIED)) == 0;
     bool claimed = access->actor != NULL
                        ? actor_is(access, KHO_ACTOR_EXPIRY) || actor_is(access, KHO_ACTOR_SWEEP)
                        : access->call == 0;
-    if (claimed && is_by_admin(access) && (broad || !took_value))
+    if (claimed && is_by_admin(access) && (verbs & VALUES) == 0)
         return SECTION_MAINTENANCE;
     return broad ? SECTION_BULK : SECTION_DIRECT;
 }
@@ -245,6 +267,8 @@ static void entry_absorb(struct access *access, const struct access *entry)
     access->time_ms = kho_min(access->time_ms, entry->time_ms);
     access->until_ms = kho_max(access->until_ms, entry->time_ms);
     access->uncertain &= entry->uncertain;
+    access->saw_metadata |= shows_metadata(entry);
+    access->chunks += verb_of(entry) == VERB_READ && (entry->flags & AUDIT_ENTRY_CHUNK) != 0;
     access->entries++;
 }
 
@@ -252,6 +276,7 @@ static void entry_absorb(struct access *access, const struct access *entry)
  * Probes and promises have no key that could tell, but they reveal no value either. */
 static void upload_recognise(struct access *access, const struct access *entries, size_t length)
 {
+    uint32_t objects = 0;
     bool other = false;
     for (const struct access *entry = entries; entry < entries + length; entry++) {
         if (entry->action == AUDIT_ACTION_PROBE || entry->action == AUDIT_ACTION_PREPARE)
@@ -259,19 +284,24 @@ static void upload_recognise(struct access *access, const struct access *entries
         uint8_t flags = entry->kind == AUDIT_KEYS ? entry->flags & UPLOAD_FLAGS : 0;
         other |= flags == 0;
         access->upload |= flags;
+        objects +=
+            !entry->uncertain &&
+            (objects == 0 || key_fingerprint_compare(access->fingerprint, entry->fingerprint) != 0);
         access->fingerprint = entry->fingerprint;
     }
     if (other)
         access->upload = 0;
-    if (access->upload != 0)
-        access->records = access->times = 1;
+    if (access->upload != 0) {
+        access->records = (uint32_t)kho_max(objects, 1);
+        access->times = 1;
+    }
 }
 
 /* Merges the entries of one call, and reorders them. The result has no entries if none of them is
  * about the searched keys. */
 static struct access call_merge(struct access *entries, size_t length)
 {
-    uint32_t verbs = 0, counts[VERBS] = {0}, count = 0;
+    uint32_t verbs = 0, certain_verbs = 0, counts[VERBS] = {0}, count = 0;
     bool targeted = false, fetched = false, changed = false, repeated = false;
     array_sort(entries, length, sizeof *entries, by_step);
     struct access access = entries[0];
@@ -291,6 +321,7 @@ static struct access call_merge(struct access *entries, size_t length)
                     previous->sources[0] == entry->sources[0];
         counts[verb] = (uint32_t)kho_max(counts[verb], count);
         verbs |= 1u << verb;
+        certain_verbs |= entry->uncertain ? 0 : 1u << verb;
         targeted |= is_targeted(entry);
         fetched |= entry->action == AUDIT_ACTION_READ;
         changed |= action_stores(entry->action) && entry->action != AUDIT_ACTION_COPY &&
@@ -301,8 +332,11 @@ static struct access call_merge(struct access *entries, size_t length)
     if (access.kind == AUDIT_EVENT)
         return access;
     verbs_choose(&access, verbs, counts);
-    access.hedged = access.verbs == VERB(READ) && (verbs & VERB(SCANNED)) == 0 && !repeated;
+    access.hedged = access.verbs == VERB(READ) && !repeated && !access_lasted(&access);
     access.section = targeted ? SECTION_DIRECT : section_of(&access, verbs);
+    /* A feed has certainly covered the key, but what it has fetched may be a neighbour. */
+    if (access.section == SECTION_BULK && access.verbs == VERB(READ))
+        access.uncertain = (certain_verbs & VERB(READ)) == 0;
     upload_recognise(&access, entries, length);
     return access;
 }
@@ -313,22 +347,31 @@ static struct access call_merge(struct access *entries, size_t length)
  * until the head is written. */
 static bool transfer_continues(const struct access *line, const struct access *call)
 {
-    bool same_object = key_fingerprint_compare(line->fingerprint, call->fingerprint) == 0;
+    bool same_object =
+        call->records == 1 && key_fingerprint_compare(line->fingerprint, call->fingerprint) == 0;
     if (line->client != call->client || line->actor != call->actor ||
         line->collection != call->collection || line->unverified != call->unverified ||
-        call->time_ms > line->until_ms + TRANSFER_PAUSE_MS)
+        line->uncertain != call->uncertain || call->time_ms > line->until_ms + TRANSFER_PAUSE_MS)
         return false;
     if (call->upload != 0 && call->verbs == VERB(READ) && (line->verbs & VERB(READ)) != 0)
-        return same_object || line->records > 1 || line->section == SECTION_BULK;
+        return same_object || line->section == SECTION_BULK;
     if (!same_object)
         return false;
     /* A writer also reads and deletes its marker, which has none of the data. */
     if (call->upload == AUDIT_ENTRY_UPLOAD && line->began_upload &&
         (call->verbs & ~(STEPS | VERB(READ) | VERB(DELETED))) == 0)
         return true;
-    if (line->upload != 0 && line->began_upload && call->records == 1)
+    if (line->upload != 0 && line->began_upload)
         return (call->verbs & ~(STEPS | VERB(WROTE))) == 0;
     return line->upload != 0 && call->upload != 0 && line->verbs == call->verbs;
+}
+
+static void line_extend(struct access *line, const struct access *next)
+{
+    line->until_ms = kho_max(line->until_ms, next->until_ms);
+    line->entries += next->entries;
+    line->chunks += next->chunks;
+    line->saw_metadata |= next->saw_metadata;
 }
 
 /* Adds each call of a transfer to its first one. Returns the new count. */
@@ -346,8 +389,9 @@ static size_t transfers_merge(struct access *accesses, size_t count)
             accesses[kept++].began_upload = call->upload != 0 && call->verbs == VERB(WROTE);
             continue;
         }
-        line->until_ms = kho_max(line->until_ms, call->until_ms);
-        line->entries += call->entries;
+        line_extend(line, call);
+        /* A marker has the object's metadata, and a part's record has its checksums. */
+        line->saw_metadata |= call->upload == AUDIT_ENTRY_UPLOAD && (call->verbs & VERB(READ)) != 0;
         if (call->upload == 0 && (call->verbs & VERB(WROTE)) != 0)
             line->upload = 0;
     }
@@ -415,33 +459,51 @@ struct access_nodes access_nodes(const struct access *access, const struct check
     return nodes;
 }
 
-static bool is_repetition(const struct access *a, const struct access *b)
+/* --- Summaries -------------------------------------------------------------------------------- */
+
+/* The page withholds the official of an uncertain access, so that one counts as another. */
+static bool same_sender(const struct access *a, const struct access *b)
 {
-    if (a->section != b->section || a->collection != b->collection || a->actor != b->actor ||
-        a->verbs != b->verbs || a->uncertain != b->uncertain || a->unverified != b->unverified ||
-        a->upload != b->upload || a->claims_rewrite != b->claims_rewrite)
+    if (a->actor != b->actor || a->uncertain != b->uncertain)
         return false;
     const struct sender first = access_sender(a), second = access_sender(b);
     return strcmp(first.name.text, second.name.text) == 0 && strcmp(first.role, second.role) == 0 &&
            strcmp(first.purpose.text, second.purpose.text) == 0;
 }
 
+/* A remark that plays one access down must not come to cover another. */
+static bool can_combine(const struct access *a, const struct access *b)
+{
+    return a->section == b->section && a->collection == b->collection &&
+           (a->section == SECTION_DIRECT || a->verbs == b->verbs) &&
+           a->unverified == b->unverified && a->upload == b->upload &&
+           a->claims_rewrite == b->claims_rewrite && same_sender(a, b);
+}
+
 size_t accesses_summarise(struct access *accesses, size_t count)
 {
+    struct access *run = NULL; /* the first of the latest adjacent direct accesses of one sender */
     size_t kept = 0;
     for (size_t i = 0; i < count; i++) {
-        const struct access next = accesses[i];
-        struct access *line = accesses + (next.section == SECTION_DIRECT ? kept : 0);
-        while (line < accesses + kept && !is_repetition(line, &next))
+        struct access next = accesses[i], *line = accesses;
+        if (next.section == SECTION_DIRECT) {
+            next.continues = run != NULL && same_sender(run, &next);
+            line = run = next.continues ? run : accesses + kept;
+        }
+        while (line < accesses + kept && !can_combine(line, &next))
             line++;
         if (line == accesses + kept) {
             accesses[kept++] = next;
             continue;
         }
-        line->times = (line->hedged ? 1 : line->times) + (next.hedged ? 1 : next.times);
-        line->hedged = false;
-        line->until_ms = kho_max(line->until_ms, next.until_ms);
+        line_extend(line, &next);
+        line->verbs |= next.verbs;
+        if ((line->verbs & VERB(REFUSED_READ)) != 0)
+            line->verbs &= ~VERB(REFUSED_LOOKUP); /* both have the same words */
+        line->times += next.times;
         line->records = kho_max(line->records, next.records);
+        line->hedged = false;
+        line->combined = true;
     }
     return kept;
 }

@@ -54,8 +54,9 @@ struct access {
     /* These describe a single entry. See proto/audit.h; a node may send any outcome. */
     uint8_t kind, action, flags, outcome;
     bool of_group;                      /* a range that was restricted to one group */
-    bool elsewhere;                     /* a range that covers only witnesses */
+    bool elsewhere;                     /* a range with only witnesses, or another group's key */
     struct key_fingerprint fingerprint; /* zero unless `kind` is AUDIT_KEYS */
+    struct key_fingerprint from, to;    /* the bounds of an EXPORT in the searched partition */
     struct kho_version version;         /* zero unless the action stores a record */
 
     /* accesses_merge() sets these. */
@@ -67,7 +68,13 @@ struct access {
     uint8_t upload;      /* AUDIT_ENTRY_CHUNK or _UPLOAD if it has only an upload's records */
     bool began_upload;   /* its first call has written a record of an upload */
     uint32_t records;    /* the number of different keys; 0 if it has only ranges */
+    uint64_t chunks;     /* how many chunks of objects were sent, including repetitions */
+    bool saw_metadata;   /* it got a header or a summary, whose checksum can reveal the value */
     enum access_section section;
+
+    /* accesses_summarise() sets these. */
+    bool combined;  /* it stands for several accesses, so `records` is only a lower bound */
+    bool continues; /* it shares a line with the preceding direct access */
 };
 
 static inline bool action_stores(uint8_t action)
@@ -75,10 +82,17 @@ static inline bool action_stores(uint8_t action)
     return audit_key_stride(action) > AUDIT_KEY_SIZE;
 }
 
+/* Returns true if an access has taken too long to be described by its start alone. */
+static inline bool access_lasted(const struct access *access)
+{
+    return access->until_ms - access->time_ms >= 5000;
+}
+
 /* Merges single entries in place, and sorts the result by time. Returns the new count. */
 size_t accesses_merge(struct access *accesses, size_t count);
-/* Combines the bulk reads and the maintenance of merged accesses per service and purpose, in place.
- * Different officials, collections and deeds stay apart. Returns the new count. */
+/* Combines merged accesses of the same service, purpose and official, in place. Direct accesses are
+ * combined if they are adjacent, and others if they have the same verbs. Different collections and
+ * remarks stay apart; see `continues`. There must be no events. Returns the new count. */
 size_t accesses_summarise(struct access *accesses, size_t count);
 
 struct sender {

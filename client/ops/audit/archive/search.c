@@ -10,6 +10,9 @@
  * none. The nodes log a chunk under its object's name only if the request had its key. The search
  * for an object therefore also has such uncertain reads in its group, and the ranges in that.
  *
+ * A client can craft a key whose fingerprint equals another's (SECURITY.md). So an entry with
+ * another group's tag never rules out a request that has returned a record or its header.
+ *
  * The search also reads the ranges that cover a witness (access.h). The witnesses derive from the
  * hash of the archive, which depends on the nodes' signatures, so a service cannot aim at them.
  *
@@ -20,6 +23,8 @@
 #include <ctype.h>
 #include <errno.h>
 #include <search.h>
+#include <sys/mman.h>
+#include <unistd.h>
 
 #include <internal/api/admin.h>
 #include <internal/proto/wire.h>
@@ -163,6 +168,29 @@ const char *search_given_name(const struct search *search, uint32_t id)
     return NULL;
 }
 
+/* An admin can sign a map that calls any collection a hold. That does not count for one that the
+ * user has named, or that has been of another kind. */
+static bool is_hold(const struct search *search, uint32_t id)
+{
+    const char *given_name = search_given_name(search, id);
+    for (size_t i = 0; given_name != NULL && i < search->maps.collection_count; i++) {
+        const struct known_collection *known = &search->maps.collections[i];
+        if (known->scheme.collection == id &&
+            (known->kind != KHO_COLLECTION_HOLD || strcmp(known->name, given_name) == 0))
+            return false;
+    }
+    return given_name != NULL;
+}
+
+void search_omit_holds(struct search *search)
+{
+    size_t kept = 0;
+    for (size_t i = 0; i < search->access_count; i++)
+        if (!is_hold(search, search->accesses[i].collection))
+            search->accesses[kept++] = search->accesses[i];
+    search->access_count = kept;
+}
+
 /* Returns true if both bytes are digits, or both are parts of letters. */
 static bool same_word(char a, char b)
 {
@@ -202,10 +230,13 @@ static bool row_matches(const struct search *search, const struct index_row *row
     bool tagged = (row->owner & 1) != 0;
     bool in_collection =
         row->owner == index_owner(target->collection, 0) || row->owner == index_owner(KHO_ALL, 0);
-    if (!row->is_range) /* other_groups_drop() needs other groups' rows too. */
-        return row->bucket == target->partition &&
-               (target->from.high != target->to.high ? tagged || in_collection
-                                                     : row->key == (uint32_t)target->first.high);
+    if (!row->is_range && row->bucket != target->partition)
+        return false;
+    if (!row->is_range && target->is_group)
+        return tagged || in_collection;
+    if (!row->is_range)
+        return row->key == (uint32_t)target->first.high ||
+               (in_collection && target->from.high != target->to.high);
     if (tagged ? row->owner != index_owner(target->collection, target->tag) : !in_collection)
         return false;
     for (const struct audit_key *w = search->witnesses; w < search->witnesses + ACCESS_WITNESSES;
@@ -283,42 +314,42 @@ static void volume_select(struct search *search)
     file_unmap(&volume);
 }
 
-static bool is_key(const struct candidate *candidate)
+/* Sets the keys of other groups aside, because hardly any of their blocks must be read. */
+static void foreign_set_aside(struct search *search)
 {
-    return candidate->row.bucket < BUCKET_WIDE && !candidate->row.is_range;
-}
-
-static int by_key(const void *left, const void *right)
-{
-    const struct candidate *a = left, *b = right;
-    if (is_key(a) != is_key(b))
-        return is_key(a) - is_key(b);
-    return a->target != b->target ? compare_numbers(a->target, b->target)
-                                  : compare_numbers(a->row.key, b->row.key);
-}
-
-/* Drops the candidates that belong to other groups, so that their blocks need not be read. */
-static void other_groups_drop(struct search *search)
-{
-    struct candidate *all = search->candidates;
     size_t kept = 0;
-    array_sort(all, search->candidate_count, sizeof *all, by_key);
-    for (size_t start = 0, end; start < search->candidate_count; start = end) {
-        const struct search_target *target =
-            is_key(&all[start]) ? &search->targets[all[start].target] : NULL;
-        bool other = false,
-             own = target == NULL ||
-                   (!target->is_group && all[start].row.key == (uint32_t)target->first.high);
-        for (end = start; end < search->candidate_count && by_key(&all[start], &all[end]) == 0;
-             end++) {
-            own = own || (target->is_group &&
-                          all[end].row.owner == index_owner(target->collection, target->tag));
-            other = other || (all[end].row.owner & 1) != 0;
-        }
-        for (size_t i = start; i < end && (own || !other); i++)
-            all[kept++] = all[i];
+    for (size_t i = 0; i < search->candidate_count; i++) {
+        const struct candidate one = search->candidates[i];
+        bool tagged = one.row.bucket < BUCKET_WIDE && (one.row.owner & 1) != 0;
+        const struct search_target *target = tagged ? &search->targets[one.target] : NULL;
+        if (tagged && target->is_group &&
+            one.row.owner != index_owner(target->collection, target->tag))
+            *ARRAY_PUSH(search->foreign, search->foreign_count) = one;
+        else
+            search->candidates[kept++] = one;
     }
     search->candidate_count = kept;
+}
+
+static int by_row_key(const void *left, const void *right)
+{
+    return compare_numbers(*(const uint32_t *)left, *(const uint32_t *)right);
+}
+
+/* Replaces the candidates with the keys of other groups that may explain an uncertain entry. */
+static void foreign_select(struct search *search)
+{
+    uint32_t *keys = NULL;
+    size_t count = 0;
+    for (size_t i = 0; i < search->access_count; i++)
+        if (search->accesses[i].kind == AUDIT_KEYS && search->accesses[i].uncertain)
+            *ARRAY_PUSH(keys, count) = (uint32_t)search->accesses[i].fingerprint.high;
+    array_sort(keys, count, sizeof *keys, by_row_key);
+    search->candidate_count = 0;
+    for (size_t i = 0; count > 0 && i < search->foreign_count; i++)
+        if (bsearch(&search->foreign[i].row.key, keys, count, sizeof *keys, by_row_key) != NULL)
+            *ARRAY_PUSH(search->candidates, search->candidate_count) = search->foreign[i];
+    free(keys);
 }
 
 /* --- Entries ---------------------------------------------------------------------------------- */
@@ -363,9 +394,10 @@ static void keys_read(struct search *search, const struct candidate *candidate,
             entry->collection != target->collection || key.partition != target->partition ||
             key_fingerprint_compare(key.fingerprint, target->from) < 0 ||
             key_fingerprint_compare(key.fingerprint, target->to) > 0 ||
-            (other_key && (entry->action != AUDIT_ACTION_READ || key.group != 0)) ||
-            (target->is_group && key.group != 0 && key.group != target->tag))
+            (other_key &&
+             (entry->action != AUDIT_ACTION_READ || key.group != 0 || key.outcome == AUDIT_ABSENT)))
             continue;
+        access.elsewhere = target->is_group && key.group != 0 && key.group != target->tag;
         access.fingerprint = key.fingerprint;
         access.outcome = key.outcome;
         access.call = key.call;
@@ -404,6 +436,10 @@ static void range_read(struct search *search, const struct search_target *target
     }
     access.elsewhere = position_compare(first, target->partition, target->to) > 0 ||
                        position_compare(last, target->partition, target->from) < 0;
+    if (entry->action == AUDIT_ACTION_EXPORT) {
+        access.from = first.partition == target->partition ? first.fingerprint : target->from;
+        access.to = last.partition == target->partition ? last.fingerprint : target->to;
+    }
     access.of_group = first.group != 0;
     access.outcome = first.outcome;
     access.call = first.call;
@@ -479,7 +515,18 @@ static int by_position(const void *left, const void *right)
         return compare_numbers(a->row.item, b->row.item);
     if (a->row.entry != b->row.entry)
         return compare_numbers(a->row.entry, b->row.entry);
-    return by_key(a, b);
+    return a->target != b->target ? compare_numbers(a->target, b->target)
+                                  : compare_numbers(a->row.key, b->row.key);
+}
+
+/* Starts to read the pages of a row, so that the disk can serve many rows at once. */
+static void row_prefetch(const struct index_row *row, struct crypto_bytes volume)
+{
+    const size_t block = (size_t)row->item + ITEM_HEADER, page = (size_t)getpagesize();
+    const size_t offsets[] = {row->item, block + row->client, block + row->entry};
+    for (size_t i = 0; i < KHO_COUNT_OF(offsets) && offsets[i] < volume.len; i++)
+        (void)madvise((void *)(volume.data + offsets[i] / page * page),
+                      kho_min(2 * page, volume.len - offsets[i]), MADV_WILLNEED);
 }
 
 static void candidates_read(struct search *search)
@@ -492,6 +539,8 @@ static void candidates_read(struct search *search)
         bool intact = true;
         int status = archive_map_volume(search->dir, &search->head, NULL, number, &volume);
         file_expect_random_reads(volume);
+        for (size_t k = i; k < search->candidate_count && all[k].volume == number; k++)
+            row_prefetch(&all[k].row, volume);
         for (; i < search->candidate_count && all[i].volume == number; i++)
             if (i == 0 || by_position(&all[i - 1], &all[i]) != 0)
                 intact &= candidate_read(search, &all[i], volume);
@@ -508,29 +557,49 @@ static int by_fingerprint(const void *left, const void *right)
     int order = key_fingerprint_compare(a->fingerprint, b->fingerprint);
     if (order != 0)
         return order;
-    if (a->elsewhere != b->elsewhere)
-        return a->elsewhere - b->elsewhere;
-    return a->uncertain != b->uncertain ? a->uncertain - b->uncertain
+    if (a->collection != b->collection)
+        return compare_numbers(a->collection, b->collection);
+    if (a->uncertain != b->uncertain)
+        return a->uncertain - b->uncertain;
+    return a->elsewhere != b->elsewhere ? a->elsewhere - b->elsewhere
                                         : compare_numbers(a->place, b->place);
 }
 
-/* Clears `uncertain` in an entry if another entry with the same key fingerprint is certain. Drops
- * the entries outside the searched period, and the duplicates of any entry. */
+/* Attributes each uncertain key through the first entry with its fingerprint, which belongs to the
+ * searched group if any does. The entries must be sorted by fingerprint. */
+static void keys_attribute(struct search *search)
+{
+    const struct access *first = NULL;
+    for (size_t i = 0; i < search->access_count; i++) {
+        struct access *entry = &search->accesses[i];
+        if (entry->kind != AUDIT_KEYS)
+            continue;
+        if (first == NULL || first->collection != entry->collection ||
+            key_fingerprint_compare(first->fingerprint, entry->fingerprint) != 0)
+            first = entry;
+        bool got_record = entry->outcome == AUDIT_OK && (entry->action == AUDIT_ACTION_READ ||
+                                                         entry->action == AUDIT_ACTION_STAT);
+        if (!first->elsewhere)
+            entry->uncertain = first->uncertain;
+        else if (!got_record)
+            entry->elsewhere = true;
+    }
+}
+
+/* Drops the keys of other groups, the entries outside the searched period, and duplicates. */
 static void entries_filter(struct search *search)
 {
-    struct access *all = search->accesses, previous = {0};
+    struct access *all = search->accesses;
     size_t kept = 0;
     array_sort(all, search->access_count, sizeof *all, by_fingerprint);
+    keys_attribute(search);
     for (size_t i = 0; i < search->access_count; i++) {
-        struct access entry = all[i];
-        if (entry.kind == AUDIT_KEYS && previous.kind == AUDIT_KEYS && !previous.uncertain &&
-            key_fingerprint_compare(entry.fingerprint, previous.fingerprint) == 0)
-            entry.uncertain = false;
-        if (entry.place != previous.place &&
-            (entry.elsewhere || periods_overlap((struct period){entry.time_ms, entry.time_ms},
-                                                period_of(search, entry.kind == AUDIT_EVENT))))
+        const struct access entry = all[i];
+        bool in_period = periods_overlap((struct period){entry.time_ms, entry.time_ms},
+                                         period_of(search, entry.kind == AUDIT_EVENT));
+        bool duplicate = kept > 0 && entry.place == all[kept - 1].place;
+        if (!duplicate && (entry.elsewhere ? entry.kind == AUDIT_RANGE : in_period))
             all[kept++] = entry;
-        previous = entry;
     }
     search->access_count = kept;
 }
@@ -573,7 +642,9 @@ void search_run(struct search *search)
          search->volume <= search->head.volume && search->damaged_volumes < DAMAGED_VOLUMES_MAX;
          search->volume++)
         volume_select(search);
-    other_groups_drop(search);
+    foreign_set_aside(search);
+    candidates_read(search);
+    foreign_select(search);
     candidates_read(search);
     entries_filter(search);
     search->access_count = accesses_merge(search->accesses, search->access_count);
@@ -593,5 +664,6 @@ void search_fini(struct search *search)
     free(search->names);
     free(search->targets);
     free(search->candidates);
+    free(search->foreign);
     tdestroy(search->texts, free);
 }

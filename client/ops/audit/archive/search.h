@@ -35,8 +35,8 @@ struct search {
     struct audit_key witnesses[ACCESS_WITNESSES];
     struct search_target *targets;
     size_t target_count;
-    struct candidate *candidates;
-    size_t candidate_count;
+    struct candidate *candidates, *foreign; /* `foreign` has the keys of other groups */
+    size_t candidate_count, foreign_count;
     uint32_t volume; /* the number of the volume that is being read */
     bool wanted[INDEX_BUCKETS];
     void *texts; /* a tsearch() tree of the bodies that body_intern() has copied */
@@ -56,6 +56,8 @@ void search_run(struct search *search);
 const struct known_collection *search_collection(const struct search *search, uint32_t id);
 /* Returns the one of `names` through which a collection is searched, or NULL for KHO_ALL. */
 const char *search_given_name(const struct search *search, uint32_t id);
+/* Removes the accesses to legal holds from the results. */
+void search_omit_holds(struct search *search);
 /* Returns true if a whole word or number of the text is the case id of a hold in the archive. */
 bool search_reveals_case(const struct search *search, const char *text);
 void search_fini(struct search *search);

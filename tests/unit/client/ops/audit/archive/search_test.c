@@ -250,8 +250,12 @@ static void only_what_the_nodes_saw_makes_a_call_bulk_or_maintenance(void **stat
     log_key(1, "admin", AUDIT_ACTION_COPY, SITE_NOTES, "x");
     log_read("admin", 0);
     assert_who("notes", "x", false,
-               "pretender scanned 1 bulk; admin scanned 1 maintenance; admin scanned 1; "
-               "admin read copied 2 maintenance; admin read 1; ");
+               "pretender scanned 1 bulk; admin scanned 1 bulk; admin scanned 1; "
+               "admin read copied 2; admin read 1; ");
+
+    period.from_ms = site.writer.now_ms;
+    log_partitions("admin", AUDIT_ACTION_LIST, 0, last);
+    assert_who("notes", "x", false, "admin listed 1 maintenance; ");
 }
 
 static void a_search_covers_the_data_set(void **state)
@@ -303,6 +307,115 @@ static void a_probe_belongs_to_the_group_of_its_fingerprint(void **state)
     assert_who("people", "an/any", true, "guess looked_up 1?; ");
     assert_int_equal(search_add(&search, "notes", (struct crypto_bytes){site.block, 1}, true),
                      -EINVAL);
+}
+
+enum { SCANS = 4 };
+
+static void log_located(const char *service, uint8_t action, uint8_t flags, struct audit_key key)
+{
+    site.writer.now_ms++;
+    site.flags = flags;
+    site_begin(&site, 0);
+    site_located(&site, site_client(&site, service, "test"), action, SCANS, key);
+    site_end(&site);
+}
+
+static void scans_create(void)
+{
+    site.collections[2] = (struct map_collection){
+        .name = "scans", .id = SCANS, .since = SCANS, .separator = '/', .objects = true};
+    site_map(&site);
+}
+
+/* The decoy shares the index's 32 bits with a chunk, and then its whole fingerprint. */
+static void a_decoy_hides_no_download(void **state)
+{
+    scans_create();
+    struct audit_key chunk = site_locate(&site, SCANS, "an/chunk"), decoy = chunk;
+    (void)state;
+    chunk.group = 0;
+    decoy.group ^= 2;
+    decoy.fingerprint.low ^= 1;
+    log_located("spy", AUDIT_ACTION_READ, AUDIT_ENTRY_NO_KEY, chunk);
+    log_located("prober", AUDIT_ACTION_PROBE, 0, chunk);
+    log_located("spy", AUDIT_ACTION_STAT, 0, decoy);
+    assert_who("scans", "an/id", false, "spy read 1?; ");
+    assert_who("scans", "an", true, "spy read 1?; prober looked_up 1?; ");
+    decoy.fingerprint = chunk.fingerprint;
+    log_located("spy", AUDIT_ACTION_PUT, 0, decoy);
+    assert_who("scans", "an", true, "spy read 1?; ");
+    log_key(0, "spy", AUDIT_ACTION_PUT, SCANS, "an/chunk");
+    assert_who("scans", "an/id", false, "spy read 1?; ");
+}
+
+static void an_earlier_read_hides_no_download(void **state)
+{
+    scans_create();
+    struct audit_key a = site_locate(&site, SCANS, "an/a"), b = site_locate(&site, SCANS, "an/b");
+    (void)state;
+    site.call = 1;
+    log_located("spy", AUDIT_ACTION_READ, 0, a);
+    log_located("spy", AUDIT_ACTION_READ, 0, b);
+    for (site.call = 2; site.call < 5; site.call++)
+        log_located("spy", AUDIT_ACTION_READ, AUDIT_ENTRY_CHUNK, site_locate(&site, SCANS, "an/c"));
+    log_located("spy", AUDIT_ACTION_READ, AUDIT_ENTRY_CHUNK, a);
+    log_located("spy", AUDIT_ACTION_READ, AUDIT_ENTRY_CHUNK, b);
+    assert_who("scans", "an", true, "spy read 2; spy read 3; spy read 2; ");
+    assert_int_equal(search.accesses[1].chunks, 3);
+    assert_int_equal(search.accesses[2].records, 2);
+}
+
+static void a_lesser_deed_in_the_same_call_hides_nothing(void **state)
+{
+    scans_create();
+    struct audit_key key = site_locate(&site, SCANS, "an/a"),
+                     absent = site_locate(&site, SCANS, "an/b");
+    (void)state;
+    absent.outcome = AUDIT_ABSENT;
+    site.call = 1;
+    log_located("guesser", AUDIT_ACTION_READ, 0, absent);
+    log_located("guesser", AUDIT_ACTION_STAT, 0, key);
+    log_located("writer", AUDIT_ACTION_DELETE, 0, absent);
+    log_located("writer", AUDIT_ACTION_STAT, 0, key);
+    log_located("lister", AUDIT_ACTION_READ, 0, key);
+    key.group = absent.group = 0;
+    log_range("lister", AUDIT_ACTION_EXPORT, SCANS, absent, absent);
+    for (int i = 0; i < 3; i++)
+        log_range("poller", AUDIT_ACTION_EXPORT, SCANS, key, key);
+    log_range("pager", AUDIT_ACTION_EXPORT, SCANS, key, key);
+    log_range("pager", AUDIT_ACTION_EXPORT, SCANS, absent, absent);
+    assert_who("scans", "an", true,
+               "guesser found_nothing looked_up 2; writer deleted 2; lister read scanned 2x2; "
+               "poller scanned 3x3?; pager scanned 2?; ");
+    assert_true(search.accesses[1].saw_metadata);
+}
+
+static void a_collection_cannot_pose_as_a_hold(void **state)
+{
+    (void)state;
+    site.collections[0].kind = KHO_COLLECTION_HOLD;
+    site.collections[0].dataset = site.collections[1].dataset = 77;
+    strcpy(site.collections[0].name, "kho.hold.a.1");
+    site_map(&site);
+    log_key(0, "admin", AUDIT_ACTION_READ, SITE_PEOPLE, "an/id");
+    assert_who("cars", "an/id", false, "admin read 1; ");
+    search_omit_holds(&search);
+    assert_int_equal(search.access_count, 1);
+}
+
+static void a_claimed_rewrite_is_not_combined_with_a_write(void **state)
+{
+    (void)state;
+    site.call = 1;
+    log_read("civil", 0);
+    site.flags = AUDIT_ENTRY_AGAIN;
+    log_step("civil", AUDIT_ACTION_PUT, AUDIT_OK);
+    site.flags = 0;
+    site.call++;
+    log_step("civil", AUDIT_ACTION_PUT, AUDIT_OK);
+    who("notes", "x", false);
+    assert_int_equal(accesses_summarise(search.accesses, search.access_count), 2);
+    assert_true(search.accesses[1].continues && !search.accesses[1].claims_rewrite);
 }
 
 static void listings_count_if_they_covered_the_key(void **state)
@@ -532,6 +645,11 @@ int main(void)
         TEST(only_what_the_nodes_saw_makes_a_call_bulk_or_maintenance),
         TEST(a_search_covers_the_data_set),
         TEST(a_probe_belongs_to_the_group_of_its_fingerprint),
+        TEST(a_decoy_hides_no_download),
+        TEST(an_earlier_read_hides_no_download),
+        TEST(a_lesser_deed_in_the_same_call_hides_nothing),
+        TEST(a_collection_cannot_pose_as_a_hold),
+        TEST(a_claimed_rewrite_is_not_combined_with_a_write),
         TEST(listings_count_if_they_covered_the_key),
         TEST(a_name_stands_for_every_collection_that_had_it),
         TEST(the_period_selects_accesses_and_gaps),
