@@ -36,13 +36,13 @@ static json_t *details_json(const struct search *search, const struct access *ac
     for (enum verb verb = 0; verb < VERBS; verb++)
         if ((access->verbs >> verb & 1) != 0)
             json_array_append_new(actions, json_string(verb_code(verb)));
-    return json_pack("{s:O, s:o, s:s, s:I, s:I, s:b, s:b, s:b, s:b, s:I}", "action",
+    return json_pack("{s:O, s:o, s:s, s:I, s:I, s:b, s:b, s:b, s:b, s:I, s:I}", "action",
                      json_array_get(actions, 0), "actions", actions, "collection",
                      collection_name(search, access), "collection_id",
                      (json_int_t)access->collection, "records", (json_int_t)access->records,
                      "uncertain", access->uncertain, "claims_rewrite", access->claims_rewrite,
                      "upload_only", access->upload != 0, "saw_metadata", access->saw_metadata,
-                     "chunks", (json_int_t)access->chunks);
+                     "chunks", (json_int_t)access->chunks, "batches", (json_int_t)access->batches);
 }
 
 static json_t *access_json(const struct search *search, const struct access *access)
@@ -353,7 +353,7 @@ const struct command command_audit_who = {
         "predecessors and legal holds are searched too. Adjacent calls of the same service, "
         "purpose and actor share a line, except in JSON. There are three lists:\n"
         "Direct\tThe call has named the key or its group, or has listed only a small range.\n"
-        "Bulk\tAn export, a feed, a backup or a mirror has covered much of the collection.\n"
+        "Bulk\tThe call has covered much of the collection, but may still be aimed at the key.\n"
         "Maintenance\tAn admin's repair or check has covered the key, and got no value.\n\n"
         "A listing appears if it has covered the key's position, whether or not the key existed. "
         "'3 times' counts all that the nodes have served, including retries. With "

@@ -69,6 +69,11 @@ static void amounts_print(FILE *out, const struct access *access, bool english, 
                 english ? "%sblocks of files downloaded: %" PRIu64
                         : "%sđã tải %" PRIu64 " khối dữ liệu của tệp",
                 remark(remarks), access->chunks);
+    if (access->batches > 0)
+        fprintf(out,
+                english ? "%sbatches that may each have had the data: %" PRIu64
+                        : "%s%" PRIu64 " đợt gửi, mỗi đợt đều có thể chứa dữ liệu này",
+                remark(remarks), access->batches);
 }
 
 char *access_describe(const struct access *access, enum language language, const char *until)

@@ -13,7 +13,7 @@ from browser import Browser
 from guide import blocks
 from harness import BIN, KHO, path, run
 
-LIST = 7
+LIST, STREAM = 7, 19
 CITIZEN = KEY.split("/")[0]
 LAN = ("Nguyễn Thị Phương Lan, Phòng Cảnh sát quản lý hành chính về trật tự xã hội, "
        "Công an Thành phố Hồ Chí Minh, hồ sơ đăng ký thường trú số 2026/417")
@@ -99,6 +99,21 @@ def test_hostile_client_hides_nothing(site):
     assert answer["bulk"] == answer["maintenance"] == []
     text = run(KHO, "audit", "who", "audit", "people", KEY).text
     assert "read (5 times)" in text and "read (from 3 servers)" in text
+
+
+def test_streams_that_share_a_call_id_are_all_counted(site):
+    service(site, "civil", "put", "people", KEY, VALUE)
+    spy = Replica(site, site.nodes[0], "civil")
+    partitions, = struct.unpack_from("<I", spy.map, 56)
+    wanted = bytes(0 if partition == spy.partition else 0xFF for partition in range(partitions))
+    request = struct.pack("<24xII", 1 << 20, 128 << 10) + wanted + struct.pack("<I", spy.collection)
+    for call in 1, 1, 1, 2:
+        assert VALUE.encode() in spy.send(STREAM, 1, request, call=call, actor=b"spy")[1]
+    collect(site)
+    assert [(row["action"], row["batches"]) for row in who()["accesses"]] == [
+        ("wrote", 0), ("scanned", 3), ("scanned", 1)]
+    page = run(KHO, "audit", "who", "audit", "people", KEY, "--html", "--lang", "en").text
+    assert "may each have had the data: 4" in page
 
 
 def test_a_read_that_poses_as_a_feed_needs_list_and_is_on_the_page(site):

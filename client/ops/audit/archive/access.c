@@ -6,9 +6,10 @@
  *
  * The client chooses the call id and the actor, so neither can make an access disappear. Different
  * deeds under one id keep their verbs, repetitions are counted, and a later use of the id is a new
- * access. A request that names a key is never bulk or maintenance, and neither is a listing that
- * fetched values from only a small range. Maintenance is only an admin's claim, so it never
- * includes a call that has received a value.
+ * access. A call that names a key is never bulk or maintenance, and one that has listed only a
+ * small range is never bulk. Maintenance is only an admin's claim, so it never includes a call that
+ * has received a value. The log cannot tell a stream's next page from a repetition, so the line
+ * counts the pages.
  *
  * The transfer of an object is many calls. Those for the records of an upload are added to the line
  * of the transfer, but only where that already says what they have done with the object's data. The
@@ -103,6 +104,11 @@ static bool shows_metadata(const struct access *entry)
     if (entry->action == AUDIT_ACTION_STAT)
         return entry->outcome == AUDIT_OK && (entry->flags & AUDIT_ENTRY_UPLOAD) == 0;
     return entry->action == AUDIT_ACTION_LIST && !entry->of_group;
+}
+
+static bool is_stream_page(const struct access *entry)
+{
+    return entry->kind == AUDIT_RANGE && (entry->flags & AUDIT_ENTRY_PAGE) != 0;
 }
 
 static bool is_by_admin(const struct access *access)
@@ -208,7 +214,7 @@ static uint32_t step_count(const struct access *entry, const struct access *prev
     /* The next page or part of a listing is no repetition, unless it returns values again. */
     bool overlaps =
         same && verb == VERB_SCANNED && key_fingerprint_compare(entry->from, previous->to) <= 0;
-    if (entry->kind == AUDIT_RANGE && (entry->flags & AUDIT_ENTRY_PAGE) != 0)
+    if (is_stream_page(entry))
         return count;
     if (entry->kind == AUDIT_RANGE && entry->uncertain && same && !overlaps)
         return count;
@@ -269,6 +275,7 @@ static void entry_absorb(struct access *access, const struct access *entry)
     access->uncertain &= entry->uncertain;
     access->saw_metadata |= shows_metadata(entry);
     access->chunks += verb_of(entry) == VERB_READ && (entry->flags & AUDIT_ENTRY_CHUNK) != 0;
+    access->batches += is_stream_page(entry);
     access->entries++;
 }
 
@@ -371,6 +378,7 @@ static void line_extend(struct access *line, const struct access *next)
     line->until_ms = kho_max(line->until_ms, next->until_ms);
     line->entries += next->entries;
     line->chunks += next->chunks;
+    line->batches += next->batches;
     line->saw_metadata |= next->saw_metadata;
 }
 

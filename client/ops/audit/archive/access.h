@@ -69,6 +69,7 @@ struct access {
     bool began_upload;   /* its first call has written a record of an upload */
     uint32_t records;    /* the number of different keys; 0 if it has only ranges */
     uint64_t chunks;     /* how many chunks of objects were sent, including repetitions */
+    uint64_t batches;    /* how many pages of streams were sent; each may have had the record */
     bool saw_metadata;   /* it got a header or a summary, whose checksum can reveal the value */
     enum access_section section;
 
