@@ -55,6 +55,13 @@ def bindings(sandbox, testrun_uid):
     return Bindings(testrun_uid)
 
 
+@pytest.fixture
+def python(bindings):
+    """The command of a Python that has the binding."""
+    bindings.build("python")
+    return str(OUTPUT / "python/venv/bin/python"), "-B"
+
+
 @pytest.fixture(params=["python", "go", "java"])
 def language(request):
     return request.param
