@@ -3,6 +3,7 @@
 
 import base64
 import glob
+import itertools
 import os
 import re
 import struct
@@ -23,12 +24,6 @@ LAN, HUNG, HOA = "Trần Thị Lan, hồ sơ 2026/417", "Phạm Quốc Hùng, qu
 WIDTH, HEIGHT = 2400, 1000
 # The example must not follow variables that point to another cluster.
 ENVIRONMENT = {"PATH": f"{BIN}:{os.environ['PATH']}", "KHO_CLUSTER": "127.0.0.1:1", "KHO_CERTS": "/absent"}
-
-
-@pytest.fixture
-def python(bindings):
-    bindings.build("python")
-    return os.environ["KHO_BINDINGS_BUILD"] + "/python/venv/bin/python", "-B"
 
 
 def noise_image():
@@ -60,6 +55,18 @@ def test_from_registration_to_erasure(python, settings):
         wait_for("the response", lambda: browser.evaluate("!document.querySelector(':disabled')"), 120)
         return browser.text(f"#{form} output")
 
+    def accesses(verbs):
+        """Returns the page's accesses with these verbs, one per collection, without adjacent repetitions."""
+        submit("accesses")
+        rows = wait_for("the citizen's page", lambda: browser.evaluate(
+            "frames[0].document.querySelector('ul') && [...frames[0].document.querySelectorAll('tbody tr')]"
+            ".map(row => [...row.cells].slice(1).map(cell => cell.innerText))"))
+        # On a busy machine, a note about a hedged read may follow the verb.
+        return [access for access, _ in itertools.groupby(
+            [collection, *row[1:-1], verb] for row in rows
+            for collection, line in zip(row[0].split(", "), row[-1].splitlines())
+            for verb in re.findall(rf"(?:^|[:,] )({verbs})\b", re.sub(r"\(.*?\)", "", line)))]
+
     assert submit("register") == "The citizen is registered."
     Path(path("scan.png")).write_bytes(image := noise_image())
     field = browser.call("Runtime.evaluate", expression="document.querySelector('[type=file]')")["result"]
@@ -68,15 +75,11 @@ def test_from_registration_to_erasure(python, settings):
     assert submit("dossier") == "Nguyễn Văn An"
     assert browser.evaluate("document.images[0].decode().then(() => document.images[0].naturalWidth)") == WIDTH
 
-    submit("accesses")
-    rows = wait_for("the citizen's page", lambda: browser.evaluate(
-        "frames[0].document.querySelector('ul') && [...frames[0].document.querySelectorAll('tbody tr')]"
-        ".map(row => [...row.cells].slice(1).map(cell => cell.innerText))"))
-    # On a busy machine, a note about a hedged read may follow the verb.
-    assert [row[:-1] + re.findall("read|wrote", row[-1]) for row in rows] == [
+    assert accesses("read|wrote") == [
         ["citizens", "registry", "registration", LAN, "wrote"],
         ["scans", "registry", "registration", "upload: " + LAN, "wrote"],
-        ["citizens, scans", "tax", "assessment", HUNG, "read", "read"]], rows
+        ["citizens", "tax", "assessment", HUNG, "read"],
+        ["scans", "tax", "assessment", HUNG, "read"]]
 
     scan_url = browser.evaluate("document.images[0].src")
     assert fetch("POST", address[0] + "erase?citizen=001099012345") == 403, "another origin cannot erase"
@@ -86,9 +89,12 @@ def test_from_registration_to_erasure(python, settings):
             fetch("PUT", signed.replace("=Lan", "=Hoa"), b"ok"), fetch("PUT", signed, b"ok"),
             fetch("PUT", signed, b"no")] == [403, 403, 403, b"", 412]
 
-    assert submit("erase").endswith("citizens.receipt scans.receipt")
-    submit("accesses")
-    assert browser.evaluate("document.querySelector('iframe').srcdoc").split(f"{HOA}<td>")[1].count(": erased") == 2
+    assert (submit("change"), submit("find")) == ("The details are changed.", "001099012345")
+    assert re.findall(r"\.(\w+)\.\w+\.receipt", submit("erase")) == [
+        "backlinks", "citizens", "history", "index", "scans"]
+    assert submit("find") == "Nobody has this value."
+    assert sorted(accesses("erased")) == [
+        [collection, "privacy", "erasure", HOA, "erased"] for collection in ("citizens", "history", "scans")]
     assert "upload: Lan %41<td>" in browser.evaluate("document.querySelector('iframe').srcdoc")
     if screenshots := settings(screenshots="").screenshots:
         browser.screenshots(screenshots, "portal")
@@ -107,4 +113,4 @@ def test_from_registration_to_erasure(python, settings):
 def test_example_passes_its_own_tests(python):
     result = run(*python, "-m", "pytest", "-p", "no:cacheprovider", "--basetemp", path("pytest"), EXAMPLE,
                  environment=ENVIRONMENT, within=300)
-    assert "3 passed" in result.text
+    assert "4 passed" in result.text

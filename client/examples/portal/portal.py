@@ -8,6 +8,7 @@ import base64
 import contextlib
 import json
 import re
+import secrets
 import shutil
 import signal
 import subprocess
@@ -26,33 +27,46 @@ from botocore.awsrequest import AWSRequest
 from botocore.credentials import Credentials
 
 import trial
+from registry import Fields, Registry, erase
 
+INDEXED, UNIQUE = ("phone", "household"), ("email",)
 SCAN_TYPES, SCAN_BYTES_MAX = ("image/jpeg", "image/png"), 50 << 20
 STATUSES = {kho.ErrorClass.INVALID: 400, kho.ErrorClass.DENIED: 403, kho.ErrorClass.NOT_FOUND: 404,
             kho.ErrorClass.CONFLICT: 409, kho.ErrorClass.BLOCKED: 409}
 
 
+def registered(fields: Fields | None) -> Fields:
+    if fields is None:
+        raise ValueError("This number is not registered.")
+    return fields
+
+
 class Portal:
-    """All keys of a citizen start with "NUMBER/", so they form one group in each collection."""
+    """The citizens are in a registry. The names of a citizen's scans start with "NUMBER/", so they form a group."""
 
     def __init__(self, home: Path, clients: dict[str, kho.Client], s3_url: str, s3_secret: str) -> None:
         self.home, self.s3_url, self.archive_lock = home, s3_url, threading.Lock()
-        self.registry, self.tax, self.privacy = clients["registry"], clients["tax"], clients["privacy"]
+        secret = secrets.token_bytes(32)  # A real portal keeps its secret as long as its data.
+        self.registry, self.tax = (Registry(clients[name], secret, INDEXED, UNIQUE) for name in ("registry", "tax"))
+        self.privacy = clients["privacy"]
         self.signer = S3SigV4QueryAuth(Credentials("upload", s3_secret), "s3", "local", expires=60)
 
     def register(self, citizen: str, name: str) -> None:
-        try:
-            self.registry.put("citizens", f"{citizen}/identity", json.dumps({"name": name}), if_absent=True)
-        except kho.InDoubtError as write:
-            self.registry.resolve(write)  # This raises an error unless the write is applied.
-        except kho.ChangedError:
-            raise ValueError("This number is already registered.") from None
+        def create(old: Fields | None) -> Fields:
+            if old is not None:
+                raise ValueError("This number is already registered.")
+            return {"name": name}
+
+        self.registry.update(citizen, create)
+
+    def change(self, citizen: str, fields: Fields) -> None:
+        self.registry.update(citizen, lambda old: registered(old) | fields)
 
     def upload_url(self, citizen: str, actor: str, kind: str, size: int) -> str:
         """Sign a URL with which a browser can store one file of this type and size, in the clerk's name."""
         if kind not in SCAN_TYPES or not 0 < size <= SCAN_BYTES_MAX:
             raise ValueError("A scan must be a JPEG or PNG image of at most 50 MiB.")
-        if not self.registry.stat("citizens", f"{citizen}/identity"):
+        if not (record := self.registry.client.stat("citizens", citizen)) or not record.length:
             raise ValueError("This number is not registered.")
         request = AWSRequest("PUT", f"{self.s3_url}/scans/{citizen}/{uuid.uuid4()}",
                              params={"x-amz-kho-actor": quote(actor)},  # The gateway decodes the value itself too.
@@ -61,22 +75,23 @@ class Portal:
         return request.url
 
     def dossier(self, citizen: str) -> dict:
-        if (record := self.tax.get("citizens", f"{citizen}/identity")) is None:
-            raise ValueError("This number is not registered.")
-        scans = self.tax.list_objects("scans", group=citizen)
-        return json.loads(record) | {"scans": [scan.name.partition("/")[2] for scan in scans]}
+        fields = registered(self.tax.get(citizen))
+        scans = self.tax.client.list_objects("scans", group=citizen)
+        return fields | {"scans": [scan.name.partition("/")[2] for scan in scans]}
 
     def accesses(self, citizen: str, language: str) -> str:
         """Return the citizen's page. In production, kho-agent keeps the archive up to date."""
         with self.archive_lock:
             with contextlib.suppress(subprocess.CalledProcessError):  # The page states how recent the archive is.
                 trial.run(self.home, "kho audit collect archive --dir cluster --certs cluster/pki/auditor/main")
-            return trial.run(self.home, "kho audit who archive citizens,scans --html", "--group", citizen,
+            return trial.run(self.home, "kho audit who archive citizens,history,scans --html", "--group", citizen,
                              "--lang", "vi" if language == "vi" else "en")
 
-    def erase(self, citizen: str) -> dict[str, kho.Receipt]:
+    def erase(self, citizen: str) -> list[Path]:
         """The record goes first, so that no more uploads are signed. Erase again once those have ended."""
-        return {name: self.privacy.erase_groups(name, [citizen]) for name in ("citizens", "scans")}
+        (receipts := self.home / "receipts").mkdir(exist_ok=True)
+        erase(self.privacy, citizen, receipts, also=["scans"])
+        return sorted(receipts.glob(f"{citizen}.*.receipt"))
 
 
 @contextlib.contextmanager
@@ -84,7 +99,7 @@ def open_portal(home: Path, origin: str) -> Iterator[Portal]:
     with trial.cluster(home) as nodes, trial.gateway(home, nodes, origin) as s3, contextlib.ExitStack() as stack:
         certs = home / "cluster/pki/service"
         yield Portal(home, {agency: stack.enter_context(kho.connect(nodes, certs=certs / agency, purpose=purpose))
-                            for agency, (_, purpose) in trial.GRANTS.items()}, *s3)
+                            for agency, (purpose, _) in trial.GRANTS.items()}, *s3)
 
 
 class Handler(BaseHTTPRequestHandler):
@@ -103,6 +118,8 @@ class Handler(BaseHTTPRequestHandler):
             self.reply(f"The field {field} is missing.", status=400)
         except ValueError as error:
             self.reply(str(error), status=400)
+        except TimeoutError as error:
+            self.reply(str(error), status=503)
         except kho.Error as error:
             self.reply(str(error), status=STATUSES.get(error.error_class, 503))
 
@@ -117,12 +134,17 @@ class Handler(BaseHTTPRequestHandler):
             case "POST", "/register":
                 portal.register(citizen, form["name"])
                 self.reply("The citizen is registered.")
+            case "POST", "/change":
+                portal.change(citizen, {field: form.get(field) for field in INDEXED + UNIQUE})
+                self.reply("The details are changed.")
+            case "GET", "/find":
+                self.reply(", ".join(portal.tax.find(form["field"], form["value"])) or "Nobody has this value.")
             case "POST", "/upload":
                 self.reply(portal.upload_url(citizen, form["actor"], form["type"], int(form["size"])))
             case "GET", "/dossier":
                 self.reply(json.dumps(portal.dossier(citizen)), "application/json")
             case "GET", "/scan":
-                with portal.tax.open_object("scans", f"{citizen}/{form['scan']}") as scan:
+                with portal.tax.client.open_object("scans", f"{citizen}/{form['scan']}") as scan:
                     kind = scan.info.metadata.get("content-type")  # Other types could contain scripts.
                     self.begin(200, kind if kind in SCAN_TYPES else "application/octet-stream", scan.info.size)
                     with contextlib.suppress(kho.Error):  # The browser notices that the response is short.
@@ -130,7 +152,7 @@ class Handler(BaseHTTPRequestHandler):
             case "GET", "/accesses":
                 self.reply(portal.accesses(citizen, form["language"]), "text/html")
             case "POST", "/erase":
-                receipts = {name: base64.b64encode(one.data).decode() for name, one in portal.erase(citizen).items()}
+                receipts = {file.name: base64.b64encode(file.read_bytes()).decode() for file in portal.erase(citizen)}
                 self.reply(json.dumps(receipts), "application/json")
             case _:
                 self.reply("There is no such page.", status=404)

@@ -4,6 +4,7 @@ import kho
 import pytest
 
 from portal import open_portal
+from registry import TakenError
 
 
 @pytest.fixture(scope="session")
@@ -20,9 +21,23 @@ def test_a_number_is_registered_only_once(portal):
     assert portal.dossier("000000000001") == {"name": "Lê Văn An", "scans": []}
 
 
+def test_an_address_is_taken_until_its_citizen_is_erased(portal):
+    giang, hai, details = "000000000004", "000000000005", {"email": "ngo@example.org"}
+    portal.register(giang, "Ngô Thu Giang")
+    portal.register(hai, "Ngô Văn Hải")
+    portal.change(giang, details)
+    with pytest.raises(TakenError):
+        portal.change(hai, details)
+    portal.erase(giang)
+    portal.change(hai, details)
+    assert portal.tax.find("email", "ngo@example.org") == [hai]
+    assert [portal.registry.history(citizen) for citizen in (giang, hai)] == [[], [{"name": "Ngô Văn Hải"}]]
+
+
 def test_a_service_stores_a_scan_without_the_gateway(portal):
     portal.register("000000000002", "Đỗ Minh Chi")
-    with portal.registry.create_object("scans", "000000000002/card", metadata={"content-type": "image/png"}) as scan:
+    with portal.registry.client.create_object("scans", "000000000002/card",
+                                              metadata={"content-type": "image/png"}) as scan:
         scan.write(b"pixels")
     assert portal.dossier("000000000002")["scans"] == ["card"]
 
@@ -30,5 +45,5 @@ def test_a_service_stores_a_scan_without_the_gateway(portal):
 def test_the_citizen_sees_a_refused_change(portal):
     portal.register("000000000003", "Vũ Tiến Dũng")
     with kho.acting_as("Hùng, case 9"), pytest.raises(kho.DeniedError):
-        portal.tax.put("citizens", "000000000003/identity", "{}")
+        portal.tax.client.put("citizens", "000000000003", "{}")
     assert "Hùng, case 9<td>was refused" in portal.accesses("000000000003", "en")

@@ -8,8 +8,11 @@ import time
 from collections.abc import Iterator
 from pathlib import Path
 
-# Each agency has its own certificate, with these rights for this purpose.
-GRANTS = {"registry": ("write", "registration"), "tax": ("list", "assessment"), "privacy": ("erase", "erasure")}
+COLLECTIONS = "citizens", "history", "index", "backlinks", "scans"
+# Each agency has its own certificate, a purpose, and these rights.
+GRANTS = {"registry": ("registration", dict.fromkeys(COLLECTIONS, "list,write")),
+          "tax": ("assessment", dict.fromkeys(["citizens", "index", "scans"], "list")),
+          "privacy": ("erasure", dict.fromkeys(COLLECTIONS, "erase") | {"backlinks": "list,erase"})}
 
 
 def run(home: Path, command: str, *arguments: str) -> str:
@@ -23,11 +26,11 @@ def cluster(home: Path) -> Iterator[str]:
     try:
         nodes = json.loads(run(home, "kho local up --secure --json --dir cluster"))["cluster"]
         admin = "kho --dir cluster --certs cluster/pki/admin/local"
-        run(home, f"{admin} collection create citizens --separator /")
-        run(home, f"{admin} collection create scans --separator / --objects")
-        for agency, (rights, purpose) in GRANTS.items():
+        for name in COLLECTIONS:
+            run(home, f"{admin} collection create {name} --separator / {'--objects' if name == 'scans' else ''}")
+        for agency, (purpose, grants) in GRANTS.items():
             run(home, f"kho cert issue service {agency} --ca cluster/pki")
-            for collection in "citizens", "scans":
+            for collection, rights in grants.items():
                 run(home, f"{admin} grant add {agency} {collection} {rights} --purpose {purpose} --until 30d")
         run(home, "kho cert issue auditor main --ca cluster/pki")
         run(home, f"{admin} auditor add main")

@@ -1,0 +1,281 @@
+"""Tests the example registry on the cluster of ../registry_test.py. Only the checks use the admin's certificate."""
+
+import contextlib
+import itertools
+import json
+import multiprocessing
+import os
+import random
+import re
+import shutil
+import signal
+import subprocess
+import tempfile
+import time
+import unicodedata
+import unittest
+from concurrent.futures import ThreadPoolExecutor
+from pathlib import Path
+from unittest import mock
+
+import kho
+from registry import Registry, TakenError, erase
+
+COLLECTIONS = "citizens", "history", "index", "backlinks"
+processes = multiprocessing.get_context("fork")
+
+
+def connect(service):
+    client = kho.connect(certs=Path(os.environ["SERVICES"], service))
+    return Registry(client, Path(os.environ["SECRET"]).read_bytes(), ["phone", "household"], ["email"])
+
+
+def command(*arguments):
+    subprocess.run(["kho", *arguments], check=True, stdout=subprocess.DEVNULL)
+
+
+def merge(old, **fields):
+    if old is None:
+        raise LookupError
+    return old | fields
+
+
+class Case(unittest.TestCase):
+    def start_services(self):
+        self.admin = self.enterContext(kho.connect())
+        services = [connect(call) for call in ("get", "find", "history", "update", "erase", "rebuild")]
+        for service in services:
+            self.enterContext(service.client)
+        reader, finder, historian, self.writer, self.eraser, rebuilder = services
+        self.get, self.find, self.history, self.rebuild = reader.get, finder.find, historian.history, rebuilder.rebuild
+
+    def setUp(self):
+        self.start_services()
+        self.receipts = Path(tempfile.mkdtemp(dir="."))
+        for collection in COLLECTIONS:
+            for page in self.admin.list(collection):
+                self.admin.delete_batch(collection, [record.key for record in page])
+
+    def set(self, citizen, expires=None, **fields):
+        self.writer.update(citizen, lambda old: (old or {}) | fields, expires)
+
+    def erase(self, citizen):
+        erase(self.eraser.client, citizen, self.receipts)
+
+    def stored(self, text=""):
+        """Returns the collection, the key and the value of each record that contains a text."""
+        return sorted((name, record.key, record.value) for name in COLLECTIONS for page in self.admin.scan(name)
+                      for record in page if text.encode() in record.key + record.value)
+
+
+class Calls(Case):
+    def test_the_code_of_the_guide_runs(self):
+        shutil.copy(os.environ["SECRET"], ".")
+        guide, names = Path(os.environ["GUIDE"]).read_text(encoding="utf-8"), {}
+        exec("\n".join(re.findall(r"^```python\n(.*?)^```$", guide, re.M | re.S)), names)
+        names["client"].close()
+        self.assertEqual(self.find("email", "an@example.org"), [names["binh"]])
+
+    def test_one_update_keeps_the_index_the_unique_field_the_history_and_the_expiry(self):
+        expires = int(time.time()) + 9999
+        self.set("AN", expires, phone="+8490")
+        self.set("AN", phone="+8491", email="an@example.org")
+        self.assertEqual([self.find("phone", phone) for phone in ("+8490", "+8491")], [[], ["AN"]])
+        self.assertEqual(self.history("AN"), [{"phone": "+8490"}])
+        self.assertEqual(self.admin.get_record("citizens", "AN").expires, expires)
+        self.assertEqual([entry.expires for entry in next(self.admin.list("history", values=True))], [expires])
+        before = self.stored()
+        self.assertEqual([name for name, _, _ in before], ["backlinks"] * 3 + ["citizens", "history"] + ["index"] * 2)
+        self.assertEqual([key for _, key, _ in before if b"+84" in key or b"example" in key], [])
+        self.assertRaises(TakenError, self.set, "BINH", phone="+8491", email="an@example.org")
+        self.assertEqual(self.stored(), before)
+        self.set("AN", 0)
+        self.assertIsNone(self.admin.get_record("citizens", "AN").expires)
+
+    def test_values_are_compared_as_text_within_their_field_and_secret(self):
+        self.set("AN", household="12/3 Nguyễn Huệ", phone=["1", 2], email="")
+        self.set("BINH", household="1", email="")
+        self.assertEqual(self.find("household", unicodedata.normalize("NFD", "12/3 Nguyễn Huệ")), ["AN"])
+        self.assertEqual([self.find("phone", phone) for phone in "12"], [["AN"], ["AN"]])
+        self.assertEqual(Registry(self.admin, bytes(32), ["phone"]).find("phone", "1"), [])
+        self.assertRaises(ValueError, self.find, "name", "An")
+        for call, citizen in itertools.product((self.set, self.erase, self.history), ("", "AN/1", "..")):
+            self.assertRaises(ValueError, call, citizen)
+
+    def test_an_expired_record_is_updated_until_its_deletion_and_erased_after_it(self):
+        self.set("AN", time.time() - 1, email="x")
+        overdue = self.admin.get_record("citizens", "AN")
+        overdue.expires -= 3600
+        with mock.patch.object(self.writer.client, "get_record", return_value=overdue):
+            self.set("AN", phone="1")
+        time.sleep(2)  # Expiry times are whole seconds.
+        command("expire")
+        self.set("BINH", email="x")
+        self.assertEqual((self.find("phone", "1"), self.history("AN")), ([], []))
+        self.erase("AN")
+        self.assertEqual((self.stored("AN"), self.find("email", "x")), ([], ["BINH"]))
+
+    def test_a_paused_writer_loses_its_claim_but_keeps_its_record(self):
+        expires, commit = int(time.time()) + 9999, self.writer._commit
+        self.set("AN", expires, phone="1")
+
+        def overtaken(citizen, *arguments):
+            if citizen == "AN":
+                self.set("BINH", email="x")
+            commit(citizen, *arguments)
+
+        with mock.patch.object(self.writer, "_commit", overtaken):
+            self.assertRaises(TakenError, self.set, "AN", email="x")
+        self.assertEqual((self.find("email", "x"), self.get("AN"), self.history("AN")), (["BINH"], {"phone": "1"}, []))
+        self.assertEqual(self.admin.get_record("citizens", "AN").expires, expires)
+
+    def test_of_many_rivals_exactly_one_gets_the_value(self):
+        def register(citizen):
+            while True:
+                with contextlib.suppress(kho.InDoubtError, TimeoutError):
+                    try:
+                        self.set(citizen, email="x")
+                        return citizen
+                    except TakenError:
+                        return None
+
+        with ThreadPoolExecutor(8) as pool:
+            winner, = filter(None, pool.map(register, "ABCDEFGH"))
+        self.assertEqual([citizen for citizen in "ABCDEFGH" if self.get(citizen)], [winner])
+        self.assertEqual(self.find("email", "x"), [winner])
+
+
+class Kills(Case):
+    def start(self, function, *arguments):
+        process = processes.Process(target=function, args=arguments)
+        process.start()
+        self.addCleanup(process.kill)
+        return process
+
+    def test_a_repeated_erasure_removes_what_a_writer_leaves_that_is_killed_after_any_step(self):
+        def write(step):
+            writer, steps = connect("update"), itertools.count()
+            run = writer.client._run
+
+            def interrupted(call):
+                if next(steps) != step:
+                    return run(call)
+                erase(connect("erase").client, f"AN{step}", self.receipts)
+                with contextlib.suppress(kho.ChangedError):
+                    run(call)
+                signal.raise_signal(signal.SIGKILL)
+
+            writer.client._run = interrupted
+            writer.update(f"AN{step}", lambda old: merge(old, phone="2"))
+
+        left = set()
+        for step in itertools.count():
+            self.set(f"AN{step}", phone="1")
+            (writer := self.start(write, step)).join()
+            if writer.exitcode == 0:
+                break
+            self.assertEqual(writer.exitcode, -signal.SIGKILL)
+            left |= {(name, value) for name, _, value in self.stored()}
+            self.erase(f"AN{step}")
+            self.assertEqual(self.stored(), [])
+        self.assertEqual(left, {("backlinks", b""), ("history", b""), ("index", b"")})
+
+    def test_racing_writers_and_erasers_are_killed_at_random(self):
+        citizens, erased, emails, households = list("ABCDEF"), list("AB"), "stuvwxyz", "123"
+
+        def move(old):
+            return {"email": random.choice(emails), "household": random.choice(households),
+                    "moves": old["moves"] + 1 if old else 0}
+
+        def work(service, progress):
+            registry = connect(service)
+            while True:
+                with contextlib.suppress(TakenError, TimeoutError, kho.Error):
+                    if service == "erase":
+                        erase(registry.client, random.choice(erased), self.receipts)
+                    else:
+                        registry.update(random.choice(citizens), move)
+                    progress.release()
+
+        for _ in range(5):
+            progress = processes.Semaphore(0)
+            workers = [self.start(work, service, progress) for service in ("erase", "update", "update", "update")]
+            for worker in workers:
+                for _ in range(random.randint(2, 10)):
+                    self.assertTrue(progress.acquire(timeout=120))
+                worker.kill()
+                worker.join()
+                self.assertEqual(worker.exitcode, -signal.SIGKILL)
+            for citizen in citizens:  # This settles the writes that the kills have left in doubt.
+                self.admin.update("citizens", citizen, lambda old: old or kho.DELETE)
+            records = {citizen: fields for citizen in citizens if (fields := self.get(citizen))}
+            self.assertEqual(len({fields["email"] for fields in records.values()}), len(records))
+            for field, values in ("email", emails), ("household", households):
+                for value in values:
+                    self.assertEqual(self.find(field, value), [one for one in records if records[one][field] == value])
+            for citizen in records.keys() - erased:
+                moves = [fields["moves"] for fields in self.history(citizen)]
+                self.assertEqual(moves[::-1], list(range(records[citizen]["moves"])))
+        command("repair")  # The eraser has no right to finish the writes of others.
+        for citizen in citizens:
+            self.erase(citizen)
+        self.assertEqual(self.stored(), [])
+
+
+class Restores(Case):
+    def back_up(self):
+        directory = tempfile.mkdtemp(dir=".")
+        command("key", "add", f"{directory}.keys")
+        command("backup", "create", directory, *COLLECTIONS, "--key-file", f"{directory}.keys")
+        return directory
+
+    def restore(self, directory, *collections):
+        for name in collections:
+            command("restore", directory, name, "--take-over", "--yes", "--key-file", f"{directory}.keys")
+        self.start_services()
+
+    def test_a_restore_brings_back_no_former_value_of_an_erased_citizen(self):
+        for citizen, phone in itertools.product(("AN", "BINH"), "12"):
+            self.set(citizen, phone=phone)
+        kept, backup = self.stored("BINH"), self.back_up()
+        for citizen in "AN", "BINH":
+            self.set(citizen, phone="3")
+        self.erase("AN")
+        self.restore(backup, *COLLECTIONS)
+        self.assertEqual(self.stored(), kept)
+
+    def test_a_rebuild_adds_claims_and_backlinks_and_reports_duplicates(self):
+        self.set("CHI", email="x")
+        backup = self.back_up()
+        self.set("CHI", email="y")
+        self.restore(backup, "citizens", "backlinks")
+        self.admin.put("citizens", "DUNG", json.dumps({"email": "x", "phone": "1"}))
+        self.assertEqual(self.find("email", "x"), [])
+        self.assertEqual(self.rebuild(), [("email", ["CHI", "DUNG"])])
+        self.set("DUNG", email="z")
+        before = self.stored()
+        self.assertEqual((self.rebuild(), self.stored()), ([], before))
+        self.assertEqual((self.find("email", "x"), self.find("phone", "1")), (["CHI"], ["DUNG"]))
+        for citizen in "CHI", "DUNG":
+            self.erase(citizen)
+        self.assertEqual(self.stored(), [])
+
+    def test_a_legal_hold_stops_an_erasure_before_it_deletes_anything(self):
+        self.set("HELD", phone="1")
+        before = self.stored()
+        command("hold", "add", "case-1", "citizens", "HELD")
+        self.assertRaisesRegex(kho.Error, "EHELD", self.erase, "HELD")
+        self.assertEqual(self.stored(), before)
+
+
+class LongLife(Case):
+    def test_an_erasure_covers_more_keys_than_a_receipt_holds(self):
+        keys = [f"{number:032x}/{number:032x}" for number in range(4100)]
+        self.admin.put_batch("index", {key: "OLD/0" for key in keys})
+        for collection in "history", "backlinks":
+            self.admin.put_batch(collection, {f"OLD/{key}": "" for key in keys})
+        self.erase("OLD")
+        self.assertEqual(self.stored(), [])
+
+
+unittest.main()

@@ -1,0 +1,347 @@
+"""Runs the example registry on a model of kho, and visits every interleaving of a scenario's actors.
+Usage: registry_model.py REGISTRY_SOURCE small|large|mutations
+
+A step reads or writes one key, or lists the keys of a group. Listings with values and erasures take several steps.
+An actor is real code, which is run again with the responses that it has had so far, up to its next step. A crash is
+an actor that takes no more steps, so the checks of every state also cover every combination of crashes.
+With `faults`, one write fails, or is in doubt and is then applied at any later time or never.
+"""
+
+import functools
+import itertools
+import json
+import sys
+import types
+from pathlib import Path
+from typing import NamedTuple
+
+import kho
+from kho import _native as native
+
+VALUES = "x", "y"
+registry = types.ModuleType("registry")
+
+
+class Stop(BaseException):
+    """Ends the run of an actor. The argument is its next request, or None."""
+
+
+def perform(store, operation, collection, key, value=None, condition=None):
+    """Returns the response to a step. `store` maps a collection and a key to a version and a value or None."""
+    if operation == "keys":
+        return tuple(sorted(name for name in live(store, collection) if name.partition("/")[0] == key))
+    version, old = store.get((collection, key), (0, None))
+    if operation == "read":
+        return None if old is None else (version, old)
+    if condition not in (None, 0 if old is None else version):
+        return "changed"
+    if value is None:
+        store[collection, key] = version, None
+        return 0
+    store[collection, key] = version + 1, value
+    return version + 1
+
+
+def live(store, collection):
+    return {key: value for (name, key), (_, value) in store.items() if name == collection and value is not None}
+
+
+def text(data):
+    return data.decode() if isinstance(data, bytes) else data
+
+
+class Client:
+    """The calls of kho.Client that the registry uses. Creating one also replaces the module's other inputs."""
+
+    def __init__(self, number, step, attempts=1):
+        self.step, self.attempts = step, attempts
+        nonces = itertools.count(number << 16)
+        registry.secrets = types.SimpleNamespace(token_hex=lambda size: f"{next(nonces):032x}")
+        registry.time = types.SimpleNamespace(monotonic=lambda: 0, sleep=self.sleep)
+        registry._store_receipt, registry._erased_claims = self.store_receipt, self.erased_claims
+        self.registry = registry.Registry(self, bytes(32), indexed=["phone"], unique=["email"])
+
+    def sleep(self, seconds):
+        self.attempts -= 1
+        if self.attempts == 0:
+            raise Stop(None)
+
+    def store_receipt(self, directory, citizen, collection, keys):
+        for key in keys if collection == "index" else ():
+            self.put("receipts", f"{citizen}/{text(key)}", "")
+
+    def erased_claims(self, directory, citizen):
+        return {key.partition("/")[2].encode() for key in self.step("keys", "receipts", citizen)}
+
+    def get_record(self, collection, key):
+        found = self.step("read", collection, key)
+        return found and kho.Record(key.encode(), found[1].encode(), 0, kho.Version(found[0], 0), b"")
+
+    stat = get_record
+
+    def put(self, collection, key, value, if_version=None, if_absent=False, expires=None):
+        condition = 0 if if_absent else if_version and if_version.counter
+        return self.outcome(self.step("write", collection, text(key), text(value), condition))
+
+    def delete(self, collection, key, **condition):
+        self.put(collection, key, None, **condition)
+
+    def resolve(self, write):
+        return self.outcome(self.step("resolve"))
+
+    @staticmethod
+    def outcome(response):
+        match response:
+            case "changed":
+                raise kho.ChangedError(kho.Version(0, 0))
+            case "doubt":
+                raise kho.InDoubtError("put", "", "", "", bytes(64))
+            case "failed":
+                raise kho.Error(native.ECLOSED)
+            case "not applied":
+                raise kho.Error(native.ENOTAPPLIED)
+        return kho.Record(b"", None, 0, kho.Version(response, 0), b"")
+
+    def list(self, collection, group, values=False, reverse=False, end="", unordered=False):
+        for key in sorted(self.step("keys", collection, group), reverse=reverse):
+            if not values:
+                yield [types.SimpleNamespace(key=key.encode())]
+            elif (not end or key < end) and (record := self.get_record(collection, key)):
+                yield [record]
+
+    def erase(self, collection, keys):
+        for key in keys:
+            self.delete(collection, key)
+        return keys
+
+    def erase_groups(self, collection, groups, part, parts):
+        return self.erase(collection, self.step("keys", collection, *groups))
+
+
+def alone(store, number=9):
+    """Returns a client that nobody interrupts."""
+    return Client(number, functools.partial(perform, store))
+
+
+class Actor(NamedTuple):
+    """Each update appends the actor's number to the field `log`, from which the checks derive the history."""
+    kind: str
+    citizen: str
+    fields: dict = {}
+
+    def run(self, client, number):
+        def change(old):
+            if old is None and self.kind == "update":
+                raise LookupError
+            return (old or {}) | self.fields | {"log": (old or {}).get("log", []) + [number]}
+
+        try:
+            match self.kind:
+                case "erase":
+                    registry.erase(client, self.citizen, None)
+                case "expire":
+                    client.delete("citizens", self.citizen)
+                case "find":
+                    assert self.citizen in client.registry.find(**self.fields), "a look-up misses a citizen"
+                case _:
+                    client.registry.update(self.citizen, change)
+        except kho.InDoubtError:
+            return "doubt"
+        except (registry.TakenError, LookupError, kho.Error):
+            return "refused"
+        return "done"
+
+
+def register(citizen, **fields):
+    return Actor("register", citizen, fields)
+
+
+def update(citizen, **fields):
+    return Actor("update", citizen, fields)
+
+
+def records(store):
+    return {citizen: json.loads(value) for citizen, value in live(store, "citizens").items() if value}
+
+
+def traces(store, citizen):
+    """Returns the values of all records that name a citizen."""
+    return [value for (collection, key), (_, value) in store.items()
+            if value is not None and collection != "receipts" and citizen in key + value]
+
+
+def check_store(store):
+    """Checks the look-ups, and what others can do if all actors crash now."""
+    citizens, client = records(store), alone(store)
+    for field, value in itertools.product(("phone", "email"), VALUES):
+        holders = sorted(citizen for citizen, fields in citizens.items() if fields.get(field) == value)
+        assert field == "phone" or len(holders) <= 1, "a unique value is duplicated"
+        assert client.registry.find(field, value) == holders, "a look-up is wrong"
+    taken = any(fields.get("email") == "x" for fields in citizens.values())
+    assert register("NEW", email="x").run(alone(dict(store)), 9) == ("refused" if taken else "done"), "a claim blocks"
+    client = alone(store := dict(store))
+    for citizen in "AN", "BINH", "CHI":
+        registry.erase(client, citizen, None)
+        assert not traces(store, citizen), "a repeated erasure leaves a trace"
+    assert not live(store, "index"), "a repeated erasure leaves a claim"
+    erased = {key.partition("/")[2] for key in live(store, "receipts")}
+    filled = {key for (collection, key), (version, _) in store.items() if collection == "index" and version > 1}
+    assert filled <= erased, "a backup could bring back a claim"
+
+
+def check_outcomes(store, actors, outcomes, faulty):
+    """Checks what the actors' results promise. An actor that has not returned has the outcome None."""
+    for citizen in {actor.citizen for actor in actors}:
+        own = [(number, actor.kind, outcomes[number]) for number, actor in enumerate(actors)
+               if actor.citizen == citizen]
+        kinds = {kind for _, kind, _ in own}
+        erasures = [outcome for _, kind, outcome in own if kind == "erase"]
+        removed = kinds & {"erase", "expire"}
+        log = records(store).get(citizen, {}).get("log", [])
+        for number, kind, outcome in own:
+            assert log.count(number) <= (outcome != "refused"), "an update is applied too often"
+            assert removed or kind == "find" or outcome != "done" or number in log, "an update is lost"
+        if log and "expire" not in kinds and set(erasures) <= {"done"}:
+            history = [fields["log"] for fields in alone(store).registry.history(citizen)]
+            assert history == [log[:length] for length in range(len(log) - 1, 0, -1)], "the history is wrong"
+        if "done" in erasures:
+            assert not any("setup" in value for value in traces(store, citizen)), "a value survives its erasure"
+        if "done" in erasures and "register" not in kinds:
+            assert not any(traces(store, citizen)), "a claim survives its erasure"
+            assert faulty or None in outcomes or not traces(store, citizen), "a key survives without a crash"
+
+
+def moves(store, request, fault):
+    """Yields each possible store, response and fault after a step.
+    A fault is "possible", a write that is in doubt, the verdict on that write, or None."""
+    if request[0] == "resolve":
+        yield store, "doubt", fault
+        yield store, 1 if fault == "applied" else "not applied", None
+        return
+    changed = dict(store)
+    response = perform(changed, *request)
+    yield frozenset(changed.items()) if request[0] == "write" else store, response, fault
+    if request[0] == "write" and fault == "possible":
+        yield store, "failed", None
+        yield store, "doubt", request
+
+
+def explore(setup, actors, attempts=2, faults=False):
+    """Checks every reachable state, and returns their number. An update crashes once it has lost its attempts."""
+    @functools.cache
+    def resume(number, responses):
+        """Returns an actor's next request and its outcome."""
+        remaining = iter(responses)
+
+        def step(*request):
+            for response in remaining:
+                return response
+            raise Stop(request)
+
+        try:
+            return None, actors[number].run(Client(number, step, attempts), number)
+        except Stop as stop:
+            return stop.args[0], None
+
+    check_once = functools.cache(lambda check, store, *more: check(dict(store), *more))
+
+    def check_actors(store, outcomes, faulty):
+        check_outcomes(store, actors, outcomes, faulty)
+
+    client = alone(initial := {}, 8)
+    for actor in setup:
+        assert actor.run(client, "setup") == "done"
+    stack = [(frozenset(initial.items()), ((),) * len(actors), "possible" if faults else None)]
+    parents, finished = {stack[0]: None}, set()
+    while stack:
+        store, logs, fault = state = stack.pop()
+        try:
+            requests, outcomes = zip(*itertools.starmap(resume, enumerate(logs)))
+            check_once(check_store, store)
+            check_once(check_actors, store, outcomes, faults and fault != "possible")
+        except AssertionError as error:
+            error.add_note("The steps, from the last to the first:")
+            while parents[state]:
+                state, step = parents[state]
+                error.add_note(str(step))
+            raise
+        finished.update(number for number, outcome in enumerate(outcomes) if outcome == "done")
+        successors = {}
+        for number, request in enumerate(requests):
+            for changed, response, next_fault in moves(store, request, fault) if request else ():
+                longer = logs[:number] + (logs[number] + (response,),) + logs[number + 1:]
+                successors[changed, longer, next_fault] = number, request, response
+        if isinstance(fault, tuple):
+            (changed, response, _), = moves(store, fault, None)
+            successors[changed, logs, None if response == "changed" else "applied"] = "late", fault, response
+        for successor, step in successors.items():
+            if successor not in parents:
+                parents[successor] = state, step
+                stack.append(successor)
+    assert len(finished) == len(actors), "an actor can never succeed"
+    return len(parents)
+
+
+AN, AN_X, BINH = register("AN"), register("AN", email="x"), register("BINH")
+ERASE, EXPIRE = Actor("erase", "AN"), Actor("expire", "AN")
+# A scenario has the arguments of explore().
+SMALL = {
+    "two updates want one value": ([AN, BINH], [update("AN", email="x"), update("BINH", email="x")], 1),
+    "two registrations want one value": ([], [AN_X, register("BINH", email="x")], 1),
+    "two registrations of one citizen": ([], [AN_X, register("AN", phone="x")]),
+    "a value leaves and returns": ([AN_X], [update("AN", email=None), update("AN", email="x")]),
+    "a value changes hands": ([AN_X], [update("AN", email="y"), register("BINH", email="x")]),
+    "an update during an erasure": ([AN_X], [update("AN", phone="y"), ERASE]),
+    "a registration during an erasure": ([AN_X], [AN_X, ERASE], 1),
+    "an erased value is reused": ([AN_X], [register("BINH", email="x"), ERASE]),
+    "an update during the expiry": ([AN_X], [register("AN", email="y"), EXPIRE]),
+    "a look-up during an update": ([AN_X], [update("AN", phone="y"),
+                                            Actor("find", "AN", {"field": "email", "value": "x"})]),
+    "an update with a fault": ([AN_X], [update("AN", email="y")], 2, True),
+    "an erasure with a fault": ([AN_X, update("AN", email="y")], [ERASE], 1, True),
+}
+LARGE = {
+    "an update and an erasure with a fault": ([AN], [update("AN", email="x"), ERASE], 1, True),
+    "an erasure and a new history": ([], [ERASE, AN, update("AN")], 1),
+    "rivals with a fault": ([], [AN_X, register("BINH", email="x")], 1, True),
+    "rivals and an erasure": ([AN], [update("AN", email="x"), register("BINH", email="x"), ERASE], 1),
+    "two erasures and a registration": ([], [ERASE, ERASE, register("AN", phone="x")], 1),
+    "a registration that tries again after an erasure": ([AN_X], [AN_X, ERASE]),
+    "rivals that try again": ([AN], [update("AN", email="x"), register("BINH", email="x")]),
+}
+# A scenario, a piece of the registry, a bug in its place, and the violation that must follow.
+MUTATIONS = [
+    ("two registrations want one value", "self._require_free(citizen, unique)\n", "pass\n", "duplicated"),
+    ("two registrations want one value", "if record and claim.value", "if False and claim.value", "look-up"),
+    ("an update during an erasure", "if_version=reserved[place].version, ", "", "survives its erasure"),
+    ("an update during an erasure", "not current or current.version != old.version", "False", "erasure|backup"),
+    ("an update during an erasure", "undo.extend(backlinks)", "pass", "without a crash"),
+    ("an update during an erasure", "if not current:", "if True:", "backup"),
+    ("an update during an erasure", "earlier | ", "", "leaves a claim"),
+    ("an update during an erasure", "not (backlinks := list_backlinks()) and ", "", "survives"),
+    ("a registration during an erasure", "[citizen.encode()])", "[citizen.encode()]); backlinks = list_backlinks()",
+     "look-up"),
+    ("an update with a fault", "raise  # The record", "[self.client.delete(*place) for place in undo]; raise  #",
+     "look-up|history"),
+    ("an update with a fault", 'verdict.name == "ENOTAPPLIED"', "True", "look-up|history|too often"),
+    ("an update with a fault", " if older != newer", " if False", "history"),
+]
+
+
+def main(source, which):
+    for name, piece, bug, violations in MUTATIONS if which == "mutations" else ():
+        assert source.count(piece) == 1, piece
+        exec(source.replace(piece, bug), vars(registry))
+        try:
+            explore(*SMALL[name])
+        except AssertionError as error:
+            assert any(violation in str(error) for violation in violations.split("|")), piece
+        else:
+            sys.exit(f"no check notices the change of {piece!r}")
+    exec(source, vars(registry))
+    for name, scenario in {"small": SMALL, "large": LARGE, "mutations": {}}[which].items():
+        print(f"{name}: {explore(*scenario)} states", flush=True)
+
+
+if __name__ == "__main__":
+    main(Path(sys.argv[1]).read_text(), sys.argv[2])
