@@ -113,4 +113,4 @@ def test_from_registration_to_erasure(python, settings):
 def test_example_passes_its_own_tests(python):
     result = run(*python, "-m", "pytest", "-p", "no:cacheprovider", "--basetemp", path("pytest"), EXAMPLE,
                  environment=ENVIRONMENT, within=300)
-    assert "4 passed" in result.text
+    assert "5 passed" in result.text

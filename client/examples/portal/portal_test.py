@@ -47,3 +47,11 @@ def test_the_citizen_sees_a_refused_change(portal):
     with kho.acting_as("Hùng, case 9"), pytest.raises(kho.DeniedError):
         portal.tax.client.put("citizens", "000000000003", "{}")
     assert "Hùng, case 9<td>was refused" in portal.accesses("000000000003", "en")
+
+
+def test_the_tax_office_cannot_export(portal):
+    tax = portal.tax.client
+    exports = [call(name) for call in (tax.list, tax.scan, tax.feed) for name in ("citizens", "history", "index")]
+    for export in *exports, tax.list_objects("scans"):
+        with pytest.raises(kho.DeniedError):
+            next(export)

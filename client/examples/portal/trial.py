@@ -9,10 +9,10 @@ from collections.abc import Iterator
 from pathlib import Path
 
 COLLECTIONS = "citizens", "history", "index", "backlinks", "scans"
-# Each agency has its own certificate, a purpose, and these rights.
-GRANTS = {"registry": ("registration", dict.fromkeys(COLLECTIONS, "list,write")),
-          "tax": ("assessment", dict.fromkeys(["citizens", "index", "scans"], "list")),
-          "privacy": ("erasure", dict.fromkeys(COLLECTIONS, "erase") | {"backlinks": "list,erase"})}
+# Each agency has its own certificate, a purpose, and these rights. None has "list", which would export everybody.
+GRANTS = {"registry": ("registration", dict.fromkeys(COLLECTIONS, "group,write")),
+          "tax": ("assessment", {"citizens": "read", "index": "group", "scans": "group"}),
+          "privacy": ("erasure", dict.fromkeys(COLLECTIONS, "erase") | {"backlinks": "group,erase"})}
 
 
 def run(home: Path, command: str, *arguments: str) -> str:
