@@ -79,7 +79,8 @@ def test_from_registration_to_erasure(python, settings):
         ["citizens", "registry", "registration", LAN, "wrote"],
         ["scans", "registry", "registration", "upload: " + LAN, "wrote"],
         ["citizens", "tax", "assessment", HUNG, "read"],
-        ["scans", "tax", "assessment", HUNG, "read"]]
+        ["scans", "tax", "assessment", HUNG, "read"],
+        ["citizens", "local (administrator)", "not stated", "not stated", "read"]]  # The first rebuild is a scan.
 
     scan_url = browser.evaluate("document.images[0].src")
     assert fetch("POST", address[0] + "erase?citizen=001099012345") == 403, "another origin cannot erase"

@@ -32,13 +32,14 @@ def environment(clusters):
     table = re.search(r"^\| Call .*?\n\n", GUIDE.read_text(encoding="utf-8"), re.M | re.S)[0].strip()
     (_, *collections), _, *rows = ([cell.strip(" `") for cell in row.split("|")[1:-1]] for row in table.splitlines())
     for call, *row in rows:
-        cluster.issue("service", call)
+        cluster.issue("service", service := call.replace("_", "-"))
         for collection, rights in zip(collections, row):
             if rights:
-                cluster.grant(call, collection, rights)
+                cluster.grant(service, collection, rights)
     return variables
 
 
-@pytest.mark.parametrize("cases", ["Calls", "Kills", "Restores", pytest.param("LongLife", marks=pytest.mark.slow)])
+@pytest.mark.parametrize("cases", ["Calls", "Kills", "Restores", pytest.param("ManyKills", marks=pytest.mark.slow),
+                                   pytest.param("LongLife", marks=pytest.mark.slow)])
 def test_on_a_cluster(python, environment, cases):
     run(*python, f"{PROGRAMS}/registry_cases.py", cases, environment=environment, within=390)

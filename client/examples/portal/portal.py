@@ -27,7 +27,7 @@ from botocore.awsrequest import AWSRequest
 from botocore.credentials import Credentials
 
 import trial
-from registry import Fields, Registry, erase
+from registry import Fields, Registry, SetupError, erase
 
 INDEXED, UNIQUE = ("phone", "household"), ("email",)
 SCAN_TYPES, SCAN_BYTES_MAX = ("image/jpeg", "image/png"), 50 << 20
@@ -44,9 +44,8 @@ def registered(fields: Fields | None) -> Fields:
 class Portal:
     """The citizens are in a registry. The names of a citizen's scans start with "NUMBER/", so they form a group."""
 
-    def __init__(self, home: Path, clients: dict[str, kho.Client], s3_url: str, s3_secret: str) -> None:
+    def __init__(self, home: Path, clients: dict[str, kho.Client], secret: bytes, s3_url: str, s3_secret: str) -> None:
         self.home, self.s3_url, self.archive_lock = home, s3_url, threading.Lock()
-        secret = secrets.token_bytes(32)  # A real portal keeps its secret as long as its data.
         self.registry, self.tax = (Registry(clients[name], secret, INDEXED, UNIQUE) for name in ("registry", "tax"))
         self.privacy = clients["privacy"]
         self.signer = S3SigV4QueryAuth(Credentials("upload", s3_secret), "s3", "local", expires=60)
@@ -89,7 +88,7 @@ class Portal:
 
     def erase(self, citizen: str) -> list[Path]:
         """The record goes first, so that no more uploads are signed. Erase again once those have ended."""
-        (receipts := self.home / "receipts").mkdir(exist_ok=True)
+        receipts = self.home / "receipts"
         erase(self.privacy, citizen, receipts, also=["scans"])
         return sorted(receipts.glob(f"{citizen}.*.receipt"))
 
@@ -97,9 +96,12 @@ class Portal:
 @contextlib.contextmanager
 def open_portal(home: Path, origin: str) -> Iterator[Portal]:
     with trial.cluster(home) as nodes, trial.gateway(home, nodes, origin) as s3, contextlib.ExitStack() as stack:
+        secret = secrets.token_bytes(32)  # A real portal keeps its secret as long as its data.
+        with kho.connect(nodes, certs=home / "cluster/pki/admin/local") as admin:
+            Registry(admin, secret, INDEXED, UNIQUE).rebuild()
         certs = home / "cluster/pki/service"
         yield Portal(home, {agency: stack.enter_context(kho.connect(nodes, certs=certs / agency, purpose=purpose))
-                            for agency, (purpose, _) in trial.GRANTS.items()}, *s3)
+                            for agency, (purpose, _) in trial.GRANTS.items()}, secret, *s3)
 
 
 class Handler(BaseHTTPRequestHandler):
@@ -118,7 +120,7 @@ class Handler(BaseHTTPRequestHandler):
             self.reply(f"The field {field} is missing.", status=400)
         except ValueError as error:
             self.reply(str(error), status=400)
-        except TimeoutError as error:
+        except (SetupError, TimeoutError) as error:
             self.reply(str(error), status=503)
         except kho.Error as error:
             self.reply(str(error), status=STATUSES.get(error.error_class, 503))

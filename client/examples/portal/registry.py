@@ -5,6 +5,7 @@ client/doc/recipes.md shows how to use it, and explains the order of its writes.
     citizens    CITIZEN                  the fields as a JSON object, or nothing while a registration is unfinished
     history     CITIZEN/VERSION/NONCE    the fields that the record had at that version
     index       HASH/NONCE               a claim, "CITIZEN/VERSION": an update of that version has asked for a value
+                "settings"               a keyed hash of the indexed fields' names, or nothing during a rebuild
     backlinks   CITIZEN/HASH/NONCE       nothing; the key leads an erasure to the claim
 
 HASH is a keyed hash of a field and its value. NONCE is random, so no two attempts ever share a key.
@@ -22,20 +23,31 @@ import time
 import unicodedata
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from contextlib import suppress
+from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
 
 import kho
 
 Fields = dict[str, Any]
+Hashes = dict[str, str]  # Maps the HASH of a value to its field.
 
 CLAIM_KEY = re.compile(rb"[0-9a-f]{32}/[0-9a-f]{32}")
 ERASE_KEYS_MAX = 256  # A receipt has room for thousands, but lists a key again for each restored copy.
 RETRY_SECONDS = 30
+SETTINGS_KEY = b"settings"
 
 
 class TakenError(ValueError):
     """Another citizen has the value of a unique field."""
+
+
+class RemovedError(ValueError):
+    """The citizen's record was erased, or has expired, during an update."""
+
+
+class SetupError(RuntimeError):
+    """The index is not built, or does not match this process's secret and fields."""
 
 
 class _Retry(Exception):
@@ -43,13 +55,16 @@ class _Retry(Exception):
 
 
 class Registry:
-    """Any number of threads and processes may use a registry. All need the same secret and the same fields."""
+    """Any number of threads and processes may use a registry. Call rebuild() once before the first use."""
 
     def __init__(self, client: kho.Client, secret: bytes, indexed: Iterable[str] = (), unique: Iterable[str] = ()):
         if len(secret) < 32:
             raise ValueError("The registry's secret is too short. Use 32 random bytes.")
+        if isinstance(indexed, str) or isinstance(unique, str):
+            raise TypeError("The indexed or unique fields are a string. Pass a list of names.")
         self.client, self.secret, self.unique = client, secret, set(unique)
         self.indexed = sorted(self.unique.union(indexed))
+        self.settings = self._hash("", json.dumps([self.indexed, sorted(self.unique)])).encode()
 
     def get(self, citizen: str) -> Fields | None:
         """Return the citizen's fields, or None if the citizen is not registered."""
@@ -59,14 +74,16 @@ class Registry:
         """Return the citizens who have this value. One who gets or loses it during the call may be included."""
         if field not in self.indexed:
             raise ValueError(f"The field '{field}' has no index. Use one of {self.indexed}.")
+        self._require_settings()
         return self._holders(self._hash(field, value))
 
     def history(self, citizen: str) -> list[Fields]:
         """Return the citizen's earlier fields, newest first."""
         record = self.client.get_record("citizens", _checked(citizen))
-        entries = _group(self.client, "history", citizen, values=True, reverse=True,
-                         end=_stamp(citizen, record) if record else "")
-        values = [record.value if record else None] + [entry.value for entry in entries if entry.value]
+        if not record or not record.value:
+            return []
+        entries = _group(self.client, "history", citizen, values=True, reverse=True, end=_stamp(citizen, record))
+        values = [record.value] + [entry.value for entry in entries if entry.value]
         # An attempt that has crashed may have stored the same fields once more.
         return [json.loads(older) for newer, older in itertools.pairwise(values) if older != newer]
 
@@ -77,33 +94,44 @@ class Registry:
         exception to refuse. `expires` is in seconds since 1970, or 0 for never. None keeps the expiry time.
 
         After kho.InDoubtError, the update may be applied, with its claims and its history. After TakenError,
-        TimeoutError or any other kho.Error, it is not applied.
+        RemovedError, SetupError, TimeoutError or any other kho.Error, it is not applied.
         """
         deadline, pause = time.monotonic() + RETRY_SECONDS, 0.02
+        old = self.client.get_record("citizens", _checked(citizen))
         while True:
-            old = self.client.get_record("citizens", _checked(citizen))
             value = json.dumps({**change(_fields(old))}, ensure_ascii=False, allow_nan=False).encode()
+            before, after = self._hashes(_fields(old)), self._hashes(json.loads(value))
+            added = {hashed: field for hashed, field in after.items() if hashed not in before}
             try:
-                self._attempt(citizen, old, value, _expiry(old) if expires is None else expires or None)
+                self._require_allowed(citizen, added)  # This only keeps the usual refusal from writing anything.
+                # Others stop an update by changing the record's version, so a registration needs one too.
+                old = old or self._put("citizens", citizen, b"", if_absent=True)
+                self._attempt(citizen, old, added, value, _expiry(old) if expires is None else expires or None)
+                self._release_own(citizen, before.keys() - after.keys())
                 return json.loads(value)
             except _Retry as error:
                 if time.monotonic() > deadline:
                     raise TimeoutError("The record or the cluster is too busy. Repeat the update.") from error
             time.sleep(random.uniform(0, pause))
             pause = min(2 * pause, 1)
+            old = self._read_again(citizen, old)
 
     def rebuild(self) -> list[tuple[str, list[str]]]:
-        """Add the backlinks and claims that a restore or an import lacks. No update or erasure may run meanwhile.
+        """Index all records with this registry's secret and fields, which every process must use from now on.
 
+        Look-ups, updates and erasures raise SetupError until a rebuild has succeeded.
         Returns a field and its citizens for each unique value that several citizens have.
         """
+        _require_collections(self.client)
+        started = self.client.put("index", SETTINGS_KEY, b"")
         for page in self.client.scan("index"):
-            if backlinks := {claim.value.partition(b"/")[0] + b"/" + claim.key: b"" for claim in page if claim.value}:
+            claims = [claim for claim in page if claim.value and claim.key != SETTINGS_KEY]
+            if backlinks := {f"{_citizen(claim.value)}/{claim.key.decode()}": b"" for claim in claims}:
                 self.client.put_batch("backlinks", backlinks)
         duplicates = {}
         for record in itertools.chain.from_iterable(self.client.scan("citizens")):
             citizen = _checked(record.key.decode())
-            for hashed, field in self._hashes(_fields(record)).items():
+            for hashed, field in self._hashes(self._settled_fields(citizen, record)).items():
                 if citizen not in (holders := self._holders(hashed)):
                     key = _new_key(hashed)
                     self.client.put("backlinks", f"{citizen}/{key}", b"")
@@ -111,35 +139,39 @@ class Registry:
                     holders.append(citizen)
                 if field in self.unique and len(holders) > 1:
                     duplicates[hashed] = field, sorted(holders)
+        self.client.put("index", SETTINGS_KEY, self.settings, if_version=started.version)
         return sorted(duplicates.values())
 
-    def _attempt(self, citizen: str, old: kho.Record | None, value: bytes, expires: float | None) -> None:
+    def _settled_fields(self, citizen: str, record: kho.Record) -> Fields | None:
+        """Return the citizen's fields, once no update that has begun before the rebuild can change them."""
+        # Such an update has stored an empty record, or the history entry of this version.
+        if record.value and not any(_group(self.client, "history", citizen, start=_stamp(citizen, record))):
+            return _fields(record)
+        with suppress(kho.ChangedError):
+            self.client.put("citizens", citizen, record.value, if_version=record.version, expires=_expiry(record))
+        return self.get(citizen)
+
+    def _read_again(self, citizen: str, old: kho.Record | None) -> kho.Record | None:
+        """Return the record for the next attempt, unless that attempt would bring back an erased citizen."""
+        record = self.client.get_record("citizens", citizen)
+        if old and (not record or (old.value and not record.value)):
+            raise RemovedError("The citizen's record was removed during the update. Check whether it was erased.")
+        return record
+
+    def _attempt(self, citizen: str, old: kho.Record, added: Hashes, value: bytes, expires: float | None) -> None:
         """Replace the record `old` by `value`, or raise _Retry or an error of update()."""
-        before, after = self._hashes(_fields(old)), self._hashes(json.loads(value))
-        added = [hashed for hashed in after if hashed not in before]
-        unique = {hashed: after[hashed] for hashed in added if after[hashed] in self.unique}
         undo: list[tuple[str, str]] = []
         try:
-            self._require_free(citizen, unique)  # This only keeps the usual refusal from writing anything.
-            # Others stop an update by changing the record's version, so a registration needs one too.
-            old = old or self._put("citizens", citizen, b"", if_absent=True)
             self._prepare(citizen, old, [_new_key(hashed) for hashed in added], undo)
-            self._require_free(citizen, unique)
+            self._require_allowed(citizen, added)
             self._commit(citizen, old, value, expires)
         except kho.InDoubtError:
             raise  # The record may need what was prepared.
-        except (_Retry, TakenError, kho.Error) as error:
+        except (_Retry, TakenError, SetupError, kho.Error):
             with suppress(kho.Error):
                 for collection, key in undo:
                     self.client.delete(collection, key)
-                if old and not old.value and not isinstance(error, _Retry):
-                    self.client.delete("citizens", citizen, if_version=old.version)
             raise
-        with suppress(_Retry, kho.Error):  # The update is applied, and a stale claim is harmless.
-            for hashed in sorted(before.keys() - after.keys()):
-                for claimant, claim in self._claims(hashed):
-                    if claimant == citizen:
-                        self._release(citizen, hashed, claim)
 
     def _prepare(self, citizen: str, old: kho.Record, claims: list[str], undo: list[tuple[str, str]]) -> None:
         """Store the claims and the history. `undo` receives the keys to delete if the attempt fails."""
@@ -158,11 +190,28 @@ class Registry:
         for place, (value, expires) in entries.items():
             self._put(*place, value, if_version=reserved[place].version, expires=expires)
 
-    def _require_free(self, citizen: str, unique: dict[str, str]) -> None:
-        for hashed, field in unique.items():
-            for claimant, claim in self._claims(hashed):
-                if claimant != citizen and not self._release(claimant, hashed, claim):
-                    raise TakenError(f"Another citizen has this value of '{field}'. Use another value.")
+    def _require_settings(self) -> None:
+        stored = self.client.get_record("index", SETTINGS_KEY)
+        _require_built(stored)
+        if stored.value != self.settings:
+            raise SetupError("The index was built with another secret or other fields. Use those, or run rebuild().")
+
+    def _require_allowed(self, citizen: str, added: Hashes) -> None:
+        """Raise an error unless the settings match, and no other citizen has one of the added unique values."""
+        self._require_settings()
+        for hashed, field in added.items():
+            if field in self.unique:
+                for claimant, claim in self._claims(hashed):
+                    if claimant != citizen and not self._release(claimant, hashed, claim):
+                        raise TakenError(f"Another citizen has this value of '{field}'. Use another value.")
+
+    def _release_own(self, citizen: str, hashes: Iterable[str]) -> None:
+        """Give up the claims of former values. A stale claim is harmless, so errors are ignored."""
+        with suppress(_Retry, kho.Error):
+            for hashed in sorted(hashes):
+                for claimant, claim in self._claims(hashed):
+                    if claimant == citizen:
+                        self._release(citizen, hashed, claim)
 
     def _release(self, citizen: str, hashed: str, claim: kho.Record) -> bool:
         """Give up a claim, or return False if its citizen has the value."""
@@ -196,14 +245,14 @@ class Registry:
 
     def _claims(self, hashed: str) -> list[tuple[str, kho.Record]]:
         claims = _group(self.client, "index", hashed, values=True, unordered=True)
-        return [(claim.value.decode().partition("/")[0], claim) for claim in claims if claim.value]
+        return [(_citizen(claim.value), claim) for claim in claims if claim.value]
 
     def _holders(self, hashed: str) -> list[str]:
         claimants = sorted({citizen for citizen, _ in self._claims(hashed)})
         return [citizen for citizen in claimants if hashed in self._hashes(self.get(citizen))]
 
-    def _hashes(self, fields: Fields | None) -> dict[str, str]:
-        """Map the hash of each indexed value to its field. A list is several values."""
+    def _hashes(self, fields: Fields | None) -> Hashes:
+        """Return the hashes of the indexed values. A list is several values."""
         hashes = {}
         for field in self.indexed:
             values = (fields or {}).get(field)
@@ -220,37 +269,85 @@ class Registry:
 def erase(client: kho.Client, citizen: str, receipts: Path, also: Sequence[str] = ()) -> None:
     """Erase the citizen from the registry, and the citizen's group from the collections `also`.
 
-    The receipts are stored in an existing directory, as CITIZEN.COLLECTION.NONCE.receipt. After a kho.Error or a
-    crash, repeat the call with the same directory. It reads no value, and does not need the secret.
+    The receipts are stored in the given directory, as CITIZEN.COLLECTION.NONCE.receipt. After a kho.Error or a
+    crash, repeat the call. It reads no value, and does not need the secret.
     """
-    def list_backlinks() -> list[bytes]:
-        return [link.key for link in _group(client, "backlinks", citizen, unordered=True)]
+    receipts.mkdir(exist_ok=True)
+    eraser = _Eraser(client, _checked(citizen), receipts)
+    # A slow writer may have reserved a claim after an earlier erasure had removed its backlink.
+    earlier, backlinks = _erased_claims(receipts, citizen), eraser.keys("backlinks")
+    while True:
+        _require_built(client.stat("index", SETTINGS_KEY))
+        # The backlinks were listed before the record goes, so none of them belongs to a later registration.
+        eraser.erase_keys("citizens", [citizen.encode()])
+        eraser.erase_claims(backlinks, earlier)
+        for collection in "history", *also:
+            eraser.erase_group(collection)
+        _require_built(client.stat("index", SETTINGS_KEY))  # A rebuild may have read the record just before.
+        if not (backlinks := eraser.keys("backlinks")) and not client.stat("citizens", citizen):
+            return
 
-    def erase_keys(collection: str, keys: list[bytes]) -> None:
+
+def clean_up(client: kho.Client, receipts: Path) -> None:
+    """Remove what expired records and unfinished updates have left. Run it daily, while the registry is in use.
+
+    It lists the keys of all four collections, and stores receipts as erase() does. It keeps every registered citizen.
+    """
+    def listed(collection: str) -> Iterator[kho.Record]:
+        return itertools.chain.from_iterable(client.list(collection))
+
+    receipts.mkdir(exist_ok=True)
+    _require_built(client.stat("index", SETTINGS_KEY))
+    empty = [("index", claim) for claim in listed("index") if not claim.length and claim.key != SETTINGS_KEY]
+    empty += [("citizens", record) for record in listed("citizens") if not record.length]
+    unregistered = {_citizen(entry.key) for collection in ("history", "backlinks") for entry in listed(collection)}
+    unregistered.difference_update(record.key.decode() for record in listed("citizens") if record.length)
+    for collection, record in empty:
+        with suppress(kho.ChangedError):  # Its writer has filled it meanwhile.
+            client.delete(collection, record.key, if_version=record.version)
+    for citizen in sorted(unregistered):
+        eraser = _Eraser(client, _checked(citizen), receipts)
+        history, backlinks = eraser.keys("history"), eraser.keys("backlinks")
+        if client.stat("citizens", citizen):  # Otherwise, none of the listed keys belongs to a new registration.
+            continue
+        try:
+            eraser.erase_keys("history", history)
+            eraser.erase_claims(backlinks)
+        except kho.Error as error:
+            if error.name != "EHELD":  # One citizen's legal hold must not preserve the others.
+                raise
+
+
+@dataclass
+class _Eraser:
+    """Erases records of one citizen, and stores the receipts."""
+
+    client: kho.Client
+    citizen: str
+    receipts: Path
+
+    def keys(self, collection: str) -> list[bytes]:
+        return [entry.key for entry in _group(self.client, collection, self.citizen, unordered=True)]
+
+    def erase_claims(self, backlinks: list[bytes], more_claims: Iterable[bytes] = ()) -> None:
+        """Erase the claims before their backlinks, so that a repetition finds what a crash has left."""
+        self.erase_keys("index", sorted({key.partition(b"/")[2] for key in backlinks}.union(more_claims)))
+        self.erase_keys("backlinks", backlinks)
+
+    def erase_keys(self, collection: str, keys: list[bytes]) -> None:
         for start in range(0, len(keys), ERASE_KEYS_MAX):
-            _store_receipt(receipts, citizen, collection, client.erase(collection, keys[start:start + ERASE_KEYS_MAX]))
+            receipt = self.client.erase(collection, keys[start:start + ERASE_KEYS_MAX])
+            _store_receipt(self.receipts, self.citizen, collection, receipt)
 
-    def erase_group(collection: str, parts: int = 1) -> None:
+    def erase_group(self, collection: str, parts: int = 1) -> None:
         try:
             for part in range(parts):
-                receipt = client.erase_groups(collection, [citizen], part=part, parts=parts)
-                _store_receipt(receipts, citizen, collection, receipt)
+                receipt = self.client.erase_groups(collection, [self.citizen], part=part, parts=parts)
+                _store_receipt(self.receipts, self.citizen, collection, receipt)
         except kho.Error as error:
             if error.name != "E2BIG":
                 raise
-            erase_group(collection, 2 * parts)
-
-    # A slow writer may have reserved a claim after an earlier erasure had removed its backlink.
-    earlier, backlinks = _erased_claims(receipts, _checked(citizen)), list_backlinks()
-    while True:
-        # The backlinks were listed before the record goes, so none of them belongs to a later registration.
-        erase_keys("citizens", [citizen.encode()])
-        erase_keys("index", sorted(earlier | {key.partition(b"/")[2] for key in backlinks}))
-        erase_keys("backlinks", backlinks)
-        for collection in "history", *also:
-            erase_group(collection)
-        if not (backlinks := list_backlinks()) and not client.stat("citizens", citizen):
-            return
+            self.erase_group(collection, 2 * parts)
 
 
 def _store_receipt(directory: Path, citizen: str, collection: str, receipt: kho.Receipt) -> None:
@@ -273,10 +370,29 @@ def _erased_claims(directory: Path, citizen: str) -> set[bytes]:
     return {key for file in files if file.suffix == ".receipt" for key in CLAIM_KEY.findall(file.read_bytes())}
 
 
+def _require_collections(client: kho.Client) -> None:
+    collections = {collection.name: collection for collection in client.collections()}
+    for name in "history", "index", "backlinks":
+        if name not in collections or collections[name].separator != b"/":
+            raise SetupError(f"There is no collection '{name}' with the separator '/'. Create it.")
+        if name != "history" and collections[name].retention:
+            raise SetupError(f"The collection '{name}' has a retention, which would delete entries in use. Remove it.")
+
+
+def _require_built(settings: kho.Record | None) -> None:
+    if not settings or not settings.length:
+        raise SetupError("The index is not built. Run rebuild(), or wait for its end, and repeat the call.")
+
+
 def _checked(citizen: str) -> str:
     if not re.fullmatch("[0-9A-Za-z_-]{1,64}", citizen):
         raise ValueError("The citizen's number is invalid. Use 1 to 64 of A-Z, a-z, 0-9, '_' and '-'.")
     return citizen
+
+
+def _citizen(text: bytes) -> str:
+    """Return the first part of "CITIZEN/..."."""
+    return text.decode().partition("/")[0]
 
 
 def _fields(record: kho.Record | None) -> Fields | None:

@@ -1,6 +1,7 @@
 """Tests the example registry on the cluster of ../registry_test.py. Only the checks use the admin's certificate."""
 
 import contextlib
+import dataclasses
 import itertools
 import json
 import multiprocessing
@@ -19,7 +20,7 @@ from pathlib import Path
 from unittest import mock
 
 import kho
-from registry import Registry, TakenError, erase
+from registry import SETTINGS_KEY, Registry, RemovedError, SetupError, TakenError, clean_up, erase
 
 COLLECTIONS = "citizens", "history", "index", "backlinks"
 processes = multiprocessing.get_context("fork")
@@ -55,6 +56,7 @@ class Case(unittest.TestCase):
         for collection in COLLECTIONS:
             for page in self.admin.list(collection):
                 self.admin.delete_batch(collection, [record.key for record in page])
+        self.rebuild()
 
     def set(self, citizen, expires=None, **fields):
         self.writer.update(citizen, lambda old: (old or {}) | fields, expires)
@@ -62,10 +64,27 @@ class Case(unittest.TestCase):
     def erase(self, citizen):
         erase(self.eraser.client, citizen, self.receipts)
 
+    def clean_up(self):
+        with connect("clean-up").client as client:
+            clean_up(client, Path(tempfile.mkdtemp(dir="."), "new"))
+
+    @contextlib.contextmanager
+    def before(self, target, method, event):
+        """Lets an event happen before the next call of a method."""
+        original = getattr(target, method)
+
+        def delayed(*arguments, **options):
+            setattr(target, method, original)
+            event()
+            return original(*arguments, **options)
+
+        with mock.patch.object(target, method, delayed):
+            yield
+
     def stored(self, text=""):
         """Returns the collection, the key and the value of each record that contains a text."""
         return sorted((name, record.key, record.value) for name in COLLECTIONS for page in self.admin.scan(name)
-                      for record in page if text.encode() in record.key + record.value)
+                      for record in page if record.key != SETTINGS_KEY and text.encode() in record.key + record.value)
 
 
 class Calls(Case):
@@ -92,39 +111,89 @@ class Calls(Case):
         self.set("AN", 0)
         self.assertIsNone(self.admin.get_record("citizens", "AN").expires)
 
-    def test_values_are_compared_as_text_within_their_field_and_secret(self):
+    def test_values_are_compared_as_text_within_their_field(self):
         self.set("AN", household="12/3 Nguyễn Huệ", phone=["1", 2], email="")
         self.set("BINH", household="1", email="")
         self.assertEqual(self.find("household", unicodedata.normalize("NFD", "12/3 Nguyễn Huệ")), ["AN"])
         self.assertEqual([self.find("phone", phone) for phone in "12"], [["AN"], ["AN"]])
-        self.assertEqual(Registry(self.admin, bytes(32), ["phone"]).find("phone", "1"), [])
         self.assertRaises(ValueError, self.find, "name", "An")
         for call, citizen in itertools.product((self.set, self.erase, self.history), ("", "AN/1", "..")):
             self.assertRaises(ValueError, call, citizen)
 
-    def test_an_expired_record_is_updated_until_its_deletion_and_erased_after_it(self):
+    def test_other_settings_are_refused(self):
+        self.set("AN", phone="1", email="x")
+        before, secret, fields = self.stored(), self.writer.secret, ["household", "phone", "email"]
+        for settings in (bytes(32), fields, ["email"]), (secret, ["phone"], ["email"]), (secret, fields, []):
+            other = Registry(self.admin, *settings)
+            self.assertRaisesRegex(SetupError, "another secret", other.find, "phone", "1")
+            self.assertRaisesRegex(SetupError, "another secret", other.update, "BINH", lambda old: {"email": "x"})
+        self.assertEqual(self.stored(), before)
+        self.assertEqual(Registry(self.admin, secret, fields, ["email"]).find("phone", "1"), ["AN"])
+        self.assertRaises(TypeError, Registry, self.admin, secret, unique="email")
+
+    def test_unsuitable_collections_are_refused(self):
+        for setting in {"separator": None}, {"retention": 86400}:
+            collections = [dataclasses.replace(collection, **setting) for collection in self.admin.collections()]
+            with mock.patch.object(self.writer.client, "collections", return_value=collections):
+                self.assertRaisesRegex(SetupError, *setting, self.writer.rebuild)
+
+    def test_an_unfinished_rebuild_is_noticed(self):
+        def interrupted_rebuild():
+            with mock.patch.object(kho.Client, "scan", side_effect=InterruptedError):
+                self.assertRaises(InterruptedError, self.rebuild)
+
+        with self.before(self.eraser.client, "erase", interrupted_rebuild):
+            self.assertRaises(SetupError, self.erase, "AN")
+        for call in (self.set, "AN"), (self.find, "phone", "1"), (self.erase, "AN"), (self.clean_up,):
+            self.assertRaisesRegex(SetupError, "not built", *call)
+
+    def test_a_new_secret_stops_the_updates_that_are_running(self):
+        self.set("AN", phone="1")
+        other = Registry(self.admin, bytes(32), ["phone"])
+        for citizen, step in itertools.product(("AN", "BINH"), ("_prepare", "_commit")):
+            with self.before(self.writer, step, other.rebuild):
+                self.assertRaises(SetupError, self.set, citizen, phone="2")
+            self.assertEqual((other.find("phone", "1"), self.get("BINH")), (["AN"], None))
+            self.rebuild()
+
+    def test_no_update_or_registration_outlives_an_erasure(self):
+        for registered, step in itertools.product((True, False), ("_prepare", "_commit")):
+            if registered:
+                self.set("AN", phone="1")
+            with self.before(self.writer, step, lambda: self.erase("AN")):
+                self.assertRaises(RemovedError, self.set, "AN", email="x")
+            self.assertEqual(self.stored(), [])
+
+    def test_a_clean_up_needs_no_earlier_receipts_and_keeps_a_new_registration(self):
+        self.set("AN", phone="1")
+        claim, = [key for name, key, _ in self.stored() if name == "index"]
+        self.erase("AN")
+        self.set("AN", phone="2")
+        before = self.stored()
+        for place in ("index", claim), ("citizens", "BINH"), ("history", "CHI/1/1"), ("backlinks", "DUNG/1/1"):
+            self.admin.put(*place, b"")
+        self.clean_up()
+        self.assertEqual(self.stored(), before)
+
+    def test_an_expired_record_is_updated_until_its_deletion_and_cleaned_up_after_it(self):
+        self.set("AN", phone="0")
         self.set("AN", time.time() - 1, email="x")
-        overdue = self.admin.get_record("citizens", "AN")
+        overdue, read = self.admin.get_record("citizens", "AN"), self.writer.client.get_record
         overdue.expires -= 3600
-        with mock.patch.object(self.writer.client, "get_record", return_value=overdue):
+        with mock.patch.object(self.writer.client, "get_record",
+                               lambda name, key: overdue if name == "citizens" else read(name, key)):
             self.set("AN", phone="1")
         time.sleep(2)  # Expiry times are whole seconds.
         command("expire")
         self.set("BINH", email="x")
         self.assertEqual((self.find("phone", "1"), self.history("AN")), ([], []))
-        self.erase("AN")
+        self.clean_up()
         self.assertEqual((self.stored("AN"), self.find("email", "x")), ([], ["BINH"]))
 
     def test_a_paused_writer_loses_its_claim_but_keeps_its_record(self):
-        expires, commit = int(time.time()) + 9999, self.writer._commit
+        expires = int(time.time()) + 9999
         self.set("AN", expires, phone="1")
-
-        def overtaken(citizen, *arguments):
-            if citizen == "AN":
-                self.set("BINH", email="x")
-            commit(citizen, *arguments)
-
-        with mock.patch.object(self.writer, "_commit", overtaken):
+        with self.before(self.writer, "_commit", lambda: self.set("BINH", email="x")):
             self.assertRaises(TakenError, self.set, "AN", email="x")
         self.assertEqual((self.find("email", "x"), self.get("AN"), self.history("AN")), (["BINH"], {"phone": "1"}, []))
         self.assertEqual(self.admin.get_record("citizens", "AN").expires, expires)
@@ -146,6 +215,8 @@ class Calls(Case):
 
 
 class Kills(Case):
+    rounds, steps = 1, range(2, 5)  # In these steps, an update writes its empty records.
+
     def start(self, function, *arguments):
         process = processes.Process(target=function, args=arguments)
         process.start()
@@ -169,7 +240,7 @@ class Kills(Case):
             writer.update(f"AN{step}", lambda old: merge(old, phone="2"))
 
         left = set()
-        for step in itertools.count():
+        for step in self.steps:
             self.set(f"AN{step}", phone="1")
             (writer := self.start(write, step)).join()
             if writer.exitcode == 0:
@@ -190,14 +261,14 @@ class Kills(Case):
         def work(service, progress):
             registry = connect(service)
             while True:
-                with contextlib.suppress(TakenError, TimeoutError, kho.Error):
+                with contextlib.suppress(TakenError, RemovedError, TimeoutError, kho.Error):
                     if service == "erase":
                         erase(registry.client, random.choice(erased), self.receipts)
                     else:
                         registry.update(random.choice(citizens), move)
                     progress.release()
 
-        for _ in range(5):
+        for _ in range(self.rounds):
             progress = processes.Semaphore(0)
             workers = [self.start(work, service, progress) for service in ("erase", "update", "update", "update")]
             for worker in workers:
@@ -220,6 +291,10 @@ class Kills(Case):
         for citizen in citizens:
             self.erase(citizen)
         self.assertEqual(self.stored(), [])
+
+
+class ManyKills(Kills):
+    rounds, steps = 5, itertools.count()
 
 
 class Restores(Case):
@@ -266,6 +341,13 @@ class Restores(Case):
         command("hold", "add", "case-1", "citizens", "HELD")
         self.assertRaisesRegex(kho.Error, "EHELD", self.erase, "HELD")
         self.assertEqual(self.stored(), before)
+
+    def test_a_clean_up_continues_after_a_held_history(self):
+        for key in "HELD/1/1", "LAN/1/1":
+            self.admin.put("history", key, "{}")
+        command("hold", "add", "case-2", "history", "--group", "HELD")
+        self.clean_up()
+        self.assertEqual(self.stored(), [("history", b"HELD/1/1", b"{}")])
 
 
 class LongLife(Case):

@@ -19,6 +19,7 @@ import kho
 from kho import _native as native
 
 VALUES = "x", "y"
+RECEIPTS = types.SimpleNamespace(mkdir=lambda exist_ok: None)
 registry = types.ModuleType("registry")
 
 
@@ -26,10 +27,12 @@ class Stop(BaseException):
     """Ends the run of an actor. The argument is its next request, or None."""
 
 
-def perform(store, operation, collection, key, value=None, condition=None):
+def perform(store, operation, collection, key=None, value=None, condition=None):
     """Returns the response to a step. `store` maps a collection and a key to a version and a value or None."""
     if operation == "keys":
         return tuple(sorted(name for name in live(store, collection) if name.partition("/")[0] == key))
+    if operation == "records":
+        return tuple((name, *store[collection, name]) for name in sorted(live(store, collection)))
     version, old = store.get((collection, key), (0, None))
     if operation == "read":
         return None if old is None else (version, old)
@@ -48,6 +51,10 @@ def live(store, collection):
 
 def text(data):
     return data.decode() if isinstance(data, bytes) else data
+
+
+def to_record(key, version, value):
+    return kho.Record(key.encode(), value.encode(), len(value), kho.Version(version, 0), b"")
 
 
 class Client:
@@ -74,8 +81,10 @@ class Client:
         return {key.partition("/")[2].encode() for key in self.step("keys", "receipts", citizen)}
 
     def get_record(self, collection, key):
+        if key == registry.SETTINGS_KEY:  # No actor changes the settings, so this needs no step.
+            return to_record(text(key), 1, text(self.registry.settings))
         found = self.step("read", collection, key)
-        return found and kho.Record(key.encode(), found[1].encode(), 0, kho.Version(found[0], 0), b"")
+        return found and to_record(key, *found)
 
     stat = get_record
 
@@ -102,7 +111,10 @@ class Client:
                 raise kho.Error(native.ENOTAPPLIED)
         return kho.Record(b"", None, 0, kho.Version(response, 0), b"")
 
-    def list(self, collection, group, values=False, reverse=False, end="", unordered=False):
+    def list(self, collection, group=None, values=False, reverse=False, end="", unordered=False):
+        if group is None:
+            yield itertools.starmap(to_record, self.step("records", collection))
+            return
         for key in sorted(self.step("keys", collection, group), reverse=reverse):
             if not values:
                 yield [types.SimpleNamespace(key=key.encode())]
@@ -138,7 +150,9 @@ class Actor(NamedTuple):
         try:
             match self.kind:
                 case "erase":
-                    registry.erase(client, self.citizen, None)
+                    registry.erase(client, self.citizen, RECEIPTS)
+                case "clean up":
+                    registry.clean_up(client, RECEIPTS)
                 case "expire":
                     client.delete("citizens", self.citizen)
                 case "find":
@@ -147,7 +161,7 @@ class Actor(NamedTuple):
                     client.registry.update(self.citizen, change)
         except kho.InDoubtError:
             return "doubt"
-        except (registry.TakenError, LookupError, kho.Error):
+        except (registry.TakenError, registry.RemovedError, LookupError, kho.Error):
             return "refused"
         return "done"
 
@@ -181,12 +195,22 @@ def check_store(store):
     assert register("NEW", email="x").run(alone(dict(store)), 9) == ("refused" if taken else "done"), "a claim blocks"
     client = alone(store := dict(store))
     for citizen in "AN", "BINH", "CHI":
-        registry.erase(client, citizen, None)
+        registry.erase(client, citizen, RECEIPTS)
         assert not traces(store, citizen), "a repeated erasure leaves a trace"
     assert not live(store, "index"), "a repeated erasure leaves a claim"
     erased = {key.partition("/")[2] for key in live(store, "receipts")}
     filled = {key for (collection, key), (version, _) in store.items() if collection == "index" and version > 1}
     assert filled <= erased, "a backup could bring back a claim"
+
+
+def check_clean_up(store):
+    """Checks what a clean-up without earlier receipts leaves if all actors crash now."""
+    citizens, store = records(store), {place: store[place] for place in store if place[0] != "receipts"}
+    registry.clean_up(alone(store), RECEIPTS)
+    assert records(store) == citizens, "a clean-up changes a citizen"
+    assert all(live(store, "index").values()), "a clean-up leaves an empty claim"
+    for citizen in {"AN", "BINH", "CHI"} - citizens.keys():
+        assert not traces(store, citizen), "a clean-up leaves a trace"
 
 
 def check_outcomes(store, actors, outcomes, faulty):
@@ -200,7 +224,7 @@ def check_outcomes(store, actors, outcomes, faulty):
         log = records(store).get(citizen, {}).get("log", [])
         for number, kind, outcome in own:
             assert log.count(number) <= (outcome != "refused"), "an update is applied too often"
-            assert removed or kind == "find" or outcome != "done" or number in log, "an update is lost"
+            assert removed or kind in ("find", "clean up") or outcome != "done" or number in log, "an update is lost"
         if log and "expire" not in kinds and set(erasures) <= {"done"}:
             history = [fields["log"] for fields in alone(store).registry.history(citizen)]
             assert history == [log[:length] for length in range(len(log) - 1, 0, -1)], "the history is wrong"
@@ -259,6 +283,7 @@ def explore(setup, actors, attempts=2, faults=False):
             requests, outcomes = zip(*itertools.starmap(resume, enumerate(logs)))
             check_once(check_store, store)
             check_once(check_actors, store, outcomes, faults and fault != "possible")
+            check_once(check_clean_up, store)
         except AssertionError as error:
             error.add_note("The steps, from the last to the first:")
             while parents[state]:
@@ -283,7 +308,7 @@ def explore(setup, actors, attempts=2, faults=False):
 
 
 AN, AN_X, BINH = register("AN"), register("AN", email="x"), register("BINH")
-ERASE, EXPIRE = Actor("erase", "AN"), Actor("expire", "AN")
+ERASE, EXPIRE, CLEAN_UP = (Actor(kind, "AN") for kind in ("erase", "expire", "clean up"))
 # A scenario has the arguments of explore().
 SMALL = {
     "two updates want one value": ([AN, BINH], [update("AN", email="x"), update("BINH", email="x")], 1),
@@ -295,6 +320,7 @@ SMALL = {
     "a registration during an erasure": ([AN_X], [AN_X, ERASE], 1),
     "an erased value is reused": ([AN_X], [register("BINH", email="x"), ERASE]),
     "an update during the expiry": ([AN_X], [register("AN", email="y"), EXPIRE]),
+    "a registration during a clean-up": ([AN_X, EXPIRE], [register("AN", phone="x"), CLEAN_UP], 1),
     "a look-up during an update": ([AN_X], [update("AN", phone="y"),
                                             Actor("find", "AN", {"field": "email", "value": "x"})]),
     "an update with a fault": ([AN_X], [update("AN", email="y")], 2, True),
@@ -311,16 +337,18 @@ LARGE = {
 }
 # A scenario, a piece of the registry, a bug in its place, and the violation that must follow.
 MUTATIONS = [
-    ("two registrations want one value", "self._require_free(citizen, unique)\n", "pass\n", "duplicated"),
+    ("two registrations want one value", "self._require_allowed(citizen, added)\n", "pass\n", "duplicated"),
     ("two registrations want one value", "if record and claim.value", "if False and claim.value", "look-up"),
-    ("an update during an erasure", "if_version=reserved[place].version, ", "", "survives its erasure"),
-    ("an update during an erasure", "not current or current.version != old.version", "False", "erasure|backup"),
+    ("an update during an erasure", "if_version=reserved[place].version, ", "", "survives|leaves a trace"),
+    ("an update during an erasure", "not current or current.version != old.version", "False", "erasure|backup|trace"),
     ("an update during an erasure", "undo.extend(backlinks)", "pass", "without a crash"),
     ("an update during an erasure", "if not current:", "if True:", "backup"),
-    ("an update during an erasure", "earlier | ", "", "leaves a claim"),
-    ("an update during an erasure", "not (backlinks := list_backlinks()) and ", "", "survives"),
-    ("a registration during an erasure", "[citizen.encode()])", "[citizen.encode()]); backlinks = list_backlinks()",
-     "look-up"),
+    ("an update during an erasure", ".union(more_claims)", "", "leaves a claim"),
+    ("an update during an erasure", 'not (backlinks := eraser.keys("backlinks")) and ', "", "survives"),
+    ("a registration during an erasure", "[citizen.encode()])",
+     '[citizen.encode()]); backlinks = eraser.keys("backlinks")', "look-up|trace"),
+    ("a registration during a clean-up", 'if client.stat("citizens", citizen):', "if False:", "look-up|trace"),
+    ("a registration during a clean-up", "record.key, if_version=record.version", "record.key", "look-up|lost|trace"),
     ("an update with a fault", "raise  # The record", "[self.client.delete(*place) for place in undo]; raise  #",
      "look-up|history"),
     ("an update with a fault", 'verdict.name == "ENOTAPPLIED"', "True", "look-up|history|too often"),
