@@ -53,10 +53,11 @@ static void compare_conditions(const struct change *change, const struct snapsho
              has = snapshot_node_has(after, c);
         if (has && !had)
             add(change, LEVEL_WARNING, "condition_started", name, c->code,
-                "Node %s has the condition '%s'.", name, c->state);
+                "Node %s has the condition '%s'.", name, finding_kinds[c->finding].label.en);
         else if (had && !has)
             add(change, LEVEL_INFO, "condition_ended", name, c->code,
-                "Node %s no longer has the condition '%s'.", name, c->state);
+                "Node %s no longer has the condition '%s'.", name,
+                finding_kinds[c->finding].label.en);
     }
 }
 

@@ -84,27 +84,23 @@ static void apply_options(struct monitor *monitor)
 }
 
 /* Names the cluster in the advised commands, because the reader's default may be another site. */
-static void advice_name_cluster(struct snapshot *snapshot, const struct target *target)
+static struct finding_reader reader_of(const struct target *target)
 {
     char *options = target->local_dir != NULL
                         ? ops_format(" --dir %s", shell_word(target->local_dir).text)
                         : ops_format(" --cluster %s", shell_word(target->seeds).text);
-    LIST_EACH (problem, snapshot->problems)
-        finding_add_options(problem, options);
-    LIST_EACH (warning, snapshot->warnings)
-        finding_add_options(warning, options);
-    finding_add_options(&snapshot->rebalancing, options);
-    free(options);
+    return (struct finding_reader){.options = options};
 }
 
 static void refresh(struct monitor *monitor)
 {
     uint64_t begun_ms = clock_ms();
     struct snapshot *before = monitor->snapshot;
-    struct snapshot *after =
-        collect_snapshot(&monitor->target, &monitor->connection, &monitor->options,
-                         monitor->reconnected ? NULL : before, NULL);
-    advice_name_cluster(after, &monitor->target);
+    struct snapshot_options options = monitor->options;
+    options.reader = reader_of(&monitor->target);
+    struct snapshot *after = collect_snapshot(&monitor->target, &monitor->connection, &options,
+                                              monitor->reconnected ? NULL : before, NULL);
+    finding_reader_fini(&options.reader);
     history_add(&monitor->history, before, after,
                 before != NULL ? begun_ms - monitor->snapshot_ms : 0);
     forecast_add(&monitor->forecast, after, begun_ms);

@@ -94,6 +94,43 @@ static unsigned write_health(const struct site *site, uint64_t age_ms, FILE *out
     return site->verdict != KHO_UNAVAILABLE && !stale ? HTTP_OK : HTTP_UNAVAILABLE;
 }
 
+/* Returns NULL if there is no text. */
+static json_t *translated_json(struct translated text)
+{
+    return text.en != NULL ? json_pack("[s, s]", text.en, text.vi) : NULL;
+}
+
+/* Writes the table of health codes as a script for the page. */
+static unsigned write_codes(const struct site *site, uint64_t age_ms, FILE *out)
+{
+    static const char *const severities[SEVERITY_PROGRESS + 1] = {
+        "outage", "problem", "condition", "failover", "lapse", "rising", "warning", "progress"};
+    json_t *findings = json_object(), *remedies = json_object();
+    (void)site, (void)age_ms;
+    for (size_t i = 0; i < FINDING_CODES; i++) {
+        const struct finding_kind *kind = &finding_kinds[i];
+        json_t *listed = json_array();
+        for (const enum remedy_code *code = kind->remedies; *code != REMEDY_NONE; code++) {
+            const struct remedy *remedy = &finding_remedies[*code];
+            json_array_append_new(listed, json_string(remedy->code));
+            json_object_set_new(remedies, remedy->code,
+                                json_pack("{s:o, s:s?}", "text", translated_json(remedy->text),
+                                          "command", remedy->command));
+        }
+        json_object_set_new(findings, kind->code,
+                            json_pack("{s:s, s:s, s:o, s:o?, s:o}", "severity",
+                                      severities[kind->severity], "meaning", kind->meaning,
+                                      "summary", translated_json(kind->summary), "label",
+                                      translated_json(kind->label), "remedies", listed));
+    }
+    json_t *table =
+        abort_if_null(json_pack("{s:o, s:o}", "findings", findings, "remedies", remedies));
+    fputs("const CODES = ", out);
+    json_dumpf(table, out, JSON_COMPACT);
+    json_decref(table);
+    return HTTP_OK;
+}
+
 static const struct document {
     const char *path, *type;
     unsigned (*write)(const struct site *site, uint64_t age_ms, FILE *out);
@@ -101,6 +138,7 @@ static const struct document {
     {"/status.json", "application/json", write_status},
     {"/metrics", "text/plain; version=0.0.4; charset=utf-8", write_metrics},
     {"/health", "application/json", write_health},
+    {"/codes.js", "text/javascript; charset=utf-8", write_codes},
 };
 
 unsigned site_respond(struct site *site, const char *path, uint64_t now_ms, FILE *out,

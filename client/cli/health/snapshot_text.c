@@ -66,7 +66,7 @@ static void print_verdict(const struct snapshot *snapshot)
         printf("%s  ", words[verdict]);
     bool failover = false;
     LIST_EACH (problem, snapshot->problems)
-        failover |= problem->failover;
+        failover |= problem->kind->severity == SEVERITY_FAILOVER;
     if (verdict != KHO_UNAVAILABLE && failover)
         puts("Services must use the site that has taken over.");
     else if (verdict != KHO_UNAVAILABLE)

@@ -29,7 +29,6 @@ static const struct snapshot *observe(struct observer *observer)
     struct snapshot *previous = observer->snapshot;
     observer->snapshot = collect_snapshot(&observer->target, &observer->connection,
                                           &observer->options, previous, &observer->error);
-    advice_adapt(observer->snapshot, observer->args, &observer->target);
     snapshot_destroy(previous);
     return observer->snapshot;
 }
@@ -119,12 +118,14 @@ static int status_run(const struct args *args)
         report_failure(&observer.error);
         return EXIT_USAGE;
     }
+    observer.options.reader = advice_reader(args, &observer.target);
     int code = watching ? watch(&observer) : show_once(&observer);
     if (observer.connection != NULL) {
         connection_close(observer.connection);
         peers_suppress(); /* the output has named every node's error */
     }
     snapshot_destroy(observer.snapshot);
+    finding_reader_fini(&observer.options.reader);
     target_fini(&observer.target);
     return code;
 }

@@ -48,10 +48,3 @@ void *ops_array_extend(void *items, size_t count, size_t item_size)
     memset((char *)items + count * item_size, 0, item_size);
     return items;
 }
-
-void ops_splice(char **text, size_t offset, size_t len, const char *replacement)
-{
-    char *old = *text;
-    *text = ops_format("%.*s%s%s", (int)offset, old, replacement, old + offset + len);
-    free(old);
-}

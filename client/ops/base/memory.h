@@ -20,7 +20,4 @@ char *ops_format(const char *format, ...) __attribute__((format(printf, 1, 2)));
     ((items) = ops_array_extend(items, count, sizeof *(items)), &(items)[(count)++])
 void *ops_array_extend(void *items, size_t count, size_t item_size);
 
-/* Replaces `len` bytes at `offset` of an allocated text. */
-void ops_splice(char **text, size_t offset, size_t len, const char *replacement);
-
 #endif

@@ -8,21 +8,21 @@
 #include <internal/api/admin.h>
 #include <internal/base/stats.h>
 
+#include "client/ops/health/codes/codes.h"
+
 /* A way in which a reachable node can be unhealthy; see node/doc/health.md. */
 struct node_condition {
-    const char *code;    /* a stable name for programs */
-    enum wire_stat stat; /* is nonzero during the condition; STAT_COUNT for a map conflict */
-    bool damage;         /* the node's data or map may be wrong, or its disk has failed */
-    const char *state;   /* a short label for the STATE column */
-    const char *advice;  /* the consequence or the remedy */
-    const char *remedy;  /* what to do on the node; NULL if `kho repair` ends the condition */
+    const char *code;          /* a stable name for programs */
+    enum finding_code finding; /* the row with its texts */
+    enum wire_stat stat;       /* is nonzero during the condition; STAT_COUNT for a map conflict */
+    bool damage;               /* the node's data or map may be wrong, or its disk has failed */
 };
 /* At most 32 conditions, followed by an entry whose code is NULL. */
 extern const struct node_condition node_conditions[];
 
 bool node_has_condition(const struct kho_node_status *node, const struct node_condition *condition);
 enum { NODE_CONDITION_TEXT_MAX = 160 };
-/* Writes the condition's state, its advice and, if it has one, its measured value. */
+/* Writes the condition's label, its message and, if it has one, its measured value. */
 void node_condition_text(const struct kho_node_status *node, const struct node_condition *condition,
                          char *ret_text);
 

@@ -1,80 +1,123 @@
 /* finding.c: see finding.h. */
 #include "client/ops/health/finding.h"
 
-#include <stdarg.h>
-#include <stdio.h>
 #include <stdlib.h>
 
 #include "client/ops/health/snapshot.h"
 
-struct finding *finding_warn(struct snapshot *snapshot, const char *code,
-                             const struct snapshot_node *node, char *message)
+/* Returns the fact of that name, or NULL. */
+static const struct fact *fact_find(const struct fact *facts, const char *name)
 {
-    struct finding *warning = LIST_PUSH(snapshot->warnings);
-    *warning = (struct finding){.code = code, .node = node};
-    warning->message = message;
-    return warning;
+    for (; facts != NULL && facts->name != NULL; facts++)
+        if (strcmp(facts->name, name) == 0)
+            return facts;
+    return NULL;
 }
 
-void finding_advise(struct finding *finding, const char *code, const char *text)
+/* Returns what a placeholder stands for, or NULL if its fact is missing. It may change `name`. */
+static const char *value_of(const struct snapshot *snapshot, const struct finding *finding,
+                            const struct fact *facts, char *name)
 {
-    const char *slot = strchr(text, '{');
+    const struct finding_reader *reader = &snapshot->reader;
+    const struct fact *common =
+        FACTS({"node", finding->node != NULL ? finding->node->name : NULL},
+              {"options", reader->options != NULL ? reader->options : ""},
+              {"certs", reader->certs != NULL ? reader->certs : "DIR"},
+              {"ca", reader->ca != NULL ? reader->ca : "DIR"}, {"inventory", reader->inventory});
+    bool has_forms = strchr(name, '|') != NULL;
+    const struct fact *fact = fact_find(facts, has_forms ? "count" : name);
+    if (fact == NULL)
+        fact = fact_find(common, name);
+    if (fact == NULL || fact->value == NULL)
+        return NULL;
+    if (!has_forms)
+        return fact->value;
+    const char *singular = strsep(&name, "|");
+    return strcmp(fact->value, "1") == 0 ? singular : name;
+}
+
+/* Returns the filled template, for the caller to free. Returns NULL if there is no template, or if
+ * a fact is missing. Values may be untrusted, so they are not searched for placeholders. */
+static char *render(const struct snapshot *snapshot, const struct finding *finding,
+                    const struct fact *facts, const char *template)
+{
+    if (template == NULL)
+        return NULL;
+    char *copy = ops_format("%s", template), *rest = copy;
+    char *text = ops_format("%s", strsep(&rest, "{"));
+    while (text != NULL && rest != NULL) {
+        const char *value = value_of(snapshot, finding, facts, strsep(&rest, "}"));
+        char *start = text;
+        text = value != NULL ? ops_format("%s%s%s", start, value, strsep(&rest, "{")) : NULL;
+        free(start);
+    }
+    free(copy);
+    return text;
+}
+
+struct finding *finding_add(struct snapshot *snapshot, enum finding_code code,
+                            const struct snapshot_node *node, const struct fact *facts)
+{
+    const struct finding_kind *kind = &finding_kinds[code];
+    enum severity severity = kind->severity;
+    bool is_problem = severity <= SEVERITY_CONDITION;
+    struct finding *finding =
+        is_problem ? LIST_PUSH(snapshot->problems) : LIST_PUSH(snapshot->warnings);
+    *finding =
+        (struct finding){.code = kind->code,
+                         .kind = kind,
+                         .node = node,
+                         .cause = is_problem && node != NULL ? node->cause : 0,
+                         .lapse = severity == SEVERITY_LAPSE || severity == SEVERITY_FAILOVER};
+    const char *message =
+        severity == SEVERITY_CONDITION ? "Node {node}: {condition}." : kind->messages[0];
+    finding->message = render(snapshot, finding, facts, message);
+    if (finding->message == NULL)
+        finding->message = render(snapshot, finding, facts, kind->messages[1]);
+    KHO_ASSERT(finding->message != NULL);
+    if (kind->remedies[0] != REMEDY_NONE && kind->remedies[1] == REMEDY_NONE)
+        finding_advise(snapshot, finding, kind->remedies[0], facts);
+    if (severity == SEVERITY_OUTAGE)
+        snapshot->verdict = KHO_UNAVAILABLE;
+    else if (is_problem && snapshot->verdict == KHO_HEALTHY)
+        snapshot->verdict = KHO_DEGRADED;
+    return finding;
+}
+
+void finding_advise(const struct snapshot *snapshot, struct finding *finding, enum remedy_code code,
+                    const struct fact *facts)
+{
+    const struct remedy *remedy = &finding_remedies[code];
     KHO_ASSERT(finding->advice.code == NULL);
-    finding->advice.code = code;
-    if (slot == NULL) {
-        finding->advice.text = ops_format("%s", text);
-        return;
+    for (const enum remedy_code *listed = finding->kind->remedies; *listed != code; listed++)
+        KHO_ASSERT(*listed != REMEDY_NONE);
+    char *text = render(snapshot, finding, facts, remedy->text.en), *command = NULL;
+    KHO_ASSERT(text != NULL);
+    if (remedy->playbook != NULL) {
+        char *template = ops_format("cd {inventory} && ansible-playbook /usr/share/kho/ansible/%s",
+                                    remedy->playbook);
+        command = render(snapshot, finding, facts, template);
+        free(template);
     }
-    const char *name =
-        slot == strstr(text, "{key}") ? finding->protection->key : finding->node->name;
-    finding->advice.text =
-        ops_format("%.*s%s%s", (int)(slot - text), text, name, strchr(slot, '}') + 1);
-}
-
-void finding_command(struct finding *finding, const char *format, ...)
-{
-    va_list list;
-    KHO_ASSERT(finding->advice.code != NULL && finding->advice.command == NULL);
-    va_start(list, format);
-    if (vasprintf(&finding->advice.command, format, list) < 0)
-        abort_if_null(NULL);
-    va_end(list);
-}
-
-void finding_advise_renewal(struct finding *finding, const char *role, const char *name)
-{
-    finding_advise(finding, "renew_certificate",
-                   "Renew the certificate, and install it. No restart is needed. If its CA ends at "
-                   "the same time, rotate the CA first.");
-    finding_command(finding, "kho cert issue %s %s --ca DIR --renew", role, name);
-}
-
-/* Returns true if the command at the start of `text` connects to the cluster as the reader. */
-static bool connects(const char *text)
-{
-    static const char *const others[] = {"kho audit ", "kho cert issue", "kho cert show",
-                                         "kho cluster init", "kho local "};
-    for (size_t i = 0; i < KHO_COUNT_OF(others); i++)
-        if (text == strstr(text, others[i]))
-            return false;
-    return text == strstr(text, "kho ");
-}
-
-void finding_add_options(struct finding *finding, const char *options)
-{
-    char **text = &finding->advice.text, **command = &finding->advice.command;
-    if (finding->advice.code == NULL)
-        return;
-    size_t done = 0;
-    for (const char *quote; (quote = strcasestr(*text + done, "run '")) != NULL;) {
-        quote += strlen("run '");
-        const char *added = connects(quote) ? options : "";
-        size_t end = (size_t)(quote - *text) + strcspn(quote, "'");
-        ops_splice(text, end, 0, added);
-        done = end + strlen(added);
+    if (command == NULL) {
+        command = render(snapshot, finding, facts, remedy->command);
+        KHO_ASSERT(command != NULL || remedy->command == NULL);
+    } else if (remedy->playbook_note != NULL) {
+        char *start = text;
+        text = ops_format("%s %s", start, remedy->playbook_note);
+        free(start);
     }
-    if (*command != NULL && connects(*command))
-        ops_splice(command, strlen(*command), 0, options);
+    finding->advice.code = remedy->code;
+    finding->advice.text = text;
+    finding->advice.command = command;
+}
+
+void finding_reader_fini(struct finding_reader *reader)
+{
+    free(reader->options);
+    free(reader->certs);
+    free(reader->ca);
+    free(reader->inventory);
 }
 
 void finding_fini(struct finding *finding)

@@ -6,18 +6,35 @@
 #include <stddef.h>
 #include <stdint.h>
 
+#include "client/ops/health/codes/codes.h"
+
 struct snapshot;
+
+/* What makes the advised commands work as their reader pastes them. Each member may be NULL. */
+struct finding_reader {
+    char *options;    /* those that select the cluster, each after a space */
+    char *certs, *ca; /* the directories of the reader's certificate and CA, as shell words */
+    char *inventory;  /* the same for the playbooks' directory, if they manage the cluster */
+};
+void finding_reader_fini(struct finding_reader *reader);
+
+/* The value of a placeholder in a template (codes.h). With a NULL value, the fact is missing.
+ * Unless the caller gives them, "node" and the members of struct finding_reader are facts too. */
+struct fact {
+    const char *name, *value;
+};
+#define FACTS(...) ((const struct fact[]){__VA_ARGS__, {NULL, NULL}})
 
 /* A finding owns its message, and the text and command of its advice. Its other pointers are static
  * or point into its snapshot. */
 struct finding {
-    const char *code; /* a stable name for programs; client/doc/status-json.md lists them */
+    const char *code; /* a stable name for programs */
+    const struct finding_kind *kind;
     char *message;
     const struct snapshot_node *node;    /* may be NULL */
     int cause;                           /* the error behind a problem, or 0 */
     const struct protection *protection; /* may be NULL */
     bool lapse;        /* a promise no longer holds, although the nodes may serve as before */
-    bool failover;     /* services must not use this site, because another has taken over */
     bool blocks_audit; /* it is the cause of a full or filling audit log */
     /* What else a warning is about, which determines the valid member of the union. */
     enum {
@@ -43,21 +60,14 @@ struct finding {
     } advice;
 };
 
-/* Adds a warning, which takes ownership of `message`. If the caller sets `lapse`, it later becomes
- * a problem. The next call invalidates the result. */
-struct finding *finding_warn(struct snapshot *snapshot, const char *code,
-                             const struct snapshot_node *node, char *message);
-/* Sets the advice, once. `text` may have "{node}" for the name of the finding's node, or "{key}"
- * for the key of its protection. */
-void finding_advise(struct finding *finding, const char *code, const char *text);
-/* Adds a command to the advice. */
-void finding_command(struct finding *finding, const char *format, ...)
-    __attribute__((format(printf, 2, 3)));
-/* Advises to renew the certificate of a principal. */
-void finding_advise_renewal(struct finding *finding, const char *role, const char *name);
-/* Appends `options`, which start with a space, to each advised command that connects to the
- * cluster. That includes a command that the text quotes after the word "run". */
-void finding_add_options(struct finding *finding, const char *options);
+/* Adds a problem or a warning, and lowers the verdict, as the code's severity says. A lapse stays
+ * among the warnings until problems_conclude() moves it. If the code has exactly one remedy, that
+ * becomes the advice. `node` and `facts` may be NULL. The next call invalidates the result. */
+struct finding *finding_add(struct snapshot *snapshot, enum finding_code code,
+                            const struct snapshot_node *node, const struct fact *facts);
+/* Sets the advice, once, to one of the remedies in the finding's row. `facts` may be NULL. */
+void finding_advise(const struct snapshot *snapshot, struct finding *finding, enum remedy_code code,
+                    const struct fact *facts);
 void finding_fini(struct finding *finding);
 
 #endif

@@ -13,26 +13,25 @@
 enum { MIRROR_LAG_MS = 5 * 60 * 1000, SETUP_MS = 60 * 60 * 1000 };
 
 static const struct {
-    const char *key;  /* the subject follows it */
-    const char *code; /* of its finding */
-    const char *name; /* the subject follows it too */
+    const char *key; /* the subject follows it */
+    enum finding_code code;
     const char *job;
 } kinds[] = {
-    {HEALTH_PREFIX_BACKUP, "backup_lapsed", "The backup of ", "backup"},
-    {HEALTH_PREFIX_MIRROR, "mirror_lapsed", "The mirror of ", "mirror"},
-    {HEALTH_PREFIX_AUDIT, "audit_lapsed", "The audit collector of ", "audit"},
-    {HEALTH_PREFIX_VOLUMES, "directory_changed", "The audit archive ", NULL},
-    {HEALTH_PREFIX_ARCHIVE, "archive_lapsed", "The check of the audit archive of ", "audit"},
-    {HEALTH_KEY_LEDGERS, "ledgers_lapsed", "The backup of the policy and the ledgers", "backup"},
-    {HEALTH_KEY_HOLDS, "holds_lapsed", "The backup of the legal holds", "backup"},
-    {HEALTH_KEY_CHECK, "check_lapsed", "The check of the backups", "backup"},
-    {HEALTH_KEY_REPAIR_JOB, "repair_lapsed", "The repair daemon's work", "repair"},
-    {HEALTH_KEY_RECEIPTS, "receipts_lapsed", "The completion of receipts", "receipts"},
-    {HEALTH_KEY_SCRUB, NULL, NULL, NULL},
-    {HEALTH_TARGET_BACKUP, "backup_lapsed", "The backup to ", "backup"},
-    {HEALTH_TARGET_CHECK, "check_lapsed", "The check of the backups in ", "backup"},
-    {HEALTH_TARGET_MIRROR, "mirror_lapsed", "The mirror to the cluster ", "mirror"},
-    {HEALTH_PREFIX_DIRECTORY, "directory_changed", "The directory ", NULL},
+    {HEALTH_PREFIX_BACKUP, FINDING_backup_lapsed, "backup"},
+    {HEALTH_PREFIX_MIRROR, FINDING_mirror_lapsed, "mirror"},
+    {HEALTH_PREFIX_AUDIT, FINDING_audit_lapsed, "audit"},
+    {HEALTH_PREFIX_VOLUMES, FINDING_directory_changed, NULL},
+    {HEALTH_PREFIX_ARCHIVE, FINDING_archive_lapsed, "audit"},
+    {HEALTH_KEY_LEDGERS, FINDING_ledgers_lapsed, "backup"},
+    {HEALTH_KEY_HOLDS, FINDING_holds_lapsed, "backup"},
+    {HEALTH_KEY_CHECK, FINDING_check_lapsed, "backup"},
+    {HEALTH_KEY_REPAIR_JOB, FINDING_repair_lapsed, "repair"},
+    {HEALTH_KEY_RECEIPTS, FINDING_receipts_lapsed, "receipts"},
+    {HEALTH_KEY_SCRUB, FINDING_scrub_overdue, NULL},
+    {HEALTH_TARGET_BACKUP, FINDING_backup_lapsed, "backup"},
+    {HEALTH_TARGET_CHECK, FINDING_check_lapsed, "backup"},
+    {HEALTH_TARGET_MIRROR, FINDING_mirror_lapsed, "mirror"},
+    {HEALTH_PREFIX_DIRECTORY, FINDING_directory_changed, NULL},
 };
 _Static_assert(KHO_COUNT_OF(kinds) == PROTECTION_KINDS, "each kind has a row, in the enum's order");
 
@@ -165,12 +164,12 @@ struct reliance {
     bool audit_blocked; /* see protections_judge() */
 };
 
-enum severity { SILENT, WARNING, LAPSE };
+enum concern { SILENT, WARNING, LAPSE };
 
 /* Returns how serious it is that a protection has never been reported. */
-static enum severity severity_of_missing(const struct snapshot *snapshot,
-                                         const struct protection *protection,
-                                         const struct reliance *reliance)
+static enum concern concern_of_missing(const struct snapshot *snapshot,
+                                       const struct protection *protection,
+                                       const struct reliance *reliance)
 {
     const struct snapshot_collection *collection =
         snapshot_collection(snapshot, protection->subject);
@@ -205,44 +204,19 @@ static bool awaits_officer(const struct protection *protection)
            strcmp(protection->report.code, status_code_name(KHO_EDENIED)) == 0;
 }
 
-static void advise(struct finding *finding)
+static enum remedy_code remedy_of(const struct protection *protection)
 {
-    const struct protection *protection = finding->protection;
-    const char *job = kinds[protection->kind].job;
     bool damaged = strcmp(protection->report.code, status_code_name(KHO_ECHECKSUM)) == 0;
     bool denied = strcmp(protection->report.code, status_code_name(KHO_EDENIED)) == 0;
-    if (protection->kind == PROTECTION_BACKUP && denied) {
-        finding_advise(finding, "grant_list",
-                       "Let the backup's service list the collection. If it needs no backup, run "
-                       "'kho waiver add {key}'.");
-        finding_command(finding, "kho grant add SERVICE %s list --purpose %s --until 1y",
-                        shell_word(protection->subject).text, job);
-    } else if (awaits_officer(protection)) {
-        finding_advise(finding, "advance_receipts",
-                       "Ask the officer to advance the receipts. If the job's log says that access "
-                       "is denied, give its grant the purpose 'receipts'.");
-        finding_command(finding, "kho receipt advance DIR");
-    } else if (protection->mute) {
-        finding_advise(finding, "grant_report",
-                       "The job's service may not report. Let it write kho.health. If the job is "
-                       "retired, run 'kho waiver add {key}'.");
-        finding_command(finding, "kho grant add SERVICE %s write --purpose %s --until 1y",
-                        HEALTH_COLLECTION, job);
-    } else if (protection->kind == PROTECTION_ARCHIVE && damaged) {
-        finding_advise(finding, "verify_archive",
-                       "Ask the auditor to verify the archive, and to keep it as evidence. Once "
-                       "the cause is known, run 'kho waiver add {key}'.");
-        finding_command(finding, "kho audit verify DIR");
-    } else if (protection->kind == PROTECTION_AUDIT) {
-        finding_advise(finding, "start_collector",
-                       "Ask the auditor to run 'kho-agent audit'. Otherwise the nodes' logs fill "
-                       "up, and removing the auditor then frees them only after 30 days.");
-    } else {
-        finding_advise(finding, "check_job",
-                       "On the job's machine, check that it runs and what it covers, and read its "
-                       "log. If you do not want this protection, run 'kho waiver add {key}'.");
-        finding_command(finding, "systemctl status 'kho-agent@%s*'", job);
-    }
+    if (protection->kind == PROTECTION_BACKUP && denied)
+        return REMEDY_grant_list;
+    if (awaits_officer(protection))
+        return REMEDY_advance_receipts;
+    if (protection->mute)
+        return REMEDY_grant_report;
+    if (protection->kind == PROTECTION_ARCHIVE && damaged)
+        return REMEDY_verify_archive;
+    return REMEDY_check_job;
 }
 
 static void judge(struct snapshot *snapshot, const struct protection *protection,
@@ -252,7 +226,7 @@ static void judge(struct snapshot *snapshot, const struct protection *protection
     uint64_t age_s = job_age_s(report->started_at_ms, snapshot->taken_at_ms);
     bool overdue =
         report->started_at_ms != 0 && report->valid_ms != 0 && age_s > report->valid_ms / 1000;
-    enum severity severity = protection->filling ? WARNING : LAPSE;
+    enum concern concern = protection->filling ? WARNING : LAPSE;
     struct small_text age;
     char *state = NULL;
     if (overdue && report->started_at_ms > snapshot->taken_at_ms)
@@ -272,20 +246,22 @@ static void judge(struct snapshot *snapshot, const struct protection *protection
     else if (overdue)
         state = ops_format("was last up to date %s ago", human_seconds((double)age_s, &age));
     else if (report->started_at_ms == 0 &&
-             (severity = severity_of_missing(snapshot, protection, reliance)) != SILENT)
+             (concern = concern_of_missing(snapshot, protection, reliance)) != SILENT)
         state = ops_format("has never been reported");
     if (state == NULL)
         return;
-    const char *subject =
-        protection->kind > PROTECTION_SCRUB ? report->target : protection->subject;
-    struct finding *finding =
-        finding_warn(snapshot, kinds[protection->kind].code, NULL,
-                     ops_format("%s%s %s.", kinds[protection->kind].name, subject, state));
+    const struct key_text collection = shell_word(protection->subject);
+    const struct fact *facts =
+        FACTS({"subject", protection->subject}, {"collection", collection.text},
+              {"target", protection->kind > PROTECTION_SCRUB ? report->target : NULL},
+              {"state", state}, {"key", protection->key}, {"job", kinds[protection->kind].job});
+    struct finding *finding = finding_add(snapshot, kinds[protection->kind].code, NULL, facts);
+    if (finding->advice.code == NULL)
+        finding_advise(snapshot, finding, remedy_of(protection), facts);
     free(state);
     finding->protection = protection;
-    finding->lapse = severity == LAPSE;
+    finding->lapse |= concern == LAPSE;
     finding->blocks_audit = protection->kind == PROTECTION_AUDIT && reliance->audit_blocked;
-    advise(finding);
 }
 
 /* Returns true if the protection belongs to a collection that is fenced. */
@@ -306,51 +282,25 @@ static bool is_outdated(const struct snapshot *snapshot, const struct protection
 static void judge_failover(struct snapshot *snapshot)
 {
     size_t fenced = 0, outdated = 0;
-    char *command = ops_format("kho cluster fence");
+    struct small_text count;
+    char *names = ops_copy(NULL, 0);
     LIST_EACH (one, snapshot->protections) {
         fenced += one->kind == PROTECTION_MIRROR && is_fenced(snapshot, one);
         if (!is_outdated(snapshot, one))
             continue;
-        char *longer = ops_format("%s %s", command, one->subject);
-        free(command);
-        command = longer;
+        char *longer = ops_format("%s %s", names, one->subject);
+        free(names);
+        names = longer;
         outdated++;
     }
-    if (outdated > 0) {
-        struct finding *finding = finding_warn(
-            snapshot, "site_outdated", NULL,
-            ops_format(
-                "Another site has taken over %zu collection%s, which services can still use here.",
-                outdated, plural(outdated)));
-        finding->lapse = finding->failover = true;
-        finding_advise(
-            finding, "fence_site",
-            "Fence this site, because a failback discards its writes. After a drill, drop the "
-            "promoted copies and restart the mirror instead, or run 'kho mirror forget'.");
-        finding_command(finding, "%s", command);
-    }
-    if (fenced > 0) {
-        struct finding *finding =
-            finding_warn(snapshot, "site_fenced", NULL,
-                         ops_format("%zu collection%s fenced because of a failover.", fenced,
-                                    fenced == 1 ? " is" : "s are"));
-        finding->lapse = finding->failover = true;
-        finding_advise(finding, "fail_back",
-                       "Use the other site, or follow 'Failing back' in the runbook. If no site "
-                       "has taken over, run 'kho cluster unfence'.");
-    }
-    free(command);
-}
-
-static void judge_quarantine(struct snapshot *snapshot, const char *name)
-{
-    struct finding *finding = finding_warn(
-        snapshot, "collection_quarantined", NULL,
-        ops_format("Services cannot use %s, because a restore has distrusted its erasures.", name));
-    finding->lapse = true;
-    finding_advise(finding, "reopen_collection",
-                   "Finish the restore, repeat the genuine erasures, and then confirm that.");
-    finding_command(finding, "kho collection reopen %s", shell_word(name).text);
+    if (outdated > 0)
+        finding_add(
+            snapshot, FINDING_site_outdated, NULL,
+            FACTS({"count", human_count(outdated, &count)}, {"collections", names + strlen(" ")}));
+    if (fenced > 0)
+        finding_add(snapshot, FINDING_site_fenced, NULL,
+                    FACTS({"count", human_count(fenced, &count)}));
+    free(names);
 }
 
 static void judge_directory(struct snapshot *snapshot, const struct protection *protection)
@@ -358,16 +308,14 @@ static void judge_directory(struct snapshot *snapshot, const struct protection *
     const struct run_record *report = &protection->report;
     if (report->failed_at_ms == 0 || protection->waived)
         return;
-    struct finding *finding =
-        finding_warn(snapshot, kinds[protection->kind].code, NULL,
-                     ops_format("%s%s %s.", kinds[protection->kind].name, report->target,
-                                strcmp(report->code, DIRECTORY_SHRUNK) == 0
-                                    ? "has lost files that kho did not remove"
-                                    : "is not the one that was last used, or was emptied"));
+    const char *state = strcmp(report->code, DIRECTORY_SHRUNK) == 0
+                            ? "has lost files that kho did not remove"
+                            : "is not the one that was last used, or was emptied";
+    struct finding *finding = finding_add(
+        snapshot, kinds[protection->kind].code, NULL,
+        FACTS({"kind", protection->kind == PROTECTION_VOLUMES ? "audit archive" : "directory"},
+              {"target", report->target}, {"state", state}, {"key", protection->key}));
     finding->protection = protection;
-    finding_advise(finding, "check_directory",
-                   "Mount its volume, or restore its files. To accept the directory as it is then, "
-                   "run 'kho waiver add {key}'.");
 }
 
 void protections_judge(struct snapshot *snapshot, bool audit_blocked)
@@ -390,7 +338,8 @@ void protections_judge(struct snapshot *snapshot, bool audit_blocked)
     judge_failover(snapshot);
     LIST_EACH (collection, snapshot->collections)
         if (collection->quarantined && collection->state == KHO_COLLECTION_LIVE)
-            judge_quarantine(snapshot, collection->name);
+            finding_add(snapshot, FINDING_collection_quarantined, NULL,
+                        FACTS({"collection", shell_word(collection->name).text}));
     LIST_EACH (one, snapshot->protections) {
         bool part_of_backup = one->kind >= PROTECTION_LEDGERS && one->kind <= PROTECTION_CHECK;
         /* The other reports say everything about the only target of its kind. */

@@ -122,6 +122,7 @@ struct snapshot {
     LIST_OF(struct finding) warnings;
     const struct finding *next; /* the finding whose advice to follow first, or NULL */
     struct finding rebalancing; /* `next` points here if a rebalance is the next thing to finish */
+    struct finding_reader reader; /* borrowed, and valid only while the findings are added */
 
     bool has_map; /* if no seed has returned the map, all further members are zero */
     char cluster[33];

@@ -309,6 +309,7 @@ struct snapshot *collect_snapshot(const struct target *target, struct connection
     if (rc != 0) {
         struct snapshot *empty = abort_if_null(calloc(1, sizeof *empty));
         empty->taken_at_ms = wall_clock_ms();
+        empty->reader = options->reader;
         problems_conclude_no_map(empty, target->seeds, rc);
         return empty;
     }
@@ -318,6 +319,7 @@ struct snapshot *collect_snapshot(const struct target *target, struct connection
         struct snapshot_node *node = &collector.snapshot->nodes.items[i];
         node->local = local_has_node(target->local_dir, node->name);
     }
+    collector.snapshot->reader = options->reader;
     measure(&collector);
     problems_conclude(collector.snapshot);
     return collector.snapshot;

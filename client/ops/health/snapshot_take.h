@@ -20,6 +20,7 @@ struct snapshot_options {
     /* The rate of a rebalance is measured between snapshots. If this is not 0 and there is no
      * earlier snapshot, the call takes a second sample after this time. */
     uint32_t sample_ms;
+    struct finding_reader reader; /* for whom the advice is written */
 };
 
 /* Returns a snapshot, which the caller destroys. `previous` is the last one of the same cluster, or

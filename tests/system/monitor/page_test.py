@@ -15,6 +15,7 @@ import time
 
 import pytest
 
+import health_codes
 from browser import DESKTOP, PHONE, Browser
 from harness import ROOT, add_cleanup, wait_for
 
@@ -44,6 +45,8 @@ class Handler(http.server.BaseHTTPRequestHandler):
         if name in FILES:
             file, kind = FILES[name]
             code, body = 200, source("client/agent/monitor/page/" + file)
+        elif name == "codes.js":
+            code, kind, body = 200, "text/javascript", self.server.codes
         elif name == "status.json":
             code, kind, body = 200 if served else 502, "application/json", json.dumps(served)
         self.send_response(code)
@@ -61,6 +64,7 @@ class Server(http.server.ThreadingHTTPServer):
         super().__init__(("127.0.0.1", 0), Handler)
         self.origin = "http://127.0.0.1:%d" % self.server_port
         self.url = self.origin + PREFIX
+        self.codes = health_codes.script()
         self.status = None  # the content of status.json; None makes the request fail
         self.responding = threading.Event()
         self.responding.set()
@@ -261,12 +265,6 @@ def strings(browser, server):
     return browser.evaluate("TEXT")
 
 
-@pytest.fixture
-def advice(browser, strings):
-    """The page's translations of the advice."""
-    return browser.evaluate("ADVICE")
-
-
 STATES = (
     ("healthy", healthy(), "?lang=en", ("HEALTHY", "any one zone", "About 212 days left")),
     ("one-down", troubled("node_down", command=REPLACE), "?lang=en",
@@ -323,34 +321,9 @@ def test_both_languages_have_every_string_with_the_same_placeholders(strings):
         assert english == vietnamese, "%s has the same placeholders in both languages" % key
 
 
-def test_every_documented_condition_and_warning_has_strings(strings, advice):
-    conditions = re.findall(r"^\| `(\w+)` \|", source("node/doc/health.md").split("## Conditions")[1]
-                            .split("\n#")[0], re.M)
-    assert "disk_full" in conditions, "the documented conditions were found: %s" % conditions
-    repaired = ("map_conflict", "map_outdated", "suspect", "damaged")
-    for code in conditions:
-        assert "problem." + code in strings and "state." + code in strings, "the page describes " + code
-        assert code in advice or code in repaired, "the page has the advice for " + code
-    warnings = re.findall(r"^\| `(\w+)` \|", source("client/doc/status-json.md").split("| warning |")[1]
-                          .split("\n#")[0], re.M)
-    assert "no_auditor" in warnings and all("warning." + code in strings for code in warnings), \
-        "the page has a string for each of %s" % warnings
-
-
-def test_page_translates_every_advice_and_finding_of_kho_status(strings, advice):
-    sources = "".join(source("client/ops/health/%s.c" % name)
-                      for name in ("finding", "problems", "protection", "warnings"))
-    advices = re.findall(r'finding_advise\(\s*\w+,\s*"(\w+)",\s*((?:"[^"]*"\s*)+)\)', sources)
-    assert len(advices) > 40, "the advice of kho status was found"
-    for code, literals in advices:
-        english = "".join(re.findall(r'"([^"]*)"', literals))
-        assert set(re.findall(r"{\w+}", advice[code])) == set(re.findall(r"{\w+}", english)), \
-            "the translation of %s has the same placeholders" % code
-    codes = re.findall(r'finding_warn\(\s*snapshot,\s*"(\w+)"', sources)
-    for code, rest in re.findall(r'^    {"(\w+)", STAT_(.*?)},$', sources, re.M | re.S):
-        codes.append(code)
-        assert set(re.findall(r'"([a-z_]+)",', rest)) <= set(advice), "the advice for %s is translated" % code
-    assert len(codes) > 15 and [code for code in codes if "warning." + code not in strings] == []
+def test_page_has_the_texts_of_every_health_code(strings):
+    for code, row in health_codes.table()["findings"].items():
+        assert (strings["finding." + code], strings.get("state." + code)) == (row["summary"], row["label"])
 
 
 def test_page_shows_a_lapse_with_its_remedy(browser, server):

@@ -4,7 +4,7 @@
 const PROBLEMS_MAX = 4; // problems, and warnings, that are listed next to the verdict
 
 function summary(snapshot) {
-  const failover = snapshot.problems.some(({code}) => /^site_/.test(code));
+  const failover = snapshot.problems.some(({code}) => CODES.findings[code]?.severity === "failover");
   if (snapshot.health !== "unavailable")
     return text(failover ? "summary.failover" : "summary.available");
   const {
@@ -32,13 +32,13 @@ const causeText = code => (code ? text("cause." + code, {}, code) : null);
 const isImplied = (code, node) => code === "disk_low" && node?.conditions.includes("disk_full");
 
 function problemText(problem) {
-  const sentence = text("problem." + problem.code, problem, null);
+  const sentence = text("finding." + problem.code, problem, null);
   if (sentence === null) return problem.message;
   const details = [
     problem.since_at_ms && text("since", {time: clock(problem.since_at_ms)}),
     causeText(problem.cause),
   ].filter(Boolean);
-  return sentence + (details.length > 0 ? ` (${details.join(", ")}).` : ".");
+  return details.length > 0 ? `${sentence.slice(0, -1)} (${details.join(", ")}).` : sentence;
 }
 
 /* Returns sentences on how many copies remain, and on how many more failures they can take. */
@@ -87,7 +87,7 @@ const quotaShare = quota => ratio(quota.percent, 100);
 
 /* Describes a warning or a lapse. The English message of a protection has more details. */
 function warningText(warning, snapshot) {
-  if (warning.key) return language === "en" ? warning.message : text("warning.protection", warning);
+  if (warning.key && language === "en") return warning.message;
   const {subject = {}, others, other_nodes} = warning;
   const values = {
     ...warning,
@@ -97,7 +97,7 @@ function warningText(warning, snapshot) {
     share: percent(quotaShare(subject)),
     lead: duration((snapshot.version_lead_ms ?? 0) / 1000),
   };
-  const sentence = text("warning." + warning.code, values, null);
+  const sentence = text("finding." + warning.code, values, null);
   if (sentence === null) return warning.message;
   if (warning.code === "node_warning") return sentence; // Its message counts the other nodes.
   if (other_nodes) return sentence + " " + text("warning.other_nodes", {n: other_nodes});
@@ -105,8 +105,9 @@ function warningText(warning, snapshot) {
 }
 
 function nextText(next) {
-  if (language === "en" || !Object.hasOwn(ADVICE, next.advice)) return next.message;
-  return ADVICE[next.advice].replace(/\{(\w+)\}/g, (_, name) => next[name]);
+  if (language === "en" || !Object.hasOwn(CODES.remedies, next.advice)) return next.message;
+  const template = CODES.remedies[next.advice].text[LANGUAGES.indexOf(language)];
+  return template.replace(/\{(\w+)\}/g, (_, name) => next[name]);
 }
 
 /* Each word is an element of its own, so that a line does not break after an option's hyphens. */
@@ -155,7 +156,7 @@ function renderVerdict(snapshot, stale) {
         problems.map(one => (one.lapse ? warningText(one, snapshot) : problemText(one))),
         "problem",
       ),
-      snapshot.rebalancing && html("li", "problem", text("rebalancing")),
+      snapshot.rebalancing && html("li", "problem", text("finding.rebalancing")),
       ...listed(redundancy(snapshot), ""),
       ...listed(warnings.map(warning => warningText(warning, snapshot)), "warning", "info"),
     ]),

@@ -215,7 +215,7 @@ static void test_conditions(void **state)
         while (condition->code != NULL && !node_has_condition(&shown->node, condition))
             condition++;
         assert_string_equal(condition->code, known[i].code);
-        assert_string_equal(node_state(&shown->node), condition->state);
+        assert_string_equal(node_state(&shown->node), finding_kinds[condition->finding].label.en);
         assert_false(node_healthy(&shown->node));
         node_condition_text(&shown->node, condition, text);
         assert_string_equal(text, known[i].text);

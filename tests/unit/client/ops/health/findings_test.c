@@ -410,6 +410,38 @@ static void test_harmless_advice(void **state)
     snapshot_destroy(snapshot);
 }
 
+/* The reader's options reach the text and the command. Braces in a value are no placeholders. */
+static void test_reader(void **state)
+{
+    (void)state;
+    struct snapshot *snapshot = with_down("b", KHO_EINCARNATION);
+    snapshot->reader.options = (char[]){" --certs {node}"};
+    problems_conclude(snapshot);
+    assert_string_equal(
+        snapshot->next->advice.text,
+        "If node b was reinitialised, readmit it, and then run 'kho repair --certs {node}'.");
+    assert_string_equal(snapshot->next->advice.command, "kho node readmit b --certs {node}");
+    snapshot_destroy(snapshot);
+    snapshot = with_down("b", -ECONNREFUSED);
+    snapshot->reader.inventory = (char[]){"site"};
+    expect_advice(snapshot, "start_or_replace",
+                  "cd site && ansible-playbook /usr/share/kho/ansible/replace-disk.yml -e node=b");
+}
+
+/* A count selects the singular or the plural. */
+static void test_plural(void **state)
+{
+    (void)state;
+    struct snapshot *snapshot = healthy();
+    finding_add(snapshot, FINDING_site_fenced, NULL, FACTS({"count", "1"}));
+    finding_add(snapshot, FINDING_site_fenced, NULL, FACTS({"count", "12"}));
+    assert_string_equal(snapshot->warnings.items[0].message,
+                        "1 collection is fenced because of a failover.");
+    assert_string_equal(snapshot->warnings.items[1].message,
+                        "12 collections are fenced because of a failover.");
+    snapshot_destroy(snapshot);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -420,7 +452,8 @@ int main(void)
         cmocka_unit_test(test_endings),         cmocka_unit_test(test_expired_node),
         cmocka_unit_test(test_lapses),          cmocka_unit_test(test_harmless_advice),
         cmocka_unit_test(test_privacy),         cmocka_unit_test(test_limits),
-        cmocka_unit_test(test_version_lead),
+        cmocka_unit_test(test_version_lead),    cmocka_unit_test(test_reader),
+        cmocka_unit_test(test_plural),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }
