@@ -33,6 +33,7 @@
 #include <internal/base/clock.h>
 #include <internal/base/units.h>
 
+#include "client/agent/repair/authority_watch.h"
 #include "client/agent/repair/cluster_log.h"
 #include "client/agent/repair/schedule.h"
 #include "client/agent/repair/status_record.h"
@@ -86,6 +87,7 @@ struct repaird {
     bool available;       /* all partitions can be read and written */
     bool writes_accepted; /* the cluster and each node that responds accept writes */
     struct record record;
+    struct authority_watch authority;
     bool inheriting; /* the previous daemon's record is being read */
     /* The current repair. */
     bool working; /* a repair or a replacement is running */
@@ -392,6 +394,8 @@ static void process_report(struct repaird *repaird, const struct kho_health_repo
         repaird->writes_accepted &=
             repaird->health.nodes[i].status != 0 || report->node_health[i].can_write;
     deliver_map(repaird, report);
+    if (repaird->role == ROLE_ACTIVE && !repaird->stopping)
+        authority_watch_poll(&repaird->authority, repaird->connection->client, now_ms(repaird));
     inherit_record(repaird);
     advance_passes(repaird);
     delete_overdue_trash(repaird);
@@ -554,6 +558,7 @@ static void run_repair(struct repaird *repaird)
     repaird->working = true;
     repaird->begun_ms = now_ms(repaird);
     repaird->result = (struct kho_repair_result){.partitions = 0};
+    authority_watch_repair_begins(&repaird->authority, repaird->connection->client);
     repaird->status = kho_repair(repaird->connection->client, &repaird->options, on_repair, repaird,
                                  &repaird->call);
     if (repaird->status == 0)
@@ -563,6 +568,8 @@ static void run_repair(struct repaird *repaird)
     uint64_t took_ms = now_ms(repaird) - repaird->begun_ms;
     if (schedule_repair_ended(&repaird->schedule, &repaird->result, repaird->status, took_ms))
         log_repair_end(&repaird->result, repaird->status, took_ms);
+    authority_watch_repair_ended(&repaird->authority, repaird->connection->client,
+                                 repaird->status == 0 && repaird->writes_accepted);
     record_ended(&repaird->record, repaird->status, wall_clock_ms());
     if (repaird->status == 0 && repaird->options.collection == NULL && !repaird->stopping)
         ledger_catch_up(repaird->connection, &repaird->recompaction_seen);
@@ -655,6 +662,7 @@ static void start_watching(struct repaird *repaird)
     repaird->expiry.only = repaird->sweeper.wanted.only = repaird->options.collection;
     repaird->expiry.retries = repaird->sweeper.wanted.retries = PAGE_RETRIES;
     repaird->expiry.report = on_expiry;
+    repaird->authority.record = &repaird->record;
     repaird->expiry.owner = repaird;
     expiry_init(&repaird->expiry, repaird->connection);
     start_timer(repaird, &repaird->supervision, on_supervision, SUPERVISION_MS);

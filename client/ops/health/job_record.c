@@ -107,10 +107,12 @@ static const char *printable(const char *text)
 
 char *repair_record_encode(const struct repair_record *record)
 {
-    return encode(json_pack("{s:s, s:s, s:s, s:o*, s:o*}", "holder", printable(record->holder),
-                            "state", job_state_names[record->state], "code",
-                            printable(record->code), "expiry", progress_encode(&record->expiry),
-                            "sweep", progress_encode(&record->sweep)),
+    return encode(json_pack("{s:s, s:s, s:s, s:o*, s:o*, s:s, s:b}", "holder",
+                            printable(record->holder), "state", job_state_names[record->state],
+                            "code", printable(record->code), "expiry",
+                            progress_encode(&record->expiry), "sweep",
+                            progress_encode(&record->sweep), "etcd", printable(record->etcd),
+                            "changes_fail", record->changes_fail),
                   repair_numbers, record);
 }
 
@@ -129,6 +131,9 @@ bool repair_record_decode(const void *bytes, size_t len, struct repair_record *r
         snprintf(record.code, sizeof record.code, "%s", printable(code));
         record.expiry = progress_decode(json, "expiry");
         record.sweep = progress_decode(json, "sweep");
+        const char *etcd = json_string_value(json_object_get(json, "etcd"));
+        snprintf(record.etcd, sizeof record.etcd, "%s", etcd != NULL ? printable(etcd) : "");
+        record.changes_fail = json_is_true(json_object_get(json, "changes_fail"));
         *ret_record = record;
     }
     json_decref(json);

@@ -46,6 +46,9 @@ struct repair_record {
     uint64_t bytes_swept;    /* the size of what this daemon's sweeps have deleted */
     uint64_t objects_broken; /* the objects that the last sweep found to be incomplete or invalid */
     struct pass_progress expiry, sweep;
+    /* What the daemon knows about the map authority. A stored record may lack these. */
+    char etcd[JOB_TEXT_SIZE]; /* status_code_name() of reading the map from etcd, or "" */
+    bool changes_fail;        /* its regular changes of the map keep failing */
 };
 
 /* The latest successful run of a job, such as a collection's backup, and any failure since. */

@@ -268,6 +268,36 @@ static void add_etcd_failure(struct snapshot *snapshot, const struct kho_peer_er
     free(cause);
 }
 
+/* Returns the code of reading the map from etcd, or "" if it is unknown. The repair daemon's report
+ * stands in for a client that lacks the address of etcd, or an account there. */
+static const char *etcd_code(const struct snapshot *snapshot)
+{
+    int own = snapshot->etcd_status;
+    bool reported = !snapshot->repair_stale && snapshot->repair.etcd[0] != '\0';
+    if (reported && (own == KHO_EETCD || own == KHO_EDENIED))
+        return snapshot->repair.etcd;
+    return own != KHO_EETCD ? status_code_name(own) : "";
+}
+
+/* Reports an authority that cannot take a change. If a node is the authority, its failures and
+ * conditions are problems of their own. */
+static void add_authority(struct snapshot *snapshot)
+{
+    const char *code = etcd_code(snapshot);
+    bool refuses = code[0] != '\0' && strcmp(code, status_code_name(0)) != 0;
+    if (refuses || (snapshot->repair.changes_fail && !snapshot->repair_stale)) {
+        bool lost = strcmp(code, status_code_name(KHO_EETCDMAP)) == 0;
+        struct finding *problem =
+            finding_add(snapshot, FINDING_authority_blocked, NULL,
+                        FACTS({"authority", snapshot_authority_name(snapshot)},
+                              {"cause", refuses ? code : NULL}));
+        finding_advise(snapshot, problem, lost ? REMEDY_restore_etcd : REMEDY_check_authority,
+                       NULL);
+    } else if (code[0] == '\0' && snapshot->problems.count == 0) {
+        finding_add(snapshot, FINDING_authority_unchecked, NULL, NULL);
+    }
+}
+
 static void add_problems(struct snapshot *snapshot)
 {
     const struct snapshot_node *blocker = snapshot->rebalance.blocked_node;
@@ -286,6 +316,7 @@ static void add_problems(struct snapshot *snapshot)
     }
     LIST_EACH (member, snapshot->etcd_failures)
         add_etcd_failure(snapshot, member);
+    add_authority(snapshot);
     add_shared_machine(snapshot);
 }
 

@@ -130,6 +130,7 @@ struct snapshot {
     uint64_t epoch;
     const struct snapshot_node *authority;        /* NULL if etcd is the map authority */
     LIST_OF(struct kho_peer_error) etcd_failures; /* empty unless the client knows etcd */
+    int etcd_status; /* of reading the map from etcd; KHO_EETCD if this client could not tell */
     unsigned partitions, replicas, zones, partitions_sharing_zone, partitions_rebalancing;
     unsigned fewest_shards; /* of any node */
     struct topology_warning topology;

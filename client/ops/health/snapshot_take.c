@@ -3,7 +3,7 @@
  * 1. kho_health() queries every node (survey.c).
  * 2. If a node did not respond, a search finds out whether it has moved.
  * 3. The digests and the progress of a rebalance are fetched concurrently. Then the members of etcd
- *    are checked, if it is the map authority.
+ *    and its map are checked, if it is the map authority.
  * 4. In a secured cluster, the principals are listed.
  * 5. The reserved records are read, and the nodes that are down are recorded (downtime.c).
  * 6. The probe writes and reads its keys (probe.c).
@@ -117,6 +117,7 @@ static void check_etcd(struct collector *collector)
 {
     struct connection *connection = collector->connection;
     struct waited_status waited = {.done = false};
+    collector->snapshot->etcd_status = KHO_EETCD;
     int rc = kho_etcd_check(connection->client, waited_status_cb, &waited);
     if (connection_await(connection, rc, &waited) != 0)
         return;
@@ -125,6 +126,13 @@ static void check_etcd(struct collector *collector)
         if (peers.errors[i].kind == KHO_PEER_ETCD)
             *LIST_PUSH(collector->snapshot->etcd_failures) = peers.errors[i];
     free(peers.errors);
+    /* Do not wait long for a member or a node that is reported as down anyway. */
+    bool brief = collector->node_silent || collector->snapshot->etcd_failures.count > 0;
+    rc = kho_map_refresh(connection->client, brief ? OPTIONAL_MS : connection->deadline_ms,
+                         waited_status_cb, &waited);
+    rc = connection_await(connection, rc, &waited);
+    if (!brief || rc != KHO_EETCDUNREACHABLE)
+        collector->snapshot->etcd_status = rc;
 }
 
 /* --- The probe -------------------------------------------------------------------------------- */

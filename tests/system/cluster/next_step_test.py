@@ -1,0 +1,60 @@
+"""HEALTHY means that the next routine step is safe. If a step is not, kho says so, and names the real cause."""
+
+import pytest
+
+from advice import PATIENT
+from etcd_cluster import EtcdCluster, b64, missing
+from harness import AGENT, Program, path, wait_for
+
+needs_etcd = pytest.mark.skipif(missing(), reason="etcd is not installed (Debian package etcd-server)")
+
+
+def status(cluster, *options):
+    return cluster.kho(*PATIENT, "--json", *options, expect=None, within=120).json()
+
+
+def problems(cluster, *options):
+    return [(one["code"], one["node"], one["advice"]) for one in status(cluster, *options)["problems"]]
+
+
+def cluster_with_etcd(clusters):
+    """Returns a cluster, its etcd member, and the encoded key of the map."""
+    cluster, (etcd,) = clusters.loopback("a"), EtcdCluster("x").members
+    key = b64("/kho/%s/map" % status(cluster)["cluster"])
+    cluster.kho("cluster", "set-authority", "etcd", "--etcd", etcd.url)
+    return cluster, etcd, key
+
+
+@needs_etcd
+def test_an_emptied_etcd_is_reported_even_to_a_client_that_cannot_reach_it(clusters):
+    cluster, etcd, key = cluster_with_etcd(clusters)
+    blocked = [("authority_blocked", None, "restore_etcd")]
+    assert problems(cluster, "--etcd", etcd.url) == []
+    etcd.call("kv/deleterange", key=key)
+    assert problems(cluster, "--etcd", etcd.url) == blocked
+    assert "authority_unchecked" in [one["code"] for one in status(cluster)["warnings"]]
+    Program(AGENT, "repair", "--cluster", cluster.cluster, "--etcd", etcd.url)
+    wait_for("the daemon's report", lambda: problems(cluster) == blocked, 60)
+    cluster.kho("cluster", "set-authority", "etcd", "--force", "--etcd", etcd.url)
+    wait_for("the cure", lambda: problems(cluster, "--etcd", etcd.url) == [], 60)
+
+
+@needs_etcd
+@pytest.mark.slow
+def test_an_authority_that_can_be_read_but_refuses_changes_is_reported(clusters):
+    cluster, etcd, key = cluster_with_etcd(clusters)
+    for name in "root", "kho":
+        etcd.call("auth/user/add", name=name, password="secret")
+        etcd.call("auth/role/add", name=name)
+        etcd.call("auth/user/grant", user=name, role=name)
+    etcd.call("auth/role/grant", name="kho", perm={"permType": "READ", "key": key})
+    etcd.call("auth/enable")
+    with open(path("password"), "w") as file:
+        file.write("secret")
+    account = ("--etcd", etcd.url, "--etcd-user", "kho", "--etcd-password-file", path("password"))
+    assert problems(cluster, *account) == [], "a read does not show the fault"
+    Program(AGENT, "repair", "--cluster", cluster.cluster, "--interval", "1s", *account)
+    wait_for("the report", lambda: problems(cluster) == [("authority_blocked", None, "check_authority")], 240)
+    token = etcd.call("auth/authenticate", name="root", password="secret")["token"]
+    etcd.call("auth/role/grant", token, name="kho", perm={"permType": "READWRITE", "key": key})
+    wait_for("the cure", lambda: problems(cluster) == [], 240)
