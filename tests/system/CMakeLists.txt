@@ -38,7 +38,7 @@ target_compile_options(kho-s3-mutated PRIVATE "SHELL:-include tests/mutation/gat
 target_link_libraries(kho-s3-mutated PRIVATE kho_flags kho_s3)
 # Tests load these into a node with LD_PRELOAD. They are built without sanitizers, whose runtime
 # must be loaded first.
-foreach(name clock_shift shard_hang volatile_disk)
+foreach(name clock_shift poor_disk shard_hang volatile_disk)
   add_library(${name} SHARED lib/preload/${name}.c)
   target_link_libraries(${name} PRIVATE kho_flags_plain)
 endforeach()

@@ -26,14 +26,14 @@ static json_t *answer_json(const struct stop_check *check)
     json_t *nodes = json_array();
     for (size_t i = 0; i < check->count; i++)
         json_array_append_new(nodes, json_string(check->names[i]));
-    return json_pack("{s:b, s:o, s:b, s:i, s:i, s:i, s:i, s:b, s:s?, s:s?}", "ok_to_stop",
-                     check->ok, "nodes", nodes, "includes_authority",
-                     stop_check_names(check, check->snapshot->authority), "partitions",
-                     (int)report->partitions, "partitions_lost",
-                     (int)report->partitions_lost_if_stopped, "partitions_unavailable",
-                     (int)report->partitions_unavailable, "partitions_single_copy",
-                     (int)report->partitions_single_if_stopped, "probed", check->probed,
-                     "not_committing", check->unproven, "files_lost", check->files_lost);
+    return json_pack(
+        "{s:b, s:o, s:b, s:i, s:i, s:i, s:i, s:b, s:s?, s:s?, s:s?}", "ok_to_stop", check->ok,
+        "nodes", nodes, "includes_authority", stop_check_names(check, check->snapshot->authority),
+        "partitions", (int)report->partitions, "partitions_lost",
+        (int)report->partitions_lost_if_stopped, "partitions_unavailable",
+        (int)report->partitions_unavailable, "partitions_single_copy",
+        (int)report->partitions_single_if_stopped, "probed", check->probed, "not_committing",
+        check->unproven, "files_lost", check->files_lost, "slow_disks", check->slow);
 }
 
 static int report_answer(const struct args *args, const struct stop_check *check)
@@ -59,6 +59,11 @@ static int report_answer(const struct args *args, const struct stop_check *check
                      "do not stop %s: a test write was not committed by %s; check the disk and the "
                      "log there",
                      names, check->unproven);
+    else if (check->slow != NULL)
+        report_error(KHO_EUNAVAILABLE,
+                     "do not stop %s: writes would wait for the slow disk of %s; check or replace "
+                     "that disk first, or add --no-probe to accept slow writes",
+                     names, check->slow);
     else if (check->probe_failed)
         report_error(KHO_EUNAVAILABLE,
                      "do not stop %s: a test write or read failed; see 'kho status'", names);
@@ -130,7 +135,7 @@ const struct command command_node_ok_to_stop = {
     .details = "The exit code is 0 if all records would remain readable and writable with all the "
                "named nodes stopped, and 3 otherwise. Nodes that are already down, damaged or full "
                "are taken into account. The remaining nodes must also commit a test write before "
-               "the deadline.\n\n"
+               "the deadline. A node whose disk is far slower than the others does not count.\n\n"
                "The answer describes this moment and reserves nothing, so two admins who ask at "
                "the same time can both get a yes.",
     .examples = "kho node ok-to-stop b && sudo systemctl restart kho-node@b\n"

@@ -310,6 +310,12 @@ static void add_problems(struct snapshot *snapshot)
         LIST_EACH (node, snapshot->nodes)
             if (snapshot_node_has(node, condition))
                 add_condition(snapshot, node, condition);
+    LIST_EACH (node, snapshot->nodes) {
+        struct small_text ms;
+        if (node->disk_slow)
+            finding_add(snapshot, FINDING_disk_slow, node,
+                        FACTS({"ms", human_count(node->stats[STAT_commit_p99_us] / 1000, &ms)}));
+    }
     if (blocker != NULL) {
         struct finding *problem = finding_add(snapshot, FINDING_rebalance_blocked, blocker, NULL);
         problem->cause = 0; /* If the node is down, another problem says why. */

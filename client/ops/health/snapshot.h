@@ -45,6 +45,7 @@ struct snapshot_node {
     uint64_t epoch;
     uint16_t feature_level;
     bool map_conflict;
+    bool disk_slow; /* see slow_disk.h */
     uint64_t stats[STAT_COUNT];
     bool has_metrics;
     struct wire_metrics metrics;

@@ -6,7 +6,7 @@
  *    and its map are checked, if it is the map authority.
  * 4. In a secured cluster, the principals are listed.
  * 5. The reserved records are read, and the nodes that are down are recorded (downtime.c).
- * 6. The probe writes and reads its keys (probe.c).
+ * 6. The probe writes and reads its keys (probe.c), and repeats that if a disk seems slow.
  * 7. problems.c draws the conclusions.
  *
  * Only a failure of step 1 leaves no map. After any other, the affected figures are unmeasured.
@@ -32,6 +32,7 @@
 #include "client/ops/health/probe.h"
 #include "client/ops/health/problems.h"
 #include "client/ops/health/rebalance_progress.h"
+#include "client/ops/health/slow_disk.h"
 #include "client/ops/health/survey.h"
 
 /* A node whose map is behind may be in the middle of a map change. It is therefore queried again
@@ -303,6 +304,8 @@ static void measure(struct collector *collector)
     exchange_records(collector);
     if (options->probe && snapshot->probe.status == 0)
         probe(collector);
+    if (snapshot->probe.outcome == PROBE_PASSED && !collector->node_silent)
+        slow_disks_find(connection, snapshot);
 }
 
 struct snapshot *collect_snapshot(const struct target *target, struct connection **connection,

@@ -6,6 +6,7 @@
 
 #include "client/ops/base/text.h"
 #include "client/ops/health/probe.h"
+#include "client/ops/health/slow_disk.h"
 #include "client/ops/health/survey.h"
 
 enum { POLL_MS = 100 };
@@ -18,7 +19,7 @@ bool stop_check_names(const struct stop_check *check, const struct snapshot_node
     return false;
 }
 
-/* Surveys the cluster as if the named nodes and those in check->unproven were stopping. */
+/* Surveys the cluster as if the named nodes and those in `unproven` and `slow` were stopping. */
 static int query(const struct stop_check *check, struct snapshot **ret_snapshot)
 {
     char *stopping = NULL;
@@ -26,6 +27,8 @@ static int query(const struct stop_check *check, struct snapshot **ret_snapshot)
         name_list_add(&stopping, check->names[i]);
     if (check->unproven != NULL)
         name_list_add(&stopping, check->unproven);
+    if (check->slow != NULL)
+        name_list_add(&stopping, check->slow);
     const struct kho_health_options options = {.stopping = stopping};
     int rc = survey_nodes(check->connection, &options, ret_snapshot);
     free(stopping);
@@ -99,6 +102,25 @@ static int prove_writes(struct stop_check *check)
     return rc;
 }
 
+/* Lists in check->slow the remaining nodes with slow disks, if the quorums need them. */
+static int find_slow(struct stop_check *check)
+{
+    struct snapshot *without = NULL;
+    slow_disks_find(check->connection, check->snapshot);
+    LIST_EACH (node, check->snapshot->nodes)
+        if (node->disk_slow && !stop_check_names(check, node))
+            name_list_add(&check->slow, node->name);
+    if (check->slow == NULL)
+        return 0;
+    int rc = query(check, &without);
+    if (rc == 0 && keeps_quorums(without)) {
+        free(check->slow);
+        check->slow = NULL;
+    }
+    snapshot_destroy(without);
+    return rc;
+}
+
 /* Returns true if the reserved collection exists, or if the map can be changed to create it. */
 static bool can_probe(const struct stop_check *check)
 {
@@ -120,6 +142,8 @@ int stop_check_run(struct stop_check *check, struct connection *connection,
     check->probed = rc == 0 && options.probe && keeps_quorums(check->snapshot) && can_probe(check);
     if (check->probed)
         rc = prove_writes(check);
+    if (rc == 0 && check->probed && !check->probe_failed && check->unproven == NULL)
+        rc = find_slow(check);
     if (rc != 0)
         return ops_fail(error, rc, "%s", kho_strerror(rc));
     for (size_t i = 0; i < count && !options.accept_lost_files; i++) {
@@ -128,7 +152,7 @@ int stop_check_run(struct stop_check *check, struct connection *connection,
             check->files_lost = names[i];
     }
     check->ok = keeps_quorums(check->snapshot) && check->unproven == NULL && !check->probe_failed &&
-                check->files_lost == NULL;
+                check->files_lost == NULL && check->slow == NULL;
     return 0;
 }
 
@@ -136,6 +160,7 @@ void stop_check_fini(struct stop_check *check)
 {
     snapshot_destroy(check->snapshot);
     free(check->unproven);
+    free(check->slow);
     check->snapshot = NULL;
-    check->unproven = NULL;
+    check->unproven = check->slow = NULL;
 }

@@ -13,6 +13,7 @@ struct stop_check {
         *snapshot; /* the latest survey; its availability assumes that the named nodes stop */
     bool probed, probe_failed;
     char *unproven;         /* the needed nodes that did not commit the probe, as "a,b", or NULL */
+    char *slow;             /* the same for the needed nodes with slow disks (slow_disk.h) */
     const char *files_lost; /* a named node that must first save its records, or NULL */
     const char *const *names; /* borrowed from the caller of stop_check_run() */
     size_t count;

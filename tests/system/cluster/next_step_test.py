@@ -1,10 +1,13 @@
 """HEALTHY means that the next routine step is safe. If a step is not, kho says so, and names the real cause."""
 
+from pathlib import Path
+
 import pytest
 
 from advice import PATIENT
 from etcd_cluster import EtcdCluster, b64, missing
 from harness import AGENT, Program, path, wait_for
+from preloading import preloaded
 
 needs_etcd = pytest.mark.skipif(missing(), reason="etcd is not installed (Debian package etcd-server)")
 
@@ -58,3 +61,27 @@ def test_an_authority_that_can_be_read_but_refuses_changes_is_reported(clusters)
     token = etcd.call("auth/authenticate", name="root", password="secret")["token"]
     etcd.call("auth/role/grant", token, name="kho", perm={"permType": "READWRITE", "key": key})
     wait_for("the cure", lambda: problems(cluster) == [], 240)
+
+
+def poor_disk(**settings):
+    """Returns the environment of a program that runs with lib/preload/poor_disk.c."""
+    return dict(preloaded("libpoor_disk.so"), **settings)
+
+
+@pytest.mark.slow
+def test_a_slow_disk_is_reported_and_not_relied_on_for_as_long_as_it_is_slow(clusters):
+    slow = Path(path("slow"))
+    cluster = clusters.of([clusters.member("a"), clusters.member("b"), clusters.member(
+        "c", options=("--io-engine", "posix"), environment=poor_disk(KHO_DISK_SLOW=str(slow)))])
+
+    def may_stop(name):
+        answer = cluster.kho("node", "ok-to-stop", name, "--json", "--deadline", "30s", expect=None, within=120).json()
+        return answer["ok_to_stop"], answer["slow_disks"]
+
+    assert problems(cluster) == []
+    slow.touch()
+    wait_for("the report", lambda: problems(cluster) == [("disk_slow", "c", "check_slow_disk")], 180)
+    wait_for("the refusal", lambda: may_stop("a") == (False, "c"), 180)
+    assert may_stop("c") == (True, None)
+    slow.unlink()
+    assert may_stop("a") == (True, None) and problems(cluster) == [], "past delays alone raise no alarm"
