@@ -163,8 +163,9 @@ bool run_record_is_waived(const struct run_record *record, const void *waiver, s
 
 char *run_record_encode(const struct run_record *record)
 {
-    return encode(json_pack("{s:s, s:s, s:o*}", "code", printable(record->code), "target",
-                            printable(record->target), "next", progress_encode(&record->next)),
+    return encode(json_pack("{s:s, s:s, s:o*, s:I}", "code", printable(record->code), "target",
+                            printable(record->target), "next", progress_encode(&record->next),
+                            "volume_percent", (json_int_t)record->volume_percent),
                   run_numbers, record);
 }
 
@@ -176,6 +177,8 @@ bool run_record_decode(const void *bytes, size_t len, struct run_record *ret_rec
                  json_unpack(json, "{s:s, s?s}", "code", &code, "target", &target) == 0;
     snprintf(ret_record->code, sizeof ret_record->code, "%s", printable(code));
     snprintf(ret_record->target, sizeof ret_record->target, "%s", printable(target));
+    json_int_t percent = json_integer_value(json_object_get(json, "volume_percent"));
+    ret_record->volume_percent = percent >= 0 && percent <= 100 ? (uint64_t)percent : 0;
     ret_record->next = progress_decode(json, "next");
     json_decref(json);
     return valid;

@@ -10,7 +10,7 @@
 #include "client/ops/cluster/rules.h"
 #include "client/ops/health/snapshot.h"
 
-enum { MIRROR_LAG_MS = 5 * 60 * 1000, SETUP_MS = 60 * 60 * 1000 };
+enum { MIRROR_LAG_MS = 5 * 60 * 1000, SETUP_MS = 60 * 60 * 1000, VOLUME_PERCENT = 90 };
 
 static const struct {
     const char *key; /* the subject follows it */
@@ -306,6 +306,14 @@ static void judge_failover(struct snapshot *snapshot)
 static void judge_directory(struct snapshot *snapshot, const struct protection *protection)
 {
     const struct run_record *report = &protection->report;
+    struct small_text percent;
+    if (report->volume_percent >= VOLUME_PERCENT && !protection->waived) {
+        struct finding *warning =
+            finding_add(snapshot, FINDING_volume_filling, NULL,
+                        FACTS({"target", report->target}, {"key", protection->key},
+                              {"percent", human_count(report->volume_percent, &percent)}));
+        warning->protection = protection;
+    }
     if (report->failed_at_ms == 0 || protection->waived)
         return;
     const char *state = strcmp(report->code, DIRECTORY_SHRUNK) == 0

@@ -3,6 +3,7 @@
 #include "client/ops/watch/directory_watch.h"
 
 #include <errno.h>
+#include <sys/statvfs.h>
 
 #include <internal/base/base.h>
 #include <internal/base/clock.h>
@@ -101,6 +102,18 @@ static const char *failure_of(const struct report *last, struct tally tally)
     return tally.files < last->record.point ? DIRECTORY_SHRUNK : NULL;
 }
 
+/* Returns how much of its space or its inodes the file system uses, or 0 if that is unknown. */
+static uint64_t volume_percent(const char *dir)
+{
+    struct statvfs volume;
+    if (statvfs(dir, &volume) != 0)
+        return 0;
+    uint64_t blocks = volume.f_blocks - kho_min(volume.f_bfree, volume.f_blocks);
+    uint64_t inodes = volume.f_files - kho_min(volume.f_ffree, volume.f_files);
+    return kho_max(stat_percent(blocks, blocks + volume.f_bavail),
+                   stat_percent(inodes, volume.f_files));
+}
+
 void directory_watch(struct connection *connection, const char *auditor, const char *dir,
                      const char *pattern)
 {
@@ -123,6 +136,7 @@ void directory_watch(struct connection *connection, const char *auditor, const c
         record.failed_at_ms = wall_clock_ms();
         snprintf(record.code, sizeof record.code, "%s", failure);
     }
+    record.volume_percent = volume_percent(dir);
     char *text = run_record_encode(&record);
     (void)reserved_store(connection, last->key, text);
     free(text);

@@ -1,5 +1,5 @@
 /* directory_watch.h: makes `kho status` warn if a directory of backups, audit volumes or receipts
- * is not the expected one, or has lost files.
+ * is not the expected one, has lost files, or is on a volume that is filling.
  *
  * A directory cannot show that by itself, so its tally (tally.h) is compared with its last report
  * in the cluster. In that run_record, `point` is the number of files. A failure keeps the last good

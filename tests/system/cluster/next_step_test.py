@@ -6,7 +6,7 @@ import pytest
 
 from advice import PATIENT
 from etcd_cluster import EtcdCluster, b64, missing
-from harness import AGENT, Program, path, wait_for
+from harness import AGENT, KHO, Program, path, run, wait_for
 from preloading import preloaded
 
 needs_etcd = pytest.mark.skipif(missing(), reason="etcd is not installed (Debian package etcd-server)")
@@ -85,3 +85,15 @@ def test_a_slow_disk_is_reported_and_not_relied_on_for_as_long_as_it_is_slow(clu
     assert may_stop("c") == (True, None)
     slow.unlink()
     assert may_stop("a") == (True, None) and problems(cluster) == [], "past delays alone raise no alarm"
+
+
+def test_a_filling_volume_of_backups_is_a_warning_until_it_has_room_again(clusters):
+    cluster = clusters.loopback("a")
+    assert problems(cluster) == []
+    for free_mb, expected in ("100", ["backups is 90 % full."]), ("110", []):
+        run(KHO, "--cluster", cluster.cluster, "backup", "create", path("backups"), "--unencrypted",
+            environment=poor_disk(KHO_DISK_FREE_MB=free_mb))
+        report = status(cluster)
+        assert report["health"] == "healthy"
+        assert [one["message"].split("/")[-1] for one in report["warnings"]
+                if one["code"] == "volume_filling"] == expected
