@@ -18,6 +18,7 @@
 #include <stdatomic.h>
 #include <stdlib.h>
 #include <sys/mman.h>
+#include <sys/statvfs.h>
 #include <unistd.h>
 
 #include <internal/base/clock.h>
@@ -404,11 +405,24 @@ static void advise_huge_pages(void *memory, size_t bytes)
     (void)madvise(memory, bytes, MADV_HUGEPAGE); /* If this fails, the memory is only slower. */
 }
 
+static _Thread_local int shard_dir_fd; /* the directory of this thread's shard */
+
+/* A store measures its disk only once it has a map, but an admin checks its room before that. */
+static void unmeasured_disk_stats(uint64_t *stats)
+{
+    struct statvfs fs;
+    if (stats[STAT_disk_total] != 0 || fstatvfs(shard_dir_fd, &fs) != 0)
+        return;
+    stats[STAT_disk_free] = (uint64_t)fs.f_bavail * fs.f_frsize;
+    stats[STAT_disk_total] = (uint64_t)(fs.f_blocks - fs.f_bfree + fs.f_bavail) * fs.f_frsize;
+}
+
 /* Sets the process's statistics. Its CPU time includes the engine's worker threads. The second
  * field of statm is the number of resident pages. A figure that cannot be read stays 0. */
 static void process_stats(uint64_t *stats)
 {
     char text[128] = "";
+    unmeasured_disk_stats(stats);
     stats[STAT_uring_refused] = atomic_load(&uring_refused);
     stats[STAT_cpu_us] = clock_cpu_ns() / 1000;
     int fd = open("/proc/self/statm", O_RDONLY | O_CLOEXEC);
@@ -436,6 +450,7 @@ static enum loop_exit driver_open(struct driver *driver)
     driver->credentials = mailbox_credentials(options->mailboxes);
     shard.crypto = driver->credentials != NULL ? credentials_crypto(driver->credentials) : NULL;
     shard.advise_huge_pages = advise_huge_pages;
+    shard_dir_fd = options->dir->fd;
     shard.process_stats = process_stats;
     shard.warnings = shard.shard == 0 ? warnings_copy : NULL;
     mailbox_keyring(options->mailboxes, &shard.keyring);

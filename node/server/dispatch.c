@@ -131,8 +131,8 @@ static int check_epoch(const struct server *server, const struct wire_header *he
     if (header->type == WIRE_MAP || header->type == WIRE_MAP_PUSH)
         return 0;
     const struct map *map = store_map(server->store);
-    if (map == NULL)
-        return KHO_ENOMAP;
+    if (map == NULL) /* An admin checks the room of an empty node before it joins. */
+        return header->type == WIRE_STATUS && header->count == 1 ? 0 : KHO_ENOMAP;
     if (!kho_id_equal(&header->cluster, &map->cluster))
         return KHO_ECLUSTER;
     if (header->type == WIRE_STATUS)

@@ -599,6 +599,9 @@ static void log_replacement(const struct repaird *repaird, const char *name, con
                      "cannot replace node %s, because it is the map authority; if it is "
                      "permanently lost, see 'kho help cluster set-authority'",
                      name);
+    else if (rebalance->shortage[0] != '\0' && rebalance->rounds == 0)
+        logger_event(LEVEL_ERROR, "auto_replace_ended", status, facts, "cannot replace node %s: %s",
+                     name, rebalance->shortage);
     else if (status == -EINVAL)
         logger_event(
             LEVEL_ERROR, "auto_replace_ended", status, facts,

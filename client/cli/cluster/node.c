@@ -41,7 +41,8 @@ static int run_on_selected(const struct args *args, struct rebalance *rebalance,
  * nodes. Returns an exit code. */
 static int run(const struct args *args, struct kho_node_change *wanted, const char *outcome)
 {
-    struct rebalance rebalance = {.remove = node_erase_and_remove};
+    struct rebalance rebalance = {.remove = node_erase_and_remove,
+                                  .accept_full = args_flag(args, "accept-full")};
     struct ops_error error;
     int code;
     if (!parse_max_rate(args, &rebalance.max_rate))
@@ -243,23 +244,30 @@ static int readmit_run(const struct args *args)
             "Change nothing. Show what would be moved, and how long that takes under load. "       \
             "MAX FILL is the ratio of the fullest node's replicas to its fair share."              \
     }
+#define ACCEPT_FULL                                                                                \
+    {                                                                                              \
+        "accept-full", NULL, "Move records even to a node that seems to have no room for them."    \
+    }
 
 static const struct option_spec join_options[] = {
     {"zone", "ZONE", "The node's zone (default: that of its machine, or of the node it replaces)."},
     {"weight", "N",
      "The node's capacity relative to the others (default: 100, or that of the node it replaces)."},
     PLAN,
+    ACCEPT_FULL,
     MAX_RATE_OPTION,
     {NULL, NULL, NULL},
 };
-static const struct option_spec plan_options[] = {PLAN, MAX_RATE_OPTION, {NULL, NULL, NULL}};
+static const struct option_spec plan_options[] = {
+    PLAN, ACCEPT_FULL, MAX_RATE_OPTION, {NULL, NULL, NULL}};
 static const struct option_spec select_options[] = {
-    MACHINE_OPTION, PLAN, MAX_RATE_OPTION, {NULL, NULL, NULL}};
+    MACHINE_OPTION, PLAN, ACCEPT_FULL, MAX_RATE_OPTION, {NULL, NULL, NULL}};
 static const struct option_spec leave_options[] = {
     MACHINE_OPTION,
     {"force", NULL,
      "Proceed without permanently lost nodes that are the majority or the map authority."},
     PLAN,
+    ACCEPT_FULL,
     MAX_RATE_OPTION,
     {NULL, NULL, NULL},
 };

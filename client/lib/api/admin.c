@@ -212,6 +212,17 @@ int kho_node_change(struct kho *client, const struct kho_node_change *change, ui
     return submission_end(client, &s, NULL);
 }
 
+int kho_node_intake(struct kho *client, const struct kho_node_change *change, uint32_t deadline_ms,
+                    kho_intake_cb intake_cb, kho_node_change_cb cb, void *arg)
+{
+    struct submission s =
+        submission_begin(client, change != NULL, (struct callback){.member = cb, .arg = arg});
+    if (s.error == 0)
+        s.error = client_plan_intake(client->core, change, intake_cb, arg, deadline_ms, s.callback,
+                                     os_now(), &s.call);
+    return submission_end(client, &s, NULL);
+}
+
 int kho_security_change(struct kho *client, const struct kho_security_change *change,
                         uint32_t deadline_ms, kho_done_cb cb, void *arg)
 {

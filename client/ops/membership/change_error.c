@@ -286,6 +286,9 @@ int change_error_describe(struct rebalance *rebalance, const struct kho_node_cha
                           int status, struct ops_error *error)
 {
     struct kho *client = rebalance->connection->client;
+    if (rebalance->shortage[0] != '\0')
+        return ops_fail(error, status, "%s; to move the records anyway, add --accept-full",
+                        rebalance->shortage);
     int rc = wanted->verb == KHO_NODE_SET_REPLICAS
                  ? describe_replicas(rebalance, wanted->replicas, status, error)
                  : 0;

@@ -27,6 +27,17 @@ int rebalance_commit(struct rebalance *rebalance, const struct kho_node_change *
     return connection_await(rebalance->connection, rc, &rebalance->waited);
 }
 
+/* Commits or plans a change, unless it would move records to a node that has no room for them. */
+static int commit_if_room(struct rebalance *rebalance, const struct kho_node_change *wanted)
+{
+    bool moves = wanted->verb != KHO_NODE_REMOVE && wanted->verb != KHO_NODE_SET_AUTHORITY &&
+                 wanted->verb != KHO_NODE_SET_ADDRESS;
+    int rc = 0;
+    if (moves && !rebalance->accept_full && !rebalance->stop)
+        rc = room_check(rebalance->connection, wanted, rebalance->observer, rebalance->shortage);
+    return rc != 0 ? rc : rebalance_commit(rebalance, wanted);
+}
+
 static void repair_cb(struct kho *client, int status, const struct kho_repair_result *result,
                       int done, void *arg)
 {
@@ -92,7 +103,7 @@ static int rebuild_node(struct rebalance *rebalance, const struct kho_node_chang
 {
     struct kho_node_change remaining = *wanted;
     remaining.plan = 1;
-    int rc = rebalance_commit(rebalance, wanted);
+    int rc = commit_if_room(rebalance, wanted);
     rebalance->unchanged =
         rc == 0 && rebalance->change.unchanged != 0 && rebalance->change.partitions == 0;
     if (rc != 0 || wanted->plan || rebalance->unchanged)
@@ -110,7 +121,7 @@ static int rebuild_node(struct rebalance *rebalance, const struct kho_node_chang
 static int commit_change(struct rebalance *rebalance, const struct kho_node_change *wanted)
 {
     bool removes = wanted->verb == KHO_NODE_REMOVE && !wanted->plan && rebalance->remove != NULL;
-    return removes ? rebalance->remove(rebalance, wanted) : rebalance_commit(rebalance, wanted);
+    return removes ? rebalance->remove(rebalance, wanted) : commit_if_room(rebalance, wanted);
 }
 
 int rebalance_run(struct rebalance *rebalance, const struct kho_node_change *wanted)
@@ -126,7 +137,7 @@ int rebalance_run(struct rebalance *rebalance, const struct kho_node_change *wan
      * partitions that earlier rounds moved off the node. */
     if (rc == 0 && !wanted->plan && wanted->verb == KHO_NODE_UNDRAIN &&
         rebalance->change.partitions == 0)
-        rc = rebalance_commit(rebalance, &next_round);
+        rc = commit_if_room(rebalance, &next_round);
     if (rc == 0 && !wanted->plan)
         rc = run_rounds(rebalance);
     if (rc == 0 && wanted->verb == KHO_NODE_REPLACE && !wanted->plan) {

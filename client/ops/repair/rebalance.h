@@ -5,12 +5,14 @@
 
 #include "client/ops/base/observer.h"
 #include "client/ops/cluster/connection.h"
+#include "client/ops/repair/room.h"
 
 struct rebalance {
     struct connection *connection;
     uint64_t max_rate; /* bytes per second, as in struct kho_repair_options */
     const struct ops_observer *observer;
-    bool stop; /* if set, the next commit or repair fails with KHO_ECANCELED */
+    bool accept_full; /* if set, rebalance_run() does not check the room of the nodes */
+    bool stop;        /* if set, the next commit or repair fails with KHO_ECANCELED */
     /* If not NULL, rebalance_run() calls it instead of rebalance_commit() to remove a node. */
     int (*remove)(struct rebalance *rebalance, const struct kho_node_change *wanted);
 
@@ -20,6 +22,7 @@ struct rebalance {
     uint64_t rounds;     /* each round moves some of the partitions; see rebalance.c */
     bool unchanged;      /* set by rebalance_run() if the map already contained the whole change */
     bool address_failed; /* the error came from connecting to the change's new address */
+    char shortage[ROOM_TEXT_SIZE]; /* why room_check() has refused the change, or "" */
 
     kho_call_id call; /* the repair in flight, for kho_cancel() */
     struct waited_status waited;
@@ -31,7 +34,7 @@ struct rebalance {
 int rebalance_commit(struct rebalance *rebalance, const struct kho_node_change *wanted);
 /* Finishes any rebalancing in progress, commits the change and copies the data. After an
  * interruption, calling it again with the same change resumes the work. Returns 0, or an error of
- * kho_node_change() or kho_repair(). */
+ * room_check(), kho_node_change() or kho_repair(). */
 int rebalance_run(struct rebalance *rebalance, const struct kho_node_change *wanted);
 
 /* Estimates how long a node with `shards` shards takes to copy `bytes` under load, which is at the

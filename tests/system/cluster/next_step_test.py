@@ -1,5 +1,6 @@
 """HEALTHY means that the next routine step is safe. If a step is not, kho says so, and names the real cause."""
 
+import os
 from pathlib import Path
 
 import pytest
@@ -97,3 +98,35 @@ def test_a_filling_volume_of_backups_is_a_warning_until_it_has_room_again(cluste
         assert report["health"] == "healthy"
         assert [one["message"].split("/")[-1] for one in report["warnings"]
                 if one["code"] == "volume_filling"] == expected
+
+
+def test_no_move_begins_unless_its_receivers_have_disk_space(clusters):
+    cluster = clusters.loopback("a")
+    for key in range(16):
+        cluster.kho("put", "records", str(key), "-", stdin=os.urandom(1 << 19))
+    small = clusters.member("b", options=("--reserve", "500M"), environment=poor_disk(KHO_DISK_FREE_MB="501")).start()
+
+    def refused(*command):
+        epoch = cluster.status()["a"]["epoch"]
+        answer = cluster.kho(*command, "--json", expect=None)
+        assert answer.json()["code"] == "ENOSPACE" and cluster.status()["a"]["epoch"] == epoch
+        return answer.json()["message"]
+
+    everything = "node b would receive about 8.0 MiB, but has room for 922 KiB"
+    assert everything in refused("node", "replace", "a", "b", small.address)
+    assert "node b" in refused("node", "add", "b", small.address, "--weight", "1000")
+    cluster.kho("node", "add", "b", small.address, "--weight", "1", "--accept-full", within=120)
+    for command in "node drain a", "node drain a --plan", "node set-weight b 1000", "cluster set-replicas 2":
+        assert "node b" in refused(*command.split())
+    cluster.kho("node", "drain", "a", "--plan", "--accept-full")
+    cluster.kho("node", "drain", "b", within=120)
+
+
+def test_no_move_begins_unless_its_receivers_have_memory(clusters):
+    cluster = clusters.loopback("a")
+    Path(path("keys.jsonl")).write_text("".join('{"id":"%d"}\n' % key for key in range(400000)))
+    cluster.kho("import", "records", path("keys.jsonl"), "--key", "id", within=300)
+    small = clusters.member("b", options=("--memory", "110M")).start()
+    answer = cluster.kho("node", "replace", "a", "b", small.address, "--json", expect=None).json()
+    assert answer["code"] == "EFULL" and "node b would receive 400,000 keys" in answer["message"]
+    assert list(cluster.status()) == ["a"]

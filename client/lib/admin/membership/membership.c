@@ -150,6 +150,16 @@ static bool member_readdresses_authority(const struct client *client, const stru
 
 static void member_contact(struct client *client, struct member *member, struct kho_now now);
 
+static void member_stats_received(struct client *client, struct request *request,
+                                  const struct wire_header *header, const uint8_t *body, size_t len,
+                                  struct kho_now now)
+{
+    struct member *member = request->owner;
+    (void)client, (void)now;
+    for (size_t i = 0; i < header->count && i < STAT_COUNT && i < len / WIRE_STAT_VALUE; i++)
+        member->subject->stats[i] = kho_load64(body + i * WIRE_STAT_VALUE);
+}
+
 static void member_contacted(struct client *client, struct request *request, int status,
                              struct kho_now now)
 {
@@ -199,6 +209,11 @@ static void member_contact(struct client *client, struct member *member, struct 
         .end = member_contacted,
         .owner = member,
     };
+    if (member->intake_cb != NULL) {
+        member->request.type = WIRE_STATUS;
+        member->request.count = 1; /* the node need not have a map */
+        member->request.frame = member_stats_received;
+    }
     request_send_on(client, &member->request, member->adhoc->sessions[0], now);
 }
 
@@ -307,6 +322,13 @@ int client_change_membership(struct client *client, const struct kho_node_change
                              uint32_t deadline_ms, void *context, struct kho_now now,
                              kho_call_id *ret_call)
 {
+    return client_plan_intake(client, change, NULL, NULL, deadline_ms, context, now, ret_call);
+}
+
+int client_plan_intake(struct client *client, const struct kho_node_change *change,
+                       kho_intake_cb intake_cb, void *intake_arg, uint32_t deadline_ms,
+                       void *context, struct kho_now now, kho_call_id *ret_call)
+{
     KHO_ASSERT(change != NULL);
     size_t size = sizeof(struct member);
     for (const struct kho_node_change *one = change; one != NULL; one = one->next)
@@ -319,6 +341,9 @@ int client_change_membership(struct client *client, const struct kho_node_change
         client_release(client, member);
         return rc;
     }
+    member->intake_cb = intake_cb;
+    member->intake_arg = intake_arg;
+    member->dry_run |= intake_cb != NULL;
     client->draining_lost |= member->force && !member->dry_run &&
                              (member->verb == KHO_NODE_DRAIN || member->verb == KHO_NODE_REMOVE);
     return admin_call_submit(client, &member->base, &member_kind, CLIENT_MEMBER, deadline_ms,

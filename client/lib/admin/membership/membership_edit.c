@@ -27,6 +27,7 @@
 #include <stdio.h>
 
 #include "client/lib/admin/membership/membership_address.h"
+#include "client/lib/admin/membership/membership_intake.h"
 #include "client/lib/admin/membership/membership_rebuild.h"
 #include "client/lib/placement/placement.h"
 
@@ -375,6 +376,7 @@ static int member_edit_placement(struct client *client, struct member *member,
     int rc = member_target_table(client, member, parts, target);
     if (rc == 0) {
         member_report_imbalance(member, parts, target);
+        member_report_intake(client, member, parts, target);
         rc = member_start_round(client, member, parts, target);
     }
     client_release(client, target);
@@ -504,6 +506,8 @@ static int member_raise_replicas(struct client *client, struct member *member,
     for (uint32_t i = 0; i < p->node_count; i++)
         routing_update_machine(client, &parts->nodes[i]);
     int rc = member_target_table(client, member, parts, target);
+    if (rc == 0)
+        member_report_intake(client, member, parts, target);
     for (uint32_t partition = 0; rc == 0 && partition < p->partitions; partition++) {
         uint16_t *row = parts->table + (size_t)partition * p->width;
         const uint16_t *to = target + (size_t)partition * p->width;

@@ -2,6 +2,8 @@
 #ifndef KHO_CLIENT_LIB_ADMIN_MEMBERSHIP_MEMBERSHIP_INTERNAL_H
 #define KHO_CLIENT_LIB_ADMIN_MEMBERSHIP_MEMBERSHIP_INTERNAL_H
 
+#include <internal/api/intake.h>
+
 #include "client/lib/admin/admin_call.h"
 #include "client/lib/reconcile/digests.h"
 
@@ -16,7 +18,8 @@ struct member_subject {
     bool identified;
     bool loopback; /* the address resolves to loopback */
     struct wire_hello_node hello;
-    struct principal peer; /* the certificate of the node at the new address */
+    struct principal peer;      /* the certificate of the node at the new address */
+    uint64_t stats[STAT_COUNT]; /* that node's statistics, if the call reports the intake */
 };
 
 struct member {
@@ -39,6 +42,8 @@ struct member {
 
     struct digest_set digest_set;
     bool has_digests;
+    kho_intake_cb intake_cb; /* may be NULL */
+    void *intake_arg;
     struct kho_id
         lost_authority_id; /* incarnation of the map authority that `force` declares lost */
     char lost_nodes[2048]; /* comma-separated names of other nodes that are also lost */

@@ -14,6 +14,7 @@
 
 #include <internal/base/address.h>
 
+#include "client/lib/admin/membership/membership_intake.h"
 #include "client/lib/base/quorum.h"
 #include "client/lib/placement/placement.h"
 
@@ -102,6 +103,7 @@ int member_rebuild_check(const struct client *client, struct member *member,
     member->result = member->rebuild_plan;
     member->result.max_load = member->result.max_load_after =
         placement_fullest(parts->nodes, p->node_count, p->partitions, p->width, parts->table);
+    member_report_intake(client, member, parts, parts->table);
     bool still_needed =
         edit.new_directory && edit.new_address && member->result.partitions_at_risk > 0;
     return still_needed && !member->dry_run ? KHO_EOVERLAP : 0;

@@ -1,0 +1,115 @@
+/* room.c: see room.h. The disk space is an estimate, which assumes that the moved records compress
+ * like the cluster's average. */
+#include "client/ops/repair/room.h"
+
+#include <internal/api/intake.h>
+#include <internal/base/base.h>
+
+#include "client/ops/base/memory.h"
+#include "client/ops/base/text.h"
+#include "client/ops/cluster/node_conditions.h"
+
+/* A move may use this much of a node's room. The rest is for the writes during the move. */
+enum { USABLE_PERCENT = 90 };
+enum { STATUS_MS = 5000 };
+
+struct room {
+    struct waited_status waited;
+    struct receiver {
+        char name[KHO_PRINCIPAL_NAME_MAX + 1];
+        uint64_t shard_keys, bytes;
+        bool is_new;
+        uint64_t stats[STAT_COUNT]; /* zero if they are unknown */
+    } * receivers;
+    size_t count;
+    uint64_t stored_bytes, record_bytes; /* of all nodes: after and before compression */
+};
+
+static void intake_cb(const struct kho_intake *intake, void *arg)
+{
+    struct room *room = arg;
+    struct receiver *receiver = ARRAY_PUSH(room->receivers, room->count);
+    snprintf(receiver->name, sizeof receiver->name, "%s", intake->name);
+    receiver->shard_keys = intake->shard_keys;
+    receiver->bytes = intake->bytes;
+    receiver->is_new = intake->stats != NULL;
+    if (receiver->is_new)
+        memcpy(receiver->stats, intake->stats, sizeof receiver->stats);
+}
+
+static void planned_cb(struct kho *client, int status, const struct kho_node_change_result *result,
+                       void *arg)
+{
+    struct room *room = arg;
+    (void)result;
+    waited_status_cb(client, status, &room->waited);
+}
+
+static void status_cb(struct kho *client, int status, const struct kho_node_status *nodes,
+                      size_t count, void *arg)
+{
+    struct room *room = arg;
+    for (size_t i = 0; status == 0 && i < count; i++) {
+        uint64_t log_bytes = node_stat(&nodes[i], STAT_segment_bytes);
+        room->stored_bytes += log_bytes - kho_min(node_stat(&nodes[i], STAT_dead_bytes), log_bytes);
+        room->record_bytes += node_stat(&nodes[i], STAT_value_bytes);
+        for (struct receiver *one = room->receivers; one < room->receivers + room->count; one++)
+            if (nodes[i].status == 0 && !one->is_new && strcmp(one->name, nodes[i].name) == 0)
+                memcpy(one->stats, nodes[i].stats, sizeof one->stats);
+    }
+    waited_status_cb(client, status, &room->waited);
+}
+
+static int check_receiver(const struct room *room, const struct receiver *node,
+                          char ret_shortage[ROOM_TEXT_SIZE])
+{
+    struct small_text needed, available;
+    uint64_t free_bytes = node->stats[STAT_disk_free], bytes = node->bytes;
+    uint64_t key_room = node->stats[STAT_key_room] * USABLE_PERCENT / 100;
+    uint64_t disk_room =
+        (free_bytes - kho_min(node->stats[STAT_disk_reserve], free_bytes)) * USABLE_PERCENT / 100;
+    if (room->stored_bytes < room->record_bytes)
+        bytes = (uint64_t)((double)bytes * (double)room->stored_bytes / (double)room->record_bytes);
+    if (node->shard_keys > key_room) {
+        snprintf(ret_shortage, ROOM_TEXT_SIZE,
+                 "node %s would receive %s keys in a shard, but has room for %s; raise its "
+                 "--memory, or add a node to its zone",
+                 node->name, human_count(node->shard_keys, &needed),
+                 human_count(key_room, &available));
+        return KHO_EFULL;
+    }
+    if (bytes > disk_room) {
+        snprintf(ret_shortage, ROOM_TEXT_SIZE,
+                 "node %s would receive about %s, but has room for %s; enlarge its file system, or "
+                 "add a node to its zone",
+                 node->name, human_bytes(bytes, &needed), human_bytes(disk_room, &available));
+        return KHO_ENOSPACE;
+    }
+    return 0;
+}
+
+int room_check(struct connection *connection, const struct kho_node_change *wanted,
+               const struct ops_observer *observer, char ret_shortage[ROOM_TEXT_SIZE])
+{
+    struct room room = {.count = 0};
+    int rc = kho_node_intake(connection->client, wanted, connection->deadline_ms, intake_cb,
+                             planned_cb, &room);
+    rc = connection_await(connection, rc, &room.waited);
+    if (rc != 0 || room.count == 0) {
+        free(room.receivers);
+        return rc == KHO_EDEADLINE ? rc : 0;
+    }
+    int started = kho_status(connection->client, kho_min(connection->deadline_ms, STATUS_MS),
+                             status_cb, &room);
+    (void)connection_await(connection, started, &room.waited);
+    for (size_t i = 0; rc == 0 && i < room.count; i++) {
+        const struct receiver *node = &room.receivers[i];
+        if (node->stats[STAT_disk_total] > 0)
+            rc = check_receiver(&room, node, ret_shortage);
+        else
+            ops_warn(observer, "node %s has not reported its room, so its new records may not fit",
+                     node->name);
+    }
+    free(room.receivers);
+    return rc;
+}

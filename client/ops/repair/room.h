@@ -1,0 +1,18 @@
+/* room.h: checks that the nodes have room for what a change of the membership would send them. A
+ * node that a move has filled refuses the services' writes too. */
+#ifndef KHO_CLIENT_OPS_REPAIR_ROOM_H
+#define KHO_CLIENT_OPS_REPAIR_ROOM_H
+
+#include "client/ops/base/observer.h"
+#include "client/ops/cluster/connection.h"
+
+enum { ROOM_TEXT_SIZE = 256 };
+
+/* Changes nothing. Returns KHO_EFULL or KHO_ENOSPACE if a node lacks memory or disk space, and then
+ * names the node, the figures and the remedy in `ret_shortage`. Returns KHO_EDEADLINE if the change
+ * cannot be planned in time. Otherwise it returns 0, even for an invalid change, whose commit
+ * reports the error. It warns about a node whose room is unknown. */
+int room_check(struct connection *connection, const struct kho_node_change *wanted,
+               const struct ops_observer *observer, char ret_shortage[ROOM_TEXT_SIZE]);
+
+#endif
