@@ -28,6 +28,24 @@ static bool same_status(int a, int b)
     return a == b || (node_watch_is_unreachable(a) && node_watch_is_unreachable(b));
 }
 
+/* Returns true if the node's zone has other nodes and none of them responds. Nodes that the daemon
+ * has already failed to replace are ignored, because they went down in an earlier, separate outage.
+ * For example, `node` may be the standby that was meant to replace one of them. */
+static bool zone_is_unreachable(const struct node_watch *health, const struct watched_node *node)
+{
+    size_t others = 0;
+    for (size_t i = 0; i < health->count; i++) {
+        const struct watched_node *other = &health->nodes[i];
+        if (other == node || node->zone[0] == '\0' || strcmp(other->zone, node->zone) != 0 ||
+            other->replace_status != 0)
+            continue;
+        if (!node_watch_is_unreachable(other->status))
+            return false;
+        others++;
+    }
+    return others > 0;
+}
+
 /* Returns the node's state after a check. If `timer_continues` is false, the node's outage timer
  * restarts. */
 static struct watched_node update_node(const struct node_watch *health,
@@ -57,7 +75,9 @@ static struct watched_node update_node(const struct node_watch *health,
         after.changed = node->status != 0;
     } else if (same_status(before->status, node->status)) {
         after.since_ms = before->since_ms;
-        after.outage_start_ms = timer_continues ? before->outage_start_ms : now_ms;
+        /* A node whose replacement has been tried has already had its time. */
+        bool excused = before->replace_status == 0 && zone_is_unreachable(health, before);
+        after.outage_start_ms = timer_continues && !excused ? before->outage_start_ms : now_ms;
         after.replace_status = timer_continues ? before->replace_status : 0;
         after.replace_attempt_ms = timer_continues ? before->replace_attempt_ms : 0;
     } else {
@@ -75,8 +95,10 @@ bool node_watch_update(struct node_watch *health, const struct kho_node_status *
     size_t responding = 0;
     for (size_t i = 0; i < count; i++)
         responding += !node_watch_is_unreachable(nodes[i].status);
+    bool had_majority = health->majority;
     health->majority = 2 * responding > count;
-    bool timer_continues = health->majority && now_ms - health->checked_ms <= HEALTH_GAP_MS;
+    bool timer_continues =
+        had_majority && health->majority && now_ms - health->checked_ms <= HEALTH_GAP_MS;
     for (size_t i = 0; i < count; i++) {
         const struct watched_node *before = find_node(health, nodes[i].name);
         after[i] = update_node(health, &nodes[i], timer_continues, now_ms);
@@ -88,24 +110,6 @@ bool node_watch_update(struct node_watch *health, const struct kho_node_status *
     health->count = count;
     health->checked_ms = now_ms;
     return different;
-}
-
-/* Returns true if the node's zone has other nodes and none of them responds. Nodes that the daemon
- * has already failed to replace are ignored, because they went down in an earlier, separate outage.
- * For example, `node` may be the standby that was meant to replace one of them. */
-static bool zone_is_unreachable(const struct node_watch *health, const struct watched_node *node)
-{
-    size_t others = 0;
-    for (size_t i = 0; i < health->count; i++) {
-        const struct watched_node *other = &health->nodes[i];
-        if (other == node || node->zone[0] == '\0' || strcmp(other->zone, node->zone) != 0 ||
-            other->replace_status != 0)
-            continue;
-        if (!node_watch_is_unreachable(other->status))
-            return false;
-        others++;
-    }
-    return others > 0;
 }
 
 static bool is_replaced_before(const struct watched_node *node, const struct watched_node *other)

@@ -14,9 +14,8 @@ struct watched_node {
     uint8_t incarnation[16];
     int status;        /* 0, or the error of the status request */
     uint64_t since_ms; /* when the node entered this status */
-    /* For an unreachable node: the start of its outage timer. The timer restarts whenever this
-     * daemon cannot reach a majority of the nodes, and after a gap between checks
-     * (HEALTH_GAP_MS). */
+    /* For an unreachable node: the start of its outage timer. The timer restarts when a majority of
+     * the nodes or its zone returns, and after a gap between checks (HEALTH_GAP_MS). */
     uint64_t outage_start_ms;
     char zone[33];
     uint64_t markers; /* the number of its damage markers */

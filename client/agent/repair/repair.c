@@ -624,6 +624,8 @@ static void replace_lost(struct repaird *repaird, const struct watched_node *nod
             LEVEL_WARNING, "auto_replace_started", KHO_EUNAVAILABLE,
             json_pack("{s:s}", "node", name), "node %s has been unreachable for %s; replacing it",
             name, human_seconds((double)(now_ms(repaird) - node->outage_start_ms) / 1000, &time));
+    /* If the standby fails meanwhile, that must not look like an outage of their zone. */
+    node_watch_record_replace_attempt(&repaird->health, name, -EINPROGRESS, now_ms(repaird));
     repaird->rebalance = (struct rebalance){
         .connection = repaird->connection,
         .max_rate = repaird->options.bytes_per_second,

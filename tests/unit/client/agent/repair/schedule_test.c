@@ -175,9 +175,9 @@ static void test_not_lost(void **state)
     check_health(&health, nodes, 3, 182000, 300000);
     assert_null(node_watch_to_replace(&health, 10000));
     nodes[1].status = 0; /* the other nodes return first */
-    check_health(&health, nodes, 3, 302000, 308000);
+    check_health(&health, nodes, 3, 302000, 310000);
     assert_null(node_watch_to_replace(&health, 10000));
-    check_health(&health, nodes, 3, 310000, 310000);
+    check_health(&health, nodes, 3, 312000, 312000);
     assert_string_equal(node_watch_to_replace(&health, 10000)->name, "c");
     node_watch_fini(&health);
 }
@@ -208,7 +208,7 @@ static void test_lost_successor(void **state)
 }
 
 /* If a whole zone is unreachable, the daemon assumes a power or network outage and replaces no
- * node. */
+ * node. Once the zone returns, each of its nodes gets the full time. */
 static void test_lost_zone(void **state)
 {
     (void)state;
@@ -221,7 +221,9 @@ static void test_lost_zone(void **state)
     check_health(&health, nodes, 5, 2000, 60000);
     assert_null(node_watch_to_replace(&health, 10000));
     nodes[1].status = 0;
-    check_health(&health, nodes, 5, 62000, 62000);
+    check_health(&health, nodes, 5, 62000, 70000);
+    assert_null(node_watch_to_replace(&health, 10000));
+    check_health(&health, nodes, 5, 72000, 72000);
     assert_string_equal(node_watch_to_replace(&health, 10000)->name, "a");
     node_watch_fini(&health);
 }
