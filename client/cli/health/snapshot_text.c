@@ -204,7 +204,8 @@ static const char *state_text(const struct snapshot *snapshot, const struct snap
                               struct small_text *text)
 {
     if (node->status == KHO_EINCARNATION && node->moved_to[0] == '\0')
-        return "wiped";
+        return finding_kinds[node->owner != NULL ? FINDING_node_swapped : FINDING_node_wiped]
+            .label.en;
     if (!snapshot_node_is_down(node))
         return snapshot_node_state(node);
     if (node->down_since_at_ms == 0)

@@ -93,7 +93,8 @@ int call_begin(struct client *client, struct call *call, const struct call_kind 
     call->done.verb = verb;
     call->done.context = context;
     queue_push(&client->calls, &call->link);
-    client->relay_enabled |= verb <= CLIENT_SCAN || verb == CLIENT_MAP_REFRESH;
+    client->relay_enabled |=
+        verb <= CLIENT_SCAN || verb == CLIENT_MAP_REFRESH || verb == CLIENT_AUDIT;
     return 0;
 }
 

@@ -236,6 +236,28 @@ static struct map_collection current_collection(const struct map *map,
     return *member;
 }
 
+/* Returns why no grant can give a right on the collection, and the remedy, or NULL. */
+static const char *obstacle_of(const struct map_collection *collection, uint32_t right)
+{
+    if (collection->fenced)
+        return "fenced because of a failover; connect to the site that has taken over";
+    if (collection->state == KHO_COLLECTION_MIRRORED &&
+        (right == KHO_RIGHT_WRITE || right == KHO_RIGHT_ERASE))
+        return "a mirror's read-only copy; use the source, or in a failover wait until an admin "
+               "has run 'kho mirror promote'";
+    if (right == KHO_RIGHT_ERASE)
+        return NULL;
+    if (collection->quarantined)
+        return "quarantined after a restore; wait until an admin has run 'kho collection reopen'";
+    if (collection->state == KHO_COLLECTION_FILLING)
+        return "still being filled; wait until its restore or copy has finished";
+    if (collection->state == KHO_COLLECTION_TRASHED)
+        return "in the trash; an admin can run 'kho collection undrop'";
+    if (collection->kind == KHO_COLLECTION_HOLD && right == KHO_RIGHT_WRITE)
+        return "a legal hold, and therefore read-only";
+    return NULL;
+}
+
 static void denial_add_right(const struct client *client, enum client_verb verb,
                              uint32_t collection_id, bool of_group, char text[CLIENT_DENIAL_SIZE])
 {
@@ -258,18 +280,9 @@ static void denial_add_right(const struct client *client, enum client_verb verb,
         collection.fenced = current_collection(&client->map, &collection).fenced;
     if (collection.objects && verb == CLIENT_STAT)
         verb = CLIENT_GET; /* a look-up needs the same right */
-    if (collection.fenced) {
-        denial_add(text,
-                   " cannot use the collection '%s', which is fenced because of a failover; "
-                   "connect to the site that has taken over",
-                   collection.name);
-        return;
-    }
-    if (collection.quarantined && verb != CLIENT_ERASE) {
-        denial_add(text,
-                   " cannot use the collection '%s', which is quarantined after a restore; wait "
-                   "until an admin has run 'kho collection reopen'",
-                   collection.name);
+    const char *obstacle = obstacle_of(&collection, needs[verb].right);
+    if (obstacle != NULL) {
+        denial_add(text, " cannot use the collection '%s', which is %s", collection.name, obstacle);
         return;
     }
     struct need need = needs[verb];

@@ -110,7 +110,7 @@ static void advise_on_wiped(const struct snapshot *snapshot, struct finding *pro
     LIST_EACH (node, snapshot->nodes) {
         if (node->status == 0 && (successor == NULL || !successor->health.can_write))
             successor = node;
-        if (node->status == KHO_EINCARNATION)
+        if (node->status == KHO_EINCARNATION && node->owner == NULL)
             name_list_add(&lost, node->name);
     }
     if (problem->node == snapshot->authority && successor != NULL)
@@ -137,13 +137,14 @@ static void advise_on_error(const struct snapshot *snapshot, struct finding *pro
 /* --- Problems --------------------------------------------------------------------------------- */
 
 /* The ways in which a node fails to respond, in the order in which they are listed. */
-enum failure { MOVED, WIPED, ROLLED_BACK, DOWN, REFUSING, NO_FAILURE };
+enum failure { MOVED, SWAPPED, WIPED, ROLLED_BACK, DOWN, REFUSING, NO_FAILURE };
 static const struct {
     enum finding_code code;
     /* It is NULL if the code has only one remedy. */
     void (*advise)(const struct snapshot *snapshot, struct finding *problem);
 } failures[] = {
     [MOVED] = {FINDING_node_moved, NULL},
+    [SWAPPED] = {FINDING_node_swapped, NULL},
     [WIPED] = {FINDING_node_wiped, advise_on_wiped},
     [ROLLED_BACK] = {FINDING_node_rolled_back, advise_on_rollback},
     [DOWN] = {FINDING_node_down, advise_on_down},
@@ -157,7 +158,7 @@ static enum failure failure_of(const struct snapshot_node *node)
     if (node->moved_to[0] != '\0')
         return MOVED;
     if (node->status == KHO_EINCARNATION)
-        return WIPED;
+        return node->owner != NULL ? SWAPPED : WIPED;
     if (node->status == KHO_EROLLEDBACK)
         return ROLLED_BACK;
     return snapshot_node_is_down(node) ? DOWN : REFUSING;
@@ -181,10 +182,11 @@ static void add_failure(struct snapshot *snapshot, const struct snapshot_node *n
         node->down_since_at_ms != 0 ? clock_time(node->down_since_at_ms, !recent, &time) : NULL;
     char *cause = summary_of(peers_describe_error(node->cause));
     char *move = ops_format("%s %s", node->name, node->moved_to);
-    struct finding *problem =
-        finding_add(snapshot, failures[failure].code, node,
-                    FACTS({"since", since}, {"cause", cause}, {"error", kho_strerror(node->status)},
-                          {"address", node->moved_to}, {"moved", moved > 1 ? "--all" : move}));
+    struct finding *problem = finding_add(
+        snapshot, failures[failure].code, node,
+        FACTS({"since", since}, {"owner", node->owner != NULL ? node->owner->name : NULL},
+              {"cause", cause}, {"error", kho_strerror(node->status)}, {"address", node->moved_to},
+              {"moved", moved > 1 ? "--all" : move}));
     free(cause);
     free(move);
     if (failures[failure].advise != NULL &&
@@ -339,7 +341,7 @@ static int urgency(const struct snapshot *snapshot, const struct finding *proble
     /* A problem without a node is a total outage, or a failed probe (usually just a symptom). */
     if (problem->node == NULL)
         return snapshot_nodes_responding(snapshot) == 0 ? 5 : 0;
-    if (failure == MOVED)
+    if (failure == MOVED || failure == SWAPPED)
         return 4;
     /* If quorums are lost, a node that is down may have the only intact copies. */
     int rank = failure == DOWN && snapshot->availability.partitions_unreadable > 0 ? 3 : 1;

@@ -36,9 +36,10 @@ struct snapshot_node {
     struct kho_node_health health;
     int status; /* 0 if the node responded */
     /* These are zero if the node responded. */
-    int cause;                       /* the connection's error, such as -ECONNREFUSED */
-    char moved_to[KHO_ADDRESS_SIZE]; /* where the node was found instead, or "" */
-    uint64_t down_since_at_ms;       /* 0 if it is unknown; see downtime.h */
+    int cause;                         /* the connection's error, such as -ECONNREFUSED */
+    char moved_to[KHO_ADDRESS_SIZE];   /* where the node was found instead, or "" */
+    const struct snapshot_node *owner; /* the other node on whose directory it runs, or NULL */
+    uint64_t down_since_at_ms;         /* 0 if it is unknown; see downtime.h */
     /* These are zero if the node did not respond. */
     char incarnation[33];
     char key_id[9]; /* the start of its master key's id in hex, or "" */

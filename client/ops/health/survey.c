@@ -78,6 +78,22 @@ static void copy_report(struct snapshot *snapshot, struct kho *client,
     snapshot->availability.node_health = NULL;
 }
 
+/* Notes the nodes that have presented the data directory of another node. */
+static void find_owners(struct snapshot *snapshot, const struct kho_map *map,
+                        const struct kho_health_report *report)
+{
+    for (size_t i = 0; i < report->node_count; i++) {
+        for (uint32_t k = 0; report->nodes[i].status == KHO_EINCARNATION && k < map->node_count;
+             k++) {
+            struct kho_map_node owner;
+            kho_map_node(map, k, &owner);
+            if (k != i && memcmp(owner.incarnation, report->nodes[i].incarnation,
+                                 sizeof owner.incarnation) == 0)
+                snapshot->nodes.items[i].owner = snapshot_node(snapshot, owner.name);
+        }
+    }
+}
+
 static void copy_settings(struct snapshot *snapshot, const struct kho_cluster_info *info)
 {
     hex_encode(info->cluster, sizeof info->cluster, snapshot->cluster);
@@ -160,6 +176,7 @@ static void health_cb(struct kho *client, int status, const struct kho_health_re
     snapshot->taken_at_ms = wall_clock_ms();
     copy_rules(&snapshot->security, &map, snapshot->taken_at_ms);
     copy_report(snapshot, client, report);
+    find_owners(snapshot, &map, report);
     copy_settings(snapshot, &info);
     protections_list(snapshot, &map);
     snapshot->zones = report->zones;

@@ -256,7 +256,8 @@ int node_readmit(struct connection *connection, const char *name, struct ops_err
         return ops_fail(
             error, rc,
             "another node of the map responds at the address of %s; do not reinitialise it, "
-            "but record the address of each node with 'kho node set-address NAME HOST:PORT'",
+            "but record the address of each node with 'kho node set-address NAME HOST:PORT', or "
+            "mount its own disk if 'kho status' says so",
             name);
     if (rc == KHO_EINCARNATION)
         return ops_fail(

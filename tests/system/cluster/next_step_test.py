@@ -6,6 +6,7 @@ from pathlib import Path
 import pytest
 
 from advice import PATIENT
+from clusters import issue
 from etcd_cluster import EtcdCluster, b64, missing
 from harness import AGENT, KHO, Program, path, run, wait_for
 from preloading import preloaded
@@ -130,3 +131,41 @@ def test_no_move_begins_unless_its_receivers_have_memory(clusters):
     answer = cluster.kho("node", "replace", "a", "b", small.address, "--json", expect=None).json()
     assert answer["code"] == "EFULL" and "node b would receive 400,000 keys" in answer["message"]
     assert list(cluster.status()) == ["a"]
+
+
+def test_swapped_disks_are_not_called_wiped(clusters):
+    _, b, c = cluster = clusters.loopback()
+
+    def swap():
+        b.stop()
+        c.stop()
+        b.data, c.data = c.data, b.data
+        b.security, c.security = (*b.security[:-1], c.security[-1]), (*c.security[:-1], b.security[-1])  # master keys
+        b.start()
+        c.start()
+
+    swap()
+    assert problems(cluster) == [("node_swapped", name, "mount_own_disk") for name in "bc"]
+    text = cluster.kho(*PATIENT, expect=3).text
+    assert "Node b runs on the data directory of node c." in text and "wiped" not in text and "readmit" not in text
+    swap()
+    assert problems(cluster) == []
+
+
+def test_an_auditor_collects_from_a_node_that_has_missed_a_map(clusters):
+    _, _, c = cluster = clusters.loopback()
+    cluster.kho("auditor", "add", "main")
+    collect = (KHO, "audit", "collect", path("archive"), "--certs", issue("auditor", "main"), "--cluster")
+    for seed in cluster:
+        c.stop()
+        cluster.kho("collection", "create", "missed-" + seed.name)
+        c.start()
+        run(*collect, seed.address)
+
+
+def test_a_write_to_the_copy_of_a_mirror_is_not_blamed_on_the_grant(clusters):
+    source, target = clusters.loopback("a"), clusters.of([clusters.member("d")], "other")
+    source.kho("mirror", "sync", "records", "--to", target.cluster)
+    target.admit("records")
+    text = target.kho("put", "records", "k", "v", expect=10).text
+    assert "kho mirror promote" in text and "grant add" not in text

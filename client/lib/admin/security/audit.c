@@ -116,6 +116,7 @@ static void audit_ended(struct client *client, struct request *request, int stat
                         struct kho_now now)
 {
     struct audit_call *call = request->owner;
+    call->base.deadline_status = status == KHO_EBEHIND ? status : 0;
     if (status == KHO_EEPOCHOLD || status == KHO_EBEHIND || status == KHO_EBUSY ||
         (status == KHO_EUNAVAILABLE && audit_waits_for_map(client, call, now)))
         admin_call_retry(client, &call->base, now.mono_ns + AUDIT_PAUSE_NS);
