@@ -11,6 +11,7 @@
 
 #include <internal/base/object_access.h>
 #include <internal/base/object_summary.h>
+#include <internal/base/placeholder.h>
 #include <internal/proto/value_codec.h>
 
 /* A read fails if it makes no progress for half of the page's remaining time, within these bounds.
@@ -90,9 +91,11 @@ static void page_store_record(struct client *client, struct page *page, uint32_t
         page->options.value_len_max != 0 && record->raw_len > page->options.value_len_max;
     KHO_ASSERT(entry->state == ENTRY_UNSETTLED || page->changes[index].chosen); /* R9.3 */
     page->changes[index].version = record->version;
-    /* A zero origin marks a tombstone that was written for an absent key, not by a delete (R8). */
-    if (version_is_zero(origin) || (deleted && record->version.counter <= page->omit_to) ||
-        too_long || (page->surveys && !deleted)) {
+    /* A rewrite (R8.7) and a placeholder (R14.11) give an absent key a tombstone, which changes
+     * nothing. Its origin is below that of a purged delete, which the consumer may have got. */
+    bool was_absent = version_is_zero(origin) || (deleted && origin.counter == PLACEHOLDER_COUNTER);
+    if (was_absent || (deleted && record->version.counter <= page->omit_to) || too_long ||
+        (page->surveys && !deleted)) {
         entry->state = ENTRY_SKIPPED;
         return;
     }

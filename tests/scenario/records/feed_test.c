@@ -2,6 +2,8 @@
  * refuses a cursor after which it could not promise that. */
 #include "tests/scenario/records/feed_fixture.h"
 
+#include <internal/base/placeholder.h>
+
 /* --- Delivery --------------------------------------------------------------------------------- */
 
 /* A round delivers a write that was acknowledged just before it, although that is above the fence.
@@ -32,6 +34,31 @@ static void test_each_change_once(void **state)
     resume(c, "records");
     follow_ms(c, 100);
     assert_int_equal(c->changes, 351);
+    end(c);
+}
+
+/* A placeholder is no change, also after a sweep has raised its writer id. Its version would be
+ * below that of a purged delete. */
+static void test_placeholder_is_not_delivered(void **state)
+{
+    (void)state;
+    struct story *s = begin(2);
+    struct consumer *c = consumer(s);
+    assert_int_equal(catch_up(c), 0);
+    for (uint32_t writer = 0; writer < 2; writer++) {
+        const struct kho_item item = {.key = "k1",
+                                      .key_len = 2,
+                                      .condition = KHO_IF_NEWER,
+                                      .version = {PLACEHOLDER_COUNTER, writer}};
+        struct call_result call = {0};
+        assert_int_equal(submit_records(&call, s->client, CLIENT_DEL, "records", &item, 1, 0), 0);
+        assert_int_equal(finish(s->client, &call), 0);
+        follow_ms(c, 500);
+        assert_int_equal(c->changes, 0);
+    }
+    story_put(s, "k1", "back");
+    assert_int_equal(catch_up(c), 0);
+    expect_all(c, 1, 1, "back");
     end(c);
 }
 
@@ -701,6 +728,7 @@ int main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(test_each_change_once),
+        cmocka_unit_test(test_placeholder_is_not_delivered),
         cmocka_unit_test(test_resume_in_round),
         cmocka_unit_test(test_choice_of_replica),
         cmocka_unit_test(test_page_bytes),
