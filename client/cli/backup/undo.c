@@ -25,8 +25,7 @@ static const struct {
                     "written again since; that write stays (if an undo made it, undo that one)"},
     [UNDO_UNSAVED] = {"unsaved", "left alone, because no point has the earlier state; see 'kho "
                                  "audit who'"},
-    [UNDO_GAP] = {"gap",
-                  "left alone, because the archive may lack a write; see 'kho audit verify'"},
+    [UNDO_GAP] = {"gap", "left alone, because the archive may lack a write; see --accept-gaps"},
     [UNDO_SUPPRESSED] = {"suppressed", "an erasure covers the value; repeat that erasure"}};
 
 struct output {
@@ -166,6 +165,7 @@ static int undo_command(const struct args *args)
                                    .names = args->words + 1,
                                    .until_ms = UINT64_MAX,
                                    .archive = args_text(args, "archive"),
+                                   .accept_gaps = args_flag(args, "accept-gaps"),
                                    .memory_max = 512 << 20,
                                    .report = key_cb,
                                    .proceed = proceed_until_signal,
@@ -193,6 +193,9 @@ static const struct option_spec undo_options[] = {
     {"service", "NAME", "Undo only the writes of this service."},
     {"admin", "NAME", "Undo only the writes of this admin, such as an import or an undo."},
     {"archive", "DIR", "The audit archive, or a copy of it that reaches the end of the period."},
+    {"accept-gaps", NULL,
+     "Also revert a write that follows a gap in the archive, to the last saved state before it. "
+     "Another service's write in the gap can then be lost. 'kho audit verify' lists the gaps."},
     {"memory", "SIZE",
      "The memory for the keys that have changed since the start (default: 512M, for two million). "
      "More keys take several passes."},

@@ -1,8 +1,9 @@
-/* history.c: see history.h. Each part takes three steps:
+/* history.c: see history.h. Each part takes four steps:
  *
  * 1. The points after the base, and then the feed, supply the changed keys and their newest states.
  * 2. The archive supplies the writer of each newest state, and the last other write below it.
  * 3. All points supply the saved state.
+ * 4. If the archive has gaps, the later points show which keys nobody has written during them.
  *
  * Only the points of this very collection count, under any of its names. Those of a predecessor can
  * have states that a restore or a failover has discarded. */
@@ -57,6 +58,21 @@ static const struct point *later_point(const struct history *history, size_t ind
 {
     const struct point *point = own_point(history, index);
     return point != NULL && point->ended_ms >= history->options->since_ms ? point : NULL;
+}
+
+/* Returns the time before which the point and its predecessors have every applied write (R9). */
+static uint64_t covered_ms(const struct point *point)
+{
+    return kho_min(kho_feed_cursor_time_ms(&point->to), point->started_ms);
+}
+
+/* Returns true if the point, which may be NULL, has all changes from `cursor` to a later time. */
+static bool continues(const struct point *point, const struct kho_feed_cursor *cursor)
+{
+    uint64_t time_ms = kho_feed_cursor_time_ms(cursor);
+    return point != NULL && kho_feed_cursor_time_ms(&point->from) != 0 &&
+           kho_feed_cursor_time_ms(&point->from) <= time_ms &&
+           kho_feed_cursor_time_ms(&point->to) > time_ms;
 }
 
 static int base_find(struct history *history, struct ops_error *error)
@@ -194,10 +210,7 @@ static void cursor_follow(const struct history *history, struct kho_feed_cursor 
 {
     for (size_t i = 0; i < history->inventory->catalog.count; i++) {
         const struct point *point = later_point(history, i);
-        uint64_t time_ms = kho_feed_cursor_time_ms(cursor);
-        if (point != NULL && kho_feed_cursor_time_ms(&point->from) != 0 &&
-            kho_feed_cursor_time_ms(&point->from) <= time_ms &&
-            kho_feed_cursor_time_ms(&point->to) > time_ms)
+        if (continues(point, cursor))
             *cursor = point->to;
     }
 }
@@ -317,7 +330,8 @@ static void write_cb(const struct logged_write *write, void *arg)
     const struct key_state state = {.version = write->ballot, .has_value = !write->deletes};
     int order = history_compare(history, write->ballot, key->newest.version);
     if (write->kind == LOGGED_REWRITE) {
-        key->rewritten |= order < 0;
+        if (order < 0)
+            key->rewritten_ms = kho_max(key->rewritten_ms, object_version_ms(write->ballot));
     } else if (is_selected(history, write)) {
         key->affected = true;
         keep_first(history, &key->first_selected, write->ballot);
@@ -368,6 +382,17 @@ static bool is_undated(const struct history *history, const struct changed_key *
                                 (history->settings.expiry && !key->newest.has_value));
 }
 
+/* Returns true if the archive has every applied write from `from_ms` to the key's selected one. A
+ * rewrite in that time can complete an earlier write that only one replica has logged. */
+static bool is_logged_since(const struct history *history, const struct changed_key *key,
+                            uint64_t from_ms)
+{
+    const struct writes *writes = &history->writes;
+    if (key->rewritten_ms >= from_ms)
+        return writes_are_gapless(writes, (struct period){writes->period.from_ms, key->logged_ms});
+    return writes_are_complete(writes, (struct period){from_ms, key->logged_ms});
+}
+
 static void writers_find(struct history *history)
 {
     const struct writes *writes = &history->writes;
@@ -375,14 +400,13 @@ static void writers_find(struct history *history)
     if (audited)
         writes_read(&history->writes, write_cb, history);
     for (struct changed_key *key = history->keys; key != NULL; key = key->next) {
-        /* A rewrite can complete a write that only one replica has logged. Without a rewrite, the
-         * base has every applied write below its cursor (R9). */
-        uint64_t known_ms = key->rewritten ? writes->gapless_ms : writes->complete_ms;
         if (key->writer != WRITER_SELECTED) /* otherwise that replica was merely slow */
             keep_last(history, &key->logged, key->last_late);
         if (!key->by_undo || history_compare(history, key->first_undo, key->last_selected) < 0)
             keep_last(history, &key->logged, key->last_undo);
-        if (!key->rewritten && object_version_ms(key->logged.version) < writes->period.from_ms)
+        /* Without a rewrite, the base has every applied write below its cursor (R9). */
+        if (key->rewritten_ms == 0 &&
+            object_version_ms(key->logged.version) < writes->period.from_ms)
             key->logged = (struct key_state){0};
         derived_attribute(history, key);
         history->result->undated += key->writer == WRITER_UNKNOWN && is_undated(history, key);
@@ -390,8 +414,8 @@ static void writers_find(struct history *history)
             key->writer = WRITER_OTHER;
         else if (!audited)
             key->writer = WRITER_SELECTED;
-        else if (key->writer == WRITER_SELECTED && key->logged_ms >= known_ms)
-            key->writer = WRITER_UNKNOWN;
+        else if (key->writer == WRITER_SELECTED)
+            key->in_gap = !is_logged_since(history, key, writes->period.from_ms);
         key->affected |= key->writer == WRITER_UNKNOWN;
     }
 }
@@ -411,11 +435,65 @@ static int later_cb(const struct kho_result *record, void *arg)
 {
     const struct history *history = arg;
     const struct changed_key *key = history_find(history, record->key, record->key_len);
-    bool earlier =
-        object_version_ms(record->version) < history->options->since_ms ||
-        (key != NULL && history_compare(history, record->version, key->logged.version) <= 0);
-    return earlier ? base_cb(record, arg) : 0;
+    if (key == NULL)
+        return 0;
+    /* An admin who accepts the gaps selects only the writes that the archive has. */
+    bool accepted = key->in_gap && history->options->accept_gaps &&
+                    history_compare(history, record->version, key->first_selected) < 0;
+    bool earlier = object_version_ms(record->version) < history->options->since_ms ||
+                   history_compare(history, record->version, key->logged.version) <= 0;
+    return earlier || accepted ? base_cb(record, arg) : 0;
 }
+
+/* --- Step 4 ----------------------------------------------------------------------------------- */
+
+/* A pass over the points that continue the base without a break. */
+struct succession {
+    const struct history *history;
+    const struct point *previous; /* the last one that has been read */
+};
+
+static int successor_cb(const struct kho_result *record, void *arg)
+{
+    const struct succession *succession = arg;
+    const struct history *history = succession->history;
+    struct changed_key *key = history_find(history, record->key, record->key_len);
+    if (key != NULL && key->unchanged_ms == 0 &&
+        history_compare(history, record->version, key->saved.version) > 0)
+        key->unchanged_ms = covered_ms(succession->previous);
+    return 0;
+}
+
+/* If a key still had its saved state at a point, no earlier gap can hide a later state (R17.3). */
+static int gaps_end(const struct history *history, struct ops_error *error)
+{
+    const struct catalog *catalog = &history->inventory->catalog;
+    struct succession succession = {history, &history->base.point};
+    struct reading reading = {
+        history->options, successor_cb, &succession, {.what = "check gaps"}, 0};
+    bool needed = false;
+    int rc = 0;
+    for (const struct changed_key *key = history->keys; key != NULL; key = key->next)
+        needed |= key->in_gap;
+    for (size_t i = 0; needed && rc == 0 && i < catalog->count; i++) {
+        const struct point_chain one = {.first = &catalog->entries[i],
+                                        .last = &catalog->entries[i]};
+        const struct point *point = later_point(history, i);
+        if (continues(point, &succession.previous->to)) {
+            rc = catalog_read_chain(&one, block_cb, &reading, NULL, error);
+            succession.previous = point;
+        }
+    }
+    ops_progress(history->options->observer, NULL);
+    for (struct changed_key *key = history->keys; rc == 0 && key != NULL; key = key->next) {
+        if (key->unchanged_ms == 0)
+            key->unchanged_ms = covered_ms(succession.previous);
+        key->in_gap = key->in_gap && !is_logged_since(history, key, key->unchanged_ms);
+    }
+    return rc;
+}
+
+/* --- The collection --------------------------------------------------------------------------- */
 
 int history_next_part(struct history *history, struct ops_error *error)
 {
@@ -433,11 +511,11 @@ int history_next_part(struct history *history, struct ops_error *error)
         if (rc == 0)
             rc =
                 history_read_points(history, POINTS_LATER, "find states", later_cb, history, error);
+        if (rc == 0)
+            rc = gaps_end(history, error);
     }
     return rc == 0 ? 1 : rc;
 }
-
-/* --- The collection --------------------------------------------------------------------------- */
 
 int history_init(struct history *history, const char *name, struct ops_error *error)
 {
@@ -468,9 +546,7 @@ int history_init(struct history *history, const char *name, struct ops_error *er
         (struct writes){.dir = options->archive,
                         .client = history->remote->connection->client,
                         .collection = settings,
-                        .period = {kho_min(kho_feed_cursor_time_ms(&history->base.point.to),
-                                           history->base.point.started_ms),
-                                   options->until_ms}};
+                        .period = {covered_ms(&history->base.point), options->until_ms}};
     return rc == 0 && options->archive != NULL
                ? writes_open(&history->writes, history->remote->cluster, error)
                : rc;

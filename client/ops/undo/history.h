@@ -36,7 +36,9 @@ struct changed_key {
     bool by_undo;       /* an undo has written `newest` */
     uint64_t logged_ms; /* when a replica accepted `newest`, if that is selected */
     bool affected;      /* it has, or may have, a selected write */
-    bool rewritten;     /* the archive shows a rewrite below `newest` */
+    bool in_gap;        /* `newest` is selected, but the archive may lack a write since `saved` */
+    uint64_t rewritten_ms; /* the ballot of the last logged rewrite below `newest`, or 0 */
+    uint64_t unchanged_ms; /* up to this time, the points show no state after `saved` */
 
     /* revert.c sets these. */
     bool queued; /* it has been in a batch */

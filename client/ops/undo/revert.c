@@ -396,7 +396,7 @@ static int keys_revert(struct revert *revert)
             continue;
         if (!history->options->plan && !history->options->proceed())
             rc = describe(revert, KHO_ECANCELED);
-        else if (key->writer == WRITER_UNKNOWN)
+        else if (key->writer == WRITER_UNKNOWN || (key->in_gap && !history->options->accept_gaps))
             key->outcome = UNDO_GAP;
         else if (key->writer == WRITER_SELECTED && is_unsaved(revert, key))
             key->outcome = UNDO_UNSAVED;

@@ -41,6 +41,9 @@ struct undo_options {
     enum kho_role role;  /* of `writer` */
     uint64_t memory_max; /* for the changed keys; more keys take several passes */
     bool plan;           /* report the outcomes, but change nothing */
+    /* Also revert a selected write if a gap in the archive may hide an earlier write. A key whose
+     * last writer is unknown stays in any case. */
+    bool accept_gaps;
     /* Receives each key that has, or may have, a selected write. */
     void (*report)(void *arg, const char *collection, const void *key, size_t key_len,
                    enum undo_outcome outcome);

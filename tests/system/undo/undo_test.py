@@ -150,6 +150,41 @@ def test_a_gap_in_the_archive_leaves_the_key_alone(office, cause):
         os.truncate(volume, os.path.getsize(volume) - 1)
     assert office.undo(expect=PARTIAL) == {"early": "reverted" if cause in ("lag", "crash") else "gap", "late": "gap"}
     assert office.people()["late"] == "bad"
+    if cause == "lag":
+        assert office.undo("--accept-gaps", expect=PARTIAL)["late"] == "gap", "its writer is unknown"
+
+
+def test_a_point_ends_a_gap_for_the_unchanged_keys_and_the_admin_can_accept_the_rest(office):
+    office.begin(good("unchanged deleted hidden overwritten unknown"))
+    office.kho("collection", "set", "people", "--audit", "off", "--yes")
+    office.civil.put_batch("people", dict.fromkeys(("hidden", "overwritten", "unknown"), "civil"))
+    office.kho("collection", "set", "people", "--audit", "on")
+    spoil(office, "overwritten")
+    moment()
+    office.back_up()
+    spoil(office, "unchanged hidden overwritten junk")
+    office.back_up("--full")
+    office.tax.delete("people", "deleted")
+    office.end()
+    assert office.undo(expect=PARTIAL) == {"unchanged": "reverted", "deleted": "undeleted", "junk": "deleted",
+                                           "hidden": "gap", "overwritten": "gap", "unknown": "gap"}
+    office.undo("--accept-gaps", expect=PARTIAL)
+    assert office.counts == {"same": 3, "reverted": 2, "gap": 1}
+    assert office.people() == {**good("unchanged deleted overwritten"), "hidden": "civil", "unknown": "civil"}
+
+
+def test_a_point_ends_the_gaps_of_two_crashes(office):
+    office.begin(good("a"))
+    office.kho("repair")
+    for node in "bc":
+        office.cluster.kill(node)
+        office.cluster.start(node)
+    office.kho("verify", "--deep")
+    office.end()
+    office.back_up()
+    spoil(office, "a")
+    office.end()
+    assert office.undo() == {"a": "reverted"}
 
 
 def test_objects_return_after_the_sweep(office):

@@ -2,7 +2,7 @@
  *
  * The volumes are read from the last one backwards, up to one that began before the period. A
  * shard's log has a gap before a block with flaws, and after the time up to which it is collected.
- * A note that the collection's auditing was turned off or on makes the whole period a gap. */
+ * A note that the collection's auditing was turned off or on makes the time before it a gap. */
 #include "client/ops/audit/archive/writes.h"
 
 #include <unistd.h>
@@ -18,21 +18,34 @@
 
 enum { COLLECTOR_WAIT_MS = 10000, COLLECTOR_POLL_US = 200000 };
 
-/* The earliest gap of a zone, or of a node that counts as a zone of its own. */
-struct zone_gap {
+/* The gaps of a zone, or of a node that counts as a zone of its own. */
+struct zone_gaps {
     char *name;
-    uint64_t from_ms;
+    struct period *periods;
+    size_t count;
 };
 
 /* --- Gaps ------------------------------------------------------------------------------------- */
 
 static void gaps_clear(struct writes *writes)
 {
-    while (writes->gap_count > 0)
-        free(writes->gaps[--writes->gap_count].name);
-    free(writes->gaps);
-    writes->gaps = NULL;
-    writes->gapless_ms = writes->complete_ms = UINT64_MAX;
+    for (size_t i = 0; i < writes->zone_count; i++) {
+        free(writes->zones[i].name);
+        free(writes->zones[i].periods);
+    }
+    free(writes->zones);
+    writes->zones = NULL;
+    writes->zone_count = 0;
+}
+
+/* Returns one of the zone's gaps that overlaps `period`, or NULL. */
+static struct period *gap_find(const struct zone_gaps *zone, struct period period)
+{
+    for (size_t i = 0; i < zone->count; i++)
+        if (zone->periods[i].from_ms <= period.until_ms &&
+            period.from_ms <= zone->periods[i].until_ms)
+            return &zone->periods[i];
+    return NULL;
 }
 
 static void gap_add(struct writes *writes, const char *node, struct period gap)
@@ -44,23 +57,39 @@ static void gap_add(struct writes *writes, const char *node, struct period gap)
                  topology_zone_count(writes->client) >= writes->collection->replicas;
     char *name = zoned ? ops_format("zone %s", found.zone) : ops_format("node %s", node);
     size_t at = 0;
-    while (at < writes->gap_count && strcmp(writes->gaps[at].name, name) != 0)
+    while (at < writes->zone_count && strcmp(writes->zones[at].name, name) != 0)
         at++;
-    if (at == writes->gap_count)
-        *ARRAY_PUSH(writes->gaps, writes->gap_count) = (struct zone_gap){name, UINT64_MAX};
+    if (at == writes->zone_count)
+        ARRAY_PUSH(writes->zones, writes->zone_count)->name = name;
     else
         free(name);
 
-    /* The gaps stay sorted by time, so the one that completes a quorum has a known index. */
-    const struct zone_gap moved = {writes->gaps[at].name,
-                                   kho_min(writes->gaps[at].from_ms, gap.from_ms)};
-    for (; at > 0 && writes->gaps[at - 1].from_ms > moved.from_ms; at--)
-        writes->gaps[at] = writes->gaps[at - 1];
-    writes->gaps[at] = moved;
-    size_t minority = writes->collection->replicas / 2;
-    writes->gapless_ms = writes->gaps[0].from_ms;
-    if (writes->gap_count > minority)
-        writes->complete_ms = writes->gaps[minority].from_ms;
+    struct zone_gaps *zone = &writes->zones[at];
+    struct period *known = gap_find(zone, gap);
+    if (known != NULL)
+        *known = (struct period){kho_min(known->from_ms, gap.from_ms),
+                                 kho_max(known->until_ms, gap.until_ms)};
+    else
+        *ARRAY_PUSH(zone->periods, zone->count) = gap;
+}
+
+/* Returns the number of zones with a gap in the period, or SIZE_MAX if a volume of it is lost. */
+static size_t zones_with_gaps(const struct writes *writes, struct period period)
+{
+    size_t count = 0;
+    for (size_t i = 0; i < writes->zone_count; i++)
+        count += gap_find(&writes->zones[i], period) != NULL;
+    return period.from_ms <= writes->lost_until_ms ? SIZE_MAX : count;
+}
+
+bool writes_are_gapless(const struct writes *writes, struct period period)
+{
+    return zones_with_gaps(writes, period) == 0;
+}
+
+bool writes_are_complete(const struct writes *writes, struct period period)
+{
+    return zones_with_gaps(writes, period) <= writes->collection->replicas / 2;
 }
 
 /* Reads the head again, and starts the gaps with the entries that were not collected. */
@@ -82,7 +111,7 @@ int writes_open(struct writes *writes, const uint8_t cluster[16], struct ops_err
 {
     struct maps maps = {0};
     int rc;
-    while ((rc = head_read(writes)) == 0 && writes->complete_ms <= writes->period.until_ms &&
+    while ((rc = head_read(writes)) == 0 && !writes_are_complete(writes, writes->period) &&
            wall_clock_ms() < writes->period.until_ms + COLLECTOR_WAIT_MS)
         usleep(COLLECTOR_POLL_US);
     if (rc == 0)
@@ -185,7 +214,8 @@ void writes_read(struct writes *writes, logged_write_fn visit, void *arg)
 {
     const struct checkpoint *head = &writes->head;
     struct checkpoint end = *head; /* the one that has ended the volume; its chains are not used */
-    bool intact = head->expired_ms < writes->period.from_ms;
+    bool intact = true;
+    writes->lost_until_ms = head->expired_ms;
     for (uint32_t number = head->volume;
          intact && number >= head->first_volume &&
          end.time_ms + KHO_CLOCK_SKEW_MAX_MS >= writes->period.from_ms;
@@ -200,10 +230,10 @@ void writes_read(struct writes *writes, logged_write_fn visit, void *arg)
              offset += item_size(&item))
             item_read(writes, &item, visit, arg);
         intact &= offset == volume.len;
+        if (!intact)
+            writes->lost_until_ms = end.time_ms + KHO_CLOCK_SKEW_MAX_MS;
         end = start;
         checkpoint_fini(&start);
         file_unmap(&volume);
     }
-    if (!intact)
-        writes->gapless_ms = writes->complete_ms = 0;
 }

@@ -1,5 +1,5 @@
-/* writes.h: reads the writes to one collection from an archive, and finds up to when none can be
- * missing. Like a search, it checks no signature. */
+/* writes.h: reads the writes to one collection from an archive, and finds the periods in which some
+ * may be missing. Like a search, it checks no signature. */
 #ifndef KHO_CLIENT_OPS_AUDIT_ARCHIVE_WRITES_H
 #define KHO_CLIENT_OPS_AUDIT_ARCHIVE_WRITES_H
 
@@ -39,16 +39,12 @@ struct writes {
     const struct kho_collection_info *collection;
     struct period period;
 
-    /* writes_read() sets these times. From the start of the period to before `gapless_ms`, the
-     * archive has every entry. Before `complete_ms`, the gaps are in too few zones for a quorum, so
-     * it has every write that a quorum has accepted. */
-    uint64_t gapless_ms, complete_ms;
-
     /* Private. */
     struct checkpoint head;
     struct key_scheme scheme;
-    struct zone_gap *gaps;
-    size_t gap_count;
+    struct zone_gaps *zones;
+    size_t zone_count;
+    uint64_t lost_until_ms; /* the end of the last volume that has expired or is damaged, or 0 */
 };
 
 /* Opens the archive. If the period has only just ended, it waits a few seconds for the collector.
@@ -63,5 +59,13 @@ typedef void (*logged_write_fn)(const struct logged_write *write, void *arg);
 /* Passes the writes since the period began, and some others, to `visit`, in any order. Of objects,
  * it passes only the heads. A volume that cannot be read counts as a gap in all zones. */
 void writes_read(struct writes *writes, logged_write_fn visit, void *arg);
+
+/* The next two functions take a period that does not begin before `writes->period`. Call them after
+ * writes_read(). This one returns true if the archive has every entry of the period. */
+bool writes_are_gapless(const struct writes *writes, struct period period);
+/* Returns true if the period's gaps are in too few zones for a quorum. The archive then has every
+ * write that a quorum has accepted in it. The gaps need not overlap, because replicas can accept
+ * one write at different times. */
+bool writes_are_complete(const struct writes *writes, struct period period);
 
 #endif
